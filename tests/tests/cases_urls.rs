@@ -2,14 +2,14 @@
 
 use quorlock::ErrorKind;
 use quorlock::blocking::Client;
-use quorlock_tests::Server;
+use quorlock_tests::{Server, ms, patient};
 
 /// Every character that a URL could take for something else.
 const PASSWORD: &str = "ge/he?im#%@:+=& x";
 const ESCAPED: &str = "ge%2Fhe%3Fim%23%25%40:+=&%20x";
 
 fn takes(url: &str) -> bool {
-    let client = Client::new(url).unwrap_or_else(|e| panic!("{url}: {e}"));
+    let client = Client::with_options(url, patient(ms(2000))).unwrap_or_else(|e| panic!("{url}: {e}"));
     let lease = client.lock("a").try_acquire().unwrap_or_else(|e| panic!("{url}: {e}"));
     lease.expect("nobody else holds it").release().unwrap()
 }

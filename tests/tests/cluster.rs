@@ -144,14 +144,23 @@ fn several_locks_at_once_in_one_slot_or_in_several() {
     }
 }
 
+/// A client by each node.
+fn clients(cluster: &Cluster) -> [Client; 3] {
+    std::array::from_fn(|i| client(&cluster.0[i].url()))
+}
+
 /// Waiters of three clients, each of which gets the lock `turns` times; gives the longest time without a grant,
 /// and how many releases had no answer in time.
-fn hand_over(urls: [String; 3], name: &str, turns: usize, meanwhile: impl Fn(&AtomicBool) + Sync) -> (Duration, usize) {
+fn hand_over(
+    clients: &[Client; 3],
+    name: &str,
+    turns: usize,
+    meanwhile: impl Fn(&AtomicBool) + Sync,
+) -> (Duration, usize) {
     let (holding, over, unanswered) = (AtomicI64::new(0), AtomicBool::new(false), AtomicUsize::new(0));
     let (fences, last) = (Mutex::new(Vec::new()), Mutex::new((Instant::now(), Duration::ZERO)));
     std::thread::scope(|scope| {
-        let work = |url: &str| {
-            let client = client(url);
+        let work = |client: &Client| {
             for _ in 0..turns {
                 let lease = client.lock(name).wait(ms(30_000)).acquire().unwrap();
                 assert_eq!(holding.fetch_add(1, Ordering::SeqCst), 0, "two hold it");
@@ -171,7 +180,7 @@ fn hand_over(urls: [String; 3], name: &str, turns: usize, meanwhile: impl Fn(&At
                 }
             }
         };
-        let workers: Vec<_> = urls.iter().map(|url| scope.spawn(move || work(url))).collect();
+        let workers: Vec<_> = clients.iter().map(|client| scope.spawn(move || work(client))).collect();
         let other = scope.spawn(|| meanwhile(&over));
         let ended: Vec<_> = workers.into_iter().map(|worker| worker.join()).collect();
         over.store(true, Ordering::SeqCst);
@@ -185,10 +194,24 @@ fn hand_over(urls: [String; 3], name: &str, turns: usize, meanwhile: impl Fn(&At
 #[test]
 fn waiters_that_came_by_different_nodes_are_served_in_turn() {
     let cluster = Cluster::start(3, 0, &[]);
-    let mut monitors: Vec<_> = cluster.0.iter().map(Server::monitor).collect();
-    let turns = 100;
-    let (_, unanswered) = hand_over(cluster.urls().try_into().unwrap(), "job", turns, |_| {});
-    assert_eq!(unanswered, 0);
+    let (mut monitors, turns) = (Vec::new(), 100);
+    let (clients, holder) = (clients(&cluster), client(&cluster.url()));
+    // They wait for something on every node, so each message reaches them three times.
+    let held = ["a", "b", "c"].map(|name| holder.lock(name).ttl(ms(60_000)).acquire().unwrap());
+    assert_eq!(
+        held.each_ref().map(|lease| cluster.owner(lease.name()).address()).iter().collect::<BTreeSet<_>>().len(),
+        3
+    );
+    std::thread::scope(|scope| {
+        for (client, lease) in clients.iter().flat_map(|client| held.iter().map(move |lease| (client, lease))) {
+            scope.spawn(move || client.lock(lease.name()).wait(ms(60_000)).acquire().unwrap().release().unwrap());
+        }
+        eventually("all wait", || held.iter().all(|lease| holder.inspect(lease.name()).unwrap().waiters == 3));
+        monitors.extend(cluster.0.iter().map(Server::monitor));
+        let (_, unanswered) = hand_over(&clients, "job", turns, |_| {});
+        assert_eq!(unanswered, 0);
+        assert!(held.iter().all(|lease| lease.release().unwrap()));
+    });
     let count = |command: &str| -> usize {
         let is = |seen: &&quorlock_tests::Seen| seen.args[0].eq_ignore_ascii_case(command);
         monitors.iter_mut().map(|monitor| monitor.seen().iter().filter(is).count()).sum()
@@ -203,7 +226,7 @@ fn waiters_that_came_by_different_nodes_are_served_in_turn() {
 fn a_slot_may_move_under_those_who_wait() {
     let cluster = Cluster::start(3, 0, &[]);
     let moves = AtomicUsize::new(0);
-    let (longest, _) = hand_over(cluster.urls().try_into().unwrap(), "job", 100, |over| {
+    let (longest, _) = hand_over(&clients(&cluster), "job", 100, |over| {
         while !over.load(Ordering::SeqCst) || moves.load(Ordering::SeqCst) == 0 {
             cluster.move_slot("lock:{job}");
             moves.fetch_add(1, Ordering::SeqCst);
