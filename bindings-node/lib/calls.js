@@ -75,8 +75,12 @@ async function draining(close) {
   }
 }
 
+// Bun and Deno have no such loop, and Electron runs it inside of another.
+const hasLibuv = !['bun', 'deno', 'electron'].some((host) => host in process.versions)
+
 // Starts a native call, as one of a holder where that matters.
 function start(begin, number) {
+  if (number === 1 && hasLibuv) native.hearAnswers()
   if (drains === 0 || !isUnder()) return begin(number)
   native.asHolder(true)
   try {

@@ -13,6 +13,7 @@ mod environment;
 mod error;
 mod events;
 mod fence;
+mod hearing;
 mod inspect;
 mod lease;
 mod options;

@@ -9,6 +9,7 @@
 //! held and renewed for nobody) when a worker thread is terminated. Here it is dropped, and a dropped lease is released.
 
 use crate::error::Failure;
+use crate::hearing;
 use napi::bindgen_prelude::{FnArgs, Function, Null, ToNapiValue};
 use napi::threadsafe_function::{ThreadsafeFunction, ThreadsafeFunctionCallMode};
 use napi::{Env, Error, JsValue, Status, sys};
@@ -68,8 +69,8 @@ impl Port {
         future: impl Future<Output = Result<T>> + Send + 'static,
         convert: impl FnOnce(T) -> V + Send + 'static,
     ) -> Attempt {
-        let call = self.call(number);
-        Attempt(quorlock::bridge::spawn(future, move |result| call.settle(move || result.map(convert))))
+        let (call, on) = (self.call(number), hearing::event_loop());
+        Attempt(quorlock::bridge::begin(on.as_deref(), future, move |result| call.settle(move || result.map(convert))))
     }
 
     /// A call that JavaScript has given `number`.

@@ -115,7 +115,7 @@ impl Call {
     fn start(&self, py: Python<'_>, queue: &Queue, future: Bound<'_, PyAny>) -> PyResult<()> {
         let work = self.take_work(py)?;
         let ticket = queue.submit(future.unbind(), |reply| {
-            let task = bridge::spawn(work, move |answer| reply.send(answer));
+            let task = bridge::begin(queue.event_loop(), work, move |answer| reply.send(answer));
             (!self.unstoppable).then_some(task)
         });
         self.replace(State::Started(ticket));

@@ -4,6 +4,8 @@
 //! watches; the loop then settles every future whose answer has come. Under load one wake-up serves many futures,
 //! which is what makes this several times faster than one `call_soon_threadsafe` for each.
 //!
+//! Where it can, the loop hears the servers itself, by a second descriptor: then no other thread is in between.
+//!
 //! The reader that the loop keeps is the only strong reference to a queue. When the loop is closed, the queue goes,
 //! and with it every call that was still under way: it is undone, silently.
 
@@ -13,12 +15,12 @@ use crate::socket::{self, Socket};
 use pyo3::exceptions::PyNotImplementedError;
 use pyo3::intern;
 use pyo3::prelude::*;
-use quorlock::bridge::{Here, Task};
+use quorlock::bridge::{EventLoop, Here, Task};
 use quorlock::{Error, ErrorKind};
 use std::collections::HashMap;
 use std::io::{Read, Write};
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 /// The end of a call, still in the core's form: turns itself into a Python value or exception.
 pub type Answer = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
@@ -31,7 +33,7 @@ pub fn panicked() -> Answer {
 
 /// The answers for one event loop.
 #[pyclass(frozen, weakref, module = "quorlock._quorlock")]
-pub struct Queue(Arc<Shared>);
+pub struct Queue(Arc<Shared>, OnceLock<Option<EventLoop>>);
 
 struct Shared {
     here: Here,
@@ -41,6 +43,8 @@ struct Shared {
     /// Calls under way. Python objects, so only threads that are attached to the interpreter put in or take out.
     calls: Mutex<HashMap<u64, Pending>>,
     waker: Waker,
+    /// The loop is about to take the answers: it needs no wake-up.
+    hearing: AtomicBool,
 }
 
 struct Pending {
@@ -68,7 +72,7 @@ pub struct Reply {
 }
 
 impl Reply {
-    /// Hands over the answer. Called on a thread of the core: quick, and never attached.
+    /// Hands over the answer. Called on any thread that runs the core: quick, and it never attaches.
     pub fn send(mut self, answer: Answer) {
         self.push(answer);
     }
@@ -78,7 +82,7 @@ impl Reply {
         let mut answers = lock(&self.shared.answers);
         let Some(waiting) = answers.as_mut() else { return };
         waiting.push((self.id, answer));
-        let first = waiting.len() == 1;
+        let first = waiting.len() == 1 && !self.shared.hearing.load(Ordering::SeqCst);
         drop(answers);
         if first {
             match &self.shared.waker {
@@ -131,6 +135,27 @@ impl Queue {
         self.expect(future, false)
     }
 
+    /// Its loop, if that hears the servers itself.
+    pub fn event_loop(&self) -> Option<&EventLoop> {
+        self.1.get()?.as_ref()
+    }
+
+    fn settle(&self, py: Python<'_>) -> PyResult<()> {
+        let answers = lock(&self.0.answers).as_mut().map(std::mem::take).unwrap_or_default();
+        for (id, answer) in answers {
+            let Some(pending) = lock(&self.0.calls).remove(&id) else { continue };
+            let future = pending.future.bind(py);
+            if future.call_method0(intern!(py, "done"))?.is_truthy()? {
+                continue;
+            }
+            match answer(py) {
+                Ok(value) => future.call_method1(intern!(py, "set_result"), (value,))?,
+                Err(error) => future.call_method1(intern!(py, "set_exception"), (error,))?,
+            };
+        }
+        Ok(())
+    }
+
     fn expect(&self, future: Py<PyAny>, owed: bool) -> (Ticket, Reply) {
         let shared = &self.0;
         let id = shared.next_id.fetch_add(1, Ordering::Relaxed);
@@ -155,13 +180,15 @@ impl Queue {
                 Waker::Socket(theirs, ours)
             }
         };
-        Ok(Queue(Arc::new(Shared {
+        let shared = Shared {
             here,
             next_id: AtomicU64::new(0),
             answers: Mutex::new(Some(Vec::new())),
             calls: Mutex::default(),
             waker,
-        })))
+            hearing: AtomicBool::new(false),
+        };
+        Ok(Queue(Arc::new(shared), OnceLock::new()))
     }
 
     /// What the loop watches for reading.
@@ -181,19 +208,20 @@ impl Queue {
             // The byte is a mere wake-up; without one there is nothing to clear.
             let _ = (&*theirs).read(&mut [0; 16]);
         }
-        let answers = lock(&self.0.answers).as_mut().map(std::mem::take).unwrap_or_default();
-        for (id, answer) in answers {
-            let Some(pending) = lock(&self.0.calls).remove(&id) else { continue };
-            let future = pending.future.bind(py);
-            if future.call_method0(intern!(py, "done"))?.is_truthy()? {
-                continue;
-            }
-            match answer(py) {
-                Ok(value) => future.call_method1(intern!(py, "set_result"), (value,))?,
-                Err(error) => future.call_method1(intern!(py, "set_exception"), (error,))?,
-            };
-        }
-        Ok(())
+        self.settle(py)
+    }
+
+    /// What the loop watches to hear the servers itself, if the system has it.
+    fn servers_fileno(&self) -> Option<i32> {
+        self.1.get_or_init(EventLoop::new).as_ref().map(EventLoop::descriptor)
+    }
+
+    /// Reads what the servers have sent, and settles the futures that it answers. Runs on the loop's thread.
+    fn hear(&self, py: Python<'_>) -> PyResult<()> {
+        self.0.hearing.store(true, Ordering::SeqCst);
+        let lasts = self.event_loop().is_some_and(EventLoop::hear);
+        self.0.hearing.store(false, Ordering::SeqCst);
+        if lasts { self.settle(py) } else { Ok(()) }
     }
 }
 

@@ -303,7 +303,6 @@ impl fmt::Debug for Client {
 impl ClientInner {
     fn connect(&self) -> Result<Arc<Shared>> {
         let process = runtime::process()?;
-        let runtime = process.handle().clone();
         let uuid = uuid::Uuid::new_v4();
         let registration = Arc::new(Registration::new(&self.settings, &uuid, SystemClock.wall_us()));
         let wakeups = Arc::new(Wakeups::new(&self.settings, &uuid));
@@ -316,6 +315,7 @@ impl ClientInner {
                 name: Name::default(),
                 on_message: Arc::new(move |channel, text| wakeups.deliver(i, channel, text)),
                 certified: None,
+                process,
                 #[cfg(feature = "_tls")]
                 tls: self.tls.clone().filter(|_| address.tls()),
             };
@@ -338,7 +338,6 @@ impl ClientInner {
             counters: Counters::default(),
             uuid,
             process,
-            runtime,
             interrupts: Arc::new(Interrupts::new()?),
             stage: watch::Sender::new(Stage::Open),
             lacking: Lacking::default(),
@@ -349,7 +348,7 @@ impl ClientInner {
         if !process.register(shared.clone()) {
             return Err(Error::new(ErrorKind::Closed, "the interpreter is ending"));
         }
-        shared.interrupts.listen(&shared.runtime);
+        shared.interrupts.listen(process.handle());
         Ok(shared)
     }
 }

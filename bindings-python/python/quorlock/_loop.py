@@ -51,6 +51,8 @@ def _new_queue(loop: asyncio.AbstractEventLoop) -> Queue:
         loop.add_reader(queue.fileno(), queue.drain)
     except NotImplementedError:
         return _new_woken_queue(loop)
+    if (servers := queue.servers_fileno()) is not None:
+        loop.add_reader(servers, queue.hear)
     return queue
 
 

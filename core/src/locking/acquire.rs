@@ -17,6 +17,7 @@ use crate::locking::turns::Place;
 use crate::options::{LockSettings, Wait};
 use crate::process::clock::Moment;
 use crate::process::interrupt::Since;
+use crate::process::tasks;
 use crate::quorum::base::closed;
 use crate::quorum::persist::{FIRST_PAUSE, LONGEST_RETRY, until};
 use crate::quorum::votes;
@@ -83,7 +84,7 @@ pub(crate) async fn acquire(
     }
     if taken.is_err() {
         // What it gives up is sent before its caller asks again, who must not meet it.
-        tokio::task::yield_now().await;
+        tasks::yield_now().await;
     }
     // The client may have begun to close in the same moment; it does not know this lease.
     let taken = taken.and_then(|lease| if shared.refuses(&settings.caller) { Err(closed()) } else { Ok(lease) });

@@ -13,6 +13,7 @@ use crate::locking::renew;
 use crate::locking::shared::Shared;
 use crate::options::{Caller, LockSettings, SOME_BLOCK};
 use crate::process::clock::Moment;
+use crate::process::tasks;
 use crate::quorum::votes;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
@@ -118,7 +119,7 @@ impl Hold {
             && let Ok(guard) = hold.late.clone().try_lock_owned()
         {
             let hold = hold.clone();
-            shared.runtime.spawn(async move {
+            shared.process.spawn(async move {
                 hold.until_ended(late).await;
                 drop(guard);
             });
@@ -355,9 +356,12 @@ impl Hold {
     }
 
     /// Runs the callback if the lease was lost, on a thread of the runtime; drops it if it ended otherwise.
-    pub(crate) fn call_back(&self) {
+    pub(crate) async fn call_back(&self) {
         match self.lost_reason() {
-            Some(reason) => self.callback.run(reason),
+            Some(reason) => {
+                tasks::on_own_thread().await;
+                self.callback.run(reason);
+            }
             None => self.callback.set(None),
         }
     }

@@ -33,7 +33,7 @@ impl Lease {
         let mut all = first;
         all.others.extend(others.into_iter().flat_map(Lease::into_holds));
         let holds: Vec<_> = all.holds().cloned().collect();
-        all.hold.shared.runtime.spawn(async move {
+        all.hold.shared.process.spawn(async move {
             // Nothing renews the others for a holder that has been told to stop.
             if ended(holds.iter()).await.is_some() {
                 holds.iter().for_each(|hold| hold.stop_renewing());
@@ -250,7 +250,7 @@ impl Lease {
         waited.await.or_else(|error| self.lost_reason().map(Some).ok_or(error))
     }
 
-    /// Runs `callback` once when the lease is lost (at once if it is lost already), on a thread that drives the runtime:
+    /// Runs `callback` once when the lease is lost (at once if it is lost already), on the library's own thread:
     /// it must return soon and must not block. Replaces the previous one; `None` removes it. When this returns, no earlier
     /// callback runs any more, unless it is called from inside that callback.
     pub fn on_lost(&self, callback: Option<Box<dyn FnOnce(LostReason) + Send>>) {
@@ -327,7 +327,7 @@ fn call_when_lost(hold: &Arc<Hold>, callback: Box<dyn FnOnce(LostReason) + Send>
     hold.callback.set(Some(callback));
     if hold.lost_reason().is_some() {
         let hold = Arc::clone(hold);
-        hold.shared.runtime.clone().spawn(async move { hold.call_back() });
+        hold.shared.process.spawn(async move { hold.call_back().await });
     }
 }
 

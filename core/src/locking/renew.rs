@@ -54,11 +54,10 @@ impl Doubt {
 pub(crate) fn start(lease: &Arc<Hold>, deadline: Moment) {
     watch_suspend(lease.shared.process);
     let lease = lease.clone();
-    let runtime = lease.shared.runtime.clone();
-    runtime.spawn(async move {
+    lease.shared.process.spawn(async move {
         keep(&lease, deadline).await;
         lease.tidy();
-        lease.call_back();
+        lease.call_back().await;
     });
 }
 

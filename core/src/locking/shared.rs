@@ -65,7 +65,7 @@ impl Guest for Shared {
         }
         for lease in leases {
             let lease = ManuallyDrop::new(lease);
-            now.spawn(async move { lease.call_back() });
+            now.spawn(async move { lease.call_back().await });
         }
     }
 }
@@ -123,7 +123,7 @@ impl Shared {
     pub(crate) fn keep_abandoned(&self, lease: &Arc<Hold>) {
         self.abandoned().push(lease.clone());
         let (lease, left) = (lease.clone(), lease.deadline().since(self.clock.now()));
-        self.runtime.spawn(async move {
+        self.process.spawn(async move {
             tokio::time::sleep(left).await;
             lease.shared.abandoned().retain(|other| !Arc::ptr_eq(other, &lease));
         });
@@ -196,7 +196,7 @@ impl Drop for Shared {
     fn drop(&mut self) {
         // In a forked child nothing of the parent's may be touched; there it is never dropped, only leaked.
         for link in &self.links {
-            self.runtime.spawn(link.unregister());
+            self.process.spawn(link.unregister());
             link.close();
         }
     }

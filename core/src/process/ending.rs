@@ -4,8 +4,9 @@
 //! before that is sent. So `exit` waits for it, for a short time, when it has called all destructors, those of globals too. A process that
 //! is killed, or ends by `_exit`, leaves its locks to their TTL; for the signals that ask it to end see [`crate::process::system::signals`].
 
-use crate::process::driver::block_on;
+use crate::process::blocked::block_on;
 use crate::process::runtime::{self, Process};
+use crate::process::tasks;
 use futures_util::future::{BoxFuture, join, join_all};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
@@ -38,7 +39,7 @@ pub fn close_all(budget: Duration) {
 
 /// Runs `work` on the runtime, for so long at most; not from the runtime itself, where nothing may block.
 pub(crate) fn within(budget: Duration, work: impl Future<Output = ()> + Send + 'static) {
-    if !runtime::is_this_thread() {
+    if !tasks::inside() {
         let _ = block_on(runtime::run(Box::pin(async move {
             let _ = tokio::time::timeout(budget, work).await;
             Ok(())

@@ -8,6 +8,8 @@
 //! Where this process itself stood still (it was frozen, or had no processor), answers lie unread: that is no silence of the server. So
 //! of a tick that comes late only a part counts.
 
+use crate::process::listener::Listener;
+use crate::process::runtime::Process;
 use std::future::Future;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -49,23 +51,22 @@ impl Default for Limits {
     }
 }
 
-impl Limits {
+impl Process {
     /// Runs `work` until `deadline`; `None` if it takes longer.
     pub(crate) async fn until<T>(&'static self, deadline: Instant, work: impl Future<Output = T>) -> Option<T> {
-        let _counted = Counted::new(&self.calls);
+        let limits = &self.limits;
+        let _counted = Counted::new(&limits.calls);
         // The first tick may have begun before.
         let patience = (deadline.saturating_duration_since(Instant::now()).saturating_sub(TICK)).as_micros() as u64;
-        let due = self.attentive.load(Ordering::SeqCst) + patience;
-        if !self.awake.swap(true, Ordering::SeqCst) {
-            tokio::spawn(self.run());
-        }
+        let due = limits.attentive.load(Ordering::SeqCst) + patience;
+        self.wake_ticker();
         let mut work = pin!(work);
         loop {
             tokio::select! {
                 biased;
                 done = &mut work => return Some(done),
-                () = self.tick(due) => {
-                    if Instant::now() >= deadline && self.attentive.load(Ordering::SeqCst) >= due {
+                () = limits.tick(due) => {
+                    if Instant::now() >= deadline && limits.attentive.load(Ordering::SeqCst) >= due {
                         return None;
                     }
                 }
@@ -73,6 +74,14 @@ impl Limits {
         }
     }
 
+    pub(crate) fn wake_ticker(&'static self) {
+        if !self.limits.awake.swap(true, Ordering::SeqCst) {
+            self.spawn(self.limits.run(&self.listener));
+        }
+    }
+}
+
+impl Limits {
     /// The next tick from `due` on, by the time of `attentive`; or an earlier one.
     async fn tick(&self, due: u64) {
         loop {
@@ -85,11 +94,12 @@ impl Limits {
         }
     }
 
-    async fn run(&self) {
+    async fn run(&self, listener: &Listener) {
         let mut idle = 0;
-        while idle < REST_AFTER {
+        while idle < REST_AFTER || listener.is_lent() {
             let began = Instant::now();
             sleep(TICK).await;
+            listener.tick();
             let passed = began.elapsed().min(LATE_TICK).as_micros() as u64;
             let before = self.attentive.fetch_add(passed, Ordering::SeqCst);
             idle = if self.calls.load(Ordering::SeqCst) == 0 { idle + 1 } else { 0 };
@@ -99,8 +109,8 @@ impl Limits {
         }
         self.awake.store(false, Ordering::SeqCst);
         // A call that came in just now has seen it awake: one of the two sees the other, as all four are ordered.
-        if self.calls.load(Ordering::SeqCst) > 0 && !self.awake.swap(true, Ordering::SeqCst) {
-            Box::pin(self.run()).await;
+        if (self.calls.load(Ordering::SeqCst) > 0 || listener.is_lent()) && !self.awake.swap(true, Ordering::SeqCst) {
+            Box::pin(self.run(listener)).await;
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The one tokio runtime of the process, and what else belongs to the process rather than to a client.
 //!
-//! Everything runs on it, whatever runtime (or none) the caller has: so a lease is renewed while its holder blocks an
+//! Its thread is there, whatever runtime (or none) the caller has: so a lease is renewed while its holder blocks an
 //! event loop, holds the GIL or burns CPU. It is made at first use. In a forked child its threads do not exist, so the
 //! slot remembers the process id: a child makes its own, and the parent's is leaked, never dropped, since dropping it
 //! would join threads that are not there. No mutex stands in the way that another thread could hold at the fork.
@@ -11,23 +11,21 @@
 #![allow(unsafe_code)]
 
 use crate::error::{Error, ErrorKind, Outcome, Result};
-use crate::process::driver::Driver;
+use crate::process::blocked;
 use crate::process::ending::Guest;
+use crate::process::event_loop::{self, Runtimes};
 use crate::process::here::{self, Descriptors};
 use crate::process::limit::Limits;
+use crate::process::listener::Listener;
 use crate::process::pending::Pending;
 use crate::process::system::{self, block_signals, signals};
-use std::cell::{Cell, RefCell};
-use std::future::{Future, poll_fn};
-use std::pin::{Pin, pin};
+use crate::process::tasks::{self, Task, Tasks};
+use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicPtr, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
-use std::task::{Context, Poll, Wake, Waker};
-use std::thread::Thread;
-use std::time::Duration;
-use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
-use tokio::sync::{Notify, oneshot};
-use tokio::task::JoinHandle;
+use std::task::{Context, Poll};
+use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::sync::Notify;
 
 /// What belongs to one process, as long as its descriptors are open.
 pub(crate) struct Process {
@@ -37,7 +35,9 @@ pub(crate) struct Process {
     /// Whether its thread runs, which the system may not give at first.
     running: AtomicBool,
     starting: Mutex<()>,
-    pub driver: Driver,
+    pub tasks: Tasks,
+    pub listener: Listener,
+    runtimes: Runtimes,
     /// The limits of the calls under way.
     pub limits: Limits,
     /// Tells leases that the machine has been asleep.
@@ -52,17 +52,6 @@ pub(crate) struct Process {
 }
 
 static PROCESS: AtomicPtr<Process> = AtomicPtr::new(std::ptr::null_mut());
-
-thread_local! {
-    static OURS: Cell<bool> = const { Cell::new(false) };
-    /// Wakes what this thread drives a runtime for.
-    static DRIVING: RefCell<Option<Waker>> = const { RefCell::new(None) };
-}
-
-/// Whether this thread belongs to the runtime.
-pub(crate) fn is_this_thread() -> bool {
-    OURS.get()
-}
 
 /// The state of this process, made now if need be.
 ///
@@ -80,13 +69,17 @@ pub(crate) fn process() -> Result<&'static Process> {
     let descriptors = Descriptors::new().map_err(|e| lacking(&e))?;
     let descriptors = Arc::new(descriptors);
     let asked = signals::Asked::new()?;
+    let listener = Listener::new().map_err(|e| lacking(&e))?;
+    let runtime = build(&descriptors)?;
     let made = Box::new(Process {
         pid: here::pid(),
-        runtime: build(&descriptors)?,
+        tasks: Tasks::new(runtime.handle().clone()),
+        runtime,
         descriptors,
         running: AtomicBool::new(false),
         starting: Mutex::default(),
-        driver: Driver::default(),
+        listener,
+        runtimes: Runtimes::default(),
         limits: Limits::default(),
         resumed: Notify::new(),
         watching_suspend: AtomicBool::new(false),
@@ -151,16 +144,11 @@ impl Process {
         self.runtime.handle()
     }
 
-    /// Whether one thread at a time drives the runtime, so that a caller may be it.
-    pub(crate) fn single(&self) -> bool {
-        self.handle().runtime_flavor() == RuntimeFlavor::CurrentThread
-    }
-
     /// Whether this is its process, and the program has not closed its descriptors. If not, nothing that belongs to it may be
     /// touched: not used, not dropped, not closed.
     pub(crate) fn lasts(&self) -> bool {
-        // The runtime's own threads look when they wake.
-        let open = || if is_this_thread() { !self.descriptors.known_closed() } else { self.descriptors.open() };
+        // Whoever runs tasks has looked before.
+        let open = || if tasks::inside() { !self.descriptors.known_closed() } else { self.descriptors.open() };
         self.pid == here::pid() && open()
     }
 
@@ -169,43 +157,19 @@ impl Process {
         self.pid == here::pid() && !self.lasts()
     }
 
-    /// What the runtime's own thread does with it. Does not return when the process does not [last](Process::lasts).
-    pub(crate) fn block_on<F: Future>(&self, future: F) -> F::Output {
-        leave_if_closed(&self.descriptors);
-        self.runtime.block_on(future)
+    /// As [`Process::lasts`], but a look of the last millisecond will do: in the middle of a call.
+    pub(crate) fn lasted_lately(&self) -> bool {
+        self.pid == here::pid() && self.descriptors.lately_open()
     }
 
-    /// Drives the runtime on a caller's thread until `future` ends, or the process does not [last](Process::lasts): `None`.
-    pub(crate) fn drive<F: Future>(&self, future: F) -> Option<F::Output> {
-        let mut future = pin!(future);
-        self.runtime.block_on(poll_fn(|cx| {
-            if self.descriptors.known_closed() {
-                return Poll::Ready(None);
-            }
-            DRIVING.with_borrow_mut(|waker| match waker {
-                Some(waker) => waker.clone_from(cx.waker()),
-                None => *waker = Some(cx.waker().clone()),
-            });
-            future.as_mut().poll(cx).map(Some)
-        }))
+    /// Runs `work` in the background to its end, from any thread.
+    pub(crate) fn spawn<T: Send + 'static>(&'static self, work: impl Future<Output = T> + Send + 'static) {
+        self.tasks.start(work).detach();
     }
 
-    /// Limits `work` by the runtime's clock, from any thread.
-    pub(crate) fn timeout<F: Future>(&self, limit: Duration, work: F) -> tokio::time::Timeout<F> {
-        let _context = self.handle().enter();
-        tokio::time::timeout(limit, work)
-    }
-
-    /// As a task, from any thread.
-    pub(crate) fn spawn<T: Send + 'static>(
-        &'static self,
-        work: impl Future<Output = T> + Send + 'static,
-    ) -> JoinHandle<T> {
-        let other = self.driver.other();
-        self.handle().spawn(async move {
-            let _other = other;
-            work.await
-        })
+    /// Runs the tasks whose sockets have news.
+    pub(crate) fn hear(&self) {
+        self.tasks.run_after(|| self.listener.sockets.hear());
     }
 
     /// This, once its thread runs.
@@ -213,14 +177,23 @@ impl Process {
         if !self.running.load(Ordering::Acquire) {
             let _one = self.starting.lock().unwrap_or_else(PoisonError::into_inner);
             if !self.running.load(Ordering::Acquire) {
-                if self.single() {
-                    thread(|| as_ours(|| self.driver.run(self))).map_err(|e| lacking(&e))?;
+                let hearing = self.listener.own(self).map_err(|e| lacking(&e))?;
+                if self.tasks.in_turns() {
+                    thread(|| self.serve()).map_err(|e| lacking(&e))?;
                 }
+                self.handle().spawn(hearing);
                 self.asked.listen(self);
                 self.running.store(true, Ordering::Release);
             }
         }
         Ok(self)
+    }
+
+    /// What the runtime's own thread does, for ever.
+    fn serve(&self) {
+        tasks::own_this_thread();
+        leave_if_closed(&self.descriptors);
+        self.runtime.block_on(self.tasks.run_what_is_left());
     }
 }
 
@@ -239,18 +212,6 @@ pub(crate) fn lacking(error: &std::io::Error) -> Error {
     Error::new(ErrorKind::Unavailable, message).with_outcome(Outcome::NotApplied)
 }
 
-/// Runs `work` with this thread counted as one of the runtime's.
-pub(crate) fn as_ours<T>(work: impl FnOnce() -> T) -> T {
-    struct Reset(bool);
-    impl Drop for Reset {
-        fn drop(&mut self) {
-            OURS.set(self.0);
-        }
-    }
-    let _reset = Reset(OURS.replace(true));
-    work()
-}
-
 fn build(descriptors: &Arc<Descriptors>) -> Result<Runtime> {
     let threads = match std::env::var("QUORLOCK_WORKER_THREADS") {
         Err(_) => 1,
@@ -265,7 +226,7 @@ fn build(descriptors: &Arc<Descriptors>) -> Result<Runtime> {
         .thread_name("quorlock")
         .enable_all()
         .on_thread_start(|| {
-            OURS.set(true);
+            tasks::own_this_thread();
             block_signals();
         })
         .on_thread_park(move || leave_if_closed(&before))
@@ -274,48 +235,26 @@ fn build(descriptors: &Arc<Descriptors>) -> Result<Runtime> {
         .map_err(|e| lacking(&e))
 }
 
-/// Runs on a thread that drives the runtime, before and after it sleeps: keeps it from going on with closed descriptors.
+/// Runs on the runtime's own threads, before and after they sleep: with closed descriptors they have nothing left to do.
 fn leave_if_closed(descriptors: &Descriptors) {
-    DRIVING.with_borrow(|caller| match caller {
-        // A caller has looked when it came, and has no time to lose. What it drives for has its turn before any task, and ends.
-        Some(caller) => {
-            if !descriptors.lately_open() {
-                caller.wake_by_ref();
-            }
-        }
-        // The runtime's own threads have nothing left to do.
-        None => {
-            while !descriptors.open() {
-                std::thread::park();
-            }
-        }
-    });
+    while !descriptors.open() {
+        std::thread::park();
+    }
 }
 
 /// What runs on the runtime. Boxed where it is made: such a future has kilobytes, and would be copied at every step on
 /// its way into a task.
 pub(crate) type Work<T> = Pin<Box<dyn Future<Output = Result<T>> + Send>>;
 
-/// Runs `work` on the runtime. Dropping the returned future drops `work` there.
+/// Runs `work` as a task. Dropping the returned future drops `work` there, or its result: a lease undoes itself.
 pub(crate) async fn run<T: Send + 'static>(work: Work<T>) -> Result<T> {
-    let process = process()?;
-    if is_this_thread() {
-        return While::lasts(process, work).await?;
+    if tasks::inside() {
+        return work.await;
     }
-    let (mut tx, rx) = oneshot::channel();
-    process.spawn(async move {
-        let result = tokio::select! {
-            biased;
-            result = work => result,
-            () = tx.closed() => return,
-        };
-        // A result that nobody receives is dropped here, or in the channel: a lease undoes itself.
-        let _ = tx.send(result);
-    });
-    While::lasts(process, rx).await?.unwrap_or_else(|_| Err(panicked()))
+    Awaited::begin(process()?, work, false).await
 }
 
-/// Runs `work` on the runtime to its end, whether or not anybody awaits the returned future.
+/// Runs `work` as a task to its end, whether or not anybody awaits the returned future.
 pub(crate) async fn run_to_end<T: Send + 'static>(work: Work<T>) -> Result<T> {
     let process = process()?;
     let begun = process.pending.begin();
@@ -323,41 +262,51 @@ pub(crate) async fn run_to_end<T: Send + 'static>(work: Work<T>) -> Result<T> {
         let _begun = begun;
         work.await
     };
-    While::lasts(process, process.spawn(work)).await?.unwrap_or_else(|_| Err(panicked()))
+    Awaited::begin(process, work, true).await
 }
 
-/// Something of a process's runtime that is awaited: left alone, with an error, when the process does not last.
-struct While<F> {
+/// A task that is awaited: left alone, with an error, when the process does not last.
+struct Awaited<T> {
     process: &'static Process,
-    work: Option<F>,
+    task: Option<Task<Result<T>>>,
+    to_end: bool,
 }
 
-impl<F> While<F> {
-    fn lasts(process: &'static Process, work: F) -> While<F> {
-        While { process, work: Some(work) }
+impl<T: Send + 'static> Awaited<T> {
+    fn begin(process: &'static Process, work: impl Future<Output = Result<T>> + Send + 'static, to_end: bool) -> Self {
+        let task = if tasks::inside() {
+            process.tasks.start(work)
+        } else {
+            let on = if blocked::is_this_thread() { None } else { process.runtimes.current() };
+            event_loop::begin(process, on.as_deref(), work)
+        };
+        Awaited { process, task: Some(task), to_end }
     }
 }
 
-impl<F: Future + Unpin> Future for While<F> {
-    type Output = Result<F::Output>;
+impl<T> Future for Awaited<T> {
+    type Output = Result<T>;
 
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let lasts = self.process.lasts();
-        match &mut self.work {
-            Some(work) if lasts => {
-                let done = std::task::ready!(Pin::new(work).poll(cx));
-                self.work = None;
-                Poll::Ready(Ok(done))
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<T>> {
+        // To look at a task touches no descriptor.
+        let lasts = self.process.lasted_lately();
+        match &mut self.task {
+            Some(task) if lasts => {
+                let done = std::task::ready!(Pin::new(task).poll(cx));
+                self.task = None;
+                Poll::Ready(done.unwrap_or_else(|| Err(panicked())))
             }
             _ => Poll::Ready(Err(cut_off().with_outcome(Outcome::Unknown))),
         }
     }
 }
 
-impl<F> Drop for While<F> {
+impl<T> Drop for Awaited<T> {
     fn drop(&mut self) {
-        if self.work.is_some() && !self.process.lasts() {
-            std::mem::forget(self.work.take());
+        match self.task.take() {
+            Some(task) if !self.process.lasts() => std::mem::forget(task),
+            Some(task) if self.to_end => task.detach(),
+            _ => {}
         }
     }
 }
@@ -369,37 +318,6 @@ pub(crate) fn cut_off() -> Error {
 
 fn panicked() -> Error {
     Error::new(ErrorKind::Internal, "a task of quorlock's runtime panicked")
-}
-
-/// After this time a thread that waits asks again whether there is anything to wait for: nothing wakes it when the program has
-/// closed all descriptors.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
-
-/// Blocks this thread until `future` ends, without driving the runtime.
-///
-/// By parking the thread, one system call to sleep and one to wake: a mutex with a condition variable needs four.
-pub(crate) fn park_on<F: Future>(future: F) -> F::Output {
-    struct Unpark(Thread);
-
-    impl Wake for Unpark {
-        fn wake(self: Arc<Self>) {
-            self.0.unpark();
-        }
-
-        fn wake_by_ref(self: &Arc<Self>) {
-            self.0.unpark();
-        }
-    }
-
-    let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
-    let mut future = pin!(future);
-    loop {
-        // A wake-up that comes between the poll and the park makes the park return at once.
-        if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
-            return output;
-        }
-        std::thread::park_timeout(LOOK_AGAIN);
-    }
 }
 
 /// What a [`PerProcess`] may hold.
@@ -451,6 +369,7 @@ impl<T: Lasting> Drop for PerProcess<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tokio::sync::oneshot;
 
     impl Lasting for i32 {
         fn lasts(&self) -> bool {

@@ -8,8 +8,11 @@
 //! | what is held is given back at the end of the process | yes, but for what destructors of globals let go | of a program in Rust |
 //! | the same when a signal ends it | yes | no: nobody can tell whether the program handles it |
 //! | a forked child, and a program that closes all descriptors | as on Linux | there are none |
+//! | a caller hears its answers itself | no: the runtime's own thread does, and wakes it | the same |
 //! | unix sockets | yes | no |
 
+#[cfg(target_os = "linux")]
+mod epoll;
 #[cfg(target_os = "linux")]
 mod linux;
 #[cfg(target_os = "macos")]
@@ -23,8 +26,6 @@ mod unix;
 #[cfg(windows)]
 mod windows;
 
-#[cfg(target_os = "linux")]
-pub(crate) use linux::*;
 #[cfg(target_os = "macos")]
 pub(crate) use macos::*;
 #[cfg(not(target_os = "linux"))]
@@ -33,6 +34,8 @@ pub(crate) use portable::*;
 pub(crate) use unix::*;
 #[cfg(windows)]
 pub(crate) use windows::*;
+#[cfg(target_os = "linux")]
+pub(crate) use {epoll::*, linux::*};
 
 /// What has ended a thread's [sleep](Sleeper::sleep).
 pub(crate) enum Slept {

@@ -112,7 +112,7 @@ impl Ballot {
     /// Lets those that have not answered yet go on in the background.
     pub(crate) fn go_on(self, base: &Base) {
         if let Some(rest) = self.rest() {
-            base.runtime.spawn(rest);
+            base.process.spawn(rest);
         }
     }
 

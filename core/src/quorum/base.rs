@@ -24,7 +24,6 @@ pub(crate) struct Base {
     /// Names this client instance: in tokens, in its wake-up channel and in its registration.
     pub uuid: uuid::Uuid,
     pub process: &'static Process,
-    pub runtime: tokio::runtime::Handle,
     pub interrupts: Arc<Interrupts>,
     pub stage: watch::Sender<Stage>,
     /// Which commands of some servers this one does not have.

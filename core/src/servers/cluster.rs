@@ -18,6 +18,7 @@ use crate::options::ClientSettings;
 use crate::process::clock::Moment;
 use crate::process::pending::Pending;
 use crate::process::runtime::Process;
+use crate::process::tasks::Task;
 use crate::servers::address::{Address, Place};
 use crate::servers::answer::{Failure, Redirect, Reply};
 use crate::servers::channels::Listening;
@@ -38,7 +39,6 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, Weak};
 use std::time::Duration;
 use table::{Shard, Table};
 use tokio::sync::{Notify, watch};
-use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep};
 
 /// How often a call is sent at most before it rests.
@@ -68,7 +68,7 @@ struct Inner {
     /// The table is wrong, or a node does not answer.
     stale: Notify,
     /// Keeps the table, once this is known to be a cluster.
-    reader: Mutex<Option<AbortHandle>>,
+    reader: Mutex<Option<Task<()>>>,
     /// How often the table was read: each time another node is asked first.
     readings: AtomicUsize,
     closed: AtomicBool,
@@ -167,7 +167,7 @@ impl Link for Cluster {
         }
         let delivery = node.server.deliver(call.clone(), keep);
         let (inner, begun) = (self.0.clone(), (self.0.settling.begin(), self.0.process.pending.begin()));
-        self.0.process.handle().spawn(async move {
+        self.0.process.spawn(async move {
             let _begun = begun;
             inner.deliver(call, node, delivery, keep).await;
         });
@@ -235,9 +235,7 @@ impl Link for Cluster {
 
     fn close(&self) {
         self.0.closed.store(true, Ordering::Release);
-        if let Some(reader) = &*self.0.reader() {
-            reader.abort();
-        }
+        *self.0.reader() = None;
         self.0.nodes().iter().for_each(|node| node.server.close());
     }
 }
@@ -253,7 +251,7 @@ impl Inner {
         self.table.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn reader(&self) -> std::sync::MutexGuard<'_, Option<AbortHandle>> {
+    fn reader(&self) -> std::sync::MutexGuard<'_, Option<Task<()>>> {
         self.reader.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -388,7 +386,7 @@ impl Inner {
             && !self.closed.load(Ordering::Acquire)
             && let Some(me) = self.me.upgrade()
         {
-            *reader = Some(self.process.handle().spawn(me.keep_table()).abort_handle());
+            *reader = Some(self.process.tasks.start(me.keep_table()));
         }
         self.stale.notify_one();
     }

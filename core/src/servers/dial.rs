@@ -1,5 +1,6 @@
 //! Making a connection: the way there, TLS and the handshake, each with a limit of its own.
 
+use crate::process::runtime::Process;
 use crate::process::system;
 use crate::servers::address::{Address, Place};
 use crate::servers::answer::{Failure, classify, full, refuses};
@@ -57,6 +58,7 @@ pub(crate) type OnMessage = Arc<dyn Fn(&[u8], &[u8]) + Send + Sync>;
 pub(crate) struct Route {
     pub address: Address,
     pub name: Name,
+    pub process: &'static Process,
     pub on_message: OnMessage,
     /// The name that its certificate must be for, if that is not the host's.
     pub certified: Option<String>,
@@ -97,6 +99,7 @@ impl Route {
         Route {
             address,
             name: Name::default(),
+            process: self.process,
             on_message: self.on_message.clone(),
             certified: None,
             #[cfg(feature = "_tls")]
@@ -191,9 +194,11 @@ impl Route {
         with_password: bool,
         at: &mut Option<SocketAddr>,
     ) -> Result<Dialled, Refusal> {
+        let sockets = &self.process.listener.sockets;
         let (host, port) = match &self.address.place {
             Place::Unix(path) => {
-                let stream = system::connect(path).await.map_err(|error| tcp::unreached(&error))?;
+                let stream = system::connect(path).await.and_then(|stream| sockets.unix(stream));
+                let stream = stream.map_err(|error| tcp::unreached(&error))?;
                 return within_limit(self.enter(protocol, with_password, stream)).await;
             }
             Place::Tcp { host, port, .. } => (host, *port),
@@ -207,6 +212,7 @@ impl Route {
         };
         let stream = tcp::connect(&addresses).await?;
         *at = stream.peer_addr().ok();
+        let stream = sockets.tcp(stream).map_err(|error| tcp::unreached(&error))?;
         #[cfg(feature = "_tls")]
         if let Some(tls) = &self.tls {
             let entry = async {
@@ -329,9 +335,9 @@ async fn within_limit(entry: impl Future<Output = Result<Dialled, Refusal>>) -> 
 async fn encrypt(
     tls: &tokio_rustls::TlsConnector,
     host: &str,
-    stream: tokio::net::TcpStream,
+    stream: system::Socket,
     at: Option<SocketAddr>,
-) -> Result<tokio_rustls::client::TlsStream<tokio::net::TcpStream>, Failure> {
+) -> Result<tokio_rustls::client::TlsStream<system::Socket>, Failure> {
     let name = rustls::pki_types::ServerName::try_from(host.to_owned());
     let name = name.map_err(|error| Failure::not_sent(error.to_string()))?;
     let speaks_plainly = async {
@@ -403,6 +409,7 @@ mod tests {
         Route {
             address,
             name,
+            process: crate::process::runtime::process().unwrap(),
             on_message: Arc::new(|_, _| ()),
             certified: None,
             #[cfg(feature = "_tls")]

@@ -1,7 +1,9 @@
 //! Connections that one caller has for itself: what a WATCH covers must not be mixed with the commands of others, whose
 //! EXEC would end it.
 
-use crate::process::limit::{Limits, travel};
+use crate::process::limit::travel;
+use crate::process::runtime::Process;
+use crate::process::tasks::Task;
 use crate::servers::answer::{Failure, classify};
 use crate::servers::patience::REST;
 use futures_util::future::BoxFuture;
@@ -12,7 +14,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
-use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 /// Connections in use at once; who wants more waits.
@@ -37,20 +38,14 @@ pub(crate) struct Pool {
 
 struct Socket {
     connection: MultiplexedConnection,
-    driving: AbortHandle,
-}
-
-impl Drop for Socket {
-    fn drop(&mut self) {
-        self.driving.abort();
-    }
+    driving: Task<()>,
 }
 
 /// One connection for one caller. Dropping it closes it, which also ends its WATCH; see [`Exclusive::give_back`].
 pub(crate) struct Exclusive {
     socket: Socket,
     pool: Arc<Pool>,
-    limits: &'static Limits,
+    process: &'static Process,
     limit: Duration,
     _permit: OwnedSemaphorePermit,
 }
@@ -102,7 +97,7 @@ impl Pool {
     /// Takes the one that was used last; or, `anew`, one that `dial` makes. If all are in use it waits for `patience`.
     pub(crate) async fn take(
         self: &Arc<Pool>,
-        limits: &'static Limits,
+        process: &'static Process,
         limit: Duration,
         patience: Duration,
         anew: bool,
@@ -122,15 +117,15 @@ impl Pool {
         };
         let make = async {
             let (connection, driver) = dial.await?;
-            Ok(Socket { connection, driving: tokio::spawn(driver).abort_handle() })
+            Ok(Socket { connection, driving: process.tasks.start(driver) })
         };
-        let exclusive = |socket| Exclusive { socket, pool: self.clone(), limits, limit, _permit: permit };
+        let exclusive = |socket| Exclusive { socket, pool: self.clone(), process, limit, _permit: permit };
         let mut made = match used {
             Some((socket, since)) => {
                 let mut known = exclusive(socket);
                 // Somebody on the way may have forgotten it, and told nobody.
                 if since.elapsed() < REST
-                    || limits.until(Instant::now() + limit / 2, known.prove()).await.is_some_and(|proof| proof.is_ok())
+                    || process.until(Instant::now() + limit / 2, known.prove()).await.is_some_and(|proof| proof.is_ok())
                 {
                     return Ok(known);
                 }
@@ -150,7 +145,7 @@ impl Exclusive {
     pub(crate) async fn run(&mut self, command: &Cmd) -> Result<Value, Failure> {
         self.alive()?;
         let answer = self.socket.connection.send_packed_command(command);
-        match self.limits.until(Instant::now() + self.limit, answer).await {
+        match self.process.until(Instant::now() + self.limit, answer).await {
             None => Err(Failure::silent(self.limit)),
             Some(Ok(Value::ServerError(error))) => Err(classify(&error.into())),
             Some(Ok(value)) => Ok(value),
@@ -165,7 +160,7 @@ impl Exclusive {
         let bytes = words.map(|word| if let Arg::Simple(bytes) = word { bytes.len() } else { 0 }).sum();
         let limit = self.limit + travel(bytes);
         let answer = self.socket.connection.send_packed_commands(commands, 0, commands.len());
-        match self.limits.until(Instant::now() + limit, answer).await {
+        match self.process.until(Instant::now() + limit, answer).await {
             None => Err(Failure::silent(limit)),
             Some(Ok(values)) => {
                 if values.iter().any(|value| matches!(value, Value::ServerError(e) if e.code() == "READONLY")) {
@@ -224,13 +219,13 @@ impl Exclusive {
 
     /// Keeps the connection, which is in no transaction and watches nothing, for the next caller.
     pub(crate) fn give_back(self) {
-        let Exclusive { socket, pool, .. } = self;
+        let Exclusive { socket, pool, process, .. } = self;
         if pool.permits.is_closed() || socket.driving.is_finished() {
             return;
         }
         pool.idle().push((socket, Instant::now()));
         if !pool.swept.swap(true, Ordering::Relaxed) {
-            tokio::spawn(Pool::sweep(Arc::downgrade(&pool)));
+            process.spawn(Pool::sweep(Arc::downgrade(&pool)));
         }
     }
 

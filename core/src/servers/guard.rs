@@ -143,7 +143,7 @@ impl Guard {
                     let place = route.address.place.named(&to.host, to.port);
                     let (keeper, driver) = route.to(Address { place, ..route.address.clone() }).dial_apart().await?;
                     // It ends when the connection is dropped.
-                    tokio::spawn(driver);
+                    route.process.spawn(driver);
                     info.whole_for(&keeper, &self.prefix).await?
                 }
                 known => known?,

@@ -226,7 +226,7 @@ impl Sentinel {
         }
         let (connection, driver) = self.route.dial_sentinel().await?;
         // It ends when the connection is dropped.
-        tokio::spawn(driver);
+        self.route.process.spawn(driver);
         let connection = self.connection.insert(connection);
         let answer = read(connection.send_packed_command(&question).await);
         self.understood(answer)

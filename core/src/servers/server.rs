@@ -68,7 +68,7 @@ struct Inner {
     settling: Pending,
     /// Calls that may be under way at once. The rest wait here, where no limit runs: otherwise a burst of calls would
     /// make a healthy server look silent, and then fail, and come again, all together.
-    gate: Arc<Semaphore>,
+    gate: Semaphore,
     channels: Arc<Channels>,
     registration: Arc<Registration>,
     exclusive: Arc<Pool>,
@@ -150,7 +150,7 @@ impl Server {
             strayed: AtomicBool::new(false),
             started: AtomicBool::new(false),
             settling: Pending::default(),
-            gate: Arc::new(Semaphore::new(GATE)),
+            gate: Semaphore::new(GATE),
             channels: Arc::default(),
             registration,
             exclusive: Arc::new(Pool::new(astray)),
@@ -313,7 +313,7 @@ impl Inner {
     fn start(self: &Arc<Inner>) {
         if !self.started.swap(true, Ordering::Relaxed) {
             let inner = self.clone();
-            self.process.handle().spawn(async move { inner.keep_connected().await });
+            self.process.spawn(async move { inner.keep_connected().await });
         }
     }
 
@@ -481,7 +481,7 @@ impl Inner {
         let mut both = Pipeline::with_capacity(2);
         both.add_command(redis::cmd("ASKING")).add_command(call.full());
         let answer = up.connection.send_packed_commands(&both, 0, 2);
-        let Some(answer) = self.process.limits.until(Instant::now() + limit, answer).await else {
+        let Some(answer) = self.process.until(Instant::now() + limit, answer).await else {
             return Err(self.patience.silent(limit));
         };
         match read(answer.map(|mut values| values.pop().unwrap_or(Value::Nil))) {
@@ -509,14 +509,14 @@ impl Inner {
         let rested = up.rested(&self.patience);
         let mut answer = pin!(up.connection.send_packed_command(command));
         if rested {
-            if let Some(answer) = self.process.limits.until(began + self.patience.doubt(), answer.as_mut()).await {
+            if let Some(answer) = self.process.until(began + self.patience.doubt(), answer.as_mut()).await {
                 return Some(answer);
             }
             up.doubted.store(true, Ordering::Relaxed);
             self.probe.notify_one();
         }
         loop {
-            if let Some(answer) = self.process.limits.until(deadline, answer.as_mut()).await {
+            if let Some(answer) = self.process.until(deadline, answer.as_mut()).await {
                 return Some(answer);
             }
             let now = answers.load(Ordering::Relaxed);
@@ -536,7 +536,7 @@ impl Inner {
             let made = timeout(limit, self.route.dial_apart()).await;
             made.unwrap_or_else(|_| Err(Failure::not_sent(format!("no connection within {} ms", limit.as_millis()))))
         };
-        self.exclusive.take(&self.process.limits, self.patience.call(), patience, anew, dial).await
+        self.exclusive.take(self.process, self.patience.call(), patience, anew, dial).await
     }
 
     async fn ping(&self, limit: Duration) -> Result<Pong, Failure> {

@@ -13,6 +13,7 @@ use crate::locking::lease::Lease;
 use crate::locking::shared::Shared;
 use crate::options::{LockOptions, LockSettings, Wait};
 use crate::process::interrupt::Since;
+use crate::process::tasks;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes;
 use crate::servers::script::{Call, TAKE_ALL};
@@ -109,7 +110,7 @@ async fn take_free(shared: &Arc<Shared>, locks: &[(String, Keys)], settings: &Lo
     let Some(Some(Ok(reply))) = ballot.answers.pop() else {
         // What may have been taken is given up before it is asked for again, which must not meet it.
         drop(taking);
-        tokio::task::yield_now().await;
+        tasks::yield_now().await;
         return Ok(None);
     };
     // Whatever else was said, nothing was taken; the first sending may have taken all, and the second found it so.

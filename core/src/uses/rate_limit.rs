@@ -506,7 +506,7 @@ impl Drop for Reserved {
             } else if ends.len() == 1 {
                 ends[0] = shared.reserved.move_up(key, &self.spot);
             }
-            self.shared.runtime.spawn(async move {
+            self.shared.process.spawn(async move {
                 let _counted = shared.acquiring();
                 // Where it is not known where they stood they are not the last.
                 let place = |i: usize| ends[i].max(1);

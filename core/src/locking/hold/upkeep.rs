@@ -10,6 +10,7 @@ use crate::locking::acquire::{release_call, settle};
 use crate::locking::export::Export;
 use crate::locking::handover::claim_call;
 use crate::locking::round::raise_call;
+use crate::process::tasks;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::{self, Verdict};
 use crate::servers::answer::Reply;
@@ -80,7 +81,7 @@ impl Hold {
         self.changed.notify_one();
         // Servers that have lost the lock get it back behind the caller's back, unless the lease ends first.
         let hold = self.clone();
-        self.shared.runtime.spawn(async move {
+        self.shared.process.spawn(async move {
             hold.until_ended(repair).await;
             drop(sending);
         });
@@ -100,7 +101,7 @@ impl Hold {
     /// Claims a server that hands the lock to us when we have it already. It counts from the next extension on.
     pub(crate) fn claim_more(self: Arc<Self>, server: usize) {
         let answer = self.shared.links[server].run(Arc::new(self.claim_call()));
-        self.shared.runtime.clone().spawn(async move { self.until_ended(answer).await });
+        self.shared.process.spawn(async move { self.until_ended(answer).await });
     }
 
     /// One round of extension (ARCHITECTURE.md, "The protocol"). Gives what remains to be done for servers that lack the lock.
@@ -242,20 +243,20 @@ impl Hold {
             self.shared.forget(self.id);
         } else {
             let hold = self.clone();
-            self.shared.runtime.spawn(async move {
+            self.shared.process.spawn(async move {
                 while ballot.next().await {}
                 hold.shared.forget(hold.id);
             });
         }
         // A waiter of this process that has just been given the lock sends its claim before our caller is woken.
-        tokio::task::yield_now().await;
+        tasks::yield_now().await;
         outcome
     }
 
     /// Releases on every server in the background.
     pub(crate) fn settle_release(self: &Arc<Self>) {
         let (hold, begun) = (self.clone(), self.shared.process.pending.begin());
-        self.shared.runtime.spawn(async move {
+        self.shared.process.spawn(async move {
             let _begun = begun;
             hold.ended.notify_waiters();
             let _alone = hold.alone().await;

@@ -12,7 +12,6 @@ use std::mem::zeroed;
 use std::ptr::{from_ref, null_mut};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicPtr, AtomicU32, Ordering};
-use std::task::Wake;
 use std::time::Duration;
 
 /// Nanoseconds of a clock that runs in suspend.
@@ -103,24 +102,19 @@ fn emptied_by_fork<T>() -> Option<*mut T> {
 pub(crate) struct Sleeper(AtomicU32);
 
 impl Sleeper {
-    /// Whether it was woken since the last time.
-    pub(crate) fn woken(&self) -> bool {
-        self.0.swap(0, Ordering::Acquire) == 1
-    }
-
     pub(crate) fn sleep(&self, limit: Duration) -> Slept {
         let limit = Timespec { tv_sec: limit.as_secs() as i64, tv_nsec: i64::from(limit.subsec_nanos()) };
-        match futex::wait(&self.0, futex::Flags::PRIVATE, 0, Some(&limit)) {
+        let slept = futex::wait(&self.0, futex::Flags::PRIVATE, 0, Some(&limit));
+        self.0.swap(0, Ordering::Acquire);
+        match slept {
             Ok(()) | Err(Errno::AGAIN) => Slept::Woken,
             Err(Errno::TIMEDOUT) => Slept::Limit,
             // A signal ends a futex' wait that has a limit, whatever its handler was set up with.
             Err(_) => Slept::Signal,
         }
     }
-}
 
-impl Wake for Sleeper {
-    fn wake(self: Arc<Self>) {
+    pub(crate) fn wake(&self) {
         self.0.store(1, Ordering::Release);
         let _ = futex::wake(&self.0, futex::Flags::PRIVATE, 1);
     }
@@ -136,40 +130,6 @@ pub(super) fn wire() -> io::Result<(Arc<OwnedFd>, Arc<OwnedFd>)> {
 /// Ends a connection whose peer has not confirmed what was sent to it for so long.
 pub(crate) fn limit_silence(socket: &socket2::Socket, limit: Duration) -> io::Result<()> {
     socket.set_tcp_user_timeout(Some(limit))
-}
-
-/// Keeps a broken connection from ending a program in C, whose threads do not ignore SIGPIPE, while one of them drives
-/// the runtime. Dropping it takes back what came meanwhile.
-pub(crate) struct NoSigpipe(libc::sigset_t);
-
-impl NoSigpipe {
-    pub(crate) fn begin() -> NoSigpipe {
-        // SAFETY: the calls write only to these two sets and change the mask of this thread.
-        unsafe {
-            let (mut pipe, mut old) = (zeroed(), zeroed());
-            libc::sigemptyset(&mut pipe);
-            libc::sigaddset(&mut pipe, libc::SIGPIPE);
-            libc::pthread_sigmask(libc::SIG_BLOCK, &pipe, &mut old);
-            NoSigpipe(old)
-        }
-    }
-}
-
-impl Drop for NoSigpipe {
-    fn drop(&mut self) {
-        // SAFETY: as in `begin`; `self.0` is the mask that this thread had.
-        unsafe {
-            if libc::sigismember(&self.0, libc::SIGPIPE) == 1 {
-                return; // the program's own affair
-            }
-            let mut pipe = zeroed();
-            libc::sigemptyset(&mut pipe);
-            libc::sigaddset(&mut pipe, libc::SIGPIPE);
-            let at_once = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-            while libc::sigtimedwait(&pipe, null_mut(), &at_once) == libc::SIGPIPE {}
-            libc::pthread_sigmask(libc::SIG_SETMASK, &self.0, null_mut());
-        }
-    }
 }
 
 /// Sees to it that [`at_end`] is called: makes sure that the linker takes [`AT_END`], which nobody calls by its name.

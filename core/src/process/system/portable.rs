@@ -3,9 +3,7 @@
 use super::Slept;
 use crate::process::clock::{Clock, SystemClock};
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::Wake;
 use std::thread::{Thread, current, park_timeout};
 use std::time::Duration;
 
@@ -45,19 +43,12 @@ impl Default for Sleeper {
 }
 
 impl Sleeper {
-    /// Whether it was woken since the last time.
-    pub(crate) fn woken(&self) -> bool {
-        self.woken.swap(false, Ordering::Acquire)
-    }
-
     pub(crate) fn sleep(&self, limit: Duration) -> Slept {
         park_timeout(limit.min(LOOK));
-        if self.woken.load(Ordering::Acquire) { Slept::Woken } else { Slept::Limit }
+        if self.woken.swap(false, Ordering::Acquire) { Slept::Woken } else { Slept::Limit }
     }
-}
 
-impl Wake for Sleeper {
-    fn wake(self: Arc<Self>) {
+    pub(crate) fn wake(&self) {
         self.woken.store(true, Ordering::Release);
         self.thread.unpark();
     }
@@ -68,11 +59,52 @@ pub(crate) fn limit_silence(_: &socket2::Socket, _: Duration) -> io::Result<()> 
     Ok(())
 }
 
-/// A broken connection sends no signal: on macOS every socket is told so when it is made.
-pub(crate) struct NoSigpipe;
+/// Sockets stay with tokio, so the runtime's own thread hears them. A broken one sends no signal: on macOS each is told so when it is made.
+pub(crate) struct Sockets;
 
-impl NoSigpipe {
-    pub(crate) fn begin() -> NoSigpipe {
-        NoSigpipe
+pub(crate) type Socket = tokio::net::TcpStream;
+
+impl Sockets {
+    pub(crate) fn new() -> io::Result<Sockets> {
+        Ok(Sockets)
+    }
+
+    pub(crate) fn tcp(&self, stream: Socket) -> io::Result<Socket> {
+        Ok(stream)
+    }
+
+    pub(crate) fn unix<S>(&self, stream: S) -> io::Result<S> {
+        Ok(stream)
+    }
+
+    pub(crate) fn hear(&self) -> bool {
+        false
+    }
+
+    pub(crate) fn bell(&self) -> io::Result<Option<Bell>> {
+        Ok(None)
+    }
+}
+
+/// There is none.
+pub(crate) struct Bell(std::convert::Infallible);
+
+impl Bell {
+    pub(crate) fn switch(&self, _: bool) {}
+
+    pub(crate) fn ring(&self) {}
+
+    pub(crate) fn hush(&self) {}
+
+    pub(crate) fn sleep(&self, _: Duration) -> Slept {
+        match self.0 {}
+    }
+
+    pub(crate) fn watch(&self, _: impl Fn()) -> io::Result<std::future::Pending<()>> {
+        match self.0 {}
+    }
+
+    pub(crate) fn number(&self) -> i32 {
+        match self.0 {}
     }
 }

@@ -10,6 +10,7 @@ use crate::error::Result;
 use crate::process::ending::{self, EXIT_BUDGET};
 use crate::process::here;
 use crate::process::runtime::{self, Process};
+use crate::process::tasks;
 use libc::c_int;
 use std::cell::Cell;
 use std::mem::zeroed;
@@ -118,11 +119,11 @@ extern "C" fn on_signal(signal: c_int) {
 static GOING: AtomicBool = AtomicBool::new(false);
 
 thread_local! {
-    /// Whether this thread is inside of a call that blocks it.
+    /// Whether this thread is inside of a call of ours.
     static CALLING: Cell<bool> = const { Cell::new(false) };
 }
 
-/// What a thread does that blocks in a call of ours, as long as this lives.
+/// What a thread does that blocks in a call of ours or runs our tasks, as long as this lives.
 pub(crate) struct Calling(bool);
 
 impl Calling {
@@ -134,7 +135,7 @@ impl Calling {
 impl Drop for Calling {
     fn drop(&mut self) {
         CALLING.set(self.0);
-        if !self.0 && GOING.load(Ordering::Acquire) {
+        if !self.0 && !tasks::inside() && GOING.load(Ordering::Acquire) {
             stay();
         }
     }

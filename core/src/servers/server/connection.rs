@@ -1,21 +1,18 @@
 //! The life of a connection: one task dials, watches and dials again, until the link is closed.
 
-use super::{GATE, Inner, State, Up};
+use super::{Inner, State, Up};
+use crate::process::tasks::Task;
 use crate::servers::answer::Failure;
 use crate::servers::channels::generation;
 use crate::servers::dial::{Dialled, ENTRY};
 use crate::servers::guard::Standing;
 use crate::servers::patience::FIRST_CONTACT;
 use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
 use redis::ProtocolVersion;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 /// Pauses between dials of a server that refuses or closes: the first, and the longest in its first second. Later they are a tenth of
@@ -118,25 +115,29 @@ impl Inner {
         loop {
             let (Dialled { connection, driver, protocol, round_trip }, standing) = made;
             self.patience.measured(round_trip);
-            let mut driving = tokio::spawn(Batched::new(driver, &self.gate));
+            let mut driving = self.process.tasks.start(driver);
             let up = Up::new(connection, generation(), standing);
-            let mut serving = self.serve(&up, protocol);
+            let serving = self.serve(&up, protocol);
             let silent;
             (made, silent) = tokio::select! {
                 _ = &mut driving => {
                     self.broken(&up);
                     return true;
                 }
-                _ = closed.wait_for(|s| matches!(s, State::Closed)) => return false,
+                _ = closed.wait_for(|s| matches!(s, State::Closed)) => {
+                    driving.detach();
+                    return false;
+                }
                 replacement = self.replacement(&up) => replacement,
             };
             if silent {
-                driving.abort();
+                drop(driving);
             } else {
                 // What is under way there is still answered; then it closes by itself.
+                driving.detach();
                 self.exclusive.forget();
             }
-            serving.abort_all();
+            drop(serving);
             self.channels.forget_connection();
         }
     }
@@ -221,49 +222,28 @@ impl Inner {
 
     /// Lets calls use this connection; keeps the client registered and its channels subscribed on it until the result
     /// is dropped.
-    fn serve(self: &Arc<Inner>, up: &Up, protocol: ProtocolVersion) -> JoinSet<()> {
-        let mut tasks = JoinSet::new();
+    fn serve(self: &Arc<Inner>, up: &Up, protocol: ProtocolVersion) -> Vec<Task<()>> {
+        let mut tasks = Vec::new();
         if !self.guard.asks_first() {
             let (inner, connection) = (self.clone(), up.connection.clone());
-            tasks.spawn(async move { drop(inner.guard.meet(&connection, &inner.route, &inner.shown).await) });
+            tasks.push(
+                self.process
+                    .tasks
+                    .start(async move { drop(inner.guard.meet(&connection, &inner.route, &inner.shown).await) }),
+            );
         }
         let (inner, connection, generation) = (self.clone(), up.connection.clone(), up.generation);
         let mut registering = Box::pin(async move { inner.registration.keep(connection, &inner.shown).await });
         // Sent before any call, so that nobody holds a lock unregistered.
         if (&mut registering).now_or_never().is_none() {
-            tasks.spawn(registering);
+            tasks.push(self.process.tasks.start(registering));
         }
         self.set(State::Up(up.clone()));
         self.guard.tell();
         let (inner, connection) = (self.clone(), up.connection.clone());
-        tasks.spawn(async move { inner.channels.serve(&connection, protocol, generation).await });
+        tasks.push(
+            self.process.tasks.start(async move { inner.channels.serve(&connection, protocol, generation).await }),
+        );
         tasks
-    }
-}
-
-/// A connection's driver that lets the other tasks run first when several calls are under way, so that their commands
-/// go out in one write instead of one each: the runtime would otherwise run it right after the first of them.
-struct Batched {
-    driver: BoxFuture<'static, ()>,
-    gate: Arc<Semaphore>,
-    yielded: bool,
-}
-
-impl Batched {
-    fn new(driver: BoxFuture<'static, ()>, gate: &Arc<Semaphore>) -> Batched {
-        Batched { driver, gate: gate.clone(), yielded: false }
-    }
-}
-
-impl Future for Batched {
-    type Output = ();
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
-        self.yielded = !self.yielded && self.gate.available_permits() + 1 < GATE;
-        if self.yielded {
-            cx.waker().wake_by_ref();
-            return Poll::Pending;
-        }
-        self.driver.as_mut().poll(cx)
     }
 }

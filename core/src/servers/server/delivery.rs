@@ -21,7 +21,7 @@ impl Inner {
             return;
         }
         let (delivery, begun) = (self.begin(call, keep), (self.settling.begin(), self.process.pending.begin()));
-        self.process.handle().spawn(async move {
+        self.process.spawn(async move {
             let _begun = begun;
             delivery.await
         });
