@@ -32,6 +32,8 @@ export interface ClientOptions {
   restartGuard?: boolean | undefined
   /** How many replicas must have a lock, or its extension, before it counts: 0. With one server only. */
   confirmReplicas?: number | undefined
+  /** How long the servers remember the fence of a lock beyond its TTL, which is how far their clocks may be set back. Default 1 h; from `maxTtl` to 24 h. */
+  keepFence?: number | undefined
   /**
    * The certificates to trust instead of the system's (with `rediss://`): the path of a PEM file, or its text. An authority's, or a
    * server's own.
@@ -251,7 +253,7 @@ export interface LockInfo {
   holder: Holder | null
   /** How many stand in its queue, in all processes; those who can only poll do not. */
   waiters: number
-  /** The largest fencing token given out so far; null if there was none for a day. */
+  /** The largest fencing token given out so far; null if the servers remember none. */
   fence: number | null
 }
 

@@ -62,7 +62,7 @@
         sizeof(quorlock_client_options), QUORLOCK_DEFAULT, QUORLOCK_DEFAULT,            \
             QUORLOCK_DEFAULT, QUORLOCK_DEFAULT, QUORLOCK_DEFAULT, QUORLOCK_DEFAULT,     \
             NULL, NULL, NULL, NULL, NULL, QUORLOCK_DEFAULT, QUORLOCK_DEFAULT,           \
-            QUORLOCK_DEFAULT                                                            \
+            QUORLOCK_DEFAULT, QUORLOCK_DEFAULT                                          \
     }
 
 /** Fields in order, see quorlock_transaction_options. */
@@ -493,6 +493,10 @@ typedef struct quorlock_client_options {
      * How many replicas must have a lock, or its extension, before it counts. With one server only. Default: 0.
      */
     uint32_t confirm_replicas;
+    /**
+     * How long the servers remember the fence of a lock beyond its TTL, which is how far their clocks may be set back. Default: 1 h.
+     */
+    uint32_t keep_fence_ms;
 } quorlock_client_options;
 
 /**
@@ -600,7 +604,7 @@ typedef struct quorlock_lock_info {
      */
     uint64_t waiters;
     /**
-     * The largest fencing token given out so far; 0 if there was none for a day.
+     * The largest fencing token given out so far; 0 if the servers remember none.
      */
     uint64_t fence;
     /**

@@ -20,7 +20,7 @@ pub struct quorlock_lock_info {
     pub remaining_ms: u64,
     /// How many stand in its queue, in all processes; those who can only poll do not.
     pub waiters: u64,
-    /// The largest fencing token given out so far; 0 if there was none for a day.
+    /// The largest fencing token given out so far; 0 if the servers remember none.
     pub fence: u64,
     /// When the holder's client came into use, by its own clock: milliseconds since 1970.
     pub holder_since_ms: u64,

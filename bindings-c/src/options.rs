@@ -71,6 +71,8 @@ pub struct quorlock_client_options {
     pub restart_guard: u32,
     /// How many replicas must have a lock, or its extension, before it counts. With one server only. Default: 0.
     pub confirm_replicas: u32,
+    /// How long the servers remember the fence of a lock beyond its TTL, which is how far their clocks may be set back. Default: 1 h.
+    pub keep_fence_ms: u32,
 }
 
 /// The size of quorlock_client_options before it had `max_ttl_ms`.
@@ -117,6 +119,7 @@ pub extern "C" fn quorlock_client_options_init_replicas(
             client_key: std::ptr::null(),
             max_ttl_ms: QUORLOCK_DEFAULT,
             restart_guard: QUORLOCK_DEFAULT,
+            keep_fence_ms: QUORLOCK_DEFAULT,
             confirm_replicas: QUORLOCK_DEFAULT,
         });
         Ok(())
@@ -196,6 +199,7 @@ pub(crate) unsafe fn client_options(options: *const quorlock_client_options) -> 
         max_ttl: duration("max_ttl_ms", o.max_ttl_ms)?,
         restart_guard: flag("restart_guard", o.restart_guard)?,
         confirm_replicas: Some(o.confirm_replicas).filter(|count| *count != QUORLOCK_DEFAULT),
+        keep_fence: if o.size > WITHOUT_REPLICAS { duration("keep_fence_ms", o.keep_fence_ms)? } else { None },
         drift: Some(o.drift).filter(|drift| *drift != f64::from(QUORLOCK_DEFAULT)),
         label: text("label", o.label)?,
         prefix: text("prefix", o.prefix)?,

@@ -551,7 +551,7 @@ static void the_initialisers_are_the_defaults(void) {
     CHECK(client.prefix == set.prefix && client.ca_file == set.ca_file);
     CHECK(client.client_cert == set.client_cert && client.client_key == set.client_key);
     CHECK(client.max_ttl_ms == set.max_ttl_ms && client.restart_guard == set.restart_guard);
-    CHECK(client.confirm_replicas == set.confirm_replicas);
+    CHECK(client.confirm_replicas == set.confirm_replicas && client.keep_fence_ms == set.keep_fence_ms);
 }
 
 static void is_primary(void *up, const quorlock_server_state *state) {

@@ -184,6 +184,7 @@ static int make_client(actor *a, const words *w, int from) {
     o.server_timeout_ms = ms_of(option(w, from, "server_timeout"), QUORLOCK_DEFAULT);
     o.claim_window_ms = ms_of(option(w, from, "claim_window"), QUORLOCK_DEFAULT);
     o.max_ttl_ms = ms_of(option(w, from, "max_ttl"), QUORLOCK_DEFAULT);
+    o.keep_fence_ms = ms_of(option(w, from, "keep_fence"), QUORLOCK_DEFAULT);
     o.restart_guard = on_off(option(w, from, "restart_guard"));
     o.confirm_replicas = ms_of(option(w, from, "confirm_replicas"), QUORLOCK_DEFAULT);
     o.exact_keys = on_off(option(w, from, "exact_keys"));

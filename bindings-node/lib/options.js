@@ -53,6 +53,7 @@ const client = {
   exactKeys: is.boolean,
   claimWindow: is.number,
   maxTtl: is.number,
+  keepFence: is.number,
   restartGuard: is.boolean,
   confirmReplicas: is.whole,
   caFile: is.pem,

@@ -1,11 +1,12 @@
 //! The core calls the options by its own names, of which some are written otherwise in JavaScript: `max_hold` is `maxHold`.
 
 /// Those that have several words.
-const OPTIONS: [&str; 14] = [
+const OPTIONS: [&str; 15] = [
     "server_timeout",
     "exact_keys",
     "claim_window",
     "max_ttl",
+    "keep_fence",
     "restart_guard",
     "confirm_replicas",
     "ca_file",

@@ -20,6 +20,7 @@ const options = {
   server_timeout: ['serverTimeout', Number],
   claim_window: ['claimWindow', Number],
   max_ttl: ['maxTtl', Number],
+  keep_fence: ['keepFence', Number],
   restart_guard: ['restartGuard', (value) => value === 'on'],
   confirm_replicas: ['confirmReplicas', Number],
   wait: ['wait', (value) => (value === 'forever' ? Infinity : Number(value))],

@@ -22,7 +22,7 @@ pub struct Client(quorlock::Client);
 #[pymethods]
 impl Client {
     #[new]
-    #[pyo3(signature = (urls, *, ttl, wait, label, server_timeout, drift, prefix, exact_keys, claim_window, max_ttl, restart_guard, confirm_replicas, ca_file, client_cert, client_key))]
+    #[pyo3(signature = (urls, *, ttl, wait, label, server_timeout, drift, prefix, exact_keys, claim_window, max_ttl, keep_fence, restart_guard, confirm_replicas, ca_file, client_cert, client_key))]
     #[expect(clippy::too_many_arguments, reason = "Python's keyword arguments")]
     fn new(
         py: Python<'_>,
@@ -36,6 +36,7 @@ impl Client {
         exact_keys: Bound<'_, PyAny>,
         claim_window: Bound<'_, PyAny>,
         max_ttl: Bound<'_, PyAny>,
+        keep_fence: Bound<'_, PyAny>,
         restart_guard: Bound<'_, PyAny>,
         confirm_replicas: Bound<'_, PyAny>,
         ca_file: Bound<'_, PyAny>,
@@ -52,6 +53,7 @@ impl Client {
             exact_keys: convert::optional_bool("exact_keys", &exact_keys)?,
             claim_window: convert::optional_duration("claim_window", &claim_window)?,
             max_ttl: convert::optional_duration("max_ttl", &max_ttl)?,
+            keep_fence: convert::optional_duration("keep_fence", &keep_fence)?,
             restart_guard: convert::optional_bool("restart_guard", &restart_guard)?,
             confirm_replicas: convert::optional_count("confirm_replicas", &confirm_replicas)?,
             ca_file: convert::pem_or_none("ca_file", &ca_file)?,

@@ -55,6 +55,9 @@ pub struct ClientOptions {
     pub restart_guard: Option<bool>,
     /// How many replicas must have a lock, or its extension, before it counts: 0. With one server only.
     pub confirm_replicas: Option<u32>,
+    /// How long the servers remember the fence of a lock beyond its TTL, which is how far their clocks may be set back: 1 h. At least
+    /// `max_ttl`, at most 24 h.
+    pub keep_fence: Option<Duration>,
     /// The certificates to trust instead of the system's (with `rediss://`): the path of a PEM file, or its text. An
     /// authority's, or a server's own.
     pub ca_file: Option<String>,
@@ -71,7 +74,15 @@ impl fmt::Debug for ClientOptions {
         // By name, so that a new option does not compile until it is shown or hidden here.
         let ClientOptions { ttl, wait, label, server_timeout, drift, prefix, exact_keys, claim_window, .. } = self;
         let ClientOptions {
-            max_ttl, restart_guard, confirm_replicas, ca_file, client_cert, client_key, language, ..
+            max_ttl,
+            restart_guard,
+            confirm_replicas,
+            keep_fence,
+            ca_file,
+            client_cert,
+            client_key,
+            language,
+            ..
         } = self;
         f.debug_struct("ClientOptions")
             .field("ttl", ttl)
@@ -85,6 +96,7 @@ impl fmt::Debug for ClientOptions {
             .field("max_ttl", max_ttl)
             .field("restart_guard", restart_guard)
             .field("confirm_replicas", confirm_replicas)
+            .field("keep_fence", keep_fence)
             .field("ca_file", &pem(ca_file))
             .field("client_cert", &pem(client_cert))
             .field("client_key", &pem(client_key))
@@ -133,6 +145,10 @@ pub const MAX_EXPORT_BYTES: usize = 2047;
 const DEFAULT_TTL: Duration = Duration::from_secs(30);
 const DEFAULT_SERVER_TIMEOUT: Duration = Duration::from_millis(50);
 const DEFAULT_MAX_TTL: Duration = Duration::from_secs(60);
+const DEFAULT_KEEP_FENCE: Duration = Duration::from_secs(3600);
+/// The shortest outlasts what a proposed fence may be ahead of a server's clock, and the next one behind it. The longest is what scripts
+/// give a fence where they are not told.
+const KEEP_FENCE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(24 * 3600));
 const DEFAULT_DRIFT: f64 = 0.01;
 const DEFAULT_PREFIX: &str = "lock:";
 const DEFAULT_CLAIM_WINDOW: Duration = Duration::from_secs(1);
@@ -181,6 +197,7 @@ pub(crate) struct ClientSettings {
     pub bounded: bool,
     pub restart_guard: Option<bool>,
     pub confirm_replicas: u32,
+    pub keep_fence: Duration,
     pub ca_file: Option<Pem>,
     pub client_cert: Option<Pem>,
     pub client_key: Option<Pem>,
@@ -242,6 +259,13 @@ impl ClientOptions {
         if confirm_replicas > MAX_REPLICAS {
             return Err(Error::invalid("confirm_replicas", confirm_replicas, "must be from 0 to 100"));
         }
+        // A holder must not put its lock back on a server that has forgotten a later one.
+        let shortest = max_ttl.clamp(KEEP_FENCE.0, KEEP_FENCE.1);
+        let keep_fence = self.keep_fence.unwrap_or(DEFAULT_KEEP_FENCE.max(shortest));
+        if !(shortest..=KEEP_FENCE.1).contains(&keep_fence) {
+            let why = format!("must be from {} to 24 h with this max_ttl", ms(shortest));
+            return Err(Error::invalid("keep_fence", ms(keep_fence), why));
+        }
         let client_cert = pem(&self.client_cert);
         let client_key = pem(&self.client_key).or_else(|| client_cert.clone().filter(Pem::has_key));
         match (&client_cert, &client_key) {
@@ -264,6 +288,7 @@ impl ClientOptions {
             bounded: self.max_ttl.is_some() || self.restart_guard == Some(true),
             restart_guard: self.restart_guard,
             confirm_replicas,
+            keep_fence,
             ca_file: pem(&self.ca_file),
             client_cert,
             client_key,

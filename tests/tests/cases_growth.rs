@@ -104,7 +104,7 @@ fn used_memory(server: &Server) -> i64 {
 }
 
 #[test]
-fn o48_a_server_keeps_a_fence_for_a_day_and_nothing_else() {
+fn o48_a_server_keeps_a_fence_for_an_hour_and_nothing_else() {
     // 10,000 names in place of 100,000, and 2 MiB / 10.
     const NAMES: i64 = 10_000;
     let server = Server::start();
@@ -116,14 +116,14 @@ fn o48_a_server_keeps_a_fence_for_a_day_and_nothing_else() {
     assert_eq!(left(&server), [""; 0]);
     let fences = server.keys("lock:*:fence");
     assert_eq!(fences.len(), NAMES as usize);
-    let day = 24 * 3600 * 1000;
+    let hour = 3600 * 1000;
     for fence in fences.iter().step_by(100) {
         let pttl = server.pttl(fence);
-        assert!(pttl > day - 60_000 && pttl < day + 60_000, "{fence} lives for {pttl} ms");
+        assert!(pttl > hour - 60_000 && pttl < hour + 60_000, "{fence} lives for {pttl} ms");
     }
     let each = (used_memory(&server) - before) / NAMES;
     assert!(each < 250, "{each} bytes a fence");
-    // A day later.
+    // An hour later.
     let expire = "for _, key in ipairs(redis.call('KEYS', 'lock:*:fence')) do redis.call('PEXPIRE', key, 1) end";
     server.cmd(&["EVAL", expire, "0"]);
     eventually("the fences are gone", || server.keys("lock:*:fence").is_empty());

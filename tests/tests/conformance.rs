@@ -337,6 +337,7 @@ impl Scenario {
                 ("server_timeout", value) => options.server_timeout = Some(ms(value)?),
                 ("claim_window", value) => options.claim_window = Some(ms(value)?),
                 ("max_ttl", value) => options.max_ttl = Some(ms(value)?),
+                ("keep_fence", value) => options.keep_fence = Some(ms(value)?),
                 ("restart_guard", value) => options.restart_guard = Some(value == "on"),
                 ("confirm_replicas", value) => options.confirm_replicas = Some(number(value)?),
                 ("wait", value) => options.wait = Some(wait(value)?),

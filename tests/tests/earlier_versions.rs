@@ -81,6 +81,28 @@ fn a_semaphore_is_shared_with_programs_that_take_one_permit_at_a_time() {
 }
 
 #[test]
+fn a_lock_is_shared() {
+    let (server, token) = (Server::start(), format!("{:032x}.{:040x}", 1, 1));
+    let old = |name: &str, args: &[&str]| {
+        let keys = ["lock:{a}", "lock:{a}:fence", "lock:{a}:label", "lock:{a}:queue"];
+        server.cmd(&[&["EVAL", &script(name), "4"][..], &keys, &[&token], args].concat())
+    };
+    let old_try = || old("try", &["30000", "0", "", "0", "0", "1000", "lock:", "0"]);
+    run(async {
+        let lock = client(&server).lock("a");
+        let first = lock.acquire().await.unwrap();
+        assert_eq!(old_try()[0], 0);
+        first.release().await.unwrap();
+        let second = old_try()[1].as_u64().unwrap();
+        let waiting = tokio::spawn(lock.acquire());
+        eventually("it waits", || server.exists("lock:{a}:queue"));
+        assert_eq!(old("release", &["1000", "lock:", "0"]), 1);
+        let third = waiting.await.unwrap().unwrap();
+        assert!(first.fence() < second && second < third.fence());
+    });
+}
+
+#[test]
 fn a_rate_limit_is_shared() {
     let server = Server::start();
     let rate = script("rate");

@@ -58,7 +58,7 @@ fn inspect_tells_who_holds_a_lock() {
         assert!(lease.release().unwrap());
         let released = looking.inspect("a").unwrap();
         assert!(!released.held && released.remaining.is_zero() && released.holder.is_none(), "{released:?}");
-        assert_eq!(released.fence, info.fence, "it is known for a day");
+        assert_eq!(released.fence, info.fence, "it is remembered");
     }
 }
 

@@ -25,6 +25,7 @@ mod election;
 mod ending;
 mod export;
 mod far_servers;
+mod fences;
 mod inspect;
 mod lock_all;
 mod rate_limit;

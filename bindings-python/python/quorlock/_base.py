@@ -90,6 +90,7 @@ class BaseClient(ProcessBound):
     max_ttl: the longest TTL that a server may have forgotten when it comes back (60 s). Given, it bounds every `ttl` of this client.
     restart_guard: True: a server that came back has no vote until each lock that it may have forgotten has ended; False: it has one at once.
         By default a quorum is guarded against a minority that restarts, and a single server is not.
+    keep_fence: how long the servers remember the fence of a lock beyond its TTL, which is how far their clocks may be set back (1 h).
     confirm_replicas: how many replicas must have a lock, or its extension, before it counts (0). With one server only.
     ca_file, client_cert, client_key: paths of PEM files, or their texts, with `rediss://`.
 
@@ -111,6 +112,7 @@ class BaseClient(ProcessBound):
         exact_keys: bool | EllipsisType = ...,
         claim_window: Duration | EllipsisType = ...,
         max_ttl: Duration | EllipsisType = ...,
+        keep_fence: Duration | EllipsisType = ...,
         restart_guard: bool | EllipsisType = ...,
         confirm_replicas: int | EllipsisType = ...,
         ca_file: str | bytes | PathLike[str] | None = None,
@@ -128,6 +130,7 @@ class BaseClient(ProcessBound):
             exact_keys=exact_keys,
             claim_window=claim_window,
             max_ttl=max_ttl,
+            keep_fence=keep_fence,
             restart_guard=restart_guard,
             confirm_replicas=confirm_replicas,
             ca_file=ca_file,

@@ -76,7 +76,7 @@ class LockInfo(NamedTuple):
     waiters: int
     """How many stand in its queue, in all processes; those who can only poll do not."""
     fence: int | None
-    """The largest fencing token given out so far; None if there was none for a day."""
+    """The largest fencing token given out so far; None if the servers remember none."""
 
 
 def holder(

@@ -67,6 +67,7 @@ class Client:
         exact_keys: bool | EllipsisType,
         claim_window: Duration | EllipsisType,
         max_ttl: Duration | EllipsisType,
+        keep_fence: Duration | EllipsisType,
         restart_guard: bool | EllipsisType,
         confirm_replicas: int | EllipsisType,
         ca_file: str | bytes | PathLike[str] | None,

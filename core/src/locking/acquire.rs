@@ -462,6 +462,7 @@ pub(crate) fn try_call(
             settings.prefix.clone(),
             // Only on several servers may the lock have been given to a later ticket than one that comes.
             u8::from(shared.links.len() > 1).to_string(),
+            (ttl + settings.keep_fence).as_millis().to_string(),
         ],
     )
     .taking(ttl)

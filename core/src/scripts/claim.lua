@@ -12,6 +12,8 @@ if fence < claimed then
   local now = now_us()
   if too_high(claimed, now) then return {3} end
   redis.call('SET', KEYS[2], ARGV[3], 'PX', keep_ms(claimed, now, ARGV[2]))
+elseif redis.call('PTTL', KEYS[2]) < 43200000 + tonumber(ARGV[2]) then
+  redis.call('PEXPIRE', KEYS[2], keep_ms(claimed, now_us(), ARGV[2]))
 end
 if redis.call('PTTL', KEYS[1]) < tonumber(ARGV[2]) then redis.call('PEXPIRE', KEYS[1], ARGV[2]) end
 -- The label of the holder before is gone since its release.

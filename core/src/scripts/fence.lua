@@ -15,10 +15,11 @@ local function text(n)
   return n == clock and clock_text or string.format('%.0f', n)
 end
 
--- How long a fence is kept: until 24 h after the later of the lock's end and the moment that the fence reads as.
-local function keep_ms(fence, now, ttl)
-  if fence == now and tonumber(ttl) <= 30000 then return '86430000' end
-  return text(math.max(tonumber(ttl), (fence - now) / 1000) + 86400000)
+-- How long a fence is kept: until `keep`, or 24 h, after the later of the lock's end and the moment that the fence reads as. Only who
+-- takes a lock for itself names a time: a waiter to whom it is handed may be of a version that counts on the 24 h.
+local function keep_ms(fence, now, ttl, keep)
+  if not keep and fence == now and tonumber(ttl) <= 30000 then return '86430000' end
+  return text(math.max(tonumber(ttl), (fence - now) / 1000) + (keep or 86400000))
 end
 
 -- Whether a fence of other servers is not to be taken over: a broken clock of one must not poison the others.
@@ -26,7 +27,7 @@ local function too_high(fence, now) return fence > now + 3600000000 or fence >= 
 
 -- Stores and gives a fence above every earlier one: the proposal, or this server's clock where they differ by more
 -- than 500 ms. An error as a table. Written before the lock: a script that fails leaves no lock behind.
-local function next_fence(key, proposal, ttl)
+local function next_fence(key, proposal, ttl, keep)
   local last = redis.pcall('GET', key)
   if type(last) == 'table' then return mistyped(last, 'NOTAFENCE', key) end
   local now = now_us()
@@ -38,7 +39,7 @@ local function next_fence(key, proposal, ttl)
     if n >= fence then fence = n + 1 end
   end
   if fence > 9007199254740991 then return redis.error_reply('FENCEEXHAUSTED ' .. key) end
-  local stored = redis.pcall('SET', key, text(fence), 'PX', keep_ms(fence, now, ttl))
+  local stored = redis.pcall('SET', key, text(fence), 'PX', keep_ms(fence, now, ttl, keep))
   if stored.err then return stored end
   return fence
 end

@@ -5,7 +5,7 @@ local function hand_over(prefix, window_ms)
   -- What a key has left counts from the start of the script.
   now_us()
   while true do
-    local waiting = redis.pcall('ZRANGE', KEYS[4], 0, 1)
+    local waiting = redis.pcall('ZRANGE', KEYS[4], '0', '1')
     local head = not waiting.err and waiting[1]
     if not head then return end
     local told, next_told = 0

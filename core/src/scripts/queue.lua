@@ -12,7 +12,7 @@ end
 local function first(prefix, me)
   now_us() -- as in hand_over
   while true do
-    local head = redis.pcall('ZRANGE', KEYS[4], 0, 0)
+    local head = redis.pcall('ZRANGE', KEYS[4], '0', '0')
     head = not head.err and head[1]
     if not head or head == me or listens(channel(prefix, head)) then return head end
     redis.call('ZREM', KEYS[4], head)
@@ -27,11 +27,11 @@ end
 -- Tells the first waiter (`head`, if it is known) when to look at the lock again. PUBLISH says whether anybody
 -- listens; where a subscriber to a pattern hides that the waiter is dead, the next hand-over finds out.
 local function tell_first(prefix, in_ms, head)
-  head = head or redis.call('ZRANGE', KEYS[4], 0, 0)[1]
+  head = head or redis.call('ZRANGE', KEYS[4], '0', '0')[1]
   while head do
     if tell_look(prefix, in_ms, head) ~= 0 then return end
     redis.call('ZREM', KEYS[4], head)
-    head = redis.call('ZRANGE', KEYS[4], 0, 0)[1]
+    head = redis.call('ZRANGE', KEYS[4], '0', '0')[1]
   end
 end
 
@@ -49,7 +49,7 @@ local function stand(token, ticket)
   if type(has) == 'table' then return mistyped(has, 'NOTAQUEUE', KEYS[4]) end
   if has then return has end
   if ticket == '0' then
-    local last = redis.call('ZRANGE', KEYS[4], -1, -1, 'WITHSCORES')[2]
+    local last = redis.call('ZRANGE', KEYS[4], '-1', '-1', 'WITHSCORES')[2]
     ticket = text(math.max(now_us(), tonumber(last or '0') + 1))
   end
   redis.call('ZADD', KEYS[4], ticket, token)

@@ -1,4 +1,4 @@
--- KEYS (lock fence label queue)...  ARGV ttl_ms label token...
+-- KEYS (lock fence label queue)...  ARGV ttl_ms label token... keep_fence_ms
 -- Takes several locks with one fence for all, if each is free and nobody waits for it. Replies {1, fence}, or
 -- {0, which one is not, its PTTL}, counted from 0; a PTTL of -2 says that it is free, but that somebody waits.
 -- include fence.lua
@@ -18,7 +18,7 @@ end
 -- One by one they show whose clock is wrong.
 if too_high(fence, now_us()) then return {0, 0, -2} end
 for i = 1, #KEYS, 4 do
-  redis.call('SET', KEYS[i + 1], text(fence), 'PX', keep_ms(fence, now_us(), ttl))
+  redis.call('SET', KEYS[i + 1], text(fence), 'PX', keep_ms(fence, now_us(), ttl, ARGV[3 + #KEYS / 4]))
   if label ~= '' then redis.pcall('SET', KEYS[i + 2], label, 'PX', ttl) else redis.call('DEL', KEYS[i + 2]) end
   redis.call('SET', KEYS[i], ARGV[3 + (i - 1) / 4], 'PX', ttl)
 end

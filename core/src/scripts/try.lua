@@ -1,7 +1,26 @@
--- KEYS lock fence label queue  ARGV token ttl_ms proposal_us label enqueue ticket window_ms prefix inquire
+-- KEYS lock fence label queue  ARGV token ttl_ms proposal_us label enqueue ticket window_ms prefix inquire fence_ms
 -- Takes the lock if it is free and nobody who is alive waits for it longer; else, with enqueue = 1, stands in the
 -- queue: at the ticket, or with 0 behind all others. Replies {1, fence}, or {0, PTTL of the holder, rank, ticket, this
 -- server's clock} (rank -1: not in the queue). With inquire = 1 the holder is told when an earlier ticket than all others comes.
+-- Mostly nobody holds it, nobody waits, and the clock is past the last fence. Each call, each function and each number that becomes a text
+-- takes the server's time, so that case comes before all of them.
+if ARGV[10] and redis.pcall('EXISTS', KEYS[1], KEYS[3], KEYS[4]) == 0 then
+  local t, written = redis.call('TIME'), ARGV[3]
+  local fence = t[1] * 1000000 + t[2]
+  if written ~= '0' and math.abs(written - fence) <= 500000 then
+    fence = written + 0
+  else
+    written = t[1] .. (#t[2] == 6 and t[2] or string.sub('00000' .. t[2], -6))
+  end
+  local last = redis.pcall('SET', KEYS[2], written, 'PX', ARGV[10], 'GET')
+  if not last or (tonumber(last) or fence) < fence then
+    if ARGV[4] ~= '' then redis.pcall('SET', KEYS[3], ARGV[4], 'PX', ARGV[2]) end
+    redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2])
+    return {1, fence}
+  end
+  -- It gets its TTL below; or it is no fence, and must not run out as one.
+  if type(last) == 'string' then redis.call('SET', KEYS[2], last) end
+end
 -- include fence.lua
 -- include hand_over.lua
 local token, ttl, prefix = ARGV[1], ARGV[2], ARGV[8]
@@ -22,7 +41,7 @@ if owner == token then -- ours already: handed over, or the same call sent again
 end
 local ahead = not owner and first(prefix, token)
 if not owner and (not ahead or ahead == token) then
-  local fence = next_fence(KEYS[2], ARGV[3], ttl)
+  local fence = next_fence(KEYS[2], ARGV[3], ttl, ARGV[10] and ARGV[10] - ttl)
   if type(fence) == 'table' then return fence end
   label()
   if ahead then redis.call('ZREM', KEYS[4], token) end

@@ -29,7 +29,7 @@ pub struct LockInfo {
     /// How many stand in its queue, on the server with the most: waiters of all processes. Those who have died are
     /// counted until they are skipped; those who can only poll are not.
     pub waiters: u64,
-    /// The holder's fencing token, or the largest given out so far if nobody holds it; `None` if there was none for a day.
+    /// The holder's fencing token, or the largest given out so far if nobody holds it; `None` if the servers remember none.
     pub fence: Option<u64>,
 }
 

@@ -103,6 +103,7 @@ async fn take_free(shared: &Arc<Shared>, locks: &[(String, Keys)], settings: &Lo
     let label = settings.label.clone().unwrap_or_default();
     let args =
         [kept.as_millis().to_string(), label].into_iter().chain(taking.iter().map(|taking| taking.token.clone()));
+    let args = args.chain([shared.settings.keep_fence.as_millis().to_string()]);
     shared.counters.attempts.add(1);
     let mut ballot =
         Ballot::open(shared, Call::new(&TAKE_ALL, keys, args).taking(settings.ttl), |reply| reply.code() == 1);

@@ -2,6 +2,7 @@
 
 pub mod clients;
 pub mod engine;
+pub mod fences;
 pub mod promises;
 pub mod restarts;
 pub mod rules;
