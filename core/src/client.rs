@@ -260,6 +260,11 @@ impl Client {
         runtime::run(Box::pin(work(shared))).await.map_err(|e| e.with_name(name))
     }
 
+    /// How many servers it has.
+    pub(crate) fn servers(&self) -> usize {
+        self.inner.addresses.len()
+    }
+
     /// Whether both are clones of one.
     pub(crate) fn is(&self, other: &Client) -> bool {
         Arc::ptr_eq(&self.inner, &other.inner)

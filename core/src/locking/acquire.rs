@@ -181,7 +181,8 @@ impl Acquire<'_> {
             if let Some(listening) = queue.take() {
                 // Nothing is awaited before its own try goes out, so those that stand behind it still come later.
                 turn.first_is_over();
-                match handover::wait(self, listening).await {
+                // Boxed, so that who does not wait does not copy it.
+                match Box::pin(handover::wait(self, listening)).await {
                     Outcome::Taken(lease) => return Ok(lease),
                     Outcome::Missed(why) => return Err(self.error(why)),
                     Outcome::NoMessages => self.polling = true,
@@ -448,39 +449,19 @@ pub(crate) fn try_call(
         Otherwise::Queue(ticket) => (1, ticket),
         Otherwise::AskAgain => (2, 0),
     };
-    Call::new(
-        keys.mode.scripts().take,
-        keys.all(),
-        [
-            token.to_owned(),
-            ttl.as_millis().to_string(),
-            proposal_us.to_string(),
-            label.to_owned(),
-            enqueue.to_string(),
-            ticket.to_string(),
-            settings.claim_window.as_millis().to_string(),
-            settings.prefix.clone(),
-            // Only on several servers may the lock have been given to a later ticket than one that comes.
-            u8::from(shared.links.len() > 1).to_string(),
-            (ttl + settings.keep_fence).as_millis().to_string(),
-        ],
-    )
-    .taking(ttl)
+    // Only on several servers may the lock have been given to a later ticket than one that comes.
+    let inquire = shared.links.len() > 1;
+    Call::new(keys.mode.scripts().take, keys.all(), [])
+        .with((token, ttl.as_millis(), proposal_us, label, enqueue, ticket))
+        .with((settings.claim_window.as_millis(), &settings.prefix, inquire, (ttl + settings.keep_fence).as_millis()))
+        .taking(ttl)
 }
 
 /// The call that gives up whatever `token` holds, and its place in the queue. For as long as `rest` the lock stays taken.
 pub(crate) fn release_call(shared: &Shared, keys: &Keys, token: &str, rest: Duration) -> Call {
     let settings = &shared.settings;
-    Call::new(
-        keys.mode.scripts().release,
-        keys.all(),
-        [
-            token.to_owned(),
-            settings.claim_window.as_millis().to_string(),
-            settings.prefix.clone(),
-            rest.as_millis().to_string(),
-        ],
-    )
+    let args = (token, settings.claim_window.as_millis(), &settings.prefix, rest.as_millis());
+    Call::new(keys.mode.scripts().release, keys.all(), []).with(args)
 }
 
 /// Gives up, in the background, whatever `token` has on the servers to which that is `owed`.

@@ -4,10 +4,24 @@ use crate::error::{Error, Result};
 use crate::locking::mode::Mode;
 use crate::options::{ClientSettings, MAX_NAME_BYTES};
 use crate::servers::slot::hash_tag;
+use std::ops::Deref;
+use std::sync::Arc;
 
-/// The keys of one name. All of them share one hash slot.
+/// The keys of one name. All of them share one hash slot. Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Keys {
+pub(crate) struct Keys(Arc<Named>);
+
+impl Deref for Keys {
+    type Target = Named;
+
+    fn deref(&self) -> &Named {
+        &self.0
+    }
+}
+
+/// See [`Keys`].
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Named {
     pub lock: String,
     pub fence: String,
     pub label: String,
@@ -21,12 +35,17 @@ const SIDE_KEYS: [&str; 7] = [":fence", ":queue", ":label", ":rate", ":semaphore
 
 /// The key of this name for something other than a lock.
 pub(crate) fn side(name: &str, settings: &ClientSettings, what: &str) -> Result<String> {
-    of(name, settings)?;
+    check(name, settings)?;
     Ok(format!("{}:{what}", base(name, settings)))
 }
 
 /// Checks `name` and gives its keys (ARCHITECTURE.md, "The protocol").
 pub(crate) fn of(name: &str, settings: &ClientSettings) -> Result<Keys> {
+    check(name, settings)?;
+    Ok(Keys::new(&base(name, settings), settings.exact_keys.then_some(name), Mode::Alone))
+}
+
+pub(crate) fn check(name: &str, settings: &ClientSettings) -> Result<()> {
     let refuse = |why: &str| Err(Error::invalid("name", format_args!("{:?}", shorten(name)), why));
     if name.is_empty() {
         return refuse("is empty");
@@ -44,7 +63,7 @@ pub(crate) fn of(name: &str, settings: &ClientSettings) -> Result<Keys> {
     if settings.exact_keys && !tagged && name.contains('}') {
         return refuse("with exact_keys a } needs a { before it, or its keys have no common hash slot");
     }
-    Ok(Keys::new(&base(name, settings), settings.exact_keys.then_some(name), Mode::Alone))
+    Ok(())
 }
 
 /// Checks `name` and gives the keys of what is held in this mode.
@@ -66,18 +85,18 @@ pub(crate) fn at(key: &str, settings: &ClientSettings, mode: Mode) -> Keys {
 
 impl Keys {
     fn new(base: &str, exact: Option<&str>, mode: Mode) -> Keys {
-        Keys {
+        Keys(Arc::new(Named {
             lock: exact.unwrap_or(base).to_owned(),
-            fence: format!("{base}:fence"),
-            label: format!("{base}:label"),
-            queue: format!("{base}:queue"),
+            fence: [base, ":fence"].concat(),
+            label: [base, ":label"].concat(),
+            queue: [base, ":queue"].concat(),
             mode,
-        }
+        }))
     }
 
     /// Those that a holder's scripts take. Without a label a lock needs none for it: a cluster that is just moving the slot serves a script
     /// only if all its keys exist.
-    pub(crate) fn of_holder(&self, label: &str) -> impl Iterator<Item = &str> {
+    pub(crate) fn of_holder(&self, label: &str) -> impl Iterator<Item = &str> + Clone {
         let count = if self.mode == Mode::Alone && label.is_empty() { 2 } else { 3 };
         [&self.lock, &self.fence, &self.label].into_iter().take(count).map(String::as_str)
     }
@@ -91,9 +110,9 @@ impl Keys {
 /// What the keys of a lock begin with: the name with one hash tag, its own or one around it.
 fn base(name: &str, settings: &ClientSettings) -> String {
     if hash_tag(name).is_some() {
-        format!("{}{name}", settings.prefix)
+        [&settings.prefix, name].concat()
     } else {
-        format!("{}{{{name}}}", settings.prefix)
+        [&settings.prefix, "{", name, "}"].concat()
     }
 }
 

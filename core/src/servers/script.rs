@@ -1,5 +1,7 @@
 //! Our Lua scripts, and one call of one of them or of a command.
 
+use redis::{Arg, Cmd, ToRedisArgs};
+use std::ops::Range;
 use std::sync::LazyLock;
 use std::time::Duration;
 
@@ -123,11 +125,24 @@ enum What {
     Command(&'static str),
 }
 
+impl What {
+    /// The script, or the command's name.
+    fn script(&self) -> Result<&Script, &'static str> {
+        match self {
+            What::Script(script) => Ok(script),
+            What::Composed(script) => Ok(script),
+            What::Command(name) => Err(name),
+        }
+    }
+}
+
 /// One call: what travels to a server.
 pub(crate) struct Call {
     what: What,
-    keys: Vec<String>,
-    args: Vec<Vec<u8>>,
+    /// With a script by its hash.
+    command: Cmd,
+    /// Which of its words are keys.
+    keys: Range<usize>,
     /// Running twice is not as good as once: never sent again when no answer came.
     pub once: bool,
     /// The TTL of the free lock that it would take.
@@ -139,12 +154,16 @@ pub(crate) struct Call {
 impl Call {
     pub(crate) fn new(
         script: &'static LazyLock<Script>,
-        keys: impl IntoIterator<Item = impl Into<String>>,
+        keys: impl IntoIterator<Item = impl AsRef<str>> + Clone,
         args: impl IntoIterator<Item = String>,
     ) -> Call {
-        let args = args.into_iter().map(String::into_bytes).collect();
-        let keys = keys.into_iter().map(Into::into).collect();
-        Call { keys, once: false, ..Call::make(What::Script(script), &[], args) }
+        Call { once: false, ..Call::make(What::Script(script), keys, args) }
+    }
+
+    /// The same call with more arguments: one, or a tuple of them.
+    pub(crate) fn with(mut self, args: impl ToRedisArgs) -> Call {
+        self.command.arg(args);
+        self
     }
 
     /// The same call, which takes a lock for so long if it is free: after a restart those come first who held it.
@@ -172,68 +191,60 @@ impl Call {
         Call::make(What::Command(name), keys, args)
     }
 
-    fn make(what: What, keys: &[&str], args: Vec<Vec<u8>>) -> Call {
-        Call {
-            what,
-            keys: keys.iter().map(|&key| key.to_owned()).collect(),
-            args,
-            once: true,
-            takes: None,
-            unhurried: false,
-        }
+    fn make(
+        what: What,
+        keys: impl IntoIterator<Item = impl AsRef<str>> + Clone,
+        args: impl IntoIterator<Item = impl ToRedisArgs>,
+    ) -> Call {
+        // Room for a try.
+        let (mut command, count) = (Cmd::with_capacity(17, 384), keys.clone().into_iter().count());
+        match what.script() {
+            Ok(script) => command.arg(("EVALSHA", &script.sha, count)),
+            Err(name) => command.arg(name),
+        };
+        let first = command.args_iter().len();
+        keys.into_iter().for_each(|key| _ = command.arg(key.as_ref()));
+        args.into_iter().for_each(|arg| _ = command.arg(arg));
+        Call { what, command, keys: first..first + count, once: true, takes: None, unhurried: false }
+    }
+
+    fn words(&self) -> impl Iterator<Item = &[u8]> {
+        self.command.args_iter().filter_map(|word| if let Arg::Simple(bytes) = word { Some(bytes) } else { None })
+    }
+
+    fn keys(&self) -> impl Iterator<Item = &str> {
+        self.words().take(self.keys.end).skip(self.keys.start).flat_map(str::from_utf8)
     }
 
     /// The first of its keys.
     pub(crate) fn key(&self) -> Option<&str> {
-        self.keys.first().map(String::as_str)
+        self.keys().next()
     }
 
     /// The key that it has written if it replies 1 and somebody has a lock by it: its fence.
     pub(crate) fn grants(&self) -> Option<&str> {
         let What::Script(script) = self.what else { return None };
         let grants = GRANTING.iter().any(|granting| std::ptr::eq(&***granting, script));
-        self.keys.get(1).filter(|_| grants).map(String::as_str)
+        self.keys().nth(1).filter(|_| grants)
     }
 
     /// How many bytes its arguments have.
     pub(crate) fn bytes(&self) -> usize {
-        self.args.iter().map(Vec::len).sum()
+        self.words().skip(self.keys.end).map(<[u8]>::len).sum()
     }
 
     /// The command that names the script by its hash.
-    pub(crate) fn short(&self) -> redis::Cmd {
-        match &self.what {
-            What::Script(script) => self.eval("EVALSHA", &script.sha),
-            What::Composed(script) => self.eval("EVALSHA", &script.sha),
-            What::Command(name) => self.plain(name),
-        }
+    pub(crate) fn short(&self) -> &Cmd {
+        &self.command
     }
 
     /// The command with the script's full text, for a server that does not have it.
-    pub(crate) fn full(&self) -> redis::Cmd {
-        match &self.what {
-            What::Script(script) => self.eval("EVAL", &script.text),
-            What::Composed(script) => self.eval("EVAL", &script.text),
-            What::Command(name) => self.plain(name),
-        }
-    }
-
-    fn eval(&self, verb: &str, script: &str) -> redis::Cmd {
-        let mut cmd = self.sized(3, verb.len() + script.len() + 4);
-        cmd.arg(verb).arg(script).arg(self.keys.len()).arg(&self.keys).arg(&self.args);
-        cmd
-    }
-
-    fn plain(&self, name: &str) -> redis::Cmd {
-        let mut cmd = self.sized(1, name.len());
-        cmd.arg(name).arg(&self.keys).arg(&self.args);
-        cmd
-    }
-
-    /// An empty command with room for so much besides keys and arguments.
-    fn sized(&self, parts: usize, bytes: usize) -> redis::Cmd {
-        let keys: usize = self.keys.iter().map(String::len).sum();
-        redis::Cmd::with_capacity(parts + self.keys.len() + self.args.len(), bytes + keys + self.bytes())
+    pub(crate) fn full(&self) -> Cmd {
+        let Ok(script) = self.what.script() else { return self.command.clone() };
+        let mut command = redis::cmd("EVAL");
+        command.arg(&script.text);
+        self.words().skip(2).for_each(|word| _ = command.arg(word));
+        command
     }
 }
 

@@ -409,8 +409,7 @@ impl Inner {
         let travel = travel(call.bytes()) + self.patience.behind(GATE - self.gate.available_permits());
         let limit = if call.unhurried { self.patience.unhurried() } else { self.patience.call() };
         let mut deadline = began + limit + travel;
-        let (mut sent, mut full) = (false, self.whole_scripts.load(Ordering::Relaxed));
-        let mut command = if full { call.full() } else { call.short() };
+        let (mut sent, mut full) = (false, self.whole_scripts.load(Ordering::Relaxed).then(|| call.full()));
         // What cannot be sent again is sent on a connection that is known to be alive.
         let mut proven = !call.once;
         loop {
@@ -428,7 +427,7 @@ impl Inner {
             let vote = vote.map_err(|failure| Failure { maybe_applied: sent, ..failure })?;
             let answers = up.answers.load(Ordering::Relaxed);
             let proof = !proven && up.rested(&self.patience);
-            let asked = if proof { &redis::cmd("PING") } else { &command };
+            let asked = if proof { &redis::cmd("PING") } else { full.as_ref().unwrap_or(call.short()) };
             match self.answer(&mut up, asked, limit, deadline).await {
                 None => {
                     self.unanswered(&up, began, answers);
@@ -448,11 +447,13 @@ impl Inner {
                         }
                         return Ok(Reply { value, resent: sent, vote });
                     }
-                    Answer::NoScript(_) if full => return Err(Failure::unanswered("the server does not run scripts")),
+                    Answer::NoScript(_) if full.is_some() => {
+                        return Err(Failure::unanswered("the server does not run scripts"));
+                    }
                     Answer::NoScript(of_any) => {
                         up.answered();
                         self.whole_scripts.fetch_or(of_any, Ordering::Relaxed);
-                        (command, full) = (call.full(), true);
+                        full = Some(call.full());
                     }
                     Answer::Failed(failure) => {
                         up.answered();

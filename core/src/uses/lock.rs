@@ -11,6 +11,7 @@ use crate::process::interrupt::Since;
 use crate::process::runtime;
 use crate::quorum::base::closed;
 use crate::uses::multi;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How to take a lock: a name and options. Reusable, shareable between threads and tasks, not re-entrant: a name that
@@ -25,7 +26,7 @@ use std::time::Duration;
 pub struct Lock {
     client: Client,
     /// One, or several that are taken together.
-    names: Vec<String>,
+    names: Arc<[String]>,
     options: LockOptions,
     mode: Mode,
     /// See [`LockSettings::linger`].
@@ -37,7 +38,7 @@ pub struct Lock {
 impl Client {
     /// Names a lock. A wrong name or option shows when it is acquired.
     pub fn lock(&self, name: impl Into<String>) -> Lock {
-        Lock::new(self.clone(), vec![name.into()], LockOptions::default())
+        Lock::new(self.clone(), [name.into()], LockOptions::default())
     }
 
     /// Names a lock with its options in one struct (the form of the bindings), and checks both.
@@ -45,13 +46,13 @@ impl Client {
     /// # Errors
     /// Invalid, naming the option and its value.
     pub fn lock_with(&self, name: impl Into<String>, options: LockOptions) -> Result<Lock> {
-        self.lock(name).with(options)
+        Lock::new(self.clone(), [name.into()], options).checked()
     }
 }
 
 impl Lock {
-    pub(crate) fn new(client: Client, names: Vec<String>, options: LockOptions) -> Lock {
-        Lock { client, names, options, mode: Mode::Alone, linger: Duration::ZERO, blocks: vec![] }
+    pub(crate) fn new(client: Client, names: impl Into<Arc<[String]>>, options: LockOptions) -> Lock {
+        Lock { client, names: names.into(), options, mode: Mode::Alone, linger: Duration::ZERO, blocks: vec![] }
     }
 
     pub(crate) fn in_mode(self, mode: Mode) -> Lock {
@@ -71,9 +72,14 @@ impl Lock {
 
     /// The same with other options, which are checked.
     pub(crate) fn with(&self, options: LockOptions) -> Result<Lock> {
-        let lock = Lock { options, ..self.clone() };
-        lock.check()?;
-        Ok(lock)
+        Lock { options, ..self.clone() }.checked()
+    }
+
+    fn checked(self) -> Result<Lock> {
+        let settings = self.client.settings();
+        self.names().try_for_each(|name| keys::check(name, settings))?;
+        settings.lock_settings(&self.options)?;
+        Ok(self)
     }
 
     /// See [`LockOptions::ttl`].

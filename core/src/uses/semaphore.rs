@@ -41,7 +41,7 @@ impl Client {
         if permits == 0 {
             return Err(Error::invalid("permits", permits, "must be at least 1"));
         }
-        if self.addresses().len() > 1 {
+        if self.servers() > 1 {
             let why = "needs a client of one server: of three, two permits on each would let three holders in";
             return Err(Error::invalid("semaphore", format_args!("{name:?}"), why));
         }
