@@ -69,8 +69,12 @@ fn run<T>(future: impl Future<Output = T>) -> T {
 
 /// Has the client find out what the server knows and has, so that the next call is the write itself.
 fn warm(server: &Server, client: &Client, call: Verb) {
-    begin(server);
-    run(call(client.atomic())).unwrap();
+    eventually("it is answered in time", || {
+        // Behind whatever came too late.
+        let _ = run(client.ping(ms(5000)));
+        begin(server);
+        run(call(client.atomic())).is_ok()
+    });
     begin(server);
 }
 

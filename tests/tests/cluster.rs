@@ -97,7 +97,8 @@ fn one_url_may_name_several_nodes() {
         }
     }
     let alone = [Server::start().url(), Server::start().url()];
-    let error = client(&together(&[Server::start().url(), alone[0].clone()])).lock("a").acquire().unwrap_err();
+    let error =
+        client(&together(&[Server::start().url(), alone[0].clone()])).lock("a").ttl(ms(2000)).acquire().unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unavailable, "both are gone: {error}");
     let servers: [Server; 2] = Server::several();
     let error = client(&together(&servers.each_ref().map(Server::url))).lock("a").acquire().unwrap_err();

@@ -315,7 +315,10 @@ fn a_batch_is_what_a_majority_has() {
             let alone = client(std::slice::from_ref(server)).rate_limit("api", per_hour(10)).unwrap();
             assert!(alone.take(8).await.unwrap().allowed);
         }
-        let limiter = client(&servers).rate_limit("api", batches(10, 5)).unwrap();
+        let client = client(&servers);
+        // Calls that wait for a connection may overtake each other.
+        client.ping(ms(5000)).await.unwrap();
+        let limiter = client.rate_limit("api", batches(10, 5)).unwrap();
         assert_eq!(limiter.take(1).await.unwrap().remaining, 1);
         assert_eq!(limiter.take_local(1).map(|taken| taken.remaining), Some(0));
         assert!(!limiter.take(1).await.unwrap().allowed);
