@@ -60,3 +60,18 @@ pub fn run<T>(test: impl Future<Output = T>) -> T {
 pub fn patient(ttl: std::time::Duration) -> quorlock::ClientOptions {
     quorlock::ClientOptions { server_timeout: Some((ttl / 2).min(ms(1000))), ..Default::default() }
 }
+
+/// Runs the `body` of a test in a process of its own, whose limits, threads and descriptors are its own affair. It gets the URL of a server.
+pub fn apart(body: impl FnOnce(&str)) {
+    const CHILD: &str = "QUORLOCK_APART";
+    if let Ok(url) = std::env::var(CHILD) {
+        return body(&url);
+    }
+    let (server, thread) = (Server::start(), std::thread::current());
+    let test = thread.name().expect("a test's thread has its name");
+    let mut child = std::process::Command::new("timeout");
+    child.arg("120").arg(std::env::current_exe().expect("this program")).args([test, "--exact", "--nocapture"]);
+    let ended = child.env(CHILD, server.url()).output().expect("it starts");
+    let passed = ended.status.success() && String::from_utf8_lossy(&ended.stdout).contains(" 1 passed");
+    assert!(passed, "{}: {}", ended.status, String::from_utf8_lossy(&ended.stderr));
+}

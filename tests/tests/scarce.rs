@@ -2,27 +2,12 @@
 
 use quorlock::ErrorKind;
 use quorlock::blocking::Client;
-use quorlock_tests::{Server, ms};
+use quorlock_tests::{apart, ms};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use std::process::Command;
-
-const CHILD: &str = "QUORLOCK_SCARCE";
-
-/// Runs `body` in a process of its own, whose limits are its own affair.
-fn apart(test: &str, body: impl FnOnce(&str)) {
-    if let Ok(url) = std::env::var(CHILD) {
-        return body(&url);
-    }
-    let server = Server::start();
-    let mut child = Command::new(std::env::current_exe().unwrap());
-    let ended =
-        child.args([&format!("scarce::{test}"), "--exact", "--nocapture"]).env(CHILD, server.url()).output().unwrap();
-    assert!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stderr));
-}
 
 #[test]
 fn without_descriptors_it_is_told_and_with_them_it_works() {
-    apart("without_descriptors_it_is_told_and_with_them_it_works", |url| {
+    apart(|url| {
         let all = getrlimit(Resource::Nofile);
         let client = Client::new(url).unwrap();
         let open = std::fs::read_dir("/proc/self/fd").unwrap().count() as u64 - 1;
@@ -45,7 +30,7 @@ fn without_descriptors_it_is_told_and_with_them_it_works() {
 
 #[test]
 fn without_threads_it_is_told_and_with_them_it_works() {
-    apart("without_threads_it_is_told_and_with_them_it_works", |url| {
+    apart(|url| {
         #[allow(unsafe_code)]
         // SAFETY: changes who this process is; root has no limit.
         unsafe {

@@ -284,20 +284,32 @@ impl Hold {
             }
             self.ended.notify_waiters();
             self.shared.forget(self.id);
-            self.shared.keep_abandoned(self);
+            self.shared.keep_abandoned(self.id, self);
         }
         abandoned
     }
 
     /// Ends a held lease as lost; false if it has ended before.
     pub(crate) fn lose(&self, reason: LostReason) -> bool {
+        let lost = self.lose_silently(reason);
+        if lost {
+            self.warn_of_loss(reason);
+        }
+        lost
+    }
+
+    pub(crate) fn warn_of_loss(&self, reason: LostReason) {
+        tracing::warn!(target: "quorlock", name = %self.name, fence = self.fence(), reason = reason.name(), "lease lost");
+    }
+
+    /// As [`Hold::lose`], without the warning.
+    pub(crate) fn lose_silently(&self, reason: LostReason) -> bool {
         let lost = self.change(reason as i32);
         if lost {
             // A release that still follows must not cut it short.
             self.rest(self.linger);
             self.ended.notify_waiters();
             self.shared.forget(self.id);
-            tracing::warn!(target: "quorlock", name = %self.name, fence = self.fence(), reason = reason.name(), "lease lost");
         }
         lost
     }

@@ -18,6 +18,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 use tokio::sync::Notify;
 
+/// Of the leases that closing ends, so many get a warning of their own.
+const NAMED: usize = 10;
+
 /// See the module.
 pub(crate) struct Shared {
     base: Base,
@@ -30,7 +33,7 @@ pub(crate) struct Shared {
     leases: Mutex<HashMap<u64, Weak<Hold>>>,
     lease_gone: Notify,
     /// Leases that nobody refers to any more, and that run out by themselves if the process goes on.
-    abandoned: Mutex<Vec<Arc<Hold>>>,
+    abandoned: Mutex<HashMap<u64, Arc<Hold>>>,
     acquiring: AtomicUsize,
     next_lease: AtomicU64,
 }
@@ -53,7 +56,7 @@ impl Guest for Shared {
     fn leave(self: Arc<Self>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let abandoned = std::mem::take(&mut *self.abandoned());
-            let released = join_all(abandoned.iter().map(|lease| lease.free()));
+            let released = self.free(abandoned.into_values());
             join(released, self.close(Duration::ZERO, true)).await;
         })
     }
@@ -103,7 +106,7 @@ impl Shared {
         self.leases.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn abandoned(&self) -> MutexGuard<'_, Vec<Arc<Hold>>> {
+    fn abandoned(&self) -> MutexGuard<'_, HashMap<u64, Arc<Hold>>> {
         self.abandoned.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -120,12 +123,12 @@ impl Shared {
     }
 
     /// Keeps a lease that is abandoned until it has run out: if the process ends before, it is released.
-    pub(crate) fn keep_abandoned(&self, lease: &Arc<Hold>) {
-        self.abandoned().push(lease.clone());
+    pub(crate) fn keep_abandoned(&self, id: u64, lease: &Arc<Hold>) {
+        self.abandoned().insert(id, lease.clone());
         let (lease, left) = (lease.clone(), lease.deadline().since(self.clock.now()));
         self.process.spawn(async move {
             tokio::time::sleep(left).await;
-            lease.shared.abandoned().retain(|other| !Arc::ptr_eq(other, &lease));
+            lease.shared.abandoned().remove(&id);
         });
     }
 
@@ -157,9 +160,18 @@ impl Shared {
             let _ = tokio::time::timeout(drain, all_gone()).await;
         }
         self.reach(Stage::Closed);
-        let left =
-            self.leases_where(|lease| if ending { lease.begin_release() } else { lease.lose(LostReason::Closed) });
-        join_all(left.iter().map(|lease| lease.free())).await;
+        // Another call that closes must not cut these releases off.
+        let freeing = self.acquiring();
+        let left = self
+            .leases_where(|lease| if ending { lease.begin_release() } else { lease.lose_silently(LostReason::Closed) });
+        if !ending {
+            left.iter().take(NAMED).for_each(|lease| lease.warn_of_loss(LostReason::Closed));
+            if left.len() > NAMED {
+                tracing::warn!(target: "quorlock", count = left.len() - NAMED, "more leases lost: the client was closed");
+            }
+        }
+        self.free(left).await;
+        drop(freeing);
         // What is being released or undone now is given the time that one call to a server may take.
         let undone = async {
             all_gone().await;
@@ -170,6 +182,14 @@ impl Shared {
         let _ = tokio::time::timeout(longest, join(undone, unregistered)).await;
         for link in &self.links {
             link.close();
+        }
+    }
+
+    /// Releases leases that have ended. Each has a task of its own: one for thousands would be a long step for whichever thread runs it.
+    async fn free(&self, leases: impl IntoIterator<Item = Arc<Hold>>) {
+        let free = |lease: Arc<Hold>| self.process.tasks.start(async move { lease.free().await });
+        for freed in leases.into_iter().map(free).collect::<Vec<_>>() {
+            freed.await;
         }
     }
 

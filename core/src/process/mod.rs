@@ -10,6 +10,7 @@ pub(crate) mod interrupt;
 pub(crate) mod limit;
 pub(crate) mod listener;
 pub(crate) mod pending;
+pub(crate) mod punctual;
 pub(crate) mod runtime;
 pub(crate) mod system;
 pub(crate) mod tasks;

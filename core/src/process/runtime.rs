@@ -18,6 +18,7 @@ use crate::process::here::{self, Descriptors};
 use crate::process::limit::Limits;
 use crate::process::listener::Listener;
 use crate::process::pending::Pending;
+use crate::process::punctual::Punctual;
 use crate::process::system::{self, block_signals, signals};
 use crate::process::tasks::{self, Task, Tasks};
 use std::pin::Pin;
@@ -40,6 +41,7 @@ pub(crate) struct Process {
     runtimes: Runtimes,
     /// The limits of the calls under way.
     pub limits: Limits,
+    pub punctual: Punctual,
     /// Tells leases that the machine has been asleep.
     pub resumed: Notify,
     pub watching_suspend: AtomicBool,
@@ -81,6 +83,7 @@ pub(crate) fn process() -> Result<&'static Process> {
         listener,
         runtimes: Runtimes::default(),
         limits: Limits::default(),
+        punctual: Punctual::default(),
         resumed: Notify::new(),
         watching_suspend: AtomicBool::new(false),
         pending: Pending::default(),

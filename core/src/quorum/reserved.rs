@@ -5,11 +5,12 @@
 //! line is given back to the servers. Where others stand in between, who know nothing of it, the time goes by unused: to let more come
 //! in there would give more than the limit allows.
 
+use crate::process::runtime::Process;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
 /// All that wait, by the key of their limit, in order of arrival.
 #[derive(Default)]
@@ -91,12 +92,12 @@ impl Spot {
     }
 
     /// Ends when the tokens are there.
-    pub(crate) async fn come(&self) {
+    pub(crate) async fn come(&self, process: &Process) {
         let mut changes = self.place.subscribe();
         loop {
             let at = changes.borrow_and_update().at;
             tokio::select! {
-                () = sleep_until(at) => return,
+                () = process.punctual.sleep_until(at) => return,
                 // It lives as long as this.
                 _ = changes.changed() => {}
             }

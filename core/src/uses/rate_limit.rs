@@ -327,10 +327,10 @@ impl RateLimit {
                 return Err(busy());
             }
             // Not reserved, see `RateLimit::plus`.
-            tokio::time::sleep(said.retry_after).await;
+            shared.process.punctual.sleep_until(Instant::now() + said.retry_after).await;
         };
         if let Some(reserved) = reserved {
-            reserved.spot.come().await;
+            reserved.spot.come(shared.process).await;
             reserved.used();
         }
         let full_after = said.full_after.saturating_sub(said.retry_after);

@@ -13,6 +13,7 @@ use std::ptr::{from_ref, null_mut};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicPtr, AtomicU32, Ordering};
 use std::time::Duration;
+use tokio::io::unix::AsyncFd;
 
 /// Nanoseconds of a clock that runs in suspend.
 pub(crate) fn now() -> u64 {
@@ -23,16 +24,7 @@ pub(crate) fn now() -> u64 {
 /// Timers stand still while the machine is asleep. One on the clock that runs in suspend goes off at once when it wakes: `woke` is
 /// called then, for ever.
 pub(crate) async fn watch_suspend(woke: impl Fn()) {
-    use rustix::time::{Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, timerfd_create, timerfd_settime};
-
-    let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
-    let Ok(timer) = timerfd_create(TimerfdClockId::Boottime, flags) else { return };
-    let second = Timespec { tv_sec: 1, tv_nsec: 0 };
-    let every = Itimerspec { it_interval: second, it_value: second };
-    if timerfd_settime(&timer, TimerfdTimerFlags::empty(), &every).is_err() {
-        return;
-    }
-    let Ok(timer) = super::readable(Arc::new(timer)) else { return };
+    let Ok(timer) = timer(Duration::from_secs(1)) else { return };
     let mut asleep = slept();
     while let Ok(mut ready) = timer.readable().await {
         let _ = rustix::io::read(timer.get_ref(), &mut [0; 8]);
@@ -42,6 +34,22 @@ pub(crate) async fn watch_suspend(woke: impl Fn()) {
             woke();
         }
     }
+}
+
+/// Sleeps for less than a timer of the runtime can.
+pub(crate) async fn sleep_exactly(time: Duration) -> io::Result<()> {
+    timer(time)?.readable().await.map(drop)
+}
+
+/// A descriptor that can be read whenever so much time has passed.
+fn timer(every: Duration) -> io::Result<AsyncFd<Arc<OwnedFd>>> {
+    use rustix::time::{Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, timerfd_create, timerfd_settime};
+
+    let timer = timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
+    // Zero would switch it off.
+    let every = Timespec::try_from(every.max(Duration::from_micros(1))).map_err(io::Error::other)?;
+    timerfd_settime(&timer, TimerfdTimerFlags::empty(), &Itimerspec { it_interval: every, it_value: every })?;
+    super::readable(Arc::new(timer))
 }
 
 /// How long the machine has been asleep since it was started.

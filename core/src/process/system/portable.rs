@@ -25,6 +25,11 @@ pub(crate) async fn watch_suspend(woke: impl Fn()) {
     }
 }
 
+/// There are only the timers of the runtime.
+pub(crate) async fn sleep_exactly(_: Duration) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
 /// The process id.
 pub(crate) fn pid() -> u32 {
     std::process::id()

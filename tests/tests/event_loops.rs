@@ -1,0 +1,137 @@
+//! Callers on tokio runtimes of their own, which hear their answers themselves: nothing may depend on such a runtime going on.
+
+use quorlock::Client;
+use quorlock_tests::{Server, apart, eventually, left, ms, patient, waiting};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, mpsc};
+use tokio::runtime::{Builder, Runtime};
+use tokio::task::JoinSet;
+
+fn client(url: &str) -> Client {
+    Client::with_options(url, patient(ms(2000))).unwrap()
+}
+
+fn runtime() -> Runtime {
+    Builder::new_current_thread().enable_all().build().unwrap()
+}
+
+/// So many calls that the caller's runtime listens.
+async fn busy(client: &Client) {
+    for _ in 0..10 {
+        assert!(client.lock("busy").acquire().await.unwrap().release().await.unwrap());
+    }
+}
+
+/// Whatever `work` does with a client leaves no key, no thread and no descriptor behind.
+fn leaves_nothing(work: impl FnOnce(&Server, &Client)) {
+    apart(|_| {
+        let server = Server::start();
+        let client = client(&server.url());
+        runtime().block_on(busy(&client));
+        let now = || {
+            (left(&server), ["task", "fd"].map(|what| std::fs::read_dir(format!("/proc/self/{what}")).unwrap().count()))
+        };
+        let before = now();
+        work(&server, &client);
+        eventually("all is as before", || now() == before);
+    });
+}
+
+#[test]
+fn a_thousand_tasks_on_several_threads() {
+    leaves_nothing(|_, client| {
+        let inside: Arc<[AtomicUsize; 20]> = Arc::default();
+        let task = |i: usize| {
+            let (lock, inside) = (client.lock(format!("n{}", i % 20)).wait(ms(60_000)), inside.clone());
+            async move {
+                let lease = lock.acquire().await.unwrap();
+                assert_eq!(inside[i % 20].fetch_add(1, Ordering::SeqCst), 0);
+                tokio::task::yield_now().await;
+                inside[i % 20].fetch_sub(1, Ordering::SeqCst);
+                assert!(lease.release().await.unwrap());
+            }
+        };
+        let runtime = Builder::new_multi_thread().worker_threads(4).enable_all().build().unwrap();
+        runtime.block_on(async { (0..1000).map(task).collect::<JoinSet<_>>().join_all().await });
+    });
+}
+
+#[test]
+fn a_runtime_is_dropped_with_calls_under_way() {
+    leaves_nothing(|server, client| {
+        runtime().block_on(async {
+            busy(client).await;
+            server.freeze();
+            let before = client.stats().servers[0].calls;
+            for i in 0..50 {
+                tokio::spawn(client.lock(format!("n{i}")).acquire());
+            }
+            while client.stats().servers[0].calls < before + 50 {
+                tokio::task::yield_now().await;
+            }
+        });
+        server.thaw();
+        eventually("all were granted", || server.keys("lock:{n*:fence").len() == 50);
+    });
+}
+
+#[test]
+fn a_hundred_runtimes_one_after_the_other() {
+    leaves_nothing(|_, client| {
+        (0..100).for_each(|_| runtime().block_on(busy(client)));
+    });
+}
+
+#[test]
+fn more_runtimes_at_once_than_can_listen() {
+    leaves_nothing(|server, first| {
+        let all: Vec<_> = (0..110).map(|_| runtime()).inspect(|runtime| runtime.block_on(busy(first))).collect();
+        all[0].block_on(busy(&client(&server.url())));
+    });
+}
+
+#[test]
+fn a_runtime_without_io_is_served_and_no_hook_hears_of_it() {
+    apart(|url| {
+        static PANICS: AtomicUsize = AtomicUsize::new(0);
+        std::panic::set_hook(Box::new(|_| _ = PANICS.fetch_add(1, Ordering::SeqCst)));
+        Builder::new_current_thread().build().unwrap().block_on(busy(&client(url)));
+        assert_eq!(PANICS.load(Ordering::SeqCst), 0);
+        assert!(std::panic::catch_unwind(|| panic!("the program's own")).is_err());
+        assert_eq!(PANICS.load(Ordering::SeqCst), 1, "the hook is still there");
+    });
+}
+
+#[test]
+fn all_goes_on_while_a_runtime_that_listens_is_blocked() {
+    apart(|_| {
+        let server = Server::start();
+        let client = client(&server.url());
+        runtime().block_on(async {
+            let first = client.lock("a").acquire().await.unwrap();
+            let next = tokio::spawn(client.lock("a").ttl(ms(60_000)).acquire());
+            busy(&client).await;
+            eventually("it waits", || waiting(&server, "a") == 1);
+            busy(&client).await;
+            // The second call of a turn is left to the next one, which does not come.
+            let (mut one, mut two) = (Box::pin(client.inspect("a")), Box::pin(first.release()));
+            let _ = (futures_util::poll!(&mut one), futures_util::poll!(&mut two));
+            eventually("it is handed over and claimed", || server.pttl("lock:{a}") > 30_000);
+            assert!(next.await.unwrap().unwrap().held());
+        });
+    });
+}
+
+#[test]
+fn a_loss_is_told_on_the_librarys_thread_whoever_hears_of_it() {
+    apart(|url| {
+        let (client, (tell, told)) = (client(url), mpsc::channel());
+        runtime().block_on(async {
+            busy(&client).await;
+            let lease = client.lock("a").acquire().await.unwrap();
+            lease.on_lost(Some(Box::new(move |_| tell.send(std::thread::current()).unwrap())));
+            client.close(ms(0)).await.unwrap();
+            assert_eq!(told.try_recv().unwrap().name(), Some("quorlock"));
+        });
+    });
+}
