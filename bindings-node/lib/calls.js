@@ -5,11 +5,12 @@ const { setInterval } = require('node:timers')
 const native = require('./native.js')
 const { AbortError, QuorlockError } = require('./error.js')
 const { isUnder } = require('./nesting.js')
+const { lookForSubscribers } = require('./process.js')
 
 const open = new Map() // the number of each call that is under way, and who waits for it
 let last = 0
 
-const port = native.openPort((number, failure, value) => {
+function settle(number, failure, value) {
   const call = open.get(number)
   if (call === undefined) {
     // Its caller left while the result was on its way. A lease that nobody receives is released.
@@ -18,7 +19,9 @@ const port = native.openPort((number, failure, value) => {
   }
   open.delete(number)
   call.settle(failure, value)
-})
+}
+
+const port = native.openPort(settle)
 
 // The timer never does anything: it is what Node counts, and costs nothing to count.
 const awake = setInterval(() => {}, 0x7fffffff).unref()
@@ -80,7 +83,8 @@ const hasLibuv = !['bun', 'deno', 'electron'].some((host) => host in process.ver
 
 // Starts a native call, as one of a holder where that matters.
 function start(begin, number) {
-  if (number === 1 && hasLibuv) native.hearAnswers()
+  if (number === 1 && hasLibuv) native.hearAnswers(port, settle)
+  lookForSubscribers()
   if (drains === 0 || !isUnder()) return begin(number)
   native.asHolder(true)
   try {

@@ -34,8 +34,14 @@ pub fn listen(publish: Function<Published, ()>) -> napi::Result<External<Arc<Pub
         )?;
     let publish = Arc::new(publish);
     LISTENERS.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(&publish));
-    HOOK.call_once(|| log::set_hook(Level::Debug, Some(Box::new(broadcast))));
+    HOOK.call_once(|| log::set_hook(Level::Info, Some(Box::new(broadcast))));
     Ok(External::new(publish))
+}
+
+/// From now on debug events are published, too.
+#[napi(catch_unwind)]
+pub fn listen_to_debug() {
+    log::set_hook(Level::Debug, Some(Box::new(broadcast)));
 }
 
 /// A lease is forgotten mostly by a race with a timer: its promise is still fulfilled when the race is lost, and nobody looks.

@@ -4,13 +4,15 @@
 //! structs but that a handle begins with the user's pointer: where one is missing, answers come from the core's thread.
 #![allow(unsafe_code)]
 
-use napi::{Env, sys};
+use crate::port::{Port, Settled, Settlement, event_loop};
+use napi::bindgen_prelude::{FunctionRef, JsValuesTupleIntoVec};
+use napi::{Env, JsValue, sys};
 use napi_derive::napi;
 use quorlock::bridge::EventLoop;
-use std::cell::RefCell;
 use std::ffi::{c_int, c_void};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::ptr::null_mut;
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 
 type Handle = *mut *mut Watch;
 type Close = unsafe extern "C" fn(Handle, unsafe extern "C" fn(Handle));
@@ -21,6 +23,9 @@ const UV_READABLE: c_int = 1;
 /// What lives until libuv has closed the handle.
 struct Watch {
     on: Rc<EventLoop>,
+    env: Env,
+    port: Port,
+    settle: FunctionRef<Settled, ()>,
     /// The handle's memory.
     _room: Vec<u128>,
     close: Close,
@@ -28,25 +33,14 @@ struct Watch {
     hook: sys::napi_async_cleanup_hook_handle,
 }
 
-thread_local! {
-    static ON: RefCell<Weak<EventLoop>> = const { RefCell::new(Weak::new()) };
-}
-
-/// That of this environment, if it hears.
-pub fn event_loop() -> Option<Rc<EventLoop>> {
-    ON.try_with(|on| on.borrow().upgrade()).ok()?
-}
-
 /// Lets this environment's loop hear from now on, if it can. Only for Node itself: others that load addons pretend to have libuv.
 #[napi(catch_unwind)]
-pub fn hear_answers(env: Env) {
-    if event_loop().is_none() {
-        watch(env);
-    }
+pub fn hear_answers(env: Env, port: &Port, settle: FunctionRef<Settled, ()>) {
+    watch(env, port.clone(), settle);
 }
 
-fn watch(env: Env) -> Option<()> {
-    let on = Rc::new(EventLoop::new()?);
+fn watch(env: Env, port: Port, settle: FunctionRef<Settled, ()>) -> Option<()> {
+    let on = event_loop()?;
     #[cfg(unix)]
     let node = libloading::os::unix::Library::this();
     #[cfg(windows)]
@@ -65,8 +59,7 @@ fn watch(env: Env) -> Option<()> {
         if init(env.get_uv_event_loop().ok()?, handle, on.descriptor()) != 0 {
             return None;
         }
-        ON.set(Rc::downgrade(&on));
-        *handle = Box::into_raw(Box::new(Watch { on, _room: room, close, hook: null_mut() }));
+        *handle = Box::into_raw(Box::new(Watch { on, env, port, settle, _room: room, close, hook: null_mut() }));
         sys::napi_add_async_cleanup_hook(env.raw(), Some(ending), handle.cast(), &raw mut (**handle).hook);
         start(handle, UV_READABLE, readable);
         // What keeps the process alive is for the JavaScript half to say.
@@ -77,8 +70,32 @@ fn watch(env: Env) -> Option<()> {
 
 unsafe extern "C" fn readable(handle: Handle, _status: c_int, _events: c_int) {
     // SAFETY: it is not closed yet, so its watch is there.
-    let on = unsafe { &(**handle).on };
-    let _ = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| on.hear()));
+    let watch = unsafe { &**handle };
+    let _ = catch_unwind(AssertUnwindSafe(|| {
+        for result in watch.port.hear(&watch.on) {
+            // It fails when the environment is ending: a lease that nobody has received is released.
+            let _ = watch.env.run_in_scope(|| watch.deliver(result));
+        }
+    }));
+}
+
+impl Watch {
+    /// Calls `settle` as Node calls into JavaScript: promises go on behind it, and what is thrown there is uncaught.
+    fn deliver(&self, result: Settlement) -> napi::Result<()> {
+        let env = self.env.raw();
+        let (settle, args) = (self.settle.borrow_back(&self.env)?.raw(), result(&self.env)?.into_vec(env)?);
+        let mut given = null_mut();
+        // SAFETY: on the environment's thread, with values of the scope that is open.
+        unsafe {
+            let status =
+                sys::napi_make_callback(env, null_mut(), settle, settle, args.len(), args.as_ptr(), &mut given);
+            if status == sys::Status::napi_pending_exception {
+                sys::napi_get_and_clear_last_exception(env, &mut given);
+                sys::napi_fatal_exception(env, given);
+            }
+        }
+        Ok(())
+    }
 }
 
 unsafe extern "C" fn ending(_: sys::napi_async_cleanup_hook_handle, handle: *mut c_void) {
@@ -90,7 +107,7 @@ unsafe extern "C" fn ending(_: sys::napi_async_cleanup_hook_handle, handle: *mut
 unsafe extern "C" fn closed(handle: Handle) {
     // SAFETY: libuv touches the handle no more, and nobody else has the watch.
     unsafe {
-        let watch = Box::from_raw(*handle);
-        sys::napi_remove_async_cleanup_hook(watch.hook);
+        let hook = Box::from_raw(*handle).hook;
+        sys::napi_remove_async_cleanup_hook(hook);
     }
 }

@@ -9,24 +9,39 @@
 //! held and renewed for nobody) when a worker thread is terminated. Here it is dropped, and a dropped lease is released.
 
 use crate::error::Failure;
-use crate::hearing;
 use napi::bindgen_prelude::{FnArgs, Function, Null, ToNapiValue};
 use napi::threadsafe_function::{ThreadsafeFunction, ThreadsafeFunctionCallMode};
 use napi::{Env, Error, JsValue, Status, sys};
 use napi_derive::napi;
-use quorlock::bridge::Task;
+use quorlock::bridge::{EventLoop, Task};
 use quorlock::{ErrorKind, Result};
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::future::Future;
+use std::rc::{Rc, Weak};
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// The arguments of the JavaScript function `settle`: the call's number and how it ended.
-type Settled = FnArgs<(f64, Option<Failure>, Option<sys::napi_value>)>;
+pub type Settled = FnArgs<(f64, Option<Failure>, Option<sys::napi_value>)>;
 type Wake = ThreadsafeFunction<(), (), Settled, Status, false, true>;
 
 /// A result on its way. The value is made on the environment's own thread, where alone it may be.
-type Settlement = Box<dyn FnOnce(&Env) -> napi::Result<Settled> + Send>;
+pub type Settlement = Box<dyn FnOnce(&Env) -> napi::Result<Settled> + Send>;
 type Queue = Arc<Mutex<VecDeque<Settlement>>>;
+
+thread_local! {
+    /// This environment's loop, if it hears the servers itself.
+    static ON: RefCell<Weak<EventLoop>> = const { RefCell::new(Weak::new()) };
+    /// While it does: for which queue, and the results that need not go through that.
+    static HEARD: RefCell<Option<(Queue, Vec<Settlement>)>> = const { RefCell::new(None) };
+}
+
+/// Makes this environment's loop, unless it has one: as long as the result lives, calls end on its thread.
+pub fn event_loop() -> Option<Rc<EventLoop>> {
+    let on = Rc::new(ON.with_borrow(|on| on.strong_count() == 0).then(EventLoop::new)??);
+    ON.set(Rc::downgrade(&on));
+    Some(on)
+}
 
 /// The environment's end of the queue, which ends with it.
 struct Results(Queue);
@@ -69,8 +84,15 @@ impl Port {
         future: impl Future<Output = Result<T>> + Send + 'static,
         convert: impl FnOnce(T) -> V + Send + 'static,
     ) -> Attempt {
-        let (call, on) = (self.call(number), hearing::event_loop());
+        let (call, on) = (self.call(number), ON.with_borrow(Weak::upgrade));
         Attempt(quorlock::bridge::begin(on.as_deref(), future, move |result| call.settle(move || result.map(convert))))
+    }
+
+    /// Hears the servers; gives the results of the calls that end by it.
+    pub fn hear(&self, on: &EventLoop) -> Vec<Settlement> {
+        HEARD.set(Some((self.queue.clone(), Vec::new())));
+        on.hear();
+        HEARD.take().map(|(_, results)| results).unwrap_or_default()
     }
 
     /// A call that JavaScript has given `number`.
@@ -79,13 +101,20 @@ impl Port {
     }
 
     fn send<V: ToNapiValue>(&self, call: f64, value: impl FnOnce() -> Result<V> + Send + 'static) {
-        lock(&self.queue).push_back(Box::new(move |env| {
+        let settlement: Settlement = Box::new(move |env| {
             Ok(match value() {
                 Ok(value) => (call, None, Some(value.into_unknown(env)?.raw())),
                 Err(error) => (call, Some(error.into()), None),
             }
             .into())
-        }));
+        });
+        // None overtakes one that is in the queue.
+        let ours = |(queue, _): &(Queue, _)| Arc::ptr_eq(queue, &self.queue) && lock(queue).is_empty();
+        if HEARD.try_with(|heard| heard.borrow().as_ref().is_some_and(ours)).unwrap_or(false) {
+            HEARD.with_borrow_mut(|heard| heard.as_mut().map(|(_, results)| results.push(settlement)));
+            return;
+        }
+        lock(&self.queue).push_back(settlement);
         if self.wake.call((), ThreadsafeFunctionCallMode::NonBlocking) != Status::Ok {
             discard(&self.queue); // the environment is gone
         }

@@ -262,6 +262,36 @@ test('a package that is loaded again and again, as development servers do, leave
   assert.equal(await bed.redis(0, 'EXISTS', 'lock:{held}'), 0)
 })
 
+test('calls go on while the loop that began them is blocked', async (t) => {
+  const bed = await testbed(t)
+  const child = new Child(t, bed.urls[0], async (connect) => {
+    const [client, leases] = [connect(), []]
+    for (const name of 'abc') leases.push(await client.acquire(name, { ttl: 600_000 }))
+    leases.forEach((lease) => lease.release())
+    require('node:fs').writeSync(1, 'blocked\n')
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0)
+  })
+  await child.line('blocked')
+  await until(async () => (await bed.redis(0, 'EXISTS', 'lock:{a}', 'lock:{b}', 'lock:{c}')) === 0)
+})
+
+test('what is thrown behind an answer is uncaught, and calls go on', async (t) => {
+  const bed = await testbed(t)
+  const child = new Child(t, bed.urls[0], async (connect) => {
+    const client = connect()
+    let caught = 0
+    process.on('uncaughtException', () => caught++)
+    for (let i = 0; i < 20; i++) {
+      const lease = await client.acquire('a')
+      process.nextTick(() => require('node:assert').fail())
+      await lease.release()
+    }
+    console.log('caught', caught)
+  })
+  assert.equal(await child.line('caught'), 'caught 20')
+  await child.end()
+})
+
 const worker = `
   const { Client } = require(${JSON.stringify(package_)})
   const { parentPort, workerData } = require('node:worker_threads')
