@@ -526,6 +526,17 @@ def test_a_loop_without_add_reader(url: str, keys: Keys) -> None:
         runner.run(body())
 
 
+def test_calls_go_on_while_the_loop_that_began_them_is_blocked(url: str, keys: Keys) -> None:
+    async def body(client: AsyncClient) -> None:
+        leases = [await client.acquire(name, ttl=600) for name in "abc"]
+        releases = asyncio.gather(*(lease.release() for lease in leases))
+        await asyncio.sleep(0)
+        until(lambda: keys() == [])
+        assert await releases == [True] * 3
+
+    run(url, body, server_timeout=1)
+
+
 def test_uvloop(url: str, keys: Keys) -> None:
     async def body() -> None:
         async with AsyncClient(url) as client:

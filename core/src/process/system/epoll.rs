@@ -2,6 +2,7 @@
 //!
 //! All of them are in one epoll set, which is itself a descriptor that can be read when one of them can. Whoever may listen has a [`Bell`], another
 //! such set with the first one in it: there it is switched on or off by one system call.
+#![allow(unsafe_code)]
 
 use super::Slept;
 use futures_util::task::AtomicWaker;
@@ -141,12 +142,13 @@ impl AsyncRead for Socket {
         if !readable.swap(false, Ordering::SeqCst) && !ended.load(Ordering::SeqCst) {
             return Poll::Pending;
         }
-        // It is filled with zeros first, and may have grown large.
-        let room = buffer.remaining().min(16 * 1024);
-        let read = rustix::net::recv(&self.fd, buffer.initialize_unfilled_to(room), RecvFlags::empty());
-        unless_blocked(read).map_ok(|(read, _)| {
+        // SAFETY: the kernel only writes there.
+        let read = rustix::net::recv(&self.fd, unsafe { buffer.unfilled_mut() }, RecvFlags::empty());
+        unless_blocked(read.map(|((read, _), _)| read.len())).map_ok(|read| {
+            // SAFETY: it has written so much.
+            unsafe { buffer.assume_init(read) };
             buffer.advance(read);
-            readable.fetch_or(read == room, Ordering::SeqCst);
+            readable.fetch_or(buffer.remaining() == 0, Ordering::SeqCst);
         })
     }
 }
