@@ -9,6 +9,7 @@ from harness.atomic import atomic
 from harness.check import check
 from harness.cluster import m7
 from harness.contended import article, m2, m4
+from harness.costs import costs
 from harness.faults import m3, m5, m6
 from harness.machine import log, unlock
 from harness.options import PEERS, TESTS, A
@@ -20,7 +21,7 @@ from harness.uncontended import m1
 def needs():
     """What run.sh must prepare."""
     used = [d for d in PEERS.values() if set(d["tests"]) & set(TESTS)]
-    return dict.fromkeys(d["needs"] for d in used)
+    return [*dict.fromkeys(d["needs"] for d in used), *(["allocations"] if "costs" in TESTS else [])]
 
 
 def measure():
@@ -36,7 +37,7 @@ def measure():
         for test in TESTS:
             log("start", test)
             unlock()
-            {"M1": m1, "M2": m2, "M3": m3, "M4": m4, "M5": m5, "M6": m6, "M7": m7, "article": article, "atomic": atomic}[test]()
+            {"M1": m1, "M2": m2, "M3": m3, "M4": m4, "M5": m5, "M6": m6, "M7": m7, "article": article, "atomic": atomic, "costs": costs}[test]()
     finally:
         for s in S:
             s.kill()

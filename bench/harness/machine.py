@@ -3,7 +3,9 @@ import contextlib
 import fcntl
 import os
 import statistics as st
+import subprocess
 import time
+from collections.abc import Iterator
 
 from .options import A
 
@@ -48,6 +50,21 @@ def measured(timing=True):
     yield
     if time.time() - held["since"] > 200:
         unlock()
+
+
+@contextlib.contextmanager
+def awake() -> Iterator[None]:
+    """No core falls asleep, as on a busy server: on each a process spins that gives way to any other."""
+    spin = ["chrt", "--idle", "0", "timeout", "--foreground", "120", "sh", "-c", "echo; while :; do :; done"]
+    spinners = [subprocess.Popen(["taskset", "-c", str(core), *spin], stdout=subprocess.PIPE) for core in os.sched_getaffinity(0)]
+    try:
+        for spinner in spinners:
+            spinner.stdout.readline()
+        yield
+    finally:
+        for spinner in spinners:
+            spinner.terminate()
+            spinner.communicate()
 
 
 def busy_ticks():

@@ -36,10 +36,11 @@ def m1(results):
     found = sorted(((d["p50"], p, d) for (p, m), d in results.items() if m == "M1" and d.get("p50")), key=lambda x: x[0])
     yield from tab(
         "M1 uncontended acquire+release, one server",
-        "peer | p50 us | x floor | p99 us | pairs/s | client CPU us/pair | x floor | server us/pair"
-        " | 64 tasks: pairs/s | x floor | 64: CPU us/pair",
-        [[p, fmt(d["p50"]), fmt(d["p50_x"], 2), fmt(d["p99"]), fmt(d["pairs_s"]), fmt(d["cpu_us"]), fmt(d["cpu_x"], 1),
-          fmt(d["srv_us"], 1), fmt(d["c64_pairs_s"]), fmt(d["c64_x"], 2), fmt(d["c64_cpu_us"])] for _, p, d in found])
+        "peer | p50 us | x floor | cores awake: p50 us | x floor | p99 us | pairs/s | client CPU us/pair | x floor | server us/pair | x floor"
+        " | 64 tasks: pairs/s | x floor | 64: CPU us/pair | aim",
+        [[p, fmt(d["p50"]), fmt(d["p50_x"], 2), fmt(d.get("awake_p50")), fmt(d.get("awake_x"), 2), fmt(d["p99"]), fmt(d["pairs_s"]),
+          fmt(d["cpu_us"]), fmt(d["cpu_x"], 1), fmt(d["srv_us"], 1), fmt(d.get("srv_x"), 1),
+          fmt(d["c64_pairs_s"]), fmt(d["c64_x"], 2), fmt(d["c64_cpu_us"]), aim(p, f"M1 {p}", d)[1]] for _, p, d in found])
 
 
 def aim(p, metric, figures):
@@ -196,10 +197,16 @@ def atomic(results):
           fmt(d["async_x"], 2), aim(p, verb if verb in AIMS else "atomic", d)[1]] for p, (verb,), d in found(results, "atomic") if verb != "note"])
 
 
+def costs(results):
+    counted = ("commands", "in scripts", "thread switches", "allocations")
+    yield from tab("What a pair costs on any machine", " | ".join(("peer", *counted)),
+                   [[p, *(fmt(d[what], 1) for what in counted)] for p, _, d in found(results, "costs")])
+
+
 def table():
     """Writes table.md, and prints it."""
     results = load()
-    text = "\n".join(line for part in (m1, m2, m3, m4, given_up, m5, m6, m7, article, atomic) for line in part(results)) + "\n"
+    text = "\n".join(line for part in (m1, m2, m3, m4, given_up, m5, m6, m7, article, atomic, costs) for line in part(results)) + "\n"
     with open(os.path.join(A.out, "table.md"), "w") as file:
         file.write(text)
     print(text)

@@ -1,10 +1,11 @@
 """M1: one task alone, and 64 that do not meet."""
 import collections
+import contextlib
 import random
 import subprocess
 
 from . import commands
-from .machine import QUIET, busy_ticks, log, measured, med, pct
+from .machine import QUIET, awake, busy_ticks, log, measured, med, pct
 from .options import PEERS, TTL, A
 from .results import save
 from .servers import Monitor, S
@@ -52,6 +53,8 @@ def m1():
                     a = w.ask(cmd="pairs", n=A.pairs, tasks=1, key="m1", ttl_ms=TTL, max_ms=4000)
                     s1, usec = S[0].cpu_us(), S[0].stats("usec")
                     other = (busy_ticks() - b0 - (a["cpu_us"] + s1 - s0) / 1e6) / a["wall_us"] * 1e6
+                    with contextlib.nullcontext() if A.quick else awake():
+                        spun = w.ask(cmd="pairs", n=A.pairs, tasks=1, key="m1", ttl_ms=TTL, max_ms=4000)
                     w.ask(cmd="pairs", n=640, tasks=64, key="warm", ttl_ms=TTL)
                     b = w.ask(cmd="pairs", n=64 * max(10, A.pairs // 64), tasks=64, key="m1c", ttl_ms=TTL, max_ms=4000)
                     info = w.info
@@ -60,7 +63,7 @@ def m1():
                     raise Hung(f"no pair succeeded: {a['errors'][:1]}")
                 acc[peer].append({
                     "p50": pct(a["lat_us"], 50), "p99": pct(a["lat_us"], 99), "pairs_s": n / a["wall_us"] * 1e6,
-                    "cpu_us": a["cpu_us"] / n, "srv_cpu_us": (s1 - s0) / n,
+                    "awake_p50": pct(spun["lat_us"], 50), "cpu_us": a["cpu_us"] / n, "srv_cpu_us": (s1 - s0) / n,
                     "srv_us": sum(us * share.get(c.split("|")[0], 0) for c, us in usec.items()) / n,
                     "c64_pairs_s": len(b["lat_us"]) / b["wall_us"] * 1e6, "c64_cpu_us": b["cpu_us"] / max(1, len(b["lat_us"])),
                     "c64_p99": pct(b["lat_us"], 99), "other_cores_busy": round(other, 2), "errors": (a["errors"] + b["errors"])[:3], "info": info})
@@ -73,10 +76,10 @@ def m1():
         quiet = [(i, x) for i, x in ok if x["other_cores_busy"] < QUIET]
         ok = quiet or ok
         d = {"runs": runs, "info": ok[0][1]["info"] if ok else None, "quiet_runs": len(quiet)}
-        for k in ("p50", "p99", "pairs_s", "cpu_us", "srv_us", "srv_cpu_us", "c64_pairs_s", "c64_cpu_us", "c64_p99"):
+        for k in ("p50", "awake_p50", "p99", "pairs_s", "cpu_us", "srv_us", "srv_cpu_us", "c64_pairs_s", "c64_cpu_us", "c64_p99"):
             d[k] = med([x[k] for _, x in ok])
             d[k + "_range"] = [min(x[k] for _, x in ok), max(x[k] for _, x in ok)] if ok else None
-        for k, src in (("p50_x", "p50"), ("c64_x", "c64_pairs_s"), ("cpu_x", "cpu_us")):
+        for k, src in (("p50_x", "p50"), ("c64_x", "c64_pairs_s"), ("cpu_x", "cpu_us"), ("awake_x", "awake_p50"), ("srv_x", "srv_us")):
             d[k] = med([x[src] / fl[i][src] for i, x in ok if i < len(fl) and src in fl[i]])
         save(peer, "M1", d)
     if rb:
