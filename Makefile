@@ -175,16 +175,17 @@ demo-build: setup
 demo-fencing: setup wheel ## frozen holders write late: what is lost without the fence, and with it (SECONDS=60)
 	DIST=$(DIST) demo/fencing.sh $(SECONDS)
 
-# What runs side by side.
-LEFT := rust python packages node lint platforms
-RIGHT := c examples demo faults bench docs
+# What runs side by side. What only compiles does so in the time that the others leave.
+LEFT := rust python node
+RIGHT := c examples demo faults bench
 LANES = "$(LEFT)" "$(RIGHT)"
+BEHIND := lint packages docs platforms git-url
 
 .PHONY: test
 test: ## every check; ends with the counts
 	@rm -rf $(LOGS) && mkdir -p $(LOGS)
 	@$(MAKE) demo-build wheel npm clib testbed PROFILE=ci
-	@tests/parts.sh $(LANES)
+	@BEHIND="$(BEHIND)" tests/parts.sh $(LANES)
 	@$(PYTHON) tests/counts.py $(LOGS)
 
 .PHONY: check
@@ -234,7 +235,7 @@ RUST_TESTS := cargo test --profile ci -p quorlock -p quorlock-tests -p quorlock-
 # Of what `make test-servers` runs, a few seconds for each version.
 .PHONY: test-rust
 test-rust: servers ## core, conformance, field cases in Rust, and the model
-	$(RUST_TESTS)
+	$(RUST_TESTS) -- --test-threads=$$((2 * $$(nproc)))
 	tests/on_servers.sh $(RUST_TESTS) --test servers -- conformance::atomic_ mutual_exclusion_one_server password wait_in_order \
 	  compares atomic::compare the_rights what_services_forbid o29
 
@@ -264,8 +265,11 @@ test-c: ## C programs through pkg-config, the header, symbols, valgrind
 	bindings-c/test.sh
 
 .PHONY: test-examples
-test-examples: wheel npm testbed ## every program of examples/, the code blocks of README.md and docs/, and installing from a git URL
+test-examples: wheel npm testbed ## every program of examples/, and the code blocks of README.md and docs/
 	$(PYTHON) examples/test.py
+
+.PHONY: test-git-url
+test-git-url: testbed ## each package installed from a git URL
 	tests/git_url.sh
 
 .PHONY: docs

@@ -49,6 +49,9 @@ EXPIRED = r"\(expired\)|deadline has passed|reason 1"
 
 # What a user does before the first program.
 
+# They have other features of tokio, so the core is compiled again: quickly.
+RUST_EXAMPLES = ("-p", "quorlock-examples", "--config", "profile.ci.package.quorlock.opt-level=0")
+
 
 def run(*argv: object, cwd: Path = ROOT, **env: str) -> None:
     subprocess.run([str(word) for word in argv], cwd=cwd, env=os.environ | env, check=True)
@@ -70,7 +73,7 @@ def prepare() -> None:
     WORK.mkdir(parents=True)
     build = ("cargo", "build", "--quiet", "--profile", PROFILE)
     run(*build, "-p", "quorlock-tests", "--bin", "quorlock-testbed")
-    run(*build, "-p", "quorlock-examples")
+    run(*build, *RUST_EXAMPLES)
 
     run(sys.executable, "-m", "venv", WORK / "venv")
     install = (PYTHON, "-m", "pip", "install", "--quiet", "--disable-pip-version-check")
@@ -737,7 +740,7 @@ def readme(language: str) -> None:
     """Every block is a program that runs. `redis://localhost`, `redis://a` and so on are servers of the test, and the
     folder has an orders.db with order 42, which a program that writes it leaves as paid."""
     if language == "rust":
-        command = ["cargo", "test", "--quiet", "--profile", PROFILE, "-p", "quorlock-examples", "--doc"]
+        command = ["cargo", "test", "--quiet", "--profile", PROFILE, *RUST_EXAMPLES, "--doc"]
         done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True)
         number = len(blocks("rust(?:,no_run)?"))
         assert done.returncode == 0 and f" {number} passed" in done.stdout, done.stdout + done.stderr

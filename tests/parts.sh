@@ -12,14 +12,20 @@ lane() {
     local failed=0
     for part in "$@"; do
         local began=$SECONDS ended=0
-        { time timeout 1200 make PROFILE=ci "test-$part" >"$logs/$part.log" 2>&1; } 2>"$logs/$part.cpu" || ended=$?
+        { time timeout "${limit:-1200}" nice -n "${niceness:-0}" make PROFILE=ci "test-$part" >"$logs/$part.log" 2>&1; } 2>"$logs/$part.cpu" || ended=$?
         flock "$logs" cat <(echo "=== $part") "$logs/$part.log" <(echo "=== $part took $((SECONDS - began)) s ($(<"$logs/$part.cpu") of processor) and ended with $ended")
         failed=$((failed | ended))
     done
     return $failed
 }
 
-lanes=()
+# The parts in BEHIND give way to all others. They have a copy of what is compiled, or cargo would let the others wait for them.
+if [ ! -d target/behind ]; then
+    mkdir target/behind && cp -a target/ci target/behind || exit
+fi
+# shellcheck disable=SC2086
+CARGO_TARGET_DIR=$PWD/target/behind niceness=19 limit=2400 lane ${BEHIND:-} &
+lanes=($!)
 for parts in "$@"; do
     # shellcheck disable=SC2086
     lane $parts &
