@@ -232,3 +232,17 @@ fn files_that_cannot_be_used_are_invalid() {
         assert!(error.message().contains("ca_file") && error.message().contains(&file), "{error}");
     }
 }
+
+#[test]
+fn a_thread_with_a_small_stack_is_spared_the_handshake() {
+    quorlock_tests::apart(|_| {
+        let certificates = Certificates::make("stack");
+        let (_server, port) = certificates.server("no");
+        let options = ClientOptions { ca_file: Some(certificates.file("ca.pem")), ..options() };
+        let url = format!("rediss://localhost:{port}");
+        assert!(try_with(&url, options.clone()).unwrap());
+        let client = Client::with_options(url, options).unwrap();
+        let small = std::thread::Builder::new().stack_size(48 * 1024);
+        assert!(small.spawn(move || client.lock("a").acquire()?.release()).unwrap().join().unwrap().unwrap());
+    });
+}

@@ -107,7 +107,7 @@ struct Blocked {
 
 impl Blocked {
     fn begin() -> Blocked {
-        let process = runtime::in_use().filter(|process| process.tasks.in_turns() && !tasks::inside());
+        let process = runtime::in_use().filter(|process| process.tasks.may_run_here() && !tasks::inside());
         let listens = process.and_then(|process| Some((process, process.listener.block()?)));
         Blocked { listens, before: BLOCKED.replace(true) }
     }

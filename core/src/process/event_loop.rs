@@ -27,7 +27,7 @@ pub struct EventLoop {
 impl EventLoop {
     /// `None` where the system does not give what it needs.
     pub fn new() -> Option<EventLoop> {
-        let process = runtime::process().ok().filter(|process| process.tasks.in_turns())?;
+        let process = runtime::process().ok().filter(|process| process.tasks.may_run_here())?;
         let bell = process.listener.sockets.bell().ok()??;
         let ear = Arc::new(Ear { bell, attentive: AtomicBool::new(false) });
         Some(EventLoop { process, ear, begun: AtomicU32::new(0) })

@@ -8,7 +8,7 @@
 //! | what is held is given back at the end of the process | yes, but for what destructors of globals let go | of a program in Rust |
 //! | the same when a signal ends it | yes | no: nobody can tell whether the program handles it |
 //! | a forked child, and a program that closes all descriptors | as on Linux | there are none |
-//! | a caller hears its answers itself | no: the runtime's own thread does, and wakes it | the same |
+//! | a caller sends its calls and hears the answers itself | no: the runtime's own thread does, and wakes it | the same |
 //! | unix sockets | yes | no |
 
 #[cfg(target_os = "linux")]

@@ -5,6 +5,7 @@
 //! caller when it begins a call or hears an answer, and the runtime's own thread whatever is left. No task ever waits for a caller to come back.
 //! tokio keeps the timers.
 
+use crate::process::system;
 use async_task::Runnable;
 use futures_util::FutureExt;
 use std::cell::Cell;
@@ -42,6 +43,7 @@ struct Queue {
 thread_local! {
     /// Whether this thread is the runtime's own.
     static OWN: Cell<bool> = const { Cell::new(false) };
+    static LARGE_STACK: bool = system::stack_is_large();
     static RUNNING: Cell<bool> = const { Cell::new(false) };
     /// Whether the task that has just run is to go on on the runtime's own thread.
     static HANDING_OVER: Cell<bool> = const { Cell::new(false) };
@@ -65,6 +67,13 @@ impl Tasks {
     /// Whether threads take turns. If the runtime has several of its own, they run all tasks, side by side.
     pub(crate) fn in_turns(&self) -> bool {
         self.runtime.runtime_flavor() == RuntimeFlavor::CurrentThread
+    }
+
+    /// Whether this thread may take a turn.
+    pub(crate) fn may_run_here(&self) -> bool {
+        // A thread that is ending can enter no runtime.
+        let ending = || Handle::try_current().is_err_and(|none| none.is_thread_local_destroyed());
+        self.in_turns() && (OWN.get() || (LARGE_STACK.with(|large| *large) && !ending()))
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
@@ -114,8 +123,7 @@ impl Tasks {
 
     /// This thread's turn, unless it is another's. As long as it lives, what gets ready wakes nobody.
     fn turn(&self) -> Option<Turn<'_>> {
-        // A thread that is ending can enter no runtime.
-        if !self.in_turns() || Handle::try_current().is_err_and(|none| none.is_thread_local_destroyed()) {
+        if !self.may_run_here() {
             return None;
         }
         let mut queue = self.queue();

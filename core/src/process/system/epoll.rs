@@ -77,7 +77,7 @@ impl Sockets {
         loop {
             let mut room = [MaybeUninit::uninit(); AT_ONCE];
             let Ok((events, _)) = epoll::wait(&self.set, &mut room, Some(&Timespec::default())) else { return any };
-            for &epoll::Event { flags, data } in &*events {
+            for &epoll::Event { flags, data, .. } in &*events {
                 if let Some(readiness) = all.get(&data.u64()) {
                     readiness.tell(flags);
                     any = true;

@@ -63,6 +63,23 @@ fn slept() -> Duration {
     running.saturating_sub(read(ClockId::Monotonic))
 }
 
+/// Whether this thread's stack has room for any of our tasks, such as the handshake of TLS. The main thread's grows.
+pub(crate) fn stack_is_large() -> bool {
+    if rustix::thread::gettid() == rustix::process::getpid() {
+        return true;
+    }
+    let mut size = 0;
+    // SAFETY: the calls write only to `attributes`, which the first one makes, and to `size`.
+    unsafe {
+        let mut attributes = zeroed();
+        if libc::pthread_getattr_np(libc::pthread_self(), &mut attributes) == 0 {
+            libc::pthread_attr_getstacksize(&attributes, &mut size);
+            libc::pthread_attr_destroy(&mut attributes);
+        }
+    }
+    size >= 512 * 1024
+}
+
 /// The process id, mostly without a system call: from a page of memory that the kernel empties in a forked child.
 pub(crate) fn pid() -> u32 {
     static PAGE: AtomicPtr<AtomicU32> = AtomicPtr::new(null_mut());

@@ -30,6 +30,11 @@ pub(crate) async fn sleep_exactly(_: Duration) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
+/// It is not known, so the runtime's own thread runs all tasks.
+pub(crate) fn stack_is_large() -> bool {
+    false
+}
+
 /// The process id.
 pub(crate) fn pid() -> u32 {
     std::process::id()
