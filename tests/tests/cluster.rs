@@ -264,7 +264,21 @@ fn who_waits_before_the_slots_are_known_is_served_in_turn() {
 #[test]
 fn who_waits_notices_a_slot_that_went_and_came_back() {
     let cluster = Cluster::start(3, 0, &[]);
-    let clients: [Client; 3] = std::array::from_fn(|_| client(&cluster.url()));
+    released_where_nobody_listens(&cluster, &cluster.url(), || cluster.move_slot("lock:{job}"));
+}
+
+#[test]
+fn who_waits_asks_again_at_the_new_owner_without_knowing_the_epoch() {
+    let cluster = Cluster::start(3, 0, &[]);
+    for node in &cluster.0 {
+        node.cmd(&["ACL", "SETUSER", "me", "on", ">pw", "~*", "&*", "+@all", "-cluster", "+cluster|slots"]);
+    }
+    released_where_nobody_listens(&cluster, &cluster.url().replace("redis://", "redis://me:pw@"), || ());
+}
+
+/// Two wait, their slot moves, and the lock is released there. Whatever happens `then`, both get it long before its TTL.
+fn released_where_nobody_listens(cluster: &Cluster, url: &str, then: impl FnOnce()) {
+    let clients: [Client; 3] = std::array::from_fn(|_| client(url));
     let [holder, others @ ..] = &clients;
     let lease = holder.lock("job").ttl(ms(60_000)).acquire().unwrap();
     std::thread::scope(|scope| {
@@ -280,7 +294,7 @@ fn who_waits_notices_a_slot_that_went_and_came_back() {
         cluster.move_slot("lock:{job}");
         // Nobody is heard where it is now: both are taken for dead.
         lease.release().unwrap();
-        cluster.move_slot("lock:{job}");
+        then();
         let released = Instant::now();
         for wait in waits {
             let waited = wait.join().unwrap() - released;
@@ -340,6 +354,22 @@ fn no_call_gets_the_answer_of_another_while_slots_move() {
             cluster.move_slot(&format!("{{t{}}}", round % 16));
         }
         over.store(true, Ordering::Relaxed);
+    });
+}
+
+#[test]
+fn no_call_slips_between_asking_and_the_call_that_it_is_for() {
+    let cluster = Cluster::start(3, 0, &[]);
+    let client = quorlock::Client::with_options(cluster.url(), patient(ms(2000))).unwrap();
+    cluster.cmd(&["SET", "{x}", "0"]);
+    quorlock_tests::run(async {
+        client.ping(ms(5000)).await.unwrap();
+        cluster.open_slot("{x}");
+        cluster.move_keys("{x}", 100);
+        let (atomic, before) = (client.atomic(), redirects(&cluster));
+        let calls = (0..64).map(|_| atomic.increment_if_at_most("{x}", 1, 64));
+        assert_eq!(futures_util::future::try_join_all(calls).await.unwrap().into_iter().max(), Some(Some(64)));
+        assert_eq!(redirects(&cluster), before, "none was sent back");
     });
 }
 

@@ -116,7 +116,9 @@ fn all_goes_on_while_a_runtime_that_listens_is_blocked() {
             // The second call of a turn is left to the next one, which does not come.
             let (mut one, mut two) = (Box::pin(client.inspect("a")), Box::pin(first.release()));
             let _ = (futures_util::poll!(&mut one), futures_util::poll!(&mut two));
-            eventually("it is handed over and claimed", || server.pttl("lock:{a}") > 30_000);
+            eventually("it is handed over and claimed", || {
+                client.stats().waiting == 0 && server.pttl("lock:{a}") > 30_000
+            });
             assert!(next.await.unwrap().unwrap().held());
         });
     });
