@@ -26,7 +26,8 @@
  * - After fork, a client works in the child too. A lease, a transaction and a replacement belong to the
  *   process that made them: in the child their functions give QUORLOCK_CLOSED, and freeing them does
  *   nothing.
- * - The library installs no signal handler and raises no SIGPIPE; its threads block all signals.
+ * - The library handles SIGTERM, SIGINT and SIGHUP where the program does not, to give back what is held.
+ *   It raises no SIGPIPE; its threads block all signals.
  */
 
 
