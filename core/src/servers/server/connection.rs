@@ -208,6 +208,8 @@ impl Inner {
                 }
             }
         }
+        // At once: it may just have handed a lock to somebody, whose next call must reach it.
+        up.answered();
         // It may have been silent because it is further away than it was.
         let began = Instant::now();
         if let Ok(Ok(_)) = timeout(PROBE_EVERY, old.send_packed_command(&ping)).await {
