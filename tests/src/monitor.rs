@@ -27,6 +27,14 @@ pub struct Seen {
     pub args: Vec<String>,
 }
 
+impl Seen {
+    /// Whether a client says it to get to know a server, or to make itself known.
+    pub fn is_set_up(&self) -> bool {
+        ["HELLO", "CLIENT", "INFO", "CLUSTER"].iter().any(|name| self.args[0].eq_ignore_ascii_case(name))
+            || self.args.get(1).is_some_and(|key| key.starts_with("lock:client:"))
+    }
+}
+
 /// Records the commands that a server gets, without those of the test itself, until it is dropped.
 ///
 /// The server leaves out AUTH and its administrative commands.

@@ -1,7 +1,7 @@
 //! Servers, proxies and a look at clients for tests in other languages: see tests/README.md. With the argument `cluster` a cluster
 //! stands for one server that is alone.
 
-use quorlock_tests::{Cluster, Monitor, Proxy, Sentinels, Server, Source, words};
+use quorlock_tests::{Cluster, Monitor, Proxy, Seen, Sentinels, Server, Source, words};
 use serde_json::Value;
 use std::collections::HashMap;
 use std::io::{BufRead, Write};
@@ -134,7 +134,10 @@ impl Testbed {
             }
             ["monitor", i, "count"] => {
                 let monitors = self.monitors.get_mut(&index(i)?).ok_or("no monitor was started there")?;
-                Ok(monitors.iter_mut().map(Monitor::count).sum::<usize>().to_string())
+                // A client gets to know a cluster in the background.
+                let cluster = monitors.len() > 1;
+                let counts = |seen: &&Seen| seen.source == Source::Client && !(cluster && seen.is_set_up());
+                Ok(monitors.iter_mut().flat_map(Monitor::seen).filter(counts).count().to_string())
             }
             ["monitor", i, "stop"] => {
                 let mut monitors = self.monitors.remove(&index(i)?).ok_or("no monitor was started there")?;
