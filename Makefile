@@ -230,12 +230,13 @@ $(TARGET)/servers/.made: tests/servers.py tests/valkey_8.sh | $(TOOLS)/.made
 	tests/valkey_8.sh $(@D)
 	@touch $@
 
+TESTS_A_CORE := 2
 RUST_TESTS := cargo test --profile ci -p quorlock -p quorlock-tests -p quorlock-model $(RING) --no-fail-fast
 
 # Of what `make test-servers` runs, a few seconds for each version.
 .PHONY: test-rust
 test-rust: servers ## core, conformance, field cases in Rust, and the model
-	$(RUST_TESTS) -- --test-threads=$$((2 * $$(nproc)))
+	$(RUST_TESTS) -- --test-threads=$$(($(TESTS_A_CORE) * $$(nproc)))
 	tests/on_servers.sh $(RUST_TESTS) --test servers -- conformance::atomic_ mutual_exclusion_one_server password wait_in_order \
 	  compares atomic::compare the_rights what_services_forbid o29
 
