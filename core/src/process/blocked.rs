@@ -26,18 +26,26 @@ pub(crate) fn is_this_thread() -> bool {
 
 /// Blocks this thread until `future` ends.
 pub fn block_on<F: Future>(future: F) -> F::Output {
-    let Ok(output) = wait(future, || Ok::<(), Infallible>(()));
+    let Ok(output) = wait_from(LOOKS.1, future, || Ok::<(), Infallible>(()));
     output
 }
 
 /// Blocks this thread until `future` ends. `check` runs whenever a signal interrupts the wait; its error drops the
 /// future, which undoes what it began, and is returned (Ctrl-C in Python).
-pub fn wait<F: Future, E>(future: F, mut check: impl FnMut() -> Result<(), E>) -> Result<F::Output, E> {
+pub fn wait<F: Future, E>(future: F, check: impl FnMut() -> Result<(), E>) -> Result<F::Output, E> {
+    wait_from(LOOKS.0, future, check)
+}
+
+/// `pause`: before the first look.
+fn wait_from<F: Future, E>(
+    mut pause: Duration,
+    future: F,
+    mut check: impl FnMut() -> Result<(), E>,
+) -> Result<F::Output, E> {
     let _calling = Calling::begin();
     let caller = Arc::new(Caller::default());
     let waker = Waker::from(caller.clone());
     let mut future = pin!(future);
-    let mut pause = LOOKS.0;
     loop {
         let (blocked, look) = (Blocked::begin(), Instant::now() + pause);
         loop {
