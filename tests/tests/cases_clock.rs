@@ -2,7 +2,7 @@
 
 use quorlock::ErrorKind;
 use quorlock::blocking::{Client, Lease};
-use quorlock_tests::{Server, eventually, ms, patient};
+use quorlock_tests::{Server, all_have, eventually, ms, patient};
 use std::time::{Duration, Instant};
 
 /// What a server does whose clock is set forward: the lock's time is over.
@@ -41,6 +41,7 @@ fn o55_a_quorum_outlives_one_clock_and_tells_of_two() {
     let urls: Vec<String> = servers.iter().map(Server::url).collect();
     let client = Client::with_options(&urls[..], patient(ms(2000))).unwrap();
     let lease = take(&client, "a", ms(3000), true);
+    all_have(&servers, "a");
     step_clock(&servers[0], &["a"]);
     eventually("it is healed by a renewal", || servers[0].exists("lock:{a}"));
     assert!(lease.held());
