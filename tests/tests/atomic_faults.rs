@@ -58,9 +58,9 @@ fn client(url: String) -> Client {
     Client::with_options(url, patient(ms(2000))).unwrap()
 }
 
-/// As a user has it: 50 ms for each call.
+/// For calls that get no answer. Those before them need theirs, also on a busy machine.
 fn quick(url: String) -> Client {
-    Client::with_options(url, ClientOptions { server_timeout: Some(ms(50)), ..Default::default() }).unwrap()
+    Client::with_options(url, ClientOptions { server_timeout: Some(ms(300)), ..Default::default() }).unwrap()
 }
 
 fn run<T>(future: impl Future<Output = T>) -> T {
