@@ -56,6 +56,19 @@ fn o29_a_lock_that_no_replica_has_is_not_granted() {
     assert!(client.lock("a").acquire().unwrap().release().unwrap());
 }
 
+/// The shared connection still leads to the old primary, and the one for the confirmation to the new.
+#[test]
+fn the_replicas_of_a_new_primary_confirm_nothing_that_the_old_one_grants() {
+    let (old, (new, _replica, rival)) = (Server::start(), confirmed(ms(2000)));
+    let address = old.proxy();
+    let client = client(&address.url(), ms(2000));
+    assert!(client.ping(ms(5000)).unwrap()[0].answer.is_ok());
+    address.lead_to(&new);
+    let _held = rival.lock("a").acquire().unwrap();
+    let error = client.lock("a").wait(ms(0)).acquire().unwrap_err();
+    assert_eq!(error.servers()[0].cause, "granted, but another server has taken its place");
+}
+
 #[test]
 fn whatever_stands_on_a_lock_is_confirmed() {
     let (primary, replica, patient) = confirmed(ms(5000));

@@ -297,3 +297,16 @@ fn o60_who_may_lose_locks_to_eviction_is_told() {
     server.cmd(&["DEL", KEY]);
     assert_eq!(lease.wait_lost(Some(ms(10_000))).unwrap(), Some(LostReason::Taken));
 }
+
+#[test]
+fn a_note_of_a_promotion_that_is_nonsense_keeps_the_server_guarded() {
+    let primary = Server::start();
+    let promoted = primary.replica();
+    promoted.cmd(&["REPLICAOF", "NO", "ONE"]);
+    let info = promoted.cmd(&["INFO", "replication"]);
+    let history = info.as_str().unwrap().lines().find_map(|line| line.strip_prefix("master_replid:")).unwrap();
+    promoted.cmd(&["SET", &format!("lock:boot:{history}"), &u64::MAX.to_string()]);
+    let options = ClientOptions { restart_guard: Some(true), ..Default::default() };
+    let client = Client::with_options(promoted.url(), options).unwrap();
+    eventually("it answers", || client.ping(ms(1000)).unwrap()[0].guarded.is_some());
+}

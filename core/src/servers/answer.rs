@@ -1,6 +1,7 @@
 //! What servers answer, and what their errors mean to a lock.
 
 use crate::servers::guard::Vote;
+use crate::servers::info::Run;
 use crate::servers::script;
 use redis::aio::MultiplexedConnection;
 use redis::{RedisError, Value};
@@ -14,6 +15,8 @@ pub(crate) struct Reply {
     pub resent: bool,
     /// With whom the server makes a majority.
     pub vote: Vote,
+    /// Which start of which server has given it, if that was asked before.
+    pub run: Option<Run>,
 }
 
 impl Reply {
@@ -272,7 +275,7 @@ mod tests {
     fn a_reply_has_numbers_texts_and_nils() {
         let items = vec![Value::Int(7), Value::BulkString(b"f\xffx".to_vec()), Value::Nil];
         let Answer::Value(value) = read(Ok(Value::Array(items))) else { panic!("not read") };
-        let reply = Reply { value, resent: false, vote: Vote::Whole };
+        let reply = Reply { value, resent: false, vote: Vote::Whole, run: None };
         assert_eq!((reply.code(), reply.number(0), reply.text(0)), (7, Some(7), None));
         assert_eq!((reply.number(1), reply.text(1)), (None, Some("f\u{fffd}x".to_owned())));
         assert_eq!((reply.number(2), reply.text(2)), (None, None));
@@ -284,9 +287,13 @@ mod tests {
         for value in
             [Value::Array(vec![]), Value::Array(vec![Value::Nil]), Value::Nil, Value::BulkString(b"1".to_vec())]
         {
-            assert!(![1, 0, -1].contains(&Reply { value, resent: false, vote: Vote::Whole }.code()));
+            assert!(![1, 0, -1].contains(&Reply { value, resent: false, vote: Vote::Whole, run: None }.code()));
         }
-        assert_eq!(Reply { value: Value::Int(7), resent: false, vote: Vote::Whole }.code(), 7, "a lone number");
+        assert_eq!(
+            Reply { value: Value::Int(7), resent: false, vote: Vote::Whole, run: None }.code(),
+            7,
+            "a lone number"
+        );
     }
 
     /// What a lock makes of an error reply.

@@ -13,7 +13,7 @@ use crate::process::clock::{Clock, Moment, SystemClock};
 use crate::servers::address::Address;
 use crate::servers::answer::{Failure, NODES};
 use crate::servers::dial::Route;
-use crate::servers::info::{self, Info};
+use crate::servers::info::{self, Info, Run};
 use redis::aio::MultiplexedConnection;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -46,6 +46,8 @@ pub(crate) struct Guard {
     place: usize,
     runs: Runs,
     single: bool,
+    /// Whether its grants are confirmed on other connections, which must lead to the same server.
+    confirmed: bool,
     /// Whether `restart_guard` is on, off, or left to us.
     wanted: Option<bool>,
     /// How long a server is young.
@@ -65,6 +67,7 @@ pub(crate) struct Guard {
 pub(crate) struct Standing {
     changed: Option<Moment>,
     young_until: Option<Moment>,
+    pub run: Option<Run>,
 }
 
 impl Guard {
@@ -80,6 +83,7 @@ impl Guard {
             place,
             runs,
             single,
+            confirmed: settings.confirm_replicas > 0,
             wanted: settings.restart_guard,
             youth: settings.max_ttl.mul_f64(1.0 + settings.drift) + MARGIN,
             prefix: settings.prefix.clone(),
@@ -118,7 +122,11 @@ impl Guard {
 
     /// Whether a connection may be used only when the server has said who it is. Otherwise the first call need not wait for that.
     pub(crate) fn asks_first(&self) -> bool {
-        self.minds_youth() || !self.single || self.changed().0 != 0 || self.runs().contains_key(&self.place)
+        self.minds_youth()
+            || self.confirmed
+            || !self.single
+            || self.changed().0 != 0
+            || self.runs().contains_key(&self.place)
     }
 
     fn runs(&self) -> MutexGuard<'_, HashMap<usize, String>> {
@@ -189,6 +197,7 @@ impl Guard {
         Ok(Standing {
             changed: Some(self.changed()).filter(|changed| now.since(*changed) < HOLDERS_FIRST),
             young_until: (self.minds_youth() && !left.is_zero()).then(|| now + left),
+            run: Some(Run::of(info)),
         })
     }
 
@@ -218,7 +227,7 @@ impl Guard {
 
     /// What the answer to a call will be worth; or why it is not to be sent. `takes`: the TTL of the free lock that it would take.
     pub(crate) fn vote(&self, standing: &Standing, takes: Option<Duration>) -> Result<Vote, Failure> {
-        let Standing { changed, young_until } = *standing;
+        let Standing { changed, young_until, .. } = *standing;
         if changed.is_none() && young_until.is_none() {
             return Ok(Vote::Whole);
         }

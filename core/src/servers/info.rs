@@ -5,6 +5,7 @@ use crate::servers::answer::{Failure, answer};
 use futures_util::future::try_join_all;
 use redis::Value;
 use redis::aio::MultiplexedConnection;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
 /// For how long a promoted server's key is kept, counted from the last connection that has read it.
@@ -27,6 +28,21 @@ pub(crate) struct Info {
     pub up: Duration,
     /// How it drops keys that have a TTL when it is full, if it does.
     pub evicts: Option<String>,
+}
+
+/// What tells one start of one server from all others, in few bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Run(u64);
+
+impl Run {
+    pub(crate) fn of(info: &Info) -> Run {
+        Run(BuildHasherDefault::<DefaultHasher>::new().hash_one(&info.run))
+    }
+
+    /// From the answer to `INFO server`.
+    pub(crate) fn read(said: Value) -> Run {
+        Run::of(&read(&text(said)))
+    }
 }
 
 /// Asks on a connection. The connection's driver has to be polled meanwhile.
@@ -63,7 +79,7 @@ impl Info {
         answer(connection.clone(), &note).await?;
         answer(connection.clone(), keep.arg(&key).arg(PROMOTION_KEPT.as_secs())).await?;
         let noted = text(answer(connection.clone(), get.arg(&key)).await?);
-        let since = Duration::from_secs(now.saturating_sub(noted.parse().unwrap_or(now) + 1));
+        let since = Duration::from_secs(now.saturating_sub(noted.parse().unwrap_or(now)).saturating_sub(1));
         Ok(since.min(self.up))
     }
 }

@@ -4,13 +4,15 @@
 //! only when enough replicas have it, too. Otherwise the call fails as one that may have happened, and is undone like any other.
 //!
 //! WAIT tells, but only of what its own connection has written: so a write that changes nothing goes before it. On the connection that all share
-//! it would stop every call behind it for as long as a replica is slow.
+//! it would stop every call behind it for as long as a replica is slow. After a failover the other connection may lead to the new primary, whose
+//! replicas say nothing of what the old one grants: so it is asked who it is.
 
 use crate::process::clock::Moment;
 use crate::servers::answer::{Failure, Reply, classify};
 use crate::servers::channels::Listening;
 use crate::servers::exclusive::Exclusive;
 use crate::servers::guard::Vote;
+use crate::servers::info::Run;
 use crate::servers::link::{Link, Pong};
 use crate::servers::script::{Call, REWRITE};
 use crate::stats::ServerStats;
@@ -43,7 +45,7 @@ impl Link for Replicated {
         Box::pin(async move {
             let reply = primary.run(call.clone()).await?;
             if let Some(key) = call.grants().filter(|_| reply.code() == 1) {
-                confirm(&*primary, key, wanted).await.map_err(|failure| Failure {
+                confirm(&*primary, key, reply.run, wanted).await.map_err(|failure| Failure {
                     cause: format!("granted, but {}", failure.cause),
                     maybe_applied: true,
                     ..failure
@@ -118,15 +120,18 @@ impl Link for Replicated {
     }
 }
 
-/// Waits until so many replicas have what the primary has written so far. `key` is one that it has just written.
-async fn confirm(primary: &dyn Link, key: &str, wanted: u32) -> Result<(), Failure> {
+/// Waits until so many replicas have what the primary has written so far. `key` is one that it has just written, in this `run`.
+async fn confirm(primary: &dyn Link, key: &str, run: Option<Run>, wanted: u32) -> Result<(), Failure> {
     let limit = primary.limit();
     let patience = limit.mul_f64(SHARE).max(Duration::from_millis(1));
-    let mut commands = Pipeline::with_capacity(2);
+    let mut commands = Pipeline::with_capacity(3);
     commands.add_command(Call::new(&REWRITE, [key], []).full());
     commands.cmd("WAIT").arg(wanted).arg(patience.as_millis() as u64);
+    if run.is_some() {
+        commands.cmd("INFO").arg("server");
+    }
     let mut anew = false;
-    let (connection, replies) = loop {
+    let (connection, mut replies) = loop {
         let mut connection = primary.exclusive(key, anew, limit * CROWD).await.map_err(unasked)?;
         let replies = tokio::select! {
             replies = connection.run_all(&commands) => replies,
@@ -139,6 +144,9 @@ async fn confirm(primary: &dyn Link, key: &str, wanted: u32) -> Result<(), Failu
             Err(failure) => return Err(unasked(failure)),
         }
     };
+    if run.is_some() && run != replies.pop().map(Run::read) {
+        return Err(Failure::unanswered("another server has taken its place"));
+    }
     let have = match &replies[..] {
         [Value::ServerError(error), _] | [_, Value::ServerError(error)] => {
             return Err(unasked(classify(&error.clone().into())));

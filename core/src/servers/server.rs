@@ -445,7 +445,7 @@ impl Inner {
                         if self.patience.far() {
                             self.patience.answered(began.elapsed());
                         }
-                        return Ok(Reply { value, resent: sent, vote });
+                        return Ok(Reply { value, resent: sent, vote, run: up.standing.run });
                     }
                     Answer::NoScript(_) if full.is_some() => {
                         return Err(Failure::unanswered("the server does not run scripts"));
@@ -488,7 +488,7 @@ impl Inner {
         match read(answer.map(|mut values| values.pop().unwrap_or(Value::Nil))) {
             Answer::Value(value) => {
                 up.answered();
-                Ok(Reply { value, resent: false, vote })
+                Ok(Reply { value, resent: false, vote, run: up.standing.run })
             }
             Answer::Failed(failure) => Err(failure),
             Answer::NoScript(_) => Err(Failure::unanswered("the server does not run scripts")),

@@ -416,7 +416,12 @@ mod tests {
     #[test]
     fn a_result_is_read_as_it_was_kept() {
         let read = |text: &[u8]| {
-            kept(&Reply { value: redis::Value::BulkString(text.to_vec()), resent: false, vote: Default::default() })
+            kept(&Reply {
+                value: redis::Value::BulkString(text.to_vec()),
+                resent: false,
+                vote: Default::default(),
+                run: None,
+            })
         };
         assert_eq!(read(b"17-"), Some((17, Given::Nothing)));
         assert_eq!(read(b"17+"), Some((17, Given::Bytes(vec![]))));
