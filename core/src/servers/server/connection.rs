@@ -138,7 +138,6 @@ impl Inner {
                 self.exclusive.forget();
             }
             drop(serving);
-            self.channels.forget_connection();
         }
     }
 
@@ -225,6 +224,8 @@ impl Inner {
     /// Lets calls use this connection; keeps the client registered and its channels subscribed on it until the result
     /// is dropped.
     fn serve(self: &Arc<Inner>, up: &Up, protocol: ProtocolVersion) -> Vec<Task<()>> {
+        // The one before may have confirmed a subscription after it was found broken.
+        self.channels.forget_connection();
         let mut tasks = Vec::new();
         if !self.guard.asks_first() {
             let (inner, connection) = (self.clone(), up.connection.clone());
