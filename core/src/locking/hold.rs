@@ -64,6 +64,9 @@ pub(crate) struct Hold {
     pub callback: Callback,
 }
 
+/// For so long at most the token of a lease is remembered that has left its lock taken.
+const LATEST_MESSAGE: Duration = Duration::from_secs(30);
+
 const HELD: i32 = 0;
 /// Positive states are the numbers of [`LostReason`].
 const RELEASED: i32 = -1;
@@ -283,10 +286,21 @@ impl Hold {
                 acquire::settle(&self.shared, keep, || self.claim_call(), |server| self.holds(server));
             }
             self.ended.notify_waiters();
-            self.shared.forget(self.id);
+            self.leave_taken();
             self.shared.keep_abandoned(self.id, self);
         }
         abandoned
+    }
+
+    /// Lets the client forget a lease whose lock is to stay taken. The message of its grant may yet come, and must not be taken for that of a wait that
+    /// has ended, which is given back.
+    fn leave_taken(&self) {
+        let (unread, left) = (self.shared.wakeups.enter(&self.token), self.deadline().since(self.shared.clock.now()));
+        self.shared.forget(self.id);
+        self.shared.process.spawn(async move {
+            tokio::time::sleep(left.min(LATEST_MESSAGE)).await;
+            drop(unread);
+        });
     }
 
     /// Ends a held lease as lost; false if it has ended before.

@@ -204,7 +204,7 @@ impl Hold {
             self.ensure_held()?;
         }
         self.ended.notify_waiters();
-        self.shared.forget(self.id);
+        self.leave_taken();
         tracing::debug!(target: "quorlock", name = %self.name, fence = self.fence(), "exported");
         Ok(Export {
             name: self.name.clone(),
