@@ -481,7 +481,11 @@ pub(crate) struct Tentative {
 
 impl Tentative {
     pub(crate) fn new(shared: &Arc<Shared>, keys: &Keys, kept: Duration) -> Tentative {
-        let token = token::fresh(&*shared.rng, &shared.uuid, keys.mode);
+        Tentative::of(shared, keys, token::fresh(&*shared.rng, &shared.uuid, keys.mode), kept)
+    }
+
+    /// The same of a token that has been in use.
+    pub(crate) fn of(shared: &Arc<Shared>, keys: &Keys, token: String, kept: Duration) -> Tentative {
         Tentative { shared: shared.clone(), keys: keys.clone(), token, kept, undo: true }
     }
 

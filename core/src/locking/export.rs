@@ -1,7 +1,7 @@
 //! What travels when a held lease is handed over to another process.
 
 use crate::locking::mode::Mode;
-use crate::options::{Caller, LockSettings, Wait};
+use crate::options::{Caller, LockSettings, MAX_DURATION, Wait};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use std::time::Duration;
 
@@ -52,7 +52,7 @@ impl Export {
             ttl: Duration::from_millis(ttl),
             renew: renew == 1,
             max_hold: Some(max_hold).filter(|left| *left != 0).map(Duration::from_millis),
-            linger: Duration::from_millis(linger),
+            linger: Some(Duration::from_millis(linger)).filter(|linger| *linger <= MAX_DURATION)?,
             label: label.to_owned(),
         })
     }

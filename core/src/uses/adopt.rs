@@ -18,6 +18,7 @@ use crate::quorum::ballot::Ballot;
 use crate::quorum::base::closed;
 use crate::quorum::votes::{self, Verdict};
 use crate::servers::script::Call;
+use futures_util::FutureExt;
 use std::sync::Arc;
 
 impl Client {
@@ -81,8 +82,10 @@ pub(crate) async fn adopt(shared: &Arc<Shared>, export: &Export, keys: Keys) -> 
     // Those that have not answered may have it yet; only a no is known to have nothing.
     let has = |answer: &Option<std::result::Result<crate::servers::answer::Reply, _>>| !matches!(answer, Some(Ok(reply)) if reply.code() != 1);
     let may_hold = ballot.answers.iter().map(has).collect();
-    let granted =
-        Granted { late: ballot.rest(), token: adoption.settled(), fence: export.fence, began, deadline, may_hold };
+    // A minority may have the giver in its queue, or with another fence. That is given up when all have answered.
+    let giver = (shared.links.len() > 1).then(|| Tentative::of(shared, &keys, export.token.clone(), kept));
+    let late = ballot.rest().map(|rest| rest.map(|()| drop(giver)).boxed());
+    let granted = Granted { late, token: adoption.settled(), fence: export.fence, began, deadline, may_hold };
     let hold = Hold::begin(shared, &export.name, &keys, settings, granted);
     tracing::debug!(target: "quorlock", name = %export.name, fence = export.fence, "adopted");
     Ok(Lease::new(hold))
