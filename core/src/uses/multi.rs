@@ -70,11 +70,20 @@ pub(crate) async fn acquire(
     loop {
         let mut taken: Vec<Option<Lease>> = locks.iter().map(|_| None).collect();
         for &i in &order {
-            let (name, keys) = locks[i].clone();
-            let wait = end.map_or(Wait::Forever, |end| Wait::For(end.saturating_duration_since(Instant::now())));
-            let settings = LockSettings { wait, ..settings.clone() };
+            let (name, keys) = &locks[i];
+            let take = |wait| {
+                acquire::acquire(shared, name.clone(), keys.clone(), LockSettings { wait, ..settings.clone() }, since)
+            };
+            let left = end.map(|end| end.saturating_duration_since(Instant::now()));
+            let scant = |left: Duration| !left.is_zero() && shared.links.iter().any(|link| left < link.limit());
             // If one fails the others are dropped, which releases them.
-            taken[i] = Some(acquire::acquire(shared, name, keys, settings, since).await?);
+            taken[i] = Some(match take(left.map_or(Wait::Forever, Wait::For)).await {
+                // The locks before it have used up the wait: that says nothing of the servers.
+                Err(error) if error.kind() == ErrorKind::Unavailable && i != order[0] && left.is_some_and(scant) => {
+                    take(Wait::For(Duration::ZERO)).await?
+                }
+                taken => taken?,
+            });
         }
         let mut taken = taken.into_iter().flatten();
         let first = taken.next().expect("there is a name at least");
