@@ -172,7 +172,8 @@ impl RateLimit {
     }
 
     /// Takes `n` tokens if so many are there; 0 are always there. One command a server, or none: see [`Rate::batch`]. On a quorum a
-    /// majority decides; what a minority has taken is lost, so it errs on the strict side.
+    /// majority decides; what a minority has taken is lost, and clients that reach different majorities get more than the limit, under
+    /// twice as many.
     ///
     /// # Errors
     /// Unavailable: too few servers answered usefully; tokens may be gone all the same. Refused: they said no for good.
@@ -388,7 +389,9 @@ impl RateLimit {
         let (began, need) = (shared.clock.now(), n - left);
         let asked = self.ask(shared, need, need.max(batch), Duration::ZERO).await;
         let (left, full) = match &asked {
-            Ok(Asked { taken, said, .. }) if said.allowed => (taken - need, Some(began + said.full_after)),
+            Ok(Asked { taken, said, .. }) if said.allowed => {
+                (taken.saturating_sub(need), Some(began + said.full_after))
+            }
             Ok(Asked { said, .. }) => (left, Some(began + said.full_after)),
             Err(_) => (left, None),
         };
@@ -423,10 +426,13 @@ impl RateLimit {
         let end = |answer: &Option<Result<Reply, _>>| answer.as_ref()?.as_ref().ok()?.number(6);
         let ends = ballot.answers.iter().map(|answer| end(answer).unwrap_or_default()).collect();
         let answers = ballot.answers.iter().flatten().flatten();
-        let which = answers.clone().find_map(|reply| reply.number(5)).unwrap_or(1);
+        let which =
+            answers.clone().find_map(|reply| self.parts.get(usize::try_from(reply.number(5)?).ok()?.checked_sub(1)?));
         let answers: Vec<_> = answers.map(|reply| [1, 2, 3, 4].map(|place| reply.number(place))).collect();
-        let Part { rate, each, .. } = &self.parts[which as usize - 1];
+        let Part { rate, each, .. } = which.unwrap_or(&self.parts[0]);
         let (taken, said) = together(allowed, &answers, need, rate.limit / (*each).max(1));
+        // Whatever a server says, nobody waits longer than it wants to.
+        let said = if allowed { Decision { retry_after: said.retry_after.min(patience), ..said } } else { said };
         // The rest are to count it, too.
         ballot.go_on(shared);
         Ok(Asked { taken, said, ends })
