@@ -155,12 +155,12 @@ fn speaks(server: &Server, protocol: &str) -> bool {
 #[test]
 fn o35_an_accident_at_a_handshake_does_not_settle_for_polling() {
     let server = Server::start();
-    for accidents in [1, 2] {
+    for accidents in [1, 2, 3] {
         let proxy = server.proxy();
         proxy.hang_up_at("HELLO", accidents);
         let waiter = client(&proxy.url());
         waiter.ping(ms(5000)).unwrap();
-        if accidents == 2 {
+        if accidents == 3 {
             // Like a server that knows no HELLO; but the next connection may be better.
             assert!(speaks(&server, "2"));
             proxy.cut();

@@ -166,6 +166,10 @@ impl Route {
         };
         if !matches!(refusal, Refusal::Failed(_)) {
             refusal = match self.connect_plainly(at).await {
+                // It may have hung up at anybody until now, as a proxy does whose server is starting.
+                Ok(plain) if matches!(refusal, Refusal::HungUp) => {
+                    return Ok(self.connect(ProtocolVersion::RESP3, true, at).await.unwrap_or(plain));
+                }
                 Ok(made) => return Ok(made),
                 // What it said to HELLO says more.
                 Err(Refusal::HungUp) => refusal,
