@@ -175,11 +175,11 @@ demo-build: setup
 demo-fencing: setup wheel ## frozen holders write late: what is lost without the fence, and with it (SECONDS=60)
 	DIST=$(DIST) demo/fencing.sh $(SECONDS)
 
-# What runs side by side. What only compiles does so in the time that the others leave.
+# What runs side by side. What does not depend on the real time runs in the time that the others leave.
 LEFT := rust python node
 RIGHT := c examples demo faults bench
 LANES = "$(LEFT)" "$(RIGHT)"
-BEHIND := lint packages docs platforms git-url
+BEHIND := lint packages docs platforms git-url sim mutants
 
 .PHONY: test
 test: ## every check; ends with the counts
@@ -238,11 +238,27 @@ RUST_TESTS := cargo test --profile ci -p quorlock -p quorlock-tests -p quorlock-
 test-rust: servers ## core, conformance, field cases in Rust, and the model
 	$(RUST_TESTS) -- --test-threads=$$(($(TESTS_A_CORE) * $$(nproc)))
 	tests/on_servers.sh $(RUST_TESTS) --test servers -- conformance::atomic_ mutual_exclusion_one_server password wait_in_order \
-	  compares atomic::compare the_rights what_services_forbid o29
+	  compares atomic::compare the_rights what_services_forbid o29 two_engines
 
 .PHONY: test-servers
 test-servers: servers ## the scenarios, and whatever depends on a server's words and commands, on every version of Redis and Valkey
 	tests/on_servers.sh $(RUST_TESTS) --test servers -- conformance:: cases_entry:: cases_rights:: inspect:: restarts:: sentinel:: cluster:: replicas:: compares atomic::compare
+
+FIRST ?= 0
+SEEDS ?= 400
+
+.PHONY: sim
+sim: ## the core and its scripts under faults, in virtual time: SEEDS=400 from FIRST=0 on, or the history of one SEED
+	tests/sim/cargo.sh run -- $(if $(SEED),show $(SEED) $(FAULTS),search $(FIRST) $(SEEDS))
+.PHONY: test-sim
+test-sim: sim
+	tests/sim/cargo.sh clippy -- -D warnings
+
+.PHONY: mutants
+mutants: test-mutants ## faults that are put into the core: the simulation must find each
+.PHONY: test-mutants
+test-mutants:
+	$(PYTHON) tests/sim/mutants.py
 
 .PHONY: test-python
 test-python: wheel testbed ## the wheel in a venv of its own: pytest, stubs, types

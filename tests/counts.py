@@ -11,7 +11,7 @@ PATTERNS = [
     (r"^(?:#|ℹ) fail (\d+)", "fail"),
     (r"^ok (?!\d)", "one"),
     (r"^demo: (?:OK|UNFENCED):", "one"),
-    (r"^(?:demo|killrun|limiter|sharing): (FAILED)", "fails"),
+    (r"^(?:demo|killrun|limiter|sharing|sim): (FAILED)", "fails"),
 ]
 
 

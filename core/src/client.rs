@@ -7,7 +7,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::locking::shared::Shared;
 use crate::locking::wait::Wakeups;
 use crate::options::{self, ClientOptions, ClientSettings};
-use crate::process::chance::SystemRng;
+use crate::process::chance::{Rng, SystemRng};
 use crate::process::clock::{Clock, SystemClock};
 use crate::process::interrupt::{Interrupts, Since};
 use crate::process::runtime::{self, PerProcess};
@@ -308,7 +308,7 @@ impl fmt::Debug for Client {
 impl ClientInner {
     fn connect(&self) -> Result<Arc<Shared>> {
         let process = runtime::process()?;
-        let uuid = uuid::Uuid::new_v4();
+        let uuid = SystemRng.uuid();
         let registration = Arc::new(Registration::new(&self.settings, &uuid, SystemClock.wall_us()));
         let wakeups = Arc::new(Wakeups::new(&self.settings, &uuid));
         let runs = Runs::default();

@@ -16,10 +16,14 @@
 //!
 //! [`blocking`] has the same verbs for callers without a runtime. [`bridge`] and [`log`] serve the bindings.
 
+#![cfg_attr(quorlock_sim, allow(dead_code, reason = "a simulated system has no use for all of it"))]
+
 pub mod atomic;
 pub mod blocking;
 pub mod bridge;
 pub mod log;
+#[cfg(quorlock_sim)]
+pub mod sim;
 
 mod client;
 mod error;
@@ -39,12 +43,17 @@ pub use locking::lease::Lease;
 pub use options::{
     ClientOptions, LockOptions, MAX_DURATION, MAX_EXPORT_BYTES, MAX_LABEL_BYTES, MAX_NAME_BYTES, Unit, Wait, duration,
 };
+#[cfg(feature = "memory")]
+#[doc(hidden)]
+pub use servers::memory::parts as memory_parts;
 pub use servers::registration::{Holder, VERSION};
 pub use servers::value::Value;
 pub use stats::{Histogram, Losses, ServerStats, Stats};
 pub use uses::election::{Election, ElectionOptions, LeaderWatch};
 pub use uses::inspect::LockInfo;
 pub use uses::lock::Lock;
+#[cfg(feature = "memory")]
+pub use uses::memory_server::MemoryServer;
 pub use uses::rate_limit::{Decision, Rate, RateLimit};
 pub use uses::run_once::{Begun, Given, JobResult, MAX_RESULT_BYTES, RunOnce, RunOnceOptions};
 pub use uses::rw_lock::RwLock;

@@ -27,8 +27,10 @@ mod event_loops;
 mod export;
 mod far_servers;
 mod fences;
+mod fuzz;
 mod inspect;
 mod lock_all;
+mod memory;
 mod rate_limit;
 mod replicas;
 mod restarts;
@@ -38,6 +40,7 @@ mod scarce;
 mod semaphore;
 mod sentinel;
 mod testbed;
+mod two_engines;
 mod uses_faults;
 
 #[test]

@@ -78,6 +78,9 @@ static SHARED: Scripts = Scripts {
 const PLAIN: usize = 73;
 
 impl Mode {
+    /// One for each set of keys that a name has. The lock itself comes first.
+    pub(crate) const KINDS: [Mode; 3] = [Mode::Alone, Mode::Write, Mode::Permits { take: 1, of: 1 }];
+
     pub(crate) fn scripts(self) -> &'static Scripts {
         if self == Mode::Alone { &LOCK } else { &SHARED }
     }

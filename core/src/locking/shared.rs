@@ -10,7 +10,7 @@ use crate::process::ending::Guest;
 use crate::process::runtime::{Lasting, Process};
 use crate::quorum::base::{Base, Stage};
 use futures_util::future::{BoxFuture, join, join_all};
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::mem::ManuallyDrop;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -30,10 +30,10 @@ pub(crate) struct Shared {
     pub turns: Turns,
     /// Who waits for messages of the servers.
     pub wakeups: Arc<Wakeups>,
-    leases: Mutex<HashMap<u64, Weak<Hold>>>,
+    leases: Mutex<BTreeMap<u64, Weak<Hold>>>,
     lease_gone: Notify,
     /// Leases that nobody refers to any more, and that run out by themselves if the process goes on.
-    abandoned: Mutex<HashMap<u64, Arc<Hold>>>,
+    abandoned: Mutex<BTreeMap<u64, Arc<Hold>>>,
     acquiring: AtomicUsize,
     next_lease: AtomicU64,
 }
@@ -102,11 +102,11 @@ impl Shared {
         while !self.refuses(caller) && stage.changed().await.is_ok() {}
     }
 
-    fn leases(&self) -> MutexGuard<'_, HashMap<u64, Weak<Hold>>> {
+    fn leases(&self) -> MutexGuard<'_, BTreeMap<u64, Weak<Hold>>> {
         self.leases.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn abandoned(&self) -> MutexGuard<'_, HashMap<u64, Arc<Hold>>> {
+    fn abandoned(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Hold>>> {
         self.abandoned.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -15,6 +15,13 @@ pub(crate) trait Rng: Send + Sync {
         (u64::from_le_bytes(bytes) >> 11) as f64 / (1u64 << 53) as f64
     }
 
+    /// A name that nobody else has.
+    fn uuid(&self) -> uuid::Uuid {
+        let mut bytes = [0; 16];
+        self.fill(&mut bytes);
+        uuid::Builder::from_random_bytes(bytes).into_uuid()
+    }
+
     /// A pause, half of which is chance, so that many who pause fall out of step.
     fn jitter(&self, pause: Duration) -> Duration {
         pause.mul_f64(0.5 + 0.5 * self.unit())
@@ -26,6 +33,9 @@ pub(crate) struct SystemRng;
 
 impl Rng for SystemRng {
     fn fill(&self, bytes: &mut [u8]) {
+        #[cfg(quorlock_sim)]
+        crate::process::system::machine().fill(bytes);
+        #[cfg(not(quorlock_sim))]
         getrandom::fill(bytes).expect("the operating system gives random bytes");
     }
 }

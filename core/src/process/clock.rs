@@ -4,7 +4,7 @@
 //! stop in suspend on Linux, so a deadline is a [`Moment`] of `CLOCK_BOOTTIME`; a timer is only a hint to look at it.
 
 use crate::process::system;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 /// A point on the local clock, in nanoseconds since an arbitrary start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,7 +58,10 @@ impl Clock for SystemClock {
     }
 
     fn wall_us(&self) -> u64 {
-        SystemTime::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_micros() as u64)
+        #[cfg(quorlock_sim)]
+        return system::machine().wall_us();
+        #[cfg(not(quorlock_sim))]
+        std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_micros() as u64)
     }
 }
 

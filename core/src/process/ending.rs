@@ -8,6 +8,7 @@ use crate::process::blocked::block_on;
 use crate::process::runtime::{self, Process};
 use crate::process::tasks;
 use futures_util::future::{BoxFuture, join, join_all};
+use std::any::Any;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use std::time::Duration;
 pub const EXIT_BUDGET: Duration = Duration::from_millis(300);
 
 /// What the process knows of a client that is in use.
-pub(crate) trait Guest: Send + Sync {
+pub(crate) trait Guest: Any + Send + Sync {
     /// Gives back what it holds, as nothing that the program does under a lease goes on, and closes it.
     fn leave(self: Arc<Self>) -> BoxFuture<'static, ()>;
     /// The program has closed all descriptors: ends its leases, and calls those who want to know on `now`, which takes the place of

@@ -32,7 +32,8 @@ use tokio::sync::Notify;
 pub(crate) struct Process {
     pub pid: u32,
     descriptors: Arc<Descriptors>,
-    runtime: Runtime,
+    /// In the simulation it has none of its own.
+    runtime: Option<Runtime>,
     /// Whether its thread runs, which the system may not give at first.
     running: AtomicBool,
     starting: Mutex<()>,
@@ -60,6 +61,10 @@ static PROCESS: AtomicPtr<Process> = AtomicPtr::new(std::ptr::null_mut());
 /// # Errors
 /// Unavailable, if the system gives no thread or no descriptor now.
 pub(crate) fn process() -> Result<&'static Process> {
+    #[cfg(quorlock_sim)]
+    if let Some((process, _)) = system::CURRENT.get() {
+        return Ok(process);
+    }
     let current = PROCESS.load(Ordering::Acquire);
     // SAFETY: a pointer in the slot comes from `Box::leak` below and is never freed.
     if let Some(process) = unsafe { current.as_ref() }
@@ -68,29 +73,7 @@ pub(crate) fn process() -> Result<&'static Process> {
         return process.started();
     }
     system::hear_end();
-    let descriptors = Descriptors::new().map_err(|e| lacking(&e))?;
-    let descriptors = Arc::new(descriptors);
-    let asked = signals::Asked::new()?;
-    let listener = Listener::new().map_err(|e| lacking(&e))?;
-    let runtime = build(&descriptors)?;
-    let made = Box::new(Process {
-        pid: here::pid(),
-        tasks: Tasks::new(runtime.handle().clone()),
-        runtime,
-        descriptors,
-        running: AtomicBool::new(false),
-        starting: Mutex::default(),
-        listener,
-        runtimes: Runtimes::default(),
-        limits: Limits::default(),
-        punctual: Punctual::default(),
-        resumed: Notify::new(),
-        watching_suspend: AtomicBool::new(false),
-        pending: Pending::default(),
-        asked,
-        clients: Mutex::new(Some(Vec::new())),
-    });
-    let made = Box::into_raw(made);
+    let made = Box::into_raw(Box::new(Process::new(Some(build))?));
     match PROCESS.compare_exchange(current, made, Ordering::AcqRel, Ordering::Acquire) {
         Ok(_) => {
             // SAFETY: `made` is ours, valid, and leaked from here on.
@@ -107,7 +90,7 @@ pub(crate) fn process() -> Result<&'static Process> {
             // SAFETY: `made` was not published, so this is its only owner.
             let loser = unsafe { Box::from_raw(made) };
             // Not a plain drop: this may run on a thread of some other runtime, where blocking is forbidden.
-            loser.runtime.shutdown_background();
+            loser.runtime.into_iter().for_each(Runtime::shutdown_background);
             // SAFETY: as for `current`; another thread of this very process has put it there.
             Ok(unsafe { &*winner })
         }
@@ -120,7 +103,41 @@ pub(crate) fn in_use() -> Option<&'static Process> {
     unsafe { PROCESS.load(Ordering::Acquire).as_ref() }.filter(|process| process.lasts())
 }
 
+/// What makes a runtime.
+type Build = fn(&Arc<Descriptors>) -> Result<Runtime>;
+
 impl Process {
+    /// With the runtime that `build` makes, or on that of the caller.
+    pub(crate) fn new(build: Option<Build>) -> Result<Process> {
+        let descriptors = Arc::new(Descriptors::new().map_err(|e| lacking(&e))?);
+        let asked = signals::Asked::new()?;
+        let listener = Listener::new().map_err(|e| lacking(&e))?;
+        let runtime = build.map(|build| build(&descriptors)).transpose()?;
+        Ok(Process {
+            pid: here::pid(),
+            tasks: Tasks::new(runtime.as_ref().map_or_else(Handle::current, |own| own.handle().clone())),
+            runtime,
+            descriptors,
+            running: AtomicBool::new(false),
+            starting: Mutex::default(),
+            listener,
+            runtimes: Runtimes::default(),
+            limits: Limits::default(),
+            punctual: Punctual::default(),
+            resumed: Notify::new(),
+            watching_suspend: AtomicBool::new(false),
+            pending: Pending::default(),
+            asked,
+            clients: Mutex::new(Some(Vec::new())),
+        })
+    }
+
+    /// The clients that are in use.
+    #[cfg(feature = "memory")]
+    pub(crate) fn clients(&self) -> Vec<Arc<dyn Guest>> {
+        self.clients.lock().unwrap_or_else(PoisonError::into_inner).iter().flatten().filter_map(Weak::upgrade).collect()
+    }
+
     /// Notes a client that has come into use; false if the interpreter has ended.
     pub(crate) fn register(&self, client: Arc<dyn Guest>) -> bool {
         let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
@@ -144,7 +161,7 @@ impl Process {
     }
 
     pub(crate) fn handle(&self) -> &Handle {
-        self.runtime.handle()
+        &self.tasks.runtime
     }
 
     /// Whether this is its process, and the program has not closed its descriptors. If not, nothing that belongs to it may be
@@ -196,7 +213,7 @@ impl Process {
     fn serve(&self) {
         tasks::own_this_thread();
         leave_if_closed(&self.descriptors);
-        self.runtime.block_on(self.tasks.run_what_is_left());
+        self.runtime.iter().for_each(|own| own.block_on(self.tasks.run_what_is_left()));
     }
 }
 

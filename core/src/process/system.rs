@@ -11,30 +11,40 @@
 //! | a caller sends its calls and hears the answers itself | no: the runtime's own thread does, and wakes it | the same |
 //! | unix sockets | yes | no |
 
-#[cfg(target_os = "linux")]
+#[cfg(any(windows, quorlock_sim))]
+mod bare;
+#[cfg(all(target_os = "linux", not(quorlock_sim)))]
 mod epoll;
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", not(quorlock_sim)))]
 mod linux;
 #[cfg(target_os = "macos")]
 mod macos;
-#[cfg(not(target_os = "linux"))]
+#[cfg(any(not(target_os = "linux"), quorlock_sim))]
 mod portable;
-#[cfg(unix)]
+#[cfg(all(unix, not(quorlock_sim)))]
 pub(crate) mod signals;
-#[cfg(unix)]
+#[cfg(quorlock_sim)]
+mod simulated;
+#[cfg(all(unix, not(quorlock_sim)))]
 mod unix;
 #[cfg(windows)]
 mod windows;
 
+#[cfg(any(windows, quorlock_sim))]
+pub(crate) use bare::*;
 #[cfg(target_os = "macos")]
 pub(crate) use macos::*;
-#[cfg(not(target_os = "linux"))]
+#[cfg(any(not(target_os = "linux"), quorlock_sim))]
 pub(crate) use portable::*;
-#[cfg(unix)]
+#[cfg(quorlock_sim)]
+pub use simulated::Machine;
+#[cfg(quorlock_sim)]
+pub(crate) use simulated::{CURRENT, hear_end, host_name, machine, now, pid, watch_suspend};
+#[cfg(all(unix, not(quorlock_sim)))]
 pub(crate) use unix::*;
 #[cfg(windows)]
 pub(crate) use windows::*;
-#[cfg(target_os = "linux")]
+#[cfg(all(target_os = "linux", not(quorlock_sim)))]
 pub(crate) use {epoll::*, linux::*};
 
 /// What has ended a thread's [sleep](Sleeper::sleep).

@@ -28,7 +28,7 @@ pub(crate) struct Tasks {
     queue: Mutex<Queue>,
     /// Tells the runtime's own thread that something is left.
     left: Notify,
-    runtime: Handle,
+    pub runtime: Handle,
 }
 
 #[derive(Default)]
@@ -142,6 +142,17 @@ impl Tasks {
             turn.run();
         }
         done
+    }
+
+    /// The next step, once there is one, for the simulation to run when it likes.
+    #[cfg(quorlock_sim)]
+    pub(crate) async fn next_step(&self) -> Runnable {
+        loop {
+            if let Some(step) = self.queue().ready.pop_front() {
+                return step;
+            }
+            self.left.notified().await;
+        }
     }
 
     /// What the runtime's own thread does, for ever.

@@ -5,6 +5,7 @@
 mod dialects;
 
 use crate::error::{Error, Result};
+use crate::options::MAX_NAME_BYTES;
 use crate::process::system::UNIX_SOCKETS;
 use percent_encoding::percent_decode_str;
 use std::borrow::Cow;
@@ -29,6 +30,8 @@ pub(crate) enum Place {
         tls: bool,
     },
     Unix(PathBuf),
+    /// In this process, by its name.
+    Memory(String),
     /// Wherever the primary is that these sentinels know by this name.
     Primary {
         name: String,
@@ -43,7 +46,7 @@ impl Place {
     pub(crate) fn same_server(&self, other: &Place) -> bool {
         match (self, other) {
             (Place::Tcp { host: a, port: p, .. }, Place::Tcp { host: b, port: q, .. }) => a == b && p == q,
-            (Place::Unix(a), Place::Unix(b)) => a == b,
+            (Place::Unix(_) | Place::Memory(_), _) => self == other,
             (Place::Primary { name: a, sentinels: some }, Place::Primary { name: b, sentinels: others }) => {
                 a == b && some.iter().any(|one| others.iter().any(|other| one.place.same_server(&other.place)))
             }
@@ -61,7 +64,7 @@ impl Place {
         let (own, tls) = match self {
             Place::Tcp { host, tls, .. } => (host.as_str(), *tls),
             Place::Nodes(nodes) => return nodes[0].place.named(host, port),
-            Place::Unix(_) | Place::Primary { .. } => ("localhost", false),
+            Place::Unix(_) | Place::Memory(_) | Place::Primary { .. } => ("localhost", false),
         };
         Place::Tcp { host: if host.is_empty() { own } else { host }.to_owned(), port, tls }
     }
@@ -78,6 +81,7 @@ impl fmt::Display for Place {
         match self {
             Place::Tcp { host, port, .. } if host.contains(':') => write!(f, "[{host}]:{port}"),
             Place::Tcp { host, port, .. } => write!(f, "{host}:{port}"),
+            Place::Memory(name) => write!(f, "memory://{name}"),
             Place::Unix(path) => write!(f, "{}", path.display()),
             Place::Primary { name, sentinels } => write!(f, "{name} ({})", shown(sentinels)),
             Place::Nodes(nodes) => f.write_str(&shown(nodes)),
@@ -105,7 +109,7 @@ impl Address {
     pub(crate) fn tls(&self) -> bool {
         match &self.place {
             Place::Tcp { tls, .. } => *tls,
-            Place::Unix(_) => false,
+            Place::Unix(_) | Place::Memory(_) => false,
             Place::Primary { sentinels: servers, .. } | Place::Nodes(servers) => servers.iter().any(Address::tls),
         }
     }
@@ -179,6 +183,10 @@ fn read(text: &str) -> Result<Address, Why> {
                 Err(NO_UNIX.into())
             }
         }
+        "memory" if cfg!(feature = "memory") => {
+            Ok(Address { place: Place::Memory(memory_name(rest)?), username: None, password: None, db: 0 })
+        }
+        "memory" => Err("needs the crate's feature `memory`, which this build leaves out".into()),
         other => Err(dialects::scheme(other).into()),
     }
 }
@@ -309,6 +317,15 @@ fn unix(rest: &str) -> Result<Address, Why> {
         password: query.password.or(password.map(decode).transpose()?),
         db: database(query.db.as_deref())?,
     })
+}
+
+/// The name of a server in memory. As with a host, case does not count.
+pub(crate) fn memory_name(text: &str) -> Result<String, Why> {
+    let name = text.trim().trim_end_matches('/');
+    if name.len() > MAX_NAME_BYTES || !name.chars().all(|c| c.is_alphanumeric() || "-_./".contains(c)) {
+        return Err("must be memory://NAME, where NAME has at most 1024 letters, digits and -_./".into());
+    }
+    Ok(name.to_ascii_lowercase())
 }
 
 fn database(db: Option<&str>) -> Result<i64, Why> {

@@ -205,8 +205,19 @@ impl Route {
                 let stream = stream.map_err(|error| tcp::unreached(&error))?;
                 return within_limit(self.enter(protocol, with_password, stream)).await;
             }
+            #[cfg(feature = "memory")]
+            Place::Memory(name) => {
+                let memory = super::memory::Memory::of(self.process).map_err(|e| Failure::not_sent(e.message()))?;
+                return within_limit(self.enter(protocol, with_password, memory.connect(name.clone()))).await;
+            }
+            #[cfg(quorlock_sim)]
+            Place::Tcp { host, tls: false, .. } => {
+                let dialling = system::machine().dial(host);
+                let stream = dialling.await.map_err(|error| tcp::unreached(&error))?;
+                return within_limit(self.enter(protocol, with_password, stream)).await;
+            }
             Place::Tcp { host, port, .. } => (host, *port),
-            Place::Primary { .. } | Place::Nodes(_) => {
+            _ => {
                 return Err(Failure::not_sent("it is not known which server it is").into());
             }
         };

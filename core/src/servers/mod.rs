@@ -10,6 +10,8 @@ pub(crate) mod exclusive;
 pub(crate) mod guard;
 pub(crate) mod info;
 pub(crate) mod link;
+#[cfg(feature = "memory")]
+pub(crate) mod memory;
 pub(crate) mod names;
 pub(crate) mod patience;
 pub(crate) mod registration;

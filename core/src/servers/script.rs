@@ -44,6 +44,12 @@ macro_rules! scripts {
             LazyLock::new(|| Script::new(include_str!(concat!("../scripts/", $file))));)*
 
         static ALL: &[&LazyLock<Script>] = &[$(&$name),*];
+
+        /// The file of the script with this hash.
+        #[cfg(quorlock_sim)]
+        pub fn file_of(sha: &[u8]) -> Option<&'static str> {
+            ALL.iter().position(|script| script.sha.as_bytes() == sha).map(|place| [$($file),*][place])
+        }
     };
 }
 

@@ -41,8 +41,7 @@ impl Client {
     /// Dropping the future does not stop it.
     pub async fn break_lock(&self, name: &str) -> Result<u64> {
         // The lock itself comes first: what is wrong is told of it.
-        let modes = [Mode::Alone, Mode::Write, Mode::Permits { take: 1, of: 1 }];
-        let keys = modes.map(|mode| keys::in_mode(name, self.settings(), mode));
+        let keys = Mode::KINDS.map(|mode| keys::in_mode(name, self.settings(), mode));
         let keys = keys.into_iter().collect::<Result<Vec<_>>>()?;
         let shared = self.shared().map_err(|e| e.with_name(name))?.clone();
         let fence = runtime::run_to_end(Box::pin(async move { break_all(&shared, &keys).await })).await;

@@ -5,6 +5,8 @@ pub(crate) mod break_lock;
 pub(crate) mod election;
 pub(crate) mod inspect;
 pub(crate) mod lock;
+#[cfg(feature = "memory")]
+pub(crate) mod memory_server;
 pub(crate) mod multi;
 pub(crate) mod rate_limit;
 pub(crate) mod run_once;

@@ -3,7 +3,7 @@
 use super::Node;
 use crate::servers::address::Place;
 use redis::Value;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// See the module.
@@ -14,9 +14,9 @@ pub(super) struct Table {
     /// By its first slot, each range up to its last.
     ranges: BTreeMap<u16, (u16, Arc<Node>)>,
     /// What nodes have said of single slots since it was read.
-    pub moved: HashMap<u16, Arc<Node>>,
+    pub moved: BTreeMap<u16, Arc<Node>>,
     /// Those that slots are being moved to, by their places.
-    pub guests: HashMap<String, Arc<Node>>,
+    pub guests: BTreeMap<String, Arc<Node>>,
     /// Each replica, and its primary.
     replicas: Vec<(Place, Place)>,
     /// Rises whenever a slot goes to another node.

@@ -1,0 +1,77 @@
+"""`make mutants`: each fault of mutants.toml must be found by the simulation. With words, only those whose names have one.
+
+All are compiled into one copy of the core, as each build takes a minute; the environment says which one is on. The core itself has none of it.
+"""
+import os
+import re
+import subprocess
+import sys
+import tomllib
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).absolute()
+COPY = TARGET / "mutants"
+SEEDS = 10_000
+MUTANTS = tomllib.loads((ROOT / "tests/sim/mutants.toml").read_text())
+
+
+def edit(files, name, old, new):
+    if (count := files[name].count(old)) != 1:
+        sys.exit(f"{name} has {old!r} {count} times, not once: mend mutants.toml")
+    files[name] = files[name].replace(old, new.replace("OLD", old))
+
+
+def build():
+    paths = [path for folder in ("core", "tests/sim") for path in (ROOT / folder).rglob("*") if path.suffix in (".rs", ".lua", ".toml", ".md")]
+    files = {str(path.relative_to(ROOT)): path.read_text() for path in paths}
+    for name, mutant in MUTANTS.items():
+        for file, old, new in mutant["edits"]:
+            on = f'(MUTANT == "{name}")' if file.endswith(".lua") else f'(*crate::MUTANT == "{name}")'
+            edit(files, f"core/src/{file}", old, re.sub(r"\bON\b", on, new))
+    switch = 'static MUTANT: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| std::env::var("MUTANT").unwrap());'
+    edit(files, "core/src/lib.rs", "pub mod atomic;", f"#![allow(unused_parens)] {switch} OLD")
+    edit(files, "core/src/servers/script.rs", "Script::of(text)", 'Script::of(text.replace("MUTANT", &format!("{:?}", *crate::MUTANT)))')
+    # In another folder and by another name, it shares only what it depends on with the build that has no mutants.
+    files["tests/sim/Cargo.toml"] += '[[bin]]\nname = "mutants"\npath = "src/main.rs"\n'
+    files = {f"mutated/{name}": text for name, text in files.items()}
+    files["Cargo.toml"] = re.sub(r"members = .*", 'members = ["mutated/tests/sim"]', (ROOT / "Cargo.toml").read_text())
+    files["Cargo.lock"] = (ROOT / "Cargo.lock").read_text()
+    for name, text in files.items():
+        path = COPY / name
+        if not path.exists() or path.read_text() != text:
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_text(text)
+    subprocess.run([ROOT / "tests/sim/cargo.sh", "build", "--target-dir", TARGET], cwd=COPY, check=True)
+
+
+def simulate(mutant, *words):
+    return subprocess.run([TARGET / "sim/mutants", *words], env={"MUTANT": mutant}, capture_output=True, text=True, check=False)
+
+
+def search(name):
+    first, among = MUTANTS[name]["seed"], MUTANTS[name].get("among", "")
+    end = first + SEEDS
+    while found := re.search(r"SEED=(\d+)  # (.*)", simulate(name, "find", str(first), str(end - first), among).stdout):
+        if MUTANTS[name]["by"] in found[2]:
+            return found
+        first = int(found[1]) + 1
+    return None
+
+
+def killed(name):
+    found = search(name)
+    if not found:
+        print(f"FAILED {name}: it survives {SEEDS} seeds", flush=True)
+    elif simulate("", "play", found[1]).returncode != 0:
+        print(f"FAILED {name}: seed {found[1]} fails without it, too", flush=True)
+    else:
+        print(f"ok {name}: killed by seed {found[1]}: {found[2][:150]}", flush=True)
+        return True
+    return False
+
+
+if __name__ == "__main__":
+    build()
+    results = [killed(name) for name in MUTANTS if any(word in name for word in sys.argv[1:] or [""])]
+    sys.exit(not results or not all(results))

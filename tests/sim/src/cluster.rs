@@ -1,0 +1,99 @@
+//! What makes four servers a cluster: slots, which move between two primaries, and redirects.
+
+use crate::clock::Us;
+use crate::plan::Servers;
+use crate::servers::of_script;
+use crate::world::{World, after};
+use quorlock::memory_parts::{Bytes, Said};
+use quorlock::sim::slot;
+
+/// Each primary has one half. Only that of the name `a`, which is in the second, ever moves.
+#[derive(Default)]
+pub struct Slots {
+    moved: bool,
+    pub moving: bool,
+    pub epoch: u64,
+}
+
+fn slot_of(key: &[u8]) -> u16 {
+    slot(&String::from_utf8_lossy(key))
+}
+
+impl World {
+    pub fn is_cluster(&self) -> bool {
+        matches!(self.plan.servers, Servers::Cluster | Servers::Listed)
+    }
+
+    /// The primary that has a slot, and the other one.
+    fn owner(&self, of: u16) -> (usize, usize) {
+        let half = usize::from(of >= 8192 && !(self.slots.moved && of == slot("a")));
+        (self.primaries[half], self.primaries[1 - half])
+    }
+
+    pub fn serves(&self, node: usize, name: &str) -> bool {
+        !self.is_cluster() || (!self.slots.moving && self.owner(slot(name)).0 == node)
+    }
+
+    /// The answer, if it is not that of a server on its own.
+    pub fn as_a_cluster(&mut self, id: usize, command: &[Bytes]) -> Option<Said> {
+        let asking = std::mem::replace(&mut self.connections[id].asking, command[0] == b"ASKING");
+        let keys = match &command[0][..] {
+            _ if !self.is_cluster() => return None,
+            b"ASKING" => return Some(Said::ok()),
+            b"CLUSTER" if command[1] == b"SLOTS" => return Some(self.table()),
+            b"CLUSTER" => return Some(Said::text(format!("cluster_current_epoch:{}\n", self.slots.epoch))),
+            b"EVAL" | b"EVALSHA" => of_script(command).0,
+            b"GET" | b"SET" | b"DEL" | b"EXPIRE" | b"EXISTS" => &command[1..2],
+            _ => return None,
+        };
+        let (node, of) = (self.connections[id].node, slot_of(&keys[0]));
+        let ((owner, next), moving) = (self.owner(of), self.slots.moving && of == slot("a"));
+        let missing = keys.iter().filter(|key| self.nodes[node].space().get(key).is_none()).count();
+        let guest = moving && node == next && asking;
+        Some(Said::Error(if keys.iter().any(|key| slot_of(key) != of) {
+            "CROSSSLOT Keys in request don't hash to the same slot".to_owned()
+        } else if node != owner && !guest {
+            format!("MOVED {of} n{owner}:6379")
+        } else if !moving || missing == 0 || (guest && keys.len() == 1) {
+            return None;
+        } else if missing == keys.len() && !guest {
+            format!("ASK {of} n{next}:6379")
+        } else {
+            "TRYAGAIN Multiple keys request during rehashing of slot".to_owned()
+        }))
+    }
+
+    fn table(&self) -> Said {
+        let place = |node: usize| Said::List(vec![Said::text(format!("n{node}")), Said::Int(6379)]);
+        let range = |bounds: &[u16]| {
+            let (owner, last) = (self.owner(bounds[0]).0, bounds[1] - 1);
+            Said::List(vec![Said::Int(bounds[0].into()), Said::Int(last.into()), place(owner), place(owner ^ 1)])
+        };
+        Said::List([0, 8192, slot("a"), slot("a") + 1, 16384].windows(2).map(range).collect())
+    }
+
+    /// Its keys go over together, when half of the time has passed.
+    pub fn move_slot(&mut self, takes: Us) {
+        self.slots.moving = true;
+        after(takes / 2, move |world| {
+            world.move_keys();
+            after(takes / 2, |world| {
+                world.move_keys();
+                world.slots = Slots { moved: !world.slots.moved, moving: false, epoch: world.slots.epoch + 1 };
+            });
+        });
+    }
+
+    fn move_keys(&mut self) {
+        let (from, to) = self.owner(slot("a"));
+        let keys = std::mem::take(&mut self.nodes[from].space().keys);
+        for (key, entry) in keys {
+            let node = if slot_of(&key) == slot("a") { to } else { from };
+            self.nodes[node].space().keys.insert(key, entry);
+        }
+        for node in [from, to] {
+            self.nodes[node].space().writes += 1;
+            self.replicate(node);
+        }
+    }
+}

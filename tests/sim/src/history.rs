@@ -1,0 +1,161 @@
+//! What happened, by the true time: all that the judge knows.
+
+use crate::clock::Us;
+use crate::faults::Fault;
+use quorlock::ErrorKind;
+use quorlock::memory_parts::Said;
+
+/// One call of a program, and the lease that it gives.
+pub type Call = usize;
+/// Owner tokens are numbered as they are first seen.
+pub type Token = usize;
+/// A name is one letter.
+pub type Name = char;
+
+pub type History = Vec<(Us, Event)>;
+
+#[derive(Debug, Hash)]
+pub enum Event {
+    Asked {
+        call: Call,
+        process: usize,
+        wish: Wish,
+    },
+    /// Without an error its future was dropped, or there was nothing to do.
+    Missed {
+        call: Call,
+        error: Option<(ErrorKind, String)>,
+    },
+    Granted {
+        call: Call,
+        fence: u64,
+    },
+    /// Its holder relies on it until then: told with the grant, and at each change.
+    Valid {
+        call: Call,
+        name: Name,
+        token: Token,
+        until: Us,
+    },
+    Ended {
+        call: Call,
+        how: End,
+    },
+    /// The lock was broken, by a call that began then.
+    Broken {
+        began: Us,
+        fence: u64,
+    },
+    /// The result of the job with this fence is kept.
+    Finished {
+        began: Us,
+        fence: u64,
+    },
+    Found {
+        began: Us,
+        fence: u64,
+    },
+    /// A rate limit gave a token.
+    Allowed {
+        began: Us,
+    },
+    Ran(Box<Ran>),
+    /// A replica has got this, where clients ask for that.
+    Replicated(Lock),
+    /// A client has subscribed, where the name `a` can be asked for.
+    Listens {
+        process: usize,
+        connection: usize,
+    },
+    /// A server has started anew, or was promoted.
+    Started {
+        node: usize,
+    },
+    /// A server was sent, or keeps, what it never should.
+    Wrong(String),
+    Fault(Fault),
+    Excuse {
+        of: Promise,
+        until: Us,
+    },
+}
+
+#[derive(Debug, Clone, Copy, Hash, PartialEq, Eq)]
+pub enum Wish {
+    Alone,
+    Read,
+    Permits(u32),
+    /// Another's lease: by adoption, or by a writer that becomes a reader.
+    Inherit {
+        reads: bool,
+    },
+}
+
+#[derive(Debug, Clone, Copy, Hash, PartialEq, Eq)]
+pub enum End {
+    Released,
+    /// Its holder was told.
+    Lost,
+    /// It was not to be renewed, and its holder was told.
+    RanOut,
+    GivenAway,
+    /// Its process was killed, or has let it go without a release.
+    Left,
+}
+
+/// What a fault may break, by the manual.
+#[derive(Debug, Clone, Copy, Hash, PartialEq, Eq)]
+pub enum Promise {
+    /// Calls succeed, at once and in order.
+    Service,
+    /// Leases are renewed.
+    Renewal,
+    /// Holders are told of a loss when it happens.
+    Signal,
+    /// Results, rate limits and delays last.
+    Memory,
+    Exclusion,
+    Fences,
+    /// A server ends a lock when it was to.
+    Timing,
+}
+
+/// A script for one lock.
+#[derive(Debug, Hash)]
+pub struct Ran {
+    pub node: usize,
+    pub process: usize,
+    pub connection: usize,
+    /// Its file, without folder and ending.
+    pub script: &'static str,
+    pub name: Name,
+    pub token: Token,
+    pub said: Said,
+    pub before: Lock,
+    pub after: Lock,
+    /// Who was sent a message.
+    pub told: Vec<Token>,
+    /// Whether its caller listens to this server.
+    pub listens: bool,
+    /// Whether another server has taken this one's place.
+    pub deposed: bool,
+}
+
+/// What a server has of one.
+#[derive(Debug, Hash, Default)]
+pub struct Lock {
+    /// Each with its end.
+    pub holders: Vec<(Token, Us)>,
+    pub fence: u64,
+    pub queue: Vec<Token>,
+}
+
+impl Lock {
+    pub fn until(&self, token: Token) -> Option<Us> {
+        self.holders.iter().find(|(holder, _)| *holder == token).map(|(_, until)| *until)
+    }
+}
+
+pub fn name_of(key: &[u8]) -> Name {
+    key["lock:{".len()].into()
+}

@@ -1,0 +1,158 @@
+//! What a lease promises.
+
+use super::{Case, Rules, Verdict, ensure, fit};
+use crate::clock::{MS, Us};
+use crate::history::{Call, End, Event, Name, Promise, Token, Wish};
+use crate::plan::Use;
+use std::collections::{BTreeMap, BTreeSet};
+
+pub const RULES: Rules = &[exclusion, backing, fences, signal];
+
+/// No two rely on what only one can have.
+fn exclusion(case: &Case) -> Verdict {
+    let mut valid: BTreeMap<(Name, Call), Us> = BTreeMap::new();
+    for (at, event) in case.events() {
+        match *event {
+            Event::Valid { call, name, until, .. } => {
+                valid.insert((name, call), until);
+                valid.retain(|_, until| *until > at);
+                let holders: Vec<_> = valid.keys().filter(|(of, _)| *of == name).map(|(_, call)| call).collect();
+                let lives = holders.iter().map(|call| &case.calls[call]);
+                // What is inherited may have been undermined before.
+                let since = lives.clone().map(|life| life.asked - Us::from(life.wish.inherits()) * case.plan.ttl).min();
+                let kept =
+                    fit(lives.map(|life| life.wish)) || case.excused(Promise::Exclusion, since.unwrap_or(at), at);
+                ensure!(kept, at, "exclusion: the calls {holders:?} hold {name} together");
+            }
+            Event::Ended { call, how } if how != End::Left => valid.retain(|(_, holder), _| *holder != call),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Why they cannot: for each deadline, a majority that may vote together has had the lock until then, with exactly this fence. With `confirm_replicas`
+/// the replica has. A fault shows here long before a rival happens to come at the right moment.
+fn backing(case: &Case) -> Verdict {
+    /// A server, until when it had the lock, its fence, and its age.
+    type Vote = (usize, Us, u64, Us);
+    let (mut votes, mut started) = (BTreeMap::<Token, Vec<Vote>>::new(), BTreeMap::new());
+    let (plan, mut deadlines) = (case.plan, BTreeMap::new());
+    for (at, event) in case.events() {
+        match *event {
+            Event::Started { node } => drop(started.insert(node, at)),
+            Event::Replicated(ref lock) => {
+                for (token, until) in &lock.holders {
+                    votes.entry(*token).or_default().push((0, *until, lock.fence, Us::MAX));
+                }
+            }
+            Event::Ran(ref ran) if !plan.confirm_replicas => {
+                let age = started.get(&ran.node).map_or(Us::MAX, |started| at - started);
+                for (token, until) in &ran.after.holders {
+                    votes.entry(*token).or_default().push((ran.node, *until, ran.after.fence, age));
+                }
+            }
+            Event::Valid { call, token, until, .. } if until > at => {
+                let life = &case.calls[&call];
+                let before = deadlines.insert(token, until);
+                ensure!(
+                    before.is_none_or(|before| at <= before),
+                    at,
+                    "backing: call {call} is prolonged after its end"
+                );
+                let most = |counts: &dyn Fn(&Vote) -> bool| {
+                    let voters: BTreeSet<_> = votes
+                        .get(&token)
+                        .into_iter()
+                        .flatten()
+                        .filter(|vote| counts(vote))
+                        .map(|vote| vote.0)
+                        .collect();
+                    2 * voters.len() > plan.voters()
+                };
+                let exact = |vote: &Vote| vote.2 == life.fence || !life.wish.is_alone();
+                // Several locks get their common fence in a round of its own.
+                let lifted = before.is_none() && life.tokens.len() > 1 && most(&exact);
+                let majority = |of_age: &dyn Fn(Us) -> bool| {
+                    most(&|vote| vote.1 >= until && (lifted || exact(vote)) && of_age(vote.3))
+                };
+                let backed = match plan.restart_guard {
+                    Some(true) if plan.voters() > 1 => majority(&|age| age > plan.ttl),
+                    None if plan.voters() > 1 => majority(&|age| age > plan.ttl) || majority(&|age| age < plan.youth()),
+                    _ => majority(&|_| true),
+                };
+                let excused = case.excused(Promise::Timing, if started.is_empty() { life.asked } else { 0 }, at);
+                ensure!(
+                    backed || excused,
+                    at,
+                    "backing: no majority has had token {token} of call {call} until {until}"
+                );
+            }
+            // The others ask the servers again between the grant and the call's return.
+            Event::Valid { call, token, .. } if matches!(plan.what, Use::Lock | Use::Election | Use::Semaphore) => {
+                ensure!(deadlines.contains_key(&token), at, "backing: call {call} is granted after its deadline");
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Of two grants the later has the larger fence; and a break's is between those before and after it.
+fn fences(case: &Case) -> Verdict {
+    // When each was complete, and its fence.
+    let mut earlier: BTreeMap<Name, Vec<(Us, u64)>> = BTreeMap::new();
+    for (at, event) in case.events() {
+        let (began, fence, names, wish) = match *event {
+            Event::Granted { call, fence } if !case.calls[&call].wish.inherits() => {
+                let life = &case.calls[&call];
+                (life.asked, fence, life.tokens.keys().copied().collect(), Some(life.wish))
+            }
+            Event::Broken { began, fence } => (began, fence, vec!['a'], None),
+            _ => continue,
+        };
+        // Those that can hold together, or were frozen before they could say so, are in order only if their calls are.
+        let in_turn = wish == Some(Wish::Alone)
+            && ![Promise::Exclusion, Promise::Signal].iter().any(|of| case.excused(*of, began, at));
+        let reads = wish == Some(Wish::Read);
+        for name in names {
+            let earlier = earlier.entry(name).or_default();
+            if case.excused(Promise::Fences, began, at) {
+                earlier.clear();
+                continue;
+            }
+            let larger =
+                earlier.iter().find(|(done, its)| (in_turn || *done < began) && *its >= fence + u64::from(reads));
+            // A reader gets the fence that the server knows.
+            let larger = larger.filter(|(done, _)| !reads || !case.excused(Promise::Memory, *done - case.plan.ttl, at));
+            ensure!(larger.is_none(), at, "fences: {name} is given {fence} after {larger:?}");
+            earlier.extend((!reads).then_some((at, fence)));
+        }
+    }
+    Ok(())
+}
+
+/// A holder is told at its deadline at the latest, and loses nothing without a fault.
+fn signal(case: &Case) -> Verdict {
+    let mut deadlines = BTreeMap::new();
+    for (at, event) in case.events() {
+        match *event {
+            Event::Valid { token, until, .. } => drop(deadlines.insert(token, until)),
+            Event::Ended { call, how } => {
+                let life = &case.calls[&call];
+                let deadline = life.tokens.values().map(|token| deadlines[token]).min().expect("a lock");
+                // Timers go by the true time.
+                let due = deadline.max(life.answered) + 2 * MS + Us::from(case.plan.drift) * case.plan.ttl / 200;
+                let told = at <= due || how == End::GivenAway || case.excused(Promise::Signal, life.answered, at);
+                ensure!(told, at, "signal: call {call} is not told that it has ended at {deadline}");
+                ensure!(
+                    how != End::Lost || case.excused(Promise::Renewal, life.asked, at),
+                    at,
+                    "renewal: call {call} is lost"
+                );
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,127 @@
+//! What a script may do to a lock, and what a client may send.
+
+use super::{Case, Rules, Verdict, ensure};
+use crate::clock::{MS, SECOND, Us};
+use crate::history::{Event, Promise, Ran};
+use crate::plan::{Servers, Use};
+use std::collections::{BTreeMap, BTreeSet};
+
+pub const RULES: Rules = &[wrongs, ownership, queues, asks_again, tokens, holders_first];
+
+impl Case<'_> {
+    pub(super) fn scripts(&self) -> impl Iterator<Item = (Us, &Ran)> {
+        self.events().filter_map(|(at, event)| if let Event::Ran(ran) = event { Some((at, &**ran)) } else { None })
+    }
+
+    fn is_shared(&self) -> bool {
+        matches!(self.plan.what, Use::Semaphore | Use::ReadersWriters)
+    }
+}
+
+fn wrongs(case: &Case) -> Verdict {
+    case.events()
+        .try_for_each(|(at, event)| if let Event::Wrong(what) = event { Err((at, what.clone())) } else { Ok(()) })
+}
+
+/// No script lowers a fence, and only a break or an adoption touches what another holds.
+fn ownership(case: &Case) -> Verdict {
+    for (at, Ran { script, token, before, after, .. }) in case.scripts() {
+        ensure!(after.fence >= before.fence, at, "fences: {script} lowers one");
+        for (other, until) in
+            before.holders.iter().filter(|(holder, _)| holder != token && !before.queue.contains(holder))
+        {
+            let untouched = after.until(*other) == Some(*until) && (after.fence == before.fence || case.is_shared());
+            ensure!(
+                untouched || ["outdate", "break", "adopt"].contains(script),
+                at,
+                "ownership: {script} touches token {other}"
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Only who listens stands in a queue, and who becomes its first is told so.
+fn queues(case: &Case) -> Verdict {
+    for (at, Ran { script, token, before, after, told, listens, deposed, .. }) in case.scripts() {
+        let enters = after.queue.contains(token) && !before.queue.contains(token);
+        // A call follows a slot that has moved; its subscription comes behind.
+        let follows = case.plan.servers == Servers::Cluster && !case.calm(0.max(at - 4 * case.plan.ttl), at);
+        ensure!(
+            !enters || *listens || follows || !case.calm(at, at),
+            at,
+            "queue: token {token} enters it, and does not listen"
+        );
+        if let Some(first) = after.queue.first().filter(|first| *first != token && before.queue.first() != Some(first))
+        {
+            ensure!(
+                told.contains(first) || !case.calm(at, at),
+                at,
+                "queue: {script} does not tell {first} that it is first"
+            );
+        }
+        ensure!(
+            !deposed || case.plan.servers != Servers::Sentinels || !case.calm(at, at),
+            at,
+            "failover: the old primary is still asked"
+        );
+    }
+    Ok(())
+}
+
+/// A waiter that listens anew, or somewhere else, may have been passed over: it asks at once.
+fn asks_again(case: &Case) -> Verdict {
+    // A call whose slot was on its way may be resting.
+    let moment = case.plan.moment() + 200 * MS;
+    for (place, (at, event)) in case.events().enumerate().filter(|_| case.plan.what != Use::Several) {
+        let Event::Listens { process, connection } = *event else { continue };
+        let waits =
+            case.calls.values().any(|life| life.process == process && life.asked < at && life.answered > at + moment);
+        let asks =
+            case.history[place..].iter().take_while(|(then, _)| *then < at + moment).any(|(_, event)| match event {
+                Event::Ran(ran) => ran.connection == connection,
+                other => matches!(other, Event::Fault(_)),
+            });
+        ensure!(
+            asks || !waits || case.excused(Promise::Renewal, at, at),
+            at,
+            "listening: process {process} does not ask again"
+        );
+    }
+    Ok(())
+}
+
+/// A token is never used again after its release, which may come twice.
+fn tokens(case: &Case) -> Verdict {
+    let mut released = BTreeSet::new();
+    for (at, Ran { script, token, connection, .. }) in case.scripts() {
+        let takes = ["try", "take_all", "repair", "adopt"].contains(script);
+        ensure!(
+            !takes || !released.contains(&(connection, token)),
+            at,
+            "tokens: {script} uses {token} after its release"
+        );
+        released.extend((*script == "release").then_some((connection, token)));
+    }
+    Ok(())
+}
+
+/// Who knew a server before its restart lets the holders put their locks back.
+fn holders_first(case: &Case) -> Verdict {
+    let (mut started, mut knew) = (BTreeMap::new(), BTreeSet::new());
+    let first = (case.plan.ttl / 2).min(2 * SECOND) * 9 / 10;
+    for (at, event) in case.events().filter(|_| case.plan.servers == Servers::One) {
+        match event {
+            Event::Started { node } => drop(started.insert(node, at)),
+            Event::Ran(ran) if !case.excused(Promise::Renewal, at, at) && case.calm(at, at) => {
+                knew.insert(ran.process);
+            }
+            Event::Ran(ran) if ran.script == "try" && knew.contains(&ran.process) => {
+                let waited = started.get(&ran.node).is_none_or(|started| at - started > first);
+                ensure!(waited, at, "restart: process {} does not let holders come first", ran.process);
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}

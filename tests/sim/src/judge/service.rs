@@ -1,0 +1,92 @@
+//! What waiting is like before a fault, and again when its aftermath is over. Dropped futures and waits that end are no excuse.
+
+use super::{Case, Rules, Verdict, ensure, fit};
+use crate::clock::MS;
+use crate::history::{Call, End, Event, Promise};
+use crate::plan::{Servers, Use};
+use quorlock::ErrorKind;
+use std::collections::{BTreeMap, BTreeSet};
+
+pub const RULES: Rules = &[errors, order, wakefulness, commands];
+
+/// A call fails only because others hold the lock.
+fn errors(case: &Case) -> Verdict {
+    for (at, event) in case.events().filter(|_| case.plan.servers != Servers::Listed) {
+        if let Event::Missed { call, error: Some((kind, why)) } = event {
+            let life = &case.calls[call];
+            // A wait may be shorter than a round trip.
+            let short = at - life.asked < case.plan.moment() && *kind == ErrorKind::Unavailable;
+            let right = *kind == ErrorKind::Busy || short || (*kind == ErrorKind::Lost && life.wish.inherits());
+            ensure!(right || !case.calm(life.asked, at), at, "errors: call {call}: {why}");
+        }
+    }
+    Ok(())
+}
+
+/// First come, first served. On a quorum that is by the clients' clocks.
+fn order(case: &Case) -> Verdict {
+    let (plan, moment) = (case.plan, case.plan.moment());
+    if plan.what == Use::Several || (plan.voters() > 1 && plan.drift) {
+        return Ok(());
+    }
+    for (call, life) in case.calls.iter().filter(|(_, life)| life.ended.is_some() && !life.wish.inherits()) {
+        for (other, before) in case.calls.range(..call) {
+            let overtaken = before.asked + moment < life.asked && before.answered > life.answered + moment;
+            ensure!(
+                !overtaken || !case.calm(before.asked, life.answered + moment),
+                life.answered,
+                "order: call {call} overtakes {other}"
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Nobody sleeps beside a lock that it could have.
+fn wakefulness(case: &Case) -> Verdict {
+    let (mut waiting, mut holding, mut since) = (BTreeSet::<Call>::new(), BTreeSet::<Call>::new(), 0);
+    let patience = 2 * case.plan.moment();
+    for (at, event) in case.events().filter(|_| case.plan.servers != Servers::Listed) {
+        let fits = |waiter| fit(holding.iter().chain([waiter]).map(|call| case.calls[call].wish));
+        if waiting.is_empty() || !waiting.iter().all(fits) {
+            since = at;
+        }
+        ensure!(
+            at - since < patience || !case.calm(at - patience, at),
+            at,
+            "asleep: {waiting:?}, beside a free lock since {since}"
+        );
+        match event {
+            Event::Asked { call, .. } => drop(waiting.insert(*call)),
+            Event::Ended { call, .. } => drop(holding.remove(call)),
+            Event::Missed { call, .. } | Event::Granted { call, .. } => {
+                holding.extend(case.calls[call].ended.map(|_| call));
+                waiting.remove(call);
+                since = at;
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// A hand-over costs a server three commands. Who waits long also looks, and who holds long renews. A quorum that is split has to agree, on the
+/// waiter or on the fence: there it holds for most of them, while clocks agree.
+fn commands(case: &Case) -> Verdict {
+    let (plan, mut sent) = (case.plan, BTreeMap::<_, Vec<_>>::new());
+    for (_, ran) in case.scripts().filter(|(at, _)| case.calm(*at, *at)) {
+        sent.entry(ran.token).or_default().push(ran.script);
+    }
+    let mut credit = 10;
+    for life in case.calls.values().filter(|life| life.tokens.len() == 1 && plan.what != Use::RunOnce) {
+        let Some((ended, End::Released)) = life.ended else { continue };
+        if ended - life.asked < 100 * MS && case.calm(life.asked, ended + plan.moment()) {
+            let sent = &sent[life.tokens.values().next().expect("one")];
+            let cheap = sent.len() <= 3 * plan.voters();
+            credit += if cheap { 1 } else { -1 };
+            let split = plan.voters() > 1 && (credit > 0 || plan.drift || case.excused(Promise::Timing, 0, ended));
+            ensure!(cheap || split, ended, "commands: {:?} took {sent:?}", life.tokens);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,18 @@
+//! The core and its scripts under faults, in virtual time. A seed gives a `plan`, the `world` plays it, and the `judge` reads its `history`.
+#![cfg(quorlock_sim)]
+
+mod clock;
+mod cluster;
+mod faults;
+mod history;
+mod judge;
+mod machine;
+mod network;
+mod nonsense;
+mod plan;
+mod search;
+mod servers;
+mod workers;
+mod world;
+
+pub use search::main;

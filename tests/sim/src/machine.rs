@@ -1,0 +1,139 @@
+//! A process with the production core in it, which may stand still between any two polls.
+
+use crate::clock::{Clock, SECOND, Us, now};
+use crate::faults::{Fault, Kind};
+use crate::history::{Call, End, Event, name_of};
+use crate::plan::chance;
+use crate::world::{World, until, with};
+use crate::{network, workers};
+use fastrand::Rng;
+use futures_util::future::BoxFuture;
+use quorlock::{Lease, sim};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::sync::Weak;
+use tokio::io::DuplexStream;
+use tokio::task::spawn_local;
+
+pub struct Machine {
+    /// One that takes another's place has the same.
+    pub place: usize,
+    pub system: &'static System,
+    pub paused_until: Us,
+    /// Faults that wait for their occasion, each with how many it lets pass.
+    pub lurking: Vec<(Fault, u32)>,
+    /// For each server: until when, and by how much at most, messages are late.
+    pub slow: [(Us, Us); 5],
+    /// For each server: until when no message gets through.
+    pub apart: [Us; 5],
+    pub workers: usize,
+    /// Calls that are under way, or whose leases are held; these with their deadlines, as they were last told.
+    pub calls: BTreeMap<Call, (Weak<Lease>, [u64; 2])>,
+}
+
+/// What the core sees of it.
+pub struct System {
+    process: usize,
+    clock: Clock,
+    /// By how much its wall clock was set.
+    pub stepped: Cell<Us>,
+    rng: RefCell<Rng>,
+}
+
+impl sim::Machine for System {
+    fn now(&self) -> u64 {
+        self.clock.shows() as u64 * 1000
+    }
+
+    fn wall_us(&self) -> u64 {
+        (self.clock.shows() + self.stepped.get()) as u64
+    }
+
+    fn fill(&self, bytes: &mut [u8]) {
+        self.rng.borrow_mut().fill(bytes);
+    }
+
+    fn dial(&self, host: &str) -> BoxFuture<'static, std::io::Result<DuplexStream>> {
+        Box::pin(network::dial(self.process, host.to_owned()))
+    }
+}
+
+impl Machine {
+    pub fn works(&self) -> bool {
+        self.workers > 0
+    }
+}
+
+impl World {
+    /// Starts a process with its workers.
+    pub fn boot(&mut self, place: usize) {
+        let process = self.machines.len();
+        let mut rng = chance(self.plan.seed, "machine", process);
+        let clock = self.plan.clock(&mut rng);
+        let system = &*Box::leak(Box::new(System { process, clock, stepped: Cell::new(0), rng: RefCell::new(rng) }));
+        let core = sim::Process::on(system);
+        workers::of(self.plan, process).for_each(|worker| core.spawn(worker));
+        let (paused_until, lurking, slow, apart, calls) = Default::default();
+        let workers = self.plan.workers;
+        spawn_local(tokio::task::unconstrained(run(process, core)));
+        self.machines.push(Machine { place, system, paused_until, lurking, slow, apart, workers, calls });
+    }
+
+    /// Ends it at once: nothing of it is dropped.
+    pub fn kill(&mut self, process: usize) {
+        let machine = &mut self.machines[process];
+        (machine.workers, machine.paused_until) = (0, 1_000_000 * SECOND);
+        for (call, (lease, _)) in std::mem::take(&mut machine.calls) {
+            let held = lease.strong_count() > 0;
+            self.note(if held { Event::Ended { call, how: End::Left } } else { Event::Missed { call, error: None } });
+        }
+    }
+
+    /// An occasion for a fault of these kinds; gives one that takes it.
+    pub fn occasion(&mut self, process: usize, kinds: &[Kind]) -> Option<Fault> {
+        let lurking = &mut self.machines[process].lurking;
+        let place = lurking.iter().position(|(fault, _)| kinds.contains(&fault.kind))?;
+        if lurking[place].1 > 0 || now() > self.plan.end {
+            lurking[place].1 = lurking[place].1.saturating_sub(1);
+            return None;
+        }
+        Some(Fault { process, ..lurking.remove(place).0 })
+    }
+
+    /// Notes each deadline of a process that has changed.
+    pub fn read_deadlines(&mut self, process: usize) {
+        let (Machine { calls, system, .. }, mut changed) = (&mut self.machines[process], Vec::new());
+        for (call, (lease, known)) in calls {
+            let Some(lease) = lease.upgrade() else { continue };
+            for ((key, token, deadline), known) in sim::locks(&lease).zip(known) {
+                if std::mem::replace(known, deadline) != deadline {
+                    let until = system.clock.when((deadline / 1000) as Us);
+                    changed.push((*call, name_of(key.as_bytes()), token.to_owned(), until));
+                }
+            }
+        }
+        for (call, name, token, until) in changed {
+            let token = self.token(token.as_bytes());
+            self.note(Event::Valid { call, name, token, until });
+        }
+    }
+}
+
+async fn run(process: usize, core: sim::Process) {
+    let (mut since, mut steps) = (0, 0);
+    loop {
+        let step = core.next_step().await;
+        until(|world| world.machines[process].paused_until).await;
+        step();
+        with(|world| {
+            world.read_deadlines(process);
+            if let Some(fault) = world.occasion(process, &[Kind::Pause, Kind::Kill]) {
+                world.strike(fault);
+            }
+        });
+        steps += 1;
+        if steps % 100_000 == 0 {
+            assert!(std::mem::replace(&mut since, now()) < now(), "a task spins");
+        }
+    }
+}

@@ -1,0 +1,8 @@
+//! See `docs/simulation.md`.
+
+fn main() -> std::process::ExitCode {
+    #[cfg(quorlock_sim)]
+    return quorlock_sim::main();
+    #[cfg(not(quorlock_sim))]
+    panic!("the simulation is built by `make sim`");
+}

@@ -1,0 +1,65 @@
+//! What a server says that is out of its mind: mostly the right reply with one part that is wrong, as that gets furthest.
+
+use crate::plan::pick;
+use fastrand::Rng;
+use quorlock::memory_parts::{Bytes, Said};
+
+const NUMBERS: [i64; 12] = [i64::MIN, -3, -2, -1, 0, 1, 2, 3, 1 << 32, 1 << 53, i64::MAX - 1, i64::MAX];
+const ERRORS: [&str; 10] = [
+    "",
+    "ERR",
+    "NOTA",
+    "NOTAé é é",
+    "NOSCRIPT No matching script",
+    "MOVED 65535 :0",
+    "MOVED 15495 n9:6379",
+    "ASK 15495 n0:6379",
+    "TRYAGAIN",
+    "ERR Error running script (call to f): @user_script:0: -OOM command",
+];
+const BYTES: [&str; 9] = [
+    "",
+    "\r\n",
+    "?\r\n",
+    ":x\r\n",
+    "$-5\r\n",
+    "$9223372036854775807\r\n",
+    "*9223372036854775807\r\n",
+    ">0\r\n",
+    ":1\r\n:1\r\n",
+];
+
+pub fn instead_of(mut said: Said, rng: &mut Rng) -> Bytes {
+    let mut bytes = Bytes::new();
+    match rng.u8(..40) {
+        0 => bytes.extend(pick(rng, &BYTES).bytes()),
+        1 => bytes.extend("*1\r\n".repeat(1000).bytes()),
+        _ => {
+            spoil(&mut said, rng);
+            said.write(&mut bytes);
+        }
+    }
+    bytes
+}
+
+fn spoil(said: &mut Said, rng: &mut Rng) {
+    match (rng.u8(..10), &mut *said) {
+        (0, _) => *said = Said::Error(pick(rng, &ERRORS).to_owned()),
+        (1, _) => *said = rng.choice([Said::Nil, Said::ok(), Said::List(vec![]), Said::text(b"\xff")]).expect("one"),
+        (2, Said::List(items) | Said::Push(items)) => drop(items.pop()),
+        (_, Said::List(items) | Said::Push(items)) if !items.is_empty() => {
+            let place = rng.usize(..items.len());
+            spoil(&mut items[place], rng);
+        }
+        (_, Said::Text(text)) => {
+            let mut words: Vec<_> = text.chunk_by(|a, b| b" ,:\n".contains(a) == b" ,:\n".contains(b)).collect();
+            let number = (pick(rng, &NUMBERS) as u64).to_string();
+            let numbers: Vec<_> = words.iter_mut().filter(|word| word.iter().all(u8::is_ascii_digit)).collect();
+            if let Some(word) = rng.choice(numbers) {
+                *word = number.as_bytes();
+            }
+            *text = words.concat();
+        }
+        _ => *said = Said::Int(pick(rng, &NUMBERS)),
+    }
+}

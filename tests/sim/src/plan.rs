@@ -1,0 +1,168 @@
+//! What a seed stands for: servers, programs, and the faults that hit them.
+
+use crate::clock::{Clock, MS, SECOND, Us};
+use crate::faults::{Fault, Kind};
+use fastrand::Rng;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Servers {
+    One,
+    Quorum(usize),
+    /// A primary and its replica, behind a name that moves.
+    Named,
+    /// The same behind three sentinels.
+    Sentinels,
+    /// Two primaries, each with a replica.
+    Cluster,
+    /// The same, whose nodes are given as a quorum by mistake.
+    Listed,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Use {
+    Lock,
+    Several,
+    ReadersWriters,
+    Semaphore,
+    Adoption,
+    Election,
+    RunOnce,
+    RateLimit,
+}
+
+pub const PERMITS: u32 = 3;
+/// What a rate limit gives in one TTL.
+pub const RATE: i64 = 8;
+
+#[derive(Debug, Clone, Copy)]
+pub struct Plan {
+    pub seed: u64,
+    pub servers: Servers,
+    pub what: Use,
+    pub processes: usize,
+    /// In each process.
+    pub workers: usize,
+    pub ttl: Us,
+    pub claim_window: Us,
+    /// An election's `lock_delay`, a job's `retry_after`.
+    pub delay: Us,
+    pub restart_guard: Option<bool>,
+    pub confirm_replicas: bool,
+    /// Whether clocks differ in their rates, by as much as the option `drift` allows.
+    pub drift: bool,
+    /// The longest way of a message, without faults.
+    pub latency: Us,
+    /// Whether some replies are nonsense. Then nothing is promised, but that calls end, and not by a panic.
+    pub nonsense: bool,
+    /// No work and no fault begins later.
+    pub end: Us,
+}
+
+pub fn pick<T: Copy>(rng: &mut Rng, of: &[T]) -> T {
+    of[rng.usize(..of.len())]
+}
+
+impl Plan {
+    pub fn of(seed: u64) -> Plan {
+        use {Servers::*, Use::*};
+        let rng = &mut chance(seed, "plan", 0);
+        let usual = [One, One, One, Quorum(3), Quorum(3), Quorum(3), Quorum(5), Named, Sentinels, Cluster, Cluster];
+        let servers = if rng.u8(..100) == 0 { Listed } else { pick(rng, &usual) };
+        let uses = [Lock, Lock, Lock, Several, ReadersWriters, Adoption, Election, RunOnce, RateLimit, Semaphore];
+        let what = pick(rng, &uses[..uses.len() - usize::from(matches!(servers, Quorum(_) | Listed))]);
+        let ttl = pick(rng, &[1, 2, 3, 5, 10, 30]) * SECOND;
+        Plan {
+            seed,
+            servers,
+            what,
+            processes: rng.usize(2..=4),
+            workers: rng.usize(1..=2),
+            ttl,
+            claim_window: pick(rng, &[SECOND, SECOND, 200 * MS]),
+            delay: if matches!(what, Election | RunOnce) { pick(rng, &[0, ttl / 4, ttl]) } else { 0 },
+            restart_guard: pick(rng, &[None, None, None, Some(true), Some(true), Some(false)]),
+            confirm_replicas: matches!(servers, Named | Sentinels) && rng.bool(),
+            drift: rng.u8(..3) == 0,
+            latency: pick(rng, &[1, 2, 5]) * MS,
+            nonsense: rng.u8(..16) == 0,
+            end: 30 * SECOND + 15 * ttl,
+        }
+    }
+
+    /// They come in storms of a few kinds, with time to recover in between.
+    pub fn faults(&self) -> Vec<Fault> {
+        let rng = &mut chance(self.seed, "faults", 0);
+        let possible = Kind::possible(self);
+        let kinds: Vec<_> = (0..rng.usize(1..=5)).map(|_| pick(rng, &possible)).collect();
+        let mut faults = Vec::new();
+        for _ in 0..rng.usize(1..=5) {
+            let (begins, lasts) = (rng.i64(0..self.end - 2 * self.ttl), pick(rng, &[100 * MS, self.ttl, 2 * self.ttl]));
+            for _ in 0..rng.usize(1..=10) {
+                let longest = pick(rng, &[20 * MS, 200 * MS, self.ttl / 2, 2 * self.ttl]);
+                faults.push(Fault {
+                    at: begins + rng.i64(0..lasts),
+                    kind: pick(rng, &kinds),
+                    lasts: rng.i64(MS..=longest),
+                    process: rng.usize(..self.processes),
+                    node: rng.usize(..self.nodes()),
+                    chance: rng.u32(..1000),
+                });
+            }
+        }
+        faults.sort_by_key(|fault| fault.at);
+        faults
+    }
+
+    /// Those that have keys.
+    pub fn nodes(&self) -> usize {
+        match self.servers {
+            Servers::One => 1,
+            Servers::Quorum(n) => n,
+            Servers::Named | Servers::Sentinels => 2,
+            Servers::Cluster | Servers::Listed => 4,
+        }
+    }
+
+    pub fn urls(&self) -> Vec<String> {
+        match self.servers {
+            Servers::Named => vec!["redis://primary".to_owned()],
+            Servers::Sentinels => vec!["redis+sentinel://n2,n3,n4/primary".to_owned()],
+            Servers::Cluster => vec!["redis://n0,n1".to_owned()],
+            _ => (0..self.voters()).map(|node| format!("redis://n{node}")).collect(),
+        }
+    }
+
+    pub fn voters(&self) -> usize {
+        match self.servers {
+            Servers::Quorum(n) => n,
+            Servers::Listed => 3,
+            _ => 1,
+        }
+    }
+
+    pub fn clock(&self, rng: &mut Rng) -> Clock {
+        let gains = pick(rng, &[-4900, 0, 4900]);
+        Clock { ahead: rng.i64(-2 * MS..2 * MS), gains: if self.drift { gains } else { 0 } }
+    }
+
+    /// What a few round trips take.
+    pub fn moment(&self) -> Us {
+        20 * self.latency + 20 * MS
+    }
+
+    /// For how long at most clients take a server for one that came back lately.
+    pub fn youth(&self) -> Us {
+        self.ttl + self.ttl / 40 + 4 * SECOND
+    }
+
+    /// After so long nothing is left of a fault: no lock without a holder, no waiter that has not looked.
+    pub fn aftermath(&self) -> Us {
+        self.youth() + self.delay + 4 * SECOND
+    }
+}
+
+/// Each part has numbers of its own, so that a fault that is left out changes little else.
+pub fn chance(seed: u64, part: &str, number: usize) -> Rng {
+    let mixed = |hash: u64, more: u64| Rng::with_seed(hash ^ more).u64(..);
+    Rng::with_seed([seed, number as u64].into_iter().chain(part.bytes().map(u64::from)).fold(0, mixed))
+}

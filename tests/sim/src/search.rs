@@ -1,0 +1,126 @@
+//! The program: plays many seeds, each in a process of its own, and shrinks one that fails.
+
+use crate::clock::SECOND;
+use crate::history::Event;
+use crate::judge::judge;
+use crate::plan::Plan;
+use crate::world::play;
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::process::{Command, ExitCode};
+use std::sync::Mutex;
+use std::thread;
+
+const USAGE: &str = "quorlock-sim search|find|list FIRST COUNT [WORDS OF THE PLAN], or play|show SEED [FAULTS]";
+
+/// What was counted, the history's hash among it; or the verdict.
+type Played = Result<String, String>;
+
+/// See `docs/simulation.md`.
+pub fn main() -> ExitCode {
+    let words: Vec<String> = std::env::args().skip(1).collect();
+    let number = |place: usize| words.get(place).and_then(|word| word.parse::<u64>().ok());
+    let passed = match (words.first().map(String::as_str), number(1), number(2)) {
+        (Some(verb @ ("play" | "show")), Some(seed), _) => one(seed, words.get(2), verb == "show"),
+        (Some(verb @ ("search" | "find" | "list")), Some(first), Some(count)) => {
+            search(first..first + count, verb, words.get(3).map_or("", String::as_str))
+        }
+        _ => Err(USAGE.to_owned()),
+    };
+    ExitCode::from(u8::from(passed.inspect_err(|why| eprintln!("{why}")).is_err()))
+}
+
+/// Plays a seed here. `only`: the numbers of its faults that are to happen, with commas.
+fn one(seed: u64, only: Option<&String>, show: bool) -> Result<(), String> {
+    std::panic::set_hook(Box::new(|panic| {
+        eprintln!("panic: {}", panic.to_string().replace('\n', " "));
+        std::process::exit(1);
+    }));
+    thread::spawn(|| {
+        thread::sleep(std::time::Duration::from_secs(300));
+        panic!("it takes minutes of real time");
+    });
+    let plan = Plan::of(seed);
+    if show {
+        println!("{plan:?}");
+    }
+    let wanted =
+        |number: &usize| only.is_none_or(|only| only.split(',').any(|word| word.trim().parse() == Ok(*number)));
+    let faults = plan.faults().into_iter().enumerate().filter(|(number, _)| wanted(number));
+    let world = play(plan, faults.map(|(_, fault)| fault).collect(), show);
+    judge(plan, &world.history).map_err(|(at, what)| format!("{what}, at {at}"))?;
+    // Only what was judged counts, and only the time in which there was work.
+    if !plan.nonsense {
+        let grants = world.history.iter().filter(|(_, event)| matches!(event, Event::Granted { .. })).count();
+        println!("{} seconds\n{grants} grants\n1 use {:?}\n1 servers {:?}", plan.end / SECOND, plan.what, plan.servers);
+        println!("{} fault Drift", u8::from(plan.drift));
+    }
+    let counts = world.counts.iter().filter(|(what, _)| !plan.nonsense || what.contains("Nonsense"));
+    counts.for_each(|(what, count)| println!("{count} {what}"));
+    println!("history {:016x}", BuildHasherDefault::<DefaultHasher>::new().hash_one(&world.history));
+    Ok(())
+}
+
+fn apart(seed: u64, only: Option<&[usize]>) -> Played {
+    let mut command = Command::new(std::env::current_exe().expect("this program"));
+    let ended = command.args(["play", &seed.to_string()]).args(only.map(listed)).output().expect("a process");
+    let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
+    if ended.status.success() { Ok(text(&ended.stdout)) } else { Err(text(&ended.stderr)) }
+}
+
+fn listed(faults: &[usize]) -> String {
+    faults.iter().map(usize::to_string).reduce(|all, next| format!("{all},{next}")).unwrap_or("none".to_owned())
+}
+
+/// Plays seeds until one fails: `search` then shrinks it, `find` does not, and `list` goes on.
+fn search(seeds: std::ops::Range<u64>, verb: &str, among: &str) -> Result<(), String> {
+    let chosen = seeds.clone().filter(|seed| format!("{:?}", Plan::of(*seed)).contains(among));
+    let state = Mutex::new((chosen, BTreeMap::<String, u64>::new(), BTreeMap::new()));
+    let next = || state.lock().ok().filter(|state| verb == "list" || state.2.is_empty())?.0.next();
+    let work = || {
+        while let Some(seed) = next() {
+            let mut played = apart(seed, None);
+            if seed.is_multiple_of(20) && played != apart(seed, None) {
+                played = Err("chance: the same seed gives another history".to_owned());
+            }
+            let (_, counts, failed) = &mut *state.lock().expect("no panic");
+            for (count, what) in played.iter().flat_map(|said| said.lines()).flat_map(|line| line.split_once(' ')) {
+                count.parse().into_iter().for_each(|count: u64| *counts.entry(what.to_owned()).or_default() += count);
+            }
+            failed.extend(played.err().map(|verdict| (seed, verdict)));
+        }
+    };
+    thread::scope(|threads| {
+        (0..thread::available_parallelism().map_or(1, usize::from)).for_each(|_| drop(threads.spawn(work)))
+    });
+    let (_, counts, failed) = state.into_inner().expect("no panic");
+    counts.iter().for_each(|(what, count)| println!("{count:>10} {what}"));
+    for (seed, verdict) in &failed {
+        let Plan { servers, what, .. } = Plan::of(*seed);
+        println!("make sim SEED={seed}  # {servers:?}, {what:?}: {verdict}");
+    }
+    if let Some((seed, verdict)) = failed.first_key_value() {
+        let fewest =
+            (verb == "search").then(|| format!(". With as few faults as will do:\n{}", shrink(*seed, verdict)));
+        return Err(format!("sim: FAILED{}", fewest.unwrap_or_default()));
+    }
+    let [seconds, grants] = ["seconds", "grants"].map(|what| counts.get(what).copied().unwrap_or_default());
+    println!("ok sim: seeds {seeds:?}, {:.1} simulated hours, {grants} grants, no violation", seconds as f64 / 3600.0);
+    Ok(())
+}
+
+/// Leaves out faults, many at a time and then fewer, as long as the same rule is broken. Gives the command that shows it.
+fn shrink(seed: u64, verdict: &str) -> String {
+    let (mut faults, mut verdict) = (Vec::from_iter(0..Plan::of(seed).faults().len()), verdict.to_owned());
+    for size in [64, 16, 4, 1, 1] {
+        for out in faults.clone().rchunks(size) {
+            let rest: Vec<_> = faults.iter().copied().filter(|fault| !out.contains(fault)).collect();
+            if let Err(still) = apart(seed, Some(&rest))
+                && still.split(':').next() == verdict.split(':').next()
+            {
+                (faults, verdict) = (rest, still);
+            }
+        }
+    }
+    format!("make sim SEED={seed} FAULTS={}  # {verdict}", listed(&faults))
+}

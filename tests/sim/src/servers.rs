@@ -1,0 +1,250 @@
+//! Servers: the engine of `memory://` with a clock, a disk, and perhaps a replica. What each script does to a lock goes into the history.
+
+use crate::clock::{Clock, MS, SECOND, Us, now};
+use crate::history::{Event, Lock, Ran, name_of};
+use crate::plan::{Plan, Servers, chance};
+use crate::world::{World, after};
+use quorlock::memory_parts::{Bytes, Content, Engine, Entry, Said, Space, ranked};
+use std::collections::BTreeMap;
+
+pub type Keys = BTreeMap<Bytes, Entry>;
+
+pub struct Node {
+    pub engine: Engine,
+    pub clock: Clock,
+    /// It is down until then.
+    pub started: Us,
+    /// What its clock showed then.
+    pub started_at: Us,
+    pub frozen_until: Us,
+    /// When it was promoted; 0 for never.
+    pub promoted: Us,
+    /// What it had at the start of this second, and which that is.
+    pub saved: (Keys, Us),
+    /// How many of its writes its replica has, if it has one.
+    pub replicated: Option<u64>,
+    /// Until then its replica gets nothing.
+    pub lags_until: Us,
+    /// When the command was sent that it ran last.
+    pub last_sent: Us,
+}
+
+impl Node {
+    /// A replica has the number behind its primary's, and the same clock; sentinels come last.
+    pub fn all(plan: &Plan) -> Vec<Node> {
+        let sentinels = if plan.servers == Servers::Sentinels { 3 } else { 0 };
+        let node = |node| {
+            let alone = matches!(plan.servers, Servers::Quorum(_));
+            let clock = plan.clock(&mut chance(plan.seed, "server", if alone { node } else { 0 }));
+            let mut engine = Engine::default();
+            engine.space.read_only = !alone && node % 2 == 1;
+            let (started, (frozen_until, promoted, saved, lags_until, last_sent)) =
+                (-9999 * SECOND, Default::default());
+            let (started_at, replicated) = (clock.shows() + started, Some(0));
+            Node {
+                engine,
+                clock,
+                started,
+                started_at,
+                frozen_until,
+                promoted,
+                saved,
+                replicated,
+                lags_until,
+                last_sent,
+            }
+        };
+        (0..plan.nodes() + sentinels).map(node).collect()
+    }
+
+    pub fn space(&mut self) -> &mut Space {
+        self.engine.space.now_us = self.clock.shows();
+        &mut self.engine.space
+    }
+
+    pub fn save(&mut self) {
+        if self.saved.1 < now() / SECOND {
+            self.saved = (self.engine.space.keys.clone(), now() / SECOND);
+        }
+    }
+}
+
+/// The keys and the other arguments of a script.
+pub fn of_script(command: &[Bytes]) -> (&[Bytes], &[Bytes]) {
+    command[3..].split_at(number(&command[2]) as usize)
+}
+
+fn number(text: &[u8]) -> u64 {
+    String::from_utf8_lossy(text).parse().unwrap_or_default()
+}
+
+impl World {
+    pub fn has_replicas(&self) -> bool {
+        !matches!(self.plan.servers, Servers::One | Servers::Quorum(_))
+    }
+
+    pub fn is_primary(&self, node: usize) -> bool {
+        !self.has_replicas() || self.primaries.contains(&node)
+    }
+
+    /// Runs a connection's command, and answers.
+    pub fn serve(&mut self, id: usize, command: &[Bytes]) {
+        let node = self.connections[id].node;
+        self.nodes[node].save();
+        let writes = self.nodes[node].space().writes;
+        let said = self.as_a_cluster(id, command).unwrap_or_else(|| match &command[0][..] {
+            b"INFO" => self.info(node),
+            b"WAIT" => Said::Int(self.is_replicated(id).into()),
+            b"SENTINEL" => Said::List(vec![Said::text(format!("n{}", self.primaries[0])), Said::text("6379")]),
+            b"EVAL" | b"EVALSHA" => self.script(id, command),
+            _ => self.nodes[node].engine.run(&mut self.lua, id as u64, command),
+        });
+        if command[0] == b"SUBSCRIBE" && self.serves(node, "a") {
+            self.note(Event::Listens { process: self.connections[id].process, connection: id });
+        }
+        // Redis 7.2 and later send a connection's own message behind the reply, earlier ones before it.
+        let (before, behind) = if self.plan.seed.is_multiple_of(2) { (Some(said), None) } else { (None, Some(said)) };
+        before.into_iter().for_each(|said| self.reply(id, said));
+        for (channel, message) in std::mem::take(&mut self.nodes[node].engine.space.published) {
+            for at in if self.is_cluster() { 0..self.nodes.len() } else { node..node + 1 } {
+                for (to, push) in self.nodes[at].engine.pushes(&channel, &message) {
+                    self.reply(to as usize, push);
+                }
+            }
+        }
+        behind.into_iter().for_each(|said| self.reply(id, said));
+        if self.nodes[node].engine.space.writes > writes {
+            self.connections[id].wrote = self.nodes[node].engine.space.writes;
+            self.replicate(node);
+        }
+    }
+
+    fn info(&self, node: usize) -> Said {
+        let Node { engine, clock, started, started_at, promoted, .. } = &self.nodes[node];
+        let mode = if self.is_cluster() { "cluster" } else { "standalone" };
+        let role = if engine.space.read_only { "slave" } else { "master" };
+        let up = clock.shows() / SECOND - started_at / SECOND;
+        Said::text(format!(
+            "redis_mode:{mode}\nrun_id:{node}/{started}\nuptime_in_seconds:{up}\nrole:{role}\n\
+             master_replid:{node}/{started}/{promoted}\nmaster_replid2:{promoted}\n"
+        ))
+    }
+
+    /// Its replica gets what it has now, a little later.
+    pub fn replicate(&mut self, node: usize) {
+        if !self.has_replicas() {
+            return;
+        }
+        let Node { ref engine, started, promoted, lags_until, .. } = self.nodes[node];
+        let (keys, writes) = (engine.space.keys.clone(), engine.space.writes);
+        after(self.plan.latency.max(lags_until - now()), move |world| {
+            let [primary, replica] = world.nodes.get_disjoint_mut([node, node ^ 1]).expect("two");
+            let same = (primary.started, primary.promoted) == (started, promoted) && world.primaries.contains(&node);
+            if same && replica.engine.space.read_only && replica.started <= now() && primary.replicated <= Some(writes)
+            {
+                (replica.engine.space.keys, primary.replicated) = (keys, Some(writes));
+                if world.plan.confirm_replicas {
+                    for key in ["lock:{a}", "lock:{b}", "lock:{a}:rw", "lock:{a}:semaphore"] {
+                        let lock = world.lock(node ^ 1, key.as_bytes());
+                        if !lock.holders.is_empty() {
+                            world.note(Event::Replicated(lock));
+                        }
+                    }
+                }
+            }
+        });
+    }
+
+    /// Whether a replica has what this connection has written.
+    pub fn is_replicated(&self, id: usize) -> bool {
+        self.nodes[self.connections[id].node].replicated >= Some(self.connections[id].wrote)
+    }
+
+    fn script(&mut self, id: usize, command: &[Bytes]) -> Said {
+        let (node, process, (keys, args)) =
+            (self.connections[id].node, self.connections[id].process, of_script(command));
+        let hash = if command[0] == b"EVAL" { self.lua.load(&command[1]).expect("Lua") } else { command[1].clone() };
+        let script =
+            quorlock::sim::file_of(&hash).expect("ours").trim_start_matches("shared/").trim_end_matches(".lua");
+        let locks: Vec<_> = match script {
+            "take_all" => keys.iter().step_by(4).zip(&args[2..]).collect(),
+            "adopt" => vec![(&keys[0], &args[2])],
+            "rate" | "rate_several" | "rewrite" | "inspect" | "who" => vec![],
+            _ => vec![(&keys[0], &args[0])],
+        };
+        let before: Vec<_> = locks.iter().map(|(key, _)| self.lock(node, key)).collect();
+        let said = self.nodes[node].engine.run(&mut self.lua, id as u64, command);
+        match &said {
+            Said::Error(why) if why.starts_with("NOSCRIPT") => return said,
+            Said::Error(why) if !why.starts_with("READONLY") => {
+                self.note(Event::Wrong(format!("script: {script}: {why}")))
+            }
+            // Behind a name a failover is noticed only by a write.
+            Said::Error(_) if !std::mem::replace(&mut self.connections[id].met_a_replica, true) => self.trouble(0),
+            _ => {}
+        }
+        for ((key, token), before) in locks.into_iter().zip(before) {
+            let Space { published, listeners, .. } = &self.nodes[node].engine.space;
+            let listens = listeners.iter().any(|(_, by)| *by == id as u64);
+            let told: Vec<_> = published
+                .iter()
+                .flat_map(|(_, text)| text.split(|byte| *byte == b' ').nth(1))
+                .map(<[u8]>::to_vec)
+                .collect();
+            let (told, token) = (told.iter().map(|token| self.token(token)).collect(), self.token(token));
+            let (name, said, after, deposed) =
+                (name_of(key), said.clone(), self.lock(node, key), !self.is_primary(node));
+            self.fences.0 = self.fences.0.max(after.fence as Us);
+            let ran =
+                Ran { node, process, connection: id, script, name, token, said, before, after, told, listens, deposed };
+            self.note(Event::Ran(Box::new(ran)));
+        }
+        if let Some((key, _)) = self.nodes[node].engine.space.keys.iter().find(|(_, entry)| entry.until_ms.is_none()) {
+            self.note(Event::Wrong(format!("leftovers: {} has no TTL after {script}", key.escape_ascii())));
+        }
+        said
+    }
+
+    fn lock(&mut self, node: usize, key: &[u8]) -> Lock {
+        let (Node { engine, clock, .. }, mut lock) = (&mut self.nodes[node], Lock::default());
+        let (clock, shown) = (*clock, engine.space.now_us);
+        let [holders, fence, queue] =
+            ["", ":fence", ":queue"].map(|end| engine.space.get(&[key, end.as_bytes()].concat()).cloned());
+        if let Some(Entry { content, until_ms }) = holders {
+            let end = until_ms.unwrap_or_default().saturating_add(1).saturating_mul(MS);
+            let holders = match content {
+                Content::Sorted(all) => all.into_iter().map(|(token, ms)| (token, end.min(ms as Us * MS))).collect(),
+                Content::Text(token) => vec![(token, end)],
+                _ => vec![],
+            };
+            // The further permits of a holder have a + in their names.
+            let holders = holders.iter().filter(|(token, end)| *end > shown && !token.contains(&b'+'));
+            lock.holders = holders.map(|(token, end)| (self.token(token), clock.when(*end))).collect();
+        }
+        if let Some(Entry { content: Content::Text(fence), .. }) = fence {
+            lock.fence = number(&fence);
+        }
+        if let Some(Entry { content: Content::Sorted(queue), .. }) = queue {
+            lock.queue = ranked(&queue).iter().map(|(token, _)| self.token(token)).collect();
+        }
+        lock
+    }
+
+    /// When all work is done and all faults are over.
+    pub fn look_for_leftovers(&mut self) {
+        for node in 0..self.plan.nodes() {
+            self.nodes[node].space().sweep();
+            let mut left: Vec<_> =
+                self.nodes[node].engine.space.keys.keys().map(|key| key.escape_ascii().to_string()).collect();
+            // Of several holders, one that has run out stays in their keys as long as those last.
+            let meant = [":rw:label", ":semaphore:label", ":fence", ":result", ":rate", ":client:", ":boot:"];
+            left.retain(|key| match key.rsplit(':').next() {
+                Some("rw" | "semaphore") => !self.lock(node, key.as_bytes()).holders.is_empty(),
+                _ => !meant.iter().any(|part| key.contains(part)),
+            });
+            if self.is_primary(node) && !left.is_empty() {
+                self.note(Event::Wrong(format!("leftovers: server {node} keeps {left:?}")));
+            }
+        }
+    }
+}

@@ -1,0 +1,285 @@
+//! The programs: each takes something, works, and gives it back, through the public API, until the plan's end.
+
+use crate::clock::{MS, SECOND, Us, duration, now, sleep};
+use crate::faults::Kind;
+use crate::history::{Call, End, Event, Promise, Wish};
+use crate::plan::{PERMITS, Plan, RATE, Use, chance, pick};
+use crate::world::{note, with};
+use fastrand::Rng;
+use futures_util::TryFutureExt;
+use quorlock::{Begun, Client, ClientOptions, ElectionOptions, Lease, LockOptions, Rate, Result, RunOnceOptions, Wait};
+use std::future::poll_fn;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::Poll;
+
+struct Worker {
+    plan: Plan,
+    process: usize,
+    client: Client,
+    rng: Rng,
+    /// Whether its lease of the moment is renewed.
+    renews: bool,
+}
+
+/// A lease, and the call that gave it.
+type Held = (Call, Arc<Lease>);
+
+/// Those of one process, which share a client.
+pub fn of(plan: Plan, process: usize) -> impl Iterator<Item = impl Future<Output = ()> + Send> {
+    let options = ClientOptions {
+        ttl: Some(duration(plan.ttl)),
+        max_ttl: Some(duration(plan.ttl)),
+        claim_window: Some(duration(plan.claim_window)),
+        restart_guard: plan.restart_guard,
+        confirm_replicas: Some(plan.confirm_replicas.into()),
+        ..ClientOptions::default()
+    };
+    let client = Client::with_options(plan.urls(), options).expect("a client");
+    (0..plan.workers).map(move |worker| {
+        let rng = chance(plan.seed, "worker", process * plan.workers + worker);
+        Worker { plan, process, client: client.clone(), rng, renews: true }.run()
+    })
+}
+
+impl Worker {
+    async fn run(mut self) {
+        let rests = pick(&mut self.rng, &[self.plan.ttl / 20, self.plan.ttl / 3, self.plan.ttl]);
+        while now() < self.plan.end {
+            self.look_around().await;
+            let done = self.once().await;
+            sleep(if done.is_some() && self.rng.bool() { 0 } else { self.rng.i64(MS..rests) }).await;
+        }
+        with(|world| world.machines[self.process].workers -= 1);
+        // Its client goes on, with what it has yet to give back.
+        std::future::pending().await
+    }
+
+    async fn once(&mut self) -> Option<()> {
+        let (client, options, delay) = (self.client.clone(), self.options(), Some(duration(self.plan.delay)));
+        let (wish, lock) = match self.plan.what {
+            Use::RateLimit => return self.take_a_token().await,
+            Use::RunOnce => return self.run_once(options).await,
+            Use::Election => {
+                let election = client.election("a", ElectionOptions { lock: options, lock_delay: delay });
+                let held = self.ask(Wish::Alone, election.expect("an election").campaign().map_ok(Some)).await?;
+                return self.hold(held).await;
+            }
+            Use::Adoption if with(|world| world.export.1 > 0) => {
+                let export = with(|world| {
+                    world.export.1 -= 1;
+                    world.export.0.clone()
+                });
+                self.renews = false;
+                let held = self.ask(Wish::Inherit { reads: false }, client.adopt(&export).map_ok(Some)).await?;
+                return self.hold(held).await;
+            }
+            Use::Lock | Use::Adoption => (Wish::Alone, client.lock_with("a", options)),
+            Use::Several => {
+                let names = pick(&mut self.rng, &["a", "b", "ab", "ba"]);
+                (Wish::Alone, client.lock_all(names.chars(), options))
+            }
+            Use::ReadersWriters if self.rng.bool() => {
+                (Wish::Read, client.rw_lock("a").and_then(|it| it.read_with(options)))
+            }
+            Use::ReadersWriters => (Wish::Alone, client.rw_lock("a").and_then(|it| it.write_with(options))),
+            Use::Semaphore => {
+                let n = pick(&mut self.rng, &[1, 1, 2, PERMITS]);
+                (Wish::Permits(n), client.semaphore("a", PERMITS).and_then(|it| it.taking(n)?.permit_with(options)))
+            }
+        };
+        let mut held = self.ask(wish, lock.expect("a lock").acquire().map_ok(Some)).await?;
+        if self.plan.what == Use::ReadersWriters && wish == Wish::Alone && self.rng.u8(..5) == 0 {
+            self.end(&held, End::GivenAway);
+            held = self.ask(Wish::Inherit { reads: true }, held.1.downgrade().map_ok(Some)).await?;
+        }
+        self.hold(held).await
+    }
+
+    fn options(&mut self) -> LockOptions {
+        let Worker { rng, plan, .. } = self;
+        let limit = pick(rng, &[0, plan.moment(), plan.ttl / 4, 2 * plan.ttl]);
+        let forever = rng.bool() && !plan.nonsense;
+        self.renews = rng.u8(..8) > 0;
+        LockOptions {
+            wait: Some(if forever { Wait::Forever } else { duration(rng.i64(0..=limit) / MS * MS).into() }),
+            renew: Some(self.renews),
+            label: (rng.u8(..5) == 0).then(|| "label".to_owned()),
+            ..LockOptions::default()
+        }
+    }
+
+    /// Now and then the future is dropped: when it has been woken so often, before or after that poll.
+    async fn perhaps<T>(&mut self, work: impl Future<Output = Result<T>>) -> Option<Result<T>> {
+        let (mut work, mut halves) = (pin!(work), if self.rng.u8(..8) == 0 { self.rng.u32(2..16) } else { u32::MAX });
+        let mut goes_on = move || {
+            halves -= 1;
+            halves > 0
+        };
+        let done = poll_fn(|cx| match goes_on().then(|| work.as_mut().poll(cx)) {
+            Some(Poll::Ready(done)) => Poll::Ready(Some(done)),
+            Some(Poll::Pending) if goes_on() => Poll::Pending,
+            _ => Poll::Ready(None),
+        })
+        .await;
+        if done.is_none() {
+            with(|world| world.count("fault DroppedFuture"));
+        }
+        done
+    }
+
+    async fn ask(&mut self, wish: Wish, asking: impl Future<Output = Result<Option<Lease>>>) -> Option<Held> {
+        let process = self.process;
+        let call = with(|world| {
+            world.calls += 1;
+            world.machines[process].calls.insert(world.calls, Default::default());
+            world.note(Event::Asked { call: world.calls, process, wish });
+            world.calls
+        });
+        let answer = self.perhaps(asking).await;
+        with(|world| {
+            let Some(Ok(Some(lease))) = answer else {
+                world.machines[process].calls.remove(&call);
+                let error = answer.and_then(Result::err).map(|error| (error.kind(), error.to_string()));
+                world.note(Event::Missed { call, error });
+                return None;
+            };
+            let lease = Arc::new(lease);
+            world.note(Event::Granted { call, fence: lease.fence() });
+            world.machines[process].calls.insert(call, (Arc::downgrade(&lease), [0; 2]));
+            world.read_deadlines(process);
+            Some((call, lease))
+        })
+    }
+
+    /// Works under a lease; `None` if that has ended.
+    async fn work(&mut self, held: &Held) -> Option<()> {
+        let (lease, ttl) = (&held.1, self.plan.ttl);
+        let longest =
+            pick(&mut self.rng, &[0, 0, 3 * MS, 10 * MS, 10 * MS, ttl / 20, ttl / 20, ttl / 5, ttl / 5, ttl * 3 / 2]);
+        let job = async {
+            let takes = self.rng.i64(0..=longest);
+            sleep(takes).await;
+            if takes > ttl / 8 && self.rng.bool() {
+                match self.rng.u8(..3) {
+                    0 => drop(self.perhaps(lease.confirm()).await),
+                    part => drop(self.perhaps(lease.extend(Some(duration(ttl / Us::from(part))))).await),
+                }
+                sleep(takes / 2).await;
+            }
+        };
+        tokio::select! {
+            () = job => {}
+            _ = lease.lost() => {}
+        }
+        if !lease.held() {
+            self.end(held, if self.renews { End::Lost } else { End::RanOut });
+            self.leaves_it_for(ttl / 2);
+            return None;
+        }
+        if let Some(fault) = with(|world| world.occasion(self.process, &[Kind::Abandon])) {
+            with(|world| world.tell(fault));
+            self.end(held, End::Left);
+            self.leaves_it_for(ttl);
+            lease.abandon();
+            return None;
+        }
+        Some(())
+    }
+
+    async fn hold(&mut self, held: Held) -> Option<()> {
+        self.work(&held).await?;
+        if self.plan.what == Use::Adoption && self.rng.u8(..6) == 0 {
+            let export = self.perhaps(held.1.export()).await;
+            self.end(&held, End::GivenAway);
+            self.leaves_it_for(self.plan.ttl);
+            let export = export?.ok()?;
+            with(|world| world.export = (export, 2));
+        } else {
+            self.end(&held, End::Released);
+            if self.rng.u8(..5) > 0 {
+                self.perhaps(held.1.release()).await;
+            }
+        }
+        Some(())
+    }
+
+    fn end(&self, &(call, _): &Held, how: End) {
+        with(|world| {
+            world.read_deadlines(self.process);
+            world.machines[self.process].calls.remove(&call);
+            world.note(Event::Ended { call, how });
+        });
+    }
+
+    /// The lock is nobody's, and not free, for so long and for the delay.
+    fn leaves_it_for(&self, time: Us) {
+        with(|world| world.excuse(Promise::Service, time + self.plan.delay + self.plan.ttl / 20 + 2 * SECOND));
+    }
+
+    async fn run_once(&mut self, lock: LockOptions) -> Option<()> {
+        let options = RunOnceOptions { lock, retry_after: Some(duration(self.plan.delay)), at_least_for: None };
+        let job = self.client.run_once("a", duration(self.plan.ttl / 2), options).expect("a job");
+        let began = now();
+        let ours = job.begin().map_ok(|begun| match begun {
+            Begun::Ours(lease) => Some(lease),
+            Begun::Done(result) => {
+                let fence = String::from_utf8_lossy(&result.unwrap_or_default()).parse().unwrap_or_default();
+                note(Event::Found { began, fence });
+                None
+            }
+        });
+        let held = self.ask(Wish::Alone, ours).await?;
+        self.work(&held).await?;
+        self.end(&held, End::Released);
+        let (began, fence) = (now(), held.1.fence());
+        if self.rng.u8(..6) == 0 {
+            // It has failed.
+            self.leaves_it_for(0);
+        } else if let Some(Ok(())) = self.perhaps(job.finish(&held.1, Some(fence.to_string().as_bytes()))).await {
+            note(Event::Finished { began, fence });
+        }
+        Some(())
+    }
+
+    async fn take_a_token(&mut self) -> Option<()> {
+        let rate = Rate { limit: RATE as u64, per: duration(self.plan.ttl), burst: None, batch: None };
+        let limit = self.client.rate_limit("a", rate).expect("a limit");
+        let limit = if self.plan.seed.is_multiple_of(3) { limit.strict().expect("a limit") } else { limit };
+        let (began, wait) = (now(), duration(self.rng.i64(0..self.plan.ttl)));
+        let decision = match self.rng.bool() {
+            true => self.perhaps(limit.take(1)).await,
+            false => self.perhaps(limit.acquire(1, wait)).await,
+        };
+        decision?.ok()?.allowed.then(|| note(Event::Allowed { began }))
+    }
+
+    /// What an administrator does.
+    async fn look_around(&mut self) {
+        let (client, began) = (self.client.clone(), now());
+        if let Some(fault) = with(|world| world.occasion(self.process, &[Kind::Break])) {
+            with(|world| {
+                world.tell(fault);
+                // Its commands may come as late as any.
+                let late = 4 * self.plan.ttl;
+                world.trouble(late);
+                [Promise::Exclusion, Promise::Memory].into_iter().for_each(|of| world.excuse(of, late));
+            });
+            if let Ok(fence) = client.break_lock("a").await {
+                note(Event::Broken { began, fence });
+            }
+        }
+        if self.plan.nonsense {
+            let atomic = client.atomic();
+            match self.rng.u8(..12) {
+                0 => drop(self.perhaps(client.inspect("a")).await),
+                1 => drop(self.perhaps(client.ping(duration(SECOND))).await),
+                2 => drop(self.perhaps(client.break_lock("a")).await),
+                3 => drop(self.perhaps(async { client.semaphore("a", PERMITS)?.holders().await }).await),
+                4 => drop(self.perhaps(atomic.fenced_set("lock:{n}1", b"9", 1, None)).await),
+                5 => drop(self.perhaps(atomic.increment_if_at_most("lock:{n}1", 1, 20)).await),
+                _ => {}
+            }
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! Everything that one seed plays with. It lives on one thread, in a process of its own, and is never cleared away.
+
+use crate::clock::{SECOND, Us, now, sleep};
+use crate::cluster::Slots;
+use crate::faults::Fault;
+use crate::history::{Event, History, Promise, Token};
+use crate::machine::Machine;
+use crate::network::Connection;
+use crate::plan::Plan;
+use crate::servers::Node;
+use quorlock::memory_parts::{Bytes, Interpreter};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use tokio::runtime::{Builder, RngSeed};
+use tokio::task::{LocalSet, spawn_local};
+
+pub struct World {
+    pub plan: Plan,
+    pub lua: Interpreter,
+    pub nodes: Vec<Node>,
+    /// Of each primary and its replica, which one is the primary.
+    pub primaries: [usize; 2],
+    pub slots: Slots,
+    /// Also those that were killed.
+    pub machines: Vec<Machine>,
+    pub connections: Vec<Connection>,
+    /// The last lease that was given away, and how many may yet try to adopt it.
+    pub export: (String, u8),
+    pub calls: usize,
+    /// The largest fence that a server has had, and the largest that one may have forgotten.
+    pub fences: (Us, Us),
+    /// Until when the service may be disturbed.
+    pub troubled: Us,
+    pub history: History,
+    /// How often what has happened.
+    pub counts: BTreeMap<String, u64>,
+    tokens: BTreeMap<Bytes, Token>,
+    show: bool,
+}
+
+thread_local!(static WORLD: RefCell<Option<&'static mut World>> = const { RefCell::new(None) });
+
+pub fn with<T>(work: impl FnOnce(&mut World) -> T) -> T {
+    WORLD.with_borrow_mut(|world| work(world.as_mut().expect("it has begun")))
+}
+
+pub fn note(event: Event) {
+    with(|world| world.note(event));
+}
+
+pub fn after(time: Us, work: impl FnOnce(&mut World) + 'static) {
+    spawn_local(async move {
+        sleep(time).await;
+        with(work);
+    });
+}
+
+/// Waits until a time that may be put off meanwhile.
+pub async fn until(time: impl Fn(&mut World) -> Us) {
+    while let left @ 1.. = with(&time) - now() {
+        sleep(left).await;
+    }
+}
+
+/// Plays a plan to its end. `show`: each event is printed.
+pub fn play(plan: Plan, faults: Vec<Fault>, show: bool) -> &'static mut World {
+    let seed = RngSeed::from_bytes(&plan.seed.to_le_bytes());
+    let runtime = Builder::new_current_thread().enable_time().start_paused(true).rng_seed(seed).build();
+    let (runtime, tasks) = Box::leak(Box::new((runtime.expect("a runtime"), LocalSet::new())));
+    tasks.block_on(runtime, async {
+        WORLD.set(Some(Box::leak(Box::new(World {
+            plan,
+            lua: Interpreter::default(),
+            nodes: Node::all(&plan),
+            primaries: [0, 2],
+            slots: Slots::default(),
+            machines: Vec::new(),
+            connections: Vec::new(),
+            export: Default::default(),
+            calls: 0,
+            fences: (0, 0),
+            troubled: 0,
+            history: History::new(),
+            counts: BTreeMap::new(),
+            tokens: BTreeMap::new(),
+            show,
+        }))));
+        // Connections are made, and scripts sent.
+        with(|world| world.excuse(Promise::Service, SECOND));
+        (0..plan.processes).for_each(|place| with(|world| world.boot(place)));
+        faults.into_iter().for_each(|fault| after(fault.at, move |world| world.begin(fault)));
+        sleep(plan.end).await;
+        while with(|world| world.machines.iter().any(Machine::works)) {
+            sleep(plan.moment()).await;
+            let limit = with(|world| world.troubled.max(plan.end)) + 20 * plan.aftermath();
+            assert!(now() < limit, "a call never ends");
+        }
+        until(|world| world.troubled).await;
+        sleep(plan.moment()).await;
+        with(World::look_for_leftovers);
+    });
+    WORLD.take().expect("it has begun")
+}
+
+impl World {
+    pub fn note(&mut self, event: Event) {
+        if self.show {
+            println!("{:>10} {event:?}", now());
+        }
+        self.history.push((now(), event));
+    }
+
+    pub fn count(&mut self, what: impl Into<String>) {
+        *self.counts.entry(what.into()).or_default() += 1;
+    }
+
+    /// For so long a promise need not be kept.
+    pub fn excuse(&mut self, of: Promise, time: Us) {
+        if of == Promise::Service {
+            self.troubled = self.troubled.max(now() + time);
+        }
+        self.note(Event::Excuse { of, until: now() + time });
+    }
+
+    pub fn token(&mut self, text: &[u8]) -> Token {
+        let next = self.tokens.len();
+        self.tokens.get(text).copied().unwrap_or_else(|| *self.tokens.entry(text.to_vec()).or_insert(next))
+    }
+}

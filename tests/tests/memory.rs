@@ -1,0 +1,130 @@
+//! `memory://NAME`, and the faults that can be ordered for it.
+
+use quorlock::atomic::Kind;
+use quorlock::blocking::Client;
+use quorlock::{ClientOptions, ErrorKind, MemoryServer, Outcome, Rate, Value};
+use quorlock_tests::{eventually, ms, patient, run};
+
+fn both(name: &str) -> (MemoryServer, Client) {
+    let server = MemoryServer::new(name).unwrap();
+    let client = Client::with_options(server.url(), patient(ms(2000))).unwrap();
+    (server, client)
+}
+
+#[test]
+fn clients_of_one_name_share_their_locks_and_hand_them_over() {
+    let ((_, client), (_, apart)) = (both("shared"), both("apart"));
+    let other = Client::with_options(" MEMORY://Shared/\n", patient(ms(2000))).unwrap();
+    let lease = client.lock("a").label("me").acquire().unwrap();
+    assert!(apart.lock("a").try_acquire().unwrap().is_some());
+    assert!(other.lock("a").try_acquire().unwrap().is_none());
+    let waiter = std::thread::spawn(move || other.lock("a").wait(ms(20_000)).acquire().unwrap().fence());
+    eventually("it waits", || client.inspect("a").unwrap().waiters == 1);
+    assert!(lease.release().unwrap());
+    assert!(waiter.join().unwrap() > lease.fence());
+}
+
+#[test]
+fn what_expires_is_lost_and_free_at_once_whatever_the_options() {
+    let server = MemoryServer::new("memory://expire").unwrap();
+    let (prefix, restart_guard, confirm_replicas) = (Some("shop:".to_owned()), Some(true), Some(2));
+    let options = ClientOptions { prefix, restart_guard, confirm_replicas, ..patient(ms(2000)) };
+    let client = Client::with_options(server.url(), options).unwrap();
+    let (spared, elsewhere) = (client.lock("b").acquire().unwrap(), both("elsewhere").1.lock("a").acquire().unwrap());
+    for lock in [client.lock("a"), client.semaphore("a", 1).unwrap().permit(), client.rw_lock("a").unwrap().write()] {
+        let lease = lock.acquire().unwrap();
+        server.expire("a").unwrap();
+        assert!(lease.ensure_held().unwrap_err().message().contains("its deadline has passed"));
+        assert!(lock.try_acquire().unwrap().unwrap().fence() > lease.fence());
+    }
+    spared.confirm().and(elsewhere.confirm()).unwrap();
+    server.reset().unwrap();
+    assert!(!spared.held() && elsewhere.held() && !client.inspect("b").unwrap().held);
+}
+
+#[test]
+fn a_quorum_outlives_one_that_is_frozen_and_not_two() {
+    let servers = ["q1", "q2", "q3"].map(|name| MemoryServer::new(name).unwrap());
+    let client = Client::with_options(servers.each_ref().map(MemoryServer::url), patient(ms(1000))).unwrap();
+    servers[0].freeze().unwrap();
+    let lease = client.lock("a").ttl(ms(60_000)).acquire().unwrap();
+    servers[1].freeze().unwrap();
+    assert_eq!(client.lock("b").try_acquire().unwrap_err().kind(), ErrorKind::Unavailable);
+    servers.iter().for_each(|server| server.thaw().unwrap());
+    assert!(client.lock("b").wait(ms(20_000)).acquire().is_ok());
+    servers[0].expire("a").unwrap();
+    lease.confirm().unwrap();
+    servers[1].expire("a").unwrap();
+    assert_eq!(lease.confirm().unwrap_err().kind(), ErrorKind::Lost);
+}
+
+#[test]
+fn its_clock_ends_locks_behind_their_holders_backs_and_fills_rate_limits() {
+    let (server, client) = both("clock");
+    let limit = client.rate_limit("a", Rate { limit: 1, per: ms(3_600_000), burst: None, batch: None }).unwrap();
+    let lease = client.lock("a").ttl(ms(600_000)).acquire().unwrap();
+    assert!(limit.take(1).unwrap().allowed && !limit.take(1).unwrap().allowed);
+    server.clock_forward(ms(3_600_000)).unwrap();
+    assert!(limit.take(1).unwrap().allowed && lease.held());
+    server.clock_back(ms(7_200_000)).unwrap();
+    assert!(client.lock("a").try_acquire().unwrap().unwrap().fence() > lease.fence());
+    assert_eq!(lease.confirm().unwrap_err().kind(), ErrorKind::Lost);
+}
+
+#[test]
+fn a_call_without_its_answer_has_happened() {
+    let (server, client) = both("answers");
+    let atomic = quorlock::Client::with_options(server.url(), patient(ms(2000))).unwrap().atomic();
+    server.drop_answers(2).unwrap();
+    let set = run(atomic.compare_and_set("n", None, Some(b"1"), None));
+    assert_eq!(set.unwrap_err().outcome(), Some(Outcome::Unknown));
+    assert_eq!(run(atomic.increment_if_at_most("n", 1, 9)).unwrap_err().outcome(), Some(Outcome::Unknown));
+    assert_eq!(run(atomic.increment_if_at_most("n", 1, 9)).unwrap(), Some(3));
+    server.drop_answers(1).unwrap();
+    assert!(client.lock("a").try_acquire().unwrap().is_some(), "a lock is asked for again");
+}
+
+#[test]
+fn values_change_as_a_whole() {
+    let atomic = quorlock::Client::with_options("memory://values", patient(ms(2000))).unwrap().atomic();
+    run(async {
+        let transaction = atomic.begin(["n"], Default::default())?;
+        for disturbed in [true, false] {
+            transaction.attempt().await?;
+            assert_eq!(atomic.compare_and_set("n", None, Some(b"1"), None).await?, disturbed);
+            transaction.queue(&[b"incr", b"n"])?;
+            transaction.queue(&[b"EXPIRE", b"n", b"500"])?;
+            assert_eq!(transaction.commit().await?, !disturbed);
+        }
+        assert!(atomic.compare_and_set("n", Some(b"2"), Some(b"3"), None).await?);
+        let left = atomic.fenced_update(&["n"], 1, "return redis.call('ttl', KEYS[1])", &[]).await?;
+        assert!(matches!(left, Value::Integer(400..=500)), "{left:?}");
+        assert!(atomic.compare_and_set("n", Some(b"3"), None, None).await?);
+        for kind in Kind::ALL {
+            let new = atomic.replace(kind.name(), kind, None)?;
+            new.add(vec![b"1".to_vec(), b"2".to_vec()]).await?;
+            assert!(new.commit().await? > 0);
+        }
+        for (script, why) in
+            [("redis.call('XLEN', 'n')", "XLEN"), ("return cjson", "cjson"), ("(", "compiling"), ("os.exit()", "'os'")]
+        {
+            let error = atomic.fenced_update(&["n"], 1, script, &[]).await.unwrap_err();
+            assert!(error.to_string().contains(why), "{error}");
+        }
+        Ok::<_, quorlock::Error>(())
+    })
+    .unwrap();
+}
+
+#[test]
+fn what_is_wrong_is_told() {
+    for name in ["a b", "redis://:hunter2@host", "a?db=1", &"a".repeat(1025)] {
+        for error in [MemoryServer::new(name).unwrap_err(), Client::new(format!("memory://{name}")).unwrap_err()] {
+            assert!(error.kind() == ErrorKind::Invalid && !error.to_string().contains("hunter2"), "{error}");
+        }
+    }
+    assert!(Client::new(["memory://a", "memory://A"]).unwrap_err().message().contains("twice"));
+    let server = MemoryServer::new("wrong").unwrap();
+    assert!(server.expire("").unwrap_err().message().starts_with("name = "));
+    assert!(server.clock_back(ms(u64::MAX)).unwrap_err().message().starts_with("by = "));
+}
