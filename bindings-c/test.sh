@@ -127,6 +127,7 @@ atomic() { program atomic; }
 transaction() { program transaction; }
 rate_limit() { program rate_limit; }
 uses() { program uses; }
+memory() { program memory; }
 faults() { program faults; }
 process() { program process; }
 cancel() { program cancel; }
@@ -278,7 +279,7 @@ leaks() {
     echo "ok leaks: none by valgrind"
 }
 
-for step in ${*:-exports header readme behaviour atomic transaction rate_limit uses request cancel faults process daemon null conformance ending static install archive hosts leaks}; do
+for step in ${*:-exports header readme behaviour atomic transaction rate_limit uses memory request cancel faults process daemon null conformance ending static install archive hosts leaks}; do
     $step
 done
 echo "bindings-c: all steps passed"

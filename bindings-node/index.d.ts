@@ -723,6 +723,39 @@ export class FenceGate {
   admit(resource: string, fence: number): void
 }
 
+/**
+ * For tests: the server that clients of this process reach as `memory://NAME`, and faults to order for it. It is there until the process
+ * ends, with or without this object. A wrong argument throws QUORLOCK_INVALID.
+ */
+export class MemoryServer {
+  /** By its name, or its URL. */
+  constructor(name: string | URL)
+
+  /** What to give a client. */
+  readonly url: string
+
+  /** Lets what is held under this name run out now. Its leases are lost when this returns, unless a quorum has them. */
+  expire(name: string): void
+
+  /** From now on it reads nothing and answers nothing. Its clock goes on. */
+  freeze(): void
+
+  /** It goes on, with what was sent meanwhile. */
+  thaw(): void
+
+  /** The next so many calls are run, but their connection breaks in place of the answer. 0 ends that. */
+  dropAnswers(count: number): void
+
+  /** Locks, results and rate limits age by so many milliseconds. Holders do not know until they ask. */
+  clockForward(by: number): void
+
+  /** Sets its clock back by so many milliseconds. */
+  clockBack(by: number): void
+
+  /** Makes it as new: no keys, no faults, the right time. Leases are lost as by {@link MemoryServer.expire}. */
+  reset(): void
+}
+
 /** How many tokens there are in a time: {@link Client.rateLimit}. */
 export interface RateOptions {
   /** So many tokens come back, evenly, … With 0 there are none, and every take is refused. */

@@ -4,6 +4,7 @@ const { Client } = require('./lib/client.js')
 const { Atomic, Transaction } = require('./lib/atomic.js')
 const { Election } = require('./lib/election.js')
 const { FenceGate } = require('./lib/fence.js')
+const { MemoryServer } = require('./lib/memory.js')
 const { Lease } = require('./lib/lease.js')
 const { Lock, Semaphore } = require('./lib/lock.js')
 const { QuorlockError } = require('./lib/error.js')
@@ -12,5 +13,5 @@ const { RunOnce } = require('./lib/run_once.js')
 const { version } = require('./package.json')
 
 module.exports = {
-  Atomic, Client, Election, FenceGate, Lease, Lock, QuorlockError, RateLimit, RunOnce, Semaphore, Transaction, version,
+  Atomic, Client, Election, FenceGate, Lease, Lock, MemoryServer, QuorlockError, RateLimit, RunOnce, Semaphore, Transaction, version,
 }

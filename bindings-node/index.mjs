@@ -2,5 +2,5 @@ import './lib/require.mjs'
 import quorlock from './index.js'
 
 export const {
-  Atomic, Client, Election, FenceGate, Lease, Lock, QuorlockError, RateLimit, RunOnce, Semaphore, Transaction, version,
+  Atomic, Client, Election, FenceGate, Lease, Lock, MemoryServer, QuorlockError, RateLimit, RunOnce, Semaphore, Transaction, version,
 } = quorlock

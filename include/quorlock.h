@@ -1710,6 +1710,43 @@ quorlock_status quorlock_rate_limit_reset(const struct quorlock_rate_limit *rate
 void quorlock_rate_limit_free(struct quorlock_rate_limit *rate_limit);
 
 /**
+ * For tests: `server` is the "memory://NAME" that clients of this process were given, or that NAME. Lets
+ * what is held there under `name` run out now. Its leases are lost when this returns, unless a quorum has
+ * them.
+ */
+quorlock_status quorlock_memory_expire(const char *server, const char *name);
+
+/**
+ * From now on the server in memory reads nothing and answers nothing. Its clock goes on.
+ */
+quorlock_status quorlock_memory_freeze(const char *server);
+
+/**
+ * It goes on, with what was sent meanwhile.
+ */
+quorlock_status quorlock_memory_thaw(const char *server);
+
+/**
+ * Its next `count` calls are run, but their connection breaks in place of the answer. 0 ends that.
+ */
+quorlock_status quorlock_memory_drop_answers(const char *server, uint32_t count);
+
+/**
+ * Its locks, results and rate limits age by so much. Holders do not know until they ask.
+ */
+quorlock_status quorlock_memory_clock_forward(const char *server, uint32_t by_ms);
+
+/**
+ * Sets its clock back.
+ */
+quorlock_status quorlock_memory_clock_back(const char *server, uint32_t by_ms);
+
+/**
+ * Makes it as new: no keys, no faults, the right time. Leases are lost as by quorlock_memory_expire.
+ */
+quorlock_status quorlock_memory_reset(const char *server);
+
+/**
  * Counters and histograms of this client in this process, without a command to a server. `size` is sizeof *stats. Calls
  * `each`, if it is not NULL, for one server after the other, in the order of the URLs, on this thread. Works on a
  * closed client, too.

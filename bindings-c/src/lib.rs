@@ -26,6 +26,7 @@ mod gate;
 mod inspect;
 mod lease;
 mod log;
+mod memory;
 mod options;
 mod rate_limit;
 mod replacement;

@@ -5,7 +5,7 @@
 use std::path::Path;
 
 /// The sources with something for the header, in the order in which a reader wants it.
-const SOURCES: [&str; 19] = [
+const SOURCES: [&str; 20] = [
     "error.rs",
     "options.rs",
     "client.rs",
@@ -22,6 +22,7 @@ const SOURCES: [&str; 19] = [
     "value.rs",
     "gate.rs",
     "rate_limit.rs",
+    "memory.rs",
     "stats.rs",
     "log.rs",
     "version.rs",

@@ -138,6 +138,15 @@ static void null_in_each_place_of_atomic(quorlock_client *client) {
     INVALID_FOR("resource", quorlock_fence_gate_admit(gate, NULL, 1));
     quorlock_fence_gate_free(gate);
     quorlock_fence_gate_free(NULL);
+
+    INVALID_FOR("name", quorlock_memory_expire("a", NULL));
+    INVALID_FOR("server", quorlock_memory_expire(NULL, "a"));
+    INVALID_FOR("server", quorlock_memory_freeze(NULL));
+    INVALID_FOR("server", quorlock_memory_thaw(NULL));
+    INVALID_FOR("server", quorlock_memory_drop_answers(NULL, 0));
+    INVALID_FOR("server", quorlock_memory_clock_forward(NULL, 0));
+    INVALID_FOR("server", quorlock_memory_clock_back(NULL, 0));
+    INVALID_FOR("server", quorlock_memory_reset(NULL));
 }
 
 static void null_for_rate_limits(quorlock_client *client) {
@@ -370,7 +379,7 @@ static quorlock_client *request;
 /* Whether a call is one on a handle that belongs to a request, and does more than free it. */
 static bool for_the_request(const char *call) {
     const char *others[] = {"_init", "_free", "quorlock_value_", "quorlock_fence_gate_", "quorlock_last_error", "quorlock_client_new",
-                            "quorlock_set_log"};
+                            "quorlock_set_log", "quorlock_memory_"};
     for (size_t i = 0; i < sizeof others / sizeof *others; i++)
         if (strstr(call, others[i])) return false;
     return true;
@@ -443,6 +452,13 @@ static void panic_in_each_body_of_atomic(quorlock_client *client) {
     PANICS(quorlock_fence_gate_new(1, &no_gate) == QUORLOCK_INTERNAL);
     PANICS(quorlock_fence_gate_admit(gate, "a", 1) == QUORLOCK_INTERNAL);
     PANICS((quorlock_fence_gate_free(gate), true));
+    PANICS(quorlock_memory_expire("a", "a") == QUORLOCK_INTERNAL);
+    PANICS(quorlock_memory_freeze("a") == QUORLOCK_INTERNAL);
+    PANICS(quorlock_memory_thaw("a") == QUORLOCK_INTERNAL);
+    PANICS(quorlock_memory_drop_answers("a", 0) == QUORLOCK_INTERNAL);
+    PANICS(quorlock_memory_clock_forward("a", 0) == QUORLOCK_INTERNAL);
+    PANICS(quorlock_memory_clock_back("a", 0) == QUORLOCK_INTERNAL);
+    PANICS(quorlock_memory_reset("a") == QUORLOCK_INTERNAL);
     CHECK(no_value == NULL && no_tx == NULL && no_new == NULL && no_gate == NULL);
 }
 

@@ -16,6 +16,7 @@ mod fence;
 mod hearing;
 mod inspect;
 mod lease;
+mod memory;
 mod options;
 mod port;
 mod rate_limit;

@@ -20,6 +20,7 @@ mod inspect;
 mod lease;
 mod lock;
 mod mailbox;
+mod memory;
 mod queue;
 mod rate_limit;
 mod replacement;
@@ -66,6 +67,7 @@ fn _quorlock(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<transaction::Transaction>()?;
     module.add_class::<replacement::Replacement>()?;
     module.add_class::<gate::FenceGate>()?;
+    module.add_class::<memory::MemoryServer>()?;
     module.add_class::<rate_limit::RateLimit>()?;
     module.add_class::<call::Call>()?;
     module.add_class::<queue::Queue>()?;

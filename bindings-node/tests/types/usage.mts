@@ -3,5 +3,5 @@ import * as quorlock from 'quorlock'
 
 export const client: quorlock.Client = new quorlock.Client('redis://localhost')
 export const names: (keyof typeof quorlock)[] = [
-  'Atomic', 'Client', 'Election', 'FenceGate', 'Lease', 'Lock', 'QuorlockError', 'RateLimit', 'RunOnce', 'Semaphore', 'Transaction', 'version',
+  'Atomic', 'Client', 'Election', 'FenceGate', 'Lease', 'Lock', 'MemoryServer', 'QuorlockError', 'RateLimit', 'RunOnce', 'Semaphore', 'Transaction', 'version',
 ]

@@ -42,6 +42,7 @@ from ._errors import (
 )
 from ._fence import FenceGate
 from ._info import Histogram, Holder, LockInfo, ServerStats, ServerStatus, Stats
+from ._memory import MemoryServer
 from ._quorlock import VERSION as __version__
 from ._rate_limit import Decision
 from ._run_once import AsyncJobFunction, JobFunction, JobOutcome, JobResult
@@ -86,6 +87,7 @@ __all__ = [
     "LockBusyError",
     "LockInfo",
     "LockLostError",
+    "MemoryServer",
     "QuorlockError",
     "RateLimit",
     "RunOnce",

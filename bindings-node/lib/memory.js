@@ -1,0 +1,47 @@
+'use strict'
+const native = require('./native.js')
+const { orThrow } = require('./error.js')
+const { check, is } = require('./options.js')
+
+// A server in this process, and faults to order. Documented in ../index.d.ts.
+class MemoryServer {
+  #native
+
+  constructor(name) {
+    this.#native = orThrow(native.memoryServer(check('name', name instanceof URL ? name.href : name, is.string)))
+  }
+
+  get url() {
+    return this.#native.url()
+  }
+
+  expire(name) {
+    orThrow(this.#native.expire(check('name', name, is.string)))
+  }
+
+  freeze() {
+    orThrow(this.#native.freeze())
+  }
+
+  thaw() {
+    orThrow(this.#native.thaw())
+  }
+
+  dropAnswers(count) {
+    orThrow(this.#native.dropAnswers(check('count', count, is.whole)))
+  }
+
+  clockForward(by) {
+    orThrow(this.#native.clockForward(check('by', by, is.number)))
+  }
+
+  clockBack(by) {
+    orThrow(this.#native.clockBack(check('by', by, is.number)))
+  }
+
+  reset() {
+    orThrow(this.#native.reset())
+  }
+}
+
+module.exports = { MemoryServer }
