@@ -29,7 +29,7 @@ fn pages(root: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(pages)
 }
 
-/// Only these: to rustdoc a block without a language is a program, too. They are compiled, and not run.
+/// Only these: to rustdoc a block without a language is a program, too. Those that need a server are compiled, and not run.
 fn rust_blocks(page: &str) -> String {
     let mut blocks = String::new();
     let mut lines = page.lines();
@@ -39,7 +39,8 @@ fn rust_blocks(page: &str) -> String {
         }
         let block: Vec<&str> = lines.by_ref().take_while(|line| !line.starts_with("```")).collect();
         if ["```rust", "```rust,no_run"].contains(&line) {
-            blocks += &format!("```rust,no_run\n{}\n```\n\n", block.join("\n"));
+            let run = if block.iter().any(|line| line.contains("MemoryServer")) { "" } else { ",no_run" };
+            blocks += &format!("```rust{run}\n{}\n```\n\n", block.join("\n"));
         }
     }
     blocks
