@@ -84,3 +84,17 @@ fn a_server_that_moves_away_is_given_more_time() {
     }
     assert!(lease.release().unwrap());
 }
+
+/// Its limit is longer than the new TTL.
+#[test]
+fn one_far_server_that_is_silent_at_an_extension_holds_up_no_renewal() {
+    let servers = Server::several::<3>();
+    let far = servers[2].proxy();
+    far.delay(ms(500));
+    let client = Client::new([servers[0].url(), servers[1].url(), far.url()]).unwrap();
+    eventually("all are reached", || client.ping(ms(5000)).unwrap().iter().all(|server| server.answer.is_ok()));
+    let lease = client.lock("a").acquire().unwrap();
+    servers[2].freeze();
+    eventually("it is extended", || lease.extend(Some(ms(1500))).is_ok());
+    assert_eq!(lease.wait_lost(Some(ms(2500))).unwrap(), None);
+}

@@ -9,11 +9,12 @@ use crate::locking::hold::Hold;
 use crate::process::clock::Moment;
 use crate::process::runtime::Process;
 use crate::process::system;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 /// A lease that begins before the lock is claimed for the whole TTL claims it after this time: most short jobs are over by then.
 const CLAIM_AFTER: Duration = Duration::from_millis(1);
@@ -79,13 +80,13 @@ async fn keep(lease: &Hold, deadline: Moment) {
         if doubt && !lease.renews() {
             known = now;
             // An answer that does not come changes nothing.
-            let _ = timeout(lease.deadline().since(now), lease.confirm()).await;
+            let _ = while_valid(lease, lease.confirm()).await;
             continue;
         }
         if lease.renews() && (doubt || now >= next) {
             known = now;
             // Not beyond the deadline: a loss is told when it happens, even if a server still lets us wait.
-            let Ok(renewed) = timeout(lease.deadline().since(now), lease.renew_now()).await else { continue };
+            let Some(renewed) = while_valid(lease, lease.renew_now()).await else { continue };
             match renewed {
                 Ok(()) => next = now + lease.ttl() / 3,
                 Err(e) if e.kind() == ErrorKind::Unavailable => {
@@ -105,6 +106,19 @@ async fn keep(lease: &Hold, deadline: Moment) {
             () = resumed => {}
             () = doubted => {}
             () = lease.changed.notified() => next = clock.now() + lease.ttl().min(lease.deadline().since(clock.now())) / 3,
+        }
+    }
+}
+
+/// Runs `work` until the deadline of the moment, or an earlier one that the holder sets meanwhile.
+async fn while_valid<T>(lease: &Hold, work: impl Future<Output = T>) -> Option<T> {
+    let (mut work, mut deadline) = (pin!(work), lease.deadline());
+    loop {
+        tokio::select! {
+            biased;
+            done = &mut work => return Some(done),
+            () = sleep(deadline.since(lease.shared.clock.now())) => return None,
+            () = lease.changed.notified() => deadline = deadline.min(lease.deadline()),
         }
     }
 }

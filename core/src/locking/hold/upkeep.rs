@@ -79,10 +79,11 @@ impl Hold {
         let sending = self.sending.clone().lock_owned().await;
         let repair = self.extend(ttl, |call| call).await?;
         self.changed.notify_one();
-        // Servers that have lost the lock get it back behind the caller's back, unless the lease ends first.
+        // Servers that have lost the lock get it back behind the caller's back, unless the lease ends first. A slow one must not hold
+        // up the next renewal.
         let hold = self.clone();
         self.shared.process.spawn(async move {
-            hold.until_ended(repair).await;
+            hold.until_ended(tokio::time::timeout(hold.ttl() / 3, repair)).await;
             drop(sending);
         });
         Ok(self.deadline().since(self.shared.clock.now()))
