@@ -17,7 +17,7 @@ pub enum Kind {
     LostCommand,
     /// The same, but only the answers.
     LostAnswer,
-    /// A process's connections break.
+    /// A process's connections break; mostly again, as soon as a subscription is confirmed.
     Cut,
     /// One breaks with a command under way, which is run or not.
     CutUnderWay,
@@ -138,6 +138,9 @@ impl World {
             }
             Kind::Partition => machine.apart[node] = machine.apart[node].max(end),
             Kind::Cut => {
+                if chance % 4 > 0 {
+                    machine.lurking.push((Fault { chance: chance / 4, ..fault }, 0));
+                }
                 self.connections_where(|it| it.process == process).into_iter().for_each(|id| self.close(id));
                 return self.excuse(Promise::Service, plan.claim_window + 2 * SECOND);
             }

@@ -154,6 +154,11 @@ async fn serve(id: usize, mut packets: UnboundedReceiver<Packet>) {
                     world.count("fault Reordering");
                 }
                 world.serve(id, &command);
+                if command[0] == b"SUBSCRIBE"
+                    && let Some(fault) = world.occasion(world.connections[id].process, &[Kind::Cut])
+                {
+                    world.strike(fault);
+                }
             });
         }
     }

@@ -142,7 +142,7 @@ impl World {
             let same = (primary.started, primary.promoted) == (started, promoted) && world.primaries.contains(&node);
             if same && replica.engine.space.read_only && replica.started <= now() && primary.replicated <= Some(writes)
             {
-                (replica.engine.space.keys, primary.replicated) = (keys, Some(writes));
+                (replica.space().keys, primary.replicated) = (keys, Some(writes));
                 if world.plan.confirm_replicas {
                     for key in ["lock:{a}", "lock:{b}", "lock:{a}:rw", "lock:{a}:semaphore"] {
                         let lock = world.lock(node ^ 1, key.as_bytes());

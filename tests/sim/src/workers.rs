@@ -155,6 +155,13 @@ impl Worker {
     /// Works under a lease; `None` if that has ended.
     async fn work(&mut self, held: &Held) -> Option<()> {
         let (lease, ttl) = (&held.1, self.plan.ttl);
+        if let Some(fault) = with(|world| world.occasion(self.process, &[Kind::Abandon])) {
+            with(|world| world.tell(fault));
+            self.end(held, End::Left);
+            self.leaves_it_for(ttl);
+            lease.abandon();
+            return None;
+        }
         let longest =
             pick(&mut self.rng, &[0, 0, 3 * MS, 10 * MS, 10 * MS, ttl / 20, ttl / 20, ttl / 5, ttl / 5, ttl * 3 / 2]);
         let job = async {
@@ -175,13 +182,6 @@ impl Worker {
         if !lease.held() {
             self.end(held, if self.renews { End::Lost } else { End::RanOut });
             self.leaves_it_for(ttl / 2);
-            return None;
-        }
-        if let Some(fault) = with(|world| world.occasion(self.process, &[Kind::Abandon])) {
-            with(|world| world.tell(fault));
-            self.end(held, End::Left);
-            self.leaves_it_for(ttl);
-            lease.abandon();
             return None;
         }
         Some(())
