@@ -150,6 +150,45 @@ sys.stdin.readline()
     assert finish(process, "\n") == ("", "")
 
 
+@pytest.mark.parametrize(
+    "held", [*HELD.values(), "with client.lock(name) as lease: pass", "client.locked(name)(lambda: None)()"]
+)
+def test_ctrl_c_at_each_point_leaves_nothing_to_the_garbage_collector(url: str, keys: Keys, held: str) -> None:
+    process = python(
+        f"""
+import gc, itertools, sys, quorlock
+gc.disable()
+client = quorlock.Client(sys.argv[1])
+
+def work(name):
+    {held}
+
+def strike(frame, event, _):  # where Python looks for signals
+    if event in ("call", "c_return") and next(steps) == point:
+        raise KeyboardInterrupt
+
+for point in itertools.count():
+    steps = itertools.count()
+    try:
+        sys.setprofile(strike)
+        work("a" + str(point))
+        sys.setprofile(None)
+        if next(steps) <= point:
+            break
+    except KeyboardInterrupt:
+        pass
+print(point, flush=True)
+sys.stdin.readline()
+""",
+        url,
+    )
+    try:
+        assert int(line(process)) > 20
+        until(lambda: keys() == [])
+    finally:
+        finish(process, "\n")
+
+
 def test_o15_tokens_are_unique_also_after_a_fork(bed: Bed, url: str, fork: Fork) -> None:
     client = quorlock.Client(url)
     mine = client.acquire("mine")

@@ -5,34 +5,39 @@ helper, does not stand still for as long as the caller waits.
 """
 
 import itertools
+import opcode
 import sys
 import weakref
-from types import FrameType
 
 _blocks: dict[int, list["weakref.ref[Block]"]] = {}
-"""By the id of the frame. It is the frame's own for as long as a block is there, which keeps it. Nothing runs when one is freed, as that
+"""By the id of the frame. It is the frame's own for as long as a block is there. Nothing runs when one is freed, as that
 could swallow a Ctrl-C: those that are gone are dropped when a new one comes."""
 _numbers = itertools.count(1)
+_WITH = opcode.opmap.get("BEFORE_WITH")
 
 
 class Block:
     """A block for which a lease is entered by the frame `depth` above the caller's."""
 
-    __slots__ = ("__weakref__", "frame", "number")
+    __slots__ = ("__weakref__", "_place", "frame", "number")
 
     def __init__(self, depth: int) -> None:
-        self.frame: FrameType = sys._getframe(depth + 1)
+        frame = sys._getframe(depth + 1)
+        self._place = id(frame)
+        # That of a `with` statement outlives its block. Kept here it would make a circle with its lease, which stayed held after a Ctrl-C
+        # that strikes before `__exit__` has begun. Any other may end first, and leave its id to the next.
+        self.frame = None if frame.f_code.co_code[frame.f_lasti] == _WITH else frame
         self.number = next(_numbers)
-        others = [other for other in _blocks.get(id(self.frame), ()) if other() is not None]
-        _blocks[id(self.frame)] = [*others, weakref.ref(self)]
+        others = [other for other in _blocks.get(self._place, ()) if other() is not None]
+        _blocks[self._place] = [*others, weakref.ref(self)]
 
     def end(self) -> None:
         """It is left."""
-        others = [other for other in _blocks.get(id(self.frame), ()) if other() not in (None, self)]
+        others = [other for other in _blocks.get(self._place, ()) if other() not in (None, self)]
         if others:
-            _blocks[id(self.frame)] = others
+            _blocks[self._place] = others
         else:
-            _blocks.pop(id(self.frame), None)
+            _blocks.pop(self._place, None)
 
 
 def around() -> list[int]:
