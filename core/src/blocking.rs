@@ -79,6 +79,24 @@ fn wait<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
     block_on(future)
 }
 
+/// Each of these is its async twin, and can be had as that.
+macro_rules! twins {
+    ($($name:ident),*) => { $(
+        impl From<crate::$name> for $name {
+            fn from(twin: crate::$name) -> $name {
+                $name(twin)
+            }
+        }
+
+        impl AsRef<crate::$name> for $name {
+            fn as_ref(&self) -> &crate::$name {
+                &self.0
+            }
+        }
+    )* };
+}
+twins!(Client, Lock, Lease, Election, RunOnce, RateLimit);
+
 impl Client {
     /// See [`crate::Client::new`].
     pub fn new(urls: impl IntoUrls) -> Result<Client> {

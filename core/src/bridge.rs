@@ -16,6 +16,7 @@ pub use crate::options::SOME_BLOCK;
 pub use crate::process::blocked::{block_on, wait};
 pub use crate::process::ending::{EXIT_BUDGET, close_all};
 pub use crate::process::event_loop::EventLoop;
+pub use crate::uses::plain::{Grant, PlainLock};
 
 /// This process, as long as the program does not close all descriptors: for what a binding has that belongs to it.
 #[derive(Clone, Copy)]

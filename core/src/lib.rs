@@ -58,3 +58,4 @@ pub use uses::rate_limit::{Decision, Rate, RateLimit};
 pub use uses::run_once::{Begun, Given, JobResult, MAX_RESULT_BYTES, RunOnce, RunOnceOptions};
 pub use uses::rw_lock::RwLock;
 pub use uses::semaphore::Semaphore;
+pub use uses::status::{Names, Status};

@@ -83,7 +83,7 @@ impl tracing::Subscriber for Subscriber {
 
     fn register_callsite(&self, metadata: &'static tracing::Metadata<'static>) -> tracing::subscriber::Interest {
         // Never "always": the level may change with the next hook.
-        if metadata.target() == "quorlock" {
+        if metadata.is_event() && metadata.target() == "quorlock" {
             tracing::subscriber::Interest::sometimes()
         } else {
             tracing::subscriber::Interest::never()

@@ -214,6 +214,8 @@ pub(crate) struct LockSettings {
     pub label: Option<String>,
     /// How long the servers keep the lock beyond its TTL when it is lost: nobody has it then.
     pub linger: Duration,
+    /// How often the first waiter looks, if more often than usual.
+    pub look_every: Option<Duration>,
     pub caller: Caller,
 }
 
@@ -333,6 +335,7 @@ impl ClientSettings {
             max_hold: options.max_hold,
             label,
             linger: Duration::ZERO,
+            look_every: None,
             caller: Caller::default(),
         })
     }

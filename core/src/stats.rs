@@ -3,6 +3,8 @@
 //! They are counted for each client and process, and carry no names of locks: so there are as many of them however many
 //! locks there are.
 
+mod prometheus;
+
 use crate::error::{ErrorKind, LostReason};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

@@ -458,9 +458,9 @@ pub(crate) fn try_call(
 }
 
 /// The call that gives up whatever `token` holds, and its place in the queue. For as long as `rest` the lock stays taken.
-pub(crate) fn release_call(shared: &Shared, keys: &Keys, token: &str, rest: Duration) -> Call {
+pub(crate) fn release_call(shared: &Shared, keys: &Keys, token: impl AsRef<[u8]>, rest: Duration) -> Call {
     let settings = &shared.settings;
-    let args = (token, settings.claim_window.as_millis(), &settings.prefix, rest.as_millis());
+    let args = (token.as_ref(), settings.claim_window.as_millis(), &settings.prefix, rest.as_millis());
     Call::new(keys.mode.scripts().release, keys.all(), []).with(args)
 }
 

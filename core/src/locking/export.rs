@@ -66,6 +66,7 @@ impl Export {
             max_hold: self.max_hold,
             label: Some(self.label.clone()).filter(|label| !label.is_empty()),
             linger: self.linger,
+            look_every: None,
             caller: Caller::default(),
         }
     }

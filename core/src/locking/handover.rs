@@ -116,6 +116,8 @@ struct Place {
     kept: Duration,
     /// Whether a lease may begin before it is claimed.
     early: bool,
+    /// How often it looks when it is the first.
+    look_every: Duration,
     label: String,
     token: String,
     waiter: Waiter,
@@ -166,6 +168,7 @@ impl Place {
                 // A version that knows of one permit only gives one: the claim completes them.
                 && !matches!(acquire.keys.mode, Mode::Permits { take: 2.., .. })
                 && acquire.settings.label.is_none(),
+            look_every: acquire.settings.look_every.map_or(FIRST_LOOKS_EVERY, |every| every.min(FIRST_LOOKS_EVERY)),
             label: acquire.settings.label.clone().unwrap_or_default(),
             token,
             ticket,
@@ -295,7 +298,7 @@ impl Place {
                 };
                 let rank = u32::try_from(rank).unwrap_or_default();
                 let look_in = look_in + STAGGER.0 * rank.min(STAGGER.1);
-                seat.due = now + if rank == 0 { look_in.min(FIRST_LOOKS_EVERY) } else { look_in };
+                seat.due = now + if rank == 0 { look_in.min(self.look_every) } else { look_in };
             }
             _ => self.failed(server, Failure::unexpected(reply)),
         }
@@ -324,7 +327,7 @@ impl Place {
             },
             Message::Look { at } if seat.state == State::Queued => {
                 let look_in = at.since(self.shared.clock.now()) + FIRST_PAUSE;
-                seat.due = Instant::now() + look_in.min(FIRST_LOOKS_EVERY);
+                seat.due = Instant::now() + look_in.min(self.look_every);
             }
             Message::Inquire { ticket: earlier } if earlier <= ticket => seat.inquired = true,
             _ => {}

@@ -254,12 +254,14 @@ impl Hold {
         let changed = self.state.compare_exchange(HELD, state, Ordering::AcqRel, Ordering::Acquire).is_ok();
         if changed {
             let counters = &self.shared.counters;
-            let end = match self.lost_reason() {
-                Some(reason) => counters.lost(reason),
-                None if matches!(state, RELEASED | EXPORTED) => &counters.released,
-                None => &counters.abandoned,
+            let (end, counter) = match self.lost_reason() {
+                Some(reason) => (reason.name(), counters.lost(reason)),
+                None if matches!(state, RELEASED | EXPORTED) => ("released", &counters.released),
+                None => ("abandoned", &counters.abandoned),
             };
-            counters.held(self.shared.clock.now().since(self.since), end);
+            let held = self.shared.clock.now().since(self.since);
+            counters.held(held, counter);
+            tracing::debug!(target: "quorlock", name = %self.name, fence = self.fence(), end, held_us = held.as_micros() as u64, "ended");
         }
         changed
     }
@@ -290,6 +292,14 @@ impl Hold {
             self.shared.keep_abandoned(self.id, self);
         }
         abandoned
+    }
+
+    /// Ends a held lease whose lock goes on without it, under a token that the program knows.
+    pub(crate) fn give_away(&self) {
+        if self.change(EXPORTED) {
+            self.ended.notify_waiters();
+            self.leave_taken();
+        }
     }
 
     /// Lets the client forget a lease whose lock is to stay taken. The message of its grant may yet come, and must not be taken for that of a wait that

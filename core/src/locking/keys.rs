@@ -83,6 +83,17 @@ pub(crate) fn at(key: &str, settings: &ClientSettings, mode: Mode) -> Keys {
     }
 }
 
+/// The name of what may be held or waited for, as this key is there.
+pub(crate) fn name_in<'a>(key: &'a str, settings: &ClientSettings) -> Option<&'a str> {
+    let less = |key: &'a str, ends: &[&str]| ends.iter().find_map(|end| key.strip_suffix(end)).unwrap_or(key);
+    // A lock whose key is its name is known only by its fence.
+    let sides = if settings.exact_keys { &[":queue", ":fence"][..] } else { &[":queue"] };
+    let base = less(less(key.strip_prefix(&settings.prefix)?, sides), &[":semaphore", ":rw"]);
+    hash_tag(base)?;
+    let wrapped = base.strip_prefix('{').and_then(|name| name.strip_suffix('}'));
+    Some(wrapped.filter(|name| hash_tag(name).is_none()).unwrap_or(base)).filter(|name| check(name, settings).is_ok())
+}
+
 impl Keys {
     fn new(base: &str, exact: Option<&str>, mode: Mode) -> Keys {
         Keys(Arc::new(Named {
@@ -143,6 +154,19 @@ mod tests {
         assert_eq!(keys("{job}", &settings()).unwrap(), keys("job", &settings()).unwrap());
         assert_eq!(keys("x{y}z", &settings()).unwrap().fence, "lock:x{y}z:fence");
         assert_eq!(keys("{}x", &settings()).unwrap().lock, "lock:{{}x}");
+    }
+
+    #[test]
+    fn a_name_is_found_in_its_keys() {
+        let s = settings();
+        for name in ["a", "a:fence", "a:queue", "x{y}z", "{a}{b}", "{}x", "a}b", "client:1"] {
+            for keys in Mode::KINDS.map(|mode| in_mode(name, &s, mode).unwrap()) {
+                assert_eq!(keys.all().map(|key| name_in(key, &s)), [Some(name), None, None, Some(name)]);
+            }
+        }
+        for other in ["lock:client:12", "lock:{a}:rate:queue", "lock:{a}:result", "{a}"] {
+            assert_eq!(name_in(other, &s), None);
+        }
     }
 
     #[test]

@@ -230,6 +230,19 @@ impl Lease {
         if self.foreign() { None } else { ended(self.holds()).await }
     }
 
+    /// As [`Lease::ended`], by a future that does not keep the lease.
+    ///
+    /// # Errors
+    /// Lost, if that is how it ends. Closed: it was acquired in another process.
+    pub fn end(&self) -> impl Future<Output = Result<()>> + Send + use<> {
+        let holds = self.check_process().map(|()| self.holds().cloned().collect::<Vec<_>>());
+        async move {
+            let holds = holds?;
+            ended(holds.iter()).await;
+            holds.iter().find(|hold| hold.lost_reason().is_some()).map_or(Ok(()), |hold| Err(hold.lost_error()))
+        }
+    }
+
     /// As [`Lease::ended`], for at most `timeout` (`None`: without limit). `None` too if it has not ended by then.
     ///
     /// # Errors

@@ -26,7 +26,9 @@ use crate::servers::dial::Route;
 use crate::servers::exclusive::Exclusive;
 use crate::servers::guard::{Guard, Runs, Vote};
 use crate::servers::link::{Link, Pong};
+use crate::servers::patience::FIRST_CONTACT;
 use crate::servers::registration::Registration;
+use crate::servers::scan::Scanned;
 use crate::servers::script::Call;
 use crate::servers::server::{MAX_SETTLING, Server};
 use crate::servers::slot::hash_slot;
@@ -217,6 +219,21 @@ impl Link for Cluster {
 
     fn together(&self, keys: &[&str]) -> bool {
         self.0.table().is_unknown() || keys.iter().map(|key| hash_slot(key)).collect::<HashSet<_>>().len() < 2
+    }
+
+    fn scan(&self, prefix: String) -> BoxFuture<'static, Result<Scanned, Failure>> {
+        let (inner, limit) = (self.0.clone(), self.limit().max(FIRST_CONTACT));
+        Box::pin(async move {
+            // By which all nodes are known.
+            inner.ping(limit).await?;
+            let mut all = Scanned::default();
+            for node in inner.nodes() {
+                let some = node.server.scan(prefix.clone()).await.map_err(|failure| inner.missed(&node, failure))?;
+                all.keys.extend(some.keys);
+                all.commands += some.commands;
+            }
+            Ok(all)
+        })
     }
 
     fn stats(&self) -> ServerStats {

@@ -5,6 +5,7 @@ use crate::servers::answer::{Failure, Reply};
 use crate::servers::channels::Listening;
 use crate::servers::exclusive::Exclusive;
 use crate::servers::guard::Vote;
+use crate::servers::scan::Scanned;
 use crate::servers::script::Call;
 use crate::stats::ServerStats;
 use futures_util::future::BoxFuture;
@@ -51,6 +52,8 @@ pub(crate) trait Link: Send + Sync {
     fn follow(&self, listening: &Listening, key: &str) -> Option<Listening>;
     /// Whether one call can have all of these keys, as far as it is known.
     fn together(&self, keys: &[&str]) -> bool;
+    /// The keys that begin so.
+    fn scan(&self, prefix: String) -> BoxFuture<'static, Result<Scanned, Failure>>;
     /// How it has answered so far.
     fn stats(&self) -> ServerStats;
     /// Deletes the client's registration, for good; ends when that is answered, be it on the next connection. On a server

@@ -16,6 +16,7 @@ pub(crate) mod names;
 pub(crate) mod patience;
 pub(crate) mod registration;
 pub(crate) mod replicas;
+pub(crate) mod scan;
 pub(crate) mod script;
 pub(crate) mod sentinel;
 pub(crate) mod server;

@@ -14,6 +14,7 @@ use crate::servers::exclusive::Exclusive;
 use crate::servers::guard::Vote;
 use crate::servers::info::Run;
 use crate::servers::link::{Link, Pong};
+use crate::servers::scan::Scanned;
 use crate::servers::script::{Call, REWRITE};
 use crate::stats::ServerStats;
 use futures_util::future::BoxFuture;
@@ -105,6 +106,10 @@ impl Link for Replicated {
 
     fn together(&self, keys: &[&str]) -> bool {
         self.primary.together(keys)
+    }
+
+    fn scan(&self, prefix: String) -> BoxFuture<'static, Result<Scanned, Failure>> {
+        self.primary.scan(prefix)
     }
 
     fn stats(&self) -> ServerStats {

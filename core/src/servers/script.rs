@@ -65,6 +65,8 @@ scripts! {
     INSPECT = "inspect.lua";
     ADOPT = "adopt.lua";
     WHO = "who.lua";
+    WAITERS = "waiters.lua";
+    PLAIN = "plain.lua";
     BREAK = "break.lua";
     OUTDATE = "outdate.lua";
     COMPARE_AND_SET = "compare_and_set.lua";
@@ -260,51 +262,7 @@ mod tests {
 
     #[test]
     fn every_script_names_its_keys_and_arguments_first() {
-        let of_a_lock = [
-            &TRY,
-            &CLAIM,
-            &YIELD,
-            &RAISE,
-            &EXTEND,
-            &REPAIR,
-            &CHECK,
-            &RELEASE,
-            &INSPECT,
-            &WHO,
-            &BREAK,
-            &OUTDATE,
-            &ADOPT,
-            &TAKE_ALL,
-            &ATTEMPT,
-            &KEEP_RESULT,
-        ];
-        let of_several = [
-            &SHARED_TRY,
-            &SHARED_CLAIM,
-            &SHARED_YIELD,
-            &SHARED_RAISE,
-            &SHARED_EXTEND,
-            &SHARED_REPAIR,
-            &SHARED_CHECK,
-            &SHARED_RELEASE,
-            &SHARED_ADOPT,
-            &SHARED_INSPECT,
-            &SHARED_OUTDATE,
-            &SHARED_BREAK,
-        ];
-        let of_data = [
-            &COMPARE_AND_SET,
-            &COUNT,
-            &TRANSFER,
-            &SHADOW_FILL,
-            &SHADOW_SWAP,
-            &FENCED_SET,
-            &FENCED_UPDATE,
-            &RATE,
-            &RATE_SEVERAL,
-            &REWRITE,
-        ];
-        for s in of_a_lock.into_iter().chain(of_several).chain(of_data) {
+        for s in ALL {
             assert!(s.text.starts_with("-- KEYS "), "{}", s.text);
             assert!(!s.text.contains("#!lua") && !s.text.contains("-- include"));
             assert_eq!(s.sha.len(), 40);

@@ -29,6 +29,7 @@ use crate::servers::info;
 use crate::servers::link::{Link, Pong};
 use crate::servers::patience::{FIRST_CONTACT, Patience};
 use crate::servers::registration::Registration;
+use crate::servers::scan::{Scanned, scan};
 use crate::servers::script::Call;
 use crate::servers::sentinel;
 use crate::stats::{Counter, ServerStats};
@@ -281,6 +282,15 @@ impl Link for Server {
 
     fn together(&self, _keys: &[&str]) -> bool {
         true
+    }
+
+    fn scan(&self, prefix: String) -> BoxFuture<'static, Result<Scanned, Failure>> {
+        let inner = self.0.clone();
+        inner.start();
+        Box::pin(async move {
+            let inner = &inner;
+            scan(&prefix, |step| async move { inner.run(&step).await }).await
+        })
     }
 
     fn stats(&self) -> ServerStats {

@@ -13,6 +13,8 @@ use crate::quorum::votes::majority;
 use crate::servers::answer::Reply;
 use crate::servers::registration::{self, Holder};
 use crate::servers::script::{Call, INSPECT, WHO};
+use futures_util::future::join_all;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A lock as the servers see it, for people: it may have changed when you read this. To know whether *you* hold a lock,
@@ -48,7 +50,7 @@ impl Client {
     }
 }
 
-async fn inspect(shared: &Shared, keys: &Keys) -> Result<LockInfo> {
+pub(super) async fn inspect(shared: &Shared, keys: &Keys) -> Result<LockInfo> {
     let began = shared.clock.now();
     let need = majority(shared.links.len());
     let call = Call::new(&INSPECT, keys.all(), []);
@@ -67,8 +69,22 @@ async fn inspect(shared: &Shared, keys: &Keys) -> Result<LockInfo> {
     Ok(info)
 }
 
+/// Who holds what several can, by the reply of `shared/inspect.lua`.
+pub(super) async fn sharers(shared: &Shared, reply: &Reply) -> Vec<Holder> {
+    let holders = (1..).step_by(3).map_while(|place| Some((reply.text(place)?, reply.text(place + 2))));
+    describe(shared, holders.collect()).await
+}
+
+/// These clients, each with a label. Each one's registration is asked for once.
+pub(super) async fn describe(shared: &Shared, labelled: Vec<(String, Option<String>)>) -> Vec<Holder> {
+    let clients: BTreeSet<_> = labelled.iter().map(|(client, _)| client).collect();
+    let described = join_all(clients.iter().map(|client| who(shared, client))).await;
+    let known: BTreeMap<_, _> = clients.into_iter().zip(described).collect();
+    labelled.iter().map(|(client, label)| Holder { label: label.clone(), ..known[client].clone() }).collect()
+}
+
 /// A client's registration, from the first server that has it.
-pub(crate) async fn who(shared: &Shared, client: &str) -> Holder {
+async fn who(shared: &Shared, client: &str) -> Holder {
     let call = Call::new(&WHO, [registration::key(&shared.settings, client)], []);
     let mut ballot = Ballot::open(shared, call, |reply| reply.text(0).is_some());
     while ballot.tally.yes == 0 && ballot.next().await {}

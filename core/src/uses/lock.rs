@@ -13,6 +13,7 @@ use crate::quorum::base::closed;
 use crate::uses::multi;
 use std::sync::Arc;
 use std::time::Duration;
+use tracing::Instrument;
 
 /// How to take a lock: a name and options. Reusable, shareable between threads and tasks, not re-entrant: a name that
 /// this process already holds waits like anybody else's.
@@ -176,7 +177,7 @@ impl Lock {
         }
     }
 
-    async fn take(
+    pub(super) async fn take(
         &self,
         mut locks: Vec<(String, Keys)>,
         settings: LockSettings,
@@ -188,6 +189,7 @@ impl Lock {
             return Err(named(closed()));
         }
         let since = since.unwrap_or_else(|| self.client.since(&shared));
+        let span = tracing::info_span!(target: "quorlock", "quorlock.acquire", quorlock.name = self.name());
         runtime::run(Box::pin(async move {
             match locks.pop() {
                 Some((name, keys)) if locks.is_empty() => acquire::acquire(&shared, name, keys, settings, &since).await,
@@ -197,6 +199,7 @@ impl Lock {
                 }
             }
         }))
+        .instrument(span)
         .await
     }
 }

@@ -8,7 +8,9 @@ pub(crate) mod lock;
 #[cfg(feature = "memory")]
 pub(crate) mod memory_server;
 pub(crate) mod multi;
+pub(crate) mod plain;
 pub(crate) mod rate_limit;
 pub(crate) mod run_once;
 pub(crate) mod rw_lock;
 pub(crate) mod semaphore;
+pub(crate) mod status;

@@ -10,10 +10,8 @@ use crate::quorum::ballot::Ballot;
 use crate::servers::answer::Reply;
 use crate::servers::registration::Holder;
 use crate::servers::script::{Call, SHARED_INSPECT};
-use crate::uses::inspect::who;
+use crate::uses::inspect::sharers;
 use crate::uses::lock::Lock;
-use futures_util::future::join_all;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// So many leases at once: [`Client::semaphore`]. Cheap to clone.
@@ -101,15 +99,7 @@ impl Semaphore {
     /// # Cancel safety
     /// Safe.
     pub async fn holders(&self) -> Result<Vec<Holder>> {
-        let describe = |shared: Arc<Shared>, reply: Reply| async move {
-            let holders = (1..).step_by(3).map_while(|place| Some((reply.text(place)?, reply.text(place + 2))));
-            let holders: Vec<_> = holders.collect();
-            let clients: BTreeSet<_> = holders.iter().map(|(client, _)| client).collect();
-            let described = join_all(clients.iter().map(|client| who(&shared, client))).await;
-            let known: BTreeMap<_, _> = clients.into_iter().zip(described).collect();
-            holders.iter().map(|(client, label)| Holder { label: label.clone(), ..known[client].clone() }).collect()
-        };
-        self.look(describe).await
+        self.look(|shared, reply| async move { sharers(&shared, &reply).await }).await
     }
 
     /// What `read` makes of what the server knows.

@@ -1,0 +1,185 @@
+//! Locks as redis-py and redlock hold them, for the drop-ins: whoever knows the token has the lock, and only the servers know for how long.
+//!
+//! One is waited for and granted like any other, in order and with a fence. Then its lease ends without a release. So nothing renews it, it
+//! outlives its process, and it may have any token and TTL: no deadline of ours counts on them.
+
+use crate::client::Client;
+use crate::error::{Error, ErrorKind, Result};
+use crate::locking::acquire::{release_call, settle};
+use crate::locking::keys::Keys;
+use crate::locking::lease::Lease;
+use crate::locking::shared::Shared;
+use crate::options::{LockOptions, LockSettings, MAX_DURATION, Wait};
+use crate::process::clock::Moment;
+use crate::process::runtime::{self, Lasting};
+use crate::quorum::ballot::Ballot;
+use crate::quorum::persist::{FIRST_PAUSE, Persistence};
+use crate::quorum::votes::{self, Verdict};
+use crate::servers::script::{Call, PLAIN};
+use crate::uses::lock::Lock;
+use futures_util::future::{join_all, try_join_all};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+/// A TTL below this is set after the grant, which a slow answer would else make void.
+const SHORT: Duration = Duration::from_secs(1);
+
+/// Names that are taken together, and how long each call may try.
+#[derive(Clone, Debug)]
+pub struct PlainLock {
+    lock: Lock,
+    look_every: Duration,
+}
+
+/// What [`PlainLock::acquire`] got. Dropping it gives that back, unless it is [kept](Grant::keep).
+pub struct Grant {
+    /// What the keys hold.
+    pub token: Vec<u8>,
+    /// See [`Lease::fence`].
+    pub fence: u64,
+    lease: Lease,
+    kept: AtomicBool,
+    deadline: Moment,
+}
+
+impl PlainLock {
+    /// The first in the queue looks at the lock every `look_every`: a release by the other library wakes nobody.
+    ///
+    /// # Errors
+    /// Invalid, naming the parameter and its value.
+    pub fn new(client: &Client, names: Vec<String>, wait: Option<Wait>, look_every: Duration) -> Result<PlainLock> {
+        let lock = client.lock_all(names, LockOptions { wait, ..LockOptions::default() })?;
+        Ok(PlainLock { lock, look_every: look_every.max(FIRST_PAUSE) })
+    }
+
+    /// Takes it as a lease that is renewed. Errors and cancel safety as for [`Lock::acquire`].
+    pub async fn lease(&self, ttl: Duration) -> Result<Lease> {
+        self.take(Some(checked(ttl)?.min(MAX_DURATION)), true).await
+    }
+
+    async fn take(&self, ttl: Option<Duration>, renew: bool) -> Result<Lease> {
+        let (locks, usual) = self.lock.check()?;
+        let (ttl, look_every) = (ttl.unwrap_or(usual.ttl), Some(self.look_every));
+        self.lock.take(locks, LockSettings { ttl, renew, look_every, ..usual }, None).await
+    }
+
+    /// Takes it for `ttl` (`None`: for ever), with this token or a fresh one. Errors and cancel safety as for [`Lock::acquire`].
+    pub async fn acquire(&self, token: Option<Vec<u8>>, ttl: Option<Duration>) -> Result<Grant> {
+        let usual = ttl.map(checked).transpose()?.filter(|ttl| (SHORT..=MAX_DURATION).contains(ttl));
+        let lease = self.take(usual, false).await?;
+        let as_granted = usual.is_some() && token.is_none() && lease.holds().count() == 1;
+        let token = token.unwrap_or_else(|| lease.first().token().into());
+        let (fence, deadline) = (lease.fence(), lease.first().deadline());
+        let mut grant = Grant { token, fence, lease, kept: AtomicBool::new(false), deadline };
+        if as_granted {
+            return Ok(grant);
+        }
+        runtime::run(Box::pin(async move {
+            let shared = &grant.lease.first().shared;
+            let began = shared.clock.now();
+            let mut calls = Vec::new();
+            for hold in grant.lease.holds() {
+                calls.push(rewrite(shared, hold.keys(), hold.token().as_bytes(), &grant.token, ttl));
+            }
+            try_join_all(calls).await?;
+            grant.deadline = began + validity(shared, ttl.unwrap_or(MAX_DURATION));
+            Ok(grant)
+        }))
+        .await
+    }
+
+    /// Lets it end `ttl` from now, be that sooner or later. Gives for how long it may be relied on.
+    ///
+    /// # Errors
+    /// Lost: the servers do not have this token. Unavailable, Refused, Invalid, Closed.
+    pub async fn extend(&self, token: Vec<u8>, ttl: Duration) -> Result<Duration> {
+        let ((locks, settings), ttl) = (self.lock.check()?, checked(ttl)?);
+        let extend = |shared: Arc<Shared>| async move {
+            let (began, patience) = (shared.clock.now(), Persistence::new(&shared, settings.wait, settings.ttl));
+            for (_, keys) in &locks {
+                patience.persist(|| rewrite(&shared, keys, &token, &token, Some(ttl))).await?;
+            }
+            Ok((began + validity(&shared, ttl)).since(shared.clock.now()))
+        };
+        self.lock.client().run(self.lock.name(), extend).await
+    }
+
+    /// Frees it, and hands it to the first who waits.
+    ///
+    /// # Errors
+    /// Lost: the servers did not have this token. Unavailable: it goes on in the background. Refused, Closed.
+    ///
+    /// # Cancel safety
+    /// Dropping the future does not stop it.
+    pub async fn release(&self, token: Vec<u8>) -> Result<()> {
+        let ((locks, settings), shared) = (self.lock.check()?, self.lock.client().shared()?.clone());
+        let all = async move {
+            let calls: Vec<_> = locks.iter().map(|(_, keys)| release(&shared, keys, &token, &settings)).collect();
+            join_all(calls).await.into_iter().collect()
+        };
+        runtime::run_to_end(Box::pin(all)).await.map_err(|error| error.with_name(self.lock.name()))
+    }
+}
+
+impl Grant {
+    /// The program has it from here on. Gives for how long it may be relied on, a year at most.
+    pub fn keep(&self) -> Duration {
+        self.kept.store(true, Ordering::Relaxed);
+        self.lease.holds().for_each(|hold| hold.give_away());
+        self.deadline.since(self.lease.first().shared.clock.now())
+    }
+}
+
+impl Drop for Grant {
+    fn drop(&mut self) {
+        if *self.kept.get_mut() {
+            return;
+        }
+        // The lease gives back what has its own token still.
+        for hold in self.lease.holds().filter(|hold| hold.shared.lasts()) {
+            let release = || release_call(&hold.shared, hold.keys(), &self.token, Duration::ZERO);
+            settle(&hold.shared, hold.ttl(), release, |_| true);
+        }
+    }
+}
+
+fn checked(ttl: Duration) -> Result<Duration> {
+    if ttl.as_millis() == 0 { Err(Error::invalid("ttl", "0 ms", "must be at least 1 ms")) } else { Ok(ttl) }
+}
+
+fn validity(shared: &Shared, ttl: Duration) -> Duration {
+    votes::validity(ttl.min(MAX_DURATION), shared.settings.drift)
+}
+
+async fn rewrite(shared: &Shared, keys: &Keys, old: &[u8], new: &[u8], ttl: Option<Duration>) -> Result<()> {
+    let call = Call::new(&PLAIN, [&keys.lock], []).with((old, new, ttl.unwrap_or_default().as_millis()));
+    confirmed(shared, Ballot::guarded(shared, call, |reply| reply.code() == 1), "set the TTL").await
+}
+
+async fn release(shared: &Shared, keys: &Keys, token: &[u8], settings: &LockSettings) -> Result<()> {
+    let everywhere: Vec<_> = shared.links.iter().map(|_| AtomicBool::new(true)).collect();
+    let mut sendings = 0;
+    let send = || {
+        sendings += 1;
+        let call = release_call(shared, keys, token, Duration::ZERO);
+        let ballot = match sendings {
+            1 => Ballot::insist(shared, call, |reply| reply.code() == 1 || reply.resent, &everywhere, settings.ttl),
+            // One that finds nothing has met the first one's work.
+            _ => Ballot::open(shared, call, |_| true),
+        };
+        confirmed(shared, ballot, "release")
+    };
+    Persistence::new(shared, settings.wait, settings.ttl).persist(send).await
+}
+
+async fn confirmed(shared: &Shared, mut ballot: Ballot, what: &str) -> Result<()> {
+    let began = shared.clock.now();
+    let outcome = match ballot.decide().await {
+        Verdict::Yes => Ok(()),
+        Verdict::No => Err(Error::new(ErrorKind::Lost, "the lock has run out, or others have it")),
+        Verdict::Short | Verdict::Open => Err(ballot.failed(shared, what, began)),
+    };
+    ballot.go_on(shared);
+    outcome
+}

@@ -1,0 +1,120 @@
+//! For whoever runs it: which names are in use, and all who hold one or wait for it.
+
+use crate::client::Client;
+use crate::error::{Error, ErrorKind, Result, ServerReport};
+use crate::locking::keys::{self, Keys};
+use crate::locking::mode::Mode;
+use crate::locking::shared::Shared;
+use crate::process::runtime;
+use crate::quorum::ballot::Ballot;
+use crate::quorum::votes::{Verdict, majority};
+use crate::servers::answer::Reply;
+use crate::servers::registration::Holder;
+use crate::servers::script::{Call, SHARED_INSPECT, WAITERS};
+use crate::uses::inspect::{LockInfo, describe, inspect, sharers};
+use futures_util::future::{join_all, try_join_all, try_join4};
+use std::collections::BTreeSet;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// So many of each queue are told by name.
+const NAMED: usize = 20;
+
+/// All that has one name, for people: it may have changed when you read this.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Status {
+    /// The lock.
+    pub lock: LockInfo,
+    /// When its holder got it, by the clock from which its fence was read; `None` where that is not known.
+    pub since: Option<SystemTime>,
+    /// Who holds permits of the semaphore.
+    pub permits: Vec<Holder>,
+    /// Who holds the readers-writer lock.
+    pub rw: Vec<Holder>,
+    /// How many wait for any of the three.
+    pub waiters: u64,
+    /// The first 20 of each queue, in order.
+    pub queue: Vec<Holder>,
+}
+
+/// What [`Client::names`] found.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Names {
+    /// In the order of their bytes.
+    pub names: Vec<String>,
+    /// How many commands that took, on all servers together.
+    pub commands: u64,
+}
+
+impl Client {
+    /// Asks who holds the lock, the semaphore and the readers-writer lock of this name, and who waits. Errors and cancel safety as for
+    /// [`Client::inspect`].
+    pub async fn status(&self, name: &str) -> Result<Status> {
+        let [lock, rw, permits] = Mode::KINDS.map(|mode| keys::in_mode(name, self.settings(), mode));
+        let keys = [lock?, rw?, permits?];
+        self.run(name, |shared| async move { status(&shared, &keys).await }).await
+    }
+
+    /// The names that begin so and are held or waited for on some server; with `exact_keys`, those that were held lately, too. It goes
+    /// through all keys of each server, about 500 with one command, and needs the right to SCAN.
+    ///
+    /// # Errors
+    /// Unavailable, Refused, Closed.
+    ///
+    /// # Cancel safety
+    /// Safe.
+    pub async fn names(&self, beginning: &str) -> Result<Names> {
+        let (shared, beginning) = (self.shared()?.clone(), beginning.to_owned());
+        runtime::run(Box::pin(async move { names(&shared, &beginning).await })).await
+    }
+}
+
+async fn status(shared: &Shared, keys: &[Keys; 3]) -> Result<Status> {
+    let holders = |keys: &Keys| fullest(shared, Call::new(&SHARED_INSPECT, keys.all(), []));
+    let queue = |keys: &Keys| fullest(shared, Call::new(&WAITERS, [&keys.queue], []).with(NAMED - 1));
+    let queues = try_join_all(keys.each_ref().map(queue));
+    let (lock, rw, permits, queues) =
+        try_join4(inspect(shared, &keys[0]), holders(&keys[1]), holders(&keys[2]), queues).await?;
+    let waiting: Vec<_> =
+        queues.iter().flat_map(|reply| (1..).map_while(|place| Some((reply.text(place)?, None)))).collect();
+    // Another library takes no fence.
+    let fenced = lock.holder.as_ref().is_some_and(|holder| holder.version.is_some());
+    Ok(Status {
+        since: lock.fence.filter(|_| fenced).map(|fence| UNIX_EPOCH + Duration::from_micros(fence)),
+        lock,
+        permits: sharers(shared, &permits).await,
+        rw: sharers(shared, &rw).await,
+        waiters: queues.iter().map(|reply| reply.code().unsigned_abs()).fold(0, u64::saturating_add),
+        queue: describe(shared, waiting).await,
+    })
+}
+
+/// Of a majority's replies, which begin with a count, the one with the largest.
+async fn fullest(shared: &Shared, call: Call) -> Result<Reply> {
+    let began = shared.clock.now();
+    let mut ballot = Ballot::open(shared, call, |reply| reply.code() >= 0);
+    let enough = ballot.decide().await == Verdict::Yes;
+    let reply = ballot.answers.iter().flatten().flatten().max_by_key(|reply| reply.code());
+    reply.filter(|_| enough).cloned().ok_or_else(|| ballot.failed(shared, "tell who holds and who waits", began))
+}
+
+async fn names(shared: &Shared, beginning: &str) -> Result<Names> {
+    let (began, links, settings) = (shared.clock.now(), &shared.links, &shared.settings);
+    let scans = join_all(links.iter().map(|link| link.scan(settings.prefix.clone()))).await;
+    if scans.iter().flatten().count() < majority(links.len()) {
+        let failures = || links.iter().zip(&scans).filter_map(|(link, scan)| Some((link, scan.as_ref().err()?)));
+        let refused = failures().all(|(_, failure)| failure.for_good);
+        let kind = if refused { ErrorKind::Refused } else { ErrorKind::Unavailable };
+        let reports = failures()
+            .map(|(link, failure)| ServerReport { address: link.address().to_owned(), cause: failure.cause.clone() });
+        let error = Error::new(kind, "too few servers have listed their locks").with_servers(reports.collect());
+        return Err(error.with_effort(1, shared.clock.now().since(began)));
+    }
+    let found = scans.iter().flatten().flat_map(|scan| &scan.keys).filter_map(|key| keys::name_in(key, settings));
+    let names: BTreeSet<_> = found.filter(|name| name.starts_with(beginning)).collect();
+    Ok(Names {
+        names: names.into_iter().map(str::to_owned).collect(),
+        commands: scans.iter().flatten().map(|scan| scan.commands).sum(),
+    })
+}
