@@ -40,7 +40,7 @@ print(f"ok git: {len(tracked)} files, no build output")
 
 # What differs is compiled once for each of them (workspace-hack/Cargo.toml).
 features = {}
-for package in ("quorlock-python", "quorlock-node", "quorlock-c", "quorlock-tests", "quorlock-demo", "bench-ours"):
+for package in ("quorlock-python", "quorlock-node", "quorlock-c", "quorlock-cli", "quorlock-tests", "quorlock-demo", "bench-ours"):
     command = ["cargo", "tree", "-p", package, "-e", "normal,build", "--prefix", "none", "-f", "{p}|{f}"]
     for line in subprocess.run(command, cwd=ROOT, text=True, capture_output=True, check=True).stdout.splitlines():
         crate, used = line.removesuffix(" (*)").split("|")

@@ -1,0 +1,105 @@
+//! Locks and servers as lines for people, and as JSON.
+
+use humantime::{format_duration, format_rfc3339_seconds};
+use quorlock::{Holder, MAX_DURATION, ServerStatus, Status};
+use serde_json::{Value, json};
+use std::io::IsTerminal;
+use std::time::Duration;
+
+const BOLD: u8 = 1;
+const RED: u8 = 31;
+const GREEN: u8 = 32;
+const YELLOW: u8 = 33;
+
+fn paint(colour: u8, text: &str) -> String {
+    let variable = |name| std::env::var_os(name).unwrap_or_default();
+    let wanted = std::io::stdout().is_terminal() && variable("NO_COLOR").is_empty() && variable("TERM") != "dumb";
+    if wanted { format!("\x1b[{colour}m{text}\x1b[0m") } else { text.to_owned() }
+}
+
+/// What others have written, without what a terminal would obey.
+fn harmless(text: &str) -> String {
+    text.chars().map(|c| if c.is_control() { c.escape_debug().to_string() } else { c.to_string() }).collect()
+}
+
+fn seconds(time: Duration) -> String {
+    format_duration(Duration::from_secs(time.as_secs())).to_string()
+}
+
+pub(crate) fn holder(holder: &Holder) -> String {
+    let who = match holder {
+        Holder { host: Some(host), pid: Some(pid), language: Some(language), .. } => {
+            format!("{host} pid {pid} ({language})")
+        }
+        _ => "an unknown program".to_owned(),
+    };
+    harmless(&who) + &holder.label.as_ref().map(|label| format!(" {label:?}")).unwrap_or_default()
+}
+
+pub(crate) fn is_held(status: &Status) -> bool {
+    status.lock.held || !status.permits.is_empty() || !status.rw.is_empty()
+}
+
+pub(crate) fn lock(name: &str, status: &Status) -> String {
+    let state = if is_held(status) { paint(YELLOW, "held") } else { paint(GREEN, "free") };
+    let mut text = format!("{}: {state}", paint(BOLD, &harmless(name)));
+    let mut row = |what: &str, value: String| text += &format!("\n  {what:<7} {value}");
+    if let Some(by) = &status.lock.holder {
+        row("by", holder(by));
+        if let Some(since) = status.since {
+            row(
+                "since",
+                format!("{}, for {}", format_rfc3339_seconds(since), seconds(since.elapsed().unwrap_or_default())),
+            );
+        }
+        match status.lock.remaining {
+            MAX_DURATION => row("ends", "never, unless it is released".to_owned()),
+            left => row("ends", format!("in {}, unless it is renewed", seconds(left))),
+        }
+    }
+    status.lock.fence.iter().for_each(|fence| row("fence", fence.to_string()));
+    for (what, all) in [("permit", &status.permits), ("rw", &status.rw), ("waits", &status.queue)] {
+        all.iter().for_each(|one| row(what, holder(one)));
+    }
+    if let more @ 1.. = status.waiters.saturating_sub(status.queue.len() as u64) {
+        row("waits", format!("and {more} more"));
+    }
+    text
+}
+
+pub(crate) fn lock_json(name: &str, status: &Status) -> Value {
+    let one = |h: &Holder| json!({"host": h.host, "pid": h.pid, "language": h.language, "version": h.version, "label": h.label});
+    let all = |holders: &[Holder]| holders.iter().map(one).collect::<Vec<_>>();
+    json!({
+        "name": name,
+        "held": is_held(status),
+        "holder": status.lock.holder.as_ref().map(one),
+        "since": status.since.map(|since| format_rfc3339_seconds(since).to_string()),
+        "remaining_ms": status.lock.remaining.as_millis() as u64,
+        "fence": status.lock.fence,
+        "permits": all(&status.permits),
+        "rw": all(&status.rw),
+        "waiters": status.waiters,
+        "queue": all(&status.queue),
+    })
+}
+
+pub(crate) fn server(status: &ServerStatus) -> String {
+    let mut parts = vec![match &status.answer {
+        Ok(round_trip) => format!("{}, {:.2} ms", paint(GREEN, "up"), round_trip.as_secs_f64() * 1000.0),
+        Err(cause) => format!("{}, {}", paint(RED, "down"), harmless(cause)),
+    }];
+    parts.extend(status.role.map(str::to_owned));
+    parts.extend(status.guarded.map(|time| format!("came back lately: guarded for {}", seconds(time))));
+    format!("{}: {}", status.address, parts.join(", "))
+}
+
+pub(crate) fn server_json(status: &ServerStatus) -> Value {
+    json!({
+        "address": status.address,
+        "round_trip_ms": status.answer.as_ref().ok().map(|time| time.as_micros() as f64 / 1000.0),
+        "error": status.answer.as_ref().err(),
+        "role": status.role,
+        "guarded_ms": status.guarded.map(|time| time.as_millis() as u64),
+    })
+}
