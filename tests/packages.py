@@ -9,14 +9,14 @@ LICENCES = {"LICENSE-MIT", "LICENSE-APACHE"}
 EXPECTED = {
     ".whl": (
         {"quorlock/__init__.py", "quorlock/_quorlock.abi3.so", "quorlock/_quorlock.pyi", "quorlock/py.typed"},
-        r"quorlock/\w+\.(py|pyi|typed|abi3\.so)|quorlock-[^/]+\.dist-info/.+",
+        r"quorlock/(compat/)?\w+\.(py|pyi|typed|abi3\.so)|quorlock-[^/]+\.dist-info/.+",
     ),
     ".tar.gz": (
         {"Cargo.lock", "build_backend.py", "core/src/lib.rs", "bindings-python/src/lib.rs", "workspace-hack/Cargo.toml"} | LICENCES,
         r"(PKG-INFO|README\.md|LICENSE-\w+|(Cargo|pyproject)\.\w+|build_backend\.py)"
-        r"|(core|bindings-python|workspace-hack)/([\w.-]+|src/.+\.(rs|lua))|python/quorlock/\w+\.(py|pyi|typed)",
+        r"|(core|cli|bindings-python|workspace-hack)/([\w.-]+|src/.+\.(rs|lua|sql))|python/quorlock/(compat/)?\w+\.(py|pyi|typed)",
     ),
-    ".crate": ({"Cargo.toml", "src/lib.rs"} | LICENCES, r"Cargo\..+|README\.md|\.cargo_vcs_info\.json|LICENSE-\w+|src/.+\.(rs|lua)"),
+    ".crate": ({"Cargo.toml", "src/lib.rs"} | LICENCES, r"Cargo\..+|README\.md|\.cargo_vcs_info\.json|LICENSE-\w+|src/.+\.(rs|lua|sql)"),
 }
 
 

@@ -8,6 +8,7 @@ use crate::errors;
 use crate::inspect;
 use crate::lease::Lease;
 use crate::lock::{Lock, RwLock, Semaphore};
+use crate::plain::PlainLock;
 use crate::rate_limit::RateLimit;
 use crate::run_once::RunOnce;
 use crate::stats;
@@ -152,6 +153,22 @@ impl Client {
 
     fn stats(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
         stats::to_python(py, &self.0.stats())
+    }
+
+    fn prometheus(&self, py: Python<'_>, labels: Vec<(String, String)>) -> PyResult<String> {
+        let labels: Vec<_> = labels.iter().map(|(name, text)| (name.as_str(), text.as_str())).collect();
+        self.0.stats().prometheus(&labels).map_err(|error| errors::to_python(py, error))
+    }
+
+    fn plain_lock(
+        &self,
+        name: Bound<'_, PyAny>,
+        wait: Bound<'_, PyAny>,
+        sleep: Bound<'_, PyAny>,
+    ) -> PyResult<PlainLock> {
+        let (names, sleep) = (vec![convert::text("name", &name)?], convert::duration("sleep", &sleep)?);
+        let lock = quorlock::bridge::PlainLock::new(&self.0, names, convert::wait(&wait)?, sleep);
+        lock.map(PlainLock).map_err(|error| errors::to_python(name.py(), error))
     }
 
     fn atomic(&self) -> Atomic {

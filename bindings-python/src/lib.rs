@@ -21,6 +21,7 @@ mod lease;
 mod lock;
 mod mailbox;
 mod memory;
+mod plain;
 mod queue;
 mod rate_limit;
 mod replacement;
@@ -39,6 +40,12 @@ fn close_all(py: Python<'_>) {
     py.detach(|| bridge::close_all(bridge::EXIT_BUDGET));
 }
 
+/// The command `quorlock`; gives its exit status.
+#[pyfunction]
+fn command_line(py: Python<'_>, words: Vec<std::ffi::OsString>) -> u8 {
+    py.detach(|| quorlock_cli::main(words))
+}
+
 /// Whether this is the interpreter with which the process ends.
 #[pyfunction]
 #[allow(unsafe_code, reason = "there is no safe form")]
@@ -51,14 +58,18 @@ fn in_main_interpreter(_py: Python<'_>) -> bool {
 fn _quorlock(module: &Bound<'_, PyModule>) -> PyResult<()> {
     errors::classes(module.py())?;
     module.add("VERSION", quorlock::VERSION)?;
+    module.add("BOUNDS_MS", quorlock::Histogram::BOUNDS_MS)?;
     module.add_function(wrap_pyfunction!(ending::begin_ending, module)?)?;
     module.add_function(wrap_pyfunction!(close_all, module)?)?;
     module.add_function(wrap_pyfunction!(in_main_interpreter, module)?)?;
+    module.add_function(wrap_pyfunction!(command_line, module)?)?;
     module.add_class::<client::Client>()?;
     module.add_class::<lock::Lock>()?;
     module.add_class::<lock::Semaphore>()?;
     module.add_class::<lock::RwLock>()?;
     module.add_class::<lease::Lease>()?;
+    module.add_class::<plain::PlainLock>()?;
+    module.add_class::<plain::Grant>()?;
     module.add_class::<election::Election>()?;
     module.add_class::<election::LeaderWatch>()?;
     module.add_class::<run_once::RunOnce>()?;

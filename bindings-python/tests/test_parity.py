@@ -19,7 +19,7 @@ PAIRS = [
     (quorlock.RunOnce, quorlock.AsyncRunOnce),
 ]
 VERBS = {
-    quorlock.Client: {"lock", "acquire", "try_acquire", "locked", "ping", "inspect", "break_lock", "stats", "close"}
+    quorlock.Client: {"lock", "acquire", "try_acquire", "locked", "ping", "inspect", "break_lock", "stats", "prometheus", "close"}
     | {"atomic", "rate_limit", "adopt", "lock_all", "semaphore", "rw_lock", "election", "run_once"},
     quorlock.Lock: {"name", "acquire", "try_acquire"},
     quorlock.Lease: {"name", "fence", "held", "remaining", "lost", "lost_reason", "ensure_held", "confirm", "extend"}

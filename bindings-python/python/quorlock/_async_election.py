@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import TypeVar
 
-from . import _blocks, _events, _quorlock
+from . import _blocks, _events, _observer, _quorlock
 from ._async_lock import AsyncLease
 from ._election import BaseElection, leader, tells_of_loss
 from ._errors import LockLostError
@@ -25,7 +25,7 @@ class AsyncElection(BaseElection):
         Raises LockBusyError when the wait is over, UnavailableError, ServerRefusedError, ClosedError.
         """
         _events.ensure_listening()
-        lease = AsyncLease(await run(self._native.campaign(_blocks.around())))
+        lease = AsyncLease(await _observer.awaited(self._native.name, run(self._native.campaign(_blocks.around()))))
         lease._native.kept = True
         return lease
 
@@ -42,7 +42,7 @@ class AsyncElection(BaseElection):
         _events.ensure_listening()
         while True:
             told: BaseException | None = None
-            lease = AsyncLease(await run(self._native.next_term()))
+            lease = AsyncLease(await _observer.awaited(self._native.name, run(self._native.next_term())))
             cancels = cancelling()
             try:
                 async with lease:

@@ -4,7 +4,7 @@ import asyncio
 from types import EllipsisType, TracebackType
 from typing import Any, Self
 
-from . import _blocks, _events, _quorlock
+from . import _blocks, _events, _observer, _quorlock
 from ._base import SEMAPHORE, BaseLease, BaseLock, BaseRwLock, Duration, LockOptions
 from ._info import Holder, holder
 from ._loop import run
@@ -31,7 +31,7 @@ class AsyncLock(BaseLock["asyncio.Task[Any] | None", "AsyncLease"]):
         Raises UnavailableError, ServerRefusedError, ClosedError.
         """
         _events.ensure_listening()
-        native = await run(self._native.try_acquire(_blocks.around()))
+        native = await _observer.awaited(self._native.name, run(self._native.try_acquire(_blocks.around())))
         if native is None:
             return None
         lease = AsyncLease(native)
@@ -40,7 +40,7 @@ class AsyncLock(BaseLock["asyncio.Task[Any] | None", "AsyncLease"]):
 
     async def _acquire(self) -> "AsyncLease":
         _events.ensure_listening()
-        return AsyncLease(await run(self._native.acquire(_blocks.around())))
+        return AsyncLease(await _observer.awaited(self._native.name, run(self._native.acquire(_blocks.around()))))
 
     async def __aenter__(self) -> "AsyncLease":
         block = _blocks.Block(1)

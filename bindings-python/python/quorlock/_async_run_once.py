@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, ParamSpec, cast
 
-from . import _blocks, _events, _quorlock
+from . import _blocks, _events, _observer, _quorlock
 from ._async_lock import AsyncLease
 from ._decorators import check_decorated, under, wraps
 from ._errors import LockBusyError
@@ -32,7 +32,7 @@ class AsyncRunOnce(BaseRunOnce):
         """As `run`, and tells whether the job ran now, has run before, or was skipped."""
         _events.ensure_listening()
         try:
-            begun = await run(self._native.begin(_blocks.around()))
+            begun = await _observer.awaited(self._native.name, run(self._native.begin(_blocks.around())))
         except LockBusyError as error:
             return self._skipped(error)
         if not isinstance(begun, _quorlock.Lease):

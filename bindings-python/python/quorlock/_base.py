@@ -146,6 +146,14 @@ class BaseClient(ProcessBound):
         each = [ServerStats(*server) for server in servers]
         return Stats(*numbers, lost, Histogram(*wait), Histogram(*hold), each)
 
+    def prometheus(self, /, **labels: object) -> str:
+        """`stats` as the text of a `/metrics` page. Each sample gets these labels: `worker=os.getpid()` tells the workers behind one
+        port apart.
+
+        Raises InvalidArgumentError for the name of a label that Prometheus does not take, or that a metric has already.
+        """
+        return self._native.prometheus([(name, str(value)) for name, value in labels.items()])
+
     def __repr__(self) -> str:
         state = "closed " if self._native.closed else ""
         return f"<quorlock.{type(self).__name__} {state}{' '.join(self._native.addresses)}>"

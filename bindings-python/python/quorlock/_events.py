@@ -17,7 +17,7 @@ import weakref
 from collections.abc import Callable
 from typing import Protocol
 
-from . import _greenlets
+from . import _greenlets, _observer
 from ._quorlock import Client, Mailbox, Queue, begin_ending, close_all, in_main_interpreter
 
 
@@ -39,7 +39,13 @@ def listen(client: HasNative | None = None) -> None:
     if client is not None:
         with _changing:
             _clients.add(client)
-    start().listen(_logger.getEffectiveLevel())
+    start().listen(logging.DEBUG if _observer.current else _logger.getEffectiveLevel())
+
+
+def clients() -> list[Client]:
+    """All that the program has."""
+    with _changing:
+        return [client._native for client in _clients]
 
 
 def ensure_listening() -> None:
@@ -84,6 +90,11 @@ def _run(mailbox: Mailbox) -> None:
                 with contextlib.suppress(RuntimeError):  # the loop is closed
                     loop.call_soon_threadsafe(queue.drain)
         for level, message, fields in events:
+            if message == "ended" and (observer := _observer.current) is not None:
+                try:
+                    observer.ended(dict(fields))
+                except Exception:
+                    _logger.exception("telemetry has failed")
             values = "".join(f" {key}={value}" for key, value in fields)
             _logger.log(level, "%s%s", message, values, extra={"quorlock": dict(fields)})
 

@@ -16,6 +16,7 @@ _Decision: TypeAlias = tuple[bool, int, float, float, int]
 _Given: TypeAlias = tuple[bytes | None, bool]
 
 __all__ = [
+    "BOUNDS_MS",
     "VERSION",
     "Atomic",
     "Attempts",
@@ -24,10 +25,12 @@ __all__ = [
     "Election",
     "FenceGate",
     "LeaderWatch",
+    "Grant",
     "Lease",
     "Lock",
     "Mailbox",
     "MemoryServer",
+    "PlainLock",
     "Queue",
     "RateLimit",
     "Replacement",
@@ -37,13 +40,16 @@ __all__ = [
     "Transaction",
     "begin_ending",
     "close_all",
+    "command_line",
     "in_main_interpreter",
 ]
 
+BOUNDS_MS: list[int]
 VERSION: str
 
 def begin_ending() -> None: ...
 def close_all() -> None: ...
+def command_line(words: list[str]) -> int: ...
 def in_main_interpreter() -> bool: ...
 
 @final
@@ -92,6 +98,8 @@ class Client:
     def inspect(self, name: str) -> Call[LockRow]: ...
     def break_lock(self, name: str) -> Call[int]: ...
     def adopt(self, export: str) -> Call[Lease]: ...
+    def plain_lock(self, name: str, wait: float | None, sleep: float) -> PlainLock: ...
+    def prometheus(self, labels: list[tuple[str, str]]) -> str: ...
     def stats(
         self,
     ) -> tuple[
@@ -259,3 +267,13 @@ class Mailbox:
     def listen(self, level: int) -> None: ...
     def fetch(self) -> tuple[list[tuple[int, str, list[tuple[str, str]]]], list[int]] | None: ...
     def close(self) -> None: ...
+
+@final
+class PlainLock:
+    def acquire(self, token: bytes | None, ttl_ms: int | None) -> Call[Grant]: ...
+    def release(self, token: bytes) -> Call[None]: ...
+
+@final
+class Grant:
+    @property
+    def kept(self) -> tuple[bytes, int]: ...

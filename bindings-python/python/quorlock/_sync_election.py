@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator
 from typing import TypeVar
 
-from . import _blocks, _events, _quorlock
+from . import _blocks, _events, _observer, _quorlock
 from ._election import BaseElection, leader, tells_of_loss
 from ._errors import LockLostError
 from ._info import LockInfo
@@ -23,7 +23,7 @@ class Election(BaseElection):
         Raises LockBusyError when the wait is over, UnavailableError, ServerRefusedError, ClosedError.
         """
         _events.ensure_listening()
-        lease = Lease(self._native.campaign(_blocks.around()).wait())
+        lease = Lease(_observer.wait(self._native.name, self._native.campaign(_blocks.around())))
         lease._native.kept = True
         return lease
 
@@ -40,7 +40,7 @@ class Election(BaseElection):
         _events.ensure_listening()
         while True:
             told: Exception | None = None
-            lease = Lease(self._native.next_term().wait())
+            lease = Lease(_observer.wait(self._native.name, self._native.next_term()))
             try:
                 with lease:
                     try:

@@ -3,7 +3,7 @@
 from types import EllipsisType, TracebackType
 from typing import Self
 
-from . import _blocks, _events, _greenlets, _quorlock
+from . import _blocks, _events, _greenlets, _observer, _quorlock
 from ._base import SEMAPHORE, BaseLease, BaseLock, BaseRwLock, Duration, LockOptions
 from ._errors import QuorlockError, UnavailableError, attach
 from ._info import Holder, holder
@@ -29,7 +29,7 @@ class Lock(BaseLock[int, "Lease"]):
         Raises UnavailableError, ServerRefusedError, ClosedError.
         """
         _events.ensure_listening()
-        native = self._native.try_acquire(_blocks.around()).wait()
+        native = _observer.wait(self._native.name, self._native.try_acquire(_blocks.around()))
         if native is None:
             return None
         lease = Lease(native)
@@ -38,7 +38,7 @@ class Lock(BaseLock[int, "Lease"]):
 
     def _acquire(self) -> "Lease":
         _events.ensure_listening()
-        return Lease(self._native.acquire(_blocks.around()).wait())
+        return Lease(_observer.wait(self._native.name, self._native.acquire(_blocks.around())))
 
     def __enter__(self) -> "Lease":
         # Before the lease is there, as a Ctrl-C may strike at every call.

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Any, ParamSpec, cast
 
-from . import _blocks, _events, _quorlock
+from . import _blocks, _events, _observer, _quorlock
 from ._decorators import check_decorated, under, wraps
 from ._errors import LockBusyError
 from ._run_once import BaseRunOnce, JobFunction, JobOutcome, JobResult, from_kept, to_keep
@@ -31,7 +31,7 @@ class RunOnce(BaseRunOnce):
         """As `run`, and tells whether the job ran now, has run before, or was skipped."""
         _events.ensure_listening()
         try:
-            begun = self._native.begin(_blocks.around()).wait()
+            begun = _observer.wait(self._native.name, self._native.begin(_blocks.around()))
         except LockBusyError as error:
             return self._skipped(error)
         if not isinstance(begun, _quorlock.Lease):

@@ -1,0 +1,38 @@
+"""Where telemetry comes in: around each call that waits for a lease."""
+
+from collections.abc import Awaitable, Callable
+from contextlib import AbstractContextManager
+from typing import Protocol, TypeVar
+
+from ._quorlock import Call
+
+T = TypeVar("T")
+
+
+class Observer(Protocol):
+    def acquiring(self, name: str) -> AbstractContextManager[Callable[[object], None]]:
+        """Around the call; what this gives is told its answer."""
+
+    def ended(self, fields: dict[str, str]) -> None:
+        """The core's event at the end of a lease."""
+
+
+current: Observer | None = None
+
+
+def wait(name: str, call: Call[T]) -> T:
+    if (observer := current) is None:
+        return call.wait()
+    with observer.acquiring(name) as tell:
+        tell(answer := call.wait())
+        return answer
+
+
+def awaited(name: str, call: Awaitable[T]) -> Awaitable[T]:
+    return call if current is None else _observed(current, name, call)
+
+
+async def _observed(observer: Observer, name: str, call: Awaitable[T]) -> T:
+    with observer.acquiring(name) as tell:
+        tell(answer := await call)
+        return answer

@@ -1,0 +1,1 @@
+"""Drop-ins for the locks of other libraries."""

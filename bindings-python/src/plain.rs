@@ -1,0 +1,39 @@
+//! What the drop-in for redis-py's `Lock` is built around.
+
+use crate::call::Call;
+use pyo3::IntoPyObjectExt;
+use pyo3::prelude::*;
+use quorlock::bridge;
+use std::time::Duration;
+
+/// A lock that is held by a token.
+#[pyclass(frozen, module = "quorlock._quorlock")]
+pub struct PlainLock(pub bridge::PlainLock);
+
+/// What it has got. Freed before it is kept, that is given back.
+#[pyclass(frozen, module = "quorlock._quorlock")]
+pub struct Grant(bridge::Grant);
+
+#[pymethods]
+impl PlainLock {
+    fn acquire(&self, token: Option<Vec<u8>>, ttl_ms: Option<u64>) -> Call {
+        let lock = self.0.clone();
+        let acquire = async move { lock.acquire(token, ttl_ms.map(Duration::from_millis)).await };
+        Call::new(acquire, |py, grant| Grant(grant).into_py_any(py))
+    }
+
+    fn release(&self, token: Vec<u8>) -> Call {
+        let lock = self.0.clone();
+        Call::new(async move { lock.release(token).await }, |py, ()| Ok(py.None())).unstoppable()
+    }
+}
+
+#[pymethods]
+impl Grant {
+    /// Keeps it, and gives token and fence. An attribute, since Python looks for Ctrl-C after every call.
+    #[getter]
+    fn kept(&self) -> (&[u8], u64) {
+        self.0.keep();
+        (&self.0.token, self.0.fence)
+    }
+}
