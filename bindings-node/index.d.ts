@@ -218,6 +218,12 @@ export class Client implements AsyncDisposable {
   stats(): Stats
 
   /**
+   * `stats` as the text of a `/metrics` page. Each sample gets these labels: `{ worker: process.pid }` tells the workers behind one port
+   * apart. Throws QUORLOCK_INVALID for the name of a label that Prometheus does not take, or that a metric has already.
+   */
+  prometheus(labels?: Record<string, string | number>): string
+
+  /**
    * Refuses new calls, ends waits (QUORLOCK_CLOSED), waits up to `drain` for holders, signals the loss to those left, and
    * releases their locks.
    */

@@ -117,6 +117,14 @@ async function run(owner, begin, signal) {
   }
 }
 
+// Where telemetry comes in: `around(name, begin)` gives the promise that `begin()` does.
+const observer = { around: undefined }
+
+// As `run`, for a call that waits for a lease.
+function take(owner, begin, signal) {
+  return observer.around ? observer.around(owner.name, () => run(owner, begin, signal)) : run(owner, begin, signal)
+}
+
 // A number for a native watch, which calls `onLoss(failure)` once or never.
 function watch(onLoss) {
   const number = ++last
@@ -124,4 +132,4 @@ function watch(onLoss) {
   return number
 }
 
-module.exports = { draining, port, run, watch }
+module.exports = { draining, observer, port, run, take, watch }

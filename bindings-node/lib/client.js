@@ -140,6 +140,11 @@ class Client {
     return this.#native.stats()
   }
 
+  prometheus(labels = {}) {
+    check('labels', labels, (value) => (typeof value === 'object' && value !== null) || 'must be an object')
+    return orThrow(this.#native.prometheus(Object.entries(labels).map(([name, value]) => [name, String(value)])))
+  }
+
   async close(options) {
     const { drain } = checkOptions(options, types.close)
     await draining(() => run(this, (number) => this.#native.close(number, drain)))

@@ -1,6 +1,6 @@
 'use strict'
 const { outcome } = require('./body.js')
-const { run } = require('./calls.js')
+const { run, take } = require('./calls.js')
 const { lockOf } = require('./holder.js')
 const { Lease } = require('./lease.js')
 const { tellOfOwn } = require('./nesting.js')
@@ -23,7 +23,7 @@ class Election {
   async campaign(options) {
     const { signal } = checkOptions(options, types.wait)
     tellOfOwn(this.#claim)
-    return new Lease(await run(this, (number) => this.#native.campaign(number, signal !== undefined), signal), this.name)
+    return new Lease(await take(this, (number) => this.#native.campaign(number, signal !== undefined), signal), this.name)
   }
 
   async run(body, options) {
@@ -31,7 +31,7 @@ class Election {
     const { signal } = checkOptions(options, types.wait)
     tellOfOwn(this.#claim, Infinity)
     for (;;) {
-      const lease = await run(this, (number) => this.#native.nextTerm(number, signal !== undefined), signal)
+      const lease = await take(this, (number) => this.#native.nextTerm(number, signal !== undefined), signal)
       const { status, value, reason, loss } = await outcome(new Lease(lease, this.name), this.#claim, body)
       // After a loss all is void but a fault of the body's own, which must not vanish.
       if (status === 'rejected' && (loss === undefined || !tellsOfLoss(reason))) throw reason

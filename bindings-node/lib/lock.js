@@ -1,6 +1,6 @@
 'use strict'
 const { under } = require('./body.js')
-const { run } = require('./calls.js')
+const { run, take } = require('./calls.js')
 const { holderOf } = require('./holder.js')
 const { Lease } = require('./lease.js')
 const { tellOfOwn } = require('./nesting.js')
@@ -27,13 +27,13 @@ class Lock {
     const { ttl, wait, renew, maxHold, label, signal } = checkOptions(options, types.lock)
     tellOfOwn(this.#claim, wait)
     const begin = (number) => this.#native.acquire(number, signal !== undefined, this.#what, ttl, wait, renew, maxHold, label)
-    return new Lease(await run(this, begin, signal), this.name)
+    return new Lease(await take(this, begin, signal), this.name)
   }
 
   async tryAcquire(options) {
     const { ttl, renew, maxHold, label, signal } = checkOptions(options, types.tryLock)
     const begin = (number) => this.#native.tryAcquire(number, signal !== undefined, this.#what, ttl, renew, maxHold, label)
-    const lease = await run(this, begin, signal)
+    const lease = await take(this, begin, signal)
     return lease ? new Lease(lease, this.name) : null
   }
 

@@ -2,7 +2,7 @@
 const { inspect } = require('node:util')
 const native = require('./native.js')
 const { under } = require('./body.js')
-const { run } = require('./calls.js')
+const { run, take } = require('./calls.js')
 const { Lease } = require('./lease.js')
 const { tellOfOwn } = require('./nesting.js')
 const { check, checkOptions, is, types } = require('./options.js')
@@ -34,7 +34,7 @@ class RunOnce {
     tellOfOwn(this.#claim)
     let begun
     try {
-      begun = await run(this, (number) => this.#native.begin(number, signal !== undefined), signal)
+      begun = await take(this, (number) => this.#native.begin(number, signal !== undefined), signal)
     } catch (error) {
       if (this.#skips && error.code === 'QUORLOCK_BUSY') return { how: 'skipped', value: null }
       throw error

@@ -8,6 +8,7 @@ use crate::error::{Failure, or_failure};
 use crate::inspect::LockInfo;
 use crate::lease::Lease;
 use crate::options::{self, ClientOptions, millis};
+use crate::plain::PlainLock;
 use crate::port::{Attempt, Port};
 use crate::rate_limit::{RateLimit, RateOptions};
 use crate::run_once::{RunOnce, RunOnceOptions};
@@ -183,6 +184,21 @@ impl Client {
     #[napi(catch_unwind)]
     pub fn stats(&self) -> Stats {
         self.client.stats().into()
+    }
+
+    /// The same as a text for Prometheus.
+    #[napi(catch_unwind)]
+    pub fn prometheus(&self, labels: Vec<(String, String)>) -> Either<String, Failure> {
+        let labels: Vec<_> = labels.iter().map(|(name, text)| (name.as_str(), text.as_str())).collect();
+        or_failure(self.client.stats().prometheus(&labels))
+    }
+
+    /// Names a lock that is held by a token.
+    #[napi(catch_unwind)]
+    pub fn plain_lock(&self, names: Vec<String>, wait: f64, retry_delay: f64) -> Either<PlainLock, Failure> {
+        let lock = duration("retryDelay", retry_delay, Unit::Milliseconds)
+            .and_then(|every| quorlock::bridge::PlainLock::new(&self.client, names, options::wait(Some(wait))?, every));
+        or_failure(lock.map(|lock| PlainLock { lock, port: self.port.clone() }))
     }
 
     /// Starts closing the client.

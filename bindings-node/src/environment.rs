@@ -75,8 +75,12 @@ pub fn close_all() {
 /// For the end of a worker thread: closes its clients, within the same budget.
 #[napi(catch_unwind)]
 pub fn close_ours() {
-    let clients = CLIENTS.with_borrow(|clients| {
-        clients.iter().flatten().filter_map(Weak::upgrade).map(|client| (*client).clone()).collect::<Vec<_>>()
-    });
-    bridge::close_clients(&clients, bridge::EXIT_BUDGET);
+    bridge::close_clients(&clients(), bridge::EXIT_BUDGET);
+}
+
+/// Those of this environment.
+pub fn clients() -> Vec<Client> {
+    CLIENTS.with_borrow(|clients| {
+        clients.iter().flatten().filter_map(Weak::upgrade).map(|client| (*client).clone()).collect()
+    })
 }

@@ -3,36 +3,35 @@
 //! Core has one hook for the process; each JavaScript environment that listens gets every event. The functions are
 //! weak, so listening keeps no process alive, and an environment that has ended drops out of the list by itself.
 
+use crate::wake::Wake;
 use crate::words::in_our_words;
 use napi::bindgen_prelude::{FnArgs, Function};
-use napi::threadsafe_function::{ThreadsafeFunction, ThreadsafeFunctionCallMode};
-use napi::{Status, bindgen_prelude::External};
+use napi::{Env, Error, bindgen_prelude::External};
 use napi_derive::napi;
 use quorlock::log::{self, Event, Level};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, Once, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Once, PoisonError, Weak, mpsc};
 
 type Published = FnArgs<(&'static str, String, BTreeMap<String, String>)>;
-type Publish = ThreadsafeFunction<Event, (), Published, Status, false, true>;
+type Publish = (mpsc::Sender<Event>, Wake);
 
 static LISTENERS: Mutex<Vec<Weak<Publish>>> = Mutex::new(Vec::new());
 static HOOK: Once = Once::new();
 
 /// From now on `publish(level, message, fields)` is called for each event, until what this gives is collected.
 #[napi(catch_unwind)]
-pub fn listen(publish: Function<Published, ()>) -> napi::Result<External<Arc<Publish>>> {
-    let publish =
-        publish.build_threadsafe_function::<Event>().callee_handled::<false>().weak::<true>().build_callback(
-            |ctx| {
-                let Event { level, message, fields } = ctx.value;
-                let fields = fields.into_iter().map(|(name, value)| {
-                    let told = matches!(name, "cause" | "error");
-                    (name.to_owned(), if told { in_our_words(&value) } else { value })
-                });
-                Ok((channel(level), with_advice(message), fields.collect()).into())
-            },
-        )?;
-    let publish = Arc::new(publish);
+pub fn listen(env: Env, publish: Function<Published, ()>) -> napi::Result<External<Arc<Publish>>> {
+    let (events, unread) = mpsc::channel();
+    let wake = Wake::new(&env, publish, move |_| {
+        let Event { level, message, fields } =
+            unread.try_recv().map_err(|_| Error::from_reason("a wake-up too many"))?;
+        let fields = fields.into_iter().map(|(name, value)| {
+            let told = matches!(name, "cause" | "error");
+            (name.to_owned(), if told { in_our_words(&value) } else { value })
+        });
+        Ok((channel(level), with_advice(message), fields.collect()).into())
+    })?;
+    let publish = Arc::new((events, wake));
     LISTENERS.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(&publish));
     HOOK.call_once(|| log::set_hook(Level::Info, Some(Box::new(broadcast))));
     Ok(External::new(publish))
@@ -55,10 +54,7 @@ fn with_advice(message: String) -> String {
 
 fn broadcast(event: &Event) {
     LISTENERS.lock().unwrap_or_else(PoisonError::into_inner).retain(|listener| match listener.upgrade() {
-        Some(publish) => {
-            publish.call(event.clone(), ThreadsafeFunctionCallMode::NonBlocking);
-            true
-        }
+        Some(publish) => publish.0.send(event.clone()).is_ok() && publish.1.call(),
         None => false,
     });
 }

@@ -18,6 +18,7 @@ mod inspect;
 mod lease;
 mod memory;
 mod options;
+mod plain;
 mod port;
 mod rate_limit;
 mod replacement;
@@ -26,6 +27,7 @@ mod shared;
 mod stats;
 mod transaction;
 mod value;
+mod wake;
 mod words;
 
 use napi_derive::napi;
@@ -33,3 +35,9 @@ use napi_derive::napi;
 /// The version of the core, and so of the package.
 #[napi]
 pub const VERSION: &str = quorlock::VERSION;
+
+/// The command `quorlock`; gives its exit status.
+#[napi(catch_unwind)]
+pub fn command_line(words: Vec<String>) -> u8 {
+    quorlock_cli::main(words.into_iter().map(Into::into).collect())
+}

@@ -9,9 +9,9 @@
 //! held and renewed for nobody) when a worker thread is terminated. Here it is dropped, and a dropped lease is released.
 
 use crate::error::Failure;
+use crate::wake::Wake;
 use napi::bindgen_prelude::{FnArgs, Function, Null, ToNapiValue};
-use napi::threadsafe_function::{ThreadsafeFunction, ThreadsafeFunctionCallMode};
-use napi::{Env, Error, JsValue, Status, sys};
+use napi::{Env, Error, JsValue, sys};
 use napi_derive::napi;
 use quorlock::bridge::{EventLoop, Task};
 use quorlock::{ErrorKind, Result};
@@ -23,7 +23,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 /// The arguments of the JavaScript function `settle`: the call's number and how it ended.
 pub type Settled = FnArgs<(f64, Option<Failure>, Option<sys::napi_value>)>;
-type Wake = ThreadsafeFunction<(), (), Settled, Status, false, true>;
 
 /// A result on its way. The value is made on the environment's own thread, where alone it may be.
 pub type Settlement = Box<dyn FnOnce(&Env) -> napi::Result<Settled> + Send>;
@@ -64,15 +63,13 @@ pub struct Port {
 
 /// Makes the environment's port. `settle(call, failure, value)` is called once for each call that was started on it.
 #[napi(catch_unwind)]
-pub fn open_port(settle: Function<Settled, ()>) -> napi::Result<Port> {
+pub fn open_port(env: Env, settle: Function<Settled, ()>) -> napi::Result<Port> {
     let queue = Queue::default();
     let results = Results(queue.clone());
-    let wake = settle.build_threadsafe_function::<()>().callee_handled::<false>().weak::<true>().build_callback(
-        move |ctx| {
-            let settlement = lock(&results.0).pop_front().ok_or_else(|| Error::from_reason("a wake-up too many"))?;
-            settlement(&ctx.env)
-        },
-    )?;
+    let wake = Wake::new(&env, settle, move |env| {
+        let settlement = lock(&results.0).pop_front().ok_or_else(|| Error::from_reason("a wake-up too many"))?;
+        settlement(env)
+    })?;
     Ok(Port { queue, wake: Arc::new(wake) })
 }
 
@@ -115,7 +112,7 @@ impl Port {
             return;
         }
         lock(&self.queue).push_back(settlement);
-        if self.wake.call((), ThreadsafeFunctionCallMode::NonBlocking) != Status::Ok {
+        if !self.wake.call() {
             discard(&self.queue); // the environment is gone
         }
     }

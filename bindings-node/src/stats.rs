@@ -50,6 +50,18 @@ pub struct Stats {
     pub servers: Vec<ServerStats>,
 }
 
+/// Those of each client of this environment.
+#[napi(catch_unwind)]
+pub fn all_stats() -> Vec<Stats> {
+    crate::environment::clients().iter().map(|client| client.stats().into()).collect()
+}
+
+/// The bounds of each histogram, in milliseconds.
+#[napi(catch_unwind)]
+pub fn bounds() -> Vec<f64> {
+    quorlock::Histogram::BOUNDS_MS.map(number).to_vec()
+}
+
 fn number(n: u64) -> f64 {
     n as f64
 }
@@ -57,7 +69,7 @@ fn number(n: u64) -> f64 {
 impl From<quorlock::Histogram> for Histogram {
     fn from(h: quorlock::Histogram) -> Histogram {
         Histogram {
-            bounds: quorlock::Histogram::BOUNDS_MS.map(number).to_vec(),
+            bounds: bounds(),
             counts: h.counts.map(number).to_vec(),
             count: number(h.count),
             sum: number(h.sum_ms),

@@ -1,0 +1,121 @@
+// @ts-check
+'use strict'
+// OpenTelemetry spans and metrics of all clients of this thread. Documented in ../telemetry.d.ts.
+const diagnostics = require('node:diagnostics_channel')
+const { SpanStatusCode, metrics, trace } = require('@opentelemetry/api')
+const native = require('./native.js')
+const { observer } = require('./calls.js')
+const { checkOptions } = require('./options.js')
+
+/** @import { Attributes, BatchObservableCallback, Meter, Span, Tracer } from '@opentelemetry/api' */
+
+/** @type {Record<string, (value: any) => true | string>} */
+const optionTypes = {
+  names: (value) => ['boolean', 'function'].includes(typeof value) || 'must be true, false or a function',
+  meterProvider: (value) => typeof value?.getMeter === 'function' || 'must be a MeterProvider',
+  tracerProvider: (value) => typeof value?.getTracer === 'function' || 'must be a TracerProvider',
+}
+
+class Telemetry {
+  /** @type {Map<string, { span: Span, began: number }[]>} those of leases, by fence and name, which readers share */
+  #open = new Map()
+
+  /** @param {Meter} meter @param {Tracer} tracer @param {(name: string) => Attributes} labels */
+  constructor(meter, tracer, labels) {
+    const advice = { explicitBucketBoundaries: native.bounds().map((/** @type {number} */ ms) => ms / 1000) }
+    this.tracer = tracer
+    this.labels = labels
+    this.wait = meter.createHistogram('quorlock.wait', { unit: 's', description: 'How long acquires took.', advice })
+    this.hold = meter.createHistogram('quorlock.hold', { unit: 's', description: 'How long leases were held.', advice })
+    this.acquires = meter.createCounter('quorlock.acquires', { description: 'Acquires that have ended.' })
+    this.lost = meter.createCounter('quorlock.lost', { description: 'Leases lost.' })
+  }
+
+  /** @param {string} name @param {() => Promise<any>} begin */
+  around = async (name, begin) => {
+    const [labels, began] = [this.labels(name), performance.now()]
+    const span = this.tracer.startSpan('quorlock.acquire', { attributes: { 'quorlock.name': name } })
+    let outcome = 'cancelled'
+    try {
+      const answer = await begin()
+      outcome = answer instanceof native.Lease ? 'acquired' : answer ? 'done' : 'busy'
+      if (outcome === 'acquired' && answer.held) this.#holding(name, answer.accept())
+      return answer
+    } catch (/** @type {any} */ error) {
+      if (['busy', 'unavailable', 'refused'].includes(error.kind)) outcome = error.kind
+      if (error.kind && error.kind !== 'busy') span.setStatus({ code: SpanStatusCode.ERROR, message: error.message })
+      throw error
+    } finally {
+      span.setAttribute('quorlock.outcome', outcome).end()
+      this.wait.record((performance.now() - began) / 1000, labels)
+      this.acquires.add(1, { ...labels, outcome })
+    }
+  }
+
+  /** @param {string} name @param {number} fence */
+  #holding(name, fence) {
+    const span = this.tracer.startSpan('quorlock.hold', { attributes: { 'quorlock.name': name, 'quorlock.fence': fence } })
+    const key = `${fence} ${name}`
+    this.#open.set(key, [...(this.#open.get(key) ?? []), { span, began: performance.now() }])
+  }
+
+  /** @param {any} event one of the core's */
+  hear = ({ message, name, fence, end, held_us: us }) => {
+    if (message !== 'ended') return
+    this.hold.record(us / 1e6, this.labels(name))
+    if (end !== 'released' && end !== 'abandoned') this.lost.add(1, { ...this.labels(name), reason: end })
+    const [key, began] = [`${fence} ${name}`, performance.now() - us / 1000]
+    const [nearest, ...others] = (this.#open.get(key) ?? []).sort((a, b) => Math.abs(a.began - began) - Math.abs(b.began - began))
+    if (others.length > 0) this.#open.set(key, others)
+    else this.#open.delete(key)
+    if (end !== 'released') nearest?.span.setStatus({ code: SpanStatusCode.ERROR, message: end })
+    nearest?.span.setAttribute('quorlock.end', end).end()
+  }
+}
+
+/** Lets the meter read what the clients count; gives what ends that. @param {Meter} meter */
+function observeStats(meter) {
+  const waiting = meter.createObservableUpDownCounter('quorlock.waiting')
+  const holding = meter.createObservableUpDownCounter('quorlock.holding')
+  const calls = meter.createObservableCounter('quorlock.server.calls')
+  const failures = meter.createObservableCounter('quorlock.server.failures')
+  /** @type {<Key extends string>(all: Record<NoInfer<Key>, number>[], key: Key) => number} */
+  const sum = (all, key) => all.reduce((total, each) => total + each[key], 0)
+  /** @type {BatchObservableCallback} */
+  const read = (result) => {
+    /** @type {import('../index.js').Stats[]} */
+    const clients = native.allStats()
+    result.observe(waiting, sum(clients, 'waiting'))
+    result.observe(holding, sum(clients, 'holding'))
+    const links = clients.flatMap(({ servers }) => servers)
+    for (const server of new Set(links.map(({ address }) => address))) {
+      const to = links.filter(({ address }) => address === server)
+      result.observe(calls, sum(to, 'calls'), { server })
+      result.observe(failures, sum(to, 'failures'), { server })
+    }
+  }
+  meter.addBatchObservableCallback(read, [waiting, holding, calls, failures])
+  return () => meter.removeBatchObservableCallback(read, [waiting, holding, calls, failures])
+}
+
+/** @type {(() => unknown)[]} */
+const undo = []
+
+/** @param {import('../telemetry.js').InstrumentOptions} [options] */
+function instrument(options) {
+  const { names, meterProvider = metrics, tracerProvider = trace } = checkOptions(options, optionTypes)
+  uninstrument()
+  const meter = meterProvider.getMeter('quorlock', native.VERSION)
+  const tracer = tracerProvider.getTracer('quorlock', native.VERSION)
+  const { around, hear } = new Telemetry(meter, tracer, (name) => (names ? { lock: names === true ? name : names(name) } : {}))
+  Object.assign(observer, { around })
+  diagnostics.subscribe('quorlock:debug', hear)
+  undo.push(observeStats(meter), () => diagnostics.unsubscribe('quorlock:debug', hear))
+}
+
+function uninstrument() {
+  observer.around = undefined
+  for (const step of undo.splice(0)) step()
+}
+
+module.exports = { instrument, uninstrument }

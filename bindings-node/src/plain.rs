@@ -1,0 +1,69 @@
+//! What the drop-in for redlock is built around. TTLs are whole milliseconds, which the other half has checked.
+
+use crate::lease::Lease;
+use crate::port::Port;
+use napi::bindgen_prelude::Null;
+use napi_derive::napi;
+use quorlock::bridge;
+use std::time::Duration;
+
+/// The handle of a lock that is held by a token.
+#[napi]
+pub struct PlainLock {
+    pub(crate) lock: bridge::PlainLock,
+    pub(crate) port: Port,
+}
+
+/// What it has got.
+#[napi(object)]
+pub struct Grant {
+    pub token: String,
+    pub fence: f64,
+    /// Milliseconds.
+    pub remaining: f64,
+}
+
+#[napi]
+impl PlainLock {
+    /// Starts taking it for so long.
+    #[napi(catch_unwind)]
+    pub fn acquire(&self, call: f64, ttl: f64) {
+        let lock = self.lock.clone();
+        self.port.run(
+            call,
+            async move { lock.acquire(None, Some(Duration::from_millis(ttl as u64))).await },
+            |grant| Grant {
+                token: String::from_utf8_lossy(&grant.token).into_owned(),
+                fence: grant.fence as f64,
+                remaining: grant.keep().as_millis() as f64,
+            },
+        );
+    }
+
+    /// Starts taking it as a lease that is renewed.
+    #[napi(catch_unwind)]
+    pub fn lease(&self, call: f64, ttl: f64) {
+        let (lock, port) = (self.lock.clone(), self.port.clone());
+        self.port.run(call, async move { lock.lease(Duration::from_millis(ttl as u64)).await }, |lease| {
+            Lease::new(lease, port)
+        });
+    }
+
+    /// Starts setting its TTL. Gives for how many milliseconds from this call on it may be relied on, at least.
+    #[napi(catch_unwind)]
+    pub fn extend(&self, call: f64, token: String, ttl: f64) {
+        let lock = self.lock.clone();
+        self.port.run(
+            call,
+            async move { lock.extend(token.into(), Duration::from_millis(ttl as u64)).await },
+            |left| left.as_millis() as f64,
+        );
+    }
+
+    /// Starts freeing it.
+    #[napi(catch_unwind)]
+    pub fn release(&self, call: f64, token: String) {
+        let lock = self.lock.clone();
+        self.port.run(call, async move { lock.release(token.into()).await }, |()| Null);
+    }
+}

@@ -1,0 +1,3 @@
+import './lib/require.mjs'
+
+export * from './lib/telemetry.js'

@@ -1,0 +1,165 @@
+'use strict'
+// quorlock/redlock. The package of redlock has no tests, so what its README says is tried here: on redlock itself, and on the drop-in.
+const assert = require('node:assert/strict')
+const { once } = require('node:events')
+const test = require('node:test')
+const { Cluster, Redis } = require('ioredis')
+const theirs = require('redlock5')
+const ours = require('../lib/redlock.js')
+const { Testbed, testbed, until, within } = require('./helpers.js')
+
+const minute = 60_000
+const noRetry = { retryCount: 0 }
+
+function closed(t, client) {
+  t.after(() => client.disconnect())
+  return client.on('error', () => {})
+}
+
+const places = {
+  'one server': async (t) => (await testbed(t)).urls.map((url) => closed(t, new Redis(url))),
+  'three servers': async (t) => (await testbed(t, 3)).urls.map((url) => closed(t, new Redis(url))),
+  'a cluster': async (t) => {
+    const bed = new Testbed('cluster')
+    t.after(() => bed.end())
+    return [closed(t, new Cluster(await bed.servers(1)))]
+  },
+}
+
+const documented = {
+  async 'acquires, extends and releases'({ redlock, a, b, everywhere }) {
+    for (const resources of [[a], [a, b]]) {
+      const first = await redlock.acquire(resources, minute)
+      within(first.expiration - Date.now(), minute / 2, minute)
+      await everywhere(async (redis) => (await redis.mget(resources)).every((value) => value === first.value))
+      const second = await first.extend(3 * minute)
+      assert.deepEqual([first.expiration, second.value, second.resources], [0, first.value, resources])
+      await everywhere(async (redis) => (await redis.pttl(resources.at(-1))) > 2 * minute)
+      assert.equal((await second.release()).attempts.length, 1)
+      await everywhere(async (redis) => (await redis.exists(resources)) === 0)
+    }
+  },
+  async 'an extension may shorten, and a duration be very long'({ redlock, a, everywhere }) {
+    const lock = await redlock.acquire([a], 2 ** 49)
+    await everywhere(async (redis) => (await redis.pttl(a)) > 2 ** 48)
+    await lock.extend(minute)
+    await everywhere(async (redis) => (await redis.pttl(a)) <= minute)
+  },
+  async 'excludes, and says so by errors and events'({ library, redlock, a, b, everywhere }) {
+    await redlock.acquire([b], minute)
+    const emitted = once(redlock, 'error')
+    const error = await redlock.acquire([a, b], minute, noRetry).then(assert.fail, (error) => error)
+    assert.ok(error instanceof library.ExecutionError)
+    const { votesAgainst, quorumSize, membershipSize } = await error.attempts[0]
+    assert.equal(membershipSize, redlock.clients.size)
+    assert.ok([...votesAgainst.values()].filter((why) => why instanceof library.ResourceLockedError).length >= quorumSize)
+    assert.equal((await emitted)[0].name, 'ResourceLockedError')
+    await everywhere(async (redis) => (await redis.exists(a)) === 0)
+  },
+  async 'a lock runs out, and then is not its holder\'s to extend or release'({ library, redlock, a, everywhere }) {
+    const short = await redlock.acquire([a], 20)
+    await everywhere(async (redis) => (await redis.exists(a)) === 0)
+    const next = await redlock.acquire([a], minute)
+    await assert.rejects(short.extend(minute), { message: 'Cannot extend an already-expired lock.' })
+    await assert.rejects(redlock.release(short, noRetry), library.ExecutionError)
+    await next.release()
+  },
+  async 'whoever knows the value has the lock'({ library, redlock, a }) {
+    const { value, expiration } = await redlock.acquire([a], minute)
+    await new library.Lock(new library.default(redlock.clients), [a], value, [], expiration).release()
+    assert.notEqual((await redlock.acquire([a], minute)).value, value)
+  },
+  async 'using excludes, gives what the routine gave, and releases after an error'({ redlock, a, clients }) {
+    await assert.rejects(redlock.using([a], minute, () => Promise.reject(new RangeError())), RangeError)
+    let count = 0
+    const routine = async () => {
+      const before = count
+      await clients[0].ping()
+      return (count = before + 1)
+    }
+    const all = [1, 2, 3].map(() => redlock.using([a], minute, { retryCount: -1, retryDelay: 20, retryJitter: 20 }, routine))
+    assert.deepEqual((await Promise.all(all)).sort(), [1, 2, 3])
+  },
+  async 'using tells of a loss'({ library, a, clients }) {
+    let told
+    const routine = async (signal) => {
+      await Promise.all([once(signal, 'abort'), ...clients.map((redis) => redis.set(a, 'another'))])
+      told = signal.error
+    }
+    await assert.rejects(new library.default(clients, { retryCount: 2 }).using([a], 1500, routine), library.ExecutionError)
+    assert.ok(told instanceof library.ExecutionError)
+  },
+  async 'refuses what is wrong'({ library, redlock, a }) {
+    assert.throws(() => new library.default([]), /at least one redis client/)
+    await assert.rejects(redlock.acquire([a], 1.5), { message: 'Duration must be an integer value in milliseconds.' })
+    await assert.rejects(redlock.using([a], 550, assert.fail), /at least 100ms greater/)
+    assert.deepEqual(redlock.settings, { driftFactor: 0.01, retryCount: 10, retryDelay: 200, retryJitter: 100, automaticExtensionThreshold: 500 })
+  },
+  async 'shares its keys with the other library'({ library, redlock, a, clients }) {
+    const other = new (library === ours ? theirs : ours).default(clients)
+    const held = await redlock.acquire([a], minute)
+    await assert.rejects(other.acquire([a], minute, noRetry), { name: 'ExecutionError' })
+    const [next] = await Promise.all([other.acquire([a], minute, { retryCount: 100 }), held.release()])
+    await redlock.release(next)
+  },
+}
+
+for (const [place, start] of Object.entries(places)) {
+  test(`on ${place}`, async (t) => {
+    const clients = await start(t)
+    // A majority: a server that was late may have been left out.
+    const everywhere = (holds) => until(async () => (await Promise.all(clients.map(holds))).filter(Boolean).length > clients.length / 2)
+    for (const [whose, library] of Object.entries({ theirs, ours })) {
+      for (const [i, [what, body]] of Object.entries(documented).entries()) {
+        const [a, b] = [`{${whose}${i}}a`, `{${whose}${i}}b`]
+        await t.test(`${whose}: ${what}`, () => body({ library, redlock: new library.default(clients), clients, a, b, everywhere }))
+      }
+    }
+  })
+}
+
+test('waiters are served in order, with rising fences', async (t) => {
+  const bed = await testbed(t)
+  const redlock = new ours.default(bed.urls, { retryCount: -1 })
+  const first = await redlock.acquire(['a'], minute)
+  const fences = [first.fence]
+  for (const count of [1, 2, 3]) {
+    fences.push(redlock.using(['a'], minute, ({ fence }) => fence))
+    await until(async () => (await bed.redis(0, 'ZCARD', 'lock:{a}:queue')) === count)
+  }
+  await first.release()
+  assert.ok((await Promise.all(fences)).every((fence, i, all) => i === 0 || fence > all[i - 1]))
+})
+
+test('using keeps its lock while the event loop is blocked', async (t) => {
+  const bed = await testbed(t)
+  await new ours.default(bed.urls).using(['a'], 2000, async (signal) => {
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2500)
+    assert.deepEqual([await bed.redis(0, 'EXISTS', 'a'), signal.aborted], [1, false])
+  })
+})
+
+test('password, database and keyPrefix are those of the client', async (t) => {
+  const bed = await testbed(t)
+  const password = 'p/?#@%+ &=word'
+  await bed.redis(0, 'ACL', 'SETUSER', 'app', 'on', `>${password}`, '~*', '&*', '+@all')
+  const redis = closed(t, new Redis(bed.urls[0], { username: 'app', password, db: 3, keyPrefix: 'shop:' }))
+  const redlock = new ours.default([redis])
+  assert.equal((await redlock.acquire(['a', 'a'], minute)).value, await redis.get('a'))
+  await Promise.all([once(redis, 'end'), redlock.quit()])
+})
+
+test('an error says why', async (t) => {
+  const bed = await testbed(t)
+  await bed.ask('kill 0')
+  const redlock = new ours.default(bed.urls, noRetry)
+  await assert.rejects(redlock.acquire(['a'], minute), (error) => error instanceof ours.ExecutionError && error.cause.code === 'QUORLOCK_UNAVAILABLE')
+  await assert.rejects(redlock.acquire('a', minute), /resources = /)
+  await assert.rejects(redlock.acquire(['a'], -1), /duration = -1/)
+  assert.throws(() => new ours.default([{}]), /must be clients of ioredis, or URLs/)
+  assert.throws(() => new ours.default(bed.urls, {}, { acquireScript: 'return 1' }), /scripts = /)
+})
+
+test('import gives what require does', async () => {
+  assert.deepEqual({ ...(await import('quorlock/redlock')) }, { ...require('quorlock/redlock') })
+})

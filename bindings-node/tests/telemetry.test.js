@@ -1,0 +1,57 @@
+'use strict'
+// OpenTelemetry, as its own SDK sees it; and the text for Prometheus.
+const assert = require('node:assert/strict')
+const test = require('node:test')
+const { MeterProvider, MetricReader } = require('@opentelemetry/sdk-metrics')
+const { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } = require('@opentelemetry/sdk-trace-node')
+const { instrument, uninstrument } = require('../lib/telemetry.js')
+const { connect, testbed, until } = require('./helpers.js')
+
+const spans = new InMemorySpanExporter()
+const tracing = new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(spans)] })
+tracing.register()
+
+for (const [names, labels] of [[undefined, {}], [true, { lock: 'orders/42' }], [(name) => name.split('/')[0], { lock: 'orders' }]]) {
+  test(`spans and metrics with ${JSON.stringify(labels)}`, async (t) => {
+    const reader = new MetricReader()
+    spans.reset()
+    instrument({ names, meterProvider: new MeterProvider({ readers: [reader] }) })
+    t.after(uninstrument)
+    const client = connect(t, (await testbed(t)).urls)
+    const request = await tracing.getTracer('test').startActiveSpan('request', async (span) => {
+      await client.withLock('orders/42', async () => assert.equal(await client.tryAcquire('orders/42'), null))
+      const lease = await client.election('orders/42').campaign()
+      await client.breakLock('orders/42')
+      await assert.rejects(lease.confirm())
+      return span.spanContext().spanId
+    })
+    await until(() => spans.getFinishedSpans().length === 5)
+    const told = spans.getFinishedSpans().map(({ name, attributes, status, parentSpanContext }) => {
+      assert.deepEqual([parentSpanContext.spanId, attributes['quorlock.name']], [request, 'orders/42'])
+      return `${name} ${attributes['quorlock.outcome'] ?? attributes['quorlock.end']} ${status.code}`
+    })
+    const acquired = 'quorlock.acquire acquired 0'
+    assert.deepEqual(told.sort(), [acquired, acquired, 'quorlock.acquire busy 0', 'quorlock.hold released 0', 'quorlock.hold taken 2'])
+
+    const [{ metrics }] = (await reader.collect()).resourceMetrics.scopeMetrics
+    const points = (name) =>
+      metrics.find(({ descriptor }) => descriptor.name === `quorlock.${name}`).dataPoints.map(({ attributes, value }) => [attributes, value.count ?? value])
+    assert.deepEqual(points('acquires'), [[{ ...labels, outcome: 'acquired' }, 2], [{ ...labels, outcome: 'busy' }, 1]])
+    assert.deepEqual(points('lost'), [[{ ...labels, reason: 'taken' }, 1]])
+    assert.deepEqual([points('wait'), points('hold'), points('holding')], [[[labels, 3]], [[labels, 2]], [[{}, 0]]])
+    const [{ address, calls }] = client.stats().servers
+    assert.deepEqual(points('server.calls').find(([{ server }]) => server === address), [{ server: address }, calls])
+
+    uninstrument()
+    await client.withLock('orders/42', () => {})
+    assert.equal(spans.getFinishedSpans().length, 5)
+  })
+}
+
+test('the text for Prometheus, and what is refused', async (t) => {
+  const client = connect(t, 'memory://telemetry')
+  await client.withLock('a', () => assert.match(client.prometheus({ worker: 7 }), /^quorlock_holding{worker="7"} 1$/m))
+  assert.throws(() => client.prometheus({ 'a-b': 1 }), /labels = "a-b"/)
+  assert.throws(() => client.prometheus('a'), /labels = "a"/)
+  assert.throws(() => instrument({ names: 'yes' }), /names = "yes"/)
+})
