@@ -19,7 +19,7 @@ install -d "$lib/pkgconfig" "$lib/cmake/quorlock" "$include"
 install -m 755 "$built/libquorlock.so" "$lib/libquorlock.so.$version"
 ln -sf "libquorlock.so.$version" "$lib/libquorlock.so.0"
 ln -sf libquorlock.so.0 "$lib/libquorlock.so"
-install -m 644 "$header" "$include/quorlock.h"
+install -m 644 "$header" "${header}pp" "$include"
 for file in pkgconfig/quorlock.pc cmake/quorlock/quorlock-config.cmake cmake/quorlock/quorlock-config-version.cmake; do
     sed "s|@PREFIX@|$prefix|; s|@LIBDIR@|$shown|; s|@VERSION@|$version|" "$here/${file##*/}.in" >"$lib/$file"
 done

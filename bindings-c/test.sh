@@ -133,6 +133,18 @@ process() { program process; }
 cancel() { program cancel; }
 request() { program request; }
 daemon() { program daemon; }
+loops() { (flags="$flags $(pkg-config --cflags --libs libuv)" && program loops); }
+scopes() {
+    awk '/^```cpp$/ { on = 1; next } /^```$/ { on = 0 } on' docs/c.md | sed "s|redis://localhost|unix://$work/redis.sock|" >"$work/page.cc"
+    server
+    for source in "$tests/scopes.cc" "$work/page.cc"; do
+        # shellcheck disable=SC2086
+        g++ -std=c++17 -g $strict -Wshadow -Wconversion "$source" -o "$work/scopes" $flags
+        timeout 120 "$work/scopes" "unix://$work/redis.sock"
+    done
+    end_server
+    echo "ok scopes: quorlock.hpp"
+}
 null() {
     program null
     LD_LIBRARY_PATH=$work/panic "$work/null" panic 2>"$work/panics" || { cat "$work/panics" && fail "null panic"; }
@@ -279,7 +291,7 @@ leaks() {
     echo "ok leaks: none by valgrind"
 }
 
-for step in ${*:-exports header readme behaviour atomic transaction rate_limit uses memory request cancel faults process daemon null conformance ending static install archive hosts leaks}; do
+for step in ${*:-exports header readme behaviour atomic transaction rate_limit uses memory request cancel faults process daemon loops scopes null conformance ending static install archive hosts leaks}; do
     $step
 done
 echo "bindings-c: all steps passed"

@@ -348,6 +348,12 @@ typedef int32_t quorlock_kind;
 #endif /* __cplusplus */
 
 /**
+ * A call that a function ending in _start has begun. Watch the descriptor of quorlock_call_fd; when it is readable, stop watching
+ * it and call quorlock_call_finish. That or quorlock_call_cancel frees the call. Until then it takes two descriptors.
+ */
+typedef struct quorlock_call quorlock_call;
+
+/**
  * Its servers, and the entry to everything.
  */
 typedef struct quorlock_client quorlock_client;
@@ -1710,6 +1716,106 @@ quorlock_status quorlock_rate_limit_reset(const struct quorlock_rate_limit *rate
 void quorlock_rate_limit_free(struct quorlock_rate_limit *rate_limit);
 
 /**
+ * Starts quorlock_client_acquire, and returns at once: see quorlock_call. Wrong arguments are told here, all else by
+ * quorlock_call_finish. Strings and options need not outlive this function, nor the client the call.
+ */
+quorlock_status quorlock_client_acquire_start(const struct quorlock_client *client,
+                                              const char *name,
+                                              const struct quorlock_lock_options *options,
+                                              struct quorlock_call **call);
+
+/**
+ * Starts quorlock_client_acquire_all.
+ */
+quorlock_status quorlock_client_acquire_all_start(const struct quorlock_client *client,
+                                                  const char *const *names,
+                                                  size_t n,
+                                                  const struct quorlock_lock_options *options,
+                                                  struct quorlock_call **call);
+
+/**
+ * Starts quorlock_client_acquire_permits.
+ */
+quorlock_status quorlock_client_acquire_permits_start(const struct quorlock_client *client,
+                                                      const char *name,
+                                                      uint32_t permits,
+                                                      uint32_t n,
+                                                      const struct quorlock_lock_options *options,
+                                                      struct quorlock_call **call);
+
+/**
+ * Starts quorlock_client_acquire_read.
+ */
+quorlock_status quorlock_client_acquire_read_start(const struct quorlock_client *client,
+                                                   const char *name,
+                                                   const struct quorlock_lock_options *options,
+                                                   struct quorlock_call **call);
+
+/**
+ * Starts quorlock_client_acquire_write.
+ */
+quorlock_status quorlock_client_acquire_write_start(const struct quorlock_client *client,
+                                                    const char *name,
+                                                    const struct quorlock_lock_options *options,
+                                                    struct quorlock_call **call);
+
+/**
+ * Starts quorlock_election_campaign.
+ */
+quorlock_status quorlock_election_campaign_start(const struct quorlock_election *election,
+                                                 struct quorlock_call **call);
+
+/**
+ * Starts quorlock_run_once_begin. If it ends with QUORLOCK_OK and no lease, the job has run: see quorlock_run_once_result.
+ */
+quorlock_status quorlock_run_once_begin_start(const struct quorlock_run_once *job,
+                                              struct quorlock_call **call);
+
+/**
+ * Starts quorlock_rate_limit_acquire. Tokens that it has taken by the time of a quorlock_call_cancel stay taken.
+ */
+quorlock_status quorlock_rate_limit_acquire_start(const struct quorlock_rate_limit *rate_limit,
+                                                  uint64_t n,
+                                                  uint32_t wait_ms,
+                                                  struct quorlock_call **call);
+
+/**
+ * Starts a call that ends when the lease does: with QUORLOCK_LOST, or with QUORLOCK_OK if it is released or freed in time.
+ */
+quorlock_status quorlock_lease_wait_lost_start(const struct quorlock_lease *lease,
+                                               struct quorlock_call **call);
+
+/**
+ * Starts quorlock_lease_release, and frees the lease, whatever the status is. Who need not know whether it was held to the end
+ * calls quorlock_lease_free, which does not wait either.
+ */
+quorlock_status quorlock_lease_release_start(struct quorlock_lease *lease,
+                                             struct quorlock_call **call);
+
+/**
+ * Gives the descriptor that becomes readable, and stays so, when the call has ended: for poll, epoll, libuv and their like. It
+ * belongs to the call: neither read nor close it. QUORLOCK_INVALID on Windows.
+ */
+quorlock_status quorlock_call_fd(const struct quorlock_call *call,
+                                 int *fd);
+
+/**
+ * Gives the status that the function without _start would have given, and frees the call. `lease` gets the lease that came of
+ * it, or NULL; if `lease` itself is NULL, that is released.
+ *
+ * Before the descriptor is readable it waits; where it cannot (in a callback, or if your loop has made the descriptor
+ * non-blocking) it cancels the call and gives QUORLOCK_CANCELLED.
+ */
+quorlock_status quorlock_call_finish(struct quorlock_call *call,
+                                     struct quorlock_lease **lease);
+
+/**
+ * Ends the call and frees it, without waiting. A lock that it has got, be it just now, is given back; a release goes on. Stop
+ * watching its descriptor first.
+ */
+void quorlock_call_cancel(struct quorlock_call *call);
+
+/**
  * For tests: `server` is the "memory://NAME" that clients of this process were given, or that NAME. Lets
  * what is held there under `name` run out now. Its leases are lost when this returns, unless a quorum has
  * them.
@@ -1756,6 +1862,16 @@ quorlock_status quorlock_client_stats(const struct quorlock_client *client,
                                       size_t size,
                                       quorlock_server_stats_fn each,
                                       void *user);
+
+/**
+ * Writes the same as a text for Prometheus, as snprintf does: gives its full length, about 5000 bytes. Each sample gets the `n`
+ * labels that `labels` has as name, value, name, value, …; NULL with 0. Gives 0 if an argument is wrong: see the last error.
+ */
+size_t quorlock_client_prometheus(const struct quorlock_client *client,
+                                  const char *const *labels,
+                                  size_t n,
+                                  char *buf,
+                                  size_t len);
 
 /**
  * Sends every event of this process to `callback`, on whichever thread it happens, also on several at once. It

@@ -22,6 +22,7 @@ need doxygen doxygen --version
 need golang-go go version
 need php-cli php --version
 need libsqlite3-dev pkg-config --exists sqlite3
+need libuv1-dev pkg-config --exists libuv
 need postgresql sh -c 'ls /usr/lib/postgresql/*/bin/initdb || command -v initdb'
 need mariadb-server-core sh -c 'PATH=$PATH:/usr/sbin command -v mariadbd' # not mariadb-server: that runs one
 need mariadb-client-core mariadb --version

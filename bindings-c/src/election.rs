@@ -17,7 +17,7 @@ const _: () = assert!(QUORLOCK_LABEL_SIZE == core_::MAX_LABEL_BYTES + 1);
 
 /// An election by its name. To lead is to hold a lease: its fence is the term, which rises; that it is lost is the
 /// demotion; to release it is to resign, and the next candidate leads at once.
-pub struct quorlock_election(Election, pub(crate) Request, LeaderWatch);
+pub struct quorlock_election(pub(crate) Election, pub(crate) Request, pub(crate) LeaderWatch);
 
 /// Names an election; nothing is sent. `options` (NULL: as the client's say) tell how long a leader that has died still
 /// leads (ttl_ms), how long a campaign may take (wait_ms), and what others see of the leader (label). After a leader was

@@ -16,6 +16,7 @@
 #![deny(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 
 mod atomic;
+mod call;
 mod caller;
 mod cancel;
 mod client;
@@ -34,6 +35,7 @@ mod request;
 mod run_once;
 mod rw_lock;
 mod semaphore;
+mod start;
 mod stats;
 mod transaction;
 mod value;

@@ -12,7 +12,7 @@ use std::mem::{MaybeUninit, offset_of};
 use std::time::Duration;
 
 /// A rate limit by its name.
-pub struct quorlock_rate_limit(RateLimit, pub(crate) Request);
+pub struct quorlock_rate_limit(pub(crate) RateLimit, pub(crate) Request);
 
 /// How many tokens there are in a time. Begin with QUORLOCK_RATE_INIT (or quorlock_rate_init) and set limit and
 /// per_ms.

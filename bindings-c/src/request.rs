@@ -1,5 +1,6 @@
 //! A client for one request of a server: its waits can be ended alone, and any thread can ask why its last call failed.
 
+use crate::call::quorlock_call;
 use crate::caller::{Caller, Request};
 use crate::client::quorlock_client;
 use crate::election::quorlock_election;
@@ -24,6 +25,7 @@ macro_rules! made_for_a_request {
     })* };
 }
 made_for_a_request!(
+    quorlock_call,
     quorlock_client,
     quorlock_lease,
     quorlock_rate_limit,

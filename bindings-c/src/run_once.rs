@@ -13,7 +13,7 @@ use std::ffi::{c_char, c_void};
 use std::mem::MaybeUninit;
 
 /// A job that runs once, by its name.
-pub struct quorlock_run_once(RunOnce, pub(crate) Request);
+pub struct quorlock_run_once(pub(crate) RunOnce, pub(crate) Request);
 
 /// What a job gave, as a value: bytes, or nil. JSON is its text.
 fn given(result: JobResult) -> Option<Box<quorlock_value>> {

@@ -1,8 +1,8 @@
 //! The counters of a client.
 
 use crate::client::quorlock_client;
-use crate::error::{quorlock_status, status};
-use crate::ffi::{c_string, required};
+use crate::error::{boundary, quorlock_status, status};
+use crate::ffi::{c_string, copy_out, required, texts};
 use core_::{Error, Histogram};
 use std::ffi::{c_char, c_void};
 use std::mem::MaybeUninit;
@@ -106,5 +106,25 @@ pub extern "C" fn quorlock_client_stats(
             }
         }
         Ok(())
+    })
+}
+
+/// Writes the same as a text for Prometheus, as snprintf does: gives its full length, about 5000 bytes. Each sample gets the `n`
+/// labels that `labels` has as name, value, name, value, …; NULL with 0. Gives 0 if an argument is wrong: see the last error.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quorlock_client_prometheus(
+    client: Option<&quorlock_client>,
+    labels: *const *const c_char,
+    n: usize,
+    buf: *mut c_char,
+    len: usize,
+) -> usize {
+    boundary(client, || {
+        // SAFETY: the caller gives twice `n` strings that end in NUL.
+        let words = if n == 0 { vec![] } else { unsafe { texts("labels", labels, n.saturating_mul(2)) }? };
+        let labels: Vec<_> = words.as_chunks().0.iter().map(|&[name, text]| (name, text)).collect();
+        let text = required("client", client)?.0.stats().prometheus(&labels)?;
+        // SAFETY: the caller gives `len` writable bytes, or NULL.
+        Ok(unsafe { copy_out(&text, buf, len) })
     })
 }

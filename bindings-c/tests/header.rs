@@ -5,7 +5,7 @@
 use std::path::Path;
 
 /// The sources with something for the header, in the order in which a reader wants it.
-const SOURCES: [&str; 20] = [
+const SOURCES: [&str; 22] = [
     "error.rs",
     "options.rs",
     "client.rs",
@@ -22,6 +22,8 @@ const SOURCES: [&str; 20] = [
     "value.rs",
     "gate.rs",
     "rate_limit.rs",
+    "start.rs",
+    "call.rs",
     "memory.rs",
     "stats.rs",
     "log.rs",

@@ -139,6 +139,25 @@ static void null_in_each_place_of_atomic(quorlock_client *client) {
     quorlock_fence_gate_free(gate);
     quorlock_fence_gate_free(NULL);
 
+    quorlock_call *call;
+    INVALID_FOR("client", quorlock_client_acquire_start(NULL, "a", NULL, &call));
+    INVALID_FOR("client", quorlock_client_acquire_all_start(NULL, (const char *[]){"a"}, 1, NULL, &call));
+    INVALID_FOR("client", quorlock_client_acquire_permits_start(NULL, "a", 1, 1, NULL, &call));
+    INVALID_FOR("client", quorlock_client_acquire_read_start(NULL, "a", NULL, &call));
+    INVALID_FOR("client", quorlock_client_acquire_write_start(NULL, "a", NULL, &call));
+    INVALID_FOR("election", quorlock_election_campaign_start(NULL, &call));
+    INVALID_FOR("job", quorlock_run_once_begin_start(NULL, &call));
+    INVALID_FOR("rate_limit", quorlock_rate_limit_acquire_start(NULL, 1, 0, &call));
+    INVALID_FOR("lease", quorlock_lease_wait_lost_start(NULL, &call));
+    INVALID_FOR("lease", quorlock_lease_release_start(NULL, &call));
+    INVALID_FOR("call", quorlock_call_fd(NULL, &(int){0}));
+    INVALID_FOR("call", quorlock_call_finish(NULL, NULL));
+    INVALID_FOR("name", quorlock_client_acquire_start(client, NULL, NULL, &call));
+    INVALID_FOR("call", quorlock_client_acquire_start(client, "a", NULL, NULL));
+    INVALID_FOR("fd", quorlock_call_fd(NULL, NULL));
+    quorlock_call_cancel(NULL);
+    CHECK(quorlock_client_prometheus(NULL, NULL, 0, NULL, 0) == 0 && error_says("client = NULL"));
+    CHECK(quorlock_client_prometheus(client, NULL, 1, NULL, 0) == 0 && error_says("labels = NULL"));
     INVALID_FOR("name", quorlock_memory_expire("a", NULL));
     INVALID_FOR("server", quorlock_memory_expire(NULL, "a"));
     INVALID_FOR("server", quorlock_memory_freeze(NULL));
@@ -379,7 +398,7 @@ static quorlock_client *request;
 /* Whether a call is one on a handle that belongs to a request, and does more than free it. */
 static bool for_the_request(const char *call) {
     const char *others[] = {"_init", "_free", "quorlock_value_", "quorlock_fence_gate_", "quorlock_last_error", "quorlock_client_new",
-                            "quorlock_set_log", "quorlock_memory_"};
+                            "quorlock_set_log", "quorlock_memory_", "_start(NULL", "quorlock_call_"};
     for (size_t i = 0; i < sizeof others / sizeof *others; i++)
         if (strstr(call, others[i])) return false;
     return true;
@@ -452,6 +471,21 @@ static void panic_in_each_body_of_atomic(quorlock_client *client) {
     PANICS(quorlock_fence_gate_new(1, &no_gate) == QUORLOCK_INTERNAL);
     PANICS(quorlock_fence_gate_admit(gate, "a", 1) == QUORLOCK_INTERNAL);
     PANICS((quorlock_fence_gate_free(gate), true));
+    quorlock_call *call;
+    PANICS(quorlock_client_acquire_start(request, "a", NULL, &call) == QUORLOCK_INTERNAL);
+    PANICS(quorlock_client_acquire_all_start(request, (const char *[]){"a"}, 1, NULL, &call) == QUORLOCK_INTERNAL);
+    PANICS(quorlock_client_acquire_permits_start(request, "a", 1, 1, NULL, &call) == QUORLOCK_INTERNAL);
+    PANICS(quorlock_client_acquire_read_start(request, "a", NULL, &call) == QUORLOCK_INTERNAL);
+    PANICS(quorlock_client_acquire_write_start(request, "a", NULL, &call) == QUORLOCK_INTERNAL);
+    PANICS(quorlock_election_campaign_start(NULL, &call) == QUORLOCK_INTERNAL);
+    PANICS(quorlock_run_once_begin_start(NULL, &call) == QUORLOCK_INTERNAL);
+    PANICS(quorlock_rate_limit_acquire_start(NULL, 1, 0, &call) == QUORLOCK_INTERNAL);
+    PANICS(quorlock_lease_wait_lost_start(NULL, &call) == QUORLOCK_INTERNAL);
+    PANICS(quorlock_lease_release_start(NULL, &call) == QUORLOCK_INTERNAL);
+    PANICS(quorlock_call_fd(NULL, &(int){0}) == QUORLOCK_INTERNAL);
+    PANICS(quorlock_call_finish(NULL, NULL) == QUORLOCK_INTERNAL);
+    PANICS((quorlock_call_cancel(NULL), true));
+    PANICS(quorlock_client_prometheus(request, NULL, 0, NULL, 0) == 0);
     PANICS(quorlock_memory_expire("a", "a") == QUORLOCK_INTERNAL);
     PANICS(quorlock_memory_freeze("a") == QUORLOCK_INTERNAL);
     PANICS(quorlock_memory_thaw("a") == QUORLOCK_INTERNAL);

@@ -1,0 +1,124 @@
+//! A call that is under way, for programs with an event loop of their own: a descriptor, an end, and a way out.
+
+use crate::caller::Request;
+use crate::error::{boundary, quorlock_status, status};
+use crate::ffi::{output, required};
+use crate::lease::quorlock_lease;
+use core_::bridge::{self, Here, Task};
+use core_::{Error, ErrorKind, Lease, Result};
+use std::ffi::c_int;
+use std::io::{PipeReader, PipeWriter, Read, Write};
+use std::mem::MaybeUninit;
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// A call that a function ending in _start has begun. Watch the descriptor of quorlock_call_fd; when it is readable, stop watching
+/// it and call quorlock_call_finish. That or quorlock_call_cancel frees the call. Until then it takes two descriptors.
+pub struct quorlock_call(Running, pub(crate) Request);
+
+struct Running {
+    here: Here,
+    task: Task,
+    bell: PipeReader,
+    /// Empty once the call is over for the program: nothing is written to a pipe without a reader, which would raise SIGPIPE.
+    mail: Arc<Mutex<Option<Mail>>>,
+}
+
+struct Mail {
+    bell: PipeWriter,
+    answer: Option<Result<Option<Lease>>>,
+}
+
+impl quorlock_call {
+    pub(crate) fn start(
+        request: &Request,
+        work: impl Future<Output = Result<Option<Lease>>> + Send + 'static,
+    ) -> Result<Box<quorlock_call>> {
+        let here = Here::new()?;
+        let scarce =
+            |error| Error::new(ErrorKind::Unavailable, format!("no descriptor for the call (ulimit -n): {error}"));
+        let (bell, writer) = std::io::pipe().map_err(scarce)?;
+        let mail = Arc::new(Mutex::new(Some(Mail { bell: writer, answer: None })));
+        let slot = mail.clone();
+        let task = bridge::spawn(work, move |answer| {
+            if let Some(mail) = &mut *slot.lock().unwrap_or_else(PoisonError::into_inner) {
+                mail.answer = Some(answer);
+                let _ = mail.bell.write(&[1]);
+            }
+        });
+        Ok(Box::new(quorlock_call(Running { here, task, bell, mail }, request.clone())))
+    }
+}
+
+impl Running {
+    /// Gives its answer, if there is one by now, or after it has waited for that.
+    fn end(mut self, wait: bool) -> Option<Result<Option<Lease>>> {
+        if !self.here.lasts() {
+            std::mem::forget(self);
+            return Some(Err(Error::new(ErrorKind::Closed, "the call was started in another process")));
+        }
+        let mail = || self.mail.lock().unwrap_or_else(PoisonError::into_inner);
+        if wait && mail().as_ref().is_some_and(|mail| mail.answer.is_none()) {
+            let _ = self.bell.read_exact(&mut [0]);
+        }
+        self.task.cancel();
+        mail().take()?.answer
+    }
+}
+
+/// Gives the descriptor that becomes readable, and stays so, when the call has ended: for poll, epoll, libuv and their like. It
+/// belongs to the call: neither read nor close it. QUORLOCK_INVALID on Windows.
+#[unsafe(no_mangle)]
+pub extern "C" fn quorlock_call_fd(
+    call: Option<&quorlock_call>,
+    fd: Option<&mut MaybeUninit<c_int>>,
+) -> quorlock_status {
+    status(call, || {
+        let fd = output("fd", fd, -1)?;
+        *fd = descriptor(&required("call", call)?.0.bell)?;
+        Ok(())
+    })
+}
+
+#[cfg(unix)]
+fn descriptor(bell: &PipeReader) -> Result<c_int> {
+    Ok(std::os::fd::AsRawFd::as_raw_fd(bell))
+}
+
+#[cfg(not(unix))]
+fn descriptor(_: &PipeReader) -> Result<c_int> {
+    Err(Error::new(ErrorKind::Invalid, "this system has no descriptors"))
+}
+
+/// Gives the status that the function without _start would have given, and frees the call. `lease` gets the lease that came of
+/// it, or NULL; if `lease` itself is NULL, that is released.
+///
+/// Before the descriptor is readable it waits; where it cannot (in a callback, or if your loop has made the descriptor
+/// non-blocking) it cancels the call and gives QUORLOCK_CANCELLED.
+#[unsafe(no_mangle)]
+pub extern "C" fn quorlock_call_finish(
+    call: Option<Box<quorlock_call>>,
+    lease: Option<&mut MaybeUninit<Option<Box<quorlock_lease>>>>,
+) -> quorlock_status {
+    let request = call.as_ref().map(|call| call.1.clone());
+    status(request.as_ref(), || {
+        let lease = lease.map(|lease| lease.write(None));
+        let quorlock_call(running, request) = *required("call", call)?;
+        let early =
+            || Err(Error::new(ErrorKind::Cancelled, "the call was finished before its descriptor was readable"));
+        let given = running.end(!bridge::on_runtime_thread()).unwrap_or_else(early)?;
+        if let Some(lease) = lease {
+            *lease = given.map(|given| Box::new(quorlock_lease(given.into(), request)));
+        }
+        Ok(())
+    })
+}
+
+/// Ends the call and frees it, without waiting. A lock that it has got, be it just now, is given back; a release goes on. Stop
+/// watching its descriptor first.
+#[unsafe(no_mangle)]
+pub extern "C" fn quorlock_call_cancel(call: Option<Box<quorlock_call>>) {
+    boundary((), || {
+        drop(call.map(|call| call.0.end(false)));
+        Ok(())
+    })
+}

@@ -1,0 +1,178 @@
+//! The calls that wait, each as one that only begins.
+
+use crate::call::quorlock_call;
+use crate::client::quorlock_client;
+use crate::election::quorlock_election;
+use crate::error::{quorlock_status, status};
+use crate::ffi::{output, required, text, texts};
+use crate::lease::quorlock_lease;
+use crate::options::{lock_options, quorlock_lock_options, wait};
+use crate::rate_limit::quorlock_rate_limit;
+use crate::run_once::quorlock_run_once;
+use core_::blocking::{Client, Lock};
+use core_::{Begun, Result};
+use std::ffi::c_char;
+use std::mem::MaybeUninit;
+
+fn acquire(
+    client: Option<&quorlock_client>,
+    call: Option<&mut MaybeUninit<Option<Box<quorlock_call>>>>,
+    lock: impl FnOnce(&Client) -> Result<Lock>,
+) -> quorlock_status {
+    status(client, || {
+        let call = output("call", call, None)?;
+        let quorlock_client(client, request) = required("client", client)?;
+        let acquire = lock(client)?.as_ref().acquire();
+        *call = Some(quorlock_call::start(request, async { acquire.await.map(Some) })?);
+        Ok(())
+    })
+}
+
+/// Starts quorlock_client_acquire, and returns at once: see quorlock_call. Wrong arguments are told here, all else by
+/// quorlock_call_finish. Strings and options need not outlive this function, nor the client the call.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quorlock_client_acquire_start(
+    client: Option<&quorlock_client>,
+    name: *const c_char,
+    options: *const quorlock_lock_options,
+    call: Option<&mut MaybeUninit<Option<Box<quorlock_call>>>>,
+) -> quorlock_status {
+    // SAFETY: the caller gives a string that ends in NUL; and NULL, or a struct that begins with its size.
+    acquire(client, call, |client| unsafe { client.lock_with(text("name", name)?, lock_options(options)?) })
+}
+
+/// Starts quorlock_client_acquire_all.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quorlock_client_acquire_all_start(
+    client: Option<&quorlock_client>,
+    names: *const *const c_char,
+    n: usize,
+    options: *const quorlock_lock_options,
+    call: Option<&mut MaybeUninit<Option<Box<quorlock_call>>>>,
+) -> quorlock_status {
+    // SAFETY: the caller gives `n` strings that end in NUL; and NULL, or a struct that begins with its size.
+    acquire(client, call, |client| unsafe { client.lock_all(texts("names", names, n)?, lock_options(options)?) })
+}
+
+/// Starts quorlock_client_acquire_permits.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quorlock_client_acquire_permits_start(
+    client: Option<&quorlock_client>,
+    name: *const c_char,
+    permits: u32,
+    n: u32,
+    options: *const quorlock_lock_options,
+    call: Option<&mut MaybeUninit<Option<Box<quorlock_call>>>>,
+) -> quorlock_status {
+    // SAFETY: the caller gives a string that ends in NUL; and NULL, or a struct that begins with its size.
+    acquire(client, call, |client| unsafe {
+        client.semaphore(text("name", name)?, permits)?.taking(n)?.permit_with(lock_options(options)?)
+    })
+}
+
+/// Starts quorlock_client_acquire_read.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quorlock_client_acquire_read_start(
+    client: Option<&quorlock_client>,
+    name: *const c_char,
+    options: *const quorlock_lock_options,
+    call: Option<&mut MaybeUninit<Option<Box<quorlock_call>>>>,
+) -> quorlock_status {
+    // SAFETY: the caller gives a string that ends in NUL; and NULL, or a struct that begins with its size.
+    acquire(client, call, |client| unsafe { client.rw_lock(text("name", name)?)?.read_with(lock_options(options)?) })
+}
+
+/// Starts quorlock_client_acquire_write.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quorlock_client_acquire_write_start(
+    client: Option<&quorlock_client>,
+    name: *const c_char,
+    options: *const quorlock_lock_options,
+    call: Option<&mut MaybeUninit<Option<Box<quorlock_call>>>>,
+) -> quorlock_status {
+    // SAFETY: the caller gives a string that ends in NUL; and NULL, or a struct that begins with its size.
+    acquire(client, call, |client| unsafe { client.rw_lock(text("name", name)?)?.write_with(lock_options(options)?) })
+}
+
+/// Starts quorlock_election_campaign.
+#[unsafe(no_mangle)]
+pub extern "C" fn quorlock_election_campaign_start(
+    election: Option<&quorlock_election>,
+    call: Option<&mut MaybeUninit<Option<Box<quorlock_call>>>>,
+) -> quorlock_status {
+    status(election, || {
+        let call = output("call", call, None)?;
+        let quorlock_election(election, request, ..) = required("election", election)?;
+        let election = election.as_ref().clone();
+        *call = Some(quorlock_call::start(request, async move { election.campaign().await.map(Some) })?);
+        Ok(())
+    })
+}
+
+/// Starts quorlock_run_once_begin. If it ends with QUORLOCK_OK and no lease, the job has run: see quorlock_run_once_result.
+#[unsafe(no_mangle)]
+pub extern "C" fn quorlock_run_once_begin_start(
+    job: Option<&quorlock_run_once>,
+    call: Option<&mut MaybeUninit<Option<Box<quorlock_call>>>>,
+) -> quorlock_status {
+    status(job, || {
+        let call = output("call", call, None)?;
+        let quorlock_run_once(job, request) = required("job", job)?;
+        let job = job.as_ref().clone();
+        let begin = async move { Ok(if let Begun::Ours(lease) = job.begin().await? { Some(lease) } else { None }) };
+        *call = Some(quorlock_call::start(request, begin)?);
+        Ok(())
+    })
+}
+
+/// Starts quorlock_rate_limit_acquire. Tokens that it has taken by the time of a quorlock_call_cancel stay taken.
+#[unsafe(no_mangle)]
+pub extern "C" fn quorlock_rate_limit_acquire_start(
+    rate_limit: Option<&quorlock_rate_limit>,
+    n: u64,
+    wait_ms: u32,
+    call: Option<&mut MaybeUninit<Option<Box<quorlock_call>>>>,
+) -> quorlock_status {
+    status(rate_limit, || {
+        let call = output("call", call, None)?;
+        let quorlock_rate_limit(limit, request) = required("rate_limit", rate_limit)?;
+        let (limit, wait) = (limit.as_ref().clone(), wait(wait_ms)?.unwrap_or_default());
+        *call = Some(quorlock_call::start(request, async move { limit.acquire(n, wait).await.map(|_| None) })?);
+        Ok(())
+    })
+}
+
+/// Starts a call that ends when the lease does: with QUORLOCK_LOST, or with QUORLOCK_OK if it is released or freed in time.
+#[unsafe(no_mangle)]
+pub extern "C" fn quorlock_lease_wait_lost_start(
+    lease: Option<&quorlock_lease>,
+    call: Option<&mut MaybeUninit<Option<Box<quorlock_call>>>>,
+) -> quorlock_status {
+    status(lease, || {
+        let call = output("call", call, None)?;
+        let quorlock_lease(lease, request) = required("lease", lease)?;
+        let end = lease.as_ref().end();
+        *call = Some(quorlock_call::start(request, async { end.await.map(|()| None) })?);
+        Ok(())
+    })
+}
+
+/// Starts quorlock_lease_release, and frees the lease, whatever the status is. Who need not know whether it was held to the end
+/// calls quorlock_lease_free, which does not wait either.
+#[unsafe(no_mangle)]
+pub extern "C" fn quorlock_lease_release_start(
+    lease: Option<Box<quorlock_lease>>,
+    call: Option<&mut MaybeUninit<Option<Box<quorlock_call>>>>,
+) -> quorlock_status {
+    let request = lease.as_ref().map(|lease| lease.1.clone());
+    status(request.as_ref(), || {
+        let call = output("call", call, None)?;
+        let quorlock_lease(lease, request) = *required("lease", lease)?;
+        let release = async move {
+            // Of one that was released before, this tells so.
+            if lease.as_ref().release().await? { Ok(None) } else { lease.ensure_held().map(|()| None) }
+        };
+        *call = Some(quorlock_call::start(&request, release)?);
+        Ok(())
+    })
+}

@@ -1,0 +1,214 @@
+// quorlock for C++17: a lease that ends with its scope, std::chrono, and exceptions. Only this header, over quorlock.h.
+//
+//     quorlock::client client("redis://localhost");
+//     auto lease = client.acquire("orders/42", quorlock::lock_options().wait(5s));
+//     store.write(row, lease.fence());
+//
+// Each function is the one of its name in quorlock.h, which says more. For the others, get() gives the handle and check() the exception.
+#ifndef QUORLOCK_HPP
+#define QUORLOCK_HPP
+
+#include "quorlock.h"
+
+#include <chrono>
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <stdexcept>
+#include <string>
+#include <utility>
+#include <vector>
+
+namespace quorlock {
+
+// Every duration of std::chrono converts to it.
+using duration = std::chrono::duration<double, std::milli>;
+inline constexpr duration forever = duration::max();
+
+// What every failure is.
+class error : public std::runtime_error {
+public:
+    error(quorlock_status code, const std::string &message) : std::runtime_error(message), status_(code) {}
+    quorlock_status status() const noexcept { return status_; }
+
+private:
+    quorlock_status status_;
+};
+
+// Others held the lock for the whole wait: try later.
+struct busy : error { using error::error; };
+// The lease is over: stop the protected work.
+struct lost : error { using error::error; };
+// Too few servers answered: back off.
+struct unavailable : error { using error::error; };
+
+namespace detail {
+
+// What a function writes that works as snprintf.
+template <class Write> std::string text(Write write) {
+    std::string all;
+    for (std::size_t room = 0;; room = all.size()) {
+        all.resize(write(all.data(), room + 1));
+        if (all.size() <= room) return all;
+    }
+}
+
+inline std::uint32_t ms(const char *parameter, duration time) {
+    if (time == forever) return QUORLOCK_FOREVER;
+    if (time.count() >= 0 && time.count() < 0x7fffffff) return static_cast<std::uint32_t>(time.count());
+    throw error(QUORLOCK_INVALID, parameter + (" = " + std::to_string(time.count())) + " ms: must be from 0 to 24 days, or quorlock::forever");
+}
+
+// C would take what stands before a NUL for the whole.
+inline const char *whole(const char *parameter, const std::string &given) {
+    if (given.find('\0') == std::string::npos) return given.c_str();
+    throw error(QUORLOCK_INVALID, parameter + std::string(" = (not shown): has a NUL in it"));
+}
+
+inline std::vector<const char *> whole(const char *parameter, const std::vector<std::string> &given) {
+    std::vector<const char *> all;
+    for (const auto &one : given) all.push_back(whole(parameter, one));
+    return all;
+}
+
+struct free {
+    void operator()(quorlock_client *handle) const noexcept { quorlock_client_free(handle); }
+    void operator()(quorlock_lease *handle) const noexcept { quorlock_lease_free(handle); }
+    void operator()(quorlock_call *handle) const noexcept { quorlock_call_cancel(handle); }
+};
+
+} // namespace detail
+
+// Throws unless what a function of quorlock.h has just given is QUORLOCK_OK.
+inline void check(quorlock_status status) {
+    if (status == QUORLOCK_OK) return;
+    const auto message = detail::text(quorlock_last_error_message);
+    if (status == QUORLOCK_BUSY) throw busy(status, message);
+    if (status == QUORLOCK_LOST) throw lost(status, message);
+    if (status == QUORLOCK_UNAVAILABLE) throw unavailable(status, message);
+    throw error(status, message);
+}
+
+namespace detail {
+
+// The handle that a function writes to its last argument.
+template <class Handle, class Function, class... Arguments> Handle *made(Function function, Arguments... arguments) {
+    Handle *handle = nullptr;
+    check(function(arguments..., &handle));
+    return handle;
+}
+
+} // namespace detail
+
+// How to take a lock: lock_options().ttl(10s).wait(500ms).
+class lock_options {
+public:
+    lock_options &ttl(duration time) { return set(plain_.ttl_ms, detail::ms("ttl", time)); }
+    lock_options &wait(duration time) { return set(plain_.wait_ms, detail::ms("wait", time)); }
+    lock_options &max_hold(duration time) { return set(plain_.max_hold_ms, detail::ms("max_hold", time)); }
+    lock_options &renew(bool on) { return set(plain_.renew, on); }
+    lock_options &label(std::string text) {
+        label_ = std::make_shared<const std::string>(std::move(text));
+        plain_.label = detail::whole("label", *label_);
+        return *this;
+    }
+    const quorlock_lock_options *get() const noexcept { return &plain_; }
+
+private:
+    lock_options &set(std::uint32_t &field, std::uint32_t value) {
+        field = value;
+        return *this;
+    }
+    quorlock_lock_options plain_ = QUORLOCK_LOCK_OPTIONS_INIT;
+    std::shared_ptr<const std::string> label_; // copies point to the same text
+};
+
+// A lock that is held, and renewed. Its destructor releases it in the background; release() also tells whether it was held to the end.
+class [[nodiscard]] lease {
+public:
+    explicit lease(quorlock_lease *owned) noexcept : handle_(owned) {}
+    quorlock_lease *get() const noexcept { return handle_.get(); }
+
+    std::uint64_t fence() const noexcept { return quorlock_lease_fence(get()); }
+    bool held() const noexcept { return quorlock_lease_held(get()); }
+    std::chrono::milliseconds remaining() const noexcept { return std::chrono::milliseconds(quorlock_lease_remaining_ms(get())); }
+    quorlock_lost_reason lost_reason() const noexcept { return quorlock_lease_lost_reason(get()); }
+    std::string name() const {
+        return detail::text([this](char *to, std::size_t room) { return quorlock_lease_name(get(), to, room); });
+    }
+
+    void ensure_held() const { check(quorlock_lease_ensure_held(get())); }
+    void confirm() const { check(quorlock_lease_confirm(get())); }
+    void extend(duration ttl) { check(quorlock_lease_extend(get(), detail::ms("ttl", ttl), nullptr)); }
+    void release() { check(quorlock_lease_release(get())); }
+
+private:
+    std::unique_ptr<quorlock_lease, detail::free> handle_;
+};
+
+// A call under way, for an event loop: finish() it when fd() is readable. Its destructor cancels it.
+class [[nodiscard]] call {
+public:
+    explicit call(quorlock_call *owned) noexcept : handle_(owned) {}
+
+    int fd() const {
+        int descriptor = -1;
+        check(quorlock_call_fd(handle_.get(), &descriptor));
+        return descriptor;
+    }
+    lease finish() { return lease(detail::made<quorlock_lease>(quorlock_call_finish, handle_.release())); }
+
+private:
+    std::unique_ptr<quorlock_call, detail::free> handle_;
+};
+
+// Its servers: one URL, or several for a quorum. Made without I/O; threads may share it.
+class client {
+public:
+    explicit client(const std::string &url, const quorlock_client_options *options = nullptr) : client({url}, options) {}
+    client(std::initializer_list<std::string> urls, const quorlock_client_options *options = nullptr)
+        : client(std::vector<std::string>(urls), options) {}
+    explicit client(const std::vector<std::string> &urls, const quorlock_client_options *options = nullptr)
+        : handle_(detail::made<quorlock_client>(quorlock_client_new, detail::whole("urls", urls).data(), urls.size(), options)) {}
+    quorlock_client *get() const noexcept { return handle_.get(); }
+
+    lease acquire(const std::string &name, const lock_options &options = {}) const {
+        return take(quorlock_client_acquire, detail::whole("name", name), options.get());
+    }
+    // Nothing if others hold it.
+    [[nodiscard]] std::optional<lease> try_acquire(const std::string &name, const lock_options &options = {}) const {
+        quorlock_lease *handle = nullptr;
+        const auto status = quorlock_client_try_acquire(get(), detail::whole("name", name), options.get(), &handle);
+        if (status == QUORLOCK_BUSY) return std::nullopt;
+        check(status);
+        return lease(handle);
+    }
+    lease acquire_all(const std::vector<std::string> &names, const lock_options &options = {}) const {
+        return take(quorlock_client_acquire_all, detail::whole("names", names).data(), names.size(), options.get());
+    }
+    lease acquire_permit(const std::string &name, std::uint32_t permits, const lock_options &options = {}) const {
+        return take(quorlock_client_acquire_permit, detail::whole("name", name), permits, options.get());
+    }
+    lease acquire_read(const std::string &name, const lock_options &options = {}) const {
+        return take(quorlock_client_acquire_read, detail::whole("name", name), options.get());
+    }
+    lease acquire_write(const std::string &name, const lock_options &options = {}) const {
+        return take(quorlock_client_acquire_write, detail::whole("name", name), options.get());
+    }
+    call acquire_start(const std::string &name, const lock_options &options = {}) const {
+        return call(detail::made<quorlock_call>(quorlock_client_acquire_start, get(), detail::whole("name", name), options.get()));
+    }
+
+    void interrupt() const noexcept { quorlock_client_interrupt(get()); }
+    void close(duration drain = {}) const { check(quorlock_client_close(get(), detail::ms("drain", drain))); }
+
+private:
+    template <class Function, class... Arguments> lease take(Function function, Arguments... arguments) const {
+        return lease(detail::made<quorlock_lease>(function, get(), arguments...));
+    }
+    std::unique_ptr<quorlock_client, detail::free> handle_;
+};
+
+} // namespace quorlock
+
+#endif
