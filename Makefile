@@ -61,7 +61,7 @@ build: ## build everything (PROFILE=release or ci)
 	cargo build --profile $(PROFILE) --workspace $(RING)
 
 # A package is made anew only if something of it has changed: parts of `make test` that run side by side use the same one.
-CORE := Cargo.toml Cargo.lock $(shell find core workspace-hack -type f)
+CORE := Cargo.toml Cargo.lock $(shell find core cli workspace-hack -type f)
 
 .PHONY: wheel
 wheel: $(DIST)/.wheel ## the Python wheel, into target/dist/PROFILE
@@ -86,6 +86,11 @@ clib: ## the C library, into target/PROFILE
 	@echo "== C library ($(PROFILE))"
 	cargo build --profile $(PROFILE) -p quorlock-c
 	@touch $(BUILT)/libquorlock.so # also if cargo had nothing to do
+
+.PHONY: cli
+cli: ## the command `quorlock` as one static file, into target/dist/PROFILE
+	cargo rustc --profile $(PROFILE) -p quorlock-cli --bin quorlock -- -C target-feature=+crt-static
+	install -D $(BUILT)/quorlock $(DIST)/quorlock
 
 # After `make clib` nothing is built, since root mostly has no cargo.
 $(BUILT)/libquorlock.so: $(CORE) $(shell find bindings-c/src bindings-c/build.rs bindings-c/Cargo.toml -type f)
@@ -137,7 +142,7 @@ npm-packages:
 	rm $(PACKAGES)/quorlock-*.tgz
 
 .PHONY: dist
-dist: setup wheel npm clib ## all packages for this machine, into target/dist/PROFILE
+dist: setup wheel npm clib cli ## all packages for this machine, into target/dist/PROFILE
 	bindings-c/archive.sh $(TRIPLE) $(BUILT) $(DIST)
 	@cd $(DIST) && du -h --apparent-size *
 
@@ -176,7 +181,7 @@ demo-fencing: setup wheel ## frozen holders write late: what is lost without the
 	DIST=$(DIST) demo/fencing.sh $(SECONDS)
 
 # What runs side by side. What does not depend on the real time runs in the time that the others leave.
-LEFT := rust python node
+LEFT := rust python outside node
 RIGHT := c examples demo faults bench
 LANES = "$(LEFT)" "$(RIGHT)"
 BEHIND := lint packages docs platforms git-url sim mutants
@@ -260,12 +265,27 @@ mutants: test-mutants ## faults that are put into the core: the simulation must 
 test-mutants:
 	$(PYTHON) tests/sim/mutants.py
 
+REQUIREMENTS := $(wildcard bindings-python/requirements-*.txt) tests/outside/requirements.txt
+$(TARGET)/test-python/.$(PROFILE): $(DIST)/.wheel $(REQUIREMENTS)
+	@rm -rf $(@D) && $(PYTHON) -m venv $(@D)
+	$(@D)/bin/python -m pip install --quiet --disable-pip-version-check $(addprefix -r ,$(REQUIREMENTS)) $(DIST)/*.whl
+	@touch $@
+
 .PHONY: test-python
-test-python: wheel testbed ## the wheel in a venv of its own: pytest, stubs, types
-	@rm -rf $(TARGET)/test-python && $(PYTHON) -m venv $(TARGET)/test-python
-	$(TARGET)/test-python/bin/python -m pip install --quiet --disable-pip-version-check -r bindings-python/requirements-test.txt -r bindings-python/requirements-hosts.txt $(DIST)/*.whl
+test-python: $(TARGET)/test-python/.$(PROFILE) testbed ## the wheel in a venv of its own: pytest, stubs, types
 	# Started in the background of a script, the tests of Ctrl-C would ignore it.
 	env --default-signal=INT,QUIT $(TARGET)/test-python/bin/python -m pytest -q -n 3 --dist loadgroup bindings-python/tests
+
+$(TARGET)/outside/.$(PROFILE): $(DIST)/.npm tests/outside/package-lock.json
+	@rm -rf $(@D) && mkdir -p $(@D) && cp tests/outside/package*.json $(@D)
+	cd $(@D) && npm install --no-save --ignore-scripts --no-audit --no-fund --loglevel=error $(abspath $(DIST))/*.tgz
+	@touch $@
+
+.PHONY: test-outside
+test-outside: $(TARGET)/test-python/.$(PROFILE) $(TARGET)/outside/.$(PROFILE) testbed ## the command line, redis-py's own tests, Prometheus, frameworks
+	cargo build --quiet --profile ci -p quorlock-cli
+	$(TARGET)/test-python/bin/ruff check --quiet
+	env --default-signal $(TARGET)/test-python/bin/python -m pytest -q -n 3 tests/outside
 
 .PHONY: test-packages
 test-packages: wheel sources ## what the packages say of themselves, and what is in them
@@ -313,8 +333,12 @@ test-faults: wheel npm clib testbed ## 20 processes in four languages, killed, s
 test-bench: wheel npm clib
 	BENCH_CACHE=$(TARGET)/bench-ci PROFILE=ci bench/run.sh --quick
 
+$(TARGET)/programs/.made: tests/programs.sh
+	$< $(@D)
+	@touch $@
+
 .PHONY: testbed
-testbed:
+testbed: $(TARGET)/programs/.made
 	cargo build --quiet --profile ci -p quorlock-tests --bins
 
 # --- figures --------------------------------------------------------------------------------------------------------

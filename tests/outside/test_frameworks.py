@@ -1,0 +1,139 @@
+"""The programs of docs/frameworks, as they stand there, started by the lines that stand there."""
+
+import json
+import re
+import shlex
+import socket
+from concurrent.futures import ThreadPoolExecutor
+from urllib.error import HTTPError
+from urllib.request import ProxyHandler, build_opener
+
+import celery
+import pytest
+from bed import ROOT
+from programs import eventually, free_port
+
+
+@pytest.fixture
+def port():
+    return free_port()
+
+
+@pytest.fixture
+def page(tmp_path, port):
+    """Writes the files of a page, with these changes; gives its commands."""
+
+    def page(name, *changes):
+        text = (ROOT / f"docs/frameworks/{name}.md").read_text().replace("8000", str(port))
+        for old, new in changes:
+            assert old in text
+            text = text.replace(old, new)
+        for file, code in re.findall(r"```\w+\n(?:#|//) (\S+)\n(.*?)```", text, re.DOTALL):
+            (tmp_path / file).parent.mkdir(parents=True, exist_ok=True)
+            (tmp_path / file).write_text(code)
+        return [shlex.split(line) for line in text.split("```sh\n")[1].split("```")[0].splitlines()]
+
+    return page
+
+
+def fetch(port, path, data=None):
+    try:
+        with build_opener(ProxyHandler({})).open(f"http://127.0.0.1:{port}{path}", data, 60) as response:
+            return response.read().decode()
+    except HTTPError as error:
+        return error.code
+
+
+def serves_one_at_a_time(server, port, client):
+    def pay(number):
+        return fetch(port, f"/orders/{number}/pay", b"")
+
+    eventually(lambda: socket.create_connection(("127.0.0.1", port)), server.__repr__).close()
+    with ThreadPoolExecutor(8) as pool:
+        with client.lock("orders/42") as lease:
+            assert "fence" in pay(7), server
+            assert pay(42) == 503
+            answers = pool.map(pay, [42] * 8)
+            eventually(lambda: client.inspect("orders/42").waiters >= 2)
+        fences = {json.loads(answer)["fence"] for answer in answers}
+    assert len(fences) == 8 and min(fences) > lease.fence
+
+
+@pytest.mark.parametrize("name", ["fastapi", "express", "nestjs"])
+def test_a_handler(name, page, start, port, client):
+    *builds, serve = page(name)
+    for build in builds:
+        start(*build).ends()
+    server = start(*serve)
+    serves_one_at_a_time(server, port, client)
+    assert name == "nestjs" or "quorlock_wait_seconds_bucket" in fetch(port, "/metrics")
+    server.process.terminate()
+    server.ends(None)
+
+
+def test_django(page, start, port, client, tmp_path):
+    start("django-admin", "startproject", "shop", ".").ends()
+    with open(tmp_path / "shop/settings.py", "a") as settings:
+        settings.write("INSTALLED_APPS = ['shop', 'django.contrib.sessions']\nMIDDLEWARE = ['shop.locks.TryLater']\n")
+    serve, send, migrate = page("django")
+    serves_one_at_a_time(start(*serve), port, client)
+    for command, once in [(send, "invoices sent"), (migrate, "Applying sessions")]:
+        machines = [start(*command) for _ in range(3)]
+        assert sum(once in machine.ends().out for machine in machines) == 1
+
+
+def test_celery(page, start, client, bed):
+    broker = bed.server()
+    work, beat = page("celery", ('"schedule": 60', '"schedule": 0.5'))
+    worker = start(*work, "--concurrency=3", "--without-mingle", BROKER_URL=broker)
+    first = start(*beat, BROKER_URL=broker)
+    first.says("Sending due task")
+    second = start(*beat, BROKER_URL=broker)
+    with celery.Celery(broker=broker, backend=broker) as app:
+        deliveries = [app.send_task("tasks.charge", [42]) for _ in range(6)]
+        assert len({deliveries.pop().get(60)["receipt"] for _ in range(6)}) == 1
+    worker.says("synced")
+    eventually(lambda: client.inspect("beat").waiters)
+    assert repr(worker).count("charged") == 1 and repr(second) == ""
+    first.process.terminate()
+    second.says("Sending due task")
+
+
+@pytest.mark.parametrize(("name", "each_second"), [("apscheduler", [('second="0"', 'second="*"'), (" / 60", "")]), ("node-cron", [("'0 *", "'* *")])])
+def test_a_schedule(name, each_second, page, start):
+    def reports():
+        return [due for machine in machines for due in re.findall("report (.+)\n", machine.out)]
+
+    (command,) = page(name, *each_second)
+    machines = [start(*command) for _ in range(3)]
+    for machine in machines:
+        machine.says("started")
+    before = len(reports())
+    seen = eventually(lambda: len(now := reports()) > before + 3 and now)
+    assert len(seen) == len(set(seen))
+
+
+def test_bullmq(page, start, client, url):
+    (command,) = page("bullmq", ("QUORLOCK_URL)", "QUORLOCK_URL, { serverTimeout: 2000 })"))
+    add = f"""import {{ Queue }} from 'bullmq'
+        const queue = new Queue('accounts', {{ connection: {{ url: '{url}' }} }})
+        for (const account of 'aaab') await queue.add('settle', {{ account }})
+        await queue.close()"""
+    with client.lock("accounts/a"):
+        worker = start(*command, BROKER_URL=url)
+        start("node", "--input-type=module", "-e", add).ends()
+        worker.says("settled b")
+        assert "settled a" not in worker.out
+    worker.says("(settled a.*){3}")
+    worker.process.terminate()
+    worker.ends()
+
+
+def test_test_runners_find_nothing_open(page, start, tmp_path):
+    by_pytest, by_jest = page("test-runners")
+    (tmp_path / "conftest.py").write_text("import threading\ndef pytest_unconfigure(): print('threads:', threading.active_count())")
+    assert start(*by_pytest, PYTEST_DISABLE_PLUGIN_AUTOLOAD="1").ends().out.endswith("threads: 1\n")
+    (tmp_path / "package.json").write_text("{}")
+    (tmp_path / "faked.test.js").write_text("jest.useFakeTimers();\n" + (tmp_path / "orders.test.js").read_text())
+    said = repr(start(*by_jest).ends())
+    assert "2 passed" in said and "open handle" not in said, said

@@ -1,0 +1,9 @@
+#!/bin/bash
+# Unpacks servers of Debian into a folder, whose usr/bin and usr/sbin then have them. To install one would start it as a service.
+set -euo pipefail
+packages=(prometheus etcd-server etcd-client pgbouncer)
+mkdir -p "$1"
+cd "$1"
+download() { apt-get download -qq -o APT::Sandbox::User="$(id -un)" "${packages[@]}"; }
+download || { $([ "$(id -u)" = 0 ] || echo sudo) apt-get update -qq && download; }
+for package in *.deb; do dpkg -x "$package" . && rm "$package"; done
