@@ -14,7 +14,7 @@ use crate::process::runtime::{self, PerProcess};
 use crate::quorum::base::{Base, Lacking, Stage, closed};
 use crate::quorum::batch::Batches;
 use crate::quorum::reserved::Reservations;
-use crate::servers::address::Address;
+use crate::servers::address::{Address, Kind, Place};
 use crate::servers::answer::Failure;
 use crate::servers::cluster::Cluster;
 use crate::servers::dial::Route;
@@ -128,6 +128,7 @@ impl Client {
             return Err(Error::invalid("urls", "[]", "at least one server is needed"));
         }
         let addresses = Address::parse_all(&urls)?;
+        check_store(&addresses, &settings)?;
         for (i, a) in addresses.iter().enumerate() {
             if addresses[..i].iter().any(|b| b.place.same_server(&a.place)) {
                 return Err(Error::invalid("urls", &a.place, "is given twice; a quorum needs independent servers"));
@@ -265,6 +266,24 @@ impl Client {
         self.inner.addresses.len()
     }
 
+    /// Refuses `what` unless its locks are on Redis.
+    pub(crate) fn needs_redis(&self, what: &str) -> Result<()> {
+        match &self.inner.addresses[0].place {
+            store @ Place::Store(_) => Err(not_on(store, what, "Redis")),
+            _ => Ok(()),
+        }
+    }
+
+    /// Refuses `what` where only one can hold a name.
+    pub(crate) fn needs_sharing(&self, what: &str) -> Result<()> {
+        match &self.inner.addresses[0].place {
+            store @ Place::Store(url) if url.kind == Kind::MySql => {
+                Err(not_on(store, what, "Redis, PostgreSQL or etcd"))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Whether both are clones of one.
     pub(crate) fn is(&self, other: &Client) -> bool {
         Arc::ptr_eq(&self.inner, &other.inner)
@@ -299,6 +318,35 @@ impl Client {
     }
 }
 
+/// Refuses what does not go with a store.
+fn check_store(addresses: &[Address], settings: &ClientSettings) -> Result<()> {
+    let Some(store) = addresses.iter().find(|address| matches!(address.place, Place::Store(_))) else { return Ok(()) };
+    if addresses.len() > 1 {
+        return Err(Error::invalid(
+            "urls",
+            &store.place,
+            "only Redis servers make a quorum: the nodes of a store stand in one URL",
+        ));
+    }
+    if !store.tls() && (settings.ca_file.is_some() || settings.client_cert.is_some()) {
+        return Err(Error::invalid(
+            "url",
+            &store.place,
+            "has no TLS for the certificates that are given: write ?sslmode=require, or etcds://",
+        ));
+    }
+    let given = [
+        ("exact_keys", settings.exact_keys),
+        ("confirm_replicas", settings.confirm_replicas > 0),
+        ("restart_guard", settings.restart_guard == Some(true)),
+    ];
+    given.iter().find(|(_, given)| *given).map_or(Ok(()), |(option, _)| Err(not_on(&store.place, option, "Redis")))
+}
+
+fn not_on(store: &Place, what: &str, needs: &str) -> Error {
+    Error::new(ErrorKind::Invalid, format!("{what} needs {needs}: the locks of this client are on {store}"))
+}
+
 impl fmt::Debug for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Client").field("servers", &self.addresses()).field("closed", &self.closed()).finish()
@@ -313,6 +361,8 @@ impl ClientInner {
         let wakeups = Arc::new(Wakeups::new(&self.settings, &uuid));
         let runs = Runs::default();
         let links = self.addresses.iter().enumerate().map(|(i, address)| {
+            #[cfg(feature = "_stores")]
+            let channel = wakeups.channel.clone();
             let (wakeups, holders) = (wakeups.clone(), wakeups.clone());
             let on_change = Arc::new(move || holders.server_changed());
             let route = Route {
@@ -325,6 +375,10 @@ impl ClientInner {
                 tls: self.tls.clone().filter(|_| address.tls()),
             };
             let registration = registration.clone();
+            #[cfg(feature = "_stores")]
+            if let Place::Store(url) = &address.place {
+                return crate::stores::link(url.clone(), route, self.settings.clone(), registration, channel);
+            }
             if self.addresses.len() > 1 {
                 let guard = Guard::new(&self.settings, i, false, runs.clone(), on_change);
                 return Arc::new(Server::new(route, &self.settings, process, registration, guard)) as Arc<dyn Link>;

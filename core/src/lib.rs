@@ -33,6 +33,8 @@ mod process;
 mod quorum;
 mod servers;
 mod stats;
+#[cfg(feature = "_stores")]
+mod stores;
 mod uses;
 
 pub use atomic::Atomic;

@@ -64,6 +64,7 @@ impl fmt::Debug for Atomic {
 impl Atomic {
     /// This process's state of a client that has one server.
     fn base(&self) -> Result<Open> {
+        self.client.needs_redis("an atomic update")?;
         let servers = self.client.servers();
         if servers > 1 {
             let why = "an atomic update needs a client of one server: independent servers hold no value in common";

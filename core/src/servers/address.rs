@@ -3,6 +3,9 @@
 //! A URL holds a password, and one that cannot be read may hold it anywhere. So no message repeats any of it.
 
 mod dialects;
+mod store;
+
+pub(crate) use store::{Kind, StoreUrl};
 
 use crate::error::{Error, Result};
 use crate::options::MAX_NAME_BYTES;
@@ -39,6 +42,8 @@ pub(crate) enum Place {
     },
     /// The cluster that has these nodes.
     Nodes(Vec<Address>),
+    /// PostgreSQL, etcd or MySQL.
+    Store(StoreUrl),
 }
 
 impl Place {
@@ -64,7 +69,7 @@ impl Place {
         let (own, tls) = match self {
             Place::Tcp { host, tls, .. } => (host.as_str(), *tls),
             Place::Nodes(nodes) => return nodes[0].place.named(host, port),
-            Place::Unix(_) | Place::Memory(_) | Place::Primary { .. } => ("localhost", false),
+            Place::Unix(_) | Place::Memory(_) | Place::Primary { .. } | Place::Store(_) => ("localhost", false),
         };
         Place::Tcp { host: if host.is_empty() { own } else { host }.to_owned(), port, tls }
     }
@@ -84,6 +89,7 @@ impl fmt::Display for Place {
             Place::Memory(name) => write!(f, "memory://{name}"),
             Place::Unix(path) => write!(f, "{}", path.display()),
             Place::Primary { name, sentinels } => write!(f, "{name} ({})", shown(sentinels)),
+            Place::Store(store) => write!(f, "{}://{}", store.kind.scheme(), shown(&store.nodes)),
             Place::Nodes(nodes) => f.write_str(&shown(nodes)),
         }
     }
@@ -110,7 +116,9 @@ impl Address {
         match &self.place {
             Place::Tcp { tls, .. } => *tls,
             Place::Unix(_) | Place::Memory(_) => false,
-            Place::Primary { sentinels: servers, .. } | Place::Nodes(servers) => servers.iter().any(Address::tls),
+            Place::Primary { sentinels: servers, .. }
+            | Place::Nodes(servers)
+            | Place::Store(StoreUrl { nodes: servers, .. }) => servers.iter().any(Address::tls),
         }
     }
 
@@ -171,6 +179,9 @@ fn read(text: &str) -> Result<Address, Why> {
     }
     if several {
         return Err("holds several URLs: give a list of them".into());
+    }
+    if let Some(kind) = Kind::of(scheme) {
+        return store::read(kind, rest, scheme == "etcds");
     }
     match scheme {
         "redis" | "valkey" => tcp(rest, false, sentinels),

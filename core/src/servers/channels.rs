@@ -142,6 +142,27 @@ impl Channels {
         }
     }
 
+    /// For a store: waits until somebody listens who has no answer yet.
+    #[cfg(feature = "_stores")]
+    pub(crate) async fn wanted(&self) {
+        while self.plan().0.is_empty() {
+            self.changed.notified().await;
+        }
+    }
+
+    /// For a store: gives this answer to all, until nobody has listened for a while.
+    #[cfg(feature = "_stores")]
+    pub(crate) async fn answer(&self, state: Subscription) {
+        loop {
+            let (.., next) = self.plan();
+            self.lock().values().for_each(|channel| channel.state.set(state.clone()));
+            if self.lock().is_empty() {
+                return;
+            }
+            let _ = tokio::time::timeout_at(next, self.changed.notified()).await;
+        }
+    }
+
     /// What to subscribe to, what to leave, and when to look again: a channel that is left in the meantime lingers longer.
     fn plan(&self) -> (Vec<String>, Vec<String>, Instant) {
         let now = Instant::now();

@@ -19,7 +19,7 @@ pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// How long it outlives a client that dies.
 const TTL: Duration = Duration::from_secs(25 * 3600);
 /// How often it is written again.
-const RENEW_EVERY: Duration = Duration::from_secs(3600);
+pub(crate) const RENEW_EVERY: Duration = Duration::from_secs(3600);
 /// How soon after a server could not take it: loading, read-only, out of memory.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 
@@ -89,6 +89,13 @@ impl Registration {
             };
             sleep(rest).await;
         }
+    }
+
+    /// What writes it, until it has ended.
+    #[cfg(feature = "_stores")]
+    pub(crate) fn call(&self) -> Option<Call> {
+        let set = || Call::command("SET", &[&self.key], vec![]).with((&self.text, "PX", TTL.as_millis()));
+        (!self.ended.load(Ordering::Acquire)).then(set)
     }
 
     /// Writes it no more; gives what deletes it.

@@ -46,7 +46,7 @@ macro_rules! scripts {
         static ALL: &[&LazyLock<Script>] = &[$(&$name),*];
 
         /// The file of the script with this hash.
-        #[cfg(quorlock_sim)]
+        #[cfg(any(quorlock_sim, feature = "_stores"))]
         pub fn file_of(sha: &[u8]) -> Option<&'static str> {
             ALL.iter().position(|script| script.sha.as_bytes() == sha).map(|place| [$($file),*][place])
         }
@@ -222,6 +222,13 @@ impl Call {
 
     fn keys(&self) -> impl Iterator<Item = &str> {
         self.words().take(self.keys.end).skip(self.keys.start).flat_map(str::from_utf8)
+    }
+
+    /// What it is, by the file of its script or the name of its command; its keys; its arguments.
+    #[cfg(feature = "_stores")]
+    pub(crate) fn parts(&self) -> (&'static str, Vec<&str>, Vec<&[u8]>) {
+        let name = self.what.script().map_or_else(Some, |script| file_of(script.sha.as_bytes()));
+        (name.unwrap_or_default(), self.keys().collect(), self.words().skip(self.keys.end).collect())
     }
 
     /// The first of its keys.

@@ -13,7 +13,7 @@
 mod connection;
 mod delivery;
 
-pub(super) use delivery::MAX_SETTLING;
+pub(crate) use delivery::MAX_SETTLING;
 
 use crate::options::ClientSettings;
 use crate::process::clock::{Clock, Moment, SystemClock};

@@ -92,6 +92,7 @@ impl Client {
     /// Invalid: a wrong name; a `limit` over 2^32; a `burst` of 0 or over 2^32; a `per` below 1 ms or over a year; a burst that takes
     /// longer than a year to come back; a `batch` of 0 or over the burst.
     pub fn rate_limit(&self, name: impl Into<String>, rate: Rate) -> Result<RateLimit> {
+        self.needs_redis("a rate limit")?;
         let name = name.into();
         let key = keys::side(&name, self.settings(), "rate")?;
         check_tokens("limit", rate.limit)?;

@@ -24,6 +24,7 @@ impl Client {
     /// # Errors
     /// Invalid: a wrong name.
     pub fn rw_lock(&self, name: impl Into<String>) -> Result<RwLock> {
+        self.needs_sharing("a readers-writer lock")?;
         let lock = Lock::new(self.clone(), vec![name.into()], LockOptions::default()).in_mode(Mode::Read);
         lock.check()?;
         Ok(RwLock(lock))

@@ -37,6 +37,7 @@ impl Client {
     /// Invalid: a wrong name; no permits; or a client of several servers: three with two permits each would let three in.
     pub fn semaphore(&self, name: impl Into<String>, permits: u32) -> Result<Semaphore> {
         let name = name.into();
+        self.needs_sharing("a semaphore")?;
         if permits == 0 {
             return Err(Error::invalid("permits", permits, "must be at least 1"));
         }

@@ -160,6 +160,8 @@ pub(super) fn scheme(scheme: &str) -> &'static str {
         }
         "tcp" => "must begin with redis:// in place of tcp://",
         "tls" | "ssl" => "must begin with rediss:// in place of tls://",
-        _ => "must begin with redis://, rediss:// (TLS), valkey://, valkeys:// or unix://",
+        _ => {
+            "must begin with redis://, rediss:// (TLS), valkey://, valkeys:// or unix://; or with postgresql://, etcd:// or mysql://"
+        }
     }
 }

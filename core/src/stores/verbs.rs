@@ -1,0 +1,116 @@
+//! A script's call as verbs of a store, and their answers as its reply. The first line of each script names its keys and arguments.
+
+use crate::servers::answer::Failure;
+use crate::servers::script::Call;
+use crate::stores::store::{Answer, Place, Seen, Store, Taken, share};
+use redis::Value::{self, Array, BulkString, Int, Nil};
+use std::time::Duration;
+
+/// What the calls have in common that must not overtake each other: the token that they give a place or take it from, or else their key.
+pub(super) fn line(call: &Call) -> Vec<u8> {
+    let (name, keys, args) = call.parts();
+    let token = match name.trim_start_matches("shared/") {
+        "try.lua" | "extend.lua" | "claim.lua" | "raise.lua" | "release.lua" | "keep_result.lua" => args.first(),
+        "adopt.lua" => args.get(2),
+        _ => None,
+    };
+    token.copied().or(keys.first().map(|key| key.as_bytes())).unwrap_or_default().to_vec()
+}
+
+pub(super) async fn run(store: &impl Store, call: &Call) -> Answer<Value> {
+    let (name, keys, args) = call.parts();
+    let text = |at: usize| args.get(at).and_then(|arg| str::from_utf8(arg).ok()).unwrap_or_default();
+    let whole = |at| text(at).parse::<u64>().unwrap_or_default();
+    let ms = |at| Duration::from_millis(whole(at));
+    let key = keys.first().copied().unwrap_or_default();
+    let place = Place { key, token: text(0) };
+    Ok(match name.trim_start_matches("shared/") {
+        "try.lua" => {
+            let stay = (whole(4) == 1).then(|| whole(5));
+            match store.take(place, ms(1), args[3], stay).await? {
+                Taken::In { fence } => Array(vec![Int(1), number(fence)]),
+                Taken::Behind { ahead, ticket, ask_in } => {
+                    let rank = stay.map_or(Int(-1), |_| number(ahead));
+                    Array(vec![Int(0), number(ask_in.as_millis()), rank, number(ticket), number(ticket)])
+                }
+            }
+        }
+        "extend.lua" | "claim.lua" => number(store.extend(place, ms(1), 0).await?),
+        "raise.lua" => number(store.extend(place, Duration::ZERO, whole(1)).await?),
+        "check.lua" => number(store.look(key).await?.inside.iter().any(|inside| inside.token == place.token)),
+        "release.lua" => number(store.release(place, ms(3)).await?),
+        "adopt.lua" => number(store.adopt(place, text(2), ms(3)).await?),
+        "outdate.lua" => number(store.outdate(key).await?),
+        "break.lua" => store.evict(key, whole(0)).await.map(|()| Int(1))?,
+        "inspect.lua" if name == "inspect.lua" => holder(store.look(key).await?),
+        "inspect.lua" => holders(store.look(key).await?),
+        "waiters.lua" => {
+            let waiting = store.look(key.strip_suffix(":queue").unwrap_or(key)).await?.waiting;
+            let named = waiting.iter().take(whole(0) as usize + 1).map(|token| client(token));
+            Array([number(waiting.len())].into_iter().chain(named).collect())
+        }
+        "attempt.lua" => attempt(store, place, keys[1], text(1), whole(2), ms(3)).await?,
+        "keep_result.lua" => number(
+            store.keep(keys[1], args[2], ms(1), Some(place)).await?
+                && store.keep(keys[2], b"", Duration::ZERO, None).await?,
+        ),
+        "who.lua" | "GET" => store.read(key).await?.map_or(Nil, BulkString),
+        "SET" => number(store.keep(key, args[0], ms(2), None).await?),
+        "DEL" => number(store.keep(key, b"", Duration::ZERO, None).await?),
+        "KEYS" => Array(store.keys(key).await?.into_iter().map(|key| BulkString(key.into())).collect()),
+        _ => return Err(Failure { code: "ERR".into(), ..Failure::refused(format!("{name} needs Redis")) }),
+    })
+}
+
+/// Only who has the lock counts, so reading and writing need not be one step.
+async fn attempt(
+    store: &impl Store,
+    place: Place<'_>,
+    key: &str,
+    fence: &str,
+    most: u64,
+    keep: Duration,
+) -> Answer<Value> {
+    let before = String::from_utf8(store.read(key).await?.unwrap_or_default()).unwrap_or_default();
+    let (count, by) = before.split_once(' ').unwrap_or_default();
+    let count = count.parse::<u64>().unwrap_or_default().saturating_add((by != fence).into());
+    if count > most {
+        return Ok(Int(-1));
+    }
+    store.keep(key, format!("{count} {fence}").as_bytes(), keep, Some(place)).await.map(number)
+}
+
+fn holder(mut seen: Seen) -> Value {
+    let waiters = number(seen.waiting.len());
+    Array(match seen.inside.pop() {
+        // On one server any fingerprint will do.
+        Some(one) => vec![
+            number(one.left.as_millis()),
+            client(&one.token),
+            client(&one.token),
+            number(one.fence),
+            label(one.label),
+            waiters,
+        ],
+        None => vec![Int(-2), Nil, Nil, seen.fence.map_or(Nil, number), Nil, waiters],
+    })
+}
+
+fn holders(seen: Seen) -> Value {
+    let taken = number(seen.inside.iter().map(|one| share(&one.token).0).sum::<u64>());
+    let each =
+        seen.inside.into_iter().flat_map(|one| [client(&one.token), number(one.left.as_millis()), label(one.label)]);
+    Array([taken].into_iter().chain(each).collect())
+}
+
+fn number(number: impl TryInto<i64>) -> Value {
+    Int(number.try_into().unwrap_or(i64::MAX))
+}
+
+fn client(token: &str) -> Value {
+    BulkString(token.bytes().take(32).collect())
+}
+
+fn label(label: Vec<u8>) -> Value {
+    if label.is_empty() { Nil } else { BulkString(label) }
+}
