@@ -199,7 +199,7 @@ check: ## a quick look at a change: lint of the core, its unit tests, and the sc
 	$(PYTHON) tests/wings.py
 	cargo clippy --quiet --profile ci -p quorlock --all-targets --no-default-features --features tls-ring -- -D warnings
 	cargo test --quiet --profile ci -p quorlock --lib --no-default-features --features tls-ring
-	cargo test --quiet --profile ci -p quorlock-tests conformance::
+	cargo test --quiet --profile ci -p quorlock-tests conformance:: -- --skip stored_in
 
 # --- its parts ------------------------------------------------------------------------------------------------------
 
@@ -240,14 +240,14 @@ RUST_TESTS := cargo test --profile ci -p quorlock -p quorlock-tests -p quorlock-
 
 # Of what `make test-servers` runs, a few seconds for each version.
 .PHONY: test-rust
-test-rust: servers ## core, conformance, field cases in Rust, and the model
+test-rust: servers $(TARGET)/programs/.made ## core, conformance, field cases in Rust, and the model
 	$(RUST_TESTS) -- --test-threads=$$(($(TESTS_A_CORE) * $$(nproc)))
 	tests/on_servers.sh $(RUST_TESTS) --test servers -- conformance::atomic_ mutual_exclusion_one_server password wait_in_order \
 	  compares atomic::compare the_rights what_services_forbid o29 two_engines
 
 .PHONY: test-servers
 test-servers: servers ## the scenarios, and whatever depends on a server's words and commands, on every version of Redis and Valkey
-	tests/on_servers.sh $(RUST_TESTS) --test servers -- conformance:: cases_entry:: cases_rights:: inspect:: restarts:: sentinel:: cluster:: replicas:: compares atomic::compare
+	tests/on_servers.sh $(RUST_TESTS) --test servers -- conformance:: cases_entry:: cases_rights:: inspect:: restarts:: sentinel:: cluster:: replicas:: compares atomic::compare --skip stored_in
 
 FIRST ?= 0
 SEEDS ?= 400
@@ -285,7 +285,14 @@ $(TARGET)/outside/.$(PROFILE): $(DIST)/.npm tests/outside/package-lock.json
 test-outside: $(TARGET)/test-python/.$(PROFILE) $(TARGET)/outside/.$(PROFILE) testbed ## the command line, redis-py's own tests, Prometheus, frameworks
 	cargo build --quiet --profile ci -p quorlock-cli
 	$(TARGET)/test-python/bin/ruff check --quiet
-	env --default-signal $(TARGET)/test-python/bin/python -m pytest -q -n 3 tests/outside
+	env --default-signal $(TARGET)/test-python/bin/python -m pytest -q -n 3 --dist loadgroup tests/outside
+	$(ON_STORES) 2
+	$(PYTHON) tests/store_mutants.py --check
+
+.PHONY: store-mutants
+store-mutants: setup testbed ## faults that are put into the stores: a test on a real server must find each
+	$(MAKE) PROFILE=ci $(TARGET)/test-python/.ci
+	$(TARGET)/test-python/bin/python tests/store_mutants.py
 
 .PHONY: test-packages
 test-packages: wheel sources ## what the packages say of themselves, and what is in them
@@ -297,7 +304,7 @@ test-node: npm testbed bindings-node/node_modules/.made ## node:test and the typ
 	cd bindings-node && npm test
 
 .PHONY: test-c
-test-c: ## C programs through pkg-config, the header, symbols, valgrind
+test-c: $(TARGET)/programs/.made ## C programs through pkg-config, the header, symbols, valgrind
 	cargo test --profile ci -p quorlock-c
 	bindings-c/test.sh
 
@@ -347,3 +354,10 @@ testbed: $(TARGET)/programs/.made
 bench: setup ## peers against us: make bench TESTS=M1,M3 PEERS=quorlock-rust,redlock5 ROUNDS=5
 	BENCH_CACHE=$(TARGET)/bench-cache BENCH_OUT=$(TARGET)/bench PROFILE=$(PROFILE) bench/run.sh \
 	  $(if $(TESTS),--tests $(TESTS)) $(if $(PEERS),--peers $(PEERS)) $(if $(ROUNDS),--rounds $(ROUNDS))
+	$(if $(PEERS),,$(if $(if $(TESTS),$(findstring M1,$(TESTS))$(findstring M2,$(TESTS)),all),$(MAKE) bench-stores))
+
+ON_STORES = PYTHONPATH=tests:bindings-python/tests $(TARGET)/test-python/bin/python -B bench/on_stores.py
+
+.PHONY: bench-stores
+bench-stores: setup $(TARGET)/test-python/.$(PROFILE) testbed ## M1 and M2 on PostgreSQL, etcd and MariaDB, beside their own locks
+	$(ON_STORES)

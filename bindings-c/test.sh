@@ -154,6 +154,13 @@ conformance() {
     not_there=$(cut -d' ' -f1 tests/conformance/not_on_a_cluster.txt)
     # shellcheck disable=SC2046
     program conformance cluster $(grep -lx 'servers 1' tests/conformance/*.scenario | grep -vF "$not_there")
+    running=
+    for store in postgresql etcd mysql; do
+        # shellcheck disable=SC2046
+        timeout 400 "$work/conformance" $store $(sed -n "1d; /$store/s|^\([a-z_]*\).*|tests/conformance/\1.scenario|p" tests/conformance/on_stores.txt) &
+        running="$running $!"
+    done
+    for one in $running; do wait "$one"; done
 }
 
 # The static library, beside another one that has Rust's standard library in it, whichever comes first.

@@ -106,9 +106,12 @@ def program(language: str, name: str) -> list[str]:
 class Bed:
     """Servers of one test."""
 
+    def __init__(self, *arguments: str) -> None:
+        self._command = [TESTBED, *arguments]
+
     def __enter__(self) -> "Bed":
         pipe = subprocess.PIPE
-        self._process = subprocess.Popen([TESTBED], stdin=pipe, stdout=pipe, text=True, bufsize=1)
+        self._process = subprocess.Popen(self._command, stdin=pipe, stdout=pipe, text=True, bufsize=1)
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -763,6 +766,17 @@ def readme(language: str) -> None:
                 assert state == "paid" and fence > 0, (block, state, fence)
 
 
+def first_lines_on_stores(_: str) -> None:
+    """The first lock of the README, with the URL of each store."""
+    for store in ("postgresql", "etcd", "mysql"):
+        with Bed(store) as bed, tempfile.TemporaryDirectory() as folder:
+            for language, mark in (("python", "python"), ("node", "js"), ("c", "c")):
+                block = blocks(mark)[0].replace("redis://localhost", bed.servers(1))
+                with Process(readme_program(language, -1, block, folder), "") as process:
+                    process.until("nobody else is in here")
+                    assert process.end()[0] == 0
+
+
 def readme_program(language: str, number: int, block: str, folder: str) -> list[str]:
     match language:
         case "python":
@@ -891,7 +905,7 @@ def main(words: list[str]) -> int:
     }
     tests: list[tuple[str, Callable[[str], None], str]]
     tests = [(f"{test.__name__} {language}", test, language) for test, them in programs.items() for language in them]
-    tests += [(test.__name__, test, "") for test in (documents, readme_rights, links, picture)]
+    tests += [(test.__name__, test, "") for test in (documents, first_lines_on_stores, readme_rights, links, picture)]
     tests = [test for test in tests if not words or any(word in test[0] for word in words)]
     prepare()
 

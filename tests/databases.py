@@ -30,7 +30,7 @@ PASSWORD = secrets.token_hex(8)
 READY_WITHIN = 120
 """Seconds. It takes two or three; a loaded machine may need more."""
 ATTEMPTS = 5
-"""A port that was free may be taken before the database has it."""
+"""What a database that was killed has left may be in its way for a moment."""
 PLACES = [*sorted(glob.glob("/usr/lib/postgresql/*/bin"), reverse=True), os.environ.get("PATH", ""), "/usr/sbin"]
 
 
@@ -51,11 +51,17 @@ def unprivileged() -> list[str]:
     return [*command, "--"]
 
 
+_reserved: list[socket.socket] = []
+
+
 def free_port() -> int:
-    with socket.socket() as listener:
-        listener.bind((HOST, 0))
-        port: int = listener.getsockname()[1]
-        return port
+    """It stays ours: a socket that is bound, and does not listen, lets only a server have it that asks for this very port."""
+    holder = socket.socket()
+    holder.bind((HOST, 0))
+    holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    _reserved.append(holder)
+    port: int = holder.getsockname()[1]
+    return port
 
 
 class Database:
@@ -63,7 +69,8 @@ class Database:
 
     def __init__(self, scheme: str, database: str, folder: Path) -> None:
         self.scheme, self.database, self.folder = scheme, database, folder
-        self.port = 0
+        self.port = free_port()
+        self.options: list[str] = []
         self.process: subprocess.Popen[bytes] | None = None
 
     def where(self) -> dict[str, object]:
@@ -91,10 +98,9 @@ class Database:
     def start(self) -> None:
         """Returns when it answers."""
         for _ in range(ATTEMPTS):
-            self.port = free_port()
             with open(self.folder / "log", "wb") as log:
                 self.process = subprocess.Popen(
-                    [*unprivileged(), *self.serve()], cwd=self.folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+                    [*unprivileged(), *self.serve(), *self.options], cwd=self.folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log
                 )
             if self.answers():
                 return
@@ -158,7 +164,7 @@ class MariaDB(Database):
         (self.folder / "init.sql").write_text(
             f"CREATE DATABASE IF NOT EXISTS {self.database};\n"
             f"CREATE OR REPLACE USER '{USER}'@'%' IDENTIFIED BY '{PASSWORD}';\n"
-            f"GRANT ALL ON *.* TO '{USER}'@'%';\n"
+            f"GRANT ALL ON *.* TO '{USER}'@'%' WITH GRANT OPTION;\n"
         )
         options = ["--skip-test-db", "--auth-root-authentication-method=normal", "--innodb-flush-method=nosync"]
         return [program("mariadb-install-db"), "--no-defaults", f"--datadir={self.folder}/data", *options]

@@ -24,7 +24,7 @@ if [ ! -d target/behind ]; then
     mkdir target/behind && cp -a target/ci target/behind || exit
 fi
 # shellcheck disable=SC2086
-CARGO_TARGET_DIR=$PWD/target/behind niceness=19 limit=2400 lane ${BEHIND:-} &
+CARGO_TARGET_DIR=$PWD/target/behind niceness=19 limit=3000 lane ${BEHIND:-} &
 lanes=($!)
 for parts in "$@"; do
     # shellcheck disable=SC2086

@@ -24,6 +24,8 @@ need php-cli php --version
 need libsqlite3-dev pkg-config --exists sqlite3
 need libuv1-dev pkg-config --exists libuv
 need postgresql sh -c 'ls /usr/lib/postgresql/*/bin/initdb || command -v initdb'
+need libc-ares2 sh -c '/sbin/ldconfig -p | grep libcares' # these two for PgBouncer
+need libevent-2.1-7 sh -c '/sbin/ldconfig -p | grep libevent-2.1'
 need mariadb-server-core sh -c 'PATH=$PATH:/usr/sbin command -v mariadbd' # not mariadb-server: that runs one
 need mariadb-client-core mariadb --version
 

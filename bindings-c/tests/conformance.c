@@ -564,10 +564,10 @@ static void clean_up(void) {
 
 int main(int argc, char **argv) {
     int failed = 0;
-    bool on_a_cluster = argc > 1 && strcmp(argv[1], "cluster") == 0;
-    int first = on_a_cluster ? 2 : 1;
+    const char *where = argc > 1 && !strchr(argv[1], '/') ? argv[1] : NULL; /* "cluster", or a store */
+    int first = where ? 2 : 1;
     setvbuf(stdout, NULL, _IOLBF, 0);
-    bed_start(on_a_cluster ? "cluster" : NULL);
+    bed_start(where);
     for (int i = first; i < argc; i++) {
         double begin = now_ms();
         bool passed = run_file(argv[i]);

@@ -313,6 +313,19 @@ function runOnACluster() {
   for (const file of onACluster) test(`${file} on a cluster`, (t) => run(t, file, new Testbed('cluster')))
 }
 
+function runOnStores() {
+  const on = (store) => async (t) => {
+    const bed = new Testbed(store)
+    t.after(() => bed.end())
+    const lent = { answer: (line) => bed.answer(line), ask: (line) => bed.ask(line), end() {} }
+    for (const line of linesOf('on_stores.txt').slice(1).filter((line) => line.includes(store))) {
+      const file = `${line.split(' ')[0]}.scenario`
+      await t.test(file, (t) => run(t, file, lent))
+    }
+  }
+  test('on stores', { concurrency: true }, (t) => Promise.all(['postgresql', 'etcd', 'mysql'].map((store) => t.test(store, on(store)))))
+}
+
 async function run(t, file, bed) {
   const scenario = new Scenario(bed)
   t.after(() => scenario.end())
@@ -326,4 +339,4 @@ async function run(t, file, bed) {
   }
 }
 
-module.exports = { runAll, runOnACluster }
+module.exports = { runAll, runOnACluster, runOnStores }

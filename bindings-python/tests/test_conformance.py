@@ -356,6 +356,31 @@ def test_conformance_on_a_cluster(scenario_on_a_cluster: Scenario, file: Path) -
     run(scenario_on_a_cluster, file)
 
 
+@pytest.fixture(scope="module")
+def stores() -> Iterator[dict[str, Bed]]:
+    beds: dict[str, Bed] = {}
+    yield beds
+    for bed in beds.values():
+        bed.close()
+
+
+ON_STORES = [
+    pytest.param(kind, line.split()[0], marks=pytest.mark.xdist_group(kind))
+    for kind in ("postgresql", "etcd", "mysql")
+    for line in (FOLDER / "on_stores.txt").read_text().splitlines()[1:]
+    if kind in line
+]
+
+
+@pytest.mark.parametrize(("kind", "name"), ON_STORES)
+def test_conformance_on_a_store(stores: dict[str, Bed], kind: str, name: str, request: pytest.FixtureRequest) -> None:
+    if kind not in stores:
+        stores[kind] = Bed(kind)
+    scenario = Scenario(stores[kind], quorlock.Client, lambda value: value)
+    request.addfinalizer(scenario.close)
+    run(scenario, FOLDER / f"{name}.scenario")
+
+
 def run(scenario: Scenario, file: Path) -> None:
     for number, text in enumerate(file.read_text(encoding="utf-8").splitlines(), 1):
         if text.strip() and not text.startswith("#"):

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TextIO
 
+import stores
 from judge import Event, Failure
 
 HERE = Path(__file__).resolve().parent
@@ -106,6 +107,36 @@ class Servers:
 
     def close(self) -> None:
         self._bed.communicate(timeout=PATIENCE)
+
+
+class Stored(Servers):
+    """The lock is in PostgreSQL, in an etcd of three, or in MariaDB."""
+
+    def __init__(self, kind: str) -> None:
+        super().__init__(0)
+        self.kind = kind
+        self.keeper = stores.Etcd(members=3) if kind == "etcd" else stores.KINDS[kind]()
+        self.lock = [self.keeper.url]
+
+    def crash(self) -> None:
+        """Of etcd the leader, which stays away until the next time."""
+        if self.kind == "etcd":
+            self.keeper.start()
+            self.keeper.kill(self.keeper.leader())
+        else:
+            self.keeper.kill()
+            self.keeper.start()
+
+    def left(self, key: str) -> list[str]:
+        """The key, if somebody still holds it when all have ended, and etcd has let their leases run out."""
+        deadline = time.monotonic() + PATIENCE
+        while self.keeper.left(key) and time.monotonic() < deadline:
+            time.sleep(0.2)
+        return [key for _ in self.keeper.left(key)]
+
+    def close(self) -> None:
+        self.keeper.close()
+        super().close()
 
 
 class Cluster(Servers):

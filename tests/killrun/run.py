@@ -3,6 +3,7 @@
     run.py FOLDER [--seconds 60] [--seed N]      FOLDER is where run.sh has installed the packages and built the workers
     run.py FOLDER --servers 3 [...]              on a quorum, whose servers are stopped, too, one at a time
     run.py FOLDER --cluster [...]                on a cluster, whose slots move and whose primaries are replaced
+    run.py FOLDER --store etcd [...]             on postgresql, etcd or mysql, which crashes, too
     run.py FOLDER --sabotage                     a short one with a saboteur: the checks must see each thing it does
 
 Its records are kept in FOLDER/record: what workers told, the lock's servers by MONITOR, the store's journal.
@@ -20,7 +21,7 @@ from pathlib import Path
 
 import judge
 from judge import Event, Failure
-from processes import HERE, PATIENCE, ROOT, Clock, Cluster, Servers, Worker, port_of
+from processes import HERE, PATIENCE, ROOT, Clock, Cluster, Servers, Stored, Worker, port_of
 
 NAME = "kill"
 KEY = f"lock:{{{NAME}}}"
@@ -33,7 +34,7 @@ take longer than the usual 50 ms to answer."""
 LONGEST_FREE = 1.5
 LONGEST_PAUSE = 15.0
 """Between two grants on a cluster: a primary that dies is replaced within some seconds, and then its holders come first."""
-EVERY = {"kill": 0.9, "stop": 1.6, "cut": 1.6, "freeze": 4.0, "move": 3.0, "fail over": 8.0, "crash": 15.0}
+EVERY = {"kill": 0.9, "stop": 1.6, "cut": 1.6, "freeze": 4.0, "move": 3.0, "fail over": 8.0, "crash": 15.0, "store crash": 10.0, "cut all": 8.0}
 """Mean time between faults, in seconds. Only servers of a quorum freeze, and only those of a cluster are replaced."""
 GRANTS, GRANTS_OF_EACH, KILLS = 300, 20, 50
 """At least, in 60 s."""
@@ -67,7 +68,7 @@ class Run:
         name = f"{language}-{len(self.all)}"
         numbers = [self._random.randrange(1, 2**31 - 1), int(TTL * 1000), int(SERVER_TIMEOUT * 1000)]
         port = port_of(self.servers.store)
-        arguments = map(str, [",".join(self.servers.lock), port, NAME, name, *numbers])
+        arguments = map(str, [" ".join(self.servers.lock), port, NAME, name, *numbers])
         worker = Worker(name, [*self._programs[language], *arguments], self._stderr)
         self.all.append(worker)
         self.workers.append(worker)
@@ -80,6 +81,14 @@ class Run:
             if time.monotonic() > deadline:
                 raise Failure(f"{[w.name for w in self.workers if not w.told]} did not start")
             time.sleep(0.01)
+
+    def until_each_language_is_served(self) -> None:
+        """From now on, five times: after the faults all goes on."""
+        before, deadline = self.grants(), time.monotonic() + 2 * PATIENCE
+        while any(self.grants()[language] < before[language] + 5 for language in LANGUAGES):
+            if time.monotonic() > deadline:
+                raise Failure("the lock is not handed on after the faults")
+            time.sleep(0.2)
 
     def check_alive(self) -> None:
         for worker in self.workers:
@@ -126,11 +135,15 @@ class Run:
         faults = {"kill": self._kill, "stop": stop, "cut": cut}
         if isinstance(self.servers, Cluster):
             faults |= self._of_cluster(self.servers)
+        elif isinstance(self.servers, Stored):
+            faults = {"kill": self._kill, "stop": stop, **self._of_store(self.servers)}
         elif self.servers.count > 1:
             faults["freeze"] = freeze
+        # There each waiter that dies holds up the queue for 5 s: hardly anybody would get the lock.
+        rarer = {"kill": 4, "stop": 4} if getattr(self.servers, "kind", "") == "etcd" else {}
         for name, action in faults.items():
             when = 0.0
-            while (when := when + EVERY[name] * self._random.uniform(0.5, 1.5)) < seconds:
+            while (when := when + EVERY[name] * rarer.get(name, 1) * self._random.uniform(0.5, 1.5)) < seconds:
                 at(begin + when, action)
         at(begin + seconds, lambda: None)
         while todo:
@@ -138,6 +151,17 @@ class Run:
             time.sleep(max(when - time.monotonic(), 0))
             action()
             self.check_alive()
+
+    def _of_store(self, store: Stored) -> dict[str, Callable[[], None]]:
+        def crash() -> None:
+            store.crash()
+            self.faults["crashes of the store"] += 1
+
+        def cut() -> None:
+            store.keeper.cut()
+            self.cuts += 1
+
+        return {"store crash": crash} if store.kind == "etcd" else {"store crash": crash, "cut all": cut}
 
     def _of_cluster(self, cluster: Cluster) -> dict[str, Callable[[], None]]:
         """One after the other: a replica takes a place only as long as most primaries are well."""
@@ -202,6 +226,8 @@ class Run:
             self.servers.revive()
         self.over = time.time()
         self.left = [key for server in range(self.servers.count) for key in self._left(server)]
+        if isinstance(self.servers, Stored):
+            self.left = self.servers.left(KEY)
         self.servers.complete_records()
         self.journal = self.servers.journal()
         self.servers.close()
@@ -258,9 +284,10 @@ class Run:
                 "no lost update": f"{len(at_once)} times, first {at_once[0]}" if at_once else "",
                 "nothing left": f"keys left: {', '.join(self.left)}" if self.left else "",
             }
-        longest = self.longest_free()
+        stored = isinstance(self.servers, Stored)
+        longest, most = (self.longest_pause(), 2 * LONGEST_PAUSE) if stored else (self.longest_free(), LONGEST_FREE)
         return {
-            "free": f"the lock was free for {longest:.2f} s while somebody waited" if longest > LONGEST_FREE else "",
+            "free": f"the lock was free for {longest:.2f} s while somebody waited" if longest > most else "",
             "one at a time": f"{len(at_once)} times two bodies behind the fence, first {at_once[0]}" if at_once else "",
             "fences rise": f"{held} times the store refused a body whose lease was held" if held else "",
             "nothing left": f"keys left: {', '.join(self.left)}" if self.left else "",
@@ -270,6 +297,8 @@ class Run:
 def kill_run(folder: Path, servers: Servers, seconds: float, seed: int) -> None:
     cluster = isinstance(servers, Cluster)
     place = "a cluster" if cluster else "one server" if servers.count == 1 else f"{servers.count} servers"
+    if stored := isinstance(servers, Stored):
+        place = servers.kind
     print(f"killrun: {EACH} workers in each of {', '.join(LANGUAGES)}, {place}, {seconds:g} s, seed {seed}", flush=True)
     run = Run(folder, servers, seed)
     try:
@@ -278,6 +307,8 @@ def kill_run(folder: Path, servers: Servers, seconds: float, seed: int) -> None:
         run.until_all_work()
         run.inject(seconds)
         run.until_all_work()
+        if stored:
+            run.until_each_language_is_served()
         run.end(list(run.workers))
         time.sleep(2 * TTL)  # so much later nothing may be left
     finally:
@@ -285,10 +316,10 @@ def kill_run(folder: Path, servers: Servers, seconds: float, seed: int) -> None:
 
     grants, kills = run.grants(), run.count("killed")
     total = sum(grants.values())
-    longest = f"longest without a grant {run.longest_pause():.2f} s" if cluster else f"longest free {run.longest_free():.2f} s"
+    longest = f"longest without a grant {run.longest_pause():.2f} s" if cluster or stored else f"longest free {run.longest_free():.2f} s"
     languages = ", ".join(f"{language} {grants[language]}" for language in LANGUAGES)
-    # On a cluster there is no lock for some seconds, again and again.
-    part = seconds / 60 / (4 if cluster else 1)
+    # On a cluster or a store there is no lock for some seconds, again and again.
+    part = seconds / 60 / (4 if cluster else 8 if stored else 1)
     few = [language for language in LANGUAGES if grants[language] < GRANTS_OF_EACH * part]
     problems = {
         "enough grants": f"only {total} grants ({languages})" if few or total < GRANTS * part else "",
@@ -337,12 +368,13 @@ def main() -> None:
     parser.add_argument("folder", type=Path)
     parser.add_argument("--servers", type=int, default=1)
     parser.add_argument("--cluster", action="store_true")
+    parser.add_argument("--store", choices=["postgresql", "etcd", "mysql"])
     parser.add_argument("--seconds", type=float, default=60)
     parser.add_argument("--seed", type=int, default=random.randrange(2**31))
     parser.add_argument("--sabotage", action="store_true")
     args = parser.parse_args()
     try:
-        servers = Cluster() if args.cluster else Servers(args.servers)
+        servers = Cluster() if args.cluster else Stored(args.store) if args.store else Servers(args.servers)
         if args.sabotage:
             sabotage(args.folder, servers, args.seed)
         else:

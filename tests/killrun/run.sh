@@ -7,6 +7,7 @@ root=$(cd "$here/../.." && pwd)
 python=${PYTHON:-python3}
 out=$root/target/killrun
 
+export PYTHONPATH=$root/tests
 cp "$here/worker.mjs" "$out/node"
 export PKG_CONFIG_PATH=$out/prefix/lib/pkgconfig
 # shellcheck disable=SC2046
@@ -19,4 +20,5 @@ fi
 "$python" -B "$here/run.py" "$out" --sabotage
 "$python" -B "$here/run.py" "$out"
 "$python" -B "$here/run.py" "$out" --servers 3 --seconds 30
+for store in postgresql etcd mysql; do "$python" -B "$here/run.py" "$out" --store $store --seconds 20; done
 exec "$python" -B "$here/run.py" "$out" --cluster --seconds 30

@@ -121,7 +121,7 @@ int main(int argc, char **argv) {
     if (argc != 8) return 2;
     const char *urls[8];
     size_t n = 0;
-    for (char *url = strtok(argv[1], ","); url && n < 8; url = strtok(NULL, ",")) urls[n++] = url;
+    for (char *url = strtok(argv[1], " "); url && n < 8; url = strtok(NULL, " ")) urls[n++] = url;
     const char *name = argv[3], *me = argv[4];
     dice = strtoull(argv[5], NULL, 10);
     quorlock_client_options options = QUORLOCK_CLIENT_OPTIONS_INIT;

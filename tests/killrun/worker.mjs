@@ -49,7 +49,7 @@ async function acquire(client) {
   }
 }
 
-const client = new Client(urls.split(','), { ttl: Number(ttl), serverTimeout: Number(serverTimeout) })
+const client = new Client(urls.split(' '), { ttl: Number(ttl), serverTimeout: Number(serverTimeout) })
 let bodies = 0
 while (!stop.signal.aborted) {
   const lease = await acquire(client)

@@ -11,7 +11,8 @@ from urllib.request import ProxyHandler, build_opener
 import celery
 import pytest
 from bed import ROOT
-from programs import eventually, free_port
+from databases import free_port
+from programs import eventually
 
 
 @pytest.fixture

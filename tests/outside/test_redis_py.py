@@ -9,7 +9,8 @@ from urllib.parse import urlsplit
 
 import pytest
 import redis
-from programs import eventually, free_port
+from databases import free_port
+from programs import eventually
 from quorlock.compat.redis_lock import AsyncLock, Lock
 
 COUNT_SLEEPS = {"test_blocking_timeout", "test_context_manager_blocking_timeout"}

@@ -19,7 +19,8 @@ from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
 from panels import draw
-from programs import eventually, free_port
+from databases import free_port
+from programs import eventually
 from quorlock import telemetry
 
 PANELS = json.loads((ROOT / "docs/dashboard.json").read_text())["panels"]

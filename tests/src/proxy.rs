@@ -48,7 +48,8 @@ struct Link {
 }
 
 impl Proxy {
-    pub(crate) fn start(server: SocketAddr, without: &[&str]) -> Proxy {
+    /// Before any server of the test. It answers itself that these commands of Redis are unknown.
+    pub fn start(server: SocketAddr, without: &[&str]) -> Proxy {
         let shared = Shared {
             server: Mutex::new(server),
             without: without.iter().map(|name| name.to_ascii_uppercase()).collect(),

@@ -95,6 +95,7 @@ scenarios! {
     fenced_values
     inspect
     inspect_on_a_quorum
+    inspect_what_is_not_ours
     label
     late_release_is_lost
     late_write_is_undone
@@ -201,12 +202,43 @@ fn run_on_a_cluster(name: &str) {
     }
 }
 
-/// `testbed`: its arguments.
+fn run_on_a_store(store: &str) {
+    let lines = include_str!("../conformance/on_stores.txt").lines().skip(1).filter(|line| line.contains(store));
+    run_all(lines.filter_map(|line| line.split(' ').next()), &[store]);
+}
+
+#[test]
+fn stored_in_postgresql() {
+    run_on_a_store("postgresql");
+}
+
+#[test]
+fn stored_in_etcd() {
+    run_on_a_store("etcd");
+}
+
+#[test]
+fn stored_in_mysql() {
+    run_on_a_store("mysql");
+}
+
 fn run(name: &str, testbed: &[&str]) {
+    run_all([name], testbed);
+}
+
+/// `testbed`: its arguments.
+fn run_all<'a>(names: impl IntoIterator<Item = &'a str>, testbed: &[&str]) {
+    let bed = Arc::new(Mutex::new(Dialogue::start(env!("CARGO_BIN_EXE_quorlock-testbed"), testbed)));
+    names.into_iter().for_each(|name| run_in(name, bed.clone()));
+    let bed = Arc::into_inner(bed).expect("no step is under way");
+    assert!(bed.into_inner().unwrap().finish(), "the testbed ends well");
+}
+
+fn run_in(name: &str, bed: Arc<Mutex<Dialogue>>) {
     let file = format!("{FOLDER}/{name}.scenario");
     let text = std::fs::read_to_string(&file).expect("read the scenario");
     let mut scenario = Scenario {
-        bed: Arc::new(Mutex::new(Dialogue::start(env!("CARGO_BIN_EXE_quorlock-testbed"), testbed))),
+        bed,
         urls: Vec::new(),
         proxies: Vec::new(),
         clients: HashMap::new(),
@@ -227,8 +259,6 @@ fn run(name: &str, testbed: &[&str]) {
     for client in scenario.clients.values() {
         runtime.block_on(client.close(Duration::ZERO)).expect("close");
     }
-    let bed = Arc::into_inner(scenario.bed).expect("no step is under way");
-    assert!(bed.into_inner().unwrap().finish(), "{file}: the testbed ends well");
 }
 
 impl Scenario {

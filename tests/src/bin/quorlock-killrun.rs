@@ -22,7 +22,7 @@ async fn main() {
     };
     let address = format!("127.0.0.1:{port}").parse().expect("a port");
     let mut worker = Worker {
-        client: Client::with_options(urls.split(',').collect::<Vec<_>>(), options).expect("make the client"),
+        client: Client::with_options(urls.split(' ').collect::<Vec<_>>(), options).expect("make the client"),
         name,
         store: Connection::open(address, None, None).expect("reach the store"),
         dice: number(seed),

@@ -1,11 +1,13 @@
 //! Servers, proxies and a look at clients for tests in other languages: see tests/README.md. With the argument `cluster` a cluster
-//! stands for one server that is alone.
+//! stands for one server that is alone; with the name of a store, that does.
 
 use quorlock_tests::{Cluster, Monitor, Proxy, Seen, Sentinels, Server, Source, words};
 use serde_json::Value;
 use std::collections::HashMap;
 use std::io::{BufRead, Write};
+use std::os::unix::process::CommandExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::process::Command;
 use std::time::Duration;
 
 type Answer = Result<String, String>;
@@ -28,6 +30,11 @@ struct Testbed {
 fn main() {
     rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))
         .expect("set the signal for the parent's death");
+    if let Some(store) = std::env::args().nth(1).filter(|arg| arg != "cluster") {
+        let error =
+            Command::new("python3").args(["-B", concat!(env!("CARGO_MANIFEST_DIR"), "/stores.py"), &store]).exec();
+        panic!("python3: {error}");
+    }
     // The library panics where a test would fail; here the text of the panic is the answer.
     std::panic::set_hook(Box::new(|_| ()));
     let mut testbed =
@@ -148,7 +155,10 @@ impl Testbed {
                 Ok(commands.collect::<Value>().to_string())
             }
             ["proxy", i] => {
-                let proxy = self.server(i)?.proxy();
+                let proxy = match i.parse() {
+                    Ok(address) => Proxy::start(address, &[]),
+                    Err(_) => self.server(i)?.proxy(),
+                };
                 let url = proxy.url();
                 self.proxies.push(proxy);
                 Ok(url)

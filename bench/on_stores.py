@@ -1,0 +1,115 @@
+"""M1 and M2 on each store, beside that store's own lock, from Python. The stores wait for their disk, as they do in production.
+
+on_stores.py [PAIRS]
+"""
+
+import contextlib
+import http.client
+import json
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from itertools import pairwise
+from statistics import median
+
+import psycopg
+import pymysql
+import quorlock
+from bed import Bed
+from stores import Etcd, MySQL, PostgreSQL
+
+PAIRS = int(sys.argv[1]) if sys.argv[1:] else 200
+ROUNDS, WAITERS, HOLD = 5, 8, 0.01
+
+
+def ours(url):
+    client = quorlock.Client(url, server_timeout=10)
+    return lambda: client.acquire("job").release
+
+
+def of_a_session(connection, lock, unlock):
+    cursor = connection.cursor()
+
+    def acquire():
+        cursor.execute(lock)
+        return lambda: cursor.execute(unlock)
+
+    return acquire
+
+
+def advisory(store):
+    return of_a_session(psycopg.connect(store.url, autocommit=True), "SELECT pg_advisory_lock(1)", "SELECT pg_advisory_unlock(1)")
+
+
+def get_lock(store):
+    where = {name: value for name, value in store.server.where().items() if name != "url"}
+    return of_a_session(pymysql.connect(**where), "SELECT GET_LOCK('job', 60)", "SELECT RELEASE_LOCK('job')")
+
+
+def mutex(store):
+    """concurrency.Mutex, by the server's lock service. `etcdctl lock` runs the same, but starts a process each time."""
+    connection = http.client.HTTPConnection(store.hosts[0])
+
+    def post(path, **body):
+        connection.request("POST", f"/v3/{path}", json.dumps(body))
+        return json.load(connection.getresponse())
+
+    def acquire():
+        key = post("lock/lock", name="am9i", lease=lease)["key"]
+        return lambda: post("lock/unlock", key=key)
+
+    lease = post("lease/grant", TTL=600)["ID"]
+    return acquire
+
+
+def pairs(clients):
+    for _ in range(PAIRS):
+        began = time.perf_counter()
+        clients[0]()()
+        yield time.perf_counter() - began
+
+
+def hand_overs(clients):
+    holds = []
+
+    def work(acquire):
+        for _ in range(1 + PAIRS // 50):
+            release, began = acquire(), time.perf_counter()
+            time.sleep(HOLD)
+            holds.append((began, time.perf_counter()))
+            release()
+
+    with ThreadPoolExecutor(WAITERS) as pool:
+        list(pool.map(work, clients))
+    gaps = [began - ended for (_, ended), (began, _) in pairwise(holds)]
+    assert min(gaps) > 0, "two held the lock at once"
+    return gaps
+
+
+def main(stack):
+    durable = (
+        PostgreSQL("--fsync=on", "--synchronous_commit=on"),
+        Etcd("--unsafe-no-fsync=false"),
+        MySQL("--innodb-flush-method=fsync", "--innodb-flush-log-at-trx-commit=1"),
+    )
+    bed, postgresql, etcd, mysql = (stack.enter_context(contextlib.closing(each)) for each in (Bed(), *durable))
+    peers = {
+        "Redis: quorlock": (ours, bed.server()),
+        "PostgreSQL: quorlock": (ours, postgresql.url),
+        "PostgreSQL: `pg_advisory_lock`": (advisory, postgresql),
+        "etcd: quorlock": (ours, etcd.url),
+        "etcd: `concurrency.Mutex`": (mutex, etcd),
+        "MariaDB: quorlock": (ours, mysql.url),
+        "MariaDB: `GET_LOCK`": (get_lock, mysql),
+    }
+    clients = {name: [connect(where) for _ in range(WAITERS)] for name, (connect, where) in peers.items()}
+    rounds = [{name: (median(pairs(each)), median(hand_overs(each))) for name, each in clients.items()} for _ in range(ROUNDS)]
+    print("| | acquire and release (M1) | release until the next is in (M2) |\n|---|---|---|")
+    for name in peers:
+        times = [(median(each[name][m] for each in rounds), median(each["Redis: quorlock"][m] for each in rounds)) for m in (0, 1)]
+        print(f"| {name} |", *(f"{own * 1000:.2f} ms, {own / redis:.1f} × |" for own, redis in times), flush=True)
+
+
+if __name__ == "__main__":
+    with contextlib.ExitStack() as stack:
+        main(stack)

@@ -1,0 +1,420 @@
+"""Locks on PostgreSQL, etcd and MySQL: what the scenarios do not try."""
+
+import asyncio
+import contextlib
+import json
+import os
+import shutil
+import signal
+import statistics
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import psycopg
+import pytest
+import quorlock
+from databases import PASSWORD, free_port, unprivileged
+from programs import eventually
+from stores import KINDS, PROGRAMS, Etcd
+from test_frameworks import page, port  # noqa: F401
+from test_frameworks import test_celery as celery_works
+
+KEY = "lock:{job}"
+
+
+def on(*kinds):
+    return pytest.mark.parametrize("kind", [pytest.param(kind, marks=pytest.mark.xdist_group(kind)) for kind in kinds or KINDS])
+
+
+@pytest.fixture(scope="module")
+def stores():
+    running = {}
+    yield running
+    for store in running.values():
+        store.close()
+
+
+@pytest.fixture
+def store(stores, kind):
+    if kind not in stores:
+        stores[kind] = KINDS[kind]()
+    stores[kind].thaw()
+    stores[kind].wipe()
+    return stores[kind]
+
+
+@pytest.fixture
+def url(store):
+    return store.url
+
+
+@pytest.fixture
+def stack():
+    with contextlib.ExitStack() as stack:
+        yield stack
+
+
+@pytest.fixture
+def pool(stack):
+    return stack.enter_context(ThreadPoolExecutor(8))
+
+
+@pytest.fixture
+def connect(url, stack, pool):
+    return lambda url=url, **options: stack.enter_context(quorlock.Client(url, **{"wait": 40, "server_timeout": 3} | options))
+
+
+@pytest.fixture
+def client(connect):
+    return connect()
+
+
+@pytest.fixture
+def proxied(bed, store):
+    """The URL by proxy 0."""
+    return store.url.replace(f":{store.port}", ":" + bed.ask("proxy", f"127.0.0.1:{store.port}").rsplit(":")[-1])
+
+
+@pytest.fixture
+def queue(pool, store):
+    """Lets a client wait for the lock, behind those who do."""
+
+    def queue(client, **options):
+        before, waiter = store.waiting(KEY), pool.submit(client.acquire, "job", **options)
+        eventually(lambda: store.waiting(KEY) > before)
+        return waiter
+
+    return queue
+
+
+@on()
+def test_of_those_who_try_at_once_one_gets_in(connect, pool):
+    clients, fences = [connect() for _ in range(8)], []
+    for _ in range(40):
+        (lease,) = filter(None, pool.map(lambda client: client.try_acquire("job"), clients))
+        fences.append(lease.fence)
+        lease.release()
+    assert fences == sorted(set(fences)) and abs(fences[-1] / 1e6 - time.time()) < 60
+
+
+@on()
+def test_a_release_wakes_the_next(connect, queue):
+    clients, took = [connect(), connect()], []
+    lease = clients[1].acquire("job")
+    for turn in range(7):
+        waiter = queue(clients[turn % 2])
+        began = time.monotonic()
+        lease.release()
+        lease = waiter.result()
+        took.append(time.monotonic() - began)
+    assert statistics.median(took) < 0.4, "by itself it looks once a second"
+
+
+@on()
+def test_many_tasks_of_one_client(url):
+    inside = set()
+
+    async def visit(client, name):
+        async with client.lock(name):
+            assert name not in inside
+            inside.add(name)
+            await asyncio.sleep(0.001)
+            inside.remove(name)
+
+    async def main():
+        async with quorlock.AsyncClient(url, wait=120) as client:
+            await asyncio.gather(*(visit(client, f"job{n % 12}") for n in range(240)))
+
+    asyncio.run(main())
+
+
+@on()
+def test_names_stay_text(client):
+    names = ["a}/hx", "a", "A", "a ", "a/b", "a%2Fb", "a\0b", "'; DROP TABLE quorlock; --", "\\", "ä", "/" * 1024]
+    leases = [client.acquire(name, wait=0, label=name[:99]) for name in names]
+    assert [client.inspect(lease.name).holder.label for lease in leases] == [name[:99] for name in names]
+    client.run_once("job", keep=60).run(lambda _: bytes(range(256)) * 256)
+    assert client.run_once("job", keep=60).run(pytest.fail) == bytes(range(256)) * 256
+
+
+@on()
+@pytest.mark.parametrize(("fault", "claim_window"), [(signal.SIGKILL, 600), (signal.SIGSTOP, 1)], ids=["killed", "frozen"])
+def test_a_waiter_that_does_not_come_is_passed(connect, start, store, queue, fault, claim_window):
+    client = connect(claim_window=claim_window, ttl=6)
+    with client.lock("job"):
+        first = start("quorlock", "run", "job", "--wait=5m", "--ttl=5m", "--", "true")
+        eventually(lambda: store.waiting(KEY))
+        second = queue(connect(claim_window=claim_window), wait=20)
+        first.process.send_signal(fault)
+    assert second.result().release()
+    assert client.acquire("job", wait=0).release()
+    first.process.send_signal(signal.SIGCONT)
+    first.ends(0 if fault == signal.SIGSTOP else -9)
+
+
+@on()
+def test_a_break_lies_between_holder_and_waiter(connect, client, queue):
+    lease = client.acquire("job")
+    waiter = queue(connect())
+    assert lease.fence < client.break_lock("job") < waiter.result().fence
+    with pytest.raises(quorlock.LockLostError):
+        lease.extend()
+
+
+@on()
+def test_a_deadline_counts_from_before_the_call(connect, proxied, bed):
+    client = connect(proxied, drift=0)
+    client.acquire("other").release()
+    bed.ask("proxy-set", 0, "delay=100")
+    with client.lock("job", ttl=30) as lease:
+        assert lease.remaining < 29.8
+
+
+@on()
+@pytest.mark.parametrize("fault", ["cut", "swallow", "restart"])
+def test_holder_and_waiter_outlast_their_connections(connect, proxied, bed, store, queue, fault):
+    lease = connect(proxied, server_timeout=1).acquire("job", ttl=120)
+    waiter = queue(connect(proxied, server_timeout=1), wait=120)
+    if fault == "restart":
+        store.kill()
+        store.start()
+    else:
+        bed.ask("proxy-set", 0, fault)
+    eventually(lease.extend)
+    assert not waiter.done()
+    lease.release()
+    assert waiter.result().fence > lease.fence
+
+
+@on()
+def test_what_a_frozen_store_grants_late_is_undone(connect, client, store):
+    impatient = connect(server_timeout=0.5)
+    short = impatient.acquire("short", ttl=2)
+    store.freeze()
+    with pytest.raises(quorlock.UnavailableError, match="no answer within 500 ms"):
+        impatient.acquire("job", wait=0, ttl=600)
+    assert short.wait_lost(30)
+    store.thaw()
+    assert impatient.acquire("job").release()
+
+
+@on()
+def test_cancelled_acquires_leave_nothing(url, store):
+    async def main():
+        async with quorlock.AsyncClient(url, ttl=600, server_timeout=5) as client:
+            for step in range(60):
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(step / 3000), client.lock("job"):
+                        pass
+            await asyncio.to_thread(eventually, lambda: not store.left(KEY) and not store.waiting(KEY))
+
+    asyncio.run(main())
+
+
+@on()
+def test_a_fork_has_its_own_connection_and_the_end_gives_back(start, url, client):
+    code = f"""import os, quorlock
+client = quorlock.Client({url!r}, ttl=600, wait=30)
+lease = client.acquire("job")
+if os.fork() == 0:
+    with client.lock("child"):
+        print(client.try_acquire("job"))
+else:
+    os.wait()
+    lease.extend()"""
+    assert start("python", "-c", code).ends().out == "None\n"
+    assert client.acquire("job").release()
+
+
+@on()
+def test_the_command_line(start, client):
+    start("quorlock", "ping").ends()
+    with client.lock("a/b%"):
+        (lock,) = json.loads(start("quorlock", "status", "--json").ends().out)
+        assert (lock["name"], lock["holder"]["pid"]) == ("a/b%", os.getpid())
+        start("quorlock", "run", "a/b%", "--", "true").ends(75)
+    assert [start("quorlock", "run", "job", "--once=1h", "--", "echo").ends().out for _ in range(2)] == ["\n", ""]
+
+
+@on()
+def test_the_page_for_celery(page, start, client, bed):  # noqa: F811
+    celery_works(page, start, client, bed)
+
+
+@on()
+def test_what_a_store_cannot_do_is_invalid(client, url, kind):
+    calls = [lambda: client.rate_limit("a", 1, 1), lambda: client.atomic().compare_and_set("a", None, "b")]
+    calls += [lambda: quorlock.Client(url, exact_keys=True), lambda: quorlock.Client(url, confirm_replicas=1)]
+    calls += [lambda: client.semaphore("a", 2), lambda: client.rw_lock("a")] * (kind == "mysql")
+    for call in calls:
+        with pytest.raises(quorlock.InvalidArgumentError, match=f"needs Redis.*: the locks of this client are on {kind}://127"):
+            call()
+    with pytest.raises(quorlock.InvalidArgumentError, match="only Redis servers make a quorum"):
+        quorlock.Client([url, "memory://a"])
+    assert client.stats().servers[0].calls == 0
+
+
+@pytest.mark.parametrize(
+    ("typed", "told"),
+    [
+        (" Postgres://u:s3cret@h/db\n", " postgresql://h:5432>"),
+        ("postgresql+psycopg://u:s3cret@a,b:1/db?sslmode=require&connect_timeout=3", "a:5432, b:1"),
+        ("jdbc:mysql://h/db?user=u&password=s3cret&useSSL=false", "mysql://h:3306"),
+        ("postgresql://u@/db?host=/run/pg", "/run/pg/.s.PGSQL.5432"),
+        ("etcds://a, [::1]:7", "etcd://a:2379, [::1]:7"),
+        ("postgresql://u:s3cret@h", "a user and a database"),
+        ("postgresql://u:s3cret/x@h/db", "not escaped"),
+        ("mysql://u@h/db?password=a&s3cret", "%26"),
+        ("mysql://u@h/db?sslmod=require", '"sslmod"'),
+        ("postgresql://u@h/db?sslmode=prefer", "sslmode=require"),
+        ("etcd://h/locks", "prefix"),
+        ("zookeeper://h", "etcd://"),
+    ],
+)
+def test_urls(typed, told):
+    try:
+        said = repr(quorlock.Client(typed))
+    except quorlock.InvalidArgumentError as error:
+        said = str(error)
+    assert told in said and "s3cret" not in said
+
+
+@on("postgresql", "mysql")
+def test_the_rights_that_the_manual_names(store, url, connect, queue, pool, kind):
+    database = url.rsplit("/", 1)[1]
+    made, granted = {
+        "postgresql": ("DROP SCHEMA IF EXISTS quorlock CASCADE; CREATE USER app PASSWORD 'p/w'", "USAGE ON SCHEMA"),
+        "mysql": (
+            f"DROP TABLE IF EXISTS quorlock; CREATE USER app IDENTIFIED BY 'p/w'; GRANT SHOW VIEW ON {database}.* TO app",
+            "SELECT, INSERT, UPDATE, DELETE ON",
+        ),
+    }[kind]
+    store.sql(made)
+    as_app = url.replace(f"quorlock:{PASSWORD}", "app:p%2Fw")
+    for wrong, told in [(as_app, f"GRANT {granted}"), (url.replace(PASSWORD, "s3cret"), "password"), (url + "x", "database")]:
+        with pytest.raises(quorlock.ServerRefusedError, match=told) as refused:
+            connect(wrong).acquire("job")
+        assert "s3cret" not in str(refused.value)
+    assert [answer.error for (answer,) in pool.map(lambda client: client.ping(30), [connect() for _ in range(6)])] == [None] * 6
+    store.sql(f"GRANT {granted} quorlock TO app")
+    does_everything(connect(as_app), queue)
+
+
+def does_everything(client, queue):
+    with client.lock("job"):
+        waiter = queue(client)
+    assert client.inspect(waiter.result().name).holder.pid == os.getpid()
+    client.break_lock("job")
+    assert client.run_once("job", keep=60).run(lambda lease: lease.extend(90)) > 0
+
+
+@on("etcd")
+def test_a_user_of_etcd_whose_login_runs_out(connect, stack, pool):
+    etcd = stack.enter_context(contextlib.closing(Etcd("--auth-token-ttl=1", "--bcrypt-cost=4")))
+    steps = ["user add root:r", "user add app:s3cret", "role add locks", "role grant-permission locks readwrite lock: --prefix"]
+    for step in [*steps, "user grant-role app locks", "auth enable"]:
+        etcd.ctl(*step.split())
+    as_app = etcd.url.replace("//", "//app:s3cret@")
+    for wrong in [connect(etcd.url), connect(as_app.replace("s3cret", "x")), connect(as_app, prefix="other:")]:
+        with pytest.raises(quorlock.ServerRefusedError):
+            wrong.acquire("job")
+    client = connect(as_app)
+    with client.lock("other") as lease:
+        assert not lease.wait_lost(3)
+    does_everything(client, lambda client: pool.submit(client.acquire, "job"))
+
+
+@on()
+def test_tls(kind, store, connect, start, stack):
+    key, certificate = store.folder / "key", store.folder / "crt"
+    request = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=db -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE"
+    start(*request.split(), "-keyout", key, "-out", certificate).ends()
+    os.chown(key, store.folder.stat().st_uid, -1)
+    options = {
+        "postgresql": ["--ssl=on", f"--ssl_cert_file={certificate}", f"--ssl_key_file={key}"],
+        "mysql": [f"--ssl-cert={certificate}", f"--ssl-key={key}", f"--ssl-ca={certificate}"],
+        "etcd": [f"--cert-file={certificate}", f"--key-file={key}", f"--trusted-ca-file={certificate}", "--client-cert-auth"],
+    }[kind]
+    secure = stack.enter_context(contextlib.closing(KINDS[kind](*options)))
+    url = f"etcds://{secure.with_tls}" if kind == "etcd" else f"{secure.url}?sslmode=require"
+    assert connect(url, ca_file=certificate, client_cert=certificate, client_key=key).acquire("job").release()
+    with pytest.raises(quorlock.ServerRefusedError, match="certificate"):
+        connect(url).acquire("job")
+    with pytest.raises(quorlock.QuorlockError, match="TLS|SSL"):
+        connect(f"{store.url}?sslmode=require").try_acquire("job")
+
+
+@on("postgresql", "mysql")
+def test_old_names_are_swept(store, client, kind):
+    client.acquire("old").release()
+    table, aged = {"postgresql": ("quorlock.names", "day = 1"), "mysql": ("quorlock", "ends = 1")}[kind]
+    store.sql(f"UPDATE {table} SET fence = 1, {aged}")
+    eventually(lambda: all(client.acquire("job").release() for _ in range(50)) and not store.sql(f"SELECT 1 FROM {table} WHERE fence = 1"))
+
+
+@on()
+def test_fences_rise_when_the_clock_is_set_back(store, client, kind):
+    ahead = client.break_lock("other") + 3600 * 10**6
+    client.acquire("job").release()
+    if kind == "etcd":
+        store.ctl("put", "lock:epoch", str(ahead))
+    else:
+        store.sql(f"UPDATE quorlock{'.names' * (kind == 'postgresql')} SET fence = {ahead}")
+    with client.lock("job") as lease:
+        assert lease.fence > ahead
+
+
+@on("postgresql")
+def test_a_grant_that_had_to_wait_reads_the_clock_then(store, client, start, pool):
+    client.ping(30)
+    words, environment = store.command(f"SELECT quorlock.extend('{KEY}', '', 0, 0), pg_sleep(2), (extract(epoch FROM clock_timestamp()) * 1e6)::int8")
+    slow = start(*words, **environment)
+    eventually(lambda: store.sql("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'") or slow.out)
+    with client.lock("job") as lease:
+        assert lease.fence >= int(slow.ends().out.split("|")[-1])
+
+
+@on("postgresql")
+def test_a_database_with_other_defaults(store, url, connect, pool):
+    store.sql("CREATE DATABASE strict ENCODING LATIN1 TEMPLATE template0")
+    store.sql("ALTER DATABASE strict SET default_transaction_isolation = 'repeatable read'")
+    url = url.rsplit("/", 1)[0] + "/strict"
+    with psycopg.connect(url) as administrator:
+        administrator.execute("CREATE SCHEMA quorlock")
+    test_of_those_who_try_at_once_one_gets_in(lambda: connect(url, label="锁"), pool)
+    store.sql("ALTER DATABASE strict SET default_transaction_read_only = on")
+    assert "read-only" in connect(url).ping(30)[0].error
+
+
+@on("postgresql")
+def test_behind_pgbouncer_waiting_polls(store, url, connect, start, pool, caplog):
+    pooler, folder = free_port(), store.folder
+    (folder / "ini").write_text(
+        f"[databases]\n* = host=127.0.0.1 port={store.port} user=quorlock password={PASSWORD}\n[pgbouncer]\nlisten_addr = 127.0.0.1\n"
+        f"listen_port = {pooler}\nunix_socket_dir =\nauth_type = any\npool_mode = transaction\ndefault_pool_size = 2\n"
+    )
+    start(*unprivileged(), shutil.copy(PROGRAMS / "sbin/pgbouncer", folder), folder / "ini").says("process up")
+    url = url.replace(f":{store.port}/", f":{pooler}/")
+    test_of_those_who_try_at_once_one_gets_in(lambda: connect(url), pool)
+    with connect(url).lock("job"):
+        waiter = pool.submit(connect(url).acquire, "job")
+        eventually(lambda: "pooler" in caplog.text)
+    assert waiter.result().release()
+    eventually(lambda: not store.sql("SELECT 1 FROM pg_locks WHERE locktype = 'advisory'"))
+
+
+@on("etcd")
+def test_no_lock_is_lost_with_any_member(connect, stack, pool):
+    etcd = stack.enter_context(contextlib.closing(Etcd(members=3)))
+    lease = connect(etcd.url, server_timeout=1).acquire("job", ttl=60)
+    waiter = pool.submit(connect(etcd.url).acquire, "job", wait=200)
+    for member in range(3):
+        etcd.kill(member)
+        eventually(lease.extend)
+        etcd.start()
+    os.kill(etcd.members[0].pid, signal.SIGSTOP)
+    eventually(lease.extend)
+    assert not waiter.done()
+    with lease:
+        pass
+    assert waiter.result().fence > lease.fence

@@ -1,0 +1,239 @@
+"""PostgreSQL, etcd and MariaDB as keepers of locks: started, looked into by their own clients, frozen and killed.
+
+    python3 tests/stores.py postgresql|etcd|mysql
+
+speaks the language of quorlock-testbed for the scenarios of conformance/on_stores.txt. One store stands for any number of servers, and the
+few commands of Redis by which a scenario looks at a lock are answered from its tables.
+"""
+
+import base64
+import contextlib
+import json
+import os
+import shlex
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+import databases
+from databases import HOST, free_port
+
+PROGRAMS = Path(__file__).resolve().parents[1] / "target/programs/usr"
+
+
+def output(command, environment):
+    done = subprocess.run(command, env=os.environ | environment, capture_output=True, text=True, timeout=60)
+    if done.returncode:
+        raise RuntimeError(done.stderr)
+    return done.stdout.strip()
+
+
+class Store:
+    """Each kind also has `url`, `start`, `kill`, `pids`, `wipe`; and of a key `left` (ms of each holder), `waiting` and `drop`."""
+
+    def __init__(self):
+        self.folder = Path(tempfile.mkdtemp(prefix="quorlock-store-"))
+
+    def signal(self, number):
+        for pid in self.pids():
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, number)
+
+    def freeze(self):
+        self.signal(signal.SIGSTOP)
+
+    def thaw(self):
+        self.signal(signal.SIGCONT)
+
+    def close(self):
+        self.kill()
+        shutil.rmtree(self.folder, ignore_errors=True)
+
+
+class Sql(Store):
+    def __init__(self, *options):
+        super().__init__()
+        if os.geteuid() == 0:
+            shutil.chown(self.folder, "nobody")
+        self.server = self.KIND(self.folder)
+        self.server.options = [*self.OPTIONS, *options]
+        self.server.run(self.server.install())
+        self.start, self.port, self.url = self.server.start, self.server.port, self.server.where()["url"]
+        self.start()
+
+    def pids(self):
+        pid = self.server.process.pid
+        children = Path(f"/proc/{pid}/task/{pid}/children")
+        return [] if self.server.process.poll() is not None else [pid, *map(int, children.read_text().split())]
+
+    def kill(self):
+        self.freeze()
+        self.signal(self.CRASH)
+        self.thaw()
+        self.server.process.wait()
+
+    def command(self, statement):
+        (*words, _), environment = self.server.query()
+        return [*words, statement, *self.PLAIN], environment
+
+    def sql(self, statement):
+        return output(*self.command(statement))
+
+    def numbers(self, query):
+        """There are none before the first client has made the tables."""
+        try:
+            return [int(word) for word in self.sql(query).split()]
+        except RuntimeError as error:
+            if "not exist" in str(error).replace("n't", " not"):
+                return []
+            raise
+
+
+class PostgreSQL(Sql):
+    KIND, PLAIN, OPTIONS = databases.PostgreSQL, ["-Atq"], []
+    CRASH = signal.SIGQUIT  # it writes nothing more, but frees its shared memory
+
+    def places(self, key):
+        return f"FROM quorlock.places WHERE key = '\\x{key.encode().hex()}' AND ends > quorlock.clock()"
+
+    def left(self, key):
+        return self.numbers(f"SELECT (ends - quorlock.clock()) / 1000 {self.places(key)} AND fence IS NOT NULL")
+
+    def waiting(self, key):
+        return sum(self.numbers(f"SELECT count(*) {self.places(key)} AND fence IS NULL"))
+
+    def drop(self, key):
+        self.sql(f"DELETE {self.places(key)} AND fence IS NOT NULL")
+
+    def wipe(self):
+        self.numbers("".join(f"BEGIN; DELETE FROM quorlock.{table}; COMMIT;" for table in ("places", "names", "kept")))
+
+    def cut(self):
+        self.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'quorlock'")
+
+
+class MySQL(Sql):
+    KIND, PLAIN, CRASH = databases.MariaDB, ["-NB"], signal.SIGKILL
+    OPTIONS = ["--innodb-flush-log-at-trx-commit=2"]  # what is committed outlives the process
+    NOW = "UNIX_TIMESTAMP(NOW(6)) * 1000000"
+
+    def row(self, key):
+        return f"FROM quorlock WHERE name = X'{key.encode().hex()}'"
+
+    def left(self, key):
+        return self.numbers(f"SELECT (ends - {self.NOW}) DIV 1000 {self.row(key)} AND ends > {self.NOW}")
+
+    def waiting(self, key):
+        bell = "SHA2(CONCAT(HEX(DATABASE()), ' ', HEX(name), ' ', bell), 224)"
+        asleep = f"SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE STATE = 'User lock' AND LOCATE({bell}, INFO)"
+        return sum(self.numbers(f"SELECT NOT IS_FREE_LOCK({bell}), ({asleep}) {self.row(key)}"))
+
+    def drop(self, key):
+        self.sql(f"DELETE {self.row(key)}")
+
+    def wipe(self):
+        self.numbers("DELETE FROM quorlock")
+
+    def cut(self):
+        with contextlib.suppress(RuntimeError):  # this connection is one of them
+            self.sql("KILL USER quorlock")
+
+
+class Etcd(Store):
+    def __init__(self, *options, members=1):
+        super().__init__()
+        self.options, self.members = options, {}
+        self.hosts, self.peers = ([f"{HOST}:{free_port()}" for _ in range(members)] for _ in range(2))
+        self.port, self.url = int(self.hosts[0].split(":")[1]), f"etcd://{','.join(self.hosts)}"
+        self.with_tls = f"{HOST}:{free_port()}" if "--client-cert-auth" in options else None
+        self.start()
+
+    def start(self):
+        """Those that do not run."""
+        cluster = ",".join(f"{n}=http://{peer}" for n, peer in enumerate(self.peers))
+        for n in set(range(len(self.hosts))) - set(self.members):
+            given = [f"--name={n}", f"--data-dir={self.folder}/{n}", f"--initial-cluster={cluster}"]
+            given += [f"--{what}-client-urls=http://{self.hosts[n]}" for what in ("listen", "advertise")]
+            given += [f"--{what}-peer-urls=http://{self.peers[n]}" for what in ("listen", "initial-advertise")]
+            if self.with_tls:
+                given += [f"--listen-client-urls=http://{self.hosts[n]},https://{self.with_tls}"]
+            # Others write gigabytes to the same disk meanwhile.
+            command = ["setpriv", "--pdeathsig=KILL", PROGRAMS / "bin/etcd", *given, "--unsafe-no-fsync", *self.options]
+            self.members[n] = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        for _ in range(12):
+            with contextlib.suppress(RuntimeError):
+                return self.ctl("endpoint", "health")
+            time.sleep(0.5)
+        raise RuntimeError("etcd does not start")
+
+    def pids(self):
+        return [member.pid for member in self.members.values()]
+
+    def kill(self, *these):
+        for member in map(self.members.pop, these or list(self.members)):
+            member.kill()
+            member.wait()
+
+    def ctl(self, *words):
+        endpoints = ",".join(self.hosts[n] for n in self.members)
+        said = output([PROGRAMS / "bin/etcdctl", f"--endpoints={endpoints}", "-wjson", *words], {})
+        return json.loads(said) if said.startswith(("{", "[")) else said
+
+    def leader(self):
+        while True:
+            for each in self.ctl("endpoint", "status"):
+                if each["Status"].get("leader") == each["Status"]["header"]["member_id"]:
+                    return self.hosts.index(each["Endpoint"])
+
+    def places(self, key, first, end):
+        path = key.replace("%", "%25").replace("/", "%2F")
+        return self.ctl("get", f"{path}/{first}", f"{path}/{end}").get("kvs", [])
+
+    def left(self, key):
+        return [self.ctl("lease", "timetolive", f"{place['lease']:x}")["ttl"] * 1000 + 999 for place in self.places(key, "h", "s")]
+
+    def waiting(self, key):
+        return len(self.places(key, "w", "x"))
+
+    def drop(self, key):
+        for place in self.places(key, "h", "s"):
+            self.ctl("del", base64.b64decode(place["key"]))
+
+    def wipe(self):
+        self.ctl("del", "", "--from-key")
+
+
+KINDS = {"postgresql": PostgreSQL, "etcd": Etcd, "mysql": MySQL}
+
+
+def answer(store, words):
+    match words:
+        case ["servers", _]:
+            store.wipe()
+            return store.url
+        case ["cmd", _, "ZCARD" | "EXISTS", key] if key.endswith(":queue"):
+            return store.waiting(key.removesuffix(":queue"))
+        case ["cmd", _, "EXISTS", key]:
+            return int(bool(store.left(key)))
+        case ["cmd", _, "PTTL", key]:
+            return max(store.left(key), default=-2)
+        case ["cmd", _, "DEL", key]:
+            held = len(store.left(key))
+            store.drop(key)
+            return held
+        case ["reset"]:
+            return ""
+    raise RuntimeError(f"not a command for a store: {words}")
+
+
+if __name__ == "__main__":
+    with contextlib.closing(KINDS[sys.argv[1]]()) as store:
+        for line in sys.stdin.buffer:
+            try:
+                print(f"ok {answer(store, shlex.split(line.decode()))}".strip(), flush=True)
+            except RuntimeError as error:
+                print("error", *str(error).split(), flush=True)
