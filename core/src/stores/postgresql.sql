@@ -51,10 +51,12 @@ DECLARE
   p places;
   stuck bigint := 0;
 BEGIN
-  FOR p IN SELECT * FROM places WHERE key = k AND fence IS NULL AND NOT called ORDER BY ticket, token LOOP
+  FOR p IN SELECT * FROM places WHERE key = k AND fence IS NULL ORDER BY ticket, token LOOP
     CONTINUE WHEN p.room <= stuck;
     IF pg_try_advisory_xact_lock(hashtextextended(left(p.token, 32), 1)) THEN
       DELETE FROM places WHERE key = k AND token = p.token;
+    ELSIF p.called THEN
+      CONTINUE;
     ELSIF fits(p) THEN
       UPDATE places SET called = true, ends = now + claim WHERE key = k AND token = p.token;
       PERFORM pg_notify('quorlock_' || left(p.token, 32), p.token || ' 0');
