@@ -26,7 +26,7 @@ export interface ExecutionStats {
   readonly votesAgainst: Map<Client, Error>
 }
 
-/** Has one attempt, however long a call has waited. */
+/** A success has one attempt. A failure has the last state, once for each `retryDelay` that it has waited. */
 export interface ExecutionResult {
   attempts: ReadonlyArray<Promise<ExecutionStats>>
 }

@@ -128,7 +128,7 @@ class Redlock extends EventEmitter {
     const lease = new Lease(await this.#call(resources, settings, 'lease', duration), resources[0])
     /** @type {RedlockAbortSignal} */
     const signal = Object.assign(lease.signal, { fence: lease.fence })
-    const explain = () => (signal.error = this.#translated(signal.reason))
+    const explain = () => (signal.error = this.#translated(signal.reason, resources))
     if (signal.aborted) explain()
     else signal.addEventListener('abort', explain)
     try {
@@ -136,7 +136,7 @@ class Redlock extends EventEmitter {
     } finally {
       await lease.release().catch((error) => {
         // Otherwise the routine had the lock to its end, and the release goes on in the background.
-        if (error.kind === 'lost') throw signal.error ?? this.#translated(error)
+        if (error.kind === 'lost') throw signal.error ?? this.#translated(error, resources)
       })
     }
   }
@@ -154,28 +154,33 @@ class Redlock extends EventEmitter {
     const { retryCount, retryDelay } = merged(this.settings, settings)
     const wait = retryCount === -1 || retryCount * retryDelay > year ? Infinity : retryCount * retryDelay
     const lock = orThrow(this.#native.plainLock([...new Set(resources)].map((name) => this.#keyPrefix + name), wait, retryDelay))
+    const began = performance.now()
     try {
       return await run(this, (/** @type {number} */ number) => lock[verb](number, ...args))
     } catch (/** @type {any} */ error) {
-      throw this.#translated(error)
+      // redlock would have tried once in each retryDelay.
+      const retries = Math.floor(Math.min(performance.now() - began, wait) / Math.max(retryDelay, 1))
+      throw this.#translated(error, resources, retries)
     }
   }
 
-  /** What redlock would have thrown, and emitted. @param {import('../index.js').QuorlockError} cause */
-  #translated(cause) {
+  /** What redlock would have thrown, and emitted. @param {import('../index.js').QuorlockError} cause @param {string[]} resources */
+  #translated(cause, resources, retries = 0) {
+    const unapplied = `The operation was applied to: 0 of the ${resources.length} requested resources.`
     const against = new Map()
     for (const [i, client] of [...this.clients].entries()) {
       const server = cause.servers[i]
       if (server?.cause === 'granted' || server?.cause === 'answered') continue
       const locked = server ? server.cause === 'held by others' : ['busy', 'lost'].includes(cause.kind)
       const why = server ? `${server.address}: ${server.cause}` : cause.message
-      against.set(client, locked ? new ResourceLockedError(why) : new Error(why))
+      against.set(client, locked ? new ResourceLockedError(unapplied) : new Error(why))
       if (server?.cause !== 'not answered yet') this.emit('error', against.get(client))
     }
-    return new ExecutionError('The operation was unable to achieve a quorum during its retry window.', this.#attempts(against), { cause })
+    const attempts = Array(retries + 1).fill(this.#attempts(against)[0])
+    return new ExecutionError('The operation was unable to achieve a quorum during its retry window.', attempts, { cause })
   }
 
-  /** However long it has waited, that was one attempt. @param {Map<Client, Error>} votesAgainst @returns {Attempts} */
+  /** One, with what the servers said last. @param {Map<Client, Error>} votesAgainst @returns {Attempts} */
   #attempts(votesAgainst = new Map()) {
     const { size } = this.clients
     const votesFor = new Set([...this.clients].filter((client) => !votesAgainst.has(client)))

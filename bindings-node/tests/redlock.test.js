@@ -48,8 +48,9 @@ const documented = {
   async 'excludes, and says so by errors and events'({ library, redlock, a, b, everywhere }) {
     await redlock.acquire([b], minute)
     const emitted = once(redlock, 'error')
-    const error = await redlock.acquire([a, b], minute, noRetry).then(assert.fail, (error) => error)
+    const error = await redlock.acquire([a, b], minute, { retryCount: 3, retryDelay: 300 }).then(assert.fail, (error) => error)
     assert.ok(error instanceof library.ExecutionError)
+    assert.equal(error.attempts.length, 4)
     const { votesAgainst, quorumSize, membershipSize } = await error.attempts[0]
     assert.equal(membershipSize, redlock.clients.size)
     assert.ok([...votesAgainst.values()].filter((why) => why instanceof library.ResourceLockedError).length >= quorumSize)
