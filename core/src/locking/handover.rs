@@ -326,7 +326,9 @@ impl Place {
                 }
             },
             Message::Look { at } if seat.state == State::Queued => {
-                let look_in = at.since(self.shared.clock.now()) + FIRST_PAUSE;
+                let look_in = at.since(self.shared.clock.now());
+                // At once is how a store says that it is our turn.
+                let look_in = if look_in.is_zero() { look_in } else { look_in + FIRST_PAUSE };
                 seat.due = Instant::now() + look_in.min(self.look_every);
             }
             Message::Inquire { ticket: earlier } if earlier <= ticket => seat.inquired = true,
