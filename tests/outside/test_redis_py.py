@@ -52,6 +52,12 @@ def test_the_first_waiter_looks_as_often_as_redis_py_would(r, bed):
         assert 10 < int(bed.ask("monitor", 0, "count")) < 120
 
 
+def test_a_server_that_is_slower_than_the_wait(url, bed):
+    far = redis.from_url(bed.ask("proxy", 0))
+    bed.ask("proxy-set", 0, "delay=100")
+    assert [Lock(far, "job", timeout=60, blocking_timeout=0.1).acquire() for _ in range(2)] == [True, False]
+
+
 def test_waiters_are_served_in_order_with_rising_fences(r):
     lock = Lock(r, b"job")
 

@@ -61,7 +61,14 @@ impl PlainLock {
     async fn take(&self, ttl: Option<Duration>, renew: bool) -> Result<Lease> {
         let (locks, usual) = self.lock.check()?;
         let (ttl, look_every) = (ttl.unwrap_or(usual.ttl), Some(self.look_every));
-        self.lock.take(locks, LockSettings { ttl, renew, look_every, ..usual }, None).await
+        let take =
+            |wait| self.lock.take(locks.clone(), LockSettings { ttl, wait, renew, look_every, ..usual.clone() }, None);
+        let once = Wait::For(Duration::ZERO);
+        match take(usual.wait).await {
+            // The others hear out a try, however short their wait is.
+            Err(error) if error.kind() == ErrorKind::Unavailable && usual.wait != once => take(once).await,
+            taken => taken,
+        }
     }
 
     /// Takes it for `ttl` (`None`: for ever), with this token or a fresh one. Errors and cancel safety as for [`Lock::acquire`].

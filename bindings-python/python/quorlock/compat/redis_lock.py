@@ -72,7 +72,7 @@ class _Ours:
         try:
             yield
         except LockLostError as error:
-            lost = exceptions.LockNotOwnedError("Cannot release a lock that's no longer owned")  # type: ignore[no-untyped-call]
+            lost = exceptions.LockNotOwnedError("Cannot release a lock that's no longer owned")
             lost.lock_name = self.name
             raise lost from error
         except QuorlockError as error:
