@@ -10,7 +10,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from pygments.lexers import find_lexer_class_for_filename
+from pygments.lexers import PlPgsqlLexer, find_lexer_class_for_filename
 
 ROOT = Path(__file__).resolve().parent.parent
 LINK = re.compile(r"(?<=\]\()[^()\s#:]+")
@@ -25,7 +25,7 @@ def listing(source: str, files: list[str]) -> str:
     for file in files:
         folder, name = os.path.split(file)
         if file == source or (folder == source and not name.startswith(".")):
-            lexer = find_lexer_class_for_filename(name)
+            lexer = PlPgsqlLexer if name.endswith(".sql") else find_lexer_class_for_filename(name)
             heading = "" if file == source else f"\n## {name}\n"
             text += f"{heading}\n``````{lexer.aliases[0] if lexer else 'text'}\n{(ROOT / file).read_text()}\n``````\n"
     return text
