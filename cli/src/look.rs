@@ -46,7 +46,9 @@ pub(crate) fn list(client: &Client, prefix: &str, json: bool) -> Ended {
     }
     let reads: u64 = client.stats().servers.iter().map(|server| server.calls).sum();
     let (count, steps, took) = (in_use.len(), found.commands, began.elapsed().as_millis());
-    say(format_args!("{count} in use. Cost in commands: {steps} to scan all keys, {reads} to read the locks; {took} ms"));
+    say(format_args!(
+        "{count} in use. Cost in commands: {steps} to scan all keys, {reads} to read the locks; {took} ms"
+    ));
     Ok(ended)
 }
 

@@ -292,8 +292,8 @@ def test_the_rights_that_the_manual_names(store, url, connect, queue, pool, kind
     store.sql(made)
     as_app = url.replace(f"quorlock:{PASSWORD}", "app:p%2Fw")
     for wrong, told in [(as_app, f"GRANT {granted}"), (url.replace(PASSWORD, "s3cret"), "password"), (url + "x", "database")]:
-        with pytest.raises(quorlock.ServerRefusedError, match=told) as refused:
-            connect(wrong).acquire("job")
+        with pytest.raises(quorlock.ServerRefusedError, match=told) as refused, connect(wrong) as client:
+            client.acquire("job")
         assert "s3cret" not in str(refused.value)
     assert [answer.error for (answer,) in pool.map(lambda client: client.ping(30), [connect() for _ in range(6)])] == [None] * 6
     store.sql(f"GRANT {granted} quorlock TO app")

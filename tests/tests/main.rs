@@ -39,6 +39,7 @@ mod scale;
 mod scarce;
 mod semaphore;
 mod sentinel;
+mod spans;
 mod testbed;
 mod two_engines;
 mod uses_faults;
