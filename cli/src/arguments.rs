@@ -150,7 +150,11 @@ impl Arguments {
                 .iter()
                 .filter_map(|word| word.to_str())
                 .filter(|word| word.contains("://") || word.contains("-----BEGIN"));
-            let secrets = secrets.flat_map(|word| word.split('=')).filter(|part| part.len() > 5);
+            let secrets = secrets
+                .flat_map(|word| {
+                    [word, word.split_once('=').filter(|_| word.starts_with('-')).map_or(word, |(_, value)| value)]
+                })
+                .filter(|secret| !secret.is_empty());
             let text = secrets.fold(error.to_string(), |text, secret| text.replace(secret, "(not shown)"));
             let _ = std::io::stderr().write_all(text.as_bytes());
             exit::USAGE

@@ -235,6 +235,7 @@ def test_ping_fails_without_a_majority(cli, bed, url):
         ("run job --once=2y -- true", "over a year"),
         ("run job true", "-- <COMMAND>"),
         ("run } -- true", 'name = "}"'),
+        ("run job --ttl=redis://127.0.0.1?password=s3cret -- true", "(not shown)"),
         ("stats", "status"),
         ("ping redis://:s3cret@127.0.0.1", "(not shown)"),
         ("ping --url http://:s3cret@127.0.0.1", "url = (not shown)"),
