@@ -91,7 +91,10 @@ pub(crate) fn name_in<'a>(key: &'a str, settings: &ClientSettings) -> Option<&'a
     let base = less(less(key.strip_prefix(&settings.prefix)?, sides), &[":semaphore", ":rw"]);
     hash_tag(base)?;
     let wrapped = base.strip_prefix('{').and_then(|name| name.strip_suffix('}'));
-    Some(wrapped.filter(|name| hash_tag(name).is_none()).unwrap_or(base)).filter(|name| check(name, settings).is_ok())
+    // `{a}{b}` and `a}{b` are one lock.
+    let torn = |name: &str| name.split_once('}').is_some_and(|(_, rest)| rest.contains('{'));
+    Some(wrapped.filter(|name| hash_tag(name).is_none() && !torn(name)).unwrap_or(base))
+        .filter(|name| check(name, settings).is_ok())
 }
 
 impl Keys {
