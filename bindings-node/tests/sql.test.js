@@ -109,7 +109,7 @@ test('the package exports it to both kinds of modules', async () => {
   assert.equal((await import('quorlock/sql')).fencedUpdate, fencedUpdate)
   assert.equal((await import('quorlock/sql')).fencedUpsert, fencedUpsert)
   const { files } = require('../package.json')
-  assert.ok(files.includes('sql.d.ts') && files.includes('lib'))
+  assert.ok(files.includes('*.d.ts') && files.includes('lib'))
 })
 
 for (const kind of ['postgresql', 'mariadb', 'mariadb without FOUND_ROWS', 'sqlite', 'node:sqlite']) {

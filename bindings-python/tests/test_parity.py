@@ -34,7 +34,7 @@ VERBS = {
     quorlock.RunOnce: {"name", "run", "attempt", "result", "forget"},
 }
 # `transaction` gives what is awaited, or a loop; `watch` gives what is looped over.
-LOCAL = {"stats", "lock", "locked", "ensure_held", "atomic", "rate_limit", "transaction", "queue", "watch", "plus"}
+LOCAL = {"stats", "prometheus", "lock", "locked", "ensure_held", "atomic", "rate_limit", "transaction", "queue", "watch", "plus"}
 LOCAL |= {"lock_all", "semaphore", "rw_lock", "election", "run_once"}
 
 

@@ -553,7 +553,10 @@ fn what_happens_to_a_lock_is_an_event() {
     let broken = client.break_lock("evented").unwrap();
     lease.confirm().unwrap_err();
 
-    let events = events("name", "evented");
+    let (ends, events): (Vec<_>, Vec<_>) =
+        events("name", "evented").into_iter().partition(|event| event.message == "ended");
+    let ends = ends.iter().flat_map(|event| &event.fields).filter(|field| field.0 == "end");
+    assert_eq!(ends.map(|field| field.1.as_str()).collect::<Vec<_>>(), ["released", "taken"]);
     let told: Vec<_> = events.iter().map(|event| (event.level, event.message.as_str())).collect();
     use log::Level::{Debug, Warn};
     assert_eq!(
