@@ -4,7 +4,7 @@ const assert = require('node:assert/strict')
 const { getEventListeners } = require('node:events')
 const test = require('node:test')
 const { QuorlockError, RateLimit } = require('../index.js')
-const { Child, connect, fails, testbed, timed, within } = require('./helpers.js')
+const { Child, connect, fails, testbed, timed, until, within } = require('./helpers.js')
 
 const HOUR = 3_600_000
 const patient = { serverTimeout: 2_000 }
@@ -91,7 +91,7 @@ test('an aborted wait has taken nothing, and lets the next one pass', async (t) 
   const waiting = timed(() => limiter.acquire(2, { signal: controller.signal }))
   let passed = false
   const behind = limiter.acquire().then((decision) => (passed = decision.allowed))
-  await limiter.peek()
+  await until(async () => (await limiter.peek()).fullAfter > 1.75 * HOUR) // both have reserved: a peek may overtake them
   assert.equal(passed, false, 'it stands behind the first')
   assert.equal(getEventListeners(controller.signal, 'abort').length, 1)
   controller.abort(reason)
@@ -112,7 +112,7 @@ test('an aborted wait gives back what it had reserved, and those behind it move 
   const [controller, reason] = [new AbortController(), new Error('shutdown')]
   const waiting = Array.from({ length: 15 }, () => timed(() => limiter.acquire(1, { signal: controller.signal })))
   const behind = limiter.acquire() // in 32 s, if nobody gives up
-  await limiter.peek()
+  await until(async () => (await limiter.peek()).fullAfter + performance.now() - start > 33_000)
   assert.equal(getEventListeners(controller.signal, 'abort').length, 1)
   controller.abort(reason)
   for (const { error } of await Promise.all(waiting)) {
