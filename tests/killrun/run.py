@@ -16,7 +16,7 @@ import sys
 import time
 from collections import Counter
 from collections.abc import Callable
-from itertools import count, pairwise
+from itertools import count, dropwhile, pairwise
 from pathlib import Path
 
 import judge
@@ -83,9 +83,13 @@ class Run:
             time.sleep(0.01)
 
     def until_each_language_is_served(self) -> None:
-        """From now on, five times: after the faults all goes on."""
-        before, deadline = self.grants(), time.monotonic() + 2 * PATIENCE
-        while any(self.grants()[language] < before[language] + 5 for language in LANGUAGES):
+        """Five times, in waits that begin from now on: all goes on after the faults.
+
+        These stand behind the places of the dead, which only a hand-over takes away before the queue runs out.
+        """
+        since, deadline = time.time(), time.monotonic() + 2 * PATIENCE
+        while any(self.grants(since)[language] < 5 for language in LANGUAGES):
+            self.check_alive()
             if time.monotonic() > deadline:
                 raise Failure("the lock is not handed on after the faults")
             time.sleep(0.2)
@@ -256,9 +260,13 @@ class Run:
         """How often the store refused a body whose lease was held, as a later one had come."""
         return sum(self.clock.set_forward(event.t - TTL, event.t) == 0 for event in self.told("refused", "held"))
 
-    def grants(self) -> Counter[str]:
-        told = ((worker.language, event.word) for worker in self.all for event in worker.events)
-        return Counter(language for language, word in told if word == "granted")
+    def grants(self, since: float = 0) -> Counter[str]:
+        """Of waits that began then or later."""
+        grants = Counter[str]()
+        for worker in self.all:
+            events = dropwhile(lambda event: event.word != "wait" or event.t < since, worker.events)
+            grants[worker.language] += sum(event.word == "granted" for event in events)
+        return grants
 
     def longest_free(self) -> float:
         """The longest time that the lock was free while somebody waited who could have taken it."""
@@ -307,14 +315,15 @@ def kill_run(folder: Path, servers: Servers, seconds: float, seed: int) -> None:
         run.until_all_work()
         run.inject(seconds)
         run.until_all_work()
-        if stored:
-            run.until_each_language_is_served()
+        among_faults = run.grants()
+        run.until_each_language_is_served()
         run.end(list(run.workers))
         time.sleep(2 * TTL)  # so much later nothing may be left
     finally:
         run.close()
 
-    grants, kills = run.grants(), run.count("killed")
+    # One crash of a store can take most of a short run.
+    grants, kills = run.grants() if stored else among_faults, run.count("killed")
     total = sum(grants.values())
     longest = f"longest without a grant {run.longest_pause():.2f} s" if cluster or stored else f"longest free {run.longest_free():.2f} s"
     languages = ", ".join(f"{language} {grants[language]}" for language in LANGUAGES)
