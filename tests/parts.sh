@@ -13,7 +13,8 @@ lane() {
     for part in "$@"; do
         local began=$SECONDS ended=0
         { time timeout "${limit:-1200}" nice -n "${niceness:-0}" make PROFILE=ci "test-$part" >"$logs/$part.log" 2>&1; } 2>"$logs/$part.cpu" || ended=$?
-        flock "$logs" cat <(echo "=== $part") "$logs/$part.log" <(echo "=== $part took $((SECONDS - began)) s ($(<"$logs/$part.cpu") of processor) and ended with $ended")
+        echo "=== $part took $((SECONDS - began)) s ($(<"$logs/$part.cpu") of processor) and ended with $ended" >"$logs/$part.end"
+        flock "$logs" cat <(echo "=== $part") "$logs/$part.log" "$logs/$part.end"
         failed=$((failed | ended))
     done
     return $failed
@@ -33,4 +34,11 @@ for parts in "$@"; do
 done
 failed=0
 for lane in "${lanes[@]}"; do wait "$lane" || failed=1; done
+# Of thousands of lines, often only the last are read or kept.
+for end in "$logs"/*.end; do
+    grep -q 'ended with 0$' "$end" && continue
+    log=${end%.end}.log
+    { grep -E -A 12 -m 2 '^ *not ok|^---- .* ----$|^E  |FAILED' "$log"; tail -n 12 "$log"; } | cut -c -300
+    cat "$end"
+done
 exit $failed

@@ -66,7 +66,7 @@ def killed(name):
     elif simulate("", "play", found[1]).returncode != 0:
         print(f"FAILED {name}: seed {found[1]} fails without it, too", flush=True)
     else:
-        print(f"ok {name}: killed by seed {found[1]}: {found[2][:150]}", flush=True)
+        print(f"ok {name}: killed by seed {found[1]}", flush=True)
         return True
     return False
 
