@@ -296,7 +296,9 @@ impl ClientOptions {
             client_key,
             language: self.language.unwrap_or("rust"),
         };
-        settings.check_ttl("max_ttl", max_ttl)?;
+        if settings.bounded {
+            settings.check_ttl("max_ttl", max_ttl)?;
+        }
         // A wrong default should show when the client is made, not at its first lock.
         settings.lock_settings(&LockOptions::default())?;
         Ok(settings)
@@ -439,6 +441,12 @@ mod tests {
         for o in bad {
             assert_eq!(o.clone().resolve().unwrap_err().kind(), ErrorKind::Invalid, "{o:?}");
         }
+    }
+
+    #[test]
+    fn a_max_ttl_that_nobody_gave_limits_no_server_timeout() {
+        let [ttl, server_timeout] = [120, 40].map(|s| Some(Duration::from_secs(s)));
+        assert!(ClientOptions { ttl, server_timeout, ..Default::default() }.resolve().is_ok());
     }
 
     #[test]
