@@ -82,6 +82,27 @@ def test_a_lock_outlives_its_process_and_goes_with_its_token(start, r, url):
     assert not r.exists("job")
 
 
+TAKES_IT_AGAIN = """
+import sys, redis, quorlock.compat.redis_lock as ours
+r = redis.from_url(sys.argv[1])
+lock = ours.Lock(r, "job", 60)
+lock.acquire(token="mine")
+r.config_set("min-replicas-to-write", 1)
+try:
+    lock.release()
+except redis.ConnectionError:
+    r.config_set("min-replicas-to-write", 0)
+    r.delete("job")
+    lock.acquire(token="mine")
+ours.client_of(r).close()
+"""
+
+
+def test_a_release_that_failed_frees_no_later_lock_with_its_token(start, r, url):
+    start("python", "-c", TAKES_IT_AGAIN, url).ends()
+    assert r.get("job") == b"mine" and r.config_get("min-replicas-to-write") == {"min-replicas-to-write": "0"}
+
+
 @pytest.mark.parametrize("token", [None, "mine"])
 def test_a_cancelled_acquire_leaves_no_lock_without_an_end(r, url, token):
     async def main():

@@ -20,6 +20,11 @@ pub(crate) fn fresh(rng: &dyn Rng, client: &uuid::Uuid, mode: Mode) -> String {
     token
 }
 
+/// Whether this client has made it.
+pub(crate) fn is_of(token: &[u8], client: &uuid::Uuid) -> bool {
+    token.starts_with(client.simple().encode_lower(&mut [0; 32]).as_bytes())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -9,6 +9,7 @@ use crate::locking::acquire::{release_call, settle};
 use crate::locking::keys::Keys;
 use crate::locking::lease::Lease;
 use crate::locking::shared::Shared;
+use crate::locking::token;
 use crate::options::{LockOptions, LockSettings, MAX_DURATION, Wait};
 use crate::process::clock::Moment;
 use crate::process::runtime::{self, Lasting};
@@ -115,7 +116,7 @@ impl PlainLock {
     /// Frees it, and hands it to the first who waits.
     ///
     /// # Errors
-    /// Lost: the servers did not have this token. Unavailable: it goes on in the background. Refused, Closed.
+    /// Lost: the servers did not have this token. Unavailable: it goes on in the background, if this client made the token. Refused, Closed.
     ///
     /// # Cancel safety
     /// Dropping the future does not stop it.
@@ -146,7 +147,7 @@ impl Drop for Grant {
         // The lease gives back what has its own token still.
         for hold in self.lease.holds().filter(|hold| hold.shared.lasts()) {
             let release = || release_call(&hold.shared, hold.keys(), &self.token, Duration::ZERO);
-            settle(&hold.shared, hold.ttl(), release, |_| true);
+            settle(&hold.shared, owed_for(&hold.shared, &self.token, hold.ttl()), release, |_| true);
         }
     }
 }
@@ -159,6 +160,11 @@ fn validity(shared: &Shared, ttl: Duration) -> Duration {
     votes::validity(ttl.min(MAX_DURATION), shared.settings.drift)
 }
 
+/// How long a release is tried again in the background. A token of the caller's may be that of its next lock by then.
+fn owed_for(shared: &Shared, token: &[u8], ttl: Duration) -> Duration {
+    if token::is_of(token, &shared.uuid) { ttl } else { Duration::ZERO }
+}
+
 async fn rewrite(shared: &Shared, keys: &Keys, old: &[u8], new: &[u8], ttl: Option<Duration>) -> Result<()> {
     let call = Call::new(&PLAIN, [&keys.lock], []).with((old, new, ttl.unwrap_or_default().as_millis()));
     confirmed(shared, Ballot::guarded(shared, call, |reply| reply.code() == 1), "set the TTL").await
@@ -166,12 +172,12 @@ async fn rewrite(shared: &Shared, keys: &Keys, old: &[u8], new: &[u8], ttl: Opti
 
 async fn release(shared: &Shared, keys: &Keys, token: &[u8], settings: &LockSettings) -> Result<()> {
     let everywhere: Vec<_> = shared.links.iter().map(|_| AtomicBool::new(true)).collect();
-    let mut sendings = 0;
+    let (keep, mut sendings) = (owed_for(shared, token, settings.ttl), 0);
     let send = || {
         sendings += 1;
         let call = release_call(shared, keys, token, Duration::ZERO);
         let ballot = match sendings {
-            1 => Ballot::insist(shared, call, |reply| reply.code() == 1 || reply.resent, &everywhere, settings.ttl),
+            1 => Ballot::insist(shared, call, |reply| reply.code() == 1 || reply.resent, &everywhere, keep),
             // One that finds nothing has met the first one's work.
             _ => Ballot::open(shared, call, |_| true),
         };
