@@ -6,9 +6,8 @@
 
 use crate::options::ClientSettings;
 use crate::process::system;
-use crate::servers::answer::answer;
+use crate::servers::answer::Failure;
 use crate::servers::script::Call;
-use redis::aio::MultiplexedConnection;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::sleep;
@@ -19,7 +18,7 @@ pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// How long it outlives a client that dies.
 const TTL: Duration = Duration::from_secs(25 * 3600);
 /// How often it is written again.
-pub(crate) const RENEW_EVERY: Duration = Duration::from_secs(3600);
+const RENEW_EVERY: Duration = Duration::from_secs(3600);
 /// How soon after a server could not take it: loading, read-only, out of memory.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 
@@ -74,12 +73,11 @@ impl Registration {
         &self.key
     }
 
-    /// Writes it on a new connection (at the first poll it is in the connection's queue), and every hour.
-    pub(crate) async fn keep(&self, connection: MultiplexedConnection, server: &str) {
-        let mut set = redis::cmd("SET");
-        set.arg(&self.key).arg(&self.text).arg("PX").arg(TTL.as_millis() as u64);
+    /// Writes it on a new connection (at the first poll it is in the connection's queue), and every hour. Never ends.
+    pub(crate) async fn keep<T, F: Future<Output = Result<T, Failure>>>(&self, server: &str, send: impl Fn(Call) -> F) {
         while !self.ended.load(Ordering::Acquire) {
-            let rest = match answer(connection.clone(), &set).await {
+            let set = Call::command("SET", &[&self.key], vec![]).with((&self.text, "PX", TTL.as_millis()));
+            let rest = match send(set).await {
                 Ok(_) => RENEW_EVERY,
                 Err(failure) => {
                     tracing::debug!(target: "quorlock", server, cause = %failure.cause,
@@ -89,13 +87,7 @@ impl Registration {
             };
             sleep(rest).await;
         }
-    }
-
-    /// What writes it, until it has ended.
-    #[cfg(feature = "_stores")]
-    pub(crate) fn call(&self) -> Option<Call> {
-        let set = || Call::command("SET", &[&self.key], vec![]).with((&self.text, "PX", TTL.as_millis()));
-        (!self.ended.load(Ordering::Acquire)).then(set)
+        std::future::pending().await
     }
 
     /// Writes it no more; gives what deletes it.

@@ -11,7 +11,7 @@ use crate::servers::channels::{Channels, Listening, Subscription, generation};
 use crate::servers::exclusive::Exclusive;
 use crate::servers::guard::Vote;
 use crate::servers::link::{Link, Pong};
-use crate::servers::registration::{RENEW_EVERY, Registration};
+use crate::servers::registration::Registration;
 use crate::servers::scan::Scanned;
 use crate::servers::script::Call;
 use crate::servers::server::MAX_SETTLING;
@@ -42,6 +42,23 @@ pub(super) struct Stored<S: Store>(Arc<Inner<S>>);
 /// Whose turn it is among the calls of one [line](verbs::line).
 type Turn = tokio::sync::Mutex<()>;
 
+/// One for each name, as long as somebody uses it.
+#[derive(Default)]
+struct Each<T>(Mutex<HashMap<Vec<u8>, Weak<T>>>);
+
+impl<T: Default> Each<T> {
+    fn of(&self, name: impl Into<Vec<u8>>) -> Arc<T> {
+        let mut all = lock(&self.0);
+        if all.len() == all.capacity() {
+            all.retain(|_, one| one.strong_count() > 0);
+        }
+        let known = all.entry(name.into()).or_default();
+        let one = known.upgrade().unwrap_or_default();
+        *known = Arc::downgrade(&one);
+        one
+    }
+}
+
 struct Inner<S> {
     site: Arc<Site>,
     shown: String,
@@ -50,9 +67,11 @@ struct Inner<S> {
     state: watch::Sender<State<S>>,
     keeper: Mutex<Option<Task<()>>>,
     channels: Arc<Channels>,
-    lines: Mutex<HashMap<Vec<u8>, Weak<Turn>>>,
+    lines: Each<Turn>,
     gate: Arc<Semaphore>,
     settling: Pending,
+    /// The same, by key.
+    owed: Each<Pending>,
     calls: Counter,
     failures: Counter,
 }
@@ -84,9 +103,10 @@ impl<S: Store> Stored<S> {
             state: watch::Sender::new(State::Connecting(ENTRY)),
             keeper: Mutex::default(),
             channels: Arc::default(),
-            lines: Mutex::default(),
+            lines: Each::default(),
             gate: Arc::new(Semaphore::new(GATE)),
             settling: Pending::default(),
+            owed: Each::default(),
             calls: Counter::default(),
             failures: Counter::default(),
         }))
@@ -134,7 +154,7 @@ impl<S: Store> Inner<S> {
                     tokio::select! {
                         () = driver => {}
                         () = up.broken.notified() => {}
-                        () = self.register() => {}
+                        () = self.registration.keep(&self.shown, |call| self.call(Arc::new(call))) => {}
                         () = self.wake_waiters(&up.store) => {}
                     }
                     self.broken(&up);
@@ -165,16 +185,6 @@ impl<S: Store> Inner<S> {
             Ok((node % count, store, driver))
         });
         timeout(ENTRY, first_of(each)).await.unwrap_or_else(|_| Err(unconnected(ENTRY)))
-    }
-
-    async fn register(self: &Arc<Self>) {
-        loop {
-            if let Some(call) = self.registration.call() {
-                // Without it a holder only has no name.
-                let _ = self.call(Arc::new(call)).await;
-            }
-            sleep(RENEW_EVERY).await;
-        }
     }
 
     async fn wake_waiters(&self, store: &S) {
@@ -212,17 +222,6 @@ impl<S: Store> Inner<S> {
         }
     }
 
-    fn line(&self, call: &Call) -> Arc<Turn> {
-        let mut lines = lock(&self.lines);
-        if lines.len() == lines.capacity() {
-            lines.retain(|_, turn| turn.strong_count() > 0);
-        }
-        let known = lines.entry(verbs::line(call)).or_default();
-        let turn = known.upgrade().unwrap_or_default();
-        *known = Arc::downgrade(&turn);
-        turn
-    }
-
     /// Runs a call within its limit; once more if its connection breaks.
     async fn call(self: &Arc<Self>, call: Arc<Call>) -> Answer<Reply> {
         let mut resent = false;
@@ -242,7 +241,7 @@ impl<S: Store> Inner<S> {
     /// What came of it on one connection, unless there is none or that is silent.
     async fn send(self: &Arc<Self>, call: Arc<Call>) -> Answer<Answer<Value>> {
         let up = self.connection().await?;
-        let turn = (self.line(&call).lock_owned().await, self.gate.clone().acquire_owned().await);
+        let turn = (self.lines.of(verbs::line(&call)).lock_owned().await, self.gate.clone().acquire_owned().await);
         if !matches!(&*self.state.borrow(), State::Up(now) if Arc::ptr_eq(now, &up)) {
             return Ok(Err(Failure::not_sent("the connection broke")));
         }
@@ -279,7 +278,7 @@ impl<S: Store> Link for Stored<S> {
         Box::pin(async move {
             // Who has dropped a lease, and tries again, must not meet it.
             if call.takes.is_some() && inner.settling.count() > 0 {
-                let _ = timeout(inner.limit / 4, inner.settling.over()).await;
+                let _ = timeout(inner.limit / 4, inner.owed.of(call.key().unwrap_or_default()).over()).await;
             }
             inner.call(call).await.inspect_err(|_| inner.failures.add(1))
         })
@@ -299,7 +298,8 @@ impl<S: Store> Link for Stored<S> {
         if inner.settling.count() >= MAX_SETTLING && matches!(*inner.state.borrow(), State::Down(_)) {
             return;
         }
-        let begun = (inner.settling.begin(), process.pending.begin());
+        let owed = inner.owed.of(call.key().unwrap_or_default());
+        let begun = (inner.settling.begin(), process.pending.begin(), owed.begin(), owed);
         process.spawn(async move {
             let _begun = begun;
             while inner.call(call.clone()).await.is_err_and(|failure| !failure.for_good)

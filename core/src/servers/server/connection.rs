@@ -2,7 +2,7 @@
 
 use super::{Inner, State, Up};
 use crate::process::tasks::Task;
-use crate::servers::answer::Failure;
+use crate::servers::answer::{Failure, answer};
 use crate::servers::channels::generation;
 use crate::servers::dial::{Dialled, ENTRY};
 use crate::servers::guard::Standing;
@@ -236,7 +236,13 @@ impl Inner {
             );
         }
         let (inner, connection, generation) = (self.clone(), up.connection.clone(), up.generation);
-        let mut registering = Box::pin(async move { inner.registration.keep(connection, &inner.shown).await });
+        let mut registering = Box::pin(async move {
+            let connection = &connection;
+            inner
+                .registration
+                .keep(&inner.shown, |set| async move { answer(connection.clone(), set.short()).await })
+                .await
+        });
         // Sent before any call, so that nobody holds a lock unregistered.
         if (&mut registering).now_or_never().is_none() {
             tasks.push(self.process.tasks.start(registering));
