@@ -297,6 +297,11 @@ def test_the_rights_that_the_manual_names(store, url, connect, queue, pool, kind
         assert "s3cret" not in str(refused.value)
     assert [answer.error for (answer,) in pool.map(lambda client: client.ping(30), [connect() for _ in range(6)])] == [None] * 6
     store.sql(f"GRANT {granted} quorlock TO app")
+    if kind == "postgresql":
+        # As far as whoever may read all data gets.
+        with pytest.raises(quorlock.ServerRefusedError, match="permission denied for function"):
+            connect(as_app).break_lock("job")
+        store.sql("GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA quorlock TO app")
     does_everything(connect(as_app), queue)
 
 
@@ -372,6 +377,20 @@ def test_a_grant_that_had_to_wait_reads_the_clock_then(store, client, start, poo
     eventually(lambda: store.sql("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'") or slow.out)
     with client.lock("job") as lease:
         assert lease.fence >= int(slow.ends().out.split("|")[-1])
+
+
+@on("postgresql")
+def test_a_release_that_is_owed_holds_up_no_other_name(store, connect, stack):
+    client = connect(ttl=60, server_timeout=24)
+    lease = client.acquire("job")
+    store.sql("CREATE FUNCTION fails() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE 'not now'; END $$")
+    stack.callback(store.sql, "DROP FUNCTION fails CASCADE")
+    store.sql(f"CREATE TRIGGER fails BEFORE DELETE ON quorlock.places FOR EACH ROW WHEN (old.key = '{KEY}') EXECUTE FUNCTION fails()")
+    with pytest.raises(quorlock.UnavailableError, match="not now"):
+        lease.release()
+    began = time.monotonic()
+    with client.lock("other"):
+        assert time.monotonic() - began < 5
 
 
 @on("postgresql")

@@ -132,7 +132,8 @@ impl PostgreSql {
             // Another client was quicker.
             Err(failure) if matches!(&*failure.code, "42P06" | "42P07" | "42710" | "23505") => Ok(()),
             Err(failure) if failure.for_good => Err(Failure::refused(format!(
-                "{}: connect once as a user who may create the schema quorlock (quorlock ping), then GRANT USAGE ON SCHEMA quorlock",
+                "{}: connect once as a user who may create the schema quorlock (quorlock ping), then GRANT USAGE ON SCHEMA quorlock \
+                 and GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA quorlock",
                 failure.cause
             ))),
             made => made,

@@ -1,5 +1,6 @@
 -- What quorlock keeps in PostgreSQL, format 1. The first client runs this; or an administrator does, and then:
 --     GRANT USAGE ON SCHEMA quorlock TO the_user;
+--     GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA quorlock TO the_user;
 -- All times are microseconds by this server's clock. Keys are bytes, so the database's encoding does not matter.
 DO $$ BEGIN
   -- Not into the schema of another user, who could then have code run with our rights.
@@ -203,3 +204,6 @@ LANGUAGE plpgsql SECURITY DEFINER SET search_path = quorlock, pg_temp AS $$
 BEGIN
   RETURN QUERY SELECT DISTINCT key FROM places WHERE position(prefix IN key) = 1 AND ends > clock();
 END $$;
+
+-- Who may read all data has USAGE on every schema, and must not break a lock by that.
+REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA quorlock FROM PUBLIC;
