@@ -230,3 +230,14 @@ fn rate_limits() {
 fn values() {
     compare("", [""; 4], VALUES.to_vec());
 }
+
+#[test]
+fn who_holds_alone_is_not_raised_to_a_smaller_fence() {
+    let (server, raise) = (Server::start(), text_of("shared/raise.lua"));
+    server.cmd(&["SET", "fence", "7"]);
+    for (mode, reply) in [("w", 2), ("r", 1), ("3", 1)] {
+        let token = format!("{:073}{mode}", 0);
+        server.cmd(&["ZADD", mode, "1e15", &token]);
+        assert_eq!(server.cmd(&["EVAL", &raise, "2", mode, "fence", &token, "6"]), reply);
+    }
+}
