@@ -14,6 +14,7 @@ from harness.faults import m3, m5, m6
 from harness.machine import log, unlock
 from harness.options import PEERS, TESTS, A
 from harness.servers import S, Server, free_base_port
+from harness.shares import shares
 from harness.table import table
 from harness.uncontended import m1
 
@@ -37,7 +38,8 @@ def measure():
         for test in TESTS:
             log("start", test)
             unlock()
-            {"M1": m1, "M2": m2, "M3": m3, "M4": m4, "M5": m5, "M6": m6, "M7": m7, "article": article, "atomic": atomic, "costs": costs}[test]()
+            {"M1": m1, "M2": m2, "M3": m3, "M4": m4, "M5": m5, "M6": m6, "M7": m7, "article": article, "atomic": atomic, "costs": costs,
+             "shares": shares}[test]()
     finally:
         for s in S:
             s.kill()

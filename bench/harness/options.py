@@ -8,7 +8,7 @@ import sys
 
 BENCH = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 TARGET = os.path.join(os.path.dirname(BENCH), "target")
-METRICS = ("M1", "M2", "M3", "M4", "M5", "M6", "M7", "article", "atomic", "costs")
+METRICS = ("M1", "M2", "M3", "M4", "M5", "M6", "M7", "article", "atomic", "costs", "shares")
 CLIENTS = ("default", "tuned")
 
 ap = argparse.ArgumentParser()
@@ -17,7 +17,7 @@ ap.add_argument("--out", default=os.environ.get("BENCH_OUT", os.path.join(TARGET
 ap.add_argument("--base-port", type=int, default=int(os.environ.get("BENCH_PORT", "0")), help="first of five ports; default: five free ones")
 ap.add_argument("--lock", default=os.environ.get("BENCH_LOCK"), help="file to flock around each measured run")
 ap.add_argument("--peers", help="names or patterns (quorlock-*), comma-separated; default all, with --quick quorlock-*")
-ap.add_argument("--tests", help="default all; with --quick M1,M2,M4,M5,atomic,costs")
+ap.add_argument("--tests", help="default all; with --quick M1,M2,M4,M5,atomic,costs,shares")
 ap.add_argument("--rounds", type=int, default=5, help="rounds of M1; M2 and M4 take 3/5 of it")
 ap.add_argument("--pairs", type=int, default=3000)
 ap.add_argument("--hard", type=float, default=20, help="seconds after which a worker counts as hung")
@@ -38,7 +38,7 @@ QUICK_CFG = {"server_timeout_ms": 300} if A.quick else {}
 
 
 def selected_tests():
-    tests = A.tests.split(",") if A.tests else ["M1", "M2", "M4", "M5", "atomic", "costs"] if A.quick else METRICS
+    tests = A.tests.split(",") if A.tests else ["M1", "M2", "M4", "M5", "atomic", "costs", "shares"] if A.quick else METRICS
     for test in tests:
         if test not in METRICS:
             sys.exit(f"no test is called {test}; there are {', '.join(METRICS)}")

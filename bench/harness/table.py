@@ -4,6 +4,7 @@ import os
 from .aims import AIMS, missed
 from .options import ALL_PEERS, CLIENTS, A
 from .results import load
+from .shares import SHARES
 
 FAULTS = ("up", "hung1", "killed1", "killed2", "killed3", "hung3")
 
@@ -203,10 +204,15 @@ def costs(results):
                    [[p, *(fmt(d[what], 1) for what in counted)] for p, _, d in found(results, "costs")])
 
 
+def shares(results: dict) -> list[str]:
+    return tab("Where the processor's time goes, us for each", " | ".join(("what", "peer", *SHARES)),
+               sorted([what, p, *(fmt(d[share]) for share in SHARES)] for p, (what,), d in found(results, "shares")))
+
+
 def table():
     """Writes table.md, and prints it."""
     results = load()
-    text = "\n".join(line for part in (m1, m2, m3, m4, given_up, m5, m6, m7, article, atomic, costs) for line in part(results)) + "\n"
+    text = "\n".join(line for part in (m1, m2, m3, m4, given_up, m5, m6, m7, article, atomic, costs, shares) for line in part(results)) + "\n"
     with open(os.path.join(A.out, "table.md"), "w") as file:
         file.write(text)
     print(text)
