@@ -20,6 +20,8 @@ const TTL: Duration = ms(1000);
 /// How long the result of a job is kept.
 const KEEP: Duration = ms(500);
 const CALLS: usize = 10_000;
+/// How long a queue lives after the last look of a waiter.
+const QUEUE: Duration = TTL.saturating_add(ms(5000));
 
 /// µs since boot.
 fn now() -> u64 {
@@ -65,7 +67,16 @@ fn main() -> ExitCode {
 /// Each promise is broken, and each check must see it.
 fn sabotage(seed: u64) -> bool {
     let mut run = Run::new("cheat", 1, seed);
-    run.servers[0].cmd(&["SET", "lock:{litter}", "x"]);
+    let server = &run.servers[0];
+    let [closed, killed] = ["0", "1"].map(|digit| digit.repeat(32));
+    server.cmd(&["SET", "lock:{litter}", "x"]);
+    server.cmd(&["SET", &format!("lock:client:{killed}"), ""]);
+    for (queue, client) in [("lock:{closed}:queue", &closed), ("lock:{killed}:queue", &killed)] {
+        server.cmd(&["ZADD", queue, "1", client]);
+        assert!(!places_of_the_dead(server, queue), "it never runs out");
+        server.cmd(&["PEXPIRE", queue, &QUEUE.as_millis().to_string()]);
+        assert_eq!(places_of_the_dead(server, queue), *client == killed);
+    }
     run.start("cheat");
     run.start("all");
     std::thread::sleep(ms(1500));
@@ -234,8 +245,23 @@ impl Run {
         }
         // By then the last that was killed has run out.
         std::thread::sleep(TTL * 2);
-        let mut left: Vec<_> = self.servers.iter().flat_map(left).collect();
-        left.retain(|key| !key.ends_with(":result"));
+        let litter = |server| {
+            left(server).into_iter().filter(move |key| !key.ends_with(":result") && !places_of_the_dead(server, key))
+        };
+        let left = self.servers.iter().flat_map(litter).collect();
         Record { events: self.events(), faults: self.faults, left }
     }
+}
+
+/// Whether this is a queue that runs out, with none in it but clients that were killed: only those are still registered. Their places
+/// go with the next hand-over, but there may be none.
+fn places_of_the_dead(server: &Server, key: &str) -> bool {
+    if !key.ends_with(":queue") {
+        return false;
+    }
+    let (places, lives) = (server.cmd(&["ZRANGE", key, "0", "-1"]), server.pttl(key));
+    let mut clients = places.as_array().expect("a list").iter().map(|token| &token.as_str().expect("a text")[..32]);
+    lives != -1
+        && lives <= QUEUE.as_millis() as i64
+        && clients.all(|client| server.exists(&format!("lock:client:{client}")))
 }
