@@ -142,3 +142,19 @@ fn wrong_names_are_told() {
     let wait = LockOptions { wait: Some(Wait::For(Duration::MAX)), ..LockOptions::default() };
     assert!(a.lock_all(["a"], wait).is_err());
 }
+
+#[test]
+fn who_is_told_that_one_is_busy_has_given_the_others_back() {
+    let server = Server::start();
+    let far = server.proxy();
+    far.delay(ms(50));
+    run(async {
+        let holder = client(std::slice::from_ref(&server));
+        let _held = holder.lock("b").acquire().await.unwrap();
+        let far = Client::with_options(far.url(), patient(ms(30_000))).unwrap();
+        all(&far, &["a", "c"]).acquire().await.unwrap().release().await.unwrap();
+        let busy = all(&far, &["a", "b"]).wait(ms(2000)).acquire().await.unwrap_err();
+        assert_eq!(busy.kind(), ErrorKind::Busy);
+        assert!(!server.exists("lock:{a}"));
+    });
+}

@@ -215,3 +215,29 @@ fn many_callers_never_run_a_job_twice() {
         Err(Error::new(ErrorKind::Stale, "mine"))
     }
 }
+
+#[test]
+fn who_is_not_to_run_it_has_given_its_lock_back_when_told_so() {
+    let server = Server::start();
+    let far = server.proxy();
+    far.delay(ms(50));
+    run(async {
+        let job = |url: String| {
+            let client = Client::with_options(url, patient(HOUR)).unwrap();
+            client.run_once("import", HOUR, Default::default()).unwrap().max_attempts(1).unwrap()
+        };
+        let (near, far) = (job(server.url()), job(far.url()));
+        ours(near.begin().await.unwrap()).release().await.unwrap();
+        assert_eq!(far.begin().await.unwrap_err().kind(), ErrorKind::Refused);
+        assert!(!server.exists("lock:{import}"), "refused");
+
+        near.forget().await.unwrap();
+        let lease = ours(near.begin().await.unwrap());
+        let waits = far.clone();
+        let waits = tokio::spawn(async move { waits.begin().await });
+        eventually("it waits", || waiting(&server, "import") == 1);
+        near.finish(&lease, None).await.unwrap();
+        assert!(matches!(waits.await.unwrap(), Ok(Begun::Done(None))));
+        assert!(!server.exists("lock:{import}"), "done by another");
+    });
+}

@@ -190,6 +190,12 @@ impl Lease {
         released.into_iter().max_by_key(rank).unwrap_or(Ok(false))
     }
 
+    /// Releases what a call has taken on its way and does not give to its caller. A drop would do it later, and who asks after that call
+    /// would be told that others hold the lock. If it fails, it goes on in the background.
+    pub(crate) async fn give_back(&self) {
+        let _ = self.release().await;
+    }
+
     /// Gives the held lease away, with its fence, to whoever calls [`Client::adopt`](crate::Client::adopt) with the text that
     /// this returns, in another process or language. It is confirmed for a whole TTL first: so long there is time to adopt
     /// it. From here on nothing renews it, and here it is no longer held.

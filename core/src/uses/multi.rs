@@ -18,7 +18,7 @@ use crate::quorum::ballot::Ballot;
 use crate::quorum::votes;
 use crate::servers::script::{Call, TAKE_ALL};
 use crate::uses::lock::Lock;
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -76,14 +76,18 @@ pub(crate) async fn acquire(
             };
             let left = end.map(|end| end.saturating_duration_since(Instant::now()));
             let scant = |left: Duration| !left.is_zero() && shared.links.iter().any(|link| left < link.limit());
-            // If one fails the others are dropped, which releases them.
-            taken[i] = Some(match take(left.map_or(Wait::Forever, Wait::For)).await {
+            let one = match take(left.map_or(Wait::Forever, Wait::For)).await {
                 // The locks before it have used up the wait: that says nothing of the servers.
                 Err(error) if error.kind() == ErrorKind::Unavailable && i != order[0] && left.is_some_and(scant) => {
-                    take(Wait::For(Duration::ZERO)).await?
+                    take(Wait::For(Duration::ZERO)).await
                 }
-                taken => taken?,
-            });
+                one => one,
+            };
+            if one.as_ref().is_err_and(|error| error.kind() == ErrorKind::Busy) {
+                join_all(taken.iter().flatten().map(Lease::give_back)).await;
+            }
+            // If one fails the others are dropped, which releases them.
+            taken[i] = Some(one?);
         }
         let mut taken = taken.into_iter().flatten();
         let first = taken.next().expect("there is a name at least");

@@ -178,10 +178,15 @@ impl RunOnce {
         let lease = self.lock.clone().wait(patience.left()).acquire_since(since).await?;
         // Whoever had the lock before may have finished it.
         if let Some(given) = patience.persist(|| self.look(shared)).await? {
+            lease.give_back().await;
             return Ok(Begun::Done(given));
         }
         if let Some(most) = self.max_attempts {
-            patience.persist(|| self.count_attempt(lease.first(), most)).await?;
+            let counted = patience.persist(|| self.count_attempt(lease.first(), most)).await;
+            if counted.as_ref().is_err_and(|error| error.kind() == ErrorKind::Refused) {
+                lease.give_back().await;
+            }
+            counted?;
         }
         lease.first().rest(self.lock.linger());
         Ok(Begun::Ours(lease))
