@@ -225,10 +225,14 @@ fn crowd(n: usize, seconds: u64) {
     let enough = move || many_reads.load(Ordering::Relaxed) > 50 && many_writes.load(Ordering::Relaxed) > 20;
     let goes_on = move || Instant::now() < end || (!enough() && end.elapsed() < Duration::from_secs(60));
     run(async {
-        let mut tasks = Vec::new();
+        let (mut tasks, mut clients) = (Vec::new(), Vec::new());
+        let mut client = || {
+            clients.push(client(&servers));
+            clients[clients.len() - 1].clone()
+        };
         for i in 0..12u64 {
-            let lock = client(&servers).rw_lock("data").unwrap();
-            let pool = (n == 1).then(|| client(&servers).semaphore("pool", 3).unwrap());
+            let lock = client().rw_lock("data").unwrap();
+            let pool = (n == 1).then(|| client().semaphore("pool", 3).unwrap());
             let (inside, reads, writes, goes_on) = (inside.clone(), reads.clone(), writes.clone(), goes_on.clone());
             tasks.push(tokio::spawn(async move {
                 let mut fences = HashSet::new();
@@ -283,6 +287,15 @@ fn crowd(n: usize, seconds: u64) {
         while goes_on() {
             tokio::time::sleep(ms(150)).await;
             servers[hit % n].kill_clients();
+            // On a busy machine the next blow would meet them while they connect, again and again: that is an outage.
+            for client in &clients {
+                let back = async {
+                    while client.ping(ms(5000)).await.unwrap()[hit % n].answer.is_err() {
+                        tokio::time::sleep(ms(5)).await;
+                    }
+                };
+                tokio::time::timeout(ms(30_000), back).await.expect("it connects again");
+            }
             hit += 1;
         }
         for task in tasks {
