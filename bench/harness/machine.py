@@ -55,7 +55,8 @@ def measured(timing=True):
 @contextlib.contextmanager
 def awake() -> Iterator[None]:
     """No core falls asleep, as on a busy server: on each a process spins that gives way to any other."""
-    spin = ["chrt", "--idle", "0", "timeout", "--foreground", "120", "sh", "-c", "echo; while :; do :; done"]
+    # One process, which a signal cannot miss. If this program dies, it ends at its limit.
+    spin = ["chrt", "--idle", "0", "sh", "-c", "ulimit -t 120; echo; while :; do :; done"]
     spinners = [subprocess.Popen(["taskset", "-c", str(core), *spin], stdout=subprocess.PIPE) for core in os.sched_getaffinity(0)]
     try:
         for spinner in spinners:
