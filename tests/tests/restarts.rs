@@ -2,7 +2,7 @@
 
 use quorlock::blocking::{Client, Lease};
 use quorlock::{ClientOptions, ErrorKind, LockOptions, LostReason, Wait};
-use quorlock_tests::{Server, events, eventually, ms, patient};
+use quorlock_tests::{Server, all_have, events, eventually, ms, patient};
 use std::time::{Duration, Instant};
 
 const KEY: &str = "lock:{a}";
@@ -180,6 +180,7 @@ fn a_quorum_that_restarts_one_by_one_leaves_a_lock_to_its_holder_though_others_w
     let urls = servers.each_ref().map(Server::url);
     let client = || Client::with_options(&urls[..], patient(ms(10_000))).unwrap();
     let lease = hold(&client(), ms(10_000));
+    all_have(&servers, "a");
     let owner = servers[0].get(KEY);
     let waiters: Vec<_> = (0..3)
         .map(|_| {
@@ -193,7 +194,8 @@ fn a_quorum_that_restarts_one_by_one_leaves_a_lock_to_its_holder_though_others_w
         server.start_empty();
         eventually("the holder has it again", || server.get(KEY) == owner);
     }
-    assert!(lease.held() && lease.release().unwrap());
+    lease.ensure_held().unwrap();
+    assert!(lease.release().unwrap());
     assert!(waiters.into_iter().all(|waiter| waiter.join().unwrap()));
 }
 
