@@ -32,6 +32,20 @@ def output(command, environment):
     return done.stdout.strip()
 
 
+def freeze(pid):
+    """SIGSTOP; returns when all threads have stopped. The signal goes to one, and until that one gets a core the others work on."""
+    with contextlib.suppress(ProcessLookupError, FileNotFoundError):
+        os.kill(pid, signal.SIGSTOP)
+        while any(map(runs, Path(f"/proc/{pid}/task").iterdir())):
+            time.sleep(0.001)
+
+
+def runs(thread):
+    with contextlib.suppress(ProcessLookupError, FileNotFoundError):
+        return (thread / "stat").read_text().rpartition(") ")[2][0] not in "TZX"
+    return False
+
+
 class Store:
     """Each kind also has `url`, `start`, `kill`, `pids`, `wipe`; and of a key `left` (ms of each holder), `waiting` and `drop`."""
 
@@ -44,7 +58,10 @@ class Store:
                 os.kill(pid, number)
 
     def freeze(self):
-        self.signal(signal.SIGSTOP)
+        """Twice, since it may make another process before it stops."""
+        for _ in range(2):
+            for pid in self.pids():
+                freeze(pid)
 
     def thaw(self):
         self.signal(signal.SIGCONT)

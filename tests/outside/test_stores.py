@@ -15,7 +15,7 @@ import pytest
 import quorlock
 from databases import PASSWORD, free_port, unprivileged
 from programs import eventually
-from stores import KINDS, PROGRAMS, Etcd
+from stores import KINDS, PROGRAMS, Etcd, freeze
 from test_frameworks import page, port  # noqa: F401
 from test_frameworks import test_celery as celery_works
 
@@ -146,6 +146,7 @@ def test_a_waiter_that_does_not_come_is_passed(connect, start, store, queue, fau
         eventually(lambda: store.waiting(KEY))
         second = queue(connect(claim_window=claim_window), wait=20)
         first.process.send_signal(fault)
+        os.waitid(os.P_PID, first.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
     assert second.result().release()
     assert client.acquire("job", wait=0).release()
     first.process.send_signal(signal.SIGCONT)
@@ -431,7 +432,7 @@ def test_no_lock_is_lost_with_any_member(connect, stack, pool):
         etcd.kill(member)
         eventually(lease.extend)
         etcd.start()
-    os.kill(etcd.members[0].pid, signal.SIGSTOP)
+    freeze(etcd.members[0].pid)
     eventually(lease.extend)
     assert not waiter.done()
     with lease:
