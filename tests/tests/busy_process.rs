@@ -2,39 +2,44 @@
 
 use quorlock::atomic::TransactionOptions;
 use quorlock::{Client, Rate, RunOnceOptions};
-use quorlock_tests::{Dialogue, Server, eventually, ms, patient, run, waiting};
+use quorlock_tests::{Dialogue, Server, apart, eventually, ms, patient, run, waiting};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
 
 #[test]
 fn a_process_that_stands_still_reads_its_answers_when_it_goes_on() {
-    let server = Server::start();
-    // With the default limit: 50 ms.
-    let client = Client::new(server.url()).unwrap();
-    run(async {
-        let limiter = client.rate_limit("api", Rate { limit: 1_000_000, per: ms(60_000), ..Rate::default() }).unwrap();
-        assert!(limiter.take(1).await.unwrap().allowed);
-        for round in 0..5 {
-            let lease = client.lock(format!("{round}")).acquire().await.unwrap();
-            let stood = Arc::new(AtomicBool::new(false));
-            let told = stood.clone();
-            // It runs where the connections are read.
-            lease.on_lost(Some(Box::new(move |_| {
-                std::thread::sleep(ms(200));
-                told.store(true, Ordering::SeqCst);
-            })));
-            server.cmd(&["DEL", &format!("lock:{{{round}}}")]);
-            let asking = (0..300).map(|_| {
-                let limiter = limiter.clone();
-                tokio::spawn(async move { limiter.take(1).await })
-            });
-            let (lost, asked) = tokio::join!(lease.confirm(), futures_util::future::join_all(asking));
-            assert!(lost.is_err());
-            eventually("it has stood still", || stood.load(Ordering::SeqCst));
-            for taken in asked {
-                assert!(taken.unwrap().unwrap().allowed);
+    // Or the tests beside it would stand still, too.
+    apart(|_| {
+        let server = Server::start();
+        // With the default limit: 50 ms.
+        let client = Client::new(server.url()).unwrap();
+        run(async {
+            let limiter =
+                client.rate_limit("api", Rate { limit: 1_000_000, per: ms(60_000), ..Rate::default() }).unwrap();
+            assert!(limiter.take(1).await.unwrap().allowed);
+            for round in 0..5 {
+                let lease = client.lock(format!("{round}")).acquire().await.unwrap();
+                let stood = Arc::new(AtomicBool::new(false));
+                let told = stood.clone();
+                // It runs where the connections are read.
+                lease.on_lost(Some(Box::new(move |_| {
+                    std::thread::sleep(ms(200));
+                    told.store(true, Ordering::SeqCst);
+                })));
+                server.cmd(&["DEL", &format!("lock:{{{round}}}")]);
+                let asking = (0..300).map(|_| {
+                    let limiter = limiter.clone();
+                    tokio::spawn(async move { limiter.take(1).await })
+                });
+                let (lost, asked) = tokio::join!(lease.confirm(), futures_util::future::join_all(asking));
+                assert!(lost.is_err());
+                eventually("it has stood still", || stood.load(Ordering::SeqCst));
+                for taken in asked {
+                    assert!(taken.unwrap().unwrap().allowed);
+                }
             }
-        }
+        });
     });
 }
 
@@ -54,8 +59,11 @@ fn the_first_call_after_a_rest_does_not_need_the_old_connection() {
                     transaction.commit().await
                 };
                 assert!(transaction().await.unwrap() && limiter.take(1).await.unwrap().allowed);
+                let began = Instant::now();
+                client.ping(ms(5000)).await.unwrap();
+                let rest = began.elapsed() * 20;
                 // Whoever had used them just now would be told that a call may have taken effect. A busy machine hears the last answers late.
-                tokio::time::sleep(ms(350)).await;
+                tokio::time::sleep(ms(350) + rest).await;
                 ended(&proxy);
                 let failed = match verb {
                     "lock" => client.lock("a").acquire().await.err(),
@@ -102,4 +110,23 @@ fn who_was_frozen_beyond_the_end_of_a_wait_gets_what_is_free() {
     waiter.process.thaw();
     let said = waiter.hear().unwrap();
     assert!(said.starts_with("acquired"), "{said}");
+}
+
+/// A connection may rest for 20 round trips: that is the shortest one, not the first.
+#[test]
+fn a_slow_first_answer_does_not_make_a_dead_connection_trusted() {
+    let server = Server::start();
+    let proxy = server.proxy();
+    let client = quorlock::blocking::Client::with_options(proxy.url(), patient(ms(4000))).unwrap();
+    let limiter = client.rate_limit("api", Rate { limit: 1000, per: ms(1), ..Rate::default() }).unwrap();
+    proxy.delay(ms(150));
+    assert!(client.ping(ms(5000)).unwrap()[0].answer.is_ok());
+    proxy.pass();
+    eventually("an answer is quick", || {
+        let began = Instant::now();
+        limiter.take(1).unwrap().allowed && began.elapsed() < ms(15)
+    });
+    std::thread::sleep(ms(500));
+    proxy.swallow();
+    assert!(limiter.take(1).unwrap().allowed);
 }

@@ -90,9 +90,9 @@ impl Patience {
         self.round_trip.fetch_min(micros(taken), Ordering::Relaxed);
     }
 
-    /// Whether the server is known to need more than others.
+    /// Whether its round trip is so long that any of these times depends on it.
     pub(crate) fn far(&self) -> bool {
-        self.trips(CALL) > self.given
+        self.rest() > REST
     }
 
     /// Why a call failed that was sent.
