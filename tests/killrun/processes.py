@@ -144,6 +144,7 @@ class Cluster(Servers):
 
     def __init__(self) -> None:
         self.killed: int | None = None
+        self._successor = ""
         super().__init__(6)
 
     def _start(self, n: int) -> list[str]:
@@ -179,21 +180,26 @@ class Cluster(Servers):
         self.killed = self.owner(name)
         self._ask(f"kill {self.killed}")
         self._until("a replica takes the place of a primary that was killed", lambda: self.owner(name) != self.killed)
+        self._successor = self.cmd(self.owner(name), "CLUSTER", "MYID")
 
     def revive(self) -> None:
-        """The one that was killed comes back, as a replica."""
+        """The one that was killed comes back, as the replica of its successor. By itself it may follow a primary that was given one of
+        its slots meanwhile, and the successor could not be replaced."""
         if self.killed is not None:
             back = self.killed
             self._ask(f"start-with-data {back}")
             self._own[back] = {self.cmd(back, "CLIENT", "ID")}
-            self._until("it is a replica", lambda: "connected" in self.cmd(back, "ROLE"))
+            self._until("it is a replica", lambda: "slave" in self.cmd(back, "ROLE"))
+            self._until("it follows its successor", lambda: self._done(f"cmd {back} CLUSTER REPLICATE {self._successor}"))
+            self._until("it has a copy", lambda: "connected" in self.cmd(back, "ROLE"))
             self.killed = None
 
     def _until(self, what: str, happens: Callable[[], bool]) -> None:
         deadline = time.monotonic() + PATIENCE
         while not happens():
             if time.monotonic() > deadline:
-                raise Failure(f"not within {PATIENCE:g} s: {what}")
+                nodes = self.cmd(1 if self.killed == 0 else 0, "CLUSTER", "NODES")
+                raise Failure(f"not within {PATIENCE:g} s: {what}\n{nodes}")
             time.sleep(0.01)
 
 

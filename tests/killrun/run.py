@@ -389,6 +389,8 @@ def main() -> None:
         else:
             kill_run(args.folder, servers, args.seconds, args.seed)
     except Failure as failure:
+        if isinstance(failure.__context__, Failure):  # while clearing up after the first
+            print(f"killrun: FAILED: {failure.__context__}")
         print(f"killrun: FAILED: {failure} (seed {args.seed}; records in {args.folder / 'record'})")
         sys.exit(1)
 
