@@ -12,7 +12,8 @@ lane() {
     local failed=0
     for part in "$@"; do
         local began=$SECONDS ended=0
-        { time timeout "${limit:-1200}" nice -n "${niceness:-0}" make PROFILE=ci "test-$part" >"$logs/$part.log" 2>&1; } 2>"$logs/$part.cpu" || ended=$?
+        # shellcheck disable=SC2086
+        { time timeout "${limit:-1200}" ${rank:-} make PROFILE=ci "test-$part" >"$logs/$part.log" 2>&1; } 2>"$logs/$part.cpu" || ended=$?
         echo "=== $part took $((SECONDS - began)) s ($(<"$logs/$part.cpu") of processor) and ended with $ended" >"$logs/$part.end"
         flock "$logs" cat <(echo "=== $part") "$logs/$part.log" "$logs/$part.end"
         failed=$((failed | ended))
@@ -24,8 +25,11 @@ lane() {
 if [ ! -d target/behind ]; then
     mkdir target/behind && cp -a target/ci target/behind || exit
 fi
+# One that is only nice keeps its core for a while when a test wakes.
+rank_behind='chrt --idle 0'
+$rank_behind true 2>/dev/null || rank_behind='nice -n 19'
 # shellcheck disable=SC2086
-CARGO_TARGET_DIR=$PWD/target/behind niceness=19 limit=3000 lane ${BEHIND:-} &
+CARGO_TARGET_DIR=$PWD/target/behind rank=$rank_behind limit=3000 lane ${BEHIND:-} &
 lanes=($!)
 for parts in "$@"; do
     # shellcheck disable=SC2086
