@@ -79,7 +79,7 @@ static void a_batch_is_one_command_and_decides_the_next_calls(void) {
     CHECK(taken(limit, 2).remaining == 7 && taken(limit, 1).remaining == 6);
     CHECK(ASK_NUMBER("monitor 0 count") == 0);
     CHECK(taken(limit, 1).remaining == 5);
-    CHECK(ASK_NUMBER("monitor 0 count") == 1);
+    CHECK(ASK_NUMBER("monitor 0 calls") == 1);
     quorlock_decision decision = taken(limit, 6);
     CHECK(!decision.allowed && decision.remaining == 5);
     CHECK_RANGE(300000, 360001, decision.retry_after_ms);

@@ -412,6 +412,7 @@ static void an_error_says_whether_it_was_applied(void) {
     quorlock_client_options options = QUORLOCK_CLIENT_OPTIONS_INIT;
     options.server_timeout_ms = 500;
     quorlock_client *client = client_with(ask("proxy 0"), &options);
+    ask("proxy-set 0 delay=10"); /* after a rest of 20 round trips a PING would go first, and be lost in place of the call */
     ask("cmd 0 MSET n 10 m 0");
     int64_t left = 1;
     bool applied = true, committed = true;

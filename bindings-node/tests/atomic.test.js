@@ -500,7 +500,7 @@ test('a missing answer tells what may have happened', async (t) => {
     assert.deepEqual([error.outcome, error.servers.length], [outcome, 1], error.message)
   }
   assert.equal(await atomic.compareAndSet('k', null, '5'), true) // so it is connected
-  await bed.ask('freeze 0')
+  await bed.redis(0, 'CLIENT', 'PAUSE', 60_000, 'WRITE') // a PING that goes first is answered
   await missing(verbs.decrementIfAtLeast, 'unknown')
   await bed.ask('kill 0')
   await until(async () => !(await client.ping(1_000))[0].up) // so it knows

@@ -43,7 +43,7 @@ for (const servers of [1, 3]) {
 }
 
 test('acquire waits as long as it must, and those who wait are served in order', async (t) => {
-  const { limiter } = await limited(t, { limit: 20, per: 1_000, burst: 1 })
+  const { limiter } = await limited(t, { limit: 4, per: 1_000, burst: 1 })
   const start = performance.now()
   assert.equal((await limiter.take()).allowed, true)
   const order = []
@@ -53,7 +53,7 @@ test('acquire waits as long as it must, and those who wait are served in order',
   }
   await Promise.all([0, 1, 2, 3, 4].map(wait))
   assert.deepEqual(order, [0, 1, 2, 3, 4])
-  within(performance.now() - start, 249, 20_000)
+  within(performance.now() - start, 1_249, 20_000)
 })
 
 test('an acquire that cannot be in time is told at once', async (t) => {
@@ -250,7 +250,7 @@ test('one command a decision, on a key that runs out', async (t) => {
   await limiter.take()
   await bed.ask('monitor 0 start')
   await Promise.all(Array.from({ length: 20 }, () => limiter.take()))
-  assert.equal((await bed.sent(0)).length, 20)
+  assert.equal(await bed.ask('monitor 0 calls'), '20')
   within(await bed.redis(0, 'PTTL', 'lock:{api}:rate'), 1, 60_000)
 })
 
@@ -263,7 +263,7 @@ test('a batch is one command, and decides the next calls', async (t) => {
   assert.equal((await limiter.acquire()).remaining, 6)
   assert.equal(await bed.ask('monitor 0 count'), '0')
   assert.equal((await limiter.take()).remaining, 5)
-  assert.equal(await bed.ask('monitor 0 count'), '1')
+  assert.equal(await bed.ask('monitor 0 calls'), '1')
   const refused = await limiter.take(6)
   assert.deepEqual([refused.allowed, refused.remaining], [false, 5])
   within(refused.retryAfter, 300_000, 360_000)

@@ -704,7 +704,9 @@ for tx in atomic.transaction("n"):
 
 @pytest.mark.parametrize("wait", ["commit", "verb"])
 def test_ctrl_c_ends_a_wait(bed: Bed, url: str, plain: Any, wait: str) -> None:
-    process = python(INTERRUPTED, bed.ask("proxy", 0), wait)
+    slow = bed.ask("proxy", 0)
+    bed.ask("proxy-set", 0, "delay=25")  # after a rest of 20 round trips a PING would go first, and be the call that waits
+    process = python(INTERRUPTED, slow, wait)
     assert line(process) == "ready"
     bed.ask("proxy-set", 0, "mute")
     assert process.stdin is not None

@@ -71,8 +71,8 @@ def run(request: pytest.FixtureRequest) -> Run:
 
 
 def asked(bed: Bed) -> int:
-    """How many commands the server has got since its monitor was started."""
-    return int(bed.ask("monitor", 0, "count"))
+    """How many calls the server has got since its monitor was started."""
+    return int(bed.ask("monitor", 0, "calls"))
 
 
 def test_a_burst_is_taken_at_once_and_no_more(run: Run, url: str, bed: Bed) -> None:
@@ -121,7 +121,7 @@ def test_a_batch_is_one_command_and_decides_the_next_calls(run: Run, url: str, b
         taken = await limiter.take(2)
         assert taken == Decision(True, 7, 0, taken.full_after) and 1380 < taken.full_after <= 1440
         assert (await limiter.acquire()).remaining == 6
-        assert asked(bed) == 0
+        assert bed.ask("monitor", 0, "count") == "0"
         assert (await limiter.take()).remaining == 5
         assert asked(bed) == 1
         refused = await limiter.take(6)
@@ -176,7 +176,7 @@ def test_a_wait_that_would_be_too_long_ends_at_once(run: Run, url: str) -> None:
 def test_tasks_are_served_in_order(url: str) -> None:
     async def main() -> None:
         async with AsyncClient(url, server_timeout=PATIENT) as client:
-            limiter = client.rate_limit("api", 50, 1, burst=1)
+            limiter = client.rate_limit("api", 4, 1, burst=1)
             served: list[int] = []
 
             async def wait(number: int) -> None:
@@ -273,7 +273,7 @@ def test_what_is_wrong_is_told_by_name_before_anything_is_sent(run: Run, url: st
         for wrong in (-1, math.nan, "1", True, 2**40):
             with pytest.raises(InvalidArgumentError, match="^wait = "):
                 await limiter.acquire(1, wait=wrong)
-        assert asked(bed) == 0
+        assert bed.ask("monitor", 0, "count") == "0"
 
     run(body, url)
 

@@ -88,6 +88,11 @@ impl Monitor {
         self.seen().iter().filter(|seen| seen.source == Source::Client).count()
     }
 
+    /// The same without PING, which goes before a call that cannot be sent twice if the connection has rested for 100 ms.
+    pub fn calls(&mut self) -> usize {
+        self.seen().iter().filter(|seen| seen.source == Source::Client && seen.args[0] != "PING").count()
+    }
+
     /// Forgets what was seen so far.
     pub fn clear(&mut self) {
         self.seen();

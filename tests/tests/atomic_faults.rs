@@ -308,11 +308,19 @@ fn a_large_value_has_the_time_that_it_takes() {
     }));
 }
 
+/// A connection that has rested for 20 round trips is tried with a PING, and the call is never sent. This makes them 400 ms.
+fn distant(server: &Server) -> quorlock_tests::Proxy {
+    let proxy = server.proxy();
+    proxy.delay(ms(10));
+    proxy
+}
+
 #[test]
 fn a_server_that_hangs_may_have_done_it() {
     let server = Server::start();
     for (verb, call) in VERBS {
-        let client = quick(server.url());
+        let proxy = distant(&server);
+        let client = quick(proxy.url());
         warm(&server, &client, call);
         let before = data(&server);
         server.freeze();
@@ -344,7 +352,7 @@ fn what_happened_without_a_reply_is_unknown_and_happens_once() {
         run(call(client(server.url()).atomic())).unwrap();
         let after = data(&server);
         for hangs_up in [false, true] {
-            let proxy = server.proxy();
+            let proxy = distant(&server);
             let client = if hangs_up { client(proxy.url()) } else { quick(proxy.url()) };
             warm(&server, &client, call);
             proxy.mute();

@@ -111,13 +111,13 @@ fn tokens_come_back_when_the_server_said_so() {
     let server = Server::start();
     run(async {
         let limiter = client(std::slice::from_ref(&server))
-            .rate_limit("api", Rate { limit: 10, per: ms(1000), burst: Some(2), ..Rate::default() })
+            .rate_limit("api", Rate { limit: 10, per: ms(4000), burst: Some(2), ..Rate::default() })
             .unwrap();
         assert!(limiter.take(2).await.unwrap().allowed);
         for n in [1, 2, 1] {
-            let refused = limiter.take(n).await.unwrap();
-            assert!(!refused.allowed && refused.retry_after <= ms(100 * n), "{refused:?}");
             let began = Instant::now();
+            let refused = limiter.take(n).await.unwrap();
+            assert!(!refused.allowed && refused.retry_after <= ms(400 * n), "{refused:?}");
             assert!(limiter.acquire(n, ms(5000)).await.unwrap().allowed);
             // The sleep may be late, not early.
             assert!(began.elapsed() + ms(5) >= refused.retry_after, "{:?} {refused:?}", began.elapsed());
@@ -129,7 +129,7 @@ fn tokens_come_back_when_the_server_said_so() {
 fn waiters_of_a_client_are_served_in_order_and_their_waits_end() {
     let server = Server::start();
     let client = client(std::slice::from_ref(&server));
-    let rate = Rate { limit: 20, per: ms(1000), burst: Some(1), ..Rate::default() };
+    let rate = Rate { limit: 4, per: ms(1000), burst: Some(1), ..Rate::default() };
     run(async {
         let limiter = client.rate_limit("api", rate).unwrap();
         assert!(limiter.take(1).await.unwrap().allowed);
@@ -190,7 +190,8 @@ fn one_command_a_decision_and_keys_that_run_out() {
         for _ in 0..20 {
             let _ = limiter.take(1).await.unwrap();
         }
-        assert_eq!(monitor.count(), 20);
+        assert_eq!(monitor.calls(), 20);
+        assert!(monitor.count() < 30, "a PING only after a rest");
         let left = server.pttl("lock:{api}:rate");
         assert!(left > 50_000 && left <= 60_000, "{left}: until it is full");
         // A limit that was lowered holds nobody for longer than itself.
@@ -237,7 +238,7 @@ fn a_batch_is_one_command_and_decides_the_next_calls() {
         assert_eq!(limiter.take_local(2), None, "one is left");
         assert_eq!(limiter.take(2).await.unwrap().remaining, 5, "that and another one");
         assert_eq!(limiter.acquire(3, Wait::Forever).await.unwrap().remaining, 2);
-        assert_eq!(monitor.count(), 1);
+        assert_eq!(monitor.calls(), 1);
 
         // Two are there, and less than a batch is taken then.
         assert_eq!(limiter.take(1).await.unwrap().remaining, 1);
@@ -249,7 +250,7 @@ fn a_batch_is_one_command_and_decides_the_next_calls() {
         assert_eq!((peeked.allowed, peeked.remaining, peeked.retry_after), (true, 1, ms(0)));
         assert!(limiter.take(1).await.unwrap().allowed);
         assert!(!limiter.take(1).await.unwrap().allowed);
-        assert_eq!(monitor.count(), 5);
+        assert_eq!(monitor.calls(), 5);
 
         limiter.reset().await.unwrap();
         assert_eq!(limiter.take(1).await.unwrap().remaining, 9);

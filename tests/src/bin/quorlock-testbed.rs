@@ -146,6 +146,10 @@ impl Testbed {
                 let counts = |seen: &&Seen| seen.source == Source::Client && !(cluster && seen.is_set_up());
                 Ok(monitors.iter_mut().flat_map(Monitor::seen).filter(counts).count().to_string())
             }
+            ["monitor", i, "calls"] => {
+                let monitors = self.monitors.get_mut(&index(i)?).ok_or("no monitor was started there")?;
+                Ok(monitors.iter_mut().map(Monitor::calls).sum::<usize>().to_string())
+            }
             ["monitor", i, "stop"] => {
                 let mut monitors = self.monitors.remove(&index(i)?).ok_or("no monitor was started there")?;
                 let commands = monitors.iter_mut().flat_map(Monitor::seen).map(|seen| {
