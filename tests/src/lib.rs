@@ -25,7 +25,7 @@ pub use process::{Dialogue, Process, boot_time, eventually, terminated};
 pub use proxy::Proxy;
 pub use resp::{Connection, Reply};
 pub use sentinels::Sentinels;
-pub use server::Server;
+pub use server::{Port, Server};
 
 /// Milliseconds.
 pub const fn ms(count: u64) -> std::time::Duration {

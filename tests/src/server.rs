@@ -45,13 +45,15 @@ fn sweep() {
 ///
 /// A bound socket that does not listen refuses connections, keeps the port from being chosen for outgoing ones, and,
 /// once it allows reuse, lets one other socket listen.
-pub(crate) struct Port {
-    pub(crate) address: SocketAddr,
+pub struct Port {
+    /// Where it is.
+    pub address: SocketAddr,
     _holder: TcpSocket,
 }
 
 impl Port {
-    pub(crate) fn reserve() -> Port {
+    /// Any that is free.
+    pub fn reserve() -> Port {
         Port::bind(0).expect("bind to a free port")
     }
 

@@ -2,7 +2,7 @@
 
 use quorlock::blocking::Client;
 use quorlock::{ClientOptions, ErrorKind, Wait};
-use quorlock_tests::{Dialogue, Server, Source, eventually, left, ms, patient, waiting};
+use quorlock_tests::{Dialogue, Server, Source, all_have, eventually, left, ms, patient, waiting};
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
@@ -163,7 +163,9 @@ fn o45_closing_frees_what_is_held_and_ends_what_waits() {
     let [client, other] = std::array::from_fn(|_| Client::with_options(&urls[..], patient(ms(2000))).unwrap());
     let leases: Vec<_> =
         (0..20).map(|number| client.lock(format!("a{number}")).ttl(ms(60_000)).acquire().unwrap()).collect();
+    (0..20).for_each(|number| all_have(&servers, &format!("a{number}")));
     let _others = other.lock("b").acquire().unwrap();
+    all_have(&servers, "b");
     let waits: Vec<_> = (0..5)
         .map(|_| {
             let lock = client.lock("b").wait(Wait::Forever);

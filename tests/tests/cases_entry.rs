@@ -85,7 +85,8 @@ fn a_server_with_tls_is_told_from_one_without() {
         .args(["-addext", "basicConstraints=critical,CA:FALSE"])
         .output();
     assert!(made.expect("openssl is installed").status.success());
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port().to_string();
+    let reserved = quorlock_tests::Port::reserve();
+    let port = reserved.address.port().to_string();
     let tls = ["--tls-port", &port, "--tls-cert-file", &cert, "--tls-key-file", &key, "--tls-ca-cert-file", &cert];
     let server = Server::with_args(&tls);
     let options = ClientOptions { ca_file: Some(cert), ..patient(ms(2000)) };

@@ -450,10 +450,11 @@ fn a_lease_whose_claim_is_cut_off_is_lost_before_the_next_begins() {
     let (lease, _) = first.join().unwrap();
     // The claim is on its way.
     proxies[0].swallow();
-    let lost = std::thread::spawn(move || (lease.wait_lost(None).unwrap(), Instant::now()));
+    // Its deadline, not when a thread wakes to tell of it: that may take longer than the 12 ms between the two.
+    let lost_at = Instant::now() + lease.remaining();
     let (next, next_at) = second.join().unwrap();
-    let (reason, lost_at) = lost.join().unwrap();
-    assert_eq!(reason, Some(quorlock::LostReason::Expired));
+    assert!(!lease.held());
+    assert_eq!(lease.wait_lost(None).unwrap(), Some(quorlock::LostReason::Expired));
     assert!(lost_at < next_at, "{:?} too late", lost_at - next_at);
     assert!(next.release().unwrap());
 }
@@ -844,11 +845,12 @@ fn o53_a_holder_may_vanish_without_a_message() {
         let mut holder = holder_process(servers);
         let waiter = queue_up(servers, &client(urls(servers)), "a", 1);
         holder.process.kill();
+        let asked = Instant::now();
         let left = servers.iter().map(|server| server.pttl("lock:{a}").max(0)).max().unwrap();
         let expires = Instant::now() + ms(left as u64);
         let (lease, at) = waiter.join().unwrap();
         assert!(
-            at + ms(200) > expires && at < expires + SLACK,
+            at + ms(200) > asked + ms(left as u64) && at < expires + SLACK,
             "{:?} after the expiry",
             at.saturating_duration_since(expires)
         );

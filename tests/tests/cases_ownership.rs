@@ -28,14 +28,14 @@ fn tokens(monitor: &mut Monitor) -> HashMap<String, HashSet<String>> {
 #[tokio::test(flavor = "multi_thread")]
 async fn o10_no_renewal_outlives_its_release() {
     let server = Server::start();
-    let client = quorlock::Client::with_options(server.url(), patient(ms(300))).unwrap();
-    // The renewal is due after 100 ms: half of the bodies end just before it, half just after.
+    let client = quorlock::Client::with_options(server.url(), patient(ms(900))).unwrap();
+    // The renewal is due after 289 ms: half of the bodies end just before it, half just after.
     let tasks = (0..100u64).map(|task| {
         let client = client.clone();
         tokio::spawn(async move {
             for round in 0..8 {
-                let lease = client.lock(format!("a{task}")).ttl(ms(300)).acquire().await.unwrap();
-                let body = Duration::from_micros(96_000 + (task * 13 + round * 997) % 8_000);
+                let lease = client.lock(format!("a{task}")).ttl(ms(900)).acquire().await.unwrap();
+                let body = Duration::from_micros(285_000 + (task * 13 + round * 997) % 8_000);
                 tokio::select! {
                     reason = lease.lost() => panic!("lost: {reason:?}"),
                     () = tokio::time::sleep(body) => {}
@@ -49,7 +49,7 @@ async fn o10_no_renewal_outlives_its_release() {
         task.await.unwrap();
     }
     for _ in 0..500 {
-        assert!(client.lock("quick").ttl(ms(300)).acquire().await.unwrap().release().await.unwrap());
+        assert!(client.lock("quick").ttl(ms(900)).acquire().await.unwrap().release().await.unwrap());
     }
     let mut monitor = server.monitor();
     tokio::time::sleep(ms(1000)).await;
@@ -101,7 +101,7 @@ fn o13_broken_connections_do_not_end_a_lease() {
 #[test]
 fn o14_a_late_finisher_does_not_free_the_next_holder() {
     let server = Server::start();
-    let [a, b, c] = std::array::from_fn(|_| Client::with_options(server.url(), patient(ms(200))).unwrap());
+    let [a, b, c] = [200, 2000, 2000].map(|ttl| Client::with_options(server.url(), patient(ms(ttl))).unwrap());
     let first = a.lock("a").ttl(ms(200)).renew(false).acquire().unwrap();
     let second = b.lock("a").ttl(ms(30_000)).renew(false).wait(ms(10_000)).acquire().unwrap();
     let token = server.get("lock:{a}");

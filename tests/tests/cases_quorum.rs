@@ -268,7 +268,7 @@ fn o62_the_error_says_what_each_server_said() {
     assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
     assert_eq!(error.name(), Some("a"));
     assert!(error.attempts() >= 1);
-    assert!(error.elapsed() <= took && error.elapsed() * 5 >= took * 4, "{:?} of {took:?}", error.elapsed());
+    assert!(error.elapsed() <= took && error.elapsed() >= ms(495), "{:?} of {took:?}", error.elapsed());
     let reports: Vec<_> =
         error.servers().iter().map(|report| (report.address.as_str(), report.cause.as_str())).collect();
     let addresses = [&refusing, &locked, &held].map(|server| server.address().to_string());

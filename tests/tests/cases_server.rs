@@ -140,7 +140,7 @@ fn pings_alone_replace_a_connection_that_never_answers() {
 fn a_failover_behind_a_stable_address_is_followed() {
     let [old, new] = Server::several::<2>();
     let address = old.proxy();
-    let client = Client::new(address.url()).unwrap();
+    let client = Client::with_options(address.url(), patient(ms(2000))).unwrap();
     client.lock("a").acquire().unwrap().release().unwrap();
     // Open connections stay where they are, at what is a replica now.
     address.lead_to(&new);

@@ -168,9 +168,9 @@ fn o08_the_holder_notices_by_its_own_clock() {
 #[test]
 fn o09_max_hold_ends_a_stuck_holder() {
     let server = Server::start();
-    let client = Client::with_options(server.url(), patient(ms(300))).unwrap();
-    let lease = client.lock("a").ttl(ms(300)).max_hold(ms(1000)).acquire().unwrap();
+    let client = Client::with_options(server.url(), patient(ms(600))).unwrap();
     let begin = Instant::now();
+    let lease = client.lock("a").ttl(ms(600)).max_hold(ms(1000)).acquire().unwrap();
     let second = std::thread::spawn({
         let other = Client::with_options(server.url(), patient(ms(300))).unwrap();
         move || {

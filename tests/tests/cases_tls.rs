@@ -3,7 +3,6 @@
 use quorlock::blocking::Client;
 use quorlock::{ClientOptions, ErrorKind};
 use quorlock_tests::{Sentinels, Server};
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -66,7 +65,8 @@ impl Certificates {
 
     /// Starts what also listens with TLS and shows `who`'s certificate; gives its TLS port, too.
     fn start<T>(&self, who: &str, args: &[&str], start: impl FnOnce(&[&str]) -> T) -> (T, u16) {
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let reserved = quorlock_tests::Port::reserve();
+        let port = reserved.address.port();
         let port_ = port.to_string();
         let (cert, key, ca) = (self.file(&format!("{who}.pem")), self.file(&format!("{who}.key")), self.file("ca.pem"));
         let tls = ["--tls-port", &port_, "--tls-cert-file", &cert, "--tls-key-file", &key, "--tls-ca-cert-file", &ca];

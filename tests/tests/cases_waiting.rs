@@ -143,11 +143,13 @@ async fn o38_a_dropped_release_still_releases() {
     let proxy = server.proxy();
     let client = quorlock::Client::with_options(proxy.url(), patient(ms(2000))).unwrap();
     let lease = client.lock("a").ttl(ms(30_000)).acquire().await.unwrap();
+    server.freeze();
     {
         let mut release = std::pin::pin!(lease.release());
         // Polled once: begun, and then dropped.
         assert!(matches!(release.as_mut().poll(&mut Context::from_waker(Waker::noop())), Poll::Pending));
     }
+    server.thaw();
     assert!(!lease.held());
     eventually("the lock is free", || left(&server).is_empty());
     assert!(!lease.release().await.unwrap());

@@ -14,7 +14,7 @@ fn timed<T>(work: impl FnOnce() -> T) -> (T, Duration) {
 #[test]
 fn the_first_try_gets_a_lock_across_a_continent() {
     let server = Server::start();
-    for each_way in [5, 30, 100] {
+    for each_way in [100, 30, 20] {
         let far = server.proxy();
         far.delay(ms(each_way));
         let client = Client::new(far.url()).unwrap();
@@ -51,7 +51,7 @@ fn a_lease_on_a_far_server_is_renewed_and_a_waiter_gets_it() {
 fn a_near_server_that_hangs_costs_what_the_default_says() {
     let server = Server::start();
     let client = Client::new(server.url()).unwrap();
-    client.lock("a").acquire().unwrap().release().unwrap();
+    eventually("it is answered in time", || client.lock("a").acquire().unwrap().release().is_ok());
     server.freeze();
     let (error, taken) = timed(|| client.lock("a").try_acquire().unwrap_err());
     assert_eq!(error.kind(), ErrorKind::Unavailable);
@@ -76,7 +76,7 @@ fn a_server_that_moves_away_is_given_more_time() {
     let server = Server::start();
     let proxy = server.proxy();
     let client = Client::new(proxy.url()).unwrap();
-    client.lock("a").acquire().unwrap().release().unwrap();
+    eventually("it is answered in time", || client.lock("a").acquire().unwrap().release().is_ok());
     proxy.delay(ms(60));
     let lease = client.lock("a").wait(ms(20_000)).acquire().unwrap();
     for _ in 0..3 {

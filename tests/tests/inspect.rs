@@ -68,19 +68,21 @@ fn inspect_tells_the_label_and_how_many_wait() {
         let servers: Vec<_> = (0..n).map(|_| Server::start()).collect();
         let [looking, holding] = std::array::from_fn(|_| client(&servers));
         let lease = holding.lock("a").label("nightly ✓").acquire().unwrap();
+        all_have(&servers, "a");
         let waiters: Vec<_> = (0..3)
             .map(|_| {
                 let lock = looking.lock("a").wait(ms(20_000));
                 std::thread::spawn(move || lock.acquire().unwrap().release().unwrap())
             })
             .collect();
-        eventually("they wait", || waiting(&servers[0], "a") == 3);
+        eventually("they wait", || servers.iter().all(|server| waiting(server, "a") == 3));
         let info = looking.inspect("a").unwrap();
         assert_eq!(info.waiters, 3);
         assert_eq!(info.holder.unwrap().label.as_deref(), Some("nightly ✓"));
         assert!(lease.release().unwrap());
         assert!(waiters.into_iter().all(|waiter| waiter.join().unwrap()));
-        eventually("nobody waits", || !looking.inspect("a").unwrap().held);
+        eventually("the queues are empty", || servers.iter().all(|server| waiting(server, "a") == 0));
+        eventually("nobody holds it", || !looking.inspect("a").unwrap().held);
         assert_eq!(looking.inspect("a").unwrap().waiters, 0);
     }
 }
@@ -312,6 +314,7 @@ fn a_broken_lock_is_handed_to_the_first_waiter() {
         let servers: Vec<_> = (0..n).map(|_| Server::start()).collect();
         let [holding, waiting_client] = std::array::from_fn(|_| client(&servers));
         let lease = holding.lock("a").ttl(ms(20_000)).label("old").acquire().unwrap();
+        all_have(&servers, "a");
         let lock = waiting_client.lock("a").wait(ms(15_000));
         let waiter = std::thread::spawn(move || lock.acquire().unwrap());
         eventually("it waits", || waiting(&servers[0], "a") == 1);
@@ -454,7 +457,7 @@ async fn o71_contention_can_be_seen_without_a_command() {
     let tasks: Vec<_> = (0..64)
         .map(|i| {
             // A quarter of them give up, or are given up.
-            let wait = if i % 8 == 0 { ms(150) } else { ms(60_000) };
+            let wait = if i % 8 == 0 { ms(1000) } else { ms(60_000) };
             let lock = crowd.lock("a").wait(wait);
             tokio::spawn(async move { lock.acquire().await?.release().await })
         })
@@ -587,7 +590,7 @@ fn the_rights_in_the_manual_are_enough() {
         all_have(&servers[..n], "a");
         let lock = b.lock("a").label("rights").wait(ms(10_000));
         let waiter = std::thread::spawn(move || lock.acquire().unwrap());
-        eventually("it waits", || waiting(&servers[0], "a") == 1);
+        eventually("it waits", || servers[..n].iter().all(|server| waiting(server, "a") == 1));
         let info = a.inspect("a").unwrap();
         assert_eq!((info.waiters, info.holder.unwrap().pid), (1, Some(std::process::id())));
         let broken = a.break_lock("a").unwrap();

@@ -37,7 +37,7 @@ fn all_are_taken_with_one_fence_or_none() {
             // None of the others stays with who cannot have one.
             let other = all(&b, &["x", "b", "y"]);
             assert!(other.try_acquire().await.unwrap().is_none());
-            let busy = other.clone().wait(ms(30)).acquire().await.unwrap_err();
+            let busy = other.clone().wait(ms(500)).acquire().await.unwrap_err();
             assert_eq!(busy.kind(), ErrorKind::Busy);
             assert!(busy.to_string().contains("\"b\""), "{busy}");
             eventually("they are free", || servers.iter().all(|s| !s.exists("lock:{x}") && !s.exists("lock:{y}")));

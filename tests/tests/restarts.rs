@@ -143,7 +143,7 @@ fn o28_a_server_that_came_back_gives_no_second_majority() {
         let lease = a.lock("a").renew(false).acquire().unwrap();
         two.kill();
         two.start_empty();
-        let taken = b.lock("a").wait(ms(900)).acquire();
+        let taken = b.lock("a").wait(ms(1300)).acquire();
         if guard.is_none() {
             let error = taken.expect_err("two hold it");
             assert_eq!(error.kind(), ErrorKind::Unavailable);

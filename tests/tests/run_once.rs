@@ -44,8 +44,8 @@ fn it_runs_once_and_the_others_get_what_it_gave() {
             let hurry = client(&servers, ms(30_000)).run_once("report", HOUR, impatient()).unwrap();
             assert_eq!(a.result().await.unwrap(), None);
             let lease = ours(a.begin().await.unwrap());
-            assert_eq!(hurry.begin().await.unwrap_err().kind(), ErrorKind::Busy);
             all_have(&servers, "report");
+            assert_eq!(hurry.begin().await.unwrap_err().kind(), ErrorKind::Busy);
             let waits = b.clone();
             let waits = tokio::spawn(async move { ran(&waits, Some("again")).await });
             eventually("it waits", || servers.iter().all(|server| waiting(server, "report") == 1));
@@ -80,8 +80,8 @@ fn a_failure_frees_it_at_once_or_after_a_while_and_a_crash_is_no_success() {
         let later = RunOnceOptions { retry_after: Some(ms(700)), lock, ..Default::default() };
         let job = client.run_once("later", HOUR, later.clone()).unwrap();
         let lease = ours(job.begin().await.unwrap());
-        lease.release().await.unwrap();
         let released = Instant::now();
+        lease.release().await.unwrap();
         assert!(servers[0].pttl("lock:{later}:label") <= 700, "who ran it is told no longer than the lock rests");
         assert_eq!(ran(&job, Some("2")).await.as_deref(), Some("2"));
         assert!(released.elapsed() >= ms(600), "{:?}", released.elapsed());

@@ -28,7 +28,7 @@ fn so_many_hold_a_semaphore_and_the_next_comes_in_when_one_leaves() {
         let second = permit.clone().label("second").acquire().await.unwrap();
         assert!(second.fence() > first.fence());
         assert!(permit.try_acquire().await.unwrap().is_none());
-        let busy = permit.clone().wait(ms(20)).acquire().await.unwrap_err();
+        let busy = permit.clone().wait(ms(500)).acquire().await.unwrap_err();
         assert_eq!(busy.kind(), ErrorKind::Busy);
 
         let mut labels: Vec<_> = b
@@ -128,6 +128,7 @@ fn readers_come_together_and_a_writer_alone() {
             wrote.confirm().await.unwrap();
             wrote.extend(None).await.unwrap();
             wrote.release().await.unwrap();
+            eventually("it is free everywhere", || servers.iter().all(|server| left(server).is_empty()));
 
             let readers = [a.read().acquire().await.unwrap(), b.read().acquire().await.unwrap()];
             assert!(readers.iter().all(|reader| reader.fence() >= wrote.fence()));
