@@ -28,19 +28,21 @@ def url(bed: Bed) -> str:
     return bed.server()
 
 
-# Twice the default: on a machine that is busy with other things a server may be late, and these tests are not about it.
-SERVER_TIMEOUT = 0.1
+@pytest.fixture
+def server_timeout(request: pytest.FixtureRequest) -> float:
+    """On a busy machine a server may be late. A TTL is twice this at least, so tests of short ones are marked `quick`."""
+    return 0.1 if request.node.get_closest_marker("quick") else 1
 
 
 @pytest.fixture
-def client(url: str) -> Iterator[quorlock.Client]:
-    with quorlock.Client(url, server_timeout=SERVER_TIMEOUT) as client:
+def client(url: str, server_timeout: float) -> Iterator[quorlock.Client]:
+    with quorlock.Client(url, server_timeout=server_timeout) as client:
         yield client
 
 
 @pytest.fixture
-def other(url: str) -> Iterator[quorlock.Client]:
-    with quorlock.Client(url, server_timeout=SERVER_TIMEOUT) as client:
+def other(url: str, server_timeout: float) -> Iterator[quorlock.Client]:
+    with quorlock.Client(url, server_timeout=server_timeout) as client:
         yield client
 
 
@@ -84,4 +86,5 @@ def fork() -> Iterator[Callable[[Callable[[], object]], int]]:
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "quick: its clients wait 100 ms for a server, so that a TTL can be 200 ms")
     config.addinivalue_line("filterwarnings", "ignore:This process .* is multi-threaded:DeprecationWarning")

@@ -19,8 +19,8 @@ HOSTILE_DURATIONS += [10**400, timedelta(seconds=-1), timedelta.max, complex(1)]
 
 def test_o01_fractional_ttl_is_rounded_down(bed: Bed, url: str) -> None:
     begin = time.monotonic()
-    with quorlock.Client(url) as client, client.lock("a", ttl=0.12345, wait=2, renew=False):
-        assert 0 < bed.cmd(0, "PTTL", "lock:{a}") <= 124
+    with quorlock.Client(url, server_timeout=1) as client, client.lock("a", ttl=5.12345, wait=2, renew=False):
+        assert 4_000 < bed.cmd(0, "PTTL", "lock:{a}") <= 5_124
     assert time.monotonic() - begin < 1
 
 
@@ -45,7 +45,7 @@ def test_o02_the_smallest_usable_ttl_is_told() -> None:
 
 @pytest.mark.parametrize(
     ("ttl", "low", "high"),
-    [(30, 29_000, 30_000), (30.0, 29_000, 30_000), (timedelta(seconds=30), 29_000, 30_000), (0.5, 400, 500)],
+    [(30, 29_000, 30_000), (30.0, 29_000, 30_000), (timedelta(seconds=30), 29_000, 30_000), (2.5, 2_000, 2_500)],
 )
 def test_o03_thirty_seconds(bed: Bed, client: quorlock.Client, ttl: quorlock.Duration, low: int, high: int) -> None:
     lease = client.acquire("a", ttl=ttl, renew=False)
@@ -170,6 +170,7 @@ def test_options_are_keyword_only(client: quorlock.Client) -> None:
             call("a", 5)
 
 
+@pytest.mark.quick
 def test_wait_none_overrides_the_clients_default(url: str, other: quorlock.Client) -> None:
     with quorlock.Client(url, wait=0) as client:
         lease = other.acquire("a", ttl=0.4, renew=False)

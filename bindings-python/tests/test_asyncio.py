@@ -23,7 +23,7 @@ Keys = Callable[[], list[str]]
 
 def run(url: str, body: Callable[[AsyncClient], Awaitable[Any]], **options: Any) -> Any:
     async def main() -> Any:
-        async with AsyncClient(url, **({"server_timeout": 0.1} | options)) as client:
+        async with AsyncClient(url, **({"server_timeout": 1} | options)) as client:
             return await body(client)
 
     return asyncio.run(main())
@@ -84,6 +84,7 @@ def test_one_wake_up_serves_many(url: str) -> None:
     run(url, body)
 
 
+@pytest.mark.quick
 def test_locked_decorator(url: str, other: quorlock.Client, keys: Keys) -> None:
     async def body(client: AsyncClient) -> None:
         @client.locked(lambda order: f"orders/{order}", wait=0)
@@ -115,7 +116,7 @@ def test_locked_decorator(url: str, other: quorlock.Client, keys: Keys) -> None:
             await late()
         assert caught.value.result == 42
 
-    run(url, body)
+    run(url, body, server_timeout=0.1)
 
 
 def test_a_loss_cancels_the_block(bed: Bed, url: str) -> None:
@@ -137,7 +138,7 @@ def test_a_loss_cancels_the_block(bed: Bed, url: str) -> None:
                 await asyncio.sleep(10)
         assert bed.cmd(0, "GET", "lock:{b}") == "mine"
 
-    run(url, body)
+    run(url, body, server_timeout=0.1)
 
 
 def test_o07_the_blocks_own_error_wins(url: str) -> None:
@@ -160,7 +161,7 @@ def test_o07_the_blocks_own_error_wins(url: str) -> None:
         await asyncio.sleep(0.01)
         assert task.cancelling() == 0
 
-    run(url, body)
+    run(url, body, server_timeout=0.1)
 
 
 def test_o07_a_block_that_ends_before_it_hears_of_the_loss(url: str) -> None:
@@ -181,7 +182,7 @@ def test_o07_a_block_that_ends_before_it_hears_of_the_loss(url: str) -> None:
         assert result == 43
         await asyncio.sleep(0.01)
 
-    run(url, body)
+    run(url, body, server_timeout=0.1)
 
 
 def test_a_loss_in_a_generator_comes_out(url: str) -> None:
@@ -213,7 +214,7 @@ def test_a_loss_in_a_generator_comes_out(url: str) -> None:
                 await asyncio.sleep(10)
         assert time.monotonic() - begin < 5
 
-    run(url, body)
+    run(url, body, server_timeout=0.1)
 
 
 def test_somebody_elses_cancellation_goes_on(url: str) -> None:
@@ -250,19 +251,21 @@ def test_somebody_elses_cancellation_goes_on(url: str) -> None:
         with pytest.raises(asyncio.CancelledError):
             await task
 
-    run(url, body)
+    run(url, body, server_timeout=0.1)
 
 
 def test_inside_of_timeout_and_task_group(url: str, keys: Keys) -> None:
     async def body(client: AsyncClient) -> None:
         with pytest.raises(TimeoutError) as timeout:
-            async with asyncio.timeout(0.1):
+            async with asyncio.timeout(None) as limit:
                 async with client.lock("a", ttl=10):
+                    limit.reschedule(asyncio.get_running_loop().time() + 0.1)
                     await asyncio.sleep(10)
         assert not isinstance(timeout.value, LockBusyError)
         assert keys() == []
         with pytest.raises(TimeoutError):
-            async with asyncio.timeout(0.1), client.lock("a"), asyncio.TaskGroup() as group:
+            async with asyncio.timeout(None) as limit, client.lock("a"), asyncio.TaskGroup() as group:
+                limit.reschedule(asyncio.get_running_loop().time() + 0.1)
                 group.create_task(asyncio.sleep(10))
         assert keys() == []
         with pytest.raises(LockLostError):
@@ -273,12 +276,12 @@ def test_inside_of_timeout_and_task_group(url: str, keys: Keys) -> None:
             with pytest.raises(TimeoutError):
                 await asyncio.wait_for(client.acquire("held"), 0.1)
 
-    run(url, body)
+    run(url, body, server_timeout=0.1)
 
 
 def test_o36_cancelled_while_acquiring(bed: Bed, url: str, keys: Keys) -> None:
     slow = bed.ask("proxy", 0)
-    bed.ask("proxy-set", 0, "delay=100")
+    bed.ask("proxy-set", 0, "delay=200")
 
     async def body(client: AsyncClient) -> None:
         async with client.lock("warm"):
@@ -287,7 +290,7 @@ def test_o36_cancelled_while_acquiring(bed: Bed, url: str, keys: Keys) -> None:
 
         async def attempt(number: int) -> None:
             task = asyncio.create_task(client.acquire(f"a{number}", ttl=30))
-            await asyncio.sleep(0.003 * number)
+            await asyncio.sleep(0.006 * number)
             cancelled = time.monotonic()
             task.cancel()
             try:
@@ -384,7 +387,7 @@ def test_o38_release_is_limited_in_time(bed: Bed, url: str) -> None:
         assert time.monotonic() - begin < 0.5
         bed.ask("thaw", 0)
 
-    run(url, body)
+    run(url, body, server_timeout=0.1)
 
 
 def test_an_async_generator_closed_by_another_task_releases(url: str, keys: Keys) -> None:
@@ -416,7 +419,7 @@ def test_a_collected_lease_warns(url: str) -> None:
             await asyncio.sleep(0)  # until then the loop holds the future that brought it
             gc.collect()
 
-    run(url, body)
+    run(url, body, server_timeout=0.1)
 
 
 def test_a_result_for_a_closed_loop_is_undone(bed: Bed, url: str, keys: Keys) -> None:
@@ -572,14 +575,15 @@ async def main():
     tasks += [asyncio.create_task(hold(f"free{n}")) for n in range(5)]
     for _ in range(number % 8):
         await asyncio.sleep(0)
+sys.stdin.readline()
 for number in range(200):
     asyncio.run(main())
 print("done", flush=True)
 """,
         url,
     )
-    with quorlock.Client(url) as client, client.lock("held"):
-        output, errors = finish(process)
+    with quorlock.Client(url, server_timeout=1) as client, client.lock("held"):
+        output, errors = finish(process, "go\n")
     assert (output, errors, process.returncode) == ("done\n", "", 0)
     plain = connect(url)
     until(lambda: not [key for key in plain.keys("lock:{*") if not key.endswith(":fence")], limit=5)

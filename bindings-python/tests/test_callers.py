@@ -71,7 +71,7 @@ def test_a_block_that_somebody_else_can_end_is_waited_for(client: quorlock.Clien
     with contextlib.ExitStack() as stack:
         stack.enter_context(client.lock("a"))
         with pytest.raises(LockBusyError) as busy:
-            stack.enter_context(client.lock("a", wait=0.05))
+            stack.enter_context(client.lock("a", wait=0.5))
         assert not isinstance(busy.value, DeadlockError)
 
     async def main() -> None:
@@ -86,6 +86,7 @@ def test_a_block_that_somebody_else_can_end_is_waited_for(client: quorlock.Clien
     asyncio.run(main())
 
 
+@pytest.mark.quick
 def test_a_forgotten_block_is_no_block(client: quorlock.Client) -> None:
     def forgets() -> None:
         lock = client.lock("a", ttl=0.3)
@@ -96,6 +97,7 @@ def test_a_forgotten_block_is_no_block(client: quorlock.Client) -> None:
     assert client.acquire("a", wait=60).release() and _blocks.around() == []
 
 
+@pytest.mark.quick
 def test_others_wait_and_what_ends_by_itself_is_waited_for(client: quorlock.Client) -> None:
     with client.lock("a"):
         assert client.try_acquire("a") is None
@@ -111,7 +113,7 @@ def test_others_wait_and_what_ends_by_itself_is_waited_for(client: quorlock.Clie
     # A lease that is no block's may be released by anybody, so it is waited for; then the error says whose it is.
     lease = client.acquire("c")
     with pytest.raises(LockBusyError, match="this client holds the lock itself"):
-        client.acquire("c", wait=0.1)
+        client.acquire("c", wait=0.5)
     lease.release()
 
 

@@ -65,6 +65,7 @@ def test_run_gives_what_the_body_gives(client: quorlock.Client, url: str, keys: 
     asyncio.run(main())
 
 
+@pytest.mark.quick
 def test_run_campaigns_again_after_each_loss(client: quorlock.Client, other: quorlock.Client) -> None:
     terms: list[int] = []
 
@@ -116,6 +117,7 @@ def test_run_campaigns_again_when_only_the_release_finds_the_loss(
     assert len(terms) == 3
 
 
+@pytest.mark.quick
 def test_an_error_that_has_nothing_to_do_with_the_loss_goes_on(client: quorlock.Client, other: quorlock.Client) -> None:
     def loses_another(lease: Lease) -> None:
         raise LockLostError("another lease")
@@ -179,6 +181,7 @@ def test_what_tells_of_the_loss_by_way_of_others_is_void(url: str, other: quorlo
     asyncio.run(main())
 
 
+@pytest.mark.quick
 def test_a_loss_cancels_the_body_and_the_next_term_begins(url: str, other: quorlock.Client) -> None:
     terms: list[int] = []
 

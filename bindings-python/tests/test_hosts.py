@@ -401,8 +401,8 @@ def work():
     pairs = [socket.socketpair() for _ in range(50)]
     for a, b in pairs:
         a.send(b"x")
-    with client.lock("work", ttl=0.3) as lease:
-        time.sleep(0.4)
+    with client.lock("work", ttl=0.9) as lease:
+        time.sleep(1)
         lease.confirm()
     for a, b in pairs:
         assert b.recv(9) == b"x"

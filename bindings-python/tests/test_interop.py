@@ -20,12 +20,12 @@ def test_a_plain_set_excludes_us_and_we_them(bed: Bed, client: quorlock.Client) 
 
 def test_exact_keys_with_redis_pys_lock(url: str) -> None:
     plain = connect(url)
-    with quorlock.Client(url, exact_keys=True) as client:
+    with quorlock.Client(url, exact_keys=True, server_timeout=0.5) as client:
         theirs = plain.lock("orders:42", timeout=30)
         assert theirs.acquire(blocking=False)
         assert client.try_acquire("orders:42") is None
         with pytest.raises(quorlock.LockBusyError):
-            client.acquire("orders:42", wait=0.1)
+            client.acquire("orders:42", wait=0.5)
         theirs.release()
         with client.lock("orders:42", wait=5) as lease:
             assert not plain.lock("orders:42", timeout=30).acquire(blocking=False)
@@ -40,7 +40,7 @@ def test_exact_keys_with_redis_pys_lock(url: str) -> None:
         # Each waits for the other.
         theirs = plain.lock("orders:42", timeout=0.3)
         assert theirs.acquire(blocking=False)
-        ours = client.acquire("orders:42", ttl=0.3, renew=False, wait=5)
+        ours = client.acquire("orders:42", ttl=1, renew=False, wait=5)
         assert plain.lock("orders:42", timeout=1).acquire(blocking_timeout=5)
         assert ours.lost
     plain.close()
@@ -49,7 +49,7 @@ def test_exact_keys_with_redis_pys_lock(url: str) -> None:
 def test_exact_keys_with_redis_pys_asyncio_lock(url: str) -> None:
     async def main() -> None:
         plain = redis.asyncio.Redis.from_url(url)
-        async with quorlock.AsyncClient(url, exact_keys=True) as client:
+        async with quorlock.AsyncClient(url, exact_keys=True, server_timeout=0.5) as client:
             async with plain.lock("orders:42", timeout=30):
                 assert await client.try_acquire("orders:42") is None
             async with client.lock("orders:42"):

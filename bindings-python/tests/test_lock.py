@@ -68,7 +68,9 @@ def test_extend_gives_the_new_remaining(client: quorlock.Client) -> None:
         assert 19 < lease.extend(20) < 20
         assert 19 < lease.remaining < 20
         assert 19 < lease.extend() < 20, "it is the lease's TTL from now on"
-        assert 9 < lease.extend(10) < lease.remaining + 0.001 < 10
+        begin = time.monotonic()
+        given, left = lease.extend(10), lease.remaining
+        assert 9 < given <= left + (time.monotonic() - begin) and left < 10
 
 
 def test_a_lock_keeps_its_leases_per_thread(url: str) -> None:
@@ -94,6 +96,7 @@ def test_a_lock_keeps_its_leases_per_thread(url: str) -> None:
         assert [fence for _, fence in seen] == sorted({fence for _, fence in seen})
 
 
+@pytest.mark.quick
 def test_a_lock_releases_its_last_lease_first(client: quorlock.Client) -> None:
     lock = client.lock("a", ttl=0.2, renew=False)
     first = lock.__enter__()
@@ -110,6 +113,7 @@ def test_a_lock_that_was_not_entered_says_so(client: quorlock.Client) -> None:
         client.lock("a").__exit__(None, None, None)
 
 
+@pytest.mark.quick
 def test_a_block_that_ends_while_the_server_is_silent(bed: Bed, client: quorlock.Client, keys: Keys) -> None:
     with client.lock("a", ttl=30):
         bed.ask("freeze", 0)
@@ -171,8 +175,8 @@ def test_close_ends_waits_and_leases(url: str, other: quorlock.Client, keys: Key
 def test_close_drains(client: quorlock.Client) -> None:
     lease = client.acquire("a")
     timer = threading.Timer(0.2, lease.release)
-    timer.start()
     begin = time.monotonic()
+    timer.start()
     client.close(drain=10)
     assert 0.1 < time.monotonic() - begin < 5
     assert not lease.lost
@@ -260,6 +264,7 @@ def test_locked_refuses_what_it_cannot_hold(client: quorlock.Client) -> None:
         client.locked("a", busy="maybe")(len)  # type: ignore[call-overload]
 
 
+@pytest.mark.quick
 def test_a_collected_lease_warns_and_runs_out(
     bed: Bed, client: quorlock.Client, keys: Keys, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -302,6 +307,7 @@ def test_leases_freed_by_an_exception_do_not_replace_it(
     assert raised == [ResourceWarning] * ignored
 
 
+@pytest.mark.quick
 def test_a_released_lease_is_collected_silently(client: quorlock.Client) -> None:
     lease = client.acquire("a")
     lease.release()
@@ -312,6 +318,7 @@ def test_a_released_lease_is_collected_silently(client: quorlock.Client) -> None
     gc.collect()
 
 
+@pytest.mark.quick
 def test_events_reach_logging(bed: Bed, client: quorlock.Client, caplog: pytest.LogCaptureFixture) -> None:
     lease = client.acquire("a", ttl=0.3)
     bed.cmd(0, "DEL", "lock:{a}")
@@ -332,6 +339,7 @@ def test_o04_extend_sets_and_never_adds(bed: Bed, client: quorlock.Client) -> No
             assert 9.5 < lease.remaining < 10
 
 
+@pytest.mark.quick
 def test_o07_loss_in_the_block(client: quorlock.Client) -> None:
     result = None
     with pytest.raises(LockLostError) as caught:
@@ -343,6 +351,7 @@ def test_o07_loss_in_the_block(client: quorlock.Client) -> None:
     assert result == 42 and caught.value.kind == "lost"
 
 
+@pytest.mark.quick
 def test_o07_the_blocks_own_error_wins(client: quorlock.Client) -> None:
     with pytest.raises(ZeroDivisionError) as caught:
         with client.lock("a", ttl=0.2, renew=False) as lease:
@@ -353,6 +362,7 @@ def test_o07_the_blocks_own_error_wins(client: quorlock.Client) -> None:
     assert caught.value.__notes__[0].startswith("LockLostError: ")
 
 
+@pytest.mark.quick
 def test_o07_a_decorated_functions_result_is_kept(client: quorlock.Client) -> None:
     @client.locked("a", ttl=0.2, renew=False)
     def work() -> int:
@@ -364,6 +374,7 @@ def test_o07_a_decorated_functions_result_is_kept(client: quorlock.Client) -> No
     assert caught.value.result == 42
 
 
+@pytest.mark.quick
 def test_o08_the_holder_notices(bed: Bed, client: quorlock.Client) -> None:
     lease = client.acquire("a", ttl=1)
     assert not lease.wait_lost(0.5)
@@ -379,15 +390,17 @@ def test_o08_the_holder_notices(bed: Bed, client: quorlock.Client) -> None:
     bed.ask("thaw", 0)
 
 
+@pytest.mark.quick
 def test_o09_max_hold(client: quorlock.Client, other: quorlock.Client) -> None:
     begin = time.monotonic()
-    lease = client.acquire("a", ttl=0.3, max_hold=1)
+    lease = client.acquire("a", ttl=0.6, max_hold=1)
     with other.lock("a", wait=10):
         acquired = time.monotonic() - begin
     assert lease.lost_reason == "max_hold"
     assert 0.95 < acquired < 2
 
 
+@pytest.mark.quick
 def test_o10_renewal_does_not_outlive_release(bed: Bed, client: quorlock.Client, keys: Keys) -> None:
     for round in range(400):
         lease = client.acquire(f"a{round % 7}", ttl=0.3)
@@ -401,6 +414,7 @@ def test_o10_renewal_does_not_outlive_release(bed: Bed, client: quorlock.Client,
     assert bed.commands(0) == [] and keys() == []
 
 
+@pytest.mark.quick
 def test_o13_a_blip_does_not_end_the_lock(bed: Bed, client: quorlock.Client) -> None:
     with client.lock("a", ttl=1) as lease:
         for pause in (0.25, 0.35, 0.8):
@@ -410,6 +424,7 @@ def test_o13_a_blip_does_not_end_the_lock(bed: Bed, client: quorlock.Client) -> 
         lease.confirm()
 
 
+@pytest.mark.quick
 def test_o14_the_late_finisher_frees_nobody(bed: Bed, client: quorlock.Client, other: quorlock.Client) -> None:
     late = client.acquire("a", ttl=0.2, renew=False)
     with other.lock("a", ttl=5, wait=5):
@@ -436,6 +451,7 @@ def test_o16_waiting_is_a_matter_of_time(client: quorlock.Client, other: quorloc
     timer.join()
 
 
+@pytest.mark.quick
 def test_o17_validity_counts_from_the_winning_attempt(
     bed: Bed, client: quorlock.Client, other: quorlock.Client
 ) -> None:
@@ -461,7 +477,7 @@ def test_o18_no_ghost_after_busy(bed: Bed, client: quorlock.Client, other: quorl
 def test_o19_the_block_never_runs_without_the_lock(client: quorlock.Client, other: quorlock.Client) -> None:
     with client.lock("a"):
         with pytest.raises(LockBusyError):
-            with other.lock("a", wait=0.1):
+            with other.lock("a", wait=0.5):
                 pytest.fail("the block ran")
         with pytest.raises(LockBusyError):
             with other.acquire("a", wait=0):
@@ -513,6 +529,7 @@ def test_o26_a_call_costs_one_timeout_at_most(bed: Bed) -> None:
             bed.ask("thaw", server)
 
 
+@pytest.mark.quick
 def test_o27_late_write_is_undone(bed: Bed, client: quorlock.Client, keys: Keys) -> None:
     with client.lock("warm"):
         pass
@@ -626,15 +643,21 @@ def test_signals_do_not_disturb_a_wait(client: quorlock.Client, other: quorlock.
         lease = other.acquire("a")
         main = threading.main_thread().ident
         assert main is not None
-        timers = [threading.Timer(0.05 * n, signal.pthread_kill, (main, signal.SIGUSR1)) for n in (1, 2, 3)]
-        for timer in timers:
-            timer.start()
+
+        def send() -> None:
+            for count in (1, 2, 3):
+                time.sleep(0.05)
+                signal.pthread_kill(main, signal.SIGUSR1)
+                while len(seen) < count:  # or two would be one
+                    time.sleep(0.002)
+
+        sender = threading.Thread(target=send, daemon=True)
+        sender.start()
         with pytest.raises(LockBusyError) as caught:
-            client.acquire("a", wait=0.4)
-        assert caught.value.elapsed >= 0.4 and len(seen) == 3
+            client.acquire("a", wait=1)
+        assert caught.value.elapsed >= 1 and len(seen) == 3
         lease.release()
-        for timer in timers:
-            timer.join()
+        sender.join()
     finally:
         signal.signal(signal.SIGUSR1, before)
 

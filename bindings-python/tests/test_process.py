@@ -52,6 +52,7 @@ def test_the_interpreter_runs_while_a_thread_waits(client: quorlock.Client, othe
 
 
 def test_ctrl_c_ends_a_wait(url: str, client: quorlock.Client, keys: Keys) -> None:
+    lease = client.acquire("a")
     process = python(
         """
 import sys, time, quorlock
@@ -66,7 +67,6 @@ print("done", flush=True)
 """,
         url,
     )
-    lease = client.acquire("a")
     for _ in range(3):
         assert line(process) == "waiting"
         time.sleep(0.2)  # it is waiting by now, or the interrupt comes before the wait: both must work
@@ -596,8 +596,9 @@ def test_o11_and_o54_a_holder_that_was_paused(bed: Bed, url: str, client: quorlo
     finish(process, "\n")
 
 
+@pytest.mark.quick
 def test_o74_the_interpreter_is_held_for_three_seconds(client: quorlock.Client, other: quorlock.Client) -> None:
-    lease = client.acquire("a", ttl=0.3)
+    lease = client.acquire("a", ttl=1)
     attempts = python(CONTENDER, client._native.addresses[0])
     assert line(attempts) == "trying"
     ctypes.PyDLL(None).sleep(3)  # PyDLL keeps the GIL
@@ -619,6 +620,7 @@ except quorlock.LockBusyError:
 """
 
 
+@pytest.mark.quick
 def test_o74_a_loss_during_the_block_is_seen_at_once(bed: Bed, client: quorlock.Client) -> None:
     lease = client.acquire("a", ttl=0.3)
     bed.ask("freeze", 0)
@@ -629,6 +631,7 @@ def test_o74_a_loss_during_the_block_is_seen_at_once(bed: Bed, client: quorlock.
     bed.ask("thaw", 0)
 
 
+@pytest.mark.quick
 def test_o74_a_starved_cpu(client: quorlock.Client) -> None:
     burners = [subprocess.Popen([sys.executable, "-c", "while True: pass"]) for _ in range(4)]
     try:

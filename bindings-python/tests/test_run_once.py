@@ -210,6 +210,7 @@ def test_in_asyncio(url: str, other: quorlock.Client, keys: Keys) -> None:
     asyncio.run(main())
 
 
+@pytest.mark.quick
 def test_a_loss_cancels_the_job(url: str, other: quorlock.Client) -> None:
     async def main() -> None:
         async with AsyncClient(url, server_timeout=0.1) as client:

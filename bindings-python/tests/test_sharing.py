@@ -49,6 +49,7 @@ def test_threads_that_name_locks_in_any_order_do_not_block_each_other(client: qu
     assert len(fences) == 80
 
 
+@pytest.mark.quick
 def test_the_loss_of_one_of_several_ends_the_block(
     client: quorlock.Client, other: quorlock.Client, url: str, keys: Keys
 ) -> None:

@@ -37,7 +37,7 @@ def test_threads_are_served_in_the_order_of_their_calls(bed: Bed, servers: int) 
         for thread in threads:
             thread.join()
         assert fences == sorted(fences) and held.fence < fences[0]
-        assert bed.cmd(0, "KEYS", "lock:{*") == ["lock:{a}:fence"]
+        until(lambda: bed.cmd(0, "KEYS", "lock:{*") == ["lock:{a}:fence"])
 
 
 def test_a_cancelled_wait_leaves_the_queue(bed: Bed, url: str) -> None:
@@ -109,6 +109,7 @@ print("served")
 """
 
 
+@pytest.mark.quick
 def test_o47_many_long_waits_cost_neither_memory_nor_warnings(bed: Bed, url: str, client: quorlock.Client) -> None:
     with client.lock("a", ttl=1):
         process = python(LONG_WAITS, url)

@@ -94,6 +94,7 @@ def test_celery(page, start, client, bed):
         deliveries = [app.send_task("tasks.charge", [42]) for _ in range(6)]
         assert len({deliveries.pop().get(60)["receipt"] for _ in range(6)}) == 1
     worker.says("synced")
+    worker.says("charged")
     eventually(lambda: client.inspect("beat").waiters)
     assert repr(worker).count("charged") == 1 and repr(second) == ""
     first.process.terminate()
