@@ -164,8 +164,11 @@ class Process:
 
     def end(self) -> tuple[int, str, str]:
         """Waits for the end; gives the exit code and what was not read yet."""
-        output, errors = self._process.communicate()
-        return self._process.returncode, output, errors
+        assert self._process.stdout is not None and self._process.stderr is not None
+        with ThreadPoolExecutor(1) as pool:  # communicate() would skip what `until` has read ahead
+            errors = pool.submit(self._process.stderr.read)
+            output = self._process.stdout.read()
+        return self._process.wait(), output, errors.result()
 
 
 # The tests: one function a program.
@@ -421,13 +424,14 @@ def pipeline(language: str) -> None:
             assert code == 0 and sorted(int(parcel) for parcel, _ in found) == list(range(20)), (code, output, errors)
             fences.append(dict(found))
         assert all(int(fences[1][parcel]) > int(fence) for parcel, fence in fences[0].items()), fences
-        assert bed.everywhere('EXISTS "lock:{parcel/0}" "lock:{parcel/19}"') == ["0"] * 3
+        # A process that ends waits for a majority. What a late server keeps runs out.
+        assert bed.everywhere('EXISTS "lock:{parcel/0}" "lock:{parcel/19}"').count("0") >= 2
 
         # The giver has ended; the lease goes on, for one adopter.
         line = f"{folder}/line"
         with Process(["sh", "-c", f"{take} 1 > {line}"], urls) as process:
             assert process.end()[0] == 0
-        assert bed.everywhere('EXISTS "lock:{parcel/0}"') == ["1"] * 3
+        assert bed.everywhere('EXISTS "lock:{parcel/0}"').count("1") >= 2
         with Process(["sh", "-c", f"cat {line} {line} | {others[1]}"], urls) as process:
             code, output, errors = process.end()
         assert code == 1 and output.count("finished") == 1 and errors == "parcel/0: lost\n", (code, output, errors)

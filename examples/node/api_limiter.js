@@ -5,7 +5,8 @@
 import { createServer } from 'node:http'
 import { Client } from 'quorlock'
 
-const client = new Client((process.env.REDIS_URLS ?? 'redis://localhost').split(','))
+// A server that is late counts as away, and then nobody is limited: so it gets more than the usual 50 ms.
+const client = new Client((process.env.REDIS_URLS ?? 'redis://localhost').split(','), { serverTimeout: 500 })
 
 // 10 a second, and 20 at once after a rest.
 const RATE = { limit: 10, per: 1_000, burst: 20 }
