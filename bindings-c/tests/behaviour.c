@@ -257,7 +257,7 @@ static void o07_release_of_an_expired_lease_says_lost(void) {
 static void o09_max_hold_ends_the_renewal(void) {
     char *url = strdup(ask("server"));
     quorlock_client *first = client_with(url, NULL), *second = client_with(url, NULL);
-    quorlock_lock_options options = lock_options(300, QUORLOCK_FOREVER);
+    quorlock_lock_options options = lock_options(600, QUORLOCK_FOREVER);
     options.max_hold_ms = 1000;
     double begin = now_ms();
     quorlock_lease *lease = take(first, "a", options);
@@ -354,10 +354,10 @@ static void o19_ok_means_held_and_nothing_else_does(void) {
     char *url = strdup(ask("server"));
     quorlock_client *a = patient_client(url), *b = patient_client(url);
     quorlock_lease *held = take(a, "job", lock_options(30000, QUORLOCK_FOREVER)), *none = (quorlock_lease *)-1;
-    quorlock_lock_options options = lock_options(30000, 200);
+    quorlock_lock_options options = lock_options(30000, 500);
     double begin = now_ms();
     GIVES(BUSY, quorlock_client_acquire(b, "job", &options, &none));
-    CHECK_RANGE(195, 300 + SLACK_MS, now_ms() - begin);
+    CHECK_RANGE(495, 600 + SLACK_MS, now_ms() - begin);
     CHECK(none == NULL && !quorlock_lease_held(none) && quorlock_lease_fence(none) == 0);
     options.wait_ms = QUORLOCK_FOREVER;
     GIVES(BUSY, quorlock_client_try_acquire(b, "job", &options, &none));

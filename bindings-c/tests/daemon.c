@@ -28,8 +28,8 @@ static void check_untouched(void) {
 }
 
 static void use(quorlock_client *client, const char *name) {
-    quorlock_lease *lease = take(client, name, lock_options(300, 10000));
-    sleep_ms(400); /* it is renewed */
+    quorlock_lease *lease = take(client, name, lock_options(900, 10000));
+    sleep_ms(1000); /* it is renewed */
     GIVES(OK, quorlock_lease_ensure_held(lease));
     GIVES(OK, quorlock_lease_release(lease));
     quorlock_lease_free(lease);

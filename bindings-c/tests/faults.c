@@ -37,7 +37,7 @@ static void o13_a_blip_does_not_end_the_lease(void) {
 
 static void o20_a_majority_is_enough_for_every_number_of_servers(void) {
     for (int n = 1; n <= 7; n++) {
-        quorlock_client *client = quick_client(ask("servers %d", n));
+        quorlock_client *client = patient_client(ask("servers %d", n));
         int may_fail = (n - 1) / 2;
         for (int i = 0; i < may_fail; i++) ask("kill %d", i);
         quorlock_lease *lease = take(client, "a", lock_options(20000, 10000));

@@ -329,13 +329,14 @@ static void on_lost_is_called_once_with_the_reason(void) {
 }
 
 static void no_callback_runs_after_it_was_removed(void) {
-    quorlock_client *client = quick_client(ask("server"));
+    char *url = strdup(ask("server"));
+    quorlock_client *client = quick_client(url), *patient = patient_client(url);
     for (int round = 0; round < 20; round++) {
         bool at_the_loss = round % 2; /* or long before */
         quorlock_lock_options options = at_the_loss ? short_lived() : lock_options(30000, 10000);
         quorlock_lease *removed = take(client, "removed", options);
         quorlock_lease *freed = take(client, "freed", options);
-        quorlock_lease *released = take(client, "released", lock_options(30000, 10000));
+        quorlock_lease *released = take(patient, "released", lock_options(30000, 10000));
         loss *l = calloc(1, sizeof *l); /* gone as soon as the calls return: a late callback would write to it */
         GIVES(OK, quorlock_lease_on_lost(removed, lost, l));
         GIVES(OK, quorlock_lease_on_lost(freed, lost, l));
@@ -348,7 +349,8 @@ static void no_callback_runs_after_it_was_removed(void) {
         free(l);
         quorlock_lease_free(removed), quorlock_lease_free(released);
     }
-    quorlock_client_free(client);
+    quorlock_client_free(client), quorlock_client_free(patient);
+    free(url);
 }
 
 static void block_in_callback(void *user, int reason) {

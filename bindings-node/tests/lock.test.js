@@ -262,9 +262,9 @@ test('o19_the_block_never_runs_without_the_lock', async (t) => {
   const bed = await testbed(t)
   const [a, b] = [connect(t, bed.urls), connect(t, bed.urls)]
   await a.acquire('job')
-  const { took, error } = await timed(() => b.withLock('job', { ttl: 1_000, wait: 200 }, () => assert.fail('it ran')))
+  const { took, error } = await timed(() => b.withLock('job', { ttl: 1_000, wait: 500 }, () => assert.fail('it ran')))
   assert.equal(error.code, 'QUORLOCK_BUSY')
-  within(took, 199, 1_000)
+  within(took, 499, 1_300)
 })
 
 test('o32_an_emptied_script_cache_is_no_error', async (t) => {

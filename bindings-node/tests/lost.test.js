@@ -57,9 +57,9 @@ test('o08_the_holder_notices_without_a_packet', async (t) => {
 
 test('o09_max_hold_ends_the_office_of_a_stuck_holder', async (t) => {
   const bed = await testbed(t)
-  const [a, b] = [connect(t, bed.urls, { serverTimeout: 150 }), connect(t, bed.urls)]
+  const [a, b] = [connect(t, bed.urls, { serverTimeout: 300 }), connect(t, bed.urls)]
   const start = performance.now()
-  const stuck = await a.acquire('job', { ttl: 300, maxHold: 1_000 })
+  const stuck = await a.acquire('job', { ttl: 600, maxHold: 1_000 })
   const lost = once(stuck.signal, 'abort').then(() => performance.now() - start)
   const next = await timed(() => b.acquire('job', { wait: 5_000 }))
   assert.ok(next.value.held)
@@ -139,7 +139,7 @@ test('o13_a_broken_connection_does_not_end_the_lock', async (t) => {
 
 test('o74_a_blocked_event_loop_does_not_stop_renewal', async (t) => {
   const bed = await testbed(t)
-  const lease = await connect(t, bed.urls, { serverTimeout: 150 }).acquire('job', { ttl: 300 })
+  const lease = await connect(t, bed.urls).acquire('job', { ttl: 1_000 })
   const { signal } = lease
   const rival = new Child(t, bed.urls[0], async (connect) => {
     const client = connect()

@@ -41,7 +41,7 @@ test('a body that waits for its own lock is told so when the wait begins', async
       assert.equal(await client.tryAcquire('job'), null)
       await fails(client.acquire('job', { wait: 0 }), 'QUORLOCK_BUSY')
       assert.equal(told(warned, 'job').length, count)
-      const { message } = await fails(client.acquire('job', { wait: 20 }), 'QUORLOCK_BUSY')
+      const { message } = await fails(client.acquire('job', { wait: 500 }), 'QUORLOCK_BUSY')
       assert.match(message, /this client holds the lock itself/)
       assert.equal(told(warned, 'job').length, ++count)
     })
@@ -56,7 +56,7 @@ test('nobody is told who does not wait for himself, and nobody is refused', asyn
   let later
   await client.withLock('job', async (lease) => {
     await client.withLock('another', () => {})
-    await fails(other.acquire('job', { wait: 20 }), 'QUORLOCK_BUSY')
+    await fails(other.acquire('job', { wait: 500 }), 'QUORLOCK_BUSY')
     await client.withLock('pool', () => client.semaphore('job', 1).withLock(() => client.rwLock('job').write.withLock(() => {})))
     await impatient.withLock('job2', () => fails(impatient.acquire('job2'), 'QUORLOCK_BUSY'))
     later = (async () => {
@@ -100,7 +100,7 @@ test('permits, readers and writers wait for themselves when there is no room bes
     const descend = async ([next, ...rest]) => {
       if (next === undefined) return
       const last = rest.length === 0 && expected > 0
-      if (last) await fails(next.acquire({ wait: 20 }), 'QUORLOCK_BUSY')
+      if (last) await fails(next.acquire({ wait: 500 }), 'QUORLOCK_BUSY')
       else await next.withLock(() => descend(rest))
     }
     await outer.withLock(() => descend(inner))

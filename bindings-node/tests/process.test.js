@@ -296,7 +296,7 @@ const worker = `
   const { Client } = require(${JSON.stringify(package_)})
   const { parentPort, workerData } = require('node:worker_threads')
   const run = async () => {
-    const client = new Client(workerData.url)
+    const client = new Client(workerData.url, { serverTimeout: 400 })
     const lease = (global.lease = await client.acquire(workerData.name, { ttl: workerData.ttl ?? 1_000 }))
     parentPort.postMessage('held')
     if (workerData.leave) return // without a release

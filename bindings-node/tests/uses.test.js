@@ -22,7 +22,7 @@ test('several locks are one lease, which is lost with the first of them', async 
   assert.deepEqual([lease.name, lease.names], ['x', ['x', 'y', 'z']])
   assert.deepEqual((await a.acquire('w')).names, ['w'])
   assert.equal(await b.tryAcquireAll(['z', 'free']), null)
-  const busy = await fails(b.withLockAll(['z', 'free'], { wait: 20 }, () => assert.fail()), 'QUORLOCK_BUSY')
+  const busy = await fails(b.withLockAll(['z', 'free'], { wait: 500 }, () => assert.fail()), 'QUORLOCK_BUSY')
   assert.equal(busy.lockName, 'z')
 
   const { signal } = lease

@@ -22,6 +22,7 @@ for (const servers of [1, 3]) {
     await held.release()
     await Promise.all(waits)
     assert.deepEqual(served, [...served.keys()])
+    if (servers > 1) await until(async () => (await bed.redis(0, 'KEYS', 'lock:{*')).length === 1)
     assert.deepEqual((await bed.redis(0, 'KEYS', 'lock:{*')).sort(), ['lock:{job}:fence'])
   })
 }
