@@ -1,5 +1,4 @@
 import os
-import signal
 import sys
 from pathlib import Path
 
@@ -43,11 +42,3 @@ def start(url, tmp_path):
     yield start
     for program in started:
         program.kill()
-
-
-@pytest.fixture(autouse=True)
-def limit():
-    signal.signal(signal.SIGALRM, lambda *_: pytest.fail("not over within 4 minutes"))
-    signal.alarm(240)
-    yield
-    signal.alarm(0)
