@@ -241,7 +241,8 @@ fn o50_a_hundred_waiters_cost_four_commands_a_hold() {
         // 5 % of the case's bodies, which are ten times as long, would be half of the time here.
         assert!(cpu < took / 4, "{cpu:?} in {took:?}");
         assert_one_at_a_time(&bodies);
-        assert!(took >= 100 * BODY && took < 110 * BODY + ms(1000), "{took:?}");
+        // The case allows 3 s for the hand-overs.
+        assert!(took >= 100 * BODY && took < 100 * BODY + ms(3000), "{took:?}");
         let commands = monitor.seen().iter().filter(|seen| seen.source == Source::Client).count();
         // The first waiter looks once a second: apart.
         let looks = took.as_secs() as usize + 2;
