@@ -29,6 +29,7 @@ from quorlock import (
 HOUR = 3600
 # These tests are not about servers that are late.
 PATIENT = 2.0
+TTL = 2 * PATIENT  # for so long a wait without a limit tries through an outage
 Run = Callable[[Callable[[Any], Awaitable[None]], str | list[str]], None]
 
 
@@ -59,10 +60,10 @@ def run(request: pytest.FixtureRequest) -> Run:
     def run(body: Callable[[Any], Awaitable[None]], urls: str | list[str]) -> None:
         async def main() -> None:
             if request.param == "async":
-                async with AsyncClient(urls, server_timeout=PATIENT) as client:
+                async with AsyncClient(urls, server_timeout=PATIENT, ttl=TTL) as client:
                     await body(client)
             else:
-                with Client(urls, server_timeout=PATIENT) as client:
+                with Client(urls, server_timeout=PATIENT, ttl=TTL) as client:
                     await body(Blocking(client))
 
         asyncio.run(main())
