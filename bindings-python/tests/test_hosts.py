@@ -236,15 +236,21 @@ print("done")
 
 
 @green
-def test_events_are_logged_from_a_patched_program(url: str, package: str) -> None:
-    program = """
-patch()
+@pytest.mark.parametrize("early", [True, False], ids=["patched first", "client first"])
+def test_events_are_logged_from_a_patched_program(url: str, package: str, early: bool) -> None:
+    """They meet the program's own at the handler's lock, and neither waits for good."""
+    program = f"early = {early}" + """
+from time import sleep as write
+if early: patch()
 import logging, quorlock
+client = quorlock.Client(sys.argv[1])
+if not early: patch()
 class Handler(logging.Handler):
-    def emit(self, record): records.append(record.getMessage())
+    def emit(self, record):
+        write(0.001)
+        records.append(record.getMessage())
 records = []
 logging.getLogger("quorlock").addHandler(Handler())
-client = quorlock.Client(sys.argv[1])
 leases = [client.acquire(f"a{n}", ttl=0.1, renew=False) for n in range(50)]
 def busy():
     while True:
@@ -256,8 +262,48 @@ for _ in range(1000):
         break
     sleep(0.01)
 print(sum("lease lost" in text for text in records))
+before = len(records)
+while len(records) == before:
+    sleep(0.01)
 """
     assert run(package, url, program) == "50"
+
+
+@green
+def test_a_forked_child_of_a_patched_program_logs_its_events(url: str, package: str) -> None:
+    program = """
+patch()
+import logging, os, quorlock
+class Handler(logging.Handler):
+    def emit(self, record): records.append(record.getMessage())
+records = []
+logging.getLogger("quorlock").addHandler(Handler())
+client = quorlock.Client(sys.argv[1])
+if (child := os.fork()) == 0:
+    lease = client.acquire("a", ttl=0.2, renew=False)
+    while not any("lease lost" in text for text in records):
+        sleep(0.01)
+    os._exit(7)
+print(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
+"""
+    assert run(package, url, program) == "7"
+
+
+@green
+def test_the_last_events_of_a_patched_program_are_logged(url: str, package: str) -> None:
+    program = """
+patch()
+import logging, quorlock
+logging.basicConfig(stream=sys.stdout)
+with quorlock.Client(sys.argv[1], server_timeout=1) as client:
+    lease = client.acquire("a")
+    client.break_lock("a")
+    try:
+        lease.confirm()
+    except quorlock.LockLostError:
+        pass
+"""
+    assert "lease lost name=a" in run(package, url, program)
 
 
 @green

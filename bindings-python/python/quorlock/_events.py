@@ -9,6 +9,7 @@ level was when the last client was made.
 import asyncio
 import atexit
 import contextlib
+import functools
 import logging
 import os
 import sys
@@ -17,7 +18,7 @@ import weakref
 from collections.abc import Callable
 from typing import Protocol
 
-from . import _greenlets, _observer
+from . import _greenlets, _observer, _relay
 from ._quorlock import Client, Mailbox, Queue, begin_ending, close_all, in_main_interpreter
 
 
@@ -39,6 +40,7 @@ def listen(client: HasNative | None = None) -> None:
     if client is not None:
         with _changing:
             _clients.add(client)
+    _relay.begin()
     start().listen(logging.DEBUG if _observer.current else _logger.getEffectiveLevel())
 
 
@@ -89,14 +91,18 @@ def _run(mailbox: Mailbox) -> None:
                 loop, queue = found
                 with contextlib.suppress(RuntimeError):  # the loop is closed
                     loop.call_soon_threadsafe(queue.drain)
-        for level, message, fields in events:
-            if message == "ended" and (observer := _observer.current) is not None:
-                try:
-                    observer.ended(dict(fields))
-                except Exception:
-                    _logger.exception("telemetry has failed")
-            values = "".join(f" {key}={value}" for key, value in fields)
-            _logger.log(level, "%s%s", message, values, extra={"quorlock": dict(fields)})
+        for event in events:
+            _relay.do(functools.partial(_tell, *event))
+
+
+def _tell(level: int, message: str, fields: list[tuple[str, str]]) -> None:
+    if message == "ended" and (observer := _observer.current) is not None:
+        try:
+            observer.ended(dict(fields))
+        except Exception:
+            _logger.exception("telemetry has failed")
+    values = "".join(f" {key}={value}" for key, value in fields)
+    _logger.log(level, "%s%s", message, values, extra={"quorlock": dict(fields)})
 
 
 def _forked() -> None:
@@ -110,6 +116,7 @@ def _exit() -> None:
     start().close()
     if _join is not None:
         _join(0.2)
+    _relay.catch_up()
     if in_main_interpreter():
         begin_ending()
         if sys.platform == "win32":  # where the core is not told of the end

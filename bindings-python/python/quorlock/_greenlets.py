@@ -16,6 +16,7 @@ import weakref
 from collections.abc import Callable
 from typing import Any, TypeVar
 
+from . import _relay
 from ._quorlock import Call, Queue
 
 T = TypeVar("T")
@@ -115,6 +116,7 @@ _hubs: weakref.WeakKeyDictionary[Any, Hub] = weakref.WeakKeyDictionary()
 
 def hub() -> Hub | None:
     """Where the caller's greenlet waits; None if its thread has no others that could run meanwhile."""
+    _relay.begin()  # the patching may have come since the client was made
     getcurrent = sys.modules["greenlet"].getcurrent
     gevent = sys.modules.get("gevent._hub_local")
     if gevent is not None and (found := gevent.get_hub_if_exists()) is not None:
