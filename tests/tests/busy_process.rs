@@ -117,16 +117,20 @@ fn who_was_frozen_beyond_the_end_of_a_wait_gets_what_is_free() {
 fn a_slow_first_answer_does_not_make_a_dead_connection_trusted() {
     let server = Server::start();
     let proxy = server.proxy();
-    let client = quorlock::blocking::Client::with_options(proxy.url(), patient(ms(4000))).unwrap();
-    let limiter = client.rate_limit("api", Rate { limit: 1000, per: ms(1), ..Rate::default() }).unwrap();
-    proxy.delay(ms(150));
-    assert!(client.ping(ms(5000)).unwrap()[0].answer.is_ok());
-    proxy.pass();
-    eventually("an answer is quick", || {
-        let began = Instant::now();
-        limiter.take(1).unwrap().allowed && began.elapsed() < ms(15)
-    });
-    std::thread::sleep(ms(500));
-    proxy.swallow();
-    assert!(limiter.take(1).unwrap().allowed);
+    for by_ping in [false, true] {
+        let client = quorlock::blocking::Client::with_options(proxy.url(), patient(ms(4000))).unwrap();
+        let limiter = client.rate_limit("api", Rate { limit: 1000, per: ms(1), ..Rate::default() }).unwrap();
+        let ping = || client.ping(ms(5000)).unwrap()[0].answer.is_ok();
+        proxy.delay(ms(150));
+        assert!(ping());
+        proxy.pass();
+        eventually("an answer is quick", || {
+            let began = Instant::now();
+            let answered = if by_ping { ping() } else { limiter.take(1).unwrap().allowed };
+            answered && began.elapsed() < ms(15)
+        });
+        std::thread::sleep(ms(500));
+        proxy.swallow();
+        assert!(limiter.take(1).unwrap().allowed);
+    }
 }

@@ -571,6 +571,7 @@ impl Inner {
                 Some(Ok(Value::ServerError(e))) => return Err(classify(&RedisError::from(e))),
                 Some(Ok(_)) => {
                     let round_trip = sent.elapsed();
+                    self.patience.answered(round_trip);
                     let kind = timeout_at(deadline, info::kind(&up.connection)).await.unwrap_or_default();
                     self.guard.note_kind(&kind);
                     let role = kind.role;
