@@ -79,6 +79,8 @@ fn a_server_that_moves_away_is_given_more_time() {
     eventually("it is answered in time", || client.lock("a").acquire().unwrap().release().is_ok());
     proxy.delay(ms(60));
     let lease = client.lock("a").wait(ms(20_000)).acquire().unwrap();
+    // The lock may come a moment before the new measure.
+    eventually("it has more time", || lease.confirm().is_ok());
     for _ in 0..3 {
         lease.confirm().unwrap();
     }
