@@ -37,6 +37,7 @@ for (const servers of [1, 3]) {
     const other = connect(t, bed.urls, patient)
     assert.equal((await other.rateLimit('api', { limit: 60, per: HOUR, burst: 5 }).take()).allowed, false)
     assert.equal((await other.rateLimit('other', { limit: 1, per: HOUR }).take()).remaining, 0, 'the burst is the limit')
+    await other.close() // what it has sent to the last server may still be under way
     assert.equal(await limiter.reset(), undefined)
     assert.equal((await client.rateLimit('api', { limit: 60, per: HOUR, burst: 5 }).peek()).remaining, 5)
   })
