@@ -648,8 +648,7 @@ def test_signals_do_not_disturb_a_wait(client: quorlock.Client, other: quorlock.
             for count in (1, 2, 3):
                 time.sleep(0.05)
                 signal.pthread_kill(main, signal.SIGUSR1)
-                while len(seen) < count:  # or two would be one
-                    time.sleep(0.002)
+                until(lambda: len(seen) == count)  # or two would be one
 
         sender = threading.Thread(target=send, daemon=True)
         sender.start()

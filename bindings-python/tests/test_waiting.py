@@ -37,7 +37,9 @@ def test_threads_are_served_in_the_order_of_their_calls(bed: Bed, servers: int) 
         for thread in threads:
             thread.join()
         assert fences == sorted(fences) and held.fence < fences[0]
-        until(lambda: bed.cmd(0, "KEYS", "lock:{*") == ["lock:{a}:fence"])
+        if servers > 1:
+            until(lambda: len(bed.cmd(0, "KEYS", "lock:{*")) == 1)
+        assert bed.cmd(0, "KEYS", "lock:{*") == ["lock:{a}:fence"]
 
 
 def test_a_cancelled_wait_leaves_the_queue(bed: Bed, url: str) -> None:
