@@ -212,8 +212,7 @@ lint: test-lint ## format, clippy, and the rules that keep bindings thin
 .PHONY: test-lint
 test-lint:
 	cargo fmt --all --check
-	cargo clippy --quiet --profile ci --workspace --exclude quorlock-node --all-targets $(RING) -- -D warnings
-	cargo clippy --quiet --profile ci -p quorlock-node -- -D warnings
+	cargo clippy --quiet --profile ci --workspace --lib --bins --tests --examples $(RING) -- -D warnings
 	$(PYTHON) tests/lint.py
 	$(PYTHON) tests/wings.py
 	$(PYTHON) tests/circles.py
