@@ -50,7 +50,7 @@ EXPIRED = r"\(expired\)|deadline has passed|reason 1"
 # What a user does before the first program.
 
 # They have other features of tokio, so the core is compiled again: quickly.
-RUST_EXAMPLES = ("-p", "quorlock-examples", "--config", "profile.ci.package.quorlock.opt-level=0")
+RUST_EXAMPLES = ("-p", "quorlock-examples", "-p", "workspace-hack", "--config", "profile.ci.package.quorlock.opt-level=0")
 
 
 def run(*argv: object, cwd: Path = ROOT, **env: str) -> None:
