@@ -298,7 +298,19 @@ leaks() {
     echo "ok leaks: none by valgrind"
 }
 
-for step in ${*:-exports header readme behaviour atomic transaction rate_limit uses memory request cancel faults process daemon loops scopes null conformance ending static install archive hosts leaks}; do
-    $step
-done
+steps() { for step in "$@"; do $step; done; }
+
+if [ $# -gt 0 ]; then
+    steps "$@"
+else
+    # The scenarios take as long as all else, and mostly wait.
+    conformance &
+    scenarios=$!
+    steps exports header readme behaviour atomic transaction rate_limit uses memory request cancel faults process daemon loops scopes \
+        null ending static install archive hosts leaks &
+    others=$!
+    failed=0
+    for half in $scenarios $others; do wait "$half" || failed=1; done
+    [ $failed = 0 ] || fail "a step above"
+fi
 echo "bindings-c: all steps passed"
