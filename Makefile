@@ -48,9 +48,7 @@ bindings-node/node_modules/.made: bindings-node/package-lock.json
 
 $(TARGET)/site-tools/.made: site/requirements.txt site/package-lock.json
 	@echo "== documentation tools into $(@D) and site/node_modules"
-	rm -rf $(@D)
-	$(PYTHON) -m venv $(@D)
-	$(@D)/bin/python -m pip install --quiet --disable-pip-version-check -r $<
+	tests/venv.sh $(@D) --no-compile -r $<
 	cd site && npm ci --no-audit --no-fund --loglevel=error
 	touch $@
 

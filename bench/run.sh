@@ -17,8 +17,7 @@ needs=$("$python" "$here/bench.py" --needs "$@")
 venv() { # name, packages...: a virtual environment with exactly these
   local dir=$cache/env/$1; shift
   [ -e "$dir/.have" ] && [ "$(cat "$dir/.have")" = "$*" ] && return
-  rm -rf "$dir" && "$python" -m venv "$dir" &&
-    { [ $# = 0 ] || "$dir/bin/python" -m pip install -q --disable-pip-version-check "$@"; } && echo "$*" > "$dir/.have"
+  "$root/tests/venv.sh" "$dir" "$@" && echo "$*" > "$dir/.have"
 }
 
 node_project() { # name, packages...
@@ -52,8 +51,7 @@ prepare() {
     ours-rust) rust_worker ours-rust bench-ours ;;
     ours-py)
       packages wheel
-      venv "$1"
-      "$cache/env/$1/bin/python" -m pip install -q --disable-pip-version-check --no-index --force-reinstall "$dist"/quorlock-*.whl ;;
+      "$root/tests/venv.sh" "$cache/env/$1" --no-index "$dist"/quorlock-*.whl ;;
     ours-node)
       packages npm
       rm -rf "$cache/env/$1"

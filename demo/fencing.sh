@@ -8,7 +8,6 @@ out=$(dirname "$here")/target/demo-fencing
 mkdir -p "$out"
 
 echo "demo: the wheel into a new virtual environment"
-"${PYTHON:-python3}" -m venv --clear "$out/python"
-"$out/python/bin/python" -m pip install --quiet --disable-pip-version-check --no-index "$dist"/quorlock-*.whl
+"$here/../tests/venv.sh" "$out/python" --no-index "$dist"/quorlock-*.whl
 
 exec "$out/python/bin/python" -B "$here/fencing.py" "$out" "${1:-60}"

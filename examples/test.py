@@ -75,10 +75,8 @@ def prepare() -> None:
     run(*build, "-p", "quorlock-tests", "--bin", "quorlock-testbed")
     run(*build, *RUST_EXAMPLES)
 
-    run(sys.executable, "-m", "venv", WORK / "venv")
-    install = (PYTHON, "-m", "pip", "install", "--quiet", "--disable-pip-version-check")
-    run(*install, "--no-index", the("*.whl"))
-    run(*install, "-r", EXAMPLES / "python/requirements.txt", "-r", ROOT / "bindings-python/requirements-hosts.txt")
+    others = ("-r", EXAMPLES / "python/requirements.txt", "-r", ROOT / "bindings-python/requirements-hosts.txt")
+    run("tests/venv.sh", WORK / "venv", the("*.whl"), *others, PYTHON=sys.executable)
 
     node = WORK / "node"
     shutil.copytree(EXAMPLES / "node", node, ignore=shutil.ignore_patterns("node_modules"))

@@ -7,8 +7,7 @@ dist=$(cd "${DIST:?the folder with the wheel and the npm tarball}" && pwd)
 mkdir -p "$1"
 out=$(cd "$1" && pwd)
 
-"${PYTHON:-python3}" -m venv --clear "$out/python"
-"$out/python/bin/python" -m pip install --quiet --disable-pip-version-check --no-index "$dist"/quorlock-*.whl
+"$root/tests/venv.sh" "$out/python" --no-index "$dist"/quorlock-*.whl
 
 rm -rf "$out/node" && mkdir "$out/node"
 echo '{"private": true}' >"$out/node/package.json"
