@@ -1,7 +1,9 @@
 'use strict';
 // Adapter for quorlock, which is found through NODE_PATH (set by bench.py).
+const { createRequire } = require('node:module');
 const { main } = require('./driver.js');
-const { Client, version } = require('quorlock');
+// From here the name would mean this repository, with whichever addon was built last.
+const { Client, version } = createRequire(`${process.env.NODE_PATH}/`)('quorlock');
 
 main({
   'quorlock-node': async (cfg) => {
