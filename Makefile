@@ -252,9 +252,11 @@ SEEDS ?= 400
 .PHONY: sim
 sim: ## the core and its scripts under faults, in virtual time: SEEDS=400 from FIRST=0 on, or the history of one SEED
 	tests/sim/cargo.sh run -- $(if $(SEED),show $(SEED) $(FAULTS),search $(FIRST) $(SEEDS))
+# On the core that has the mutants in it, with none of them on: a second one would take as long again to compile.
 .PHONY: test-sim
-test-sim: sim
+test-sim:
 	tests/sim/cargo.sh clippy -- -D warnings
+	$(PYTHON) tests/sim/mutants.py --none search $(FIRST) $(SEEDS)
 
 .PHONY: mutants
 mutants: test-mutants ## faults that are put into the core: the simulation must find each

@@ -1,4 +1,5 @@
 """`make mutants`: each fault of mutants.toml must be found by the simulation. With words, only those whose names have one.
+`--none WORDS` runs the simulation with these words, and no mutant.
 
 All are compiled into one copy of the core, as each build takes a minute; the environment says which one is on. The core itself has none of it.
 """
@@ -12,6 +13,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).absolute()
 COPY = TARGET / "mutants"
+PROGRAM = TARGET / "sim/mutants"
 SEEDS = 10_000
 MUTANTS = tomllib.loads((ROOT / "tests/sim/mutants.toml").read_text())
 
@@ -46,7 +48,7 @@ def build():
 
 
 def simulate(mutant, *words):
-    return subprocess.run([TARGET / "sim/mutants", *words], env={"MUTANT": mutant}, capture_output=True, text=True, check=False)
+    return subprocess.run([PROGRAM, *words], env={"MUTANT": mutant}, capture_output=True, text=True, check=False)
 
 
 def search(name):
@@ -73,5 +75,7 @@ def killed(name):
 
 if __name__ == "__main__":
     build()
+    if sys.argv[1:2] == ["--none"]:
+        os.execve(PROGRAM, [PROGRAM, *sys.argv[2:]], {"MUTANT": ""})
     results = [killed(name) for name in MUTANTS if any(word in name for word in sys.argv[1:] or [""])]
     sys.exit(not results or not all(results))
