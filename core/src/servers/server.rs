@@ -91,40 +91,45 @@ struct Up {
     connection: MultiplexedConnection,
     generation: u64,
     standing: Standing,
-    /// Calls in a row without an answer.
-    unanswered: Arc<AtomicU32>,
     since: Instant,
-    /// When the last of them was given up, in µs since then.
-    given_up: Arc<AtomicU64>,
+    life: Arc<Life>,
+}
+
+/// The signs of life of a connection.
+#[derive(Default)]
+struct Life {
+    /// Calls in a row without an answer.
+    unanswered: AtomicU32,
+    /// When the last of them was given up, in µs since the connection was made.
+    given_up: AtomicU64,
     /// Answers so far: a server that answers others is slow, not silent.
-    answers: Arc<AtomicU64>,
+    answers: AtomicU64,
     /// When the last of them came.
-    heard: Arc<AtomicU64>,
+    heard: AtomicU64,
     /// Whether a call waits for an answer after a rest: then another connection is made at once if none comes.
-    doubted: Arc<AtomicBool>,
+    doubted: AtomicBool,
 }
 
 impl Up {
     fn silent(&self) -> bool {
-        self.unanswered.load(Ordering::Relaxed) >= SILENT_AFTER
+        self.life.unanswered.load(Ordering::Relaxed) >= SILENT_AFTER
     }
 
     fn new(connection: MultiplexedConnection, generation: u64, standing: Standing) -> Up {
-        let (unanswered, given_up, answers, doubted) = Default::default();
-        let heard = Arc::new(AtomicU64::new(SystemClock.now().0));
-        Up { connection, generation, standing, unanswered, since: Instant::now(), given_up, answers, heard, doubted }
+        let life = Arc::new(Life { heard: AtomicU64::new(SystemClock.now().0), ..Life::default() });
+        Up { connection, generation, standing, since: Instant::now(), life }
     }
 
     /// Whether it has rested so long that it may be dead, and nobody has been told: this process or machine may have been frozen, and a
     /// gateway have forgotten the connection.
     fn rested(&self, patience: &Patience) -> bool {
-        SystemClock.now().since(Moment(self.heard.load(Ordering::Relaxed))) > patience.rest()
+        SystemClock.now().since(Moment(self.life.heard.load(Ordering::Relaxed))) > patience.rest()
     }
 
     fn answered(&self) {
-        self.heard.store(SystemClock.now().0, Ordering::Relaxed);
-        self.answers.fetch_add(1, Ordering::Relaxed);
-        self.unanswered.store(0, Ordering::Relaxed);
+        self.life.heard.store(SystemClock.now().0, Ordering::Relaxed);
+        self.life.answers.fetch_add(1, Ordering::Relaxed);
+        self.life.unanswered.store(0, Ordering::Relaxed);
     }
 }
 
@@ -238,8 +243,11 @@ impl Link for Server {
     }
 
     fn vote(&self) -> Vote {
-        let up = self.0.up().filter(|up| !up.silent());
-        up.and_then(|up| self.0.guard.vote(&up.standing, None).ok()).unwrap_or(Vote::None)
+        let standing = match &*self.0.state.borrow() {
+            State::Up(up) if !up.silent() => up.standing,
+            _ => return Vote::None,
+        };
+        self.0.guard.vote(&standing, None).unwrap_or(Vote::None)
     }
 
     fn settle(&self, call: Arc<Call>, keep: Duration) {
@@ -372,12 +380,12 @@ impl Inner {
     fn unanswered(&self, up: &Up, began: Instant, answers: u64) {
         let us = |time: Instant| time.saturating_duration_since(up.since).as_micros() as u64;
         // Those that were under way together count as one.
-        if us(began) < up.given_up.load(Ordering::Relaxed) {
+        if us(began) < up.life.given_up.load(Ordering::Relaxed) {
             return;
         }
-        up.given_up.store(us(Instant::now()), Ordering::Relaxed);
-        if up.answers.load(Ordering::Relaxed) == answers
-            && up.unanswered.fetch_add(1, Ordering::Relaxed) + 1 == SILENT_AFTER
+        up.life.given_up.store(us(Instant::now()), Ordering::Relaxed);
+        if up.life.answers.load(Ordering::Relaxed) == answers
+            && up.life.unanswered.fetch_add(1, Ordering::Relaxed) + 1 == SILENT_AFTER
         {
             tracing::debug!(target: "quorlock", server = %self.shown, "server is silent: asked no more until it answers a probe");
             self.probe.notify_one();
@@ -435,7 +443,7 @@ impl Inner {
                 ready.map_err(|failure| Failure { maybe_applied: failure.maybe_applied || sent, ..failure })?;
             let vote = self.guard.vote(&up.standing, call.takes);
             let vote = vote.map_err(|failure| Failure { maybe_applied: sent, ..failure })?;
-            let answers = up.answers.load(Ordering::Relaxed);
+            let answers = up.life.answers.load(Ordering::Relaxed);
             let proof = !proven && up.rested(&self.patience);
             let asked = if proof { &redis::cmd("PING") } else { full.as_ref().unwrap_or(call.short()) };
             match self.answer(&mut up, asked, limit, deadline).await {
@@ -515,7 +523,7 @@ impl Inner {
         limit: Duration,
         mut deadline: Instant,
     ) -> Option<RedisResult<Value>> {
-        let (began, answers) = (Instant::now(), up.answers.clone());
+        let (began, answers) = (Instant::now(), &up.life.answers);
         let mut seen = answers.load(Ordering::Relaxed);
         let rested = up.rested(&self.patience);
         let mut answer = pin!(up.connection.send_packed_command(command));
@@ -523,7 +531,7 @@ impl Inner {
             if let Some(answer) = self.process.until(began + self.patience.doubt(), answer.as_mut()).await {
                 return Some(answer);
             }
-            up.doubted.store(true, Ordering::Relaxed);
+            up.life.doubted.store(true, Ordering::Relaxed);
             self.probe.notify_one();
         }
         loop {
@@ -555,7 +563,7 @@ impl Inner {
         let deadline = began + limit;
         loop {
             let mut up = self.connection(began, limit).await?;
-            let (sent, answers) = (Instant::now(), up.answers.load(Ordering::Relaxed));
+            let (sent, answers) = (Instant::now(), up.life.answers.load(Ordering::Relaxed));
             let answer = timeout_at(deadline, self.answer(&mut up, &redis::cmd("PING"), limit, deadline)).await;
             if let Ok(Some(Ok(_))) = answer {
                 up.answered();

@@ -172,7 +172,7 @@ impl Inner {
     /// Probes a silent server: by a PING behind everything that was sent, and once a second by a new connection, which is given
     /// if it answers first. If the old one had rested, the first of them is made at once.
     async fn ask_again(&self, up: &Up) -> Option<Reached> {
-        let (mut old, answers) = (up.connection.clone(), up.answers.load(Ordering::Relaxed));
+        let (mut old, answers) = (up.connection.clone(), up.life.answers.load(Ordering::Relaxed));
         let ping = redis::cmd("PING");
         let answered = async {
             if old.send_packed_command(&ping).await.is_err() {
@@ -182,7 +182,7 @@ impl Inner {
         };
         let dialled = async {
             loop {
-                if !up.doubted.swap(false, Ordering::Relaxed) {
+                if !up.life.doubted.swap(false, Ordering::Relaxed) {
                     sleep(PROBE_EVERY).await;
                 }
                 if let Ok(made) = self.reach().await {
@@ -202,7 +202,7 @@ impl Inner {
             () = warning => {}
             made = dialled => {
                 // Unless the old one has answered somebody meanwhile: it is slow, and others wait for its next answers.
-                if up.answers.load(Ordering::Relaxed) == answers {
+                if up.life.answers.load(Ordering::Relaxed) == answers {
                     return Some(made);
                 }
             }
