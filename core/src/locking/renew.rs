@@ -9,7 +9,7 @@ use crate::locking::hold::Hold;
 use crate::process::clock::Moment;
 use crate::process::runtime::Process;
 use crate::process::system;
-use std::pin::pin;
+use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -80,13 +80,13 @@ async fn keep(lease: &Hold, deadline: Moment) {
         if doubt && !lease.renews() {
             known = now;
             // An answer that does not come changes nothing.
-            let _ = while_valid(lease, lease.confirm()).await;
+            let _ = while_valid(lease, Box::pin(lease.confirm())).await;
             continue;
         }
         if lease.renews() && (doubt || now >= next) {
             known = now;
             // Not beyond the deadline: a loss is told when it happens, even if a server still lets us wait.
-            let Some(renewed) = while_valid(lease, lease.renew_now()).await else { continue };
+            let Some(renewed) = while_valid(lease, Box::pin(lease.renew_now())).await else { continue };
             match renewed {
                 Ok(()) => next = now + lease.ttl() / 3,
                 Err(e) if e.kind() == ErrorKind::Unavailable => {
@@ -110,9 +110,10 @@ async fn keep(lease: &Hold, deadline: Moment) {
     }
 }
 
-/// Runs `work` until the deadline of the moment, or an earlier one that the holder sets meanwhile.
-async fn while_valid<T>(lease: &Hold, work: impl Future<Output = T>) -> Option<T> {
-    let (mut work, mut deadline) = (pin!(work), lease.deadline());
+/// Runs `work` until the deadline of the moment, or an earlier one that the holder sets meanwhile. It is boxed, or each lease would carry kilobytes
+/// for it from the start.
+async fn while_valid<T>(lease: &Hold, mut work: BoxFuture<'_, T>) -> Option<T> {
+    let mut deadline = lease.deadline();
     loop {
         tokio::select! {
             biased;
