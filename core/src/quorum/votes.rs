@@ -195,10 +195,10 @@ impl Round {
         matches!(self.votes[server], Said::Ahead)
     }
 
-    /// Whether it makes no majority with the others.
+    /// Whether it makes no majority with the others, also with those that have yet to answer.
     pub(crate) fn apart(&self, server: usize) -> bool {
-        let answered = |said: &Said| !matches!(said, Said::Pending | Said::Failed | Said::Refused);
-        let others = self.votes.iter().zip(&self.with).any(|(said, with)| answered(said) && *with == Vote::Whole);
+        let there = |said: &Said| !matches!(said, Said::Failed | Said::Refused);
+        let others = self.votes.iter().zip(&self.with).any(|(said, with)| there(said) && *with == Vote::Whole);
         self.with[server] == Vote::None || (self.with[server] == Vote::Young && others)
     }
 
@@ -324,6 +324,19 @@ mod tests {
 
     const fn ms(n: u64) -> Duration {
         Duration::from_millis(n)
+    }
+
+    #[test]
+    fn a_young_server_is_apart_before_an_old_one_has_answered() {
+        let mut round = Round::new(3);
+        [Vote::None, Vote::Young, Vote::Whole].into_iter().enumerate().for_each(|(i, vote)| round.votes_with(i, vote));
+        round.failed(0, false);
+        round.granted(1, 7);
+        assert!(round.apart(1), "a wait that ends now must say why this yes is of no use");
+        round.granted(2, 7);
+        assert!(round.apart(1) && !round.apart(2));
+        round.failed(2, false);
+        assert!(!round.apart(1));
     }
 
     #[test]
