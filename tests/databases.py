@@ -24,7 +24,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-HOST, USER = "127.0.0.1", "quorlock"
+HOST, USER = "127.0.0.1", "admin"
 PASSWORD = secrets.token_hex(8)
 """No other database on our port would answer to it."""
 READY_WITHIN = 120

@@ -157,7 +157,7 @@ class MySQL(Sql):
 
     def cut(self):
         with contextlib.suppress(RuntimeError):  # this connection is one of them
-            self.sql("KILL USER quorlock")
+            self.sql("KILL USER admin")
 
 
 class Etcd(Store):

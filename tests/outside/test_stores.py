@@ -291,7 +291,7 @@ def test_the_rights_that_the_manual_names(store, url, connect, queue, pool, kind
         ),
     }[kind]
     store.sql(made)
-    as_app = url.replace(f"quorlock:{PASSWORD}", "app:p%2Fw")
+    as_app = url.replace(f"admin:{PASSWORD}", "app:p%2Fw")
     for wrong, told in [(as_app, f"GRANT {granted}"), (url.replace(PASSWORD, "s3cret"), "password"), (url + "x", "database")]:
         with pytest.raises(quorlock.ServerRefusedError, match=told) as refused, connect(wrong) as client:
             client.acquire("job")
@@ -410,7 +410,7 @@ def test_a_database_with_other_defaults(store, url, connect, pool):
 def test_behind_pgbouncer_waiting_polls(store, url, connect, start, pool, caplog):
     pooler, folder = free_port(), store.folder
     (folder / "ini").write_text(
-        f"[databases]\n* = host=127.0.0.1 port={store.port} user=quorlock password={PASSWORD}\n[pgbouncer]\nlisten_addr = 127.0.0.1\n"
+        f"[databases]\n* = host=127.0.0.1 port={store.port} user=admin password={PASSWORD}\n[pgbouncer]\nlisten_addr = 127.0.0.1\n"
         f"listen_port = {pooler}\nunix_socket_dir =\nauth_type = any\npool_mode = transaction\ndefault_pool_size = 2\n"
     )
     start(*unprivileged(), shutil.copy(PROGRAMS / "sbin/pgbouncer", folder), folder / "ini").says("process up")

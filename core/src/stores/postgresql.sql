@@ -49,7 +49,7 @@ END $$;
 -- Gives each waiter that fits the time `claim` to come, and tells the next to look then. Who listens no more is dropped.
 CREATE FUNCTION quorlock.wake(k bytea, now bigint, claim bigint, tell_next boolean) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
-  p places;
+  p quorlock.places;
   stuck bigint := 0;
 BEGIN
   FOR p IN SELECT * FROM places WHERE key = k AND fence IS NULL ORDER BY ticket, token LOOP
