@@ -122,13 +122,16 @@ impl Client {
     /// # Errors
     /// Invalid, naming the option and its value.
     pub fn with_options(urls: impl IntoUrls, options: ClientOptions) -> Result<Client> {
-        let settings = options.resolve()?;
+        let mut settings = options.resolve()?;
         let urls = urls.into_urls();
         if urls.is_empty() {
             return Err(Error::invalid("urls", "[]", "at least one server is needed"));
         }
-        let addresses = Address::parse_all(&urls)?;
+        let mut addresses = Address::parse_all(&urls)?;
         check_store(&addresses, &settings)?;
+        if let Place::Store(url) = &mut addresses[0].place {
+            url.merge_certificates(&mut settings);
+        }
         for (i, a) in addresses.iter().enumerate() {
             if addresses[..i].iter().any(|b| b.place.same_server(&a.place)) {
                 return Err(Error::invalid("urls", &a.place, "is given twice; a quorum needs independent servers"));
@@ -139,7 +142,9 @@ impl Client {
             return Err(Error::invalid("confirm_replicas", settings.confirm_replicas, why));
         }
         #[cfg(feature = "_tls")]
-        let tls = addresses.iter().any(Address::tls).then(|| crate::servers::tls::connector(&settings)).transpose()?;
+        let tls = addresses.iter().find(|address| address.tls());
+        #[cfg(feature = "_tls")]
+        let tls = tls.map(|address| crate::servers::tls::connector(&settings, &address.place)).transpose()?;
         Ok(Client {
             inner: Arc::new(ClientInner {
                 addresses,
@@ -377,7 +382,7 @@ impl ClientInner {
             let registration = registration.clone();
             #[cfg(feature = "_stores")]
             if let Place::Store(url) = &address.place {
-                return crate::stores::link(url.clone(), route, self.settings.clone(), registration, channel);
+                return crate::stores::link((**url).clone(), route, self.settings.clone(), registration, channel);
             }
             if self.addresses.len() > 1 {
                 let guard = Guard::new(&self.settings, i, false, runs.clone(), on_change);

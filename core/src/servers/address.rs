@@ -5,7 +5,7 @@
 mod dialects;
 mod store;
 
-pub(crate) use store::{Kind, StoreUrl};
+pub(crate) use store::{Kind, StoreUrl, TlsMode};
 
 use crate::error::{Error, Result};
 use crate::options::MAX_NAME_BYTES;
@@ -43,7 +43,7 @@ pub(crate) enum Place {
     /// The cluster that has these nodes.
     Nodes(Vec<Address>),
     /// PostgreSQL, etcd or MySQL.
-    Store(StoreUrl),
+    Store(Box<StoreUrl>),
 }
 
 impl Place {
@@ -104,6 +104,7 @@ type Why = Cow<'static, str>;
 
 const UNESCAPED: &str =
     "has a /, ? or # in its user or password that is not escaped: write %2F for /, %3F for ?, %23 for # and %25 for %";
+const NO_SCHEME: &str = "is no URL: it must begin with redis://, rediss:// (TLS), postgresql://, mysql:// or etcd://";
 const NO_PATH: &str = "must have an absolute path: unix:///path/to/socket";
 const NO_UNIX: &str = "leads to a unix socket, which quorlock cannot use on this system: write redis://host:port";
 const SENTINELS: &str =
@@ -116,9 +117,8 @@ impl Address {
         match &self.place {
             Place::Tcp { tls, .. } => *tls,
             Place::Unix(_) | Place::Memory(_) => false,
-            Place::Primary { sentinels: servers, .. }
-            | Place::Nodes(servers)
-            | Place::Store(StoreUrl { nodes: servers, .. }) => servers.iter().any(Address::tls),
+            Place::Primary { sentinels: servers, .. } | Place::Nodes(servers) => servers.iter().any(Address::tls),
+            Place::Store(store) => store.nodes.iter().any(Address::tls),
         }
     }
 
@@ -154,7 +154,13 @@ impl Address {
 
 fn read(text: &str) -> Result<Address, Why> {
     // Env files of Docker keep the quotes.
-    let text = text.trim().trim_matches(['"', '\'']).trim();
+    let typed = text.trim();
+    let text = typed.trim_matches(['"', '\'']).trim();
+    // A libpq string may end in a quote of its own.
+    let unquoted = ['"', '\''].iter().find_map(|quote| typed.strip_prefix(*quote)?.strip_suffix(*quote));
+    if let Some(address) = store::read_dsn(unquoted.unwrap_or(typed).trim()) {
+        return address;
+    }
     if text.is_empty() {
         return Err("is empty; a URL is such as redis://host:6379/0".into());
     }
@@ -165,7 +171,7 @@ fn read(text: &str) -> Result<Address, Why> {
         Some((scheme, rest)) => (scheme.to_ascii_lowercase(), rest),
         None => match text.strip_prefix("unix:/") {
             Some(_) => ("unix".to_owned(), &text["unix:".len()..]),
-            None => return Err("is no URL: it must begin with redis://, or with rediss:// for TLS".into()),
+            None => return Err(NO_SCHEME.into()),
         },
     };
     let several = dialects::are_several(rest);

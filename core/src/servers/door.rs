@@ -115,6 +115,12 @@ pub(crate) async fn speaks_tls(address: SocketAddr) -> bool {
     first_byte(address, CLIENT_HELLO).await.is_some_and(is_tls)
 }
 
+/// The same on a new connection, without a timeout.
+#[cfg(feature = "etcd")]
+pub(crate) async fn answers_tls(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> bool {
+    stream.write_all(CLIENT_HELLO).await.is_ok() && stream.read_u8().await.is_ok_and(is_tls)
+}
+
 /// Whether a server there answers those who do not speak TLS.
 #[cfg(feature = "_tls")]
 pub(crate) async fn speaks_plainly(address: SocketAddr) -> bool {

@@ -117,7 +117,7 @@ impl Pool {
         };
         let make = async {
             let (connection, driver) = dial.await?;
-            Ok(Socket { connection, driving: process.tasks.start(driver) })
+            Ok::<_, Failure>(Socket { connection, driving: process.tasks.start(driver) })
         };
         let exclusive = |socket| Exclusive { socket, pool: self.clone(), process, limit, _permit: permit };
         let mut made = match used {

@@ -4,6 +4,7 @@ mod trust;
 
 use crate::error::{Error, ErrorKind, Result};
 use crate::options::{ClientSettings, Pem};
+use crate::servers::address::{Kind, Place, TlsMode};
 #[cfg(not(feature = "tls-ring"))]
 use rustls::crypto::aws_lc_rs as crypto;
 #[cfg(feature = "tls-ring")]
@@ -15,18 +16,26 @@ use trust::Trust;
 
 pub(crate) use trust::refusal;
 
-/// A connector for `rediss://`: trusts the system's authorities, or only what `ca_file` holds.
+/// A connector that trusts the system's CAs, or only what `ca_file` holds. Where TLS to `place` is optional, it verifies nothing.
 ///
 /// # Errors
 /// Invalid, naming the option that cannot be read or used.
-pub(crate) fn connector(settings: &ClientSettings) -> Result<tokio_rustls::TlsConnector> {
+pub(crate) fn connector(settings: &ClientSettings, place: &Place) -> Result<tokio_rustls::TlsConnector> {
     let provider = Arc::new(crypto::default_provider());
     let algorithms = provider.signature_verification_algorithms;
+    let (is_mysql, mode) = match place {
+        Place::Store(url) => (url.kind == Kind::MySql, url.tls),
+        _ => (false, TlsMode::VerifyFull),
+    };
     let trust = match &settings.ca_file {
         Some(file) => {
             let given = certificates("ca_file", file)?;
-            Trust::these(given, algorithms).map_err(|e| invalid("ca_file", file, e))?
+            let trust = Trust::these(given, algorithms).map_err(|e| invalid("ca_file", file, e))?;
+            if is_mysql && mode == TlsMode::Require { trust.with_auto_generated() } else { trust }
         }
+        None if mode < TlsMode::Require => Trust::anyone(algorithms),
+        #[cfg(feature = "mysql")]
+        None if is_mysql => Trust::system(algorithms).with_mozilla_roots(),
         None => Trust::system(algorithms),
     };
     let config = rustls::ClientConfig::builder_with_provider(provider)

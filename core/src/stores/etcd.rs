@@ -6,13 +6,16 @@
 //!
 //! A waiter watches the one before it, and the first watches those who are in.
 
+mod expiry;
 mod grpc;
 mod protobuf;
+mod transport;
+mod watches;
 
 use crate::locking::mode::Mode;
 use crate::process::clock::{Clock, SystemClock};
 use crate::process::tasks::Task;
-use crate::stores::site::Site;
+use crate::stores::site::{CALL_TIMEOUT, Site, TRY_OTHER_TRANSPORT};
 use crate::stores::store::{Answer, Driver, Inside, Place, Seen, Store, Taken, share};
 use crate::stores::stored::lock;
 use futures_util::future::try_join_all;
@@ -21,7 +24,7 @@ use percent_encoding::percent_decode_str;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 /// Of a waiter's lease: so long one that has died holds up those behind it.
 const WAITING: Duration = Duration::from_secs(5);
@@ -42,11 +45,14 @@ pub(super) struct Etcd {
 #[derive(Default)]
 struct Room {
     revision: u64,
+    term: u64,
     epoch: Entry,
     last_writer: Option<Entry>,
     inside: Vec<Entry>,
     /// In order.
     waiting: Vec<Entry>,
+    /// The [ends](expiry) of those that were released but stay in for a while.
+    ends: Vec<Entry>,
 }
 
 impl Entry {
@@ -83,6 +89,11 @@ impl Room {
     fn fits(&self, token: &str) -> bool {
         let (weight, room) = share(token);
         self.inside.iter().chain(self.before(token)).map(|other| share(other.token()).0).sum::<u64>() + weight <= room
+    }
+
+    /// Those that were released and whose lease an election has restarted, each with the time that it is meant to stay.
+    fn prolonged(&self) -> impl Iterator<Item = (&Entry, Duration)> {
+        self.inside.iter().filter_map(|one| Some((one, expiry::remaining(one, &self.ends, self.term)?)))
     }
 
     /// Begins a transaction whose revision makes a fence, with the epoch that is given. `anyhow`: it writes that even if it stays.
@@ -125,6 +136,13 @@ impl Etcd {
         self.path(place.key, "w") + place.token
     }
 
+    /// Where the [ends](expiry) of a key's places are. No escaped name contains `%r`.
+    fn ends(&self, key: &str) -> String {
+        let mut path = self.path(key, "");
+        path.insert_str(path.len() - 1, "%released");
+        path
+    }
+
     /// Those who are in and count against this place.
     fn rivals(&self, place: Place<'_>) -> Keys {
         self.path(place.key, "h").into()..self.path(place.key, if reads(place.token) { "i" } else { "s" }).into()
@@ -135,12 +153,25 @@ impl Etcd {
     }
 
     async fn room(&self, key: &str) -> Answer<Room> {
-        let epoch = Entry { key: format!("{}epoch", self.site.settings.prefix), ..Entry::default() };
-        let done = self.grpc.run(Txn::default().read(&only(&epoch.key)).read(&behind(&self.path(key, "")))).await?;
-        let mut room = Room { revision: done.revision, epoch, ..Room::default() };
+        loop {
+            let room = self.read_room(key).await?;
+            let overdue = room.prolonged().find(|(_, remaining)| remaining.is_zero());
+            let Some((overdue, _)) = overdue else { return Ok(room) };
+            self.grpc.run(Txn::default().if_still(overdue).delete(&overdue.key)).await?;
+            self.discard(overdue.lease);
+        }
+    }
+
+    async fn read_room(&self, key: &str) -> Answer<Room> {
+        let (epoch, ends) =
+            (Entry { key: format!("{}epoch", self.site.settings.prefix), ..Entry::default() }, self.ends(key));
+        let txn = Txn::default().read(&only(&epoch.key)).read(&behind(&self.path(key, ""))).read(&behind(&ends));
+        let done = self.grpc.run(txn).await?;
+        let mut room = Room { revision: done.revision, term: done.term, epoch, ..Room::default() };
         for entry in done.read {
             match entry.place().0 {
                 _ if entry.key == room.epoch.key => room.epoch = entry,
+                _ if entry.key.starts_with(&ends) => room.ends.push(entry),
                 "f" => room.last_writer = Some(entry),
                 "w" => room.waiting.push(entry),
                 _ => room.inside.push(entry),
@@ -183,12 +214,12 @@ impl Etcd {
                 let (from, mut deletions) = grpc.watch(&keys).await?;
                 let still_there = |now: Vec<Entry>| now.iter().filter(|entry| entry.written <= seen).count() == count;
                 if from <= seen || still_there(grpc.run(Txn::default().list(&keys)).await?.read) {
-                    deletions.next().await?;
+                    deletions.fired().await?;
                 }
                 Answer::Ok(())
             };
             let kept = async {
-                while tokio::time::timeout(WAITING / 3, grpc.renew(lease))
+                while timeout(WAITING / 3, grpc.renew(lease))
                     .await
                     .is_ok_and(|left| left.is_ok_and(|left| !left.is_zero()))
                 {
@@ -203,8 +234,13 @@ impl Etcd {
 
     /// Writes one who is in anew, at this key and with this lease and at least this fence; whether it was still there.
     async fn rewrite(&self, old: &Entry, key: &str, lease: u64, fence: u64) -> Answer<bool> {
+        self.rewrite_in(Txn::default(), old, key, lease, fence).await
+    }
+
+    /// The same as a part of this transaction.
+    async fn rewrite_in(&self, txn: Txn, old: &Entry, key: &str, lease: u64, fence: u64) -> Answer<bool> {
         let (own, label) = old.fence_and_label();
-        let txn = Txn::default().if_still(old).put(key, valued(own.max(fence), label), lease);
+        let txn = txn.if_still(old).put(key, valued(own.max(fence), label), lease);
         let done = self.grpc.run(if key == old.key { txn } else { txn.delete(&old.key) }).await?.held;
         if lease != old.lease {
             self.discard(if done { old.lease } else { lease });
@@ -221,11 +257,19 @@ impl Etcd {
 
 impl Store for Etcd {
     async fn connect(site: &Arc<Site>, node: usize) -> Answer<(Etcd, Driver)> {
-        let (grpc, driver) = Grpc::connect(site, node).await?;
-        let etcd = Etcd { site: site.clone(), grpc, watches: Mutex::default() };
-        // Only a member that has a majority answers that.
-        etcd.get(&site.channel).await?;
-        Ok((etcd, driver))
+        let connected = async {
+            let (grpc, driver) = Grpc::connect(site, node).await?;
+            let etcd = Etcd { site: site.clone(), grpc, watches: Mutex::default() };
+            // Only a member that has a majority answers that.
+            etcd.get(&site.channel).await?;
+            Answer::Ok((etcd, driver))
+        };
+        match connected.await {
+            Err(failure) if !failure.for_good && (failure.maybe_applied || failure.code == TRY_OTHER_TRANSPORT) => {
+                Err(timeout(CALL_TIMEOUT, transport::diagnose(site, node)).await.ok().flatten().unwrap_or(failure))
+            }
+            connected => connected,
+        }
     }
 
     async fn take(&self, place: Place<'_>, ttl: Duration, label: &[u8], stay: Option<u64>) -> Answer<Taken> {
@@ -258,7 +302,7 @@ impl Store for Etcd {
                 return Ok(Taken::Behind {
                     ahead: room.before(place.token).count() as u64,
                     ticket: 0,
-                    ask_in: ASK_EVERY,
+                    ask_in: room.prolonged().map(|(_, remaining)| remaining).fold(ASK_EVERY, Duration::min),
                 });
             }
         }
@@ -269,7 +313,7 @@ impl Store for Etcd {
         let Some(ours) = self.get(&self.inside(place)).await? else { return Ok(false) };
         match self.grpc.renew(ours.lease).await? {
             Duration::ZERO => Ok(false),
-            left if left < ttl => self.rewrite(&ours, &ours.key, self.grpc.grant(0, ttl).await?, fence).await,
+            left if left < ttl => self.rewrite(&ours, &ours.key, self.grpc.grant_any(ttl).await?.lease, fence).await,
             _ if fence > ours.fence() => self.rewrite(&ours, &ours.key, ours.lease, fence).await,
             _ => Ok(true),
         }
@@ -280,7 +324,12 @@ impl Store for Etcd {
         let key = self.inside(place);
         match self.get(&key).await? {
             Some(ours) if rest.is_zero() => self.grpc.revoke(ours.lease).await.map(|()| true),
-            Some(ours) => self.rewrite(&ours, &key, self.grpc.grant(0, rest).await?, 0).await,
+            Some(ours) => {
+                let granted = self.grpc.grant_any(rest).await?;
+                let record = format!("{}{:x}/e", self.ends(place.key), granted.lease);
+                self.rewrite_in(expiry::record(Txn::default(), &record, granted, rest), &ours, &key, granted.lease, 0)
+                    .await
+            }
             None => try_join_all([key, self.waiting(place)].map(|key| self.grpc.revoke(lease_of(&key))))
                 .await
                 .map(|_| false),
@@ -336,16 +385,19 @@ impl Store for Etcd {
     }
 
     async fn keep(&self, key: &str, value: &[u8], ttl: Duration, under: Option<Place<'_>>) -> Answer<bool> {
-        let (key, mut txn) = (self.path(key, "v"), Txn::default());
+        let (key, record, mut txn) = (self.path(key, "v"), self.path(key, "e"), Txn::default());
         if let Some(place) = under {
             let Some(ours) = self.get(&self.inside(place)).await? else { return Ok(false) };
             txn = txn.if_still(&ours);
         }
         txn = txn.list(&only(&key));
-        let done = self
-            .grpc
-            .run(if ttl.is_zero() { txn.delete(&key) } else { txn.put(&key, value, self.grpc.grant(0, ttl).await?) })
-            .await?;
+        let txn = if ttl.is_zero() {
+            txn.delete(&key)
+        } else {
+            let granted = self.grpc.grant_any(ttl).await?;
+            expiry::record(txn.put(&key, value, granted.lease), &record, granted, ttl)
+        };
+        let done = self.grpc.run(txn).await?;
         for before in done.read {
             self.grpc.revoke(before.lease).await?;
         }
@@ -353,7 +405,11 @@ impl Store for Etcd {
     }
 
     async fn read(&self, key: &str) -> Answer<Option<Vec<u8>>> {
-        Ok(self.get(&self.path(key, "v")).await?.map(|entry| entry.value))
+        let (value, record) = (self.path(key, "v"), self.path(key, "e"));
+        let mut done = self.grpc.run(Txn::default().read(&only(record)).read(&only(&value))).await?;
+        let entry = done.read.pop().filter(|entry| entry.key == value);
+        let entry = entry.filter(|entry| expiry::remaining(entry, &done.read, done.term) != Some(Duration::ZERO));
+        Ok(entry.map(|entry| entry.value))
     }
 
     async fn keys(&self, prefix: &str) -> Answer<Vec<String>> {

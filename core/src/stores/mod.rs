@@ -4,8 +4,11 @@
     allow(dead_code, reason = "no store needs all of it")
 )]
 
+mod abandoned;
 #[cfg(feature = "etcd")]
 mod etcd;
+mod keeper;
+mod logins;
 #[cfg(feature = "mysql")]
 mod mysql;
 #[cfg(feature = "postgresql")]
@@ -32,7 +35,8 @@ pub(crate) fn link(
     channel: String,
 ) -> Arc<dyn Link> {
     let names = url.nodes.iter().map(|_| Default::default()).collect();
-    let site = site::Site { url, names, route, settings, channel };
+    let logins = url.nodes.iter().map(|_| Default::default()).collect();
+    let site = site::Site { url, names, logins, route, settings, channel };
     match site.url.kind {
         #[cfg(feature = "postgresql")]
         Kind::PostgreSql => Arc::new(Stored::<postgresql::PostgreSql>::new(site, registration)),

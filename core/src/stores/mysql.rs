@@ -1,66 +1,34 @@
-//! MySQL and MariaDB: a lock is a row that ends by the server's clock. That row alone says who holds it.
+//! MySQL and MariaDB: a lock is a row that ends by the server's clock. That row alone says who holds it; a holder needs no connection.
 //!
-//! The order comes from the *bell*, a lock of the session for which waiters sleep in `GET_LOCK`, each on a connection of its own. Who has the bell is
-//! the first, and reads the row until it is free; nobody else takes that meanwhile. A first one that is frozen keeps its bell: after `claim_window`
-//! another takes the row, and gives it a new bell. A holder has neither bell nor connection.
+//! Every write, and every read that a decision rests on, checks that the server is still a writable primary.
 
-mod session;
+mod connection;
+mod login;
+mod pool;
+mod queue;
+mod schema;
+mod wire;
 
-use crate::process::tasks::Task;
-use crate::servers::answer::Failure;
+use crate::stores::abandoned;
 use crate::stores::site::Site;
 use crate::stores::store::{Answer, Driver, Inside, Place, Seen, Store, Taken};
-use crate::stores::stored::lock;
-use mysql_async::prelude::FromRow;
-use session::{Session, hex};
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use connection::{Connection, WRITABLE, check_writable, hex};
+use pool::Pool;
+use queue::Queue;
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep, timeout};
 
-/// Format 1. Names are bytes, as a text would take JOB for job. A row without a token is free, or a value that is kept. Times are µs.
-const TABLE: &str = "CREATE TABLE IF NOT EXISTS quorlock (name VARBINARY(2100) PRIMARY KEY, token VARBINARY(100) NOT NULL, fence BIGINT NOT NULL, \
-    ends BIGINT NOT NULL, bell BIGINT NOT NULL, value MEDIUMBLOB NOT NULL, KEY (ends)) ENGINE = InnoDB ROW_FORMAT = DYNAMIC";
 const NOW: &str = "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))";
-/// Such names have 64 characters at most, and are the whole server's.
-const BELL: &str = "SHA2(CONCAT(HEX(DATABASE()), ' ', HEX(name), ' ', bell), 224)";
+/// The name of a row's [queue lock](queue). Such names have 64 characters at most, and are the whole server's.
+const QUEUE_LOCK: &str = "SHA2(CONCAT(HEX(DATABASE()), ' ', HEX(name), ' ', bell), 224)";
 const DAY_US: u64 = 86_400_000_000;
-
-/// So many waiters of a client have a connection. A server has 151 in all, by default.
-const MOST_AT_BELLS: usize = 8;
-/// How often the others ask, and all where there is no `GET_LOCK`.
-const POLL: Duration = Duration::from_millis(500);
-/// The first one pauses for a tenth of the time that it has been so, within these bounds.
-const GLANCE: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(50));
-/// One at the bell asks no less often.
-const ASK_EVERY: Duration = Duration::from_secs(10);
+/// A waiter asks at least this often. So it notices a switchover, or a first waiter that does not take the lock.
+const ASK_EVERY: Duration = Duration::from_secs(3);
 
 pub(super) struct MySql {
-    session: tokio::sync::Mutex<Session>,
-    porch: Arc<Porch>,
-    /// By their tokens.
-    waiters: Mutex<HashMap<String, Waiting>>,
-}
-
-/// A waiter, and what stands at the bell for it.
-type Waiting = (Arc<Waiter>, Task<()>);
-
-/// Where waiters get their connections.
-struct Porch {
     site: Arc<Site>,
-    node: usize,
-    room: Semaphore,
-    spare: Mutex<Option<Session>>,
-}
-
-struct Waiter {
-    token: String,
-    /// As a literal.
-    name: String,
-    bell: String,
-    /// Its connection, when it has the bell.
-    first: tokio::sync::Mutex<Option<Session>>,
+    pool: Arc<Pool>,
+    queue: Queue,
 }
 
 /// A lock's row.
@@ -70,59 +38,11 @@ struct Row {
     /// In µs; below zero for so long as it has been free.
     left: i64,
     label: Vec<u8>,
-    bell: String,
-    /// Whether somebody has the bell.
+    queue_lock: String,
+    /// Whether somebody has the queue lock.
     awaited: bool,
-}
-
-impl Waiter {
-    async fn wait(self: Arc<Waiter>, porch: Arc<Porch>) {
-        let mut turn = std::pin::pin!(porch.room.acquire());
-        let _room = loop {
-            match timeout(POLL, &mut turn).await {
-                Ok(room) => break room,
-                Err(_) => porch.site.wake(&self.token, 0),
-            }
-        };
-        while self.stand(&porch).await.is_err() {
-            *self.first.lock().await = None;
-            porch.site.wake(&self.token, 0);
-            sleep(POLL).await;
-        }
-    }
-
-    /// Sleeps until it has the bell, and from then on wakes its waiter whenever the row is free.
-    async fn stand(&self, porch: &Porch) -> Answer<()> {
-        let spare = lock(&porch.spare).take();
-        let mut session = match spare {
-            Some(session) => session,
-            None => Session::open(&porch.site, porch.node).await?,
-        };
-        // With its client, for who looks at the list of processes.
-        let ring = format!("SELECT GET_LOCK('{}', 86400), '{:.32}'", self.bell, self.token);
-        if !matches!(session.rows::<(Option<u8>, String)>(ring).await?[..], [(Some(1), _)]) {
-            return Err(Failure::not_sent("the wait for the bell was ended"));
-        }
-        *self.first.lock().await = Some(session);
-        let since = Instant::now();
-        loop {
-            let held = match &mut *self.first.lock().await {
-                Some(session) => {
-                    session
-                        .rows::<u8>(format!(
-                            "SELECT 1 FROM quorlock WHERE name = {} AND token <> '' AND ends > {NOW}",
-                            self.name
-                        ))
-                        .await?
-                }
-                None => return Ok(()),
-            };
-            if held.is_empty() {
-                porch.site.wake(&self.token, 0);
-            }
-            sleep(if held.is_empty() { GLANCE.1 } else { (since.elapsed() / 10).clamp(GLANCE.0, GLANCE.1) }).await;
-        }
-    }
+    /// The server's clock.
+    now: u64,
 }
 
 /// The condition that this place is in.
@@ -139,88 +59,91 @@ fn time(us: i64) -> Duration {
 }
 
 impl MySql {
-    async fn rows<T: FromRow>(&self, query: String) -> Answer<Vec<T>> {
-        self.session.lock().await.rows(query).await
+    /// Returns whether it matched a row.
+    async fn update(&self, assignments: String, condition: String) -> Answer<bool> {
+        self.pool
+            .write(|writable| format!("UPDATE quorlock SET {assignments} WHERE ({condition}) AND {writable}"))
+            .await
     }
 
-    async fn change(&self, statement: String) -> Answer<bool> {
-        self.session.lock().await.change(statement).await
+    async fn delete(&self, condition: String) -> Answer<bool> {
+        self.pool.write(|writable| format!("DELETE FROM quorlock WHERE {condition} AND {writable}")).await
     }
 
-    /// The row of a key, and the time.
-    async fn row(&self, key: &str) -> Answer<Option<(Row, u64)>> {
+    /// Reads these columns, numbered from 2, of the one row that meets the condition.
+    async fn select(&self, columns: &str, condition: &str) -> Answer<Option<wire::Row>> {
         let query = format!(
-            "SELECT token, fence, IF(token = '', -ABS(ends - {NOW}), ends - {NOW}), value, {BELL}, IS_FREE_LOCK({BELL}) <=> 0, {NOW} FROM quorlock WHERE name = {}",
-            hex(key)
+            "SELECT {WRITABLE}, name IS NOT NULL, {columns} FROM (SELECT 1) one LEFT JOIN quorlock ON {condition}"
         );
-        let row = self.rows(query).await?.pop();
-        Ok(row.map(|(token, fence, left, label, bell, awaited, now)| {
-            (Row { token, fence, left, label, bell, awaited }, now)
+        let row = self.pool.rows(&query).await?.pop();
+        check_writable(row.as_ref(), 0)?;
+        Ok(row.filter(|row| row.is_true(1)))
+    }
+
+    async fn row(&self, key: &str) -> Answer<Option<Row>> {
+        let awaited = format!("IS_FREE_LOCK(COALESCE({QUEUE_LOCK}, 'quorlock')) <=> 0");
+        let columns = format!(
+            "token, fence, IF(token = '', -ABS(ends - {NOW}), ends - {NOW}), value, {QUEUE_LOCK}, {awaited}, {NOW}"
+        );
+        let Some(row) = self.select(&columns, &format!("name = {}", hex(key))).await? else { return Ok(None) };
+        Ok(Some(Row {
+            token: row.get(2)?,
+            fence: row.get(3)?,
+            left: row.get(4)?,
+            label: row.bytes(5).to_vec(),
+            queue_lock: row.get(6)?,
+            awaited: row.is_true(7),
+            now: row.get(8)?,
         }))
-    }
-
-    /// Lets a waiter stand at this bell, and at no other.
-    fn queue(&self, place: Place<'_>, bell: String) {
-        let waiter =
-            Arc::new(Waiter { token: place.token.to_owned(), name: hex(place.key), bell, first: Default::default() });
-        let task = self.porch.site.start(waiter.clone().wait(self.porch.clone()));
-        lock(&self.waiters).insert(place.token.to_owned(), (waiter, task));
-    }
-
-    /// Ends a wait. One that sleeps for the bell goes with its connection.
-    async fn leave(&self, token: &str) {
-        let Some((waiter, _task)) = lock(&self.waiters).remove(token) else { return };
-        let Some(mut session) = waiter.first.lock().await.take() else { return };
-        if session.change(format!("DO RELEASE_LOCK('{}')", waiter.bell)).await.is_ok() {
-            *lock(&self.porch.spare) = Some(session);
-        }
     }
 
     /// Deletes some rows that nobody has used for a day. By their names: a range would lock the next row too, which is in use.
     async fn sweep(&self) -> Answer<()> {
         let unused = format!("ends < {NOW} - {DAY_US} AND fence < {NOW} - {DAY_US}");
-        let names = self.rows::<Vec<u8>>(format!("SELECT name FROM quorlock WHERE {unused} LIMIT 256")).await?;
+        let names = self.pool.rows(&format!("SELECT name FROM quorlock WHERE {unused} LIMIT 256")).await?;
         if !names.is_empty() {
-            let names = names.iter().map(hex).collect::<Vec<_>>().join(", ");
-            self.change(format!("DELETE FROM quorlock WHERE name IN ({names}) AND ends + {DAY_US} < {NOW}")).await?;
+            let names = names.iter().map(|row| hex(row.bytes(0))).collect::<Vec<_>>().join(", ");
+            self.delete(format!("name IN ({names}) AND ends + {DAY_US} < {NOW}")).await?;
         }
         Ok(())
     }
 
     /// Makes the row of a new name.
     async fn insert(&self, place: Place<'_>, ttl: Duration, label: &[u8]) -> Answer<()> {
-        let row = format!("{}, {}, {NOW}, {}, 0, {}", hex(place.key), hex(place.token), after(ttl), hex(label));
-        self.change(format!("INSERT INTO quorlock VALUES ({row}) ON DUPLICATE KEY UPDATE bell = bell")).await.map(drop)
+        let row =
+            format!("{} n, {} t, {NOW} f, {} e, 0 b, {} v", hex(place.key), hex(place.token), after(ttl), hex(label));
+        let insert = |writable: &str| {
+            format!("INSERT INTO quorlock SELECT {row} FROM DUAL WHERE {writable} ON DUPLICATE KEY UPDATE bell = bell")
+        };
+        self.pool.write(insert).await.map(drop)
     }
 }
 
 impl Store for MySql {
+    const IN_FLIGHT: usize = pool::MAX_CONNECTIONS / 2;
+
     async fn connect(site: &Arc<Site>, node: usize) -> Answer<(MySql, Driver)> {
-        let mut session = Session::open(site, node).await?;
-        // A user with all rights could write to a replica.
-        if session.rows::<String>("SELECT @@read_only".into()).await?.iter().any(|on| on != "0" && on != "OFF") {
-            return Err(Failure::not_sent("it is read-only: give the URL of the primary"));
-        }
-        if session.rows::<String>("SHOW TABLES LIKE 'quorlock'".into()).await?.is_empty() {
-            let advice = "connect once as a user who may create it (quorlock ping), then GRANT SELECT, INSERT, UPDATE, DELETE ON quorlock";
-            session
-                .change(TABLE.into())
-                .await
-                .map_err(|failure| Failure { cause: format!("{}: {advice}", failure.cause), ..failure })?;
-        }
-        let porch =
-            Arc::new(Porch { site: site.clone(), node, room: Semaphore::new(MOST_AT_BELLS), spare: Mutex::default() });
-        Ok((MySql { session: session.into(), porch, waiters: Mutex::default() }, Box::pin(std::future::pending())))
+        let mut connection = Connection::open(site, node, "").await?;
+        abandoned::stop_all(site, &mut connection).await?;
+        schema::prepare(&mut connection).await?;
+        let pool = Pool::new(site.clone(), node, connection);
+        let queue = Queue::new(site.clone(), node, pool.clone());
+        Ok((MySql { site: site.clone(), pool, queue }, Box::pin(std::future::pending())))
+    }
+
+    async fn close(&self) {
+        self.queue.close();
+        self.pool.close();
     }
 
     async fn take(&self, place: Place<'_>, ttl: Duration, label: &[u8], stay: Option<u64>) -> Answer<Taken> {
-        let (window, mut inserted) = (self.porch.site.settings.claim_window, false);
+        let (window, mut inserted) = (self.site.settings.claim_window, false);
         // One in 16.
         if place.token.ends_with('0') {
             self.sweep().await?;
         }
         let fence = loop {
-            let Some((row, now)) = self.row(place.key).await? else {
+            let Some(row) = self.row(place.key).await? else {
                 self.insert(place, ttl, label).await?;
                 inserted = true;
                 continue;
@@ -228,79 +151,62 @@ impl Store for MySql {
             if row.token == place.token && (inserted || self.extend(place, ttl, 0).await?) {
                 break row.fence;
             }
-            let waiter = lock(&self.waiters)
-                .get(place.token)
-                .map(|(waiter, _)| waiter.clone())
-                .filter(|waiter| waiter.bell == row.bell);
-            // It is locked only by one that has a connection there.
-            let first =
-                waiter.as_ref().is_some_and(|waiter| waiter.first.try_lock().map_or(true, |session| session.is_some()));
-            let passes = row.awaited && !first;
-            let not_before = time(row.left + if passes { window.as_micros() as i64 } else { 0 });
+            let is_first = self.queue.is_first(place.token, &row.queue_lock);
+            let passes = row.awaited && is_first != Some(true);
+            // One that is in the queue gives the server time to drop a dead first waiter, which keeps the order.
+            let grace = if is_first.is_some() { self.queue.idle_timeout() + window.min(ASK_EVERY) } else { window };
+            let not_before = time(row.left + if passes { grace.as_micros() as i64 } else { 0 });
             if !not_before.is_zero() {
-                if stay.is_some() && waiter.is_none() {
-                    self.queue(place, row.bell);
+                if stay.is_some() && is_first.is_none() {
+                    self.queue.join(place, row.queue_lock);
                 }
                 return Ok(Taken::Behind { ahead: passes.into(), ticket: 0, ask_in: not_before.min(ASK_EVERY) });
             }
-            let (fence, name, seen) = (now.max(row.fence + 1), hex(place.key), row.fence);
+            let (fence, name, seen) = (row.now.max(row.fence + 1), hex(place.key), row.fence);
             let ours = format!(
                 "token = {}, fence = {fence}, ends = {}, bell = bell + {passes}, value = {}",
                 hex(place.token),
                 after(ttl),
                 hex(label)
             );
-            if self.change(format!("UPDATE quorlock SET {ours} WHERE name = {name} AND fence = {seen} AND (token = '' OR ends <= {NOW})")).await? {
+            if self.update(ours, format!("name = {name} AND fence = {seen} AND (token = '' OR ends <= {NOW})")).await? {
                 break fence;
             }
         };
-        self.leave(place.token).await;
+        self.queue.leave(place.token).await;
         Ok(Taken::In { fence })
     }
 
     async fn extend(&self, place: Place<'_>, ttl: Duration, fence: u64) -> Answer<bool> {
-        self.change(format!(
-            "UPDATE quorlock SET ends = GREATEST(ends, {}), fence = GREATEST(fence, {fence}) WHERE {}",
-            after(ttl),
-            holds(place)
-        ))
-        .await
+        self.update(format!("ends = GREATEST(ends, {}), fence = GREATEST(fence, {fence})", after(ttl)), holds(place))
+            .await
     }
 
     async fn release(&self, place: Place<'_>, rest: Duration) -> Answer<bool> {
-        self.leave(place.token).await;
+        self.queue.leave(place.token).await;
         // Without its token it is free, even if the clock is set back.
         let token = if rest.is_zero() { "''" } else { "token" };
-        self.change(format!("UPDATE quorlock SET token = {token}, ends = {} WHERE {}", after(rest), holds(place))).await
+        self.update(format!("token = {token}, ends = {}", after(rest)), holds(place)).await
     }
 
     async fn adopt(&self, old: Place<'_>, fresh: &str, ttl: Duration) -> Answer<bool> {
         let either = format!("{} OR {}", holds(old), holds(Place { token: fresh, ..old }));
-        self.change(format!(
-            "UPDATE quorlock SET token = {}, ends = GREATEST(ends, {}) WHERE {either}",
-            hex(fresh),
-            after(ttl)
-        ))
-        .await
+        self.update(format!("token = {}, ends = GREATEST(ends, {})", hex(fresh), after(ttl)), either).await
     }
 
     async fn outdate(&self, key: &str) -> Answer<u64> {
         let query =
             format!("SELECT GREATEST(COALESCE(MAX(fence), 0) + 1, {NOW}) FROM quorlock WHERE name = {}", hex(key));
-        Ok(self.rows(query).await?.pop().unwrap_or_default())
+        self.pool.rows(&query).await?.first().map_or(Ok(0), |row| row.get(0))
     }
 
     async fn evict(&self, key: &str, fence: u64) -> Answer<()> {
-        let name = hex(key);
-        self.change(format!(
-            "UPDATE quorlock SET token = '', fence = {fence}, ends = {NOW} WHERE name = {name} AND fence < {fence}"
-        ))
-        .await
-        .map(drop)
+        let older = format!("name = {} AND fence < {fence}", hex(key));
+        self.update(format!("token = '', fence = {fence}, ends = {NOW}"), older).await.map(drop)
     }
 
     async fn look(&self, key: &str) -> Answer<Seen> {
-        let Some((Row { token, fence, left, label, bell, awaited }, _)) = self.row(key).await? else {
+        let Some(Row { token, fence, left, label, queue_lock, awaited, .. }) = self.row(key).await? else {
             return Ok(Seen::default());
         };
         let mut waiting = Vec::new();
@@ -308,11 +214,11 @@ impl Store for MySql {
             // Who the first one is, the server does not tell.
             waiting.push(String::new());
             let asleep = format!(
-                "FROM information_schema.PROCESSLIST WHERE INFO LIKE 'SELECT GET_LOCK(_{bell}%' AND STATE = 'User lock'"
+                "FROM information_schema.PROCESSLIST WHERE INFO LIKE 'SELECT GET_LOCK(_{queue_lock}%' AND STATE = 'User lock'"
             );
-            waiting.extend(
-                self.rows::<String>(format!("SELECT SUBSTRING(INFO, -33, 32) {asleep} ORDER BY TIME DESC")).await?,
-            );
+            for row in self.pool.rows(&format!("SELECT SUBSTRING(INFO, -33, 32) {asleep} ORDER BY TIME DESC")).await? {
+                waiting.push(row.get(0)?);
+            }
         }
         let inside = (left > 0).then(|| Inside { token, fence, left: time(left), label });
         Ok(Seen { inside: inside.into_iter().collect(), waiting, fence: Some(fence) })
@@ -320,27 +226,33 @@ impl Store for MySql {
 
     async fn keep(&self, key: &str, value: &[u8], ttl: Duration, under: Option<Place<'_>>) -> Answer<bool> {
         if ttl.is_zero() {
-            return self.change(format!("DELETE FROM quorlock WHERE name = {}", hex(key))).await.map(|_| true);
+            return self.delete(format!("name = {}", hex(key))).await.map(|_| true);
         }
-        let only_if = under.map(|place| format!("FROM quorlock WHERE {} FOR UPDATE", holds(place))).unwrap_or_default();
-        self.change(format!(
-            "REPLACE INTO quorlock SELECT {} n, '' t, 0 f, {} e, 0 b, {} v {only_if}",
-            hex(key),
-            after(ttl),
-            hex(value)
-        ))
-        .await
+        let row = format!("{} n, '' t, 0 f, {} e, 0 b, {} v", hex(key), after(ttl), hex(value));
+        let held = under.map(holds);
+        let replace = |writable: &str| match held {
+            Some(held) => {
+                format!("REPLACE INTO quorlock SELECT {row} FROM quorlock WHERE {held} AND {writable} FOR UPDATE")
+            }
+            None => format!("REPLACE INTO quorlock SELECT {row} FROM DUAL WHERE {writable}"),
+        };
+        self.pool.write(replace).await
     }
 
     async fn read(&self, key: &str) -> Answer<Option<Vec<u8>>> {
-        Ok(self.rows(format!("SELECT value FROM quorlock WHERE name = {} AND ends > {NOW}", hex(key))).await?.pop())
+        let row = self.select("value", &format!("name = {} AND ends > {NOW}", hex(key))).await?;
+        Ok(row.map(|row| row.bytes(2).to_vec()))
     }
 
     async fn keys(&self, prefix: &str) -> Answer<Vec<String>> {
-        self.rows(format!(
-            "SELECT name FROM quorlock WHERE token <> '' AND ends > {NOW} AND LOCATE({}, name) = 1",
-            hex(prefix)
-        ))
-        .await
+        let held = format!("token <> '' AND ends > {NOW} AND LOCATE({}, name) = 1", hex(prefix));
+        self.pool.rows(&format!("SELECT name FROM quorlock WHERE {held}")).await?.iter().map(|row| row.get(0)).collect()
+    }
+}
+
+impl Drop for MySql {
+    fn drop(&mut self) {
+        // The pool's tasks keep it alive.
+        self.pool.close();
     }
 }

@@ -1,27 +1,54 @@
--- What quorlock keeps in PostgreSQL, format 1. The first client runs this; or an administrator does, and then:
+-- Creates or upgrades quorlock's schema in PostgreSQL. The first client runs this; or an administrator does, and then:
 --     GRANT USAGE ON SCHEMA quorlock TO the_user;
 --     GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA quorlock TO the_user;
 -- All times are microseconds by this server's clock. Keys are bytes, so the database's encoding does not matter.
-DO $$ BEGIN
-  -- Not into the schema of another user, who could then have code run with our rights.
-  IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = 'quorlock' AND pg_get_userbyid(nspowner) = current_user) THEN
-    CREATE SCHEMA quorlock;
+--
+-- The comment on quorlock.places holds the version; version 1 has no comment. Clients of all versions share the schema, so a new version
+-- must keep the name, parameters and meaning of every function. Replacing a function keeps its grants.
+BEGIN;
+SET LOCAL search_path = pg_catalog, pg_temp;
+SET LOCAL client_min_messages = warning;
+SET LOCAL lock_timeout = '3s';
+
+DO $$
+DECLARE
+  installed oid;
+  creator pg_roles;
+BEGIN
+  PERFORM pg_advisory_xact_lock(hashtextextended('quorlock schema', 2));
+  SELECT r.* INTO creator FROM pg_namespace n JOIN pg_roles r ON r.oid = n.nspowner WHERE n.nspname = 'quorlock';
+  SELECT c.oid INTO installed FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = 'quorlock' AND c.relname = 'places';
+  IF substring(obj_description(installed, 'pg_class') FROM '^quorlock schema version ([0-9]+)')::integer >= 2 THEN
+    RAISE duplicate_object USING MESSAGE = 'the schema quorlock is up to date';
   END IF;
+  PERFORM set_config('quorlock.is_new', (installed IS NULL)::text, true);
+  IF installed IS NOT NULL THEN
+    RETURN;
+  ELSIF creator.oid IS NULL THEN
+    CREATE SCHEMA quorlock;
+  -- The owner of a schema can have code run with the permissions of whoever owns the functions in it.
+  ELSIF pg_has_role(creator.oid, 'USAGE') THEN
+    PERFORM set_config('role', creator.rolname, true);
+  ELSIF NOT (creator.rolsuper OR creator.rolcreaterole OR creator.oid = (SELECT datdba FROM pg_database WHERE datname = current_database())) THEN
+    RAISE insufficient_privilege USING MESSAGE = format('the schema quorlock is empty and belongs to the user %I', creator.rolname);
+  END IF;
+
+  -- `day` is that of the fence. It seldom changes, so that a new fence mostly touches no index.
+  CREATE TABLE quorlock.names (key bytea PRIMARY KEY, fence bigint NOT NULL, day integer NOT NULL) WITH (fillfactor = 50);
+  CREATE INDEX ON quorlock.names (day);
+  -- Without a fence it waits. `called`: it has been told to come.
+  CREATE TABLE quorlock.places (key bytea, token text COLLATE "C", weight bigint NOT NULL, room bigint NOT NULL, ticket bigint NOT NULL,
+    fence bigint, ends bigint NOT NULL, label bytea NOT NULL, called boolean NOT NULL DEFAULT false, PRIMARY KEY (key, token));
+  CREATE TABLE quorlock.kept (key bytea PRIMARY KEY, value bytea NOT NULL, ends bigint NOT NULL);
+  CREATE INDEX ON quorlock.kept (ends);
 END $$;
 
--- `day` is that of the fence. It seldom changes, so that a new fence mostly touches no index.
-CREATE TABLE quorlock.names (key bytea PRIMARY KEY, fence bigint NOT NULL, day integer NOT NULL) WITH (fillfactor = 50);
-CREATE INDEX ON quorlock.names (day);
--- Without a fence it waits. `called`: it has been told to come.
-CREATE TABLE quorlock.places (key bytea, token text COLLATE "C", weight bigint NOT NULL, room bigint NOT NULL, ticket bigint NOT NULL,
-  fence bigint, ends bigint NOT NULL, label bytea NOT NULL, called boolean NOT NULL DEFAULT false, PRIMARY KEY (key, token));
-CREATE TABLE quorlock.kept (key bytea PRIMARY KEY, value bytea NOT NULL, ends bigint NOT NULL);
-CREATE INDEX ON quorlock.kept (ends);
+COMMENT ON TABLE quorlock.places IS 'quorlock schema version 2';
 
-CREATE FUNCTION quorlock.clock() RETURNS bigint LANGUAGE sql AS $$ SELECT (date_part('epoch', clock_timestamp()) * 1000000)::bigint $$;
+CREATE OR REPLACE FUNCTION quorlock.clock() RETURNS bigint LANGUAGE sql AS $$ SELECT (date_part('epoch', clock_timestamp()) * 1000000)::bigint $$;
 
 -- One at a time for each key, until the commit. Gives the time, and drops who has run out.
-CREATE FUNCTION quorlock.enter(k bytea, OUT now bigint) LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION quorlock.enter(k bytea, OUT now bigint) LANGUAGE plpgsql AS $$
 BEGIN
   IF current_setting('transaction_isolation') <> 'read committed' THEN
     RAISE feature_not_supported USING MESSAGE = 'quorlock needs the isolation READ COMMITTED';
@@ -32,7 +59,7 @@ BEGIN
 END $$;
 
 -- Whether the commit waits for the disk. A release or a place in the queue that a crash forgets does no harm; a grant would.
-CREATE FUNCTION quorlock.durable(yes boolean) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION quorlock.durable(yes boolean) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
   IF yes = (current_setting('synchronous_commit') = 'off') THEN
     PERFORM set_config('synchronous_commit', CASE WHEN yes THEN 'on' ELSE 'off' END, true);
@@ -40,14 +67,14 @@ BEGIN
 END $$;
 
 -- The rule.
-CREATE FUNCTION quorlock.fits(me quorlock.places) RETURNS boolean LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION quorlock.fits(me quorlock.places) RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
   RETURN (SELECT coalesce(sum(weight), 0) + me.weight <= me.room FROM places
     WHERE key = me.key AND (fence IS NOT NULL OR ((ticket, token) < (me.ticket, me.token) AND room >= me.room)));
 END $$;
 
 -- Gives each waiter that fits the time `claim` to come, and tells the next to look then. Who listens no more is dropped.
-CREATE FUNCTION quorlock.wake(k bytea, now bigint, claim bigint, tell_next boolean) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION quorlock.wake(k bytea, now bigint, claim bigint, tell_next boolean) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
   p quorlock.places;
   stuck bigint := 0;
@@ -70,14 +97,14 @@ BEGIN
 END $$;
 
 -- Makes the key's fence larger by `step`, and at least `lowest`.
-CREATE FUNCTION quorlock.lift(k bytea, lowest bigint, step integer, OUT lifted bigint) LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION quorlock.lift(k bytea, lowest bigint, step integer, OUT lifted bigint) LANGUAGE plpgsql AS $$
 BEGIN
   INSERT INTO names AS n VALUES (k, lowest, lowest / 86400000000) ON CONFLICT (key)
     DO UPDATE SET fence = greatest(n.fence + step, lowest), day = greatest(n.day, excluded.day) RETURNING fence INTO lifted;
 END $$;
 
 -- Deletes some of what nobody has used for a day, and waits for nobody.
-CREATE FUNCTION quorlock.sweep(now bigint) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION quorlock.sweep(now bigint) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
   DELETE FROM names WHERE key = ANY (ARRAY(SELECT key FROM names WHERE day < now / 86400000000 - 1 ORDER BY day LIMIT 1024 FOR UPDATE SKIP LOCKED));
   DELETE FROM kept WHERE key = ANY (ARRAY(SELECT key FROM kept WHERE ends < now ORDER BY ends LIMIT 1024 FOR UPDATE SKIP LOCKED));
@@ -86,7 +113,7 @@ END $$;
 
 -- The verbs, which store.rs describes.
 
-CREATE FUNCTION quorlock.take(k bytea, t text, weighs bigint, knows bigint, ttl bigint, what bytea, stay bigint, claim bigint,
+CREATE OR REPLACE FUNCTION quorlock.take(k bytea, t text, weighs bigint, knows bigint, ttl bigint, what bytea, stay bigint, claim bigint,
   OUT got bigint, OUT ahead bigint, OUT number bigint, OUT ask_in bigint)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = quorlock, pg_temp AS $$
 DECLARE
@@ -120,7 +147,7 @@ BEGIN
   IF random() * 256 < 1 THEN PERFORM sweep(now); END IF;
 END $$;
 
-CREATE FUNCTION quorlock.extend(k bytea, t text, ttl bigint, lowest bigint, OUT ours boolean)
+CREATE OR REPLACE FUNCTION quorlock.extend(k bytea, t text, ttl bigint, lowest bigint, OUT ours boolean)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = quorlock, pg_temp AS $$
 DECLARE
   now bigint := enter(k);
@@ -131,7 +158,7 @@ BEGIN
   PERFORM durable(true);
 END $$;
 
-CREATE FUNCTION quorlock.release(k bytea, t text, rest bigint, claim bigint, OUT ours boolean)
+CREATE OR REPLACE FUNCTION quorlock.release(k bytea, t text, rest bigint, claim bigint, OUT ours boolean)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = quorlock, pg_temp AS $$
 DECLARE
   now bigint := enter(k);
@@ -145,7 +172,7 @@ BEGIN
   PERFORM wake(k, now, claim, true), durable(rest > 0);
 END $$;
 
-CREATE FUNCTION quorlock.adopt(k bytea, giver text, t text, weighs bigint, ttl bigint, claim bigint, OUT ours boolean)
+CREATE OR REPLACE FUNCTION quorlock.adopt(k bytea, giver text, t text, weighs bigint, ttl bigint, claim bigint, OUT ours boolean)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = quorlock, pg_temp AS $$
 DECLARE
   now bigint := enter(k);
@@ -155,13 +182,13 @@ BEGIN
   PERFORM wake(k, now, claim, false), durable(true);
 END $$;
 
-CREATE FUNCTION quorlock.outdate(k bytea) RETURNS bigint
+CREATE OR REPLACE FUNCTION quorlock.outdate(k bytea) RETURNS bigint
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = quorlock, pg_temp AS $$
 BEGIN
   RETURN lift(k, enter(k), 1);
 END $$;
 
-CREATE FUNCTION quorlock.evict(k bytea, below bigint, claim bigint) RETURNS bigint
+CREATE OR REPLACE FUNCTION quorlock.evict(k bytea, below bigint, claim bigint) RETURNS bigint
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = quorlock, pg_temp AS $$
 DECLARE
   now bigint := enter(k);
@@ -172,14 +199,14 @@ BEGIN
 END $$;
 
 -- The places in order, and the last fence in a row without a token.
-CREATE FUNCTION quorlock.look(k bytea) RETURNS TABLE (who text, has bigint, lasts bigint, what bytea)
+CREATE OR REPLACE FUNCTION quorlock.look(k bytea) RETURNS TABLE (who text, has bigint, lasts bigint, what bytea)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = quorlock, pg_temp AS $$
 BEGIN
   RETURN QUERY SELECT token, fence, ends - clock(), label FROM places WHERE key = k AND ends > clock() ORDER BY ticket, token;
   RETURN QUERY SELECT NULL, fence, 0::bigint, ''::bytea FROM names WHERE key = k;
 END $$;
 
-CREATE FUNCTION quorlock.keep(k bytea, what bytea, ttl bigint, under bytea, t text) RETURNS boolean
+CREATE OR REPLACE FUNCTION quorlock.keep(k bytea, what bytea, ttl bigint, under bytea, t text) RETURNS boolean
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = quorlock, pg_temp AS $$
 BEGIN
   IF t IS NOT NULL THEN
@@ -193,17 +220,29 @@ BEGIN
   RETURN true;
 END $$;
 
-CREATE FUNCTION quorlock.read(k bytea) RETURNS bytea
+CREATE OR REPLACE FUNCTION quorlock.read(k bytea) RETURNS bytea
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = quorlock, pg_temp AS $$
 BEGIN
   RETURN (SELECT value FROM kept WHERE key = k AND ends > clock());
 END $$;
 
-CREATE FUNCTION quorlock.keys(prefix bytea) RETURNS SETOF bytea
+CREATE OR REPLACE FUNCTION quorlock.keys(prefix bytea) RETURNS SETOF bytea
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = quorlock, pg_temp AS $$
 BEGIN
   RETURN QUERY SELECT DISTINCT key FROM places WHERE position(prefix IN key) = 1 AND ends > clock();
 END $$;
 
--- Who may read all data has USAGE on every schema, and must not break a lock by that.
-REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA quorlock FROM PUBLIC;
+DO $$
+DECLARE
+  database_owner text := coalesce(to_regrole('pg_database_owner'), (SELECT datdba::regrole FROM pg_database WHERE datname = current_database()));
+BEGIN
+  -- Who may read all data has USAGE on every schema, and must not break a lock by that. An upgrade leaves the grants as they are.
+  IF current_setting('quorlock.is_new')::boolean THEN
+    REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA quorlock FROM PUBLIC;
+  END IF;
+  -- One table that the database's owner cannot read makes its whole pg_dump fail.
+  EXECUTE 'GRANT USAGE ON SCHEMA quorlock TO ' || database_owner;
+  EXECUTE 'GRANT SELECT ON quorlock.names, quorlock.places, quorlock.kept TO ' || database_owner;
+END $$;
+
+COMMIT;

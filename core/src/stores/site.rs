@@ -3,13 +3,21 @@
 use crate::options::ClientSettings;
 use crate::process::system;
 use crate::process::tasks::Task;
-use crate::servers::address::{Place, StoreUrl};
+use crate::servers::address::{Place, StoreUrl, TlsMode};
 use crate::servers::answer::Failure;
 use crate::servers::dial::Route;
 use crate::servers::names::Name;
 use crate::servers::tcp;
+use crate::stores::logins::Logins;
 use crate::stores::store::Answer;
+use std::io;
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
+
+/// The default timeout of a call: a store writes to a disk.
+pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(1);
+/// The code of a failed login that may succeed with TLS if it had none, or without TLS if it had it.
+pub(super) const TRY_OTHER_TRANSPORT: &str = "TRANSPORT";
 
 pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
@@ -18,6 +26,8 @@ pub(super) struct Site {
     pub url: StoreUrl,
     /// One for each node.
     pub names: Vec<Name>,
+    /// One for each node. Every connection that authenticates goes through it.
+    pub logins: Vec<Logins>,
     pub route: Route,
     pub settings: std::sync::Arc<ClientSettings>,
     /// That of the client's waiters. It ends in the client's part of a token.
@@ -25,6 +35,26 @@ pub(super) struct Site {
 }
 
 impl Site {
+    /// The client's part of a token.
+    pub(super) fn client(&self) -> &str {
+        self.channel.rsplit(':').next().unwrap_or_default()
+    }
+
+    /// How long a caller waits for an answer.
+    pub(super) fn call_timeout(&self) -> Duration {
+        if self.settings.patient { CALL_TIMEOUT } else { self.settings.server_timeout }
+    }
+
+    /// How long a call may run before its connection is given up.
+    pub(super) fn abandon_after(&self) -> Duration {
+        self.call_timeout() + CALL_TIMEOUT
+    }
+
+    /// The same, rounded up.
+    pub(super) fn abandon_after_seconds(&self) -> u64 {
+        self.abandon_after().as_millis().div_ceil(1000) as u64
+    }
+
     /// Tells a waiter to ask again in so many ms.
     pub(super) fn wake(&self, token: &str, in_ms: u64) {
         (self.route.on_message)(self.channel.as_bytes(), format!("look {token} {in_ms} -").as_bytes());
@@ -50,23 +80,86 @@ impl Site {
         }
     }
 
-    /// The same with TLS, if the URL says so, for this application protocol.
+    /// A Unix socket never has TLS.
+    pub(super) fn tls_mode(&self, node: usize) -> TlsMode {
+        if self.url.nodes[node].tls() { self.url.tls } else { TlsMode::Disable }
+    }
+
+    /// Calls `login` with whether to ask for TLS. Where TLS is optional, it falls back to the other transport.
+    pub(super) async fn negotiate<T, F>(&self, node: usize, login: impl Fn(bool) -> F) -> Answer<T>
+    where
+        F: Future<Output = Answer<T>>,
+    {
+        let mode = self.tls_mode(node);
+        let first = match login(mode >= TlsMode::Prefer).await {
+            Err(first) if first.code == TRY_OTHER_TRANSPORT && matches!(mode, TlsMode::Allow | TlsMode::Prefer) => {
+                first
+            }
+            outcome => return outcome,
+        };
+        login(mode == TlsMode::Allow).await.map_err(|second| {
+            if second.code != TRY_OTHER_TRANSPORT || second.cause == first.cause {
+                return second;
+            }
+            let cause = format!("{}; {}", first.cause, second.cause);
+            Failure { cause, for_good: first.for_good && second.for_good, ..second }
+        })
+    }
+
+    /// The name that a node's certificate must have.
+    fn server_name(&self, node: usize) -> &str {
+        match (self.url.server_names.get(node), &self.url.nodes[node].place) {
+            (Some(name), _) | (None, Place::Tcp { host: name, .. }) => name,
+            _ => "localhost",
+        }
+    }
+
+    /// Does the TLS handshake. `protocol` is the name for ALPN.
     #[cfg_attr(not(feature = "_tls"), allow(unused_variables))]
     pub(super) async fn encrypt(
         &self,
         node: usize,
         stream: Box<dyn Stream>,
-        protocol: &str,
+        protocol: Option<&str>,
     ) -> Answer<Box<dyn Stream>> {
-        #[cfg(feature = "_tls")]
-        if let (Some(tls), Place::Tcp { host, .. }) = (&self.route.tls, &self.url.nodes[node].place) {
-            let name = host.clone().try_into().map_err(|_| Failure::refused("no certificate can be for this host"))?;
-            return match tls.with_alpn(vec![protocol.into()]).connect(name, stream).await {
-                Ok(stream) => Ok(Box::new(stream)),
-                Err(error) => Err(crate::servers::tls::refusal(&error, host)
-                    .map_or_else(|| Failure::not_sent(format!("TLS: {error}")), Failure::refused)),
-            };
-        }
-        Ok(stream)
+        let failure = match () {
+            #[cfg(feature = "_tls")]
+            () if self.route.tls.is_some() => match self.handshake(node, stream, protocol).await {
+                Ok(stream) => return Ok(stream),
+                Err(error) => {
+                    self.tls_refusal(node, &error).unwrap_or_else(|| Failure::not_sent(format!("TLS: {error}")))
+                }
+            },
+            () => Failure::refused("this build has no TLS"),
+        };
+        Err(Failure { code: TRY_OTHER_TRANSPORT.into(), ..failure })
     }
+
+    #[cfg(feature = "_tls")]
+    async fn handshake(
+        &self,
+        node: usize,
+        stream: Box<dyn Stream>,
+        protocol: Option<&str>,
+    ) -> io::Result<Box<dyn Stream>> {
+        let tls = self.route.tls.as_ref().ok_or(io::ErrorKind::Unsupported)?;
+        let name = self.server_name(node).to_owned().try_into().map_err(io::Error::other)?;
+        Ok(Box::new(tls.with_alpn(protocol.into_iter().map(Vec::from).collect()).connect(name, stream).await?))
+    }
+
+    /// The refusal behind an I/O error, if a certificate caused it. In TLS 1.3 a server rejects the client's only after the handshake.
+    #[cfg_attr(not(feature = "_tls"), allow(unused_variables))]
+    pub(super) fn tls_refusal(&self, node: usize, error: &io::Error) -> Option<Failure> {
+        #[cfg(feature = "_tls")]
+        return crate::servers::tls::refusal(error, self.server_name(node)).map(Failure::refused);
+        #[cfg(not(feature = "_tls"))]
+        None
+    }
+}
+
+/// The refusal for a server without TLS.
+pub(super) fn no_tls_on_server() -> Failure {
+    Failure::refused(
+        "the server does not offer TLS, which the connection settings require (sslmode, channel_binding or ca_file)",
+    )
 }

@@ -68,11 +68,18 @@ pub(super) struct Seen {
 
 /// One connection to what keeps the locks. A verb that arrives twice does nothing new. A failure without a `code` is the end of the connection.
 pub(super) trait Store: Sized + Send + Sync + 'static {
-    /// Logs in at this node, and makes the tables if there are none.
+    /// How many calls may be in flight, and how many renewals besides.
+    const IN_FLIGHT: usize = 16;
+
+    /// Logs in at this node if it is writable, and creates or upgrades the schema.
     fn connect(site: &Arc<Site>, node: usize) -> impl Later<(Self, Driver)>;
     /// Lets waiters be woken for as long as the result runs. Refused for good, they poll.
     fn listen(&self) -> impl Later<Driver> {
         async { Ok(Box::pin(std::future::pending()) as Driver) }
+    }
+    /// Cancels what is still running, before the connection is dropped.
+    fn close(&self) -> impl Future<Output = ()> + Send {
+        async {}
     }
     /// Goes in for `ttl`, if the rule allows it. Else, with a ticket to `stay` by, it keeps a place in the queue; 0 is behind all others.
     fn take(&self, place: Place<'_>, ttl: Duration, label: &[u8], stay: Option<u64>) -> impl Later<Taken>;

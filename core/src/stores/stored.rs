@@ -1,4 +1,4 @@
-//! A store as a [`Link`]: its connection, the limit of each call, and releases that must not be left behind.
+//! A store as a [`Link`]: the limit of each call, and releases that must not be left behind.
 //!
 //! A verb may take several round trips. So it runs to its end when its caller has gone, and the next one for its token begins only then: a release
 //! stays behind what it undoes. A verb that hangs ends the connection, and the next node is dialled.
@@ -7,7 +7,7 @@ use crate::process::clock::Moment;
 use crate::process::pending::Pending;
 use crate::process::tasks::Task;
 use crate::servers::answer::{Failure, Reply};
-use crate::servers::channels::{Channels, Listening, Subscription, generation};
+use crate::servers::channels::Listening;
 use crate::servers::exclusive::Exclusive;
 use crate::servers::guard::Vote;
 use crate::servers::link::{Link, Pong};
@@ -15,27 +15,19 @@ use crate::servers::registration::Registration;
 use crate::servers::scan::Scanned;
 use crate::servers::script::Call;
 use crate::servers::server::MAX_SETTLING;
-use crate::servers::tcp::first_of;
 use crate::stats::{Counter, ServerStats};
+use crate::stores::keeper::Keeper;
+use crate::stores::logins::AFTER_FAILURE;
 use crate::stores::site::Site;
-use crate::stores::store::{Answer, Driver, Store};
+use crate::stores::store::{Answer, Store};
 use crate::stores::verbs;
 use futures_util::future::BoxFuture;
 use redis::Value;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
-use tokio::sync::{Notify, Semaphore, oneshot, watch};
-use tokio::time::{Instant, sleep, timeout};
-
-/// Of a call, unless the caller says otherwise: a store writes to a disk.
-const LIMIT: Duration = Duration::from_secs(1);
-/// For name, TCP, TLS, the login and the tables together.
-const ENTRY: Duration = Duration::from_secs(10);
-/// The pauses between dials: the first, and the longest.
-const REDIAL: (Duration, Duration) = (Duration::from_millis(25), Duration::from_millis(500));
-/// Calls under way at once. The rest wait where no limit runs, or a burst would make a store look silent.
-const GATE: usize = 16;
+use tokio::sync::{Semaphore, oneshot};
+use tokio::time::{Instant, timeout};
 
 pub(super) struct Stored<S: Store>(Arc<Inner<S>>);
 
@@ -64,29 +56,18 @@ struct Inner<S> {
     shown: String,
     limit: Duration,
     registration: Arc<Registration>,
-    state: watch::Sender<State<S>>,
-    keeper: Mutex<Option<Task<()>>>,
-    channels: Arc<Channels>,
+    keeper: Keeper<S>,
+    keeper_task: Mutex<Option<Task<()>>>,
     lines: Each<Turn>,
+    /// Limits the calls in flight. The rest wait where no timeout runs, or a burst would make a store look silent.
     gate: Arc<Semaphore>,
+    /// The same for renewals, so that they never wait behind other calls.
+    renewal_gate: Arc<Semaphore>,
     settling: Pending,
     /// The same, by key.
     owed: Each<Pending>,
     calls: Counter,
     failures: Counter,
-}
-
-enum State<S> {
-    /// A call waits for it for so long.
-    Connecting(Duration),
-    Up(Arc<Up<S>>),
-    Down(Failure),
-    Closed,
-}
-
-struct Up<S> {
-    store: S,
-    broken: Notify,
 }
 
 pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -95,16 +76,17 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl<S: Store> Stored<S> {
     pub(super) fn new(site: Site, registration: Arc<Registration>) -> Stored<S> {
+        let site = Arc::new(site);
         Stored(Arc::new(Inner {
             shown: site.route.address.place.to_string(),
-            limit: if site.settings.patient { LIMIT } else { site.settings.server_timeout },
-            site: Arc::new(site),
+            limit: site.call_timeout(),
+            keeper: Keeper::new(site.clone()),
+            site,
             registration,
-            state: watch::Sender::new(State::Connecting(ENTRY)),
-            keeper: Mutex::default(),
-            channels: Arc::default(),
+            keeper_task: Mutex::default(),
             lines: Each::default(),
-            gate: Arc::new(Semaphore::new(GATE)),
+            gate: Arc::new(Semaphore::new(S::IN_FLIGHT)),
+            renewal_gate: Arc::new(Semaphore::new(S::IN_FLIGHT)),
             settling: Pending::default(),
             owed: Each::default(),
             calls: Counter::default(),
@@ -113,115 +95,19 @@ impl<S: Store> Stored<S> {
     }
 
     fn started(&self) -> Arc<Inner<S>> {
-        let mut keeper = lock(&self.0.keeper);
-        if keeper.is_none() && !self.0.closed() {
-            *keeper = Some(self.0.site.start(self.0.clone().keep_connected()));
+        let mut task = lock(&self.0.keeper_task);
+        if task.is_none() && !self.0.keeper.is_closed() {
+            let inner = self.0.clone();
+            *task = Some(self.0.site.start(async move {
+                let register = || inner.registration.keep(&inner.shown, |call| inner.call(Arc::new(call)));
+                inner.keeper.run(register).await;
+            }));
         }
         self.0.clone()
     }
 }
 
 impl<S: Store> Inner<S> {
-    fn closed(&self) -> bool {
-        matches!(*self.state.borrow(), State::Closed)
-    }
-
-    /// Changes the state, unless it is closed.
-    fn set(&self, next: State<S>) {
-        self.state.send_modify(|state| {
-            if !matches!(state, State::Closed) {
-                *state = next;
-            }
-        });
-    }
-
-    fn broken(&self, up: &Arc<Up<S>>) {
-        self.state.send_modify(|state| {
-            if matches!(state, State::Up(now) if Arc::ptr_eq(now, up)) {
-                *state = State::Connecting(self.limit.max(LIMIT));
-            }
-        });
-        up.broken.notify_one();
-    }
-
-    async fn keep_connected(self: Arc<Self>) {
-        let (mut first, mut pause) = (0, REDIAL.0);
-        loop {
-            match self.dial(first).await {
-                Ok((node, store, driver)) => {
-                    let (up, since) = (Arc::new(Up { store, broken: Notify::new() }), Instant::now());
-                    self.set(State::Up(up.clone()));
-                    tokio::select! {
-                        () = driver => {}
-                        () = up.broken.notified() => {}
-                        () = self.registration.keep(&self.shown, |call| self.call(Arc::new(call))) => {}
-                        () = self.wake_waiters(&up.store) => {}
-                    }
-                    self.broken(&up);
-                    self.channels.forget_connection();
-                    first = node + 1;
-                    if since.elapsed() > REDIAL.1 {
-                        pause = REDIAL.0;
-                        continue;
-                    }
-                }
-                Err(failure) => {
-                    if !matches!(*self.state.borrow(), State::Down(_)) {
-                        tracing::warn!(target: "quorlock", server = %self.shown, cause = %failure.cause, "cannot reach a server");
-                    }
-                    self.set(State::Down(Failure { maybe_applied: false, ..failure }));
-                }
-            }
-            sleep(pause).await;
-            pause = (pause * 2).min(REDIAL.1);
-        }
-    }
-
-    /// To whichever node lets us in, from the `first` on.
-    async fn dial(&self, first: usize) -> Answer<(usize, S, Driver)> {
-        let count = self.site.url.nodes.len();
-        let each = (first..first + count).map(|node| async move {
-            let (store, driver) = S::connect(&self.site, node % count).await?;
-            Ok((node % count, store, driver))
-        });
-        timeout(ENTRY, first_of(each)).await.unwrap_or_else(|_| Err(unconnected(ENTRY)))
-    }
-
-    async fn wake_waiters(&self, store: &S) {
-        loop {
-            self.channels.wanted().await;
-            match timeout(ENTRY, store.listen()).await {
-                Ok(Ok(listener)) => tokio::select! {
-                    () = self.channels.answer(Subscription::On(generation())) => {}
-                    () = listener => self.channels.forget_connection(),
-                },
-                Ok(Err(failure)) if failure.for_good => {
-                    self.channels.answer(Subscription::Refused(failure.cause)).await
-                }
-                _ => sleep(REDIAL.1).await,
-            }
-        }
-    }
-
-    async fn connection(&self) -> Answer<Arc<Up<S>>> {
-        let (mut changes, began) = (self.state.subscribe(), Instant::now());
-        loop {
-            let limit = match &*changes.borrow_and_update() {
-                State::Connecting(limit) => *limit,
-                State::Up(up) => return Ok(up.clone()),
-                State::Down(failure) => return Err(failure.clone()),
-                State::Closed => return Err(Failure::not_sent("the client is closed")),
-            };
-            self.site
-                .route
-                .process
-                .until(began + limit, changes.changed())
-                .await
-                .map(drop)
-                .ok_or_else(|| unconnected(limit))?;
-        }
-    }
-
     /// Runs a call within its limit; once more if its connection breaks.
     async fn call(self: &Arc<Self>, call: Arc<Call>) -> Answer<Reply> {
         let mut resent = false;
@@ -240,27 +126,26 @@ impl<S: Store> Inner<S> {
 
     /// What came of it on one connection, unless there is none or that is silent.
     async fn send(self: &Arc<Self>, call: Arc<Call>) -> Answer<Answer<Value>> {
-        let up = self.connection().await?;
-        let turn = (self.lines.of(verbs::line(&call)).lock_owned().await, self.gate.clone().acquire_owned().await);
-        if !matches!(&*self.state.borrow(), State::Up(now) if Arc::ptr_eq(now, &up)) {
+        let up = self.keeper.connection().await?;
+        let gate = if verbs::renews(&call) { &self.renewal_gate } else { &self.gate };
+        let turn = (self.lines.of(verbs::line(&call)).lock_owned().await, gate.clone().acquire_owned().await);
+        if !self.keeper.current().is_some_and(|now| Arc::ptr_eq(&now, &up)) {
             return Ok(Err(Failure::not_sent("the connection broke")));
         }
         let (inner, process, began) = (self.clone(), self.site.route.process, Instant::now());
         let (tell, told) = oneshot::channel();
         process.spawn(async move {
-            let answer = process.until(began + inner.limit + LIMIT, Box::pin(verbs::run(&up.store, &call))).await;
+            let answer =
+                process.until(began + inner.site.abandon_after(), Box::pin(verbs::run(&up.store, &call))).await;
+            let timed_out = answer.is_none();
             let answer = answer.unwrap_or_else(|| Err(Failure::silent(inner.limit)));
             if answer.as_ref().is_err_and(|failure| failure.code.is_empty()) {
-                inner.broken(&up);
+                inner.keeper.give_up(&up, timed_out);
             }
             drop((turn, tell.send(answer)));
         });
         process.until(began + self.limit, told).await.and_then(Result::ok).ok_or_else(|| Failure::silent(self.limit))
     }
-}
-
-fn unconnected(limit: Duration) -> Failure {
-    Failure::not_sent(format!("not connected within {} ms", limit.as_millis()))
 }
 
 impl<S: Store> Link for Stored<S> {
@@ -295,7 +180,7 @@ impl<S: Store> Link for Stored<S> {
 
     fn settle(&self, call: Arc<Call>, keep: Duration) {
         let (inner, process, end) = (self.started(), self.0.site.route.process, Instant::now() + keep);
-        if inner.settling.count() >= MAX_SETTLING && matches!(*inner.state.borrow(), State::Down(_)) {
+        if inner.settling.count() >= MAX_SETTLING && inner.keeper.is_down() {
             return;
         }
         let owed = inner.owed.of(call.key().unwrap_or_default());
@@ -304,9 +189,9 @@ impl<S: Store> Link for Stored<S> {
             let _begun = begun;
             while inner.call(call.clone()).await.is_err_and(|failure| !failure.for_good)
                 && Instant::now() < end
-                && !inner.closed()
+                && !inner.keeper.is_closed()
             {
-                let _ = timeout(REDIAL.1, inner.state.subscribe().changed()).await;
+                let _ = timeout(AFTER_FAILURE.1, inner.keeper.changed()).await;
             }
         });
     }
@@ -327,7 +212,7 @@ impl<S: Store> Link for Stored<S> {
     fn ping(&self, limit: Duration) -> BoxFuture<'static, Answer<Pong>> {
         let inner = self.started();
         let ping = async move {
-            inner.connection().await?;
+            inner.keeper.connection().await?;
             let sent = Instant::now();
             inner.call(Arc::new(Call::command("GET", &[inner.registration.key()], vec![]))).await?;
             Ok(Pong { round_trip: sent.elapsed(), role: String::new(), guarded: None })
@@ -336,11 +221,11 @@ impl<S: Store> Link for Stored<S> {
     }
 
     fn listen(&self, channel: &str, _: &str) -> Listening {
-        self.started().channels.listen(channel)
+        self.started().keeper.channels.listen(channel)
     }
 
     fn join(&self, channel: &str, _: &str) -> Option<Listening> {
-        self.0.channels.join(channel)
+        self.0.keeper.channels.join(channel)
     }
 
     fn follow(&self, _: &Listening, _: &str) -> Option<Listening> {
@@ -366,18 +251,21 @@ impl<S: Store> Link for Stored<S> {
     fn unregister(&self) -> BoxFuture<'static, ()> {
         let (inner, end) = (self.0.clone(), Arc::new(self.0.registration.end()));
         Box::pin(async move {
-            if matches!(*inner.state.borrow(), State::Up(_)) {
+            if inner.keeper.current().is_some() {
                 let _ = inner.call(end).await;
             }
         })
     }
 
     fn close(&self) {
-        let inner = self.0.clone();
-        self.0.site.route.process.spawn(async move {
-            let _ = timeout(inner.limit + LIMIT, inner.settling.over()).await;
-            inner.set(State::Closed);
-            lock(&inner.keeper).take();
+        let (inner, process) = (self.0.clone(), self.0.site.route.process);
+        // A process that exits waits for the goodbye, without which MySQL logs an aborted connection.
+        let goodbye = (inner.settling.count() == 0).then(|| process.pending.begin());
+        process.spawn(async move {
+            let _ = timeout(inner.site.abandon_after(), inner.settling.over()).await;
+            inner.keeper.close().await;
+            lock(&inner.keeper_task).take();
+            drop(goodbye);
         });
     }
 }

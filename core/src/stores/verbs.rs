@@ -17,6 +17,11 @@ pub(super) fn line(call: &Call) -> Vec<u8> {
     token.copied().or(keys.first().map(|key| key.as_bytes())).unwrap_or_default().to_vec()
 }
 
+/// Whether the call keeps a lease alive.
+pub(super) fn renews(call: &Call) -> bool {
+    matches!(call.parts().0.trim_start_matches("shared/"), "extend.lua" | "claim.lua")
+}
+
 pub(super) async fn run(store: &impl Store, call: &Call) -> Answer<Value> {
     let (name, keys, args) = call.parts();
     let text = |at: usize| args.get(at).and_then(|arg| str::from_utf8(arg).ok()).unwrap_or_default();

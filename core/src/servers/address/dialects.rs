@@ -156,7 +156,8 @@ pub(super) fn are_several(rest: &str) -> bool {
 pub(super) fn scheme(scheme: &str) -> &'static str {
     match scheme {
         "http" | "https" => {
-            "begins with http, which is for REST: take the URL for Redis clients, with rediss://, or redis:// without TLS"
+            "begins with http. For etcd write etcds://a,b,c in place of https://, or etcd://a,b,c in place of http://. For Redis this is \
+             a REST endpoint: take the URL for Redis clients, with rediss://, or redis:// without TLS"
         }
         "tcp" => "must begin with redis:// in place of tcp://",
         "tls" | "ssl" => "must begin with rediss:// in place of tls://",

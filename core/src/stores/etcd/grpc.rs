@@ -1,15 +1,12 @@
 //! etcd's API v3, over HTTP/2: transactions, leases, watches. The numbers are those of the fields in its rpc.proto and kv.proto.
 
 use super::protobuf::Message;
-use crate::servers::answer::Failure;
+use super::transport::Transport;
+use super::watches::{Watch, Watches};
 use crate::stores::site::Site;
 use crate::stores::store::{Answer, Driver};
-use bytes::Bytes;
-use h2::client::SendRequest;
-use h2::{RecvStream, SendStream};
-use http::{HeaderMap, Request};
-use percent_encoding::percent_decode;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 const NOT_FOUND: &str = "5";
@@ -85,72 +82,34 @@ impl Txn {
 pub(super) struct Done {
     pub held: bool,
     pub revision: u64,
+    /// The Raft term, which each election raises.
+    pub term: u64,
     pub read: Vec<Entry>,
+}
+
+/// A new lease.
+#[derive(Clone, Copy)]
+pub(super) struct Granted {
+    pub lease: u64,
+    pub term: u64,
 }
 
 /// A connection to one member. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Grpc {
-    requests: SendRequest<Bytes>,
-    origin: String,
-    login: Bytes,
-}
-
-/// The answers to one request.
-pub(super) struct Answers {
-    _request: SendStream<Bytes>,
-    body: RecvStream,
-    unread: Vec<u8>,
+    site: Arc<Site>,
+    transport: Transport,
+    watches: Arc<Watches>,
 }
 
 impl Grpc {
-    pub(super) async fn connect(site: &Site, node: usize) -> Answer<(Grpc, Driver)> {
-        let stream = site.encrypt(node, site.reach(node).await?, "h2").await?;
-        let (requests, connection) = h2::client::handshake(stream).await.map_err(broken)?;
-        let (driver, address) = (site.start(async { _ = connection.await }), &site.route.address);
-        let origin = format!("{}://{}", if address.tls() { "https" } else { "http" }, site.url.nodes[node].place);
-        let mut grpc = Grpc { requests, origin, login: Bytes::new() };
-        if let Some(user) = &address.username {
-            let login = Message::default().with(1, user).with(2, address.password.as_deref().unwrap_or_default());
-            match grpc.call("Auth/Authenticate", login).await {
-                Err(failure) if failure.cause.contains("not enabled") => {}
-                answer => grpc.login = answer?.part(2).0.into(),
-            }
-        }
-        Ok((grpc, Box::pin(async { _ = driver.await })))
-    }
-
-    /// `alone`: no more requests could follow.
-    async fn send(&self, method: &str, message: Message, alone: bool) -> Answer<Answers> {
-        // A member without a leader is to say so, and not to let us wait.
-        let mut head = Request::post(format!("{}/etcdserverpb.{method}", self.origin))
-            .header("content-type", "application/grpc")
-            .header("te", "trailers")
-            .header("hasleader", "true");
-        if !self.login.is_empty() {
-            head = head.header("token", &self.login[..]);
-        }
-        let head = head.body(()).map_err(broken)?;
-        let (response, mut request) =
-            self.requests.clone().ready().await.map_err(broken)?.send_request(head, false).map_err(broken)?;
-        request
-            .send_data([&[0][..], &(message.0.len() as u32).to_be_bytes(), &message.0].concat().into(), alone)
-            .map_err(broken)?;
-        let response = response.await.map_err(broken)?;
-        status(response.headers())?;
-        Ok(Answers { _request: request, body: response.into_body(), unread: Vec::new() })
-    }
-
-    async fn call(&self, method: &str, message: Message) -> Answer<Message> {
-        let mut answers = self.send(method, message, true).await?;
-        let answer = answers.next().await?;
-        // To its end, or the stream would be reset.
-        let _ = answers.next().await;
-        Ok(answer)
+    pub(super) async fn connect(site: &Arc<Site>, node: usize) -> Answer<(Grpc, Driver)> {
+        let (transport, driver) = Transport::connect(site, node).await?;
+        Ok((Grpc { site: site.clone(), transport, watches: Arc::default() }, driver))
     }
 
     pub(super) async fn run(&self, txn: Txn) -> Answer<Done> {
-        let answer = self.call("KV/Txn", txn.0).await?;
+        let answer = self.transport.call("KV/Txn", txn.0).await?;
         let entry = |kv: Message| Entry {
             key: String::from_utf8_lossy(&kv.part(1).0).into_owned(),
             written: kv.number(3),
@@ -158,82 +117,63 @@ impl Grpc {
             lease: kv.number(6),
         };
         let read = answer.parts(3).flat_map(|step| step.part(1).parts(2).map(entry).collect::<Vec<_>>()).collect();
-        Ok(Done { held: answer.number(2) == 1, revision: answer.part(1).number(3), read })
+        Ok(Done {
+            held: answer.number(2) == 1,
+            revision: answer.part(1).number(3),
+            term: answer.part(1).number(4),
+            read,
+        })
     }
 
-    /// A lease for at least `ttl` from now, with this number; with 0, any. Gives its number.
+    /// A lease for at least `ttl` from now, with this number. Returns the number.
     pub(super) async fn grant(&self, lease: u64, ttl: Duration) -> Answer<u64> {
-        let seconds = ttl.as_millis().div_ceil(1000) as u64;
-        match self.call("Lease/LeaseGrant", Message::default().with_number(1, seconds).with_number(2, lease)).await {
+        match self.request_lease(lease, ttl).await {
             Err(failure) if failure.code == EXISTS && self.renew(lease).await? >= ttl => Ok(lease),
             granted => Ok(granted?.number(2)),
         }
     }
 
+    /// A lease with any number, for at least `ttl` from now.
+    pub(super) async fn grant_any(&self, ttl: Duration) -> Answer<Granted> {
+        let answer = self.request_lease(0, ttl).await?;
+        Ok(Granted { lease: answer.number(2), term: answer.part(1).number(4) })
+    }
+
+    async fn request_lease(&self, lease: u64, ttl: Duration) -> Answer<Message> {
+        let seconds = ttl.as_millis().div_ceil(1000) as u64;
+        self.transport.call("Lease/LeaseGrant", Message::default().with_number(1, seconds).with_number(2, lease)).await
+    }
+
     /// Gives for how long from now on; zero if it has ended.
     pub(super) async fn renew(&self, lease: u64) -> Answer<Duration> {
-        Ok(seconds(self.call("Lease/LeaseKeepAlive", Message::default().with_number(1, lease)).await?.number(3)))
+        // The gRPC proxy cancels a keep-alive stream that ends before it has answered.
+        let mut exchange = self.transport.open("Lease/LeaseKeepAlive").await?;
+        exchange.send(&Message::default().with_number(1, lease), false)?;
+        let answer = exchange.next().await?;
+        self.site.route.process.spawn(exchange.finish());
+        Ok(seconds(answer.number(3)))
     }
 
     /// How long it lasts, rounded up.
     pub(super) async fn left(&self, lease: u64) -> Answer<Duration> {
-        let answer = self.call("Lease/LeaseTimeToLive", Message::default().with_number(1, lease)).await?;
+        let answer = self.transport.call("Lease/LeaseTimeToLive", Message::default().with_number(1, lease)).await?;
         Ok(seconds(answer.number(3).wrapping_add(1)).min(seconds(answer.number(4))))
     }
 
     /// Ends it, and its keys with it.
     pub(super) async fn revoke(&self, lease: u64) -> Answer<()> {
-        match self.call("Lease/LeaseRevoke", Message::default().with_number(1, lease)).await {
+        match self.transport.call("Lease/LeaseRevoke", Message::default().with_number(1, lease)).await {
             Err(failure) if failure.code != NOT_FOUND => Err(failure),
             _ => Ok(()),
         }
     }
 
     /// Deletions among these keys, after the revision that this gives. A watch from an earlier one would be up to 100 ms late.
-    pub(super) async fn watch(&self, keys: &Keys) -> Answer<(u64, Answers)> {
-        let mut answers =
-            self.send("Watch/Watch", Message::default().with(1, range(keys).with_number(5, 0)), false).await?;
-        Ok((answers.next().await?.part(1).number(3), answers))
-    }
-}
-
-impl Answers {
-    pub(super) async fn next(&mut self) -> Answer<Message> {
-        loop {
-            if let [_, a, b, c, d, ref rest @ ..] = self.unread[..]
-                && let Some(message) = rest.get(..u32::from_be_bytes([a, b, c, d]) as usize).map(<[u8]>::to_vec)
-            {
-                self.unread.drain(..5 + message.len());
-                return Ok(Message(message));
-            }
-            let Some(more) = self.body.data().await.transpose().map_err(broken)? else {
-                self.body.trailers().await.map_err(broken)?.iter().try_for_each(status)?;
-                return Err(broken("it does not answer as etcd does"));
-            };
-            self.body.flow_control().release_capacity(more.len()).map_err(broken)?;
-            self.unread.extend(more);
-        }
+    pub(super) async fn watch(&self, keys: &Keys) -> Answer<(u64, Watch)> {
+        self.watches.create(&self.site, &self.transport, range(keys).with_number(5, 0)).await
     }
 }
 
 fn seconds(signed: u64) -> Duration {
     Duration::from_secs(signed.cast_signed().max(0).cast_unsigned())
-}
-
-fn broken(error: impl ToString) -> Failure {
-    Failure::unanswered(error.to_string())
-}
-
-fn status(headers: &HeaderMap) -> Answer<()> {
-    let header =
-        |name| percent_decode(headers.get(name).map_or(b"", |value| value.as_bytes())).decode_utf8_lossy().into_owned();
-    let (code, cause) = (header("grpc-status"), header("grpc-message"));
-    match &*code {
-        "" | "0" => Ok(()),
-        // This member has no leader, or the login has run out: all begins anew.
-        _ if matches!(&*code, "14" | "16") || cause.contains("is old") => Err(broken(cause)),
-        // The login, rights.
-        "3" | "7" => Err(Failure { code, ..Failure::refused(cause) }),
-        _ => Err(Failure { code, ..broken(cause) }),
-    }
 }

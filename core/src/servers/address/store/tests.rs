@@ -1,0 +1,142 @@
+#![cfg(all(feature = "postgresql", feature = "etcd", feature = "mysql", feature = "_tls"))]
+
+use super::*;
+
+/// Reads an address with these environment variables and no others.
+fn parse(text: &str, variables: &[(&str, &str)]) -> Result<Address, Why> {
+    let (kind, parameters) = match (libpq::keywords(text), go_dsn(text), text.split_once("://")) {
+        (Some(parameters), ..) => (Kind::PostgreSql, parameters),
+        (_, Some(parameters), _) => (Kind::MySql, parameters),
+        (.., parts) => (Kind::of(parts.unwrap().0).unwrap(), url(parts.unwrap().1)),
+    };
+    resolve(kind, parameters?, &|name| variables.iter().find(|pair| pair.0 == name).map(|pair| pair.1.to_owned()))
+}
+
+/// `user:password hosts database mode`, or the error.
+fn summary(text: &str, variables: &[(&str, &str)]) -> String {
+    let address = match parse(text, variables) {
+        Ok(address) => address,
+        Err(why) => return why.into_owned(),
+    };
+    let Place::Store(url) = &address.place else { unreachable!() };
+    let password = address.password.as_ref().or(url.nodes[0].password.as_ref()).cloned().unwrap_or_default();
+    format!("{}:{password} {} {} {:?}", address.username.unwrap_or_default(), address.place, url.database, url.tls)
+}
+
+#[test]
+fn parameters_of_hosts_and_frameworks_are_accepted() {
+    for (query, mode) in [
+        ("", "Prefer"),
+        ("serverVersion=16&charset=utf8", "Prefer"),
+        ("sslmode=require&supa=base-pooler.x", "Require"),
+        ("sslmode=require&channel_binding=require&options=endpoint%3Dep-1", "VerifyFull"),
+        ("channel_binding=require", "VerifyFull"),
+        ("sslmode=disable&channel_binding=require", "VerifyFull"),
+        ("sslmode=disable&channel_binding=prefer&gssencmode=disable", "Disable"),
+        ("sslmode=allow", "Allow"),
+        ("ssl-mode=PREFERRED", "Prefer"),
+        ("sslmode=verify-ca", "Require"),
+        ("sslmode=Verify-Full", "VerifyFull"),
+        ("sslrootcert=system", "VerifyFull"),
+        ("sslrootcert=/etc/ca.pem", "Require"),
+        ("sslaccept=strict", "VerifyFull"),
+        (r#"ssl={"rejectUnauthorized":true}"#, "VerifyFull"),
+        ("useSSL=false&requireSSL=true", "Require"),
+        ("useSSL=false&allowPublicKeyRetrieval=true&characterEncoding=UTF-8&cachePrepStmts=true", "Disable"),
+        ("keepalives=1&keepalives_idle=30&pool=5&pool_max_conns=10&prepared_statements=false", "Prefer"),
+        ("schema=public&pgbouncer=true&connection_limit=1&socket_timeout=10&statement_cache_size=0", "Prefer"),
+    ] {
+        let found = summary(&format!("postgres://app:pw@h/shop?{query}"), &[]);
+        assert_eq!(found, format!("app:pw postgresql://h:5432 shop {mode}"), "{query}");
+    }
+}
+
+#[test]
+fn hosts_and_ports_are_read_as_libpq_does() {
+    for (text, hosts) in [
+        ("postgres://app@a:1,b/shop", "a:1, b:5432"),
+        ("postgres://app@a:1/shop?port=2", "a:2"),
+        ("postgres://app@a:1/shop?host=b", "b:1"),
+        ("postgres://app@/shop?host=a,b&port=1,2", "a:1, b:2"),
+        ("postgres://app@/shop?host=a,b&port=7", "a:7, b:7"),
+        ("postgres://app@/shop?host=a:1&host=b:2", "a:1, b:2"),
+        ("postgres://app@:6432/shop?host=/run/pg/", "/run/pg/.s.PGSQL.6432"),
+        ("postgres://app@%2Frun%2Fpg:1,[::1]:2/shop", "/run/pg/.s.PGSQL.1, [::1]:2"),
+        ("postgres://app@/shop?host=::1", "[::1]:5432"),
+        ("postgres://app@name/shop?hostaddr=10.0.0.1", "10.0.0.1:5432"),
+        (" host = a,b port=1 user=app dbname='shop' TimeZone=UTC", "a:1, b:1"),
+    ] {
+        assert_eq!(summary(text, &[]), format!("app: postgresql://{hosts} shop Prefer"), "{text}");
+    }
+}
+
+#[test]
+fn other_forms_are_read() {
+    for (text, expected) in [
+        ("jdbc:postgresql://h/shop?user=app@server&password=pw", "app@server:pw postgresql://h:5432 shop Prefer"),
+        (r"user=app host=h password='a \'b://'", "app:a 'b:// postgresql://h:5432 app Prefer"),
+        ("app:p@/%41@tcp(h:1)/shop?parseTime=true&tls=true", "app:p@/%41 mysql://h:1 shop Require"),
+        ("mysql://app:p%40@tcp(h)/shop", "app:p@ mysql://h:3306 shop Prefer"),
+        ("app@unix(/run/my.sock)/shop", "app: mysql:///run/my.sock shop Prefer"),
+        ("trilogy://app@localhost/shop?socket=(/run/my.sock)", "app: mysql:///run/my.sock shop Prefer"),
+    ] {
+        assert_eq!(summary(text, &[]), expected);
+    }
+}
+
+#[test]
+fn variables_fill_in_only_what_the_url_leaves_out() {
+    let variables = [
+        ("PGHOST", "e"),
+        ("PGPORT", "7\n"),
+        ("PGUSER", "other"),
+        ("PGPASSWORD", "env"),
+        ("PGDATABASE", "db"),
+        ("PGSSLMODE", " Require "),
+    ];
+    assert_eq!(summary("postgres://", &variables), "other:env postgresql://e:7 db Require");
+    let full = "postgres://app:pw@h:1/shop?sslmode=disable";
+    assert_eq!(summary(full, &variables), "app:pw postgresql://h:1 shop Disable");
+    assert_eq!(summary("mysql://app@h/shop", &variables), "app: mysql://h:3306 shop Prefer");
+    assert_eq!(summary("postgres://h", &[("USER", "me")]), "me: postgresql://h:5432 me Prefer");
+    assert!(summary("postgres://app@h", &[("PGCHANNELBINDING", "require")]).ends_with("VerifyFull"));
+    assert!(summary("postgres://app@h", &[("PGSSLMODE", "on")]).contains(r#"variable PGSSLMODE="on": write"#));
+    assert!(summary("postgres://app@h", &[("PGGSSENCMODE", "require")]).contains("PGGSSENCMODE"));
+}
+
+#[test]
+fn the_service_file_and_the_password_file_are_read() {
+    let home = std::env::temp_dir().join(format!("quorlock-libpq-{}", std::process::id()));
+    std::fs::create_dir_all(&home).unwrap();
+    let services = "[other]\nhost=x\n[shop]\n# host=y\nhost=h\nuser=app\nsslmode=require\n[last]\nport=1\n";
+    std::fs::write(home.join(".pg_service.conf"), services).unwrap();
+    std::fs::write(home.join(".pgpass"), "h:1:*:app:no\n*:5432:*:app:a\\:b\n*:*:*:*:late\n").unwrap();
+    let variables = [("HOME", home.to_str().unwrap()), ("PGHOST", "e")];
+    assert_eq!(summary("service=shop dbname=db", &variables), "app:a:b postgresql://h:5432 db Require");
+    assert!(summary("service=none", &variables).contains(r#"the service "none""#));
+    std::fs::remove_dir_all(home).unwrap();
+}
+
+#[test]
+fn errors_name_the_cause_and_no_secret() {
+    for (text, expected) in [
+        ("postgres://app:s3cret@h/db?sslmod=require", r#""sslmod", which is not known"#),
+        ("postgres://app:s3cret@h/db?sslmode=on", r#"sslmode="on": write disable"#),
+        ("postgres://app:s3cret@h/db?sslmode=no-verify", "ca_file"),
+        ("postgres://app:s3cret@h/db?gssencmode=require", "gssencmode"),
+        ("postgres://app@h/db?sslpassword=s3cret", "sslpassword"),
+        ("postgres://app:1?s3cret@h/db", "not escaped"),
+        ("postgres://app:s3cret/db", "port"),
+        ("postgres://app@a,b,c/db?port=1,2", "differ in length"),
+        ("host=h password=a s3cret", "single quotes"),
+        ("host=h password=a s3cret=x", "single quotes"),
+        ("host=h password='s3cret", "single quotes"),
+        ("Host=h;Username=app;Password=s3cret", "write postgresql://"),
+        ("app:s3cret@tcp(h)/?tls=true", "a user and a database"),
+        ("app:s3cret@tcp(h)/db?tls=skip-verify", "ca_file"),
+        ("etcd://h?sslmode=prefer", "etcds://"),
+    ] {
+        let message = parse(text, &[]).err().unwrap_or_else(|| panic!("{text} was accepted"));
+        assert!(message.contains(expected) && !message.contains("s3cret"), "{text}: {message}");
+    }
+}
