@@ -1,4 +1,4 @@
-"""Puts one fault after the other into a copy of the core: the test of outside/test_stores.py that is named must fail.
+"""Puts one fault after the other into a copy of the core: the test of outside/test_stores*.py that is named must fail.
 
 With --check it only looks whether each text is still there to be changed. Other arguments are words of the faults to try.
 """
@@ -14,7 +14,7 @@ COPY = ROOT / "target/store-mutants"
 SQL, ETCD, MYSQL = "stores/postgresql.sql", "stores/etcd.rs", "stores/mysql.rs"
 AT_ONCE, PASSED = "of_those_who_try_at_once_one_gets_in", "a_waiter_that_does_not_come_is_passed"
 MUTANTS = {
-    "a take without the key's lock": (SQL, "PERFORM pg_advisory_xact_lock", "PERFORM ", f"{AT_ONCE}[postgresql]"),
+    "a take without the key's lock": (SQL, "pg_advisory_xact_lock(hashtextextended(encode", "(hashtextextended(encode", f"{AT_ONCE}[postgresql]"),
     "the clock of the transaction": (SQL, "clock_timestamp()", "now()", "a_grant_that_had_to_wait_reads_the_clock_then"),
     "a release wakes nobody": (SQL, "wake(k, now, claim, true), ", "", "a_release_wakes_the_next[postgresql]"),
     "a dead waiter is not skipped": (SQL, "IF pg_try_", "IF false AND pg_try_", f"{PASSED}[killed-postgresql]"),
@@ -40,9 +40,27 @@ MUTANTS = {
     "names are not escaped": (ETCD, """.replace('/', "%2F")""", "", "names_stay_text[etcd]"),
     "a watch ends without a wake-up": (ETCD, "site.wake(&token, ", "site.wake(&token[1..], ", "a_release_wakes_the_next[etcd]"),
     "the row is taken as it was seen": (MYSQL, "AND fence = {seen} AND (token = '' OR ends <= {NOW})", "AND {seen}", f"{AT_ONCE}[mysql]"),
-    "a frozen waiter keeps the bell": (MYSQL, "bell + {passes}", "bell", f"{PASSED}[frozen-mysql]"),
-    "the name is a text": (MYSQL, "VARBINARY(2100)", "VARCHAR(2100) CHARACTER SET latin1", "names_stay_text[mysql]"),
+    "a dead waiter keeps the queue lock": (
+        "stores/mysql/queue.rs",
+        "wait_timeout = {}",
+        "net_read_timeout = {}",
+        "a_killed_waiter_whose_child_has_its_sockets_is_passed_in_order[mysql]",
+    ),
+    "a frozen waiter keeps the bell": (MYSQL, "bell + {passes}", "bell", "a_first_waiter_that_the_server_keeps_is_passed[mysql]"),
+    "a write on a read-only server": (
+        "stores/mysql/connection.rs",
+        "statement(WRITABLE)",
+        'statement("TRUE")',
+        "a_switchover_has_one_holder[MIXED-mysql]",
+    ),
+    "the name is a text": ("stores/mysql/schema.rs", "VARBINARY(2100)", "VARCHAR(2100) CHARACTER SET latin1", "names_stay_text[mysql]"),
 }
+
+
+def test_id(test):
+    definition = f"def test_{test.partition('[')[0]}("
+    (file,) = (file for file in ROOT.glob("tests/outside/test_stores*.py") if definition in file.read_text())
+    return f"{file}::test_{test}"
 
 
 def outcome(*tests):
@@ -51,12 +69,13 @@ def outcome(*tests):
     subprocess.run(cargo.split(), cwd=COPY, env=os.environ | {"CARGO_TARGET_DIR": "target"}, check=True, capture_output=True)
     package = COPY / "bindings-python/python"
     shutil.copy(COPY / "target/ci/lib_quorlock.so", package / "quorlock/_quorlock.abi3.so")
-    command = [sys.executable, "-m", "pytest", *(f"{ROOT}/tests/outside/test_stores.py::test_{test}" for test in tests)]
+    command = [sys.executable, "-m", "pytest", *map(test_id, tests)]
     return subprocess.run(command, env=os.environ | {"PYTHONPATH": str(package)}, capture_output=True).returncode
 
 
 def main(words):
-    for name, (file, old, *_) in MUTANTS.items():
+    for name, (file, old, _, test) in MUTANTS.items():
+        test_id(test)
         assert (ROOT / "core/src" / file).read_text().count(old) == 1, f"{name}: {old!r} is not once in {file}"
     if words == ["--check"]:
         return False

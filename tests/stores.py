@@ -20,7 +20,7 @@ import time
 from pathlib import Path
 
 import databases
-from databases import HOST, free_port
+from databases import HOST, PASSWORD, free_port
 
 PROGRAMS = Path(__file__).resolve().parents[1] / "target/programs/usr"
 
@@ -72,6 +72,11 @@ class Store:
 
 
 class Sql(Store):
+    """As in production: the database `shop` has the application's tables and settings, and `url` is that of its user `app`.
+
+    `sql` runs as the administrator.
+    """
+
     def __init__(self, *options):
         super().__init__()
         if os.geteuid() == 0:
@@ -79,8 +84,18 @@ class Sql(Store):
         self.server = self.KIND(self.folder)
         self.server.options = [*self.OPTIONS, *options]
         self.server.run(self.server.install())
-        self.start, self.port, self.url = self.server.start, self.server.port, self.server.where()["url"]
+        self.start, self.port = self.server.start, self.server.port
         self.start()
+        self.create_database()
+        self.server.database = "shop"
+        self.sql(self.AS_APP + "CREATE TABLE orders (id integer PRIMARY KEY)")
+        self.url = self.url_of("app")
+
+    def url_of(self, user, password=PASSWORD):
+        return f"{self.server.scheme}://{user}:{password}@{HOST}:{self.port}/shop"
+
+    def log(self):
+        return (self.folder / "log").read_text(errors="replace")
 
     def pids(self):
         pid = self.server.process.pid
@@ -112,7 +127,14 @@ class Sql(Store):
 
 class PostgreSQL(Sql):
     KIND, PLAIN, OPTIONS = databases.PostgreSQL, ["-Atq"], []
+    AS_APP = "SET ROLE app;"
     CRASH = signal.SIGQUIT  # it writes nothing more, but frees its shared memory
+
+    def create_database(self):
+        self.sql(f"CREATE USER app PASSWORD '{PASSWORD}'")
+        self.sql("CREATE DATABASE shop OWNER app")
+        settings = ["search_path = public", "timezone = 'Asia/Kathmandu'", "statement_timeout = '30s'", "bytea_output = escape"]
+        self.sql(";".join(f"ALTER ROLE app SET {setting}" for setting in settings))
 
     def places(self, key):
         return f"FROM quorlock.places WHERE key = '\\x{key.encode().hex()}' AND ends > quorlock.clock()"
@@ -135,8 +157,18 @@ class PostgreSQL(Sql):
 
 class MySQL(Sql):
     KIND, PLAIN, CRASH = databases.MariaDB, ["-NB"], signal.SIGKILL
-    OPTIONS = ["--innodb-flush-log-at-trx-commit=2"]  # what is committed outlives the process
+    AS_APP = ""
+    OPTIONS = [
+        "--innodb-flush-log-at-trx-commit=2",  # what is committed outlives the process
+        "--default-time-zone=+05:45",
+        "--sql-mode=ANSI,TRADITIONAL",
+        "--transaction-isolation=READ-COMMITTED",
+    ]
     NOW = "UNIX_TIMESTAMP(NOW(6)) * 1000000"
+
+    def create_database(self):
+        grant = "GRANT SELECT, INSERT, UPDATE, DELETE, CREATE ON shop.* TO app"
+        self.sql(f"CREATE DATABASE shop; CREATE USER app IDENTIFIED BY '{PASSWORD}'; {grant}")
 
     def row(self, key):
         return f"FROM quorlock WHERE name = X'{key.encode().hex()}'"
@@ -156,8 +188,7 @@ class MySQL(Sql):
         self.numbers("DELETE FROM quorlock")
 
     def cut(self):
-        with contextlib.suppress(RuntimeError):  # this connection is one of them
-            self.sql("KILL USER admin")
+        self.sql("KILL USER app")
 
 
 class Etcd(Store):
@@ -205,6 +236,9 @@ class Etcd(Store):
             for each in self.ctl("endpoint", "status"):
                 if each["Status"].get("leader") == each["Status"]["header"]["member_id"]:
                     return self.hosts.index(each["Endpoint"])
+
+    def keys(self):
+        return [base64.b64decode(entry["key"]).decode() for entry in self.ctl("get", "", "--from-key").get("kvs", [])]
 
     def places(self, key, first, end):
         path = key.replace("%", "%25").replace("/", "%2F")

@@ -8,39 +8,16 @@ import shutil
 import signal
 import statistics
 import time
-from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
 import pytest
 import quorlock
 from databases import PASSWORD, free_port, unprivileged
 from programs import eventually
-from stores import KINDS, PROGRAMS, Etcd, freeze
+from store_support import KEY, does_everything, on
+from stores import PROGRAMS, Etcd, freeze
 from test_frameworks import page, port  # noqa: F401
 from test_frameworks import test_celery as celery_works
-
-KEY = "lock:{job}"
-
-
-def on(*kinds):
-    return pytest.mark.parametrize("kind", [pytest.param(kind, marks=pytest.mark.xdist_group(kind)) for kind in kinds or KINDS])
-
-
-@pytest.fixture(scope="module")
-def stores():
-    running = {}
-    yield running
-    for store in running.values():
-        store.close()
-
-
-@pytest.fixture
-def store(stores, kind):
-    if kind not in stores:
-        stores[kind] = KINDS[kind]()
-    stores[kind].thaw()
-    stores[kind].wipe()
-    return stores[kind]
 
 
 @pytest.fixture
@@ -49,42 +26,8 @@ def url(store):
 
 
 @pytest.fixture
-def stack():
-    with contextlib.ExitStack() as stack:
-        yield stack
-
-
-@pytest.fixture
-def pool(stack):
-    return stack.enter_context(ThreadPoolExecutor(8))
-
-
-@pytest.fixture
-def connect(url, stack, pool):
-    return lambda url=url, **options: stack.enter_context(quorlock.Client(url, **{"wait": 40, "server_timeout": 3} | options))
-
-
-@pytest.fixture
 def client(connect):
     return connect()
-
-
-@pytest.fixture
-def proxied(bed, store):
-    """The URL by proxy 0."""
-    return store.url.replace(f":{store.port}", ":" + bed.ask("proxy", f"127.0.0.1:{store.port}").rsplit(":")[-1])
-
-
-@pytest.fixture
-def queue(pool, store):
-    """Lets a client wait for the lock, behind those who do."""
-
-    def queue(client, **options):
-        before, waiter = store.waiting(KEY), pool.submit(client.acquire, "job", **options)
-        eventually(lambda: store.waiting(KEY) > before)
-        return waiter
-
-    return queue
 
 
 @on()
@@ -263,11 +206,14 @@ def test_what_a_store_cannot_do_is_invalid(client, url, kind):
         ("jdbc:mysql://h/db?user=u&password=s3cret&useSSL=false", "mysql://h:3306"),
         ("postgresql://u@/db?host=/run/pg", "/run/pg/.s.PGSQL.5432"),
         ("etcds://a, [::1]:7", "etcd://a:2379, [::1]:7"),
-        ("postgresql://u:s3cret@h", "a user and a database"),
+        ("mysql://u:s3cret@h", "a user and a database"),
         ("postgresql://u:s3cret/x@h/db", "not escaped"),
         ("mysql://u@h/db?password=a&s3cret", "%26"),
         ("mysql://u@h/db?sslmod=require", '"sslmod"'),
-        ("postgresql://u@h/db?sslmode=prefer", "sslmode=require"),
+        ("postgresql://u@h/db?sslmode=no-verify", "sslmode=require"),
+        ("host=h user=u password='s3cret'", "postgresql://h:5432"),
+        ("'u:s3cret@tcp(h:1)/db?parseTime=true'", "mysql://h:1"),
+        ("https://u:s3cret@h:2379", "etcds://"),
         ("etcd://h/locks", "prefix"),
         ("zookeeper://h", "etcd://"),
     ],
@@ -278,40 +224,6 @@ def test_urls(typed, told):
     except quorlock.InvalidArgumentError as error:
         said = str(error)
     assert told in said and "s3cret" not in said
-
-
-@on("postgresql", "mysql")
-def test_the_rights_that_the_manual_names(store, url, connect, queue, pool, kind):
-    database = url.rsplit("/", 1)[1]
-    made, granted = {
-        "postgresql": ("DROP SCHEMA IF EXISTS quorlock CASCADE; CREATE USER app PASSWORD 'p/w'", "USAGE ON SCHEMA"),
-        "mysql": (
-            f"DROP TABLE IF EXISTS quorlock; CREATE USER app IDENTIFIED BY 'p/w'; GRANT SHOW VIEW ON {database}.* TO app",
-            "SELECT, INSERT, UPDATE, DELETE ON",
-        ),
-    }[kind]
-    store.sql(made)
-    as_app = url.replace(f"admin:{PASSWORD}", "app:p%2Fw")
-    for wrong, told in [(as_app, f"GRANT {granted}"), (url.replace(PASSWORD, "s3cret"), "password"), (url + "x", "database")]:
-        with pytest.raises(quorlock.ServerRefusedError, match=told) as refused, connect(wrong) as client:
-            client.acquire("job")
-        assert "s3cret" not in str(refused.value)
-    assert [answer.error for (answer,) in pool.map(lambda client: client.ping(30), [connect() for _ in range(6)])] == [None] * 6
-    store.sql(f"GRANT {granted} quorlock TO app")
-    if kind == "postgresql":
-        # As far as whoever may read all data gets.
-        with pytest.raises(quorlock.ServerRefusedError, match="permission denied for function"):
-            connect(as_app).break_lock("job")
-        store.sql("GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA quorlock TO app")
-    does_everything(connect(as_app), queue)
-
-
-def does_everything(client, queue):
-    with client.lock("job"):
-        waiter = queue(client)
-    assert client.inspect(waiter.result().name).holder.pid == os.getpid()
-    client.break_lock("job")
-    assert client.run_once("job", keep=60).run(lambda lease: lease.extend(90)) > 0
 
 
 @on("etcd")
@@ -328,26 +240,6 @@ def test_a_user_of_etcd_whose_login_runs_out(connect, stack, pool):
     with client.lock("other") as lease:
         assert not lease.wait_lost(3)
     does_everything(client, lambda client: pool.submit(client.acquire, "job"))
-
-
-@on()
-def test_tls(kind, store, connect, start, stack):
-    key, certificate = store.folder / "key", store.folder / "crt"
-    request = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=db -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE"
-    start(*request.split(), "-keyout", key, "-out", certificate).ends()
-    os.chown(key, store.folder.stat().st_uid, -1)
-    options = {
-        "postgresql": ["--ssl=on", f"--ssl_cert_file={certificate}", f"--ssl_key_file={key}"],
-        "mysql": [f"--ssl-cert={certificate}", f"--ssl-key={key}", f"--ssl-ca={certificate}"],
-        "etcd": [f"--cert-file={certificate}", f"--key-file={key}", f"--trusted-ca-file={certificate}", "--client-cert-auth"],
-    }[kind]
-    secure = stack.enter_context(contextlib.closing(KINDS[kind](*options)))
-    url = f"etcds://{secure.with_tls}" if kind == "etcd" else f"{secure.url}?sslmode=require"
-    assert connect(url, ca_file=certificate, client_cert=certificate, client_key=key).acquire("job").release()
-    with pytest.raises(quorlock.ServerRefusedError, match="certificate"):
-        connect(url).acquire("job")
-    with pytest.raises(quorlock.QuorlockError, match="TLS|SSL"):
-        connect(f"{store.url}?sslmode=require").try_acquire("job")
 
 
 @on("postgresql", "mysql")
@@ -396,7 +288,7 @@ def test_a_release_that_is_owed_holds_up_no_other_name(store, connect, stack):
 
 @on("postgresql")
 def test_a_database_with_other_defaults(store, url, connect, pool):
-    store.sql("CREATE DATABASE strict ENCODING LATIN1 TEMPLATE template0")
+    store.sql("CREATE DATABASE strict OWNER app ENCODING LATIN1 TEMPLATE template0")
     store.sql("ALTER DATABASE strict SET default_transaction_isolation = 'repeatable read'")
     url = url.rsplit("/", 1)[0] + "/strict"
     with psycopg.connect(url) as administrator:
@@ -410,7 +302,7 @@ def test_a_database_with_other_defaults(store, url, connect, pool):
 def test_behind_pgbouncer_waiting_polls(store, url, connect, start, pool, caplog):
     pooler, folder = free_port(), store.folder
     (folder / "ini").write_text(
-        f"[databases]\n* = host=127.0.0.1 port={store.port} user=admin password={PASSWORD}\n[pgbouncer]\nlisten_addr = 127.0.0.1\n"
+        f"[databases]\n* = host=127.0.0.1 port={store.port} user=app password={PASSWORD}\n[pgbouncer]\nlisten_addr = 127.0.0.1\n"
         f"listen_port = {pooler}\nunix_socket_dir =\nauth_type = any\npool_mode = transaction\ndefault_pool_size = 2\n"
     )
     start(*unprivileged(), shutil.copy(PROGRAMS / "sbin/pgbouncer", folder), folder / "ini").says("process up")
