@@ -31,7 +31,7 @@ help: ## this list
 
 .PHONY: setup
 setup: ## install what this machine lacks (Debian packages)
-	@tests/setup.sh
+	@tools/setup.sh
 
 # The maturin that pyproject.toml names, and what looks at its packages.
 $(TOOLS)/.made: bindings-python/pyproject.toml
@@ -48,7 +48,7 @@ bindings-node/node_modules/.made: bindings-node/package-lock.json
 
 $(TARGET)/site-tools/.made: site/requirements.txt site/package-lock.json
 	@echo "== documentation tools into $(@D) and site/node_modules"
-	tests/venv.sh $(@D) --no-compile -r $<
+	tools/venv.sh $(@D) --no-compile -r $<
 	cd site && npm ci --no-audit --no-fund --loglevel=error
 	touch $@
 
@@ -188,13 +188,13 @@ BEHIND := lint packages docs platforms git-url sim mutants
 test: ## every check; ends with the counts
 	@rm -rf $(LOGS) && mkdir -p $(LOGS)
 	@$(MAKE) demo-build wheel npm clib testbed PROFILE=ci
-	@BEHIND="$(BEHIND)" tests/parts.sh $(LANES)
+	@BEHIND="$(BEHIND)" tools/parts.sh $(LANES)
 	@$(PYTHON) tests/counts.py $(LOGS)
 
 .PHONY: check
 check: ## a quick look at a change: lint of the core, its unit tests, and the scenarios in Rust
 	cargo fmt --all --check
-	$(PYTHON) tests/wings.py
+	$(PYTHON) tools/wings.py
 	cargo clippy --quiet --profile ci -p quorlock --all-targets --no-default-features --features tls-ring -- -D warnings
 	cargo test --quiet --profile ci -p quorlock --lib --no-default-features --features tls-ring
 	cargo test --quiet --profile ci -p quorlock-tests conformance:: -- --skip stored_in
@@ -212,24 +212,24 @@ test-lint:
 	cargo fmt --all --check
 	cargo clippy --quiet --profile ci --workspace --lib --bins --tests --examples $(RING) -- -D warnings
 	$(PYTHON) tests/lint.py
-	$(PYTHON) tests/wings.py
-	$(PYTHON) tests/circles.py
+	$(PYTHON) tools/wings.py
+	$(PYTHON) tools/circles.py
 	cargo tree -p quorlock -e normal --prefix none | awk '/^ring /{ ring = 1 } /^aws-lc-rs /{ aws = 1 } END { exit ring || !aws }'
 
 .PHONY: check-platforms
 check-platforms: test-platforms ## compile core and bindings for macOS and Windows
 .PHONY: test-platforms
 test-platforms:
-	tests/platforms.sh
+	tools/platforms.sh
 
 .PHONY: servers
 servers: $(TARGET)/servers/.made ## every version of Redis and Valkey that the tests run on, into target/servers
-$(TARGET)/servers/.made: tests/servers.py tests/valkey_8.sh | $(TOOLS)/.made
+$(TARGET)/servers/.made: tools/servers.py tools/valkey_8.sh | $(TOOLS)/.made
 	@echo "== servers of other versions into $(@D)"
 	rm -rf $(@D)
 	$(TOOLS)/bin/python -m pip install --quiet --disable-pip-version-check py-rattler==0.28.0
 	$(TOOLS)/bin/python $< $(@D)
-	tests/valkey_8.sh $(@D)
+	tools/valkey_8.sh $(@D)
 	@touch $@
 
 TESTS_A_CORE := 2
@@ -239,12 +239,12 @@ RUST_TESTS := cargo test --profile ci -p quorlock -p quorlock-tests -p quorlock-
 .PHONY: test-rust
 test-rust: servers $(TARGET)/programs/.made ## core, conformance, field cases in Rust, and the model
 	$(RUST_TESTS) -- --test-threads=$$(($(TESTS_A_CORE) * $$(nproc)))
-	tests/on_servers.sh $(RUST_TESTS) --test servers -- conformance::atomic_ mutual_exclusion_one_server password wait_in_order \
+	tools/on_servers.sh $(RUST_TESTS) --test servers -- conformance::atomic_ mutual_exclusion_one_server password wait_in_order \
 	  compares atomic::compare the_rights what_services_forbid o29 two_engines
 
 .PHONY: test-servers
 test-servers: servers ## the scenarios, and whatever depends on a server's words and commands, on every version of Redis and Valkey
-	tests/on_servers.sh $(RUST_TESTS) --test servers -- conformance:: cases_entry:: cases_rights:: inspect:: restarts:: sentinel:: cluster:: replicas:: compares atomic::compare --skip stored_in
+	tools/on_servers.sh $(RUST_TESTS) --test servers -- conformance:: cases_entry:: cases_rights:: inspect:: restarts:: sentinel:: cluster:: replicas:: compares atomic::compare --skip stored_in
 
 FIRST ?= 0
 SEEDS ?= 400
@@ -339,7 +339,7 @@ test-faults: wheel npm clib testbed ## 20 processes in four languages, killed, s
 test-bench: wheel npm clib
 	BENCH_CACHE=$(TARGET)/bench-ci PROFILE=ci bench/run.sh --quick
 
-$(TARGET)/programs/.made: tests/programs.sh
+$(TARGET)/programs/.made: tools/programs.sh
 	$< $(@D)
 	@touch $@
 

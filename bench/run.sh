@@ -17,7 +17,7 @@ needs=$("$python" "$here/bench.py" --needs "$@")
 venv() { # name, packages...: a virtual environment with exactly these
   local dir=$cache/env/$1; shift
   [ -e "$dir/.have" ] && [ "$(cat "$dir/.have")" = "$*" ] && return
-  "$root/tests/venv.sh" "$dir" "$@" && echo "$*" > "$dir/.have"
+  "$root/tools/venv.sh" "$dir" "$@" && echo "$*" > "$dir/.have"
 }
 
 node_project() { # name, packages...
@@ -51,7 +51,7 @@ prepare() {
     ours-rust) rust_worker ours-rust bench-ours ;;
     ours-py)
       packages wheel
-      "$root/tests/venv.sh" "$cache/env/$1" --no-index "$dist"/quorlock-*.whl ;;
+      "$root/tools/venv.sh" "$cache/env/$1" --no-index "$dist"/quorlock-*.whl ;;
     ours-node)
       packages npm
       rm -rf "$cache/env/$1"

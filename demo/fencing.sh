@@ -8,6 +8,6 @@ out=$(dirname "$here")/target/demo-fencing
 mkdir -p "$out"
 
 echo "demo: the wheel into a new virtual environment"
-"$here/../tests/venv.sh" "$out/python" --no-index "$dist"/quorlock-*.whl
+"$here/../tools/venv.sh" "$out/python" --no-index "$dist"/quorlock-*.whl
 
 exec "$out/python/bin/python" -B "$here/fencing.py" "$out" "${1:-60}"

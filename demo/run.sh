@@ -13,7 +13,7 @@ out=$root/target/demo
 mkdir -p "$out"
 
 echo "demo: the wheel into a new virtual environment"
-"$root/tests/venv.sh" "$out/python" --no-index "$dist"/quorlock-*.whl
+"$root/tools/venv.sh" "$out/python" --no-index "$dist"/quorlock-*.whl
 
 echo "demo: the npm tarball into a new project"
 rm -rf "$out/node" && mkdir "$out/node"

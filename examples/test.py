@@ -76,7 +76,7 @@ def prepare() -> None:
     run(*build, *RUST_EXAMPLES)
 
     others = ("-r", EXAMPLES / "python/requirements.txt", "-r", ROOT / "bindings-python/requirements-hosts.txt")
-    run("tests/venv.sh", WORK / "venv", the("*.whl"), *others, PYTHON=sys.executable)
+    run("tools/venv.sh", WORK / "venv", the("*.whl"), *others, PYTHON=sys.executable)
 
     node = WORK / "node"
     shutil.copytree(EXAMPLES / "node", node, ignore=shutil.ignore_patterns("node_modules"))

@@ -38,7 +38,7 @@ def program(name: str) -> str:
     """Where it is; Debian keeps most of PostgreSQL out of the PATH."""
     found = shutil.which(name, path=os.pathsep.join(PLACES))
     if found is None:
-        sys.exit(f"databases: {name} is not here; tests/setup.sh installs what is needed")
+        sys.exit(f"databases: {name} is not here; tools/setup.sh installs what is needed")
     return found
 
 

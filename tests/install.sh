@@ -7,7 +7,7 @@ dist=$(cd "${DIST:?the folder with the wheel and the npm tarball}" && pwd)
 mkdir -p "$1"
 out=$(cd "$1" && pwd)
 
-"$root/tests/venv.sh" "$out/python" --no-index "$dist"/quorlock-*.whl
+"$root/tools/venv.sh" "$out/python" --no-index "$dist"/quorlock-*.whl
 
 rm -rf "$out/node" && mkdir "$out/node"
 echo '{"private": true}' >"$out/node/package.json"

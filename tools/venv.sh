@@ -1,5 +1,5 @@
 #!/bin/bash
-# A new virtual environment, with what `pip install` makes of the other arguments: tests/venv.sh FOLDER ARGUMENTS...
+# A new virtual environment, with what `pip install` makes of the other arguments: tools/venv.sh FOLDER ARGUMENTS...
 # It borrows the pip that is beside maturin. To give it one of its own takes longer than most installations.
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
