@@ -1,14 +1,12 @@
 """The end of a Python program, whoever brings it about, gives back what it held; until then its clean-up may use locks."""
 
 import ctypes
-import os
 import signal
 import threading
 from collections.abc import Callable
-from pathlib import Path
 
 import pytest
-from bed import finish, line, python, until
+from bed import finish, python, until
 
 import quorlock
 
