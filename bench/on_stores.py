@@ -8,9 +8,11 @@ import http.client
 import json
 import sys
 import time
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from itertools import pairwise
 from statistics import median
+from typing import Any
 
 import psycopg
 import pymysql
@@ -21,40 +23,43 @@ from stores import Etcd, MySQL, PostgreSQL
 PAIRS = int(sys.argv[1]) if sys.argv[1:] else 200
 ROUNDS, WAITERS, HOLD = 5, 8, 0.01
 
+# Acquires the lock and returns the function that releases it.
+Acquire = Callable[[], Callable[[], object]]
 
-def ours(url):
+
+def ours(url: str) -> Acquire:
     client = quorlock.Client(url, server_timeout=10)
     return lambda: client.acquire("job").release
 
 
-def of_a_session(connection, lock, unlock):
+def of_a_session(connection: Any, lock: str, unlock: str) -> Acquire:
     cursor = connection.cursor()
 
-    def acquire():
+    def acquire() -> Callable[[], object]:
         cursor.execute(lock)
         return lambda: cursor.execute(unlock)
 
     return acquire
 
 
-def advisory(store):
+def advisory(store: PostgreSQL) -> Acquire:
     return of_a_session(psycopg.connect(store.url, autocommit=True), "SELECT pg_advisory_lock(1)", "SELECT pg_advisory_unlock(1)")
 
 
-def get_lock(store):
+def get_lock(store: MySQL) -> Acquire:
     where = {name: value for name, value in store.server.where().items() if name != "url"}
     return of_a_session(pymysql.connect(**where), "SELECT GET_LOCK('job', 60)", "SELECT RELEASE_LOCK('job')")
 
 
-def mutex(store):
+def mutex(store: Etcd) -> Acquire:
     """concurrency.Mutex, by the server's lock service. `etcdctl lock` runs the same, but starts a process each time."""
     connection = http.client.HTTPConnection(store.hosts[0])
 
-    def post(path, **body):
+    def post(path: str, **body: object) -> Any:
         connection.request("POST", f"/v3/{path}", json.dumps(body))
         return json.load(connection.getresponse())
 
-    def acquire():
+    def acquire() -> Callable[[], object]:
         key = post("lock/lock", name="am9i", lease=lease)["key"]
         return lambda: post("lock/unlock", key=key)
 
@@ -62,17 +67,17 @@ def mutex(store):
     return acquire
 
 
-def pairs(clients):
+def pairs(clients: list[Acquire]) -> Iterator[float]:
     for _ in range(PAIRS):
         began = time.perf_counter()
         clients[0]()()
         yield time.perf_counter() - began
 
 
-def hand_overs(clients):
-    holds = []
+def hand_overs(clients: list[Acquire]) -> list[float]:
+    holds: list[tuple[float, float]] = []
 
-    def work(acquire):
+    def work(acquire: Acquire) -> None:
         for _ in range(1 + PAIRS // 50):
             release, began = acquire(), time.perf_counter()
             time.sleep(HOLD)
@@ -86,14 +91,12 @@ def hand_overs(clients):
     return gaps
 
 
-def main(stack):
-    durable = (
-        PostgreSQL("--fsync=on", "--synchronous_commit=on"),
-        Etcd("--unsafe-no-fsync=false"),
-        MySQL("--innodb-flush-method=fsync", "--innodb-flush-log-at-trx-commit=1"),
-    )
-    bed, postgresql, etcd, mysql = (stack.enter_context(contextlib.closing(each)) for each in (Bed(), *durable))
-    peers = {
+def main(stack: contextlib.ExitStack) -> None:
+    bed = stack.enter_context(contextlib.closing(Bed()))
+    postgresql = stack.enter_context(contextlib.closing(PostgreSQL("--fsync=on", "--synchronous_commit=on")))
+    etcd = stack.enter_context(contextlib.closing(Etcd("--unsafe-no-fsync=false")))
+    mysql = stack.enter_context(contextlib.closing(MySQL("--innodb-flush-method=fsync", "--innodb-flush-log-at-trx-commit=1")))
+    peers: dict[str, tuple[Callable[[Any], Acquire], object]] = {
         "Redis: quorlock": (ours, bed.server()),
         "PostgreSQL: quorlock": (ours, postgresql.url),
         "PostgreSQL: `pg_advisory_lock`": (advisory, postgresql),

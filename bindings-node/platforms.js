@@ -15,28 +15,31 @@ const triples = {
   'darwin-x64': 'x86_64-apple-darwin',
   'win32-x64-msvc': 'x86_64-pc-windows-msvc',
 }
+/** @type {Record<string, string>} */
 const built = { linux: 'libquorlock_node.so', darwin: 'libquorlock_node.dylib', win32: 'quorlock_node.dll' }
 const target = process.env.CARGO_TARGET_DIR ?? join(__dirname, '..', 'target')
 
-const [tarball, folder] = process.argv.slice(2).map((path) => resolve(path))
+const [tarball, folder] = /** @type {[string, string]} */ (process.argv.slice(2).map((path) => resolve(path)))
 rmSync(folder, { recursive: true, force: true })
 mkdirSync(folder, { recursive: true })
 execFileSync('tar', ['-xzf', tarball, '-C', folder])
 const main = join(folder, 'package')
-const { scripts, devDependencies, ...manifest } = JSON.parse(readFileSync(join(main, 'package.json')))
+const { scripts: _scripts, devDependencies: _devDependencies, ...manifest } = JSON.parse(readFileSync(join(main, 'package.json'), 'utf8'))
 const { version, license, type, engines } = manifest
 
+/** @param {string} from @param {object} manifest */
 function pack(from, manifest) {
   writeFileSync(join(from, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`)
   execFileSync('npm', ['pack', '--silent', '--pack-destination', folder], { cwd: from, stdio: ['ignore', 'inherit', 'inherit'] })
   rmSync(from, { recursive: true })
 }
 
+/** @type {Record<string, string>} */
 const optionalDependencies = {}
 for (const [platform, triple] of Object.entries(triples)) {
-  const [os, cpu, libc] = platform.split('-')
+  const [os = '', cpu, libc] = platform.split('-')
   const file = `quorlock.${platform}.node`
-  const library = [join(target, triple, 'release', built[os]), join(main, file)].find(existsSync)
+  const library = [join(target, triple, 'release', /** @type {string} */ (built[os])), join(main, file)].find(existsSync)
   if (library === undefined) {
     console.error(`no quorlock-${platform}: cargo build --release -p quorlock-node --target ${triple}`)
     continue

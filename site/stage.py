@@ -8,6 +8,7 @@ import re
 import shutil
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 
 from pygments.lexers import PlPgsqlLexer, find_lexer_class_for_filename
@@ -49,6 +50,9 @@ def main(out: Path) -> None:
         sources.add(target)
         return f"{target}.md"
 
+    def relink(folder: str, link: re.Match[str]) -> str:
+        return os.path.relpath(staged(os.path.normpath(f"{folder}/{link[0]}")), folder)
+
     def write(path: str, text: str) -> None:
         (out / path).parent.mkdir(parents=True, exist_ok=True)
         (out / path).write_text(text)
@@ -56,7 +60,7 @@ def main(out: Path) -> None:
     for page in pages:
         folder = os.path.dirname(page) or "."
         text = (ROOT / page).read_text()
-        text = LINK.sub(lambda link: os.path.relpath(staged(os.path.normpath(f"{folder}/{link[0]}")), folder), text)
+        text = LINK.sub(partial(relink, folder), text)
         if page == "README.md":
             text += (ROOT / "site/nav.md").read_text()
         elif folder != "docs":

@@ -2,11 +2,12 @@
 import pathlib
 import re
 import sys
+from collections.abc import Iterator
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 
 
-def imports(source):
+def imports(source: str) -> set[str]:
     """The modules in the `crate::` paths of a file, but for its comments and its test module."""
     code, inner = re.sub(r"//.*", "", source).split("#[cfg(test)]\nmod ")[0], 1
     while inner:  # Of `crate::{a::{b, c}, d}` only `a` and `d` are modules.
@@ -15,7 +16,7 @@ def imports(source):
     return {module for path in paths for module in re.findall(r"(?:^|[{,])\s*(\w+)", path)}
 
 
-def circles(graph, path):
+def circles(graph: dict[str, set[str]], path: list[str]) -> Iterator[str]:
     """The circles that begin with `path`, and with their first module in the alphabet: so each is found once."""
     for module in sorted(graph.get(path[-1], ())):
         if module == path[0]:

@@ -20,7 +20,7 @@ VERSIONS = """
 """
 
 
-async def main(directory):
+async def main(directory: pathlib.Path) -> None:
     gateway = rattler.Gateway()  # which reads the channel's index once
     for package, version in map(str.split, VERSIONS.strip().splitlines()):
         wanted = [f"{package} =={version}"]

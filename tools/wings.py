@@ -2,6 +2,7 @@
 import pathlib
 import re
 import sys
+from collections.abc import Iterator
 
 SRC = pathlib.Path(__file__).resolve().parent.parent / "core/src"
 # From the lowest. The files at the top of the folder are wings of their own; `lib` is the root, and what it exports.
@@ -14,26 +15,27 @@ BEGINNING = re.compile(r"\b(?:crate|super)::")
 PART = re.compile(r"(?:\w+::)*\w*")
 
 
-def code(path):
+def code(path: pathlib.Path) -> str:
     """Without comments and without its tests; lines stay where they are."""
     text = re.split(r"^#\[cfg\(test\)\]\nmod ", path.read_text(), maxsplit=1, flags=re.M)[0]
     return re.sub(r"//.*", "", text)
 
 
-def expand(text, at):
+def expand(text: str, at: int) -> tuple[list[str], int]:
     """The paths that go on at this place, `{}` and all, and where they end."""
     part = PART.match(text, at)
+    assert part  # The pattern matches the empty string.
     at = part.end()
     if part[0] and not part[0].endswith("::") or text[at] != "{":
         return [part[0]], at
     found = []
     while text[at] != "}":
-        inner, at = expand(text, re.compile(r"[\s{,]*").match(text, at).end())
+        inner, at = expand(text, len(text) - len(text[at:].lstrip(" \t\n{,")))
         found += [part[0] + path for path in inner if path]
     return found, at + 1
 
 
-def upwards(path):
+def upwards(path: pathlib.Path) -> Iterator[str]:
     """Each path that this file may not name, with its line."""
     text = code(path)
     module = [part for part in path.relative_to(SRC).with_suffix("").parts if part not in ("mod", "lib")]

@@ -3,6 +3,8 @@ import collections
 import contextlib
 import random
 import time
+from collections.abc import Iterator
+from typing import Any
 
 from .machine import log, measured, med
 from .options import PEERS, TTL, A
@@ -15,7 +17,7 @@ PROCESSES, TASKS = 4, 32
 
 
 @contextlib.contextmanager
-def cluster(count):
+def cluster(count: int) -> Iterator[list[Server]]:
     """So many primaries, which share the slots."""
     base = free_base_port()
     nodes = [Server(base + i, "--cluster-enabled", "yes", "--cluster-config-file", f"nodes-{base + i}.conf") for i in range(count)]
@@ -34,7 +36,7 @@ def cluster(count):
             node.kill()
 
 
-def run(peer, nodes):
+def run(peer: str, nodes: list[Server]) -> dict[str, Any]:
     with workers(PROCESSES, peer, [nodes[0].port]) as ws:
         for w in ws:
             w.ask(cmd="pairs", n=TASKS * 20, tasks=TASKS, key="warm", ttl_ms=TTL)
@@ -48,7 +50,7 @@ def run(peer, nodes):
             "busiest_server": max(spent) / wall, "servers_cores": sum(spent) / wall, "errors": [a["errors"][:1] for a in answers if a["errors"]]}
 
 
-def m7():
+def m7() -> None:
     names = [p for p in PEERS if "M7" in PEERS[p]["tests"]]
     found = collections.defaultdict(list)
     for r in range(A.rounds):

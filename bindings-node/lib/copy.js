@@ -3,8 +3,12 @@
 const { readFileSync } = require('node:fs')
 const { basename } = require('node:path')
 
+/**
+ * @this {import('webpack').LoaderContext<unknown>}
+ * @param {string} source
+ */
 module.exports = function (source) {
-  for (const [, place] of source.matchAll(/require\('(.*)'\)/g)) {
+  for (const [, place = ''] of source.matchAll(/require\('(.*)'\)/g)) {
     try {
       const file = require.resolve(place)
       if (file.endsWith('.node')) this.emitFile(basename(file), readFileSync(file))

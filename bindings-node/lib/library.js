@@ -2,6 +2,7 @@
 // Opens a library by its place. Bundlers copy those whose names they read here, and leave out those that are missing, since this
 // is a `try`. One that does not know what to do with them shows the line. Others are led elsewhere, by `imports` in package.json:
 // webpack to webpack.js, and Vite and Turbopack, which would fail, to outside.js.
+/** @param {string} place */
 module.exports = (place) => {
   try {
     switch (place) {
@@ -35,7 +36,7 @@ module.exports = (place) => {
         return require('quorlock-win32-x64-msvc')
     }
   } catch (error) {
-    if (error.code !== 'MODULE_NOT_FOUND') throw error
+    if (/** @type {NodeJS.ErrnoException} */ (error).code !== 'MODULE_NOT_FOUND') throw error
   }
   return require('./outside.js')(place)
 }

@@ -7,6 +7,7 @@ const { check, is } = require('./options.js')
 class MemoryServer {
   #native
 
+  /** @param {string | URL} name */
   constructor(name) {
     this.#native = orThrow(native.memoryServer(check('name', name instanceof URL ? name.href : name, is.string)))
   }
@@ -15,6 +16,7 @@ class MemoryServer {
     return this.#native.url()
   }
 
+  /** @param {string} name */
   expire(name) {
     orThrow(this.#native.expire(check('name', name, is.string)))
   }
@@ -27,14 +29,17 @@ class MemoryServer {
     orThrow(this.#native.thaw())
   }
 
+  /** @param {number} count */
   dropAnswers(count) {
     orThrow(this.#native.dropAnswers(check('count', count, is.whole)))
   }
 
+  /** @param {number} by */
   clockForward(by) {
     orThrow(this.#native.clockForward(check('by', by, is.number)))
   }
 
+  /** @param {number} by */
   clockBack(by) {
     orThrow(this.#native.clockBack(check('by', by, is.number)))
   }

@@ -4,7 +4,9 @@ const { createRequire } = require('node:module')
 const { dirname, isAbsolute } = require('node:path')
 
 // The `require` of places where a library may lie. In a bundle no module has a file of its own.
+/** @returns {Generator<NodeJS.Require, void, void>} */
 function* near() {
+  // @ts-expect-error In a CommonJS file, TypeScript knows only the `exports` of `module`.
   if (typeof module.filename === 'string') return yield createRequire(module.filename)
   if (typeof __filename === 'string') {
     // webpack puts the library where its output begins, and the bundle may be further down.
@@ -25,13 +27,14 @@ function* installed() {
   }
 }
 
+/** @param {string} place */
 module.exports = (place) => {
   let missing
   for (const find of [...near(), ...installed()]) {
     try {
       return find(place)
     } catch (error) {
-      if (error.code !== 'MODULE_NOT_FOUND') throw error
+      if (/** @type {NodeJS.ErrnoException} */ (error).code !== 'MODULE_NOT_FOUND') throw error
       missing = error
     }
   }
