@@ -208,13 +208,28 @@ fmt: ## format the Rust code
 .PHONY: lint
 lint: test-lint ## format, clippy, and the rules that keep bindings thin
 .PHONY: test-lint
-test-lint:
+test-lint: lint-python lint-node
 	cargo fmt --all --check
 	cargo clippy --quiet --profile ci --workspace --lib --bins --tests --examples $(RING) -- -D warnings
 	$(PYTHON) tests/lint.py
 	$(PYTHON) tools/wings.py
 	$(PYTHON) tools/circles.py
 	cargo tree -p quorlock -e normal --prefix none | awk '/^ring /{ ring = 1 } /^aws-lc-rs /{ aws = 1 } END { exit ring || !aws }'
+
+$(TARGET)/lint-tools/.made: tools/requirements-lint.txt
+	@echo "== Python linters into $(@D)"
+	tools/venv.sh $(@D) --no-compile -r $<
+	@touch $@
+
+# mypy gets the files that ruff lints, except tests and the package, which its own test checks as installed.
+.PHONY: lint-python
+lint-python: $(TARGET)/lint-tools/.made
+	$(<D)/bin/ruff check --quiet
+	$(<D)/bin/ruff check --show-files | sed 's|^$(CURDIR)/||' | grep -vE '(^|/)tests/|^bindings-python/python/' | xargs $(<D)/bin/mypy
+
+.PHONY: lint-node
+lint-node: bindings-node/node_modules/.made
+	cd bindings-node && npm run --silent lint
 
 .PHONY: check-platforms
 check-platforms: test-platforms ## compile core and bindings for macOS and Windows
@@ -281,9 +296,8 @@ $(TARGET)/outside/.$(PROFILE): $(DIST)/.npm tests/outside/package-lock.json
 	@touch $@
 
 .PHONY: test-outside
-test-outside: $(TARGET)/test-python/.$(PROFILE) $(TARGET)/outside/.$(PROFILE) testbed ## the command line, redis-py's own tests, Prometheus, frameworks
+test-outside: lint-python $(TARGET)/test-python/.$(PROFILE) $(TARGET)/outside/.$(PROFILE) testbed ## the command line, redis-py's own tests, Prometheus, frameworks
 	cargo build --quiet --profile ci -p quorlock-cli
-	$(TARGET)/test-python/bin/ruff check --quiet
 	env --default-signal $(TARGET)/test-python/bin/python -m pytest -q -n 3 --dist loadgroup tests/outside
 	$(ON_STORES) 2
 	$(PYTHON) tests/store_mutants.py --check
