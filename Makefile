@@ -1,4 +1,4 @@
-# quorlock: `make demo` shows it, `make test` checks everything; both set up what they need and say what they do.
+# quorlock: `make demo` shows it, `make test` checks a change, `make test-all` checks everything. Each installs what it needs.
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DELETE_ON_ERROR:
@@ -25,25 +25,40 @@ export CARGO_TERM_PROGRESS_WHEN := never
 
 .PHONY: help
 help: ## this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 # --- set-up ---------------------------------------------------------------------------------------------------------
 
-.PHONY: setup
-setup: ## install what this machine lacks (Debian packages)
-	@tools/setup.sh
+SETUP := @tools/setup.sh build
 
-# The maturin that pyproject.toml names, and what looks at its packages.
+.PHONY: setup
+setup: ## install the Debian packages of all targets; each target otherwise installs only its own
+	$(SETUP) redis sqlite tls databases cxx libuv cmake go php valgrind doxygen arm
+
+# As a prerequisite, setup-GROUP installs one group of tools/setup.sh. It must come before the prerequisites that use it.
+setup-%:
+	$(SETUP) $*
+
+# The maturin that pyproject.toml names.
 $(TOOLS)/.made: bindings-python/pyproject.toml
 	@echo "== maturin into $(TOOLS)"
 	rm -rf $(TOOLS)
 	$(PYTHON) -m venv $(TOOLS)
-	$(TOOLS)/bin/python -m pip install --quiet --disable-pip-version-check $$(grep -o 'maturin==[0-9.]*' $<) twine==7.0.0
+	$(TOOLS)/bin/python -m pip install --quiet --disable-pip-version-check $$(grep -o 'maturin==[0-9.]*' $<)
+	touch $@
+
+$(TOOLS)/.twine: $(TOOLS)/.made
+	$(TOOLS)/bin/python -m pip install --quiet --disable-pip-version-check twine==7.0.0
 	touch $@
 
 bindings-node/node_modules/.made: bindings-node/package-lock.json
 	@echo "== node tools into bindings-node/node_modules"
-	cd bindings-node && CFLAGS=-O0 CXXFLAGS=-O0 npm ci --no-audit --no-fund --loglevel=error
+	cd bindings-node && npm ci --ignore-scripts --no-audit --no-fund --loglevel=error
+	touch $@
+
+# Compiling SQLite takes a minute, and only sql.test.js needs it.
+bindings-node/node_modules/.compiled: bindings-node/node_modules/.made
+	cd bindings-node && CFLAGS=-O0 CXXFLAGS=-O0 npm rebuild --loglevel=error
 	touch $@
 
 $(TARGET)/site-tools/.made: site/requirements.txt site/package-lock.json
@@ -140,12 +155,12 @@ npm-packages:
 	rm $(PACKAGES)/quorlock-*.tgz
 
 .PHONY: dist
-dist: setup wheel npm clib cli ## all packages for this machine, into target/dist/PROFILE
+dist: setup-build wheel npm clib cli ## all packages for this machine, into target/dist/PROFILE
 	bindings-c/archive.sh $(TRIPLE) $(BUILT) $(DIST)
 	@cd $(DIST) && du -h --apparent-size *
 
 .PHONY: dist-all
-dist-all: setup ## what is published, for every Linux, into target/packages
+dist-all: setup-arm ## what is published, for every Linux, into target/packages
 	for triple in $(LINUX); do $(MAKE) linux TRIPLE=$$triple; done
 	$(MAKE) sources npm-packages
 	@cd $(PACKAGES) && du -h --apparent-size */*
@@ -154,7 +169,7 @@ dist-all: setup ## what is published, for every Linux, into target/packages
 header: ## write include/quorlock.h anew
 	QUORLOCK_BLESS=1 cargo test --quiet --profile ci -p quorlock-c --test header
 
-# --- the two commands -----------------------------------------------------------------------------------------------
+# --- demo and tests -------------------------------------------------------------------------------------------------
 
 # For a first look the packages are built quickly, and not as users get them, unless PROFILE says so.
 QUICK = $(if $(filter file,$(origin PROFILE)),ci,$(PROFILE))
@@ -170,29 +185,57 @@ demo-run: demo-build wheel npm
 
 # All at once, so that both cores have work to the end.
 .PHONY: demo-build
-demo-build: setup
+demo-build:
+	$(SETUP) redis sqlite
 	@echo "== the library for four languages; on two cores this takes some minutes the first time"
 	cargo build --profile $(PROFILE) -p quorlock-python -p quorlock-node -p quorlock-c -p quorlock-demo
 
 .PHONY: demo-fencing
-demo-fencing: setup wheel ## frozen holders write late: what is lost without the fence, and with it (SECONDS=60)
+demo-fencing: setup-redis wheel ## frozen holders write late: what is lost without the fence, and with it (SECONDS=60)
 	DIST=$(DIST) demo/fencing.sh $(SECONDS)
 
-# What runs side by side. What does not depend on the real time runs in the time that the others leave.
-LEFT := rust python outside node
-RIGHT := c examples demo faults bench
-LANES = "$(LEFT)" "$(RIGHT)"
-BEHIND := lint packages docs platforms git-url sim mutants
+# tools/parts.sh runs the lanes concurrently, and the parts of a lane in order. The BEHIND lanes have idle priority, for parts without
+# deadlines. c, examples, demo, faults and bench must share a lane, because they replace or install the C library in target/ci.
+LANES := "rust-fast outside-fast" "c-fast node-fast python-fast"
+BEHIND := lint
+SLOW_LANES := "python-slow node-slow outside-slow rust-slow model" "faults c-slow demo examples bench"
+SLOW_BEHIND := "sim mutants" "platforms docs git-url packages"
 
 .PHONY: test
-test: ## every check; ends with the counts
+test: ## what every change needs, in at most 15 minutes; ends with the counts
 	@rm -rf $(LOGS) && mkdir -p $(LOGS)
-	@$(MAKE) demo-build wheel npm clib testbed PROFILE=ci
-	@BEHIND="$(BEHIND)" tools/parts.sh $(LANES)
-	@$(PYTHON) tests/counts.py $(LOGS)
+	@$(MAKE) test-build PROFILE=ci
+	@tools/parts.sh $(LANES) -- $(BEHIND)
+
+.PHONY: test-all
+test-all: ## `make test`, then the slow and the rarely affected checks; ends with the total counts
+	@failed=0; $(MAKE) test || failed=1; echo "== make test took $$SECONDS s"; \
+	$(MAKE) test-slow || failed=1; exit $$failed
+
+# What `make test-all` adds. The counts include the logs of the last `make test`.
+.PHONY: test-slow
+test-slow:
+	$(SETUP) redis sqlite tls databases cxx libuv cmake go php valgrind doxygen
+	@mkdir -p $(LOGS)
+	@$(MAKE) test-build PROFILE=ci
+	@tools/parts.sh $(SLOW_LANES) -- $(SLOW_BEHIND)
+
+# Builds and installs what the parts share before any of them runs, so that no test competes with a compiler. The installations
+# run beside cargo, which does not always fill both cores.
+.PHONY: test-build
+test-build:
+	$(SETUP) redis sqlite tls databases cxx libuv
+	@$(call together, \
+	  cargo build --profile ci -p quorlock-python -p quorlock-node -p quorlock-c -p quorlock-tests, \
+	  $(MAKE) $(TOOLS)/.made $(TARGET)/programs/.made $(TARGET)/lint-tools/.made bindings-node/node_modules/.made)
+	@$(MAKE) wheel npm clib testbed
+	@$(call together, $(RUST_TESTS) --no-run, $(MAKE) $(TARGET)/test-python/.$(PROFILE))
+
+# Runs two commands concurrently, waits for both, and fails if either does.
+together = { $(1); } & failed=0; { $(2); } || failed=1; wait $$! && exit $$failed
 
 .PHONY: check
-check: ## a quick look at a change: lint of the core, its unit tests, and the scenarios in Rust
+check: setup-redis ## a quick look at a change: lint of the core, its unit tests, and the scenarios in Rust
 	cargo fmt --all --check
 	$(PYTHON) tools/wings.py
 	cargo clippy --quiet --profile ci -p quorlock --all-targets --no-default-features --features tls-ring -- -D warnings
@@ -206,9 +249,9 @@ fmt: ## format the Rust code
 	cargo fmt --all
 
 .PHONY: lint
-lint: test-lint ## format, clippy, and the rules that keep bindings thin
+lint: test-lint ## format, clippy, ruff, oxlint, types, and the rules that keep bindings thin
 .PHONY: test-lint
-test-lint: lint-python lint-node
+test-lint: setup-sqlite lint-python lint-node
 	cargo fmt --all --check
 	cargo clippy --quiet --profile ci --workspace --lib --bins --tests --examples $(RING) -- -D warnings
 	$(PYTHON) tests/lint.py
@@ -216,6 +259,7 @@ test-lint: lint-python lint-node
 	$(PYTHON) tools/circles.py
 	cargo tree -p quorlock -e normal --prefix none | awk '/^ring /{ ring = 1 } /^aws-lc-rs /{ aws = 1 } END { exit ring || !aws }'
 
+LINTERS := $(TARGET)/lint-tools/bin
 $(TARGET)/lint-tools/.made: tools/requirements-lint.txt
 	@echo "== Python linters into $(@D)"
 	tools/venv.sh $(@D) --no-compile -r $<
@@ -223,9 +267,9 @@ $(TARGET)/lint-tools/.made: tools/requirements-lint.txt
 
 # mypy gets the files that ruff lints, except tests and the package, which its own test checks as installed.
 .PHONY: lint-python
-lint-python: $(TARGET)/lint-tools/.made
-	$(<D)/bin/ruff check --quiet
-	$(<D)/bin/ruff check --show-files | sed 's|^$(CURDIR)/||' | grep -vE '(^|/)tests/|^bindings-python/python/' | xargs $(<D)/bin/mypy
+lint-python: setup-build $(TARGET)/lint-tools/.made
+	$(LINTERS)/ruff check --quiet
+	$(LINTERS)/ruff check --show-files | sed 's|^$(CURDIR)/||' | grep -vE '(^|/)tests/|^bindings-python/python/' | xargs $(LINTERS)/mypy
 
 .PHONY: lint-node
 lint-node: bindings-node/node_modules/.made
@@ -234,31 +278,43 @@ lint-node: bindings-node/node_modules/.made
 .PHONY: check-platforms
 check-platforms: test-platforms ## compile core and bindings for macOS and Windows
 .PHONY: test-platforms
-test-platforms:
+test-platforms: setup-build
 	tools/platforms.sh
 
 .PHONY: servers
-servers: $(TARGET)/servers/.made ## every version of Redis and Valkey that the tests run on, into target/servers
+servers: setup-build $(TARGET)/servers/.made ## every version of Redis and Valkey that the tests run on, into target/servers
 $(TARGET)/servers/.made: tools/servers.py tools/valkey_8.sh | $(TOOLS)/.made
 	@echo "== servers of other versions into $(@D)"
 	rm -rf $(@D)
-	$(TOOLS)/bin/python -m pip install --quiet --disable-pip-version-check py-rattler==0.28.0
-	$(TOOLS)/bin/python $< $(@D)
+	tools/venv.sh $(TARGET)/server-tools py-rattler==0.28.0
+	$(TARGET)/server-tools/bin/python $< $(@D)
 	tools/valkey_8.sh $(@D)
 	@touch $@
 
+# A suite that is split has two targets: test-NAME-fast is in `make test`, and test-NAME-slow only in `make test-all`. NAME_SLOW selects
+# the slow half, and the fast half is everything else, so a new test runs in `make test` by default.
 TESTS_A_CORE := 2
-RUST_TESTS := cargo test --profile ci -p quorlock -p quorlock-tests -p quorlock-model $(RING) --no-fail-fast
+RUST_TESTS := cargo test --profile ci -p quorlock -p quorlock-tests $(RING) --no-fail-fast
+THREADS = --test-threads=$$(($(TESTS_A_CORE) * $$(nproc)))
+RUST_SLOW := cases_growth:: atomic::o72_ atomic_chaos:: cases_ownership::o15_ scale:: fuzz:: two_engines::
 
-# Of what `make test-servers` runs, a few seconds for each version.
-.PHONY: test-rust
-test-rust: servers $(TARGET)/programs/.made ## core, conformance, field cases in Rust, and the model
-	$(RUST_TESTS) -- --test-threads=$$(($(TESTS_A_CORE) * $$(nproc)))
+.PHONY: test-rust test-rust-fast test-rust-slow test-model
+test-rust: test-rust-fast test-rust-slow test-model ## core, conformance, field cases in Rust, and the model
+
+test-rust-fast: setup-redis setup-tls setup-databases $(TARGET)/programs/.made
+	$(RUST_TESTS) -- $(THREADS) $(addprefix --skip ,$(RUST_SLOW))
+
+test-model: setup-redis
+	cargo test --profile ci -p quorlock-model --no-fail-fast -- $(THREADS)
+
+# The second command is a sample of `make test-servers`: a few seconds for each version.
+test-rust-slow: setup-redis setup-tls servers
+	$(RUST_TESTS) -- $(THREADS) $(RUST_SLOW)
 	tools/on_servers.sh $(RUST_TESTS) --test servers -- conformance::atomic_ mutual_exclusion_one_server password wait_in_order \
 	  compares atomic::compare the_rights what_services_forbid o29 two_engines
 
 .PHONY: test-servers
-test-servers: servers ## the scenarios, and whatever depends on a server's words and commands, on every version of Redis and Valkey
+test-servers: setup-redis setup-tls servers ## the scenarios, and whatever depends on a server's words and commands, on every version of Redis and Valkey
 	tools/on_servers.sh $(RUST_TESTS) --test servers -- conformance:: cases_entry:: cases_rights:: inspect:: restarts:: sentinel:: cluster:: replicas:: compares atomic::compare --skip stored_in
 
 FIRST ?= 0
@@ -269,68 +325,98 @@ sim: ## the core and its scripts under faults, in virtual time: SEEDS=400 from F
 	tests/sim/cargo.sh run -- $(if $(SEED),show $(SEED) $(FAULTS),search $(FIRST) $(SEEDS))
 # On the core that has the mutants in it, with none of them on: a second one would take as long again to compile.
 .PHONY: test-sim
-test-sim:
+test-sim: setup-build
 	tests/sim/cargo.sh clippy -- -D warnings
 	$(PYTHON) tests/sim/mutants.py --none search $(FIRST) $(SEEDS)
 
 .PHONY: mutants
 mutants: test-mutants ## faults that are put into the core: the simulation must find each
 .PHONY: test-mutants
-test-mutants:
+test-mutants: setup-build
 	$(PYTHON) tests/sim/mutants.py
 
 REQUIREMENTS := $(wildcard bindings-python/requirements-*.txt) tests/outside/requirements.txt
 $(TARGET)/test-python/.$(PROFILE): $(DIST)/.wheel $(REQUIREMENTS)
 	@rm -rf $(@D) && $(PYTHON) -m venv $(@D)
-	$(@D)/bin/python -m pip install --quiet --disable-pip-version-check $(addprefix -r ,$(REQUIREMENTS)) $(DIST)/*.whl
+	$(@D)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile $(addprefix -r ,$(REQUIREMENTS)) $(DIST)/*.whl
 	@touch $@
 
-.PHONY: test-python
-test-python: $(TARGET)/test-python/.$(PROFILE) testbed ## the wheel in a venv of its own: pytest, stubs, types
-	# Started in the background of a script, the tests of Ctrl-C would ignore it.
-	env --default-signal=INT,QUIT $(TARGET)/test-python/bin/python -m pytest -q -n 3 --dist loadgroup bindings-python/tests
+# A background job of a script ignores SIGINT and SIGQUIT, which the tests of Ctrl-C need.
+PYTEST := env --default-signal $(TARGET)/test-python/bin/python -m pytest -q -n 3 --dist loadgroup
+PYTHON_SLOW := test_hosts.py or test_sql.py or test_conformance_on_a_
+
+.PHONY: test-python test-python-fast test-python-slow
+test-python: test-python-fast test-python-slow ## the wheel in a venv of its own: pytest, stubs, types
+
+test-python-fast: setup-redis setup-tls $(TARGET)/test-python/.$(PROFILE) testbed
+	$(PYTEST) bindings-python/tests -k 'not ($(PYTHON_SLOW))'
+
+test-python-slow: setup-redis setup-databases $(TARGET)/test-python/.$(PROFILE) testbed
+	$(PYTEST) bindings-python/tests -k '$(PYTHON_SLOW)'
 
 $(TARGET)/outside/.$(PROFILE): $(DIST)/.npm tests/outside/package-lock.json
 	@rm -rf $(@D) && mkdir -p $(@D) && cp tests/outside/package*.json $(@D)
 	cd $(@D) && npm install --no-save --ignore-scripts --no-audit --no-fund --loglevel=error $(abspath $(DIST))/*.tgz
 	@touch $@
 
-.PHONY: test-outside
-test-outside: lint-python $(TARGET)/test-python/.$(PROFILE) $(TARGET)/outside/.$(PROFILE) testbed ## the command line, redis-py's own tests, Prometheus, frameworks
-	cargo build --quiet --profile ci -p quorlock-cli
-	env --default-signal $(TARGET)/test-python/bin/python -m pytest -q -n 3 --dist loadgroup tests/outside
-	$(ON_STORES) 2
+OUTSIDE_SLOW := test_frameworks.py or test_redis_py.py or test_telemetry.py or test_cli.py
+
+.PHONY: test-outside test-outside-fast test-outside-slow
+test-outside: lint-python test-outside-fast test-outside-slow ## the other backends, the command line, redis-py's own tests, Prometheus, frameworks
+
+OUTSIDE_NEEDS := setup-redis setup-tls setup-databases $(TARGET)/test-python/.$(PROFILE) testbed
+
+test-outside-fast: $(OUTSIDE_NEEDS)
+	$(PYTEST) tests/outside -k 'not ($(OUTSIDE_SLOW))'
 	$(PYTHON) tests/store_mutants.py --check
 
+test-outside-slow: $(OUTSIDE_NEEDS) $(TARGET)/outside/.$(PROFILE)
+	cargo build --quiet --profile ci -p quorlock-cli
+	$(PYTEST) tests/outside -k '$(OUTSIDE_SLOW)'
+	$(ON_STORES) 2
+
 .PHONY: store-mutants
-store-mutants: setup testbed ## faults that are put into the stores: a test on a real server must find each
+store-mutants: setup-redis setup-databases testbed ## faults that are put into the stores: a test on a real server must find each
 	$(MAKE) PROFILE=ci $(TARGET)/test-python/.ci
 	$(TARGET)/test-python/bin/python tests/store_mutants.py
 
 .PHONY: test-packages
-test-packages: wheel sources ## what the packages say of themselves, and what is in them
+test-packages: setup-build $(TOOLS)/.twine wheel sources ## what the packages say of themselves, and what is in them
 	$(TOOLS)/bin/twine check --strict $(DIST)/*.whl $(PACKAGES)/python/*.tar.gz
 	$(PYTHON) tests/packages.py $(DIST)/*.whl $(PACKAGES)/python/*.tar.gz $(PACKAGES)/rust/*.crate
 
-.PHONY: test-node
-test-node: npm testbed bindings-node/node_modules/.made ## node:test and the types
-	cd bindings-node && npm test
+NODE_TESTS := cd bindings-node && node --test --test-timeout=300000 --test-concurrency=3
+NODE_SLOW := $(patsubst %,tests/%.test.js,conformance_on_a_cluster conformance_on_stores publish bundle sql)
 
-.PHONY: test-c
-test-c: $(TARGET)/programs/.made ## C programs through pkg-config, the header, symbols, valgrind
+.PHONY: test-node test-node-fast test-node-slow
+test-node: lint-node test-node-fast test-node-slow ## node:test and the types
+
+test-node-fast: setup-redis setup-tls npm testbed bindings-node/node_modules/.made
+	$(NODE_TESTS) $(filter-out $(NODE_SLOW),$(subst bindings-node/,,$(wildcard bindings-node/tests/*.test.js)))
+
+test-node-slow: setup-redis setup-databases setup-cxx npm testbed bindings-node/node_modules/.compiled
+	$(NODE_TESTS) $(NODE_SLOW)
+
+.PHONY: test-c test-c-fast test-c-slow
+test-c: test-c-fast test-c-slow ## C programs through pkg-config, the header, symbols, valgrind
+
+test-c-fast: setup-redis setup-cxx setup-libuv
+	bindings-c/test.sh fast
+
+test-c-slow: setup-redis setup-cxx setup-databases setup-cmake setup-go setup-php setup-valgrind $(TARGET)/programs/.made
 	cargo test --profile ci -p quorlock-c
-	bindings-c/test.sh
+	bindings-c/test.sh slow
 
 .PHONY: test-examples
-test-examples: wheel npm testbed ## every program of examples/, and the code blocks of README.md and docs/
+test-examples: setup-redis setup-sqlite setup-tls setup-databases wheel npm testbed ## every program of examples/, and the code blocks of README.md and docs/
 	$(PYTHON) examples/test.py
 
 .PHONY: test-git-url
-test-git-url: testbed ## each package installed from a git URL
+test-git-url: setup-redis testbed ## each package installed from a git URL
 	tests/git_url.sh
 
 .PHONY: docs
-docs: setup $(TARGET)/site-tools/.made ## the documentation site, into target/site
+docs: setup-doxygen $(TARGET)/site-tools/.made ## the documentation site, into target/site
 	site/build.sh
 
 .PHONY: test-docs
@@ -342,7 +428,7 @@ test-demo: demo
 	DIST=$(DIST) demo/fencing.sh 15
 
 .PHONY: test-faults
-test-faults: wheel npm clib testbed ## 20 processes in four languages, killed, stopped and cut off for a minute
+test-faults: setup-redis setup-databases wheel npm clib testbed ## 20 processes in four languages, killed, stopped and cut off for a minute
 	DIST=$(DIST) PROFILE=$(PROFILE) tests/install.sh $(TARGET)/killrun
 	tests/killrun/run.sh
 	tests/workers.sh interop
@@ -350,7 +436,7 @@ test-faults: wheel npm clib testbed ## 20 processes in four languages, killed, s
 	$(TARGET)/ci/quorlock-sharing
 
 .PHONY: test-bench
-test-bench: wheel npm clib
+test-bench: setup-redis wheel npm clib
 	BENCH_CACHE=$(TARGET)/bench-ci PROFILE=ci bench/run.sh --quick
 
 $(TARGET)/programs/.made: tools/programs.sh
@@ -364,7 +450,7 @@ testbed: $(TARGET)/programs/.made
 # --- figures --------------------------------------------------------------------------------------------------------
 
 .PHONY: bench
-bench: setup ## peers against us: make bench TESTS=M1,M3 PEERS=quorlock-rust,redlock5 ROUNDS=5
+bench: setup-redis setup-go ## peers against us: make bench TESTS=M1,M3 PEERS=quorlock-rust,redlock5 ROUNDS=5
 	BENCH_CACHE=$(TARGET)/bench-cache BENCH_OUT=$(TARGET)/bench PROFILE=$(PROFILE) bench/run.sh \
 	  $(if $(TESTS),--tests $(TESTS)) $(if $(PEERS),--peers $(PEERS)) $(if $(ROUNDS),--rounds $(ROUNDS))
 	$(if $(PEERS),,$(if $(if $(TESTS),$(findstring M1,$(TESTS))$(findstring M2,$(TESTS)),all),$(MAKE) bench-stores))
@@ -372,5 +458,5 @@ bench: setup ## peers against us: make bench TESTS=M1,M3 PEERS=quorlock-rust,red
 ON_STORES = PYTHONPATH=tests:bindings-python/tests $(TARGET)/test-python/bin/python -B bench/on_stores.py
 
 .PHONY: bench-stores
-bench-stores: setup $(TARGET)/test-python/.$(PROFILE) testbed ## M1 and M2 on PostgreSQL, etcd and MariaDB, beside their own locks
+bench-stores: setup-redis setup-databases $(TARGET)/test-python/.$(PROFILE) testbed ## M1 and M2 on PostgreSQL, etcd and MariaDB, beside their own locks
 	$(ON_STORES)

@@ -1,6 +1,6 @@
 #!/bin/sh
 # Builds libquorlock, installs it below target/ as a user would, and runs the C programs of tests/ against it through
-# pkg-config. Arguments: names of steps, such as `exports faults`; all of them without.
+# pkg-config. Arguments: names of steps, such as `exports faults`, or `fast` or `slow` for a half; all of them without.
 set -eu
 
 cd "$(dirname "$0")/.."
@@ -13,8 +13,6 @@ tests=bindings-c/tests
 rm -rf "$work"
 mkdir -p "$work/panic"
 cargo build --quiet --profile ci -p quorlock-tests --bin quorlock-testbed
-cargo build --quiet --profile ci -p quorlock-c --features test-panic
-cp "$built/libquorlock.so" "$work/panic/libquorlock.so.0"
 cargo build --quiet --profile ci -p quorlock-c
 PREFIX=$prefix bindings-c/install.sh "$built"
 
@@ -146,11 +144,15 @@ scopes() {
     echo "ok scopes: quorlock.hpp"
 }
 null() {
+    cargo build --quiet --profile ci -p quorlock-c --features test-panic
+    cp "$built/libquorlock.so" "$work/panic/libquorlock.so.0"
+    cargo build --quiet --profile ci -p quorlock-c
     program null
     LD_LIBRARY_PATH=$work/panic "$work/null" panic 2>"$work/panics" || { cat "$work/panics" && fail "null panic"; }
 }
-conformance() {
-    program conformance tests/conformance/*.scenario
+conformance() { steps scenarios scenarios_on_backends; }
+scenarios() { program conformance tests/conformance/*.scenario; }
+scenarios_on_backends() {
     not_there=$(cut -d' ' -f1 tests/conformance/not_on_a_cluster.txt)
     # shellcheck disable=SC2046
     program conformance cluster $(grep -lx 'servers 1' tests/conformance/*.scenario | grep -vF "$not_there")
@@ -300,17 +302,25 @@ leaks() {
 
 steps() { for step in "$@"; do $step; done; }
 
-if [ $# -gt 0 ]; then
-    steps "$@"
-else
-    # The scenarios take as long as all else, and mostly wait.
-    conformance &
-    scenarios=$!
-    steps exports header readme behaviour atomic transaction rate_limit uses memory request cancel faults process daemon loops scopes \
-        null ending static install archive hosts leaks &
+# Runs the first step beside the others: the scenarios take as long as all else, and mostly wait.
+beside() {
+    $1 &
+    first=$!
+    shift
+    steps "$@" &
     others=$!
     failed=0
-    for half in $scenarios $others; do wait "$half" || failed=1; done
+    for half in $first $others; do wait "$half" || failed=1; done
     [ $failed = 0 ] || fail "a step above"
-fi
+}
+
+# `make test` runs the fast half, and `make test-all` both.
+fast() {
+    beside scenarios exports header readme behaviour atomic transaction rate_limit uses memory request cancel faults process daemon \
+        loops scopes ending
+}
+slow() { beside scenarios_on_backends null static install archive hosts leaks; }
+
+[ $# -gt 0 ] || set -- fast slow
+steps "$@"
 echo "bindings-c: all steps passed"

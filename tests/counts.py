@@ -41,11 +41,14 @@ def main():
     total = bad = 0
     for log in sorted(pathlib.Path(sys.argv[1]).glob("*.log"), key=lambda p: p.stat().st_mtime):
         passed, failed = count(log.read_text(errors="replace"))
-        print(f"{log.stem:<10} {passed:>5} passed {failed:>3} failed")
+        print(f"{log.stem:<12} {passed:>5} passed {failed:>3} failed")
         total, bad = total + passed, bad + failed
         if passed == 0:
-            sys.exit(f"{log.stem} has counted no test")
-    print(f"{'all':<10} {total:>5} passed {bad:>3} failed")
+            print(f"{log.stem} has counted no test")
+        # A part can fail without a failed test, for example in a build.
+        if not failed and (passed == 0 or not log.with_suffix(".end").read_text().endswith("ended with 0\n")):
+            bad += 1
+    print(f"{total} passed, {bad} failed")
     sys.exit(bad > 0)
 
 

@@ -1,6 +1,7 @@
 #!/bin/bash
-# Runs parts of `make test`, those of each argument one after the other, and the arguments side by side: mostly a test waits. Shows a part's
-# output when it has ended, and goes on after one that has failed. What changes the same files stands in one argument.
+# Runs `make test-PART` for each part. Each argument is a lane: lanes run concurrently, and the parts of a lane in order. Prints a part's
+# output when it ends, continues after a failure, and ends with the times and the counts. Parts that write the same files must share a lane.
+# Usage: tools/parts.sh LANE... [-- IDLE_LANE...]
 set -uo pipefail
 cd "$(dirname "$0")/.."
 logs=target/test-logs
@@ -21,17 +22,20 @@ lane() {
     return $failed
 }
 
-# The parts in BEHIND give way to all others. They have a copy of what is compiled, or cargo would let the others wait for them.
+# The lanes after `--` have idle priority. They build in a copy of target/ci, or the other lanes would wait for their cargo lock.
 if [ ! -d target/behind ]; then
     mkdir target/behind && cp -a target/ci target/behind || exit
 fi
 # One that is only nice keeps its core for a while when a test wakes.
 rank_behind='chrt --idle 0'
 $rank_behind true 2>/dev/null || rank_behind='nice -n 19'
-# shellcheck disable=SC2086
-CARGO_TARGET_DIR=$PWD/target/behind rank=$rank_behind limit=3000 lane ${BEHIND:-} &
-lanes=($!)
+lanes=()
 for parts in "$@"; do
+    if [ "$parts" = -- ]; then
+        export CARGO_TARGET_DIR=$PWD/target/behind
+        rank=$rank_behind limit=3000
+        continue
+    fi
     # shellcheck disable=SC2086
     lane $parts &
     lanes+=($!)
@@ -45,4 +49,6 @@ for end in "$logs"/*.end; do
     { grep -E -A 12 -m 2 '^ *not ok|^---- .* ----$|^E  |FAILED' "$log"; tail -n 12 "$log"; } | cut -c -300
     cat "$end"
 done
+grep -h 'ended with 0$' "$logs"/*.end
+"${PYTHON:-python3}" tests/counts.py "$logs" || failed=1
 exit $failed
