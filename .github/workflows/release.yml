@@ -12,6 +12,10 @@ jobs:
       - uses: actions/checkout@v5
       - run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
 
+  test-all:
+    needs: version
+    uses: ./.github/workflows/test-all.yml
+
   # The wheel and Node's library for what Linux cannot link for.
   elsewhere:
     needs: version
@@ -54,7 +58,7 @@ jobs:
         with: { name: packages, path: target/packages }
 
   publish:
-    needs: packages
+    needs: [packages, test-all]
     runs-on: ubuntu-latest
     environment: release
     permissions:

@@ -1,4 +1,4 @@
-# Every check, on each change: the same as `make test` on a developer's machine.
+# What every change needs: the same as `make test` on a developer's machine.
 name: test
 on: [push, pull_request]
 permissions:
@@ -6,7 +6,7 @@ permissions:
 jobs:
   test:
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 30
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5
