@@ -296,7 +296,8 @@ $(TARGET)/servers/.made: tools/servers.py tools/valkey_8.sh | $(TOOLS)/.made
 TESTS_A_CORE := 2
 RUST_TESTS := cargo test --profile ci -p quorlock -p quorlock-tests $(RING) --no-fail-fast
 THREADS = --test-threads=$$(($(TESTS_A_CORE) * $$(nproc)))
-RUST_SLOW := cases_growth:: atomic::o72_ atomic_chaos:: cases_ownership::o15_ scale:: fuzz:: two_engines::
+RUST_SLOW := cases_growth:: atomic::o72_ atomic_chaos:: cases_ownership::o15_ rate_limit::never_more_is_admitted scale:: fuzz:: \
+  two_engines:: conformance::on_a_cluster::
 
 .PHONY: test-rust test-rust-fast test-rust-slow test-model
 test-rust: test-rust-fast test-rust-slow test-model ## core, conformance, field cases in Rust, and the model
@@ -343,15 +344,17 @@ $(TARGET)/test-python/.$(PROFILE): $(DIST)/.wheel $(REQUIREMENTS)
 
 # A background job of a script ignores SIGINT and SIGQUIT, which the tests of Ctrl-C need.
 PYTEST := env --default-signal $(TARGET)/test-python/bin/python -m pytest -q -n 3 --dist loadgroup
-PYTHON_SLOW := test_hosts.py or test_sql.py or test_conformance_on_a_
+PYTHON_SLOW_FILES := test_hosts.py test_process.py test_sql.py
+PYTHON_SLOW := $(PYTHON_SLOW_FILES:%=% or) test_conformance_on_a_ or test_conformance[async- or test_o72_ or while_daemon_threads
 
 .PHONY: test-python test-python-fast test-python-slow
 test-python: test-python-fast test-python-slow ## the wheel in a venv of its own: pytest, stubs, types
 
+# Without --ignore, each worker would still import the slow files and their frameworks.
 test-python-fast: setup-redis setup-tls $(TARGET)/test-python/.$(PROFILE) testbed
-	$(PYTEST) bindings-python/tests -k 'not ($(PYTHON_SLOW))'
+	$(PYTEST) bindings-python/tests -k 'not ($(PYTHON_SLOW))' $(PYTHON_SLOW_FILES:%=--ignore bindings-python/tests/%)
 
-test-python-slow: setup-redis setup-databases $(TARGET)/test-python/.$(PROFILE) testbed
+test-python-slow: setup-redis setup-tls setup-databases $(TARGET)/test-python/.$(PROFILE) testbed
 	$(PYTEST) bindings-python/tests -k '$(PYTHON_SLOW)'
 
 $(TARGET)/outside/.$(PROFILE): $(DIST)/.npm tests/outside/package-lock.json
@@ -359,7 +362,7 @@ $(TARGET)/outside/.$(PROFILE): $(DIST)/.npm tests/outside/package-lock.json
 	cd $(@D) && npm install --no-save --ignore-scripts --no-audit --no-fund --loglevel=error $(abspath $(DIST))/*.tgz
 	@touch $@
 
-OUTSIDE_SLOW := test_frameworks.py or test_redis_py.py or test_telemetry.py or test_cli.py
+OUTSIDE_SLOW := test_frameworks.py or test_redis_py.py or test_telemetry.py or test_cli.py or test_the_page_for_celery
 
 .PHONY: test-outside test-outside-fast test-outside-slow
 test-outside: lint-python test-outside-fast test-outside-slow ## the other backends, the command line, redis-py's own tests, Prometheus, frameworks
@@ -386,7 +389,7 @@ test-packages: setup-build $(TOOLS)/.twine wheel sources ## what the packages sa
 	$(PYTHON) tests/packages.py $(DIST)/*.whl $(PACKAGES)/python/*.tar.gz $(PACKAGES)/rust/*.crate
 
 NODE_TESTS := cd bindings-node && node --test --test-timeout=300000 --test-concurrency=3
-NODE_SLOW := $(patsubst %,tests/%.test.js,conformance_on_a_cluster conformance_on_stores publish bundle sql)
+NODE_SLOW := $(patsubst %,tests/%.test.js,conformance_on_a_cluster conformance_on_stores atomic bundle process publish sql)
 
 .PHONY: test-node test-node-fast test-node-slow
 test-node: lint-node test-node-fast test-node-slow ## node:test and the types
@@ -394,7 +397,7 @@ test-node: lint-node test-node-fast test-node-slow ## node:test and the types
 test-node-fast: setup-redis setup-tls npm testbed bindings-node/node_modules/.made
 	$(NODE_TESTS) $(filter-out $(NODE_SLOW),$(subst bindings-node/,,$(wildcard bindings-node/tests/*.test.js)))
 
-test-node-slow: setup-redis setup-databases setup-cxx npm testbed bindings-node/node_modules/.compiled
+test-node-slow: setup-redis setup-tls setup-databases setup-cxx npm testbed bindings-node/node_modules/.compiled
 	$(NODE_TESTS) $(NODE_SLOW)
 
 .PHONY: test-c test-c-fast test-c-slow
