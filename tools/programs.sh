@@ -1,7 +1,7 @@
 #!/bin/bash
 # Unpacks servers of Debian into a folder, whose usr/bin and usr/sbin then have them. To install one would start it as a service.
 set -euo pipefail
-packages=(prometheus etcd-server etcd-client pgbouncer)
+packages=(prometheus etcd-server etcd-client pgbouncer mariadb-server) # the last one for its ed25519 plugin
 mkdir -p "$1"
 cd "$1"
 download() { apt-get download -qq -o APT::Sandbox::User="$(id -un)" "${packages[@]}"; }
