@@ -231,8 +231,8 @@ test-build:
 	@$(MAKE) wheel npm clib testbed
 	@$(call together, $(RUST_TESTS) --no-run, $(MAKE) $(TARGET)/test-python/.$(PROFILE))
 
-# Runs two commands concurrently, waits for both, and fails if either does.
-together = { $(1); } & failed=0; { $(2); } || failed=1; wait $$! && exit $$failed
+# Runs two commands concurrently, waits for both, and fails if either does. Without `env`, the first one would ignore Ctrl-C.
+together = env --default-signal $(1) & failed=0; { $(2); } || failed=1; wait $$! && exit $$failed
 
 .PHONY: check
 check: setup-redis ## a quick look at a change: lint of the core, its unit tests, and the scenarios in Rust
