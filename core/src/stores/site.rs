@@ -107,6 +107,7 @@ impl Site {
     }
 
     /// The name that a node's certificate must have.
+    #[cfg(feature = "_tls")]
     fn server_name(&self, node: usize) -> &str {
         match (self.url.server_names.get(node), &self.url.nodes[node].place) {
             (Some(name), _) | (None, Place::Tcp { host: name, .. }) => name,

@@ -238,7 +238,7 @@ fn resolve(kind: Kind, mut given: Parameters, environment: Environment<'_>) -> R
         server_names: names.iter().filter(|_| !addresses.is_empty()).map(|name| (*name).to_owned()).collect(),
         options: owned(Key::Options),
         ca_file: owned(Key::CaFile),
-        identity: owned(Key::Certificate).map(|file| (file.clone(), owned(Key::PrivateKey).unwrap_or(file))),
+        identity: owned(Key::Certificate).map(|file| (file.clone(), owned(Key::CertificateSecret).unwrap_or(file))),
     };
     Ok(Address {
         place: Place::Store(Box::new(url)),

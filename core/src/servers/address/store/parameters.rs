@@ -44,7 +44,8 @@ pub(super) enum Key {
     Service,
     CaFile,
     Certificate,
-    PrivateKey,
+    /// The private key of that certificate.
+    CertificateSecret,
 }
 
 /// Why a parameter is refused.
@@ -144,7 +145,7 @@ impl Parameters {
             }
             "sslrootcert" | "sslca" => Key::CaFile,
             "sslcert" => Key::Certificate,
-            "sslkey" => Key::PrivateKey,
+            "sslkey" => Key::CertificateSecret,
             name => return self.add_option(name, &normalized(value)),
         };
         let value = match (key, self.get(key)) {
