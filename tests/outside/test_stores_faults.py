@@ -22,13 +22,13 @@ def url(store):
 
 @pytest.fixture
 def administer(store, kind, stack):
-    """Opens a session of the administrator, and returns a function that runs a statement in it."""
+    """Opens a session, by default the administrator's, and returns a function that runs a statement in it."""
 
-    def administer():
+    def administer(user="admin"):
         if kind == "postgresql":
-            connection = psycopg.connect(store.url_of("admin"), autocommit=True)
+            connection = psycopg.connect(store.url_of(user), autocommit=True)
         else:
-            connection = pymysql.connect(host="127.0.0.1", port=store.port, user="admin", password=PASSWORD, database="shop", autocommit=True)
+            connection = pymysql.connect(host="127.0.0.1", port=store.port, user=user, password=PASSWORD, database="shop", autocommit=True)
         cursor = stack.enter_context(connection).cursor()
 
         def run(statement):
@@ -166,6 +166,41 @@ def test_the_statement_of_a_killed_client_is_stopped_by_the_next(store, start, c
 
     eventually(blocked_for_good)
     eventually(lambda: connect().ping(0.5) and not store.sql(blocked))
+
+
+@on("postgresql", "mysql")
+def test_a_login_stops_only_overdue_statements_of_its_own_user(store, connect, administer, pool, kind):
+    table, text = ("pg_stat_activity", "query") if kind == "postgresql" else ("information_schema.PROCESSLIST", "INFO")
+    sleep = "SELECT pg_sleep(600)" if kind == "postgresql" else "SELECT SLEEP(600)"
+
+    def running():
+        return set(store.sql(f"SELECT substring({text}, 4, 17) FROM {table} WHERE {text} LIKE '/*%(600)'").splitlines())
+
+    tags = {"quorlock one 000s": "admin", "quorlock two 999s": "admin", "quorlock app 000s": "app", "shop reports 000s": "admin"}
+    for tag, user in tags.items():
+        pool.submit(administer(user), f"/* {tag} */ {sleep}")
+    try:
+        eventually(lambda: running() == set(tags))
+        assert connect(store.url_of("admin")).ping(30)[0].error is None
+        eventually(lambda: "quorlock one 000s" not in running())
+        assert running() == set(tags) - {"quorlock one 000s"}
+    finally:
+        column, kill = ("pid", "SELECT pg_terminate_backend({})") if kind == "postgresql" else ("ID", "KILL {}")
+        for session in store.sql(f"SELECT {column} FROM {table} WHERE {text} LIKE '/*%(600)'").split():
+            store.sql(kill.format(session))
+
+
+@on("postgresql")
+def test_a_client_cancels_all_that_it_abandons(store, connect, without_standby, pool):
+    """Even where it cannot log in again."""
+    store.sql(f"CREATE USER once PASSWORD '{PASSWORD}' IN ROLE app")
+    client = connect(store.url_of("once"), server_timeout=0.5)
+    client.acquire("job").release()
+    store.sql("ALTER USER once NOLOGIN")
+    without_standby()
+    for attempt in [pool.submit(client.try_acquire, f"job{n}") for n in range(3)]:
+        assert attempt.exception()
+    eventually(lambda: not store.sql("SELECT 1 FROM pg_stat_activity WHERE usename = 'once'"))
 
 
 @on("postgresql", "mysql")

@@ -1,5 +1,6 @@
 """Logging in to PostgreSQL, etcd and MySQL: users and permissions, TLS, and the schema's versions."""
 
+import contextlib
 import os
 import shutil
 import subprocess
@@ -158,6 +159,34 @@ def test_a_wrong_password_is_tried_rarely(store, connect, kind):
     while time.monotonic() - began < 1.5:
         is_refused(client, "password.*connection refused")
     assert 1 <= attempts() - before <= (1 if time.monotonic() - began < 2 else 3)
+
+
+@on("postgresql")
+def test_a_lease_outlasts_a_short_refusal(store, connect, stack):
+    """The usual backoff would put the fourth login 26 s after the first."""
+    lease, refused = connect(server_timeout=1).acquire("job", ttl=20), "is not permitted to log in"
+    before = store.log().count(refused)
+    stack.callback(store.sql, "ALTER USER app LOGIN")
+    store.sql("ALTER USER app NOLOGIN")
+    store.cut()
+    while store.log().count(refused) < before + 3:
+        with contextlib.suppress(quorlock.UnavailableError, quorlock.ServerRefusedError):
+            lease.extend()
+        time.sleep(0.05)
+    store.sql("ALTER USER app LOGIN")
+    eventually(lease.extend)
+
+
+@on("mysql")
+def test_waiters_try_a_rotated_password_once(store, connect, pool):
+    store.sql("CREATE USER rotated IDENTIFIED BY 'old'; GRANT ALL ON shop.* TO rotated")
+    client = connect(store.url_of("rotated", "old"))
+    client.acquire("job")
+    store.sql("ALTER USER rotated IDENTIFIED BY 'new'")
+    before = store.log().count("Access denied for user 'rotated'")
+    for waiter in [pool.submit(client.acquire, "job", wait=4) for _ in range(6)]:
+        assert isinstance(waiter.exception(), quorlock.LockBusyError)
+    assert store.log().count("Access denied for user 'rotated'") - before == 1
 
 
 @on("mysql")

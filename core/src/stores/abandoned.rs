@@ -31,9 +31,9 @@ pub(super) trait Sessions {
     fn stop(&mut self, statement: &Running) -> impl Later<()>;
 }
 
-/// The comment for this client's statements.
-pub(super) fn tag(site: &Site) -> String {
-    format!("{TAG}{} {}s */ ", site.client(), site.abandon_after_seconds())
+/// The comment for a statement of this client that is abandoned after these seconds.
+pub(super) fn tag(site: &Site, seconds: u64) -> String {
+    format!("{TAG}{} {seconds}s */ ", site.client())
 }
 
 impl Running {

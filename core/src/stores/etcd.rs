@@ -256,6 +256,9 @@ impl Etcd {
 }
 
 impl Store for Etcd {
+    /// The gRPC proxy passes keep-alives on only twice a second.
+    const RENEWALS_IN_FLIGHT: usize = 256;
+
     async fn connect(site: &Arc<Site>, node: usize) -> Answer<(Etcd, Driver)> {
         let connected = async {
             let (grpc, driver) = Grpc::connect(site, node).await?;

@@ -9,11 +9,12 @@ use crate::stores::store::{Answer, Driver, Store};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 pub(super) struct Keeper<S> {
     site: Arc<Site>,
     state: watch::Sender<State<S>>,
+    backoff_ended: Notify,
     pub channels: Arc<Channels>,
 }
 
@@ -30,14 +31,15 @@ enum State<S> {
 /// One connection.
 pub(super) struct Up<S> {
     pub store: S,
-    /// Set when the connection is given up: how long calls wait for the next one.
-    given_up: OnceLock<Duration>,
+    /// Set when the connection is given up: whether a call timed out on it.
+    timed_out: OnceLock<bool>,
     changed: Notify,
 }
 
 impl<S: Store> Keeper<S> {
     pub(super) fn new(site: Arc<Site>) -> Keeper<S> {
-        Keeper { site, state: watch::Sender::new(State::Idle(LOGIN_TIMEOUT)), channels: Arc::default() }
+        let state = watch::Sender::new(State::Idle(LOGIN_TIMEOUT));
+        Keeper { site, state, backoff_ended: Notify::new(), channels: Arc::default() }
     }
 
     pub(super) fn is_closed(&self) -> bool {
@@ -83,13 +85,21 @@ impl<S: Store> Keeper<S> {
 
     /// Gives a connection up. One that did not time out was often just idle for too long, so calls wait for a whole login.
     pub(super) fn give_up(&self, up: &Arc<Up<S>>, timed_out: bool) {
-        let wait = *up.given_up.get_or_init(|| if timed_out { self.short_wait() } else { LOGIN_TIMEOUT });
+        let wait = if *up.timed_out.get_or_init(|| timed_out) { self.short_wait() } else { LOGIN_TIMEOUT };
         self.state.send_modify(|state| {
             if matches!(state, State::Up(now) if Arc::ptr_eq(now, up)) {
                 *state = State::Idle(wait);
             }
         });
         up.changed.notify_one();
+    }
+
+    /// Lets a lease with this TTL outlast a short refusal. That costs four logins at most: then the lease has expired.
+    pub(super) fn shorten_backoff(&self, ttl: Duration) {
+        let longest = (ttl / 5).max(AFTER_FAILURE.1);
+        if self.is_down() && self.site.logins.iter().filter(|logins| logins.end_backoff_after(longest)).count() > 0 {
+            self.backoff_ended.notify_one();
+        }
     }
 
     /// Returns the connection, and asks for one if there is none.
@@ -130,28 +140,33 @@ impl<S: Store> Keeper<S> {
                     }
                     let wait = if failure.for_good { LOGIN_TIMEOUT } else { self.short_wait() };
                     self.set(State::Down(failure));
-                    sleep_until(retry_at.max(Instant::now() + AFTER_FAILURE.0)).await;
+                    let _ =
+                        timeout_at(retry_at.max(Instant::now() + AFTER_FAILURE.0), self.backoff_ended.notified()).await;
                     self.set(State::Idle(wait));
                     continue;
                 }
             };
             let (up, since) =
-                (Arc::new(Up { store, given_up: OnceLock::new(), changed: Notify::new() }), Instant::now());
+                (Arc::new(Up { store, timed_out: OnceLock::new(), changed: Notify::new() }), Instant::now());
             self.set(State::Up(up.clone()));
-            let still_open = tokio::select! {
-                () = &mut driver => false,
-                () = up.changed.notified() => true,
-                () = register() => true,
-                () = self.wake_waiters(&up.store) => true,
-            };
+            tokio::select! {
+                () = &mut driver => {}
+                () = up.changed.notified() => {}
+                () = register() => {}
+                () = self.wake_waiters(&up.store) => {}
+            }
             self.give_up(&up, false);
             self.channels.forget_connection();
+            // A node that only closed an idle connection is tried first again.
+            let lasted = since.elapsed() > AFTER_FAILURE.1;
+            let is_suspect = !lasted || up.timed_out.get() == Some(&true);
+            (first, last_used, warned) = (node + usize::from(is_suspect), Some(node), false);
+            let closing = self.site.route.process.pending.begin();
             self.site.route.process.spawn(async move {
                 let _ = timeout(CALL_TIMEOUT, up.store.close()).await;
-                drop(driver);
+                drop((driver, closing));
             });
-            (first, last_used, warned) = (node + usize::from(still_open), Some(node), false);
-            if since.elapsed() > AFTER_FAILURE.1 {
+            if lasted {
                 pause = AFTER_FAILURE.0;
             } else {
                 sleep(pause).await;

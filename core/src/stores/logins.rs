@@ -19,6 +19,9 @@ pub(super) const AFTER_FAILURE: (Duration, Duration) = (Duration::from_millis(25
 /// The same after a refusal, which somebody has to fix.
 const AFTER_REFUSAL: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(300));
 
+/// The backoff of a connection that a client can do without, after a failure that is no refusal: mostly a connection limit.
+const OPTIONAL_AFTER_FAILURE: Duration = Duration::from_secs(2);
+
 #[derive(Default)]
 pub(super) struct Logins {
     turn: tokio::sync::Mutex<()>,
@@ -29,6 +32,7 @@ pub(super) struct Logins {
 #[derive(Clone)]
 pub(super) struct Failed {
     pub failure: Failure,
+    at: Instant,
     pub retry_at: Instant,
     backoff: Duration,
     /// The backoff after the last refusal since a login succeeded.
@@ -38,13 +42,13 @@ pub(super) struct Failed {
 impl Failed {
     fn new(failure: Failure, before: Option<Failed>) -> Failed {
         let (backoff, refusal_backoff) = before.map(|last| (last.backoff, last.refusal_backoff)).unwrap_or_default();
-        let failure = Failure { maybe_applied: false, ..failure };
+        let (failure, at) = (Failure { maybe_applied: false, ..failure }, Instant::now());
         if failure.for_good {
             let refusal_backoff = (refusal_backoff * 3).clamp(AFTER_REFUSAL.0, AFTER_REFUSAL.1);
-            Failed { failure, retry_at: Instant::now() + refusal_backoff, backoff, refusal_backoff }
+            Failed { failure, at, retry_at: at + refusal_backoff, backoff, refusal_backoff }
         } else {
             let backoff = (backoff * 2).clamp(AFTER_FAILURE.0, AFTER_FAILURE.1);
-            Failed { failure, retry_at: Instant::now() + backoff, backoff, refusal_backoff }
+            Failed { failure, at, retry_at: at + backoff, backoff, refusal_backoff }
         }
     }
 }
@@ -54,11 +58,33 @@ impl Logins {
         lock(&self.last).clone()
     }
 
+    /// Ends the backoff if it has lasted this long, and returns whether it did.
+    pub(super) fn end_backoff_after(&self, longest: Duration) -> bool {
+        let (mut last, now) = (lock(&self.last), Instant::now());
+        let overdue = last.as_mut().filter(|last| last.retry_at > now && last.at + longest <= now);
+        overdue.map(|last| last.retry_at = now).is_some()
+    }
+
     /// Runs `login`, unless the host is in its backoff.
     pub(super) async fn attempt<T>(&self, login: impl Future<Output = Answer<T>>) -> Answer<T> {
+        self.attempt_from(|last| last.retry_at, login).await
+    }
+
+    /// The same for a further connection of a client that has one. It can do without, so it backs off for as long as possible.
+    pub(super) async fn attempt_optional<T>(&self, login: impl Future<Output = Answer<T>>) -> Answer<T> {
+        let retry_at =
+            |last: &Failed| last.at + if last.failure.for_good { AFTER_REFUSAL.1 } else { OPTIONAL_AFTER_FAILURE };
+        self.attempt_from(retry_at, login).await
+    }
+
+    async fn attempt_from<T>(
+        &self,
+        retry_at: fn(&Failed) -> Instant,
+        login: impl Future<Output = Answer<T>>,
+    ) -> Answer<T> {
         let _turn = self.turn.lock().await;
         let before = self.last_failed();
-        if let Some(last) = before.as_ref().filter(|last| last.retry_at > Instant::now()) {
+        if let Some(last) = before.as_ref().filter(|last| retry_at(last) > Instant::now()) {
             return Err(last.failure.clone());
         }
         // The drivers panic on some malformed handshakes.

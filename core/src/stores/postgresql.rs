@@ -19,7 +19,7 @@ use tokio_postgres::types::{FromSqlOwned, ToSql, Type};
 
 /// How long a message may take from one of our connections to the other.
 const ECHO: Duration = Duration::from_secs(2);
-const SETTINGS: &str = "SELECT current_setting('transaction_read_only') = 'on', current_setting('transaction_isolation') = 'read committed'";
+const SETTINGS: &str = "SELECT current_setting('transaction_read_only') = 'on', current_setting('transaction_isolation') = 'read committed', pg_backend_pid()";
 /// Not by SET, which would stay on a pooler's connection for others.
 const READ_COMMITTED: &str = r"-c default_transaction_isolation=read\ committed";
 
@@ -27,6 +27,7 @@ pub(super) struct PostgreSql {
     site: Arc<Site>,
     node: usize,
     connection: Connection,
+    backend_pid: i32,
 }
 
 /// An argument of a function.
@@ -78,21 +79,23 @@ impl Store for PostgreSql {
             return Err(Failure::not_sent("it is read-only: give the URL of the primary"));
         }
         stopped?;
+        let mut backend_pid = column(settings.first(), 2)?;
         if !column::<bool>(settings.first(), 1)? {
             drop((connection, driver));
             (connection, driver) = Connection::open(site, node, Some(READ_COMMITTED)).await?;
+            backend_pid = column(connection.query(SETTINGS, &[]).await?.first(), 2)?;
         }
         schema::prepare(&connection, version?, site).await?;
-        Ok((PostgreSql { site: site.clone(), node, connection }, driver))
+        Ok((PostgreSql { site: site.clone(), node, connection, backend_pid }, driver))
     }
 
     async fn close(&self) {
-        self.connection.cancel(&self.site, self.node).await;
+        self.connection.cancel(&self.site, self.node, self.backend_pid).await;
     }
 
     async fn listen(&self) -> Answer<Driver> {
         let (listener, driver) =
-            self.site.logins[self.node].attempt(Connection::open(&self.site, self.node, None)).await?;
+            self.site.logins[self.node].attempt_optional(Connection::open(&self.site, self.node, None)).await?;
         let client = self.site.client();
         listener.execute(&format!("LISTEN quorlock_{client}")).await?;
         self.connection.execute(&format!("NOTIFY quorlock_{client}")).await?;

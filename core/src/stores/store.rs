@@ -68,8 +68,10 @@ pub(super) struct Seen {
 
 /// One connection to what keeps the locks. A verb that arrives twice does nothing new. A failure without a `code` is the end of the connection.
 pub(super) trait Store: Sized + Send + Sync + 'static {
-    /// How many calls may be in flight, and how many renewals besides.
+    /// How many calls may be in flight.
     const IN_FLIGHT: usize = 16;
+    /// How many renewals may be in flight besides.
+    const RENEWALS_IN_FLIGHT: usize = Self::IN_FLIGHT;
 
     /// Logs in at this node if it is writable, and creates or upgrades the schema.
     fn connect(site: &Arc<Site>, node: usize) -> impl Later<(Self, Driver)>;

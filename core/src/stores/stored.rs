@@ -86,7 +86,7 @@ impl<S: Store> Stored<S> {
             keeper_task: Mutex::default(),
             lines: Each::default(),
             gate: Arc::new(Semaphore::new(S::IN_FLIGHT)),
-            renewal_gate: Arc::new(Semaphore::new(S::IN_FLIGHT)),
+            renewal_gate: Arc::new(Semaphore::new(S::RENEWALS_IN_FLIGHT)),
             settling: Pending::default(),
             owed: Each::default(),
             calls: Counter::default(),
@@ -126,8 +126,14 @@ impl<S: Store> Inner<S> {
 
     /// What came of it on one connection, unless there is none or that is silent.
     async fn send(self: &Arc<Self>, call: Arc<Call>) -> Answer<Answer<Value>> {
+        let gate = match verbs::renews(&call) {
+            Some(ttl) => {
+                self.keeper.shorten_backoff(ttl);
+                &self.renewal_gate
+            }
+            None => &self.gate,
+        };
         let up = self.keeper.connection().await?;
-        let gate = if verbs::renews(&call) { &self.renewal_gate } else { &self.gate };
         let turn = (self.lines.of(verbs::line(&call)).lock_owned().await, gate.clone().acquire_owned().await);
         if !self.keeper.current().is_some_and(|now| Arc::ptr_eq(&now, &up)) {
             return Ok(Err(Failure::not_sent("the connection broke")));

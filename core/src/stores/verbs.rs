@@ -17,9 +17,11 @@ pub(super) fn line(call: &Call) -> Vec<u8> {
     token.copied().or(keys.first().map(|key| key.as_bytes())).unwrap_or_default().to_vec()
 }
 
-/// Whether the call keeps a lease alive.
-pub(super) fn renews(call: &Call) -> bool {
-    matches!(call.parts().0.trim_start_matches("shared/"), "extend.lua" | "claim.lua")
+/// The lease's TTL, if the call keeps one alive.
+pub(super) fn renews(call: &Call) -> Option<Duration> {
+    let (name, _, args) = call.parts();
+    let ttl = args.get(1).filter(|_| matches!(name.trim_start_matches("shared/"), "extend.lua" | "claim.lua"))?;
+    str::from_utf8(ttl).ok()?.parse().ok().map(Duration::from_millis)
 }
 
 pub(super) async fn run(store: &impl Store, call: &Call) -> Answer<Value> {

@@ -68,7 +68,13 @@ impl Connection {
         let facts = wire.query(&facts).await?.rows;
         check_writable(facts.first(), 0)?;
         let (is_direct, replicates_statements) = (facts[0].is_true(1), facts[0].is_true(2));
-        Ok(Connection { wire, id, is_direct, replicates_statements, tag: abandoned::tag(site) })
+        Ok(Connection {
+            wire,
+            id,
+            is_direct,
+            replicates_statements,
+            tag: abandoned::tag(site, site.abandon_after_seconds()),
+        })
     }
 
     pub(super) async fn query(&mut self, statement: &str) -> Answer<Outcome> {
@@ -106,14 +112,16 @@ impl Connection {
 impl Sessions for Connection {
     async fn running(&mut self) -> Answer<Vec<Running>> {
         let query = format!(
-            "SELECT ID, TIME, LEFT(INFO, 140) FROM information_schema.PROCESSLIST WHERE ID <> CONNECTION_ID() AND DB = DATABASE() \
+            "SELECT ID, TIME, LEFT(INFO, 140), USER, USER() FROM information_schema.PROCESSLIST WHERE ID <> CONNECTION_ID() AND DB = DATABASE() \
              AND (INFO LIKE '{TAG}%' OR INFO LIKE 'SELECT GET_LOCK(%')"
         );
+        // A user with the PROCESS privilege sees everybody's sessions. USER() is `name@host`.
+        let is_same_user = |row: &&Row| row.bytes(4).rsplitn(2, |byte| *byte == b'@').nth(1) == Some(row.bytes(3));
         let running = |row: &Row| {
             let text = String::from_utf8_lossy(row.bytes(2)).into_owned();
             Ok(Running { session: row.get(0)?, seconds: row.get(1).unwrap_or_default(), text })
         };
-        self.query(&query).await?.rows.iter().map(running).collect()
+        self.query(&query).await?.rows.iter().filter(is_same_user).map(running).collect()
     }
 
     async fn stop(&mut self, statement: &Running) -> Answer<()> {

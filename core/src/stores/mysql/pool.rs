@@ -126,7 +126,7 @@ impl Pool {
     }
 
     async fn keep_extra(self: Arc<Self>) {
-        let opened = self.site.logins[self.node].attempt(Connection::open(&self.site, self.node, "")).await;
+        let opened = self.site.logins[self.node].attempt_optional(Connection::open(&self.site, self.node, "")).await;
         lock(&self.state).is_growing = false;
         if let Ok(connection) = opened {
             self.put(connection);

@@ -126,7 +126,7 @@ impl Shared {
             return Ok(spare);
         }
         let settings = format!(", wait_timeout = {}", self.idle_timeout().as_secs());
-        self.site.logins[self.node].attempt(Connection::open(&self.site, self.node, &settings)).await
+        self.site.logins[self.node].attempt_optional(Connection::open(&self.site, self.node, &settings)).await
     }
 
     fn keep_spare(self: &Arc<Self>, connection: Connection) {

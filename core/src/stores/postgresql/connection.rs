@@ -4,19 +4,25 @@ use crate::servers::address::TlsMode;
 use crate::servers::answer::Failure;
 use crate::servers::tcp::unreached;
 use crate::stores::abandoned::{self, Running, Sessions, TAG};
+use crate::stores::logins::LOGIN_TIMEOUT;
 use crate::stores::site::{Site, Stream, TRY_OTHER_TRANSPORT, no_tls_on_server};
 use crate::stores::store::{Answer, Driver};
 use std::error::Error as _;
 use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Notify;
+use tokio::time::timeout;
 use tokio_postgres::config::SslMode;
 use tokio_postgres::types::{FromSqlOwned, ToSql, Type};
 use tokio_postgres::{AsyncMessage, Client, Config, Error, NoTls, Row};
 
 const SSL_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
+/// The pause between the cancel requests for statements that were sent together.
+const CANCEL_EVERY: Duration = Duration::from_millis(25);
 /// PgBouncer reports these permanent errors with the code of a broken connection.
 const POOLER_REFUSALS: [&str; 7] = [
     "authentication failed",
@@ -35,7 +41,8 @@ pub(super) struct Connection {
     tag: String,
     /// Statements that were sent and have no answer, including those that nobody waits for any more.
     unanswered: AtomicUsize,
-    cancelled: AtomicBool,
+    /// A statement was cancelled. A commit whose wait for the standby is cancelled reports success, so no later answer counts.
+    cancelled: Arc<AtomicBool>,
     /// A notification has arrived that is for no waiter.
     pub echo: Arc<Notify>,
 }
@@ -126,8 +133,10 @@ impl Connection {
             })
             .await?;
         let (waiters, echo) = (site.clone(), Arc::<Notify>::default());
-        let (tag, unanswered, cancelled) = (abandoned::tag(site), AtomicUsize::new(0), AtomicBool::new(false));
-        let opened = Connection { client, encrypted, tag, unanswered, cancelled, echo: echo.clone() };
+        let (tag, unanswered) = (abandoned::tag(site, site.abandon_after_seconds()), AtomicUsize::new(0));
+        let cancelled = Arc::<AtomicBool>::default();
+        let opened =
+            Connection { client, encrypted, tag, unanswered, cancelled: cancelled.clone(), echo: echo.clone() };
         let driver = site.start(async move {
             while let Some(Ok(message)) = poll_fn(|context| connection.poll_message(context)).await {
                 match message {
@@ -135,8 +144,10 @@ impl Connection {
                         Some((token, in_ms)) => waiters.wake(token, in_ms.parse::<u32>().unwrap_or_default().into()),
                         None => echo.notify_one(),
                     },
-                    // Somebody cancelled the wait for the standby. The commit is about to report success, and must not count.
-                    AsyncMessage::Notice(notice) if notice.routine() == Some("SyncRepWaitForLSN") => return,
+                    // Somebody cancelled the wait for the standby.
+                    AsyncMessage::Notice(notice) if notice.routine() == Some("SyncRepWaitForLSN") => {
+                        cancelled.store(true, Ordering::SeqCst);
+                    }
                     _ => {}
                 }
             }
@@ -152,26 +163,47 @@ impl Connection {
         self.run(self.client.batch_execute(&format!("{}{statements}", self.tag))).await
     }
 
+    /// The same for statements that may take as long as a login.
+    pub(super) async fn execute_during_login(&self, site: &Site, statements: &str) -> Answer<()> {
+        self.run(self.client.batch_execute(&format!("{}{statements}", abandoned::tag(site, LOGIN_TIMEOUT.as_secs()))))
+            .await
+    }
+
     async fn run<T>(&self, request: impl Future<Output = Result<T, Error>>) -> Answer<T> {
         self.unanswered.fetch_add(1, Ordering::SeqCst);
         let answer = request.await;
         self.unanswered.fetch_sub(1, Ordering::SeqCst);
-        // A commit whose wait for the standby is cancelled reports success.
         if self.cancelled.load(Ordering::SeqCst) {
             return Err(Failure::unanswered("the statement was cancelled"));
         }
         answer.map_err(failure)
     }
 
-    /// Cancels the running statement, if there is one. This needs no login, so it also works on a server that is full.
-    pub(super) async fn cancel(&self, site: &Site, node: usize) {
+    /// Cancels the statements that have no answer. This needs no login, so it also works on a server that is full.
+    ///
+    /// Behind a pooler it does nothing, and the next login stops them: PgBouncer 1.18 crashes if a cancelling client leaves too early.
+    pub(super) async fn cancel(&self, site: &Site, node: usize, backend_pid: i32) -> Option<()> {
         self.cancelled.store(true, Ordering::SeqCst);
-        if self.unanswered.load(Ordering::SeqCst) > 0
-            && let Ok((mut stream, _)) = transport(site, node, self.encrypted).await
-            && self.client.cancel_token().cancel_query_raw(&mut stream, NoTls).await.is_ok()
-        {
-            // A pooler needs our connection until it has passed the request on. Then it closes this one.
+        let mut request = Vec::new();
+        self.client
+            .cancel_token()
+            .cancel_query_raw(tokio::io::join(tokio::io::empty(), &mut request), NoTls)
+            .await
+            .ok()?;
+        // A pooler gives its clients process IDs of its own.
+        if self.unanswered.load(Ordering::SeqCst) == 0 || request.get(8..12)? != backend_pid.to_be_bytes() {
+            return None;
+        }
+        let mut all_answered = pin!(self.client.batch_execute(""));
+        loop {
+            let (mut stream, _) = transport(site, node, self.encrypted).await.ok()?;
+            stream.write_all(&request).await.ok()?;
+            stream.flush().await.ok()?;
+            // The server closes the connection when it has acted.
             let _ = stream.read_u8().await;
+            if timeout(CANCEL_EVERY, &mut all_answered).await.is_ok() {
+                return Some(());
+            }
         }
     }
 }

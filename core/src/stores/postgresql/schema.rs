@@ -28,7 +28,9 @@ pub(super) async fn prepare(connection: &Connection, installed: Option<Installed
     if installed.as_ref().is_some_and(|installed| installed.version >= CURRENT || !installed.may_upgrade) {
         return Ok(());
     }
-    let Err(failure) = connection.execute(include_str!("../postgresql.sql")).await else { return Ok(()) };
+    let Err(failure) = connection.execute_during_login(site, include_str!("../postgresql.sql")).await else {
+        return Ok(());
+    };
     if failure.code.is_empty() {
         return Err(failure);
     }

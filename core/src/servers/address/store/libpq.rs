@@ -1,7 +1,7 @@
 //! libpq's conventions: keyword strings, `PG*` variables, the service file and the password file.
 
-use super::Environment;
 use super::parameters::{Key, Parameters};
+use super::{Environment, TlsMode};
 use crate::process::system::UNIX_SOCKETS;
 use crate::servers::address::Why;
 use std::path::Path;
@@ -80,18 +80,25 @@ pub(super) fn with_defaults(mut given: Parameters, environment: Environment<'_>)
     if let Some(name) = given.get(Key::Service).map(str::to_owned).or_else(|| environment("PGSERVICE")) {
         given = given.or(service(name.trim(), environment)?);
     }
-    let mut variables = Parameters::default();
+    let (mut variables, mut about_certificates) = (Parameters::default(), None);
     for (variable, name) in VARIABLES {
         let Some(value) = environment(variable) else { continue };
         // libpq ignores a client certificate that does not exist.
         if name == "sslcert" && !Path::new(value.trim()).exists() {
             continue;
         }
-        variables.add(name, &value).map_err(|problem| {
-            format!("is combined with the environment variable {}", problem.describe(variable, &value))
-        })?;
+        let Err(problem) = variables.add(name, &value) else { continue };
+        let why = format!("is combined with the environment variable {}", problem.describe(variable, &value));
+        if name == "sslmode" || !name.starts_with("ssl") {
+            return Err(why.into());
+        }
+        about_certificates = Some(why);
     }
     given = given.or(variables);
+    // Optional TLS verifies nothing, so there such a variable has no effect to lose.
+    if let Some(why) = about_certificates.filter(|_| given.tls() >= Some(TlsMode::Require)) {
+        return Err(why.into());
+    }
 
     let mut defaults = Parameters::default();
     let user = given.get(Key::User).map(str::to_owned);
@@ -128,7 +135,7 @@ fn service(name: &str, environment: Environment<'_>) -> Result<Parameters, Why> 
                     format!("uses the service {name:?}, which has the parameter {}", problem.describe(key, value))
                 })?;
             }
-            return Ok(parameters);
+            return Ok(parameters.verifying());
         }
     }
     Err(format!("uses the service {name:?}, which is neither in PGSERVICEFILE nor in ~/.pg_service.conf").into())

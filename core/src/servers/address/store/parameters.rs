@@ -51,7 +51,7 @@ pub(super) enum Key {
 /// Why a parameter is refused.
 pub(super) enum Problem {
     Unknown,
-    /// What to do about its value, which is no secret.
+    /// What to do about its value, which is shown if it is one word.
     Value(&'static str),
     /// The same for a value that must not be shown.
     Secret(&'static str),
@@ -60,10 +60,12 @@ pub(super) enum Problem {
 impl Problem {
     /// Describes the problem, beginning with the parameter's name.
     pub(super) fn describe(&self, name: &str, value: &str) -> String {
+        // After a wrong separator, a value contains the parameters that follow it, perhaps the password.
+        let is_word = value.trim().chars().all(|c| c.is_alphanumeric() || "-_.".contains(c));
         match self {
             Problem::Unknown => format!("{name:?}, which is not known"),
-            Problem::Value(advice) => format!("{name}={value:?}: {advice}"),
-            Problem::Secret(advice) => format!("{name}: {advice}"),
+            Problem::Value(advice) if is_word => format!("{name}={value:?}: {advice}"),
+            Problem::Value(advice) | Problem::Secret(advice) => format!("{name}: {advice}"),
         }
     }
 }
@@ -110,17 +112,26 @@ impl Parameters {
             match parameters.add(name, &value) {
                 Ok(()) => {}
                 // What follows a password may be a part of it.
-                Err(Problem::Unknown) if parameters.get(Key::Password).is_some() => {
-                    return Err(format!("has a parameter after the password that is not known; {escaping}").into());
+                Err(Problem::Unknown)
+                    if parameters.get(Key::Password).is_some() || normalized(name).contains("password") =>
+                {
+                    return Err(format!(
+                        "has a parameter that is not known and may be part of the password; {escaping}"
+                    )
+                    .into());
                 }
                 Err(problem) => return Err(format!("has the parameter {}", problem.describe(name, &value)).into()),
             }
         }
-        let has_certificate = parameters.get(Key::CaFile).or(parameters.get(Key::Certificate)).is_some();
-        if has_certificate && parameters.mode != Some(TlsMode::Disable) {
-            parameters.require_tls(TlsMode::Require);
+        Ok(parameters.verifying())
+    }
+
+    /// Requires TLS if a certificate is named, unless TLS is turned off.
+    pub(super) fn verifying(mut self) -> Parameters {
+        if self.get(Key::CaFile).or(self.get(Key::Certificate)).is_some() && self.mode != Some(TlsMode::Disable) {
+            self.require_tls(TlsMode::Require);
         }
-        Ok(parameters)
+        self
     }
 
     pub(super) fn add(&mut self, name: &str, value: &str) -> Result<(), Problem> {

@@ -101,6 +101,9 @@ fn variables_fill_in_only_what_the_url_leaves_out() {
     assert_eq!(summary("postgres://h", &[("USER", "me")]), "me: postgresql://h:5432 me Prefer");
     assert!(summary("postgres://app@h", &[("PGCHANNELBINDING", "require")]).ends_with("VerifyFull"));
     assert!(summary("postgres://app@h", &[("PGSSLMODE", "on")]).contains(r#"variable PGSSLMODE="on": write"#));
+    let crl = [("PGSSLCRL", "/etc/crl")];
+    assert!(summary("postgres://app@h", &crl).ends_with("Prefer"));
+    assert!(summary("postgres://app@h?sslmode=require", &crl).contains("PGSSLCRL"));
     assert!(summary("postgres://app@h", &[("PGGSSENCMODE", "require")]).contains("PGGSSENCMODE"));
 }
 
@@ -108,7 +111,7 @@ fn variables_fill_in_only_what_the_url_leaves_out() {
 fn the_service_file_and_the_password_file_are_read() {
     let home = std::env::temp_dir().join(format!("quorlock-libpq-{}", std::process::id()));
     std::fs::create_dir_all(&home).unwrap();
-    let services = "[other]\nhost=x\n[shop]\n# host=y\nhost=h\nuser=app\nsslmode=require\n[last]\nport=1\n";
+    let services = "[other]\nhost=x\n[shop]\n# host=y\nhost=h\nuser=app\nsslrootcert=/ca\n[last]\nport=1\n";
     std::fs::write(home.join(".pg_service.conf"), services).unwrap();
     std::fs::write(home.join(".pgpass"), "h:1:*:app:no\n*:5432:*:app:a\\:b\n*:*:*:*:late\n").unwrap();
     let variables = [("HOME", home.to_str().unwrap()), ("PGHOST", "e")];
@@ -126,7 +129,10 @@ fn errors_name_the_cause_and_no_secret() {
         ("postgres://app:s3cret@h/db?gssencmode=require", "gssencmode"),
         ("postgres://app@h/db?sslpassword=s3cret", "sslpassword"),
         ("postgres://app:1?s3cret@h/db", "not escaped"),
-        ("postgres://app:s3cret/db", "port"),
+        ("postgres://app@h:s3cret/db", "port"),
+        ("postgres://app@h/db?sslmode=require;password=s3cret", "sslmode: write"),
+        ("postgres://app@h/db?password:s3cret", "not known"),
+        ("host=h sslmode= password=s3cret", "sslmode: write"),
         ("postgres://app@a,b,c/db?port=1,2", "differ in length"),
         ("host=h password=a s3cret", "single quotes"),
         ("host=h password=a s3cret=x", "single quotes"),
