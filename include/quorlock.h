@@ -92,8 +92,8 @@
 #define quorlock_client_options_init quorlock_client_options_init_replicas
 
 /**
- * No limit, where a duration may be without one. Any other duration of 2^31 ms (24 days) or more is QUORLOCK_INVALID, in
- * every function and option: it is most likely a negative number.
+ * No limit, where a duration may be without one. Any other duration above 49 days is QUORLOCK_INVALID, in every function
+ * and option: that is what a negative number of up to 17 hours becomes as a uint32_t.
  */
 #define QUORLOCK_FOREVER 4294967295u
 

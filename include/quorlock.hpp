@@ -55,8 +55,8 @@ template <class Write> std::string text(Write write) {
 
 inline std::uint32_t ms(const char *parameter, duration time) {
     if (time == forever) return QUORLOCK_FOREVER;
-    if (time.count() >= 0 && time.count() < 0x7fffffff) return static_cast<std::uint32_t>(time.count());
-    throw error(QUORLOCK_INVALID, parameter + (" = " + std::to_string(time.count())) + " ms: must be from 0 to 24 days, or quorlock::forever");
+    if (time.count() >= 0 && time.count() <= 49LL * 24 * 3600 * 1000) return static_cast<std::uint32_t>(time.count());
+    throw error(QUORLOCK_INVALID, parameter + (" = " + std::to_string(time.count())) + " ms: must be from 0 to 49 days, or quorlock::forever");
 }
 
 // C would take what stands before a NUL for the whole.

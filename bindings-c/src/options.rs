@@ -7,8 +7,8 @@ use std::ffi::c_char;
 use std::mem::{MaybeUninit, offset_of};
 use std::time::Duration;
 
-/// No limit, where a duration may be without one. Any other duration of 2^31 ms (24 days) or more is QUORLOCK_INVALID, in
-/// every function and option: it is most likely a negative number.
+/// No limit, where a duration may be without one. Any other duration above 49 days is QUORLOCK_INVALID, in every function
+/// and option: that is what a negative number of up to 17 hours becomes as a uint32_t.
 pub const QUORLOCK_FOREVER: u32 = 0xFFFF_FFFF;
 
 /// In any numeric field of options, and as the ttl_ms of quorlock_lease_extend: the default.
@@ -246,14 +246,16 @@ pub(crate) unsafe fn known_size<T>(parameter: &str, whole: *const T, earlier: &[
     Ok(size)
 }
 
-/// A duration as it was given. A negative number is a large one by the time that it is here.
+/// The longest duration: 49 days, the last whole day that fits. Larger values are small negative numbers, converted to unsigned.
+const MAX_MS: u32 = 49 * 24 * 60 * 60 * 1000;
+
+/// Converts a duration, and refuses a small negative number.
 pub(crate) fn millis(parameter: &str, ms: u32) -> Result<Duration> {
-    let signed = ms.cast_signed();
-    if signed < 0 {
+    if ms > MAX_MS {
         return Err(Error::invalid(
             parameter,
             format_args!("{ms} ms"),
-            format_args!("must be below 2^31; as an int it is {signed}"),
+            format_args!("must be at most 49 days; as an int it is {}", ms.cast_signed()),
         ));
     }
     Ok(Duration::from_millis(ms.into()))

@@ -227,10 +227,14 @@ static void a_negative_duration_is_invalid_and_nothing_is_sent(void) {
     NEGATIVE("timeout_ms", quorlock_client_ping(client, negative, ignore_server, NULL));
     NEGATIVE("drain_ms", quorlock_client_close(client, negative));
     CHECK(ASK_NUMBER("monitor 0 count") == 0);
-    /* The largest, and the first that is none. */
-    GIVES(OK, quorlock_atomic_compare_and_set(client, "k", NULL, 0, "v", 1, INT32_MAX, &applied));
-    GIVES(INVALID, quorlock_atomic_compare_and_set(client, "k", "v", 1, "w", 1, (uint32_t)INT32_MAX + 1, &applied));
-    CHECK(error_says("ttl_ms = 2147483648 ms"));
+    /* The longest duration, and the first value above it. */
+    const uint32_t day = 24 * 3600 * 1000;
+    GIVES(OK, quorlock_atomic_compare_and_set(client, "k", NULL, 0, "v", 1, 49 * day, &applied));
+    CHECK_RANGE(49 * day - 60000, 49 * day, ASK_NUMBER("cmd 0 PTTL k"));
+    GIVES(INVALID, quorlock_atomic_compare_and_set(client, "k", "v", 1, "w", 1, 49 * day + 1, &applied));
+    CHECK(error_says("ttl_ms = 4233600001 ms") && error_says("49 days"));
+    GIVES(OK, quorlock_run_once_new(client, "monthly", NULL, 30 * day, 0, 0, &job));
+    quorlock_run_once_free(job);
     quorlock_lease_free(lease);
     quorlock_client_free(client);
     free(url);

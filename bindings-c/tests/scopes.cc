@@ -53,6 +53,8 @@ int main(int, char **argv) {
     assert(quorlock::client({"memory://a", "memory://b"}).acquire("a").held());
     assert(throws<quorlock::error>("wait = -1", [] { return lock_options().wait(-1ms); }));
     assert(throws<quorlock::error>("ttl = ", [] { return lock_options().ttl(std::chrono::hours::max()); }));
+    assert(throws<quorlock::error>("49 days", [] { return lock_options().ttl(std::chrono::hours(49 * 24 + 1)); }));
+    (void)lock_options().ttl(std::chrono::hours(49 * 24));
     assert(throws<quorlock::error>("NUL", [&] { return client.acquire(std::string("a\0b", 3)); }));
     client.close();
 }
