@@ -43,7 +43,6 @@ struct Queue {
 thread_local! {
     /// Whether this thread is the runtime's own.
     static OWN: Cell<bool> = const { Cell::new(false) };
-    static LARGE_STACK: bool = system::stack_is_large();
     static RUNNING: Cell<bool> = const { Cell::new(false) };
     /// Whether the task that has just run is to go on on the runtime's own thread.
     static HANDING_OVER: Cell<bool> = const { Cell::new(false) };
@@ -73,7 +72,7 @@ impl Tasks {
     pub(crate) fn may_run_here(&self) -> bool {
         // A thread that is ending can enter no runtime.
         let ending = || Handle::try_current().is_err_and(|none| none.is_thread_local_destroyed());
-        self.in_turns() && (OWN.get() || (LARGE_STACK.with(|large| *large) && !ending()))
+        self.in_turns() && (OWN.get() || (system::stack_has_room() && !ending()))
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {

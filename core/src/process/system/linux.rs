@@ -7,8 +7,10 @@ use rustix::fd::OwnedFd;
 use rustix::io::Errno;
 use rustix::thread::futex;
 use rustix::time::{ClockId, Timespec, clock_gettime};
+use std::cell::Cell;
 use std::io;
 use std::mem::zeroed;
+use std::ops::Range;
 use std::ptr::{from_ref, null_mut};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicPtr, AtomicU32, Ordering};
@@ -63,26 +65,58 @@ fn slept() -> Duration {
     running.saturating_sub(read(ClockId::Monotonic))
 }
 
-/// Whether this thread's stack has room for any of our tasks, such as the handshake of TLS. The main thread's grows.
-pub(crate) fn stack_is_large() -> bool {
-    if rustix::thread::gettid() == rustix::process::getpid() {
-        return true;
+/// Whether the current stack has room for any of our tasks, such as a TLS handshake. A coroutine's stack lies outside the thread's own
+/// and has an unknown size, so the answer there is no.
+pub(crate) fn stack_has_room() -> bool {
+    /// The free stack that a thread needs to run tasks.
+    const ROOM: usize = 448 * 1024;
+    thread_local! {
+        static BOUNDS: Cell<Option<(usize, usize)>> = const { Cell::new(None) };
     }
-    let mut size = 0;
-    // SAFETY: the calls write only to `attributes`, which the first one makes, and to `size`.
+    let here = 0u8;
+    let here = from_ref(std::hint::black_box(&here)).addr();
+    let (low, high) = BOUNDS.get().unwrap_or_else(|| {
+        let stack = main_stack().filter(|stack| stack.contains(&here)).or_else(thread_stack).unwrap_or_default();
+        BOUNDS.set(Some((stack.start, stack.end)));
+        (stack.start, stack.end)
+    });
+    (low + ROOM..high).contains(&here)
+}
+
+/// The addresses to which the main thread's stack can grow, if this is the main thread. musl reports only the part that is mapped
+/// already, and glibc needs /proc.
+fn main_stack() -> Option<Range<usize>> {
+    /// Without a limit, other mappings may lie anywhere below the stack.
+    const USUAL_LIMIT: u64 = 8 << 20;
+    if rustix::thread::gettid() != rustix::process::getpid() {
+        return None;
+    }
+    // SAFETY: reads the auxiliary vector. The kernel puts the program's name at the top of the stack.
+    let top = unsafe { libc::getauxval(libc::AT_EXECFN) } as usize;
+    let limit = rustix::process::getrlimit(rustix::process::Resource::Stack).current.unwrap_or(USUAL_LIMIT);
+    Some(top.checked_sub(usize::try_from(limit).ok()?)?..top)
+}
+
+/// The addresses of this thread's stack.
+fn thread_stack() -> Option<Range<usize>> {
+    let (mut low, mut size) = (null_mut(), 0);
+    // SAFETY: the calls write only to `attributes`, which the first one initializes, and to `low` and `size`.
     unsafe {
         let mut attributes = zeroed();
-        if libc::pthread_getattr_np(libc::pthread_self(), &mut attributes) == 0 {
-            libc::pthread_attr_getstacksize(&attributes, &mut size);
-            libc::pthread_attr_destroy(&mut attributes);
+        if libc::pthread_getattr_np(libc::pthread_self(), &mut attributes) != 0 {
+            return None;
         }
+        libc::pthread_attr_getstack(&attributes, &mut low, &mut size);
+        libc::pthread_attr_destroy(&mut attributes);
     }
-    size >= 512 * 1024
+    Some(low.addr()..low.addr() + size)
 }
+
+/// Caches the process id in a page that a fork clears. Null before the first use.
+static PAGE: AtomicPtr<AtomicU32> = AtomicPtr::new(null_mut());
 
 /// The process id, mostly without a system call: from a page of memory that the kernel empties in a forked child.
 pub(crate) fn pid() -> u32 {
-    static PAGE: AtomicPtr<AtomicU32> = AtomicPtr::new(null_mut());
     /// In place of a page, where the kernel does not empty one.
     static NONE: AtomicU32 = AtomicU32::new(0);
 
@@ -105,8 +139,19 @@ pub(crate) fn pid() -> u32 {
     }
 }
 
-fn emptied_by_fork<T>() -> Option<*mut T> {
+/// Maps a page that is cleared in a forked child.
+///
+/// An emulator such as qemu-user may accept `MADV_WIPEONFORK` and ignore it. So we distrust a system that also accepts an invalid advice,
+/// and clear the page in a fork handler too. The handler alone would miss a raw `clone` or `_Fork`.
+fn emptied_by_fork() -> Option<*mut AtomicU32> {
     const SIZE: usize = 4096;
+    const INVALID_ADVICE: libc::c_int = -1;
+    extern "C" fn clear() {
+        // SAFETY: as in `pid`.
+        if let Some(known) = unsafe { PAGE.load(Ordering::Acquire).as_ref() } {
+            known.store(0, Ordering::Relaxed);
+        }
+    }
     let (access, kind) = (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS);
     // SAFETY: a mapping of its own, of which nobody else knows; it is aligned to a page and full of zeros.
     unsafe {
@@ -114,7 +159,10 @@ fn emptied_by_fork<T>() -> Option<*mut T> {
         if page == libc::MAP_FAILED {
             return None;
         }
-        if libc::madvise(page, SIZE, libc::MADV_WIPEONFORK) != 0 {
+        if libc::madvise(page, SIZE, INVALID_ADVICE) == 0
+            || libc::madvise(page, SIZE, libc::MADV_WIPEONFORK) != 0
+            || libc::pthread_atfork(None, None, Some(clear)) != 0
+        {
             libc::munmap(page, SIZE);
             return None;
         }

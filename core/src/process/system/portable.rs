@@ -31,7 +31,7 @@ pub(crate) async fn sleep_exactly(_: Duration) -> io::Result<()> {
 }
 
 /// It is not known, so the runtime's own thread runs all tasks.
-pub(crate) fn stack_is_large() -> bool {
+pub(crate) fn stack_has_room() -> bool {
     false
 }
 
