@@ -165,7 +165,7 @@ pub(crate) struct User(*mut c_void);
 // SAFETY: it is only handed back. The header says that callbacks run on other threads, so what it points to
 // is shared with that thread by the caller's own decision.
 unsafe impl Send for User {}
-// SAFETY: as above; the header says that log callbacks may run on several threads at once.
+// SAFETY: as above; the header says that callbacks may run concurrently.
 unsafe impl Sync for User {}
 
 impl User {

@@ -24,9 +24,11 @@ pub enum quorlock_log_level {
 /// lease lost name=orders/42 fence=7 reason=expired, and lives during the call.
 pub type quorlock_log_fn = Option<unsafe extern "C" fn(user: *mut c_void, level: c_int, message: *const c_char)>;
 
-/// Sends every event of this process to `callback`, on whichever thread it happens, also on several at once. It
-/// replaces the previous one; NULL only removes it. After this returned, the previous one does not run any more. Not
-/// to be called in such a callback. A forked child has no callback until it sets its own.
+/// Sends every event of this process to `callback`, in order, on the library's log thread. A slow or blocked callback delays
+/// nothing else: events wait in a bounded queue, and a warning counts those that were dropped.
+///
+/// It replaces the previous callback; NULL only removes it. When this returns, the previous one has received the queued events
+/// and does not run any more. Do not call it from the log callback. A forked child has no callback until it sets its own.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_set_log(callback: quorlock_log_fn, user: *mut c_void) -> quorlock_status {
     status((), || {

@@ -33,14 +33,14 @@ pub fn listen(env: Env, publish: Function<Published, ()>) -> napi::Result<Extern
     })?;
     let publish = Arc::new((events, wake));
     LISTENERS.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(&publish));
-    HOOK.call_once(|| log::set_hook(Level::Info, Some(Box::new(broadcast))));
+    HOOK.call_once(|| log::set_nonblocking_hook(Level::Info, Box::new(broadcast)));
     Ok(External::new(publish))
 }
 
 /// From now on debug events are published, too.
 #[napi(catch_unwind)]
 pub fn listen_to_debug() {
-    log::set_hook(Level::Debug, Some(Box::new(broadcast)));
+    log::set_nonblocking_hook(Level::Debug, Box::new(broadcast));
 }
 
 /// A lease is forgotten mostly by a race with a timer: its promise is still fulfilled when the race is lost, and nobody looks.

@@ -5,7 +5,7 @@ use crate::error::Failure;
 use crate::port::{Call, Port};
 use napi::bindgen_prelude::Null;
 use napi_derive::napi;
-use quorlock::{Error, ErrorKind, Unit, duration};
+use quorlock::{Error, ErrorKind, Unit, bridge, duration};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -150,11 +150,12 @@ impl Lease {
     pub fn watch(&self, call: f64) {
         *self.held.watch.lock().unwrap_or_else(PoisonError::into_inner) = Some(self.port.call(call));
         let held = Arc::downgrade(&self.held);
-        self.held.lease.on_lost(Some(Box::new(move |_| {
+        let notify = move |_| {
             if let Some(held) = held.upgrade() {
                 held.end_watch(held.lease.ensure_held().err());
             }
-        })));
+        };
+        bridge::notify_on_lost(&self.held.lease, Box::new(notify));
     }
 }
 

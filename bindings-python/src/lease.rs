@@ -11,6 +11,7 @@ use crate::{ending, errors};
 use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::PyResourceWarning;
 use pyo3::prelude::*;
+use quorlock::{LostReason, bridge};
 use std::ffi::CString;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -121,7 +122,8 @@ impl Lease {
     /// Settles `future` with the reason when the lease is lost.
     fn watch(&self, queue: &Queue, future: Bound<'_, PyAny>) {
         let (ticket, reply) = queue.watch(future.unbind());
-        self.core.on_lost(Some(Box::new(move |reason| reply.send(Box::new(move |py| reason.name().into_py_any(py))))));
+        let notify = move |reason: LostReason| reply.send(Box::new(move |py| reason.name().into_py_any(py)));
+        bridge::notify_on_lost(&self.core, Box::new(notify));
         *self.watch.lock().unwrap_or_else(PoisonError::into_inner) = Some(ticket);
     }
 

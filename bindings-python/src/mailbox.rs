@@ -4,7 +4,7 @@
 //! thread of Python's own, which waits detached, fetches them (`quorlock/_events.py`).
 
 use pyo3::prelude::*;
-use quorlock::log::{Event, Level, set_hook};
+use quorlock::log::{Event, Level, set_hook, set_nonblocking_hook};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 /// Events that wait for a thread which is kept from running. More are counted and dropped, not stored.
@@ -84,7 +84,7 @@ impl Mailbox {
             21..=30 => Level::Warn,
             31.. => Level::Error,
         };
-        set_hook(level, Some(Box::new(move |event| inbox.report(event))));
+        set_nonblocking_hook(level, Box::new(move |event| inbox.report(event)));
     }
 
     /// Waits, detached from the interpreter, until something is there: events and wake-ups; `None` at the end.

@@ -1,11 +1,13 @@
 //! How bindings run a future: on the core's runtime with a callback, or blocking, with signals checked.
 
 use crate::client::Client;
-use crate::error::Result;
+use crate::error::{LostReason, Result};
+use crate::locking::callback::RunOn;
+use crate::locking::lease::Lease;
 use crate::process::ending::within;
 use crate::process::runtime::{self, Process};
 use crate::process::system::signals;
-use crate::process::{event_loop, tasks};
+use crate::process::{callbacks, event_loop, tasks};
 use futures_util::future::join_all;
 use std::future::Future;
 use std::mem::ManuallyDrop;
@@ -88,9 +90,14 @@ fn launch<F: Future<Output = ()>>(work: F, start: impl FnOnce(&'static Process, 
     Task(Mutex::new(Some((process, start(process, work)))))
 }
 
-/// Whether this thread belongs to the runtime (a callback of ours): nothing may block on it.
+/// Whether this code runs in one of our tasks or callbacks, where blocking calls are refused.
 pub fn on_runtime_thread() -> bool {
-    tasks::inside()
+    tasks::inside() || callbacks::inside()
+}
+
+/// As [`Lease::on_lost`], but `notify` runs on the executor, which saves a thread. It must only queue a message, and never block.
+pub fn notify_on_lost(lease: &Lease, notify: Box<dyn FnOnce(LostReason) + Send>) {
+    lease.set_callback(Some(notify), RunOn::Executor);
 }
 
 /// Closes these clients, for the end of one of several interpreters in a process: takes at most `budget`.

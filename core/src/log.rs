@@ -1,9 +1,11 @@
 //! Events for the bindings' own log channels. In Rust, use the `tracing` crate: the target is `quorlock`.
 
+use crate::process::events::{self, HOOK_IS_NONBLOCKING, HOOK_RANK};
 use crate::process::runtime::{Lasting, PerProcess};
 use std::fmt::{self, Debug, Write};
-use std::sync::atomic::{AtomicI32, Ordering};
-use std::sync::{Arc, Once, PoisonError, RwLock};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, LazyLock, PoisonError, RwLock};
+use std::time::Duration;
 use tracing::field::{Field, Visit};
 use tracing::span;
 
@@ -54,23 +56,37 @@ impl Lasting for RwLock<Option<Hook>> {
     }
 }
 
-/// The level from which events reach the hook; above every level when there is none.
-static FROM: AtomicI32 = AtomicI32::new(NONE);
-const NONE: i32 = i32::MAX;
+/// How long [`set_hook`] waits for the previous hook to receive the events that are still queued.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Sends every event of `level` and above to `hook`, on whichever thread it happens; replaces the previous hook.
-/// When this returns, the previous hook runs no more. A hook must not call this function.
+/// Sends every event of `level` and above to `hook`, and replaces the previous hook. When this returns, the previous hook has received
+/// the queued events and runs no more. A hook must not call this function.
+///
+/// The hook runs on the library's log thread, one event at a time. If it is too slow, events are dropped and a warning counts them.
 ///
 /// For a library that owns its copy of this crate (the bindings): it takes the process-wide `tracing` subscriber of
 /// that copy.
 pub fn set_hook(level: Level, hook: Option<Hook>) {
-    static SUBSCRIBE: Once = Once::new();
-    SUBSCRIBE.call_once(|| {
-        let _ = tracing::subscriber::set_global_default(Subscriber);
-    });
+    install(level, hook, false);
+}
+
+/// As [`set_hook`], but `hook` runs on whichever thread the event happens, also on the executor. It must only queue the event, and never
+/// block.
+pub fn set_nonblocking_hook(level: Level, hook: Hook) {
+    install(level, Some(hook), true);
+}
+
+fn install(level: Level, hook: Option<Hook>, nonblocking: bool) {
+    static SUBSCRIBED: LazyLock<bool> = LazyLock::new(|| tracing::subscriber::set_global_default(Subscriber).is_ok());
+    // If the program has a subscriber of its own, events keep going there.
+    if !*SUBSCRIBED {
+        return;
+    }
+    events::flush(FLUSH_TIMEOUT);
     let Ok(slot) = HOOK.get_or_init(|| Ok(Arc::default())) else { return };
     let mut slot = slot.write().unwrap_or_else(PoisonError::into_inner);
-    FROM.store(if hook.is_some() { level as i32 } else { NONE }, Ordering::Relaxed);
+    HOOK_RANK.store(if hook.is_some() { level as i32 } else { i32::MAX }, Ordering::Relaxed);
+    HOOK_IS_NONBLOCKING.store(nonblocking, Ordering::Relaxed);
     *slot = hook;
 }
 
@@ -78,7 +94,9 @@ struct Subscriber;
 
 impl tracing::Subscriber for Subscriber {
     fn enabled(&self, metadata: &tracing::Metadata<'_>) -> bool {
-        metadata.is_event() && metadata.target() == "quorlock" && level(metadata) as i32 >= FROM.load(Ordering::Relaxed)
+        metadata.is_event()
+            && metadata.target() == "quorlock"
+            && level(metadata) as i32 >= HOOK_RANK.load(Ordering::Relaxed)
     }
 
     fn register_callsite(&self, metadata: &'static tracing::Metadata<'static>) -> tracing::subscriber::Interest {

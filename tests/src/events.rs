@@ -1,13 +1,13 @@
 //! What the library says. It has one hook for the process, which all tests share.
 
-use quorlock::log::{Event, Level, set_hook};
+use quorlock::log::{Event, Level, set_nonblocking_hook};
 use std::sync::{LazyLock, Mutex, PoisonError};
 
 static EVENTS: Mutex<Vec<Event>> = Mutex::new(Vec::new());
 static HOOK: LazyLock<()> = LazyLock::new(|| {
-    set_hook(
+    set_nonblocking_hook(
         Level::Debug,
-        Some(Box::new(|event| EVENTS.lock().unwrap_or_else(PoisonError::into_inner).push(event.clone()))),
+        Box::new(|event| EVENTS.lock().unwrap_or_else(PoisonError::into_inner).push(event.clone())),
     );
 });
 

@@ -9,6 +9,7 @@ import contextlib
 import importlib
 import importlib.util
 import os
+import signal
 import sys
 import threading
 import types
@@ -158,6 +159,18 @@ class _Thread(threading.Thread):
 
 def start_thread(work: Callable[[], object], name: str) -> Callable[[float], object]:
     """A real thread, whatever has been patched. Gives what waits for its end, so many seconds at most."""
+    if sys.platform == "win32":
+        return _start_thread(work, name)
+    # The thread inherits the mask, so it never receives a signal that the program blocks in its own threads.
+    previous = signal.pthread_sigmask(signal.SIG_BLOCK, ())
+    try:
+        signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+        return _start_thread(work, name)
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, previous)
+
+
+def _start_thread(work: Callable[[], object], name: str) -> Callable[[float], object]:
     import _thread
 
     if isinstance(_thread.start_new_thread, types.BuiltinFunctionType):

@@ -16,6 +16,7 @@ use crate::locking::token;
 use crate::locking::turns::Place;
 use crate::options::{LockSettings, Wait};
 use crate::process::clock::Moment;
+use crate::process::events;
 use crate::process::interrupt::Since;
 use crate::process::tasks;
 use crate::quorum::base::closed;
@@ -79,8 +80,12 @@ pub(crate) async fn acquire(
     };
     waiting.ends(taken.as_ref().err().map(Error::kind));
     if let Ok(lease) = &taken {
-        tracing::debug!(target: "quorlock", name, fence = lease.fence(),
-            waited_ms = shared.clock.now().since(began).as_millis() as u64, "acquired");
+        events::debug!(
+            name,
+            fence = lease.fence(),
+            waited_ms = shared.clock.now().since(began).as_millis() as u64,
+            "acquired"
+        );
     }
     if taken.is_err() {
         // What it gives up is sent before its caller asks again, who must not meet it.
@@ -97,8 +102,11 @@ fn warn_of_long_ttl(shared: &Shared, settings: &LockSettings) {
     let of_client = &shared.settings;
     let guarded = shared.links.len() > 1 && of_client.restart_guard != Some(false);
     if guarded && settings.ttl > of_client.max_ttl && !TOLD.swap(true, Ordering::Relaxed) {
-        tracing::warn!(target: "quorlock", ttl_s = settings.ttl.as_secs(), max_ttl_s = of_client.max_ttl.as_secs(),
-            "a server that restarts may forget a lock with a longer TTL than max_ttl, and give it away: raise max_ttl for all clients");
+        events::warn!(
+            ttl_s = settings.ttl.as_secs(),
+            max_ttl_s = of_client.max_ttl.as_secs(),
+            "a server that restarts may forget a lock with a longer TTL than max_ttl, and give it away: raise max_ttl for all clients"
+        );
     }
 }
 
@@ -275,7 +283,7 @@ impl Acquire<'_> {
             _ => {}
         }
         let why = "the caller holds it already, and would wait for itself: it is not re-entrant";
-        tracing::warn!(target: "quorlock", name = self.name, "{why}");
+        events::warn!(name = self.name, "{why}");
         let effort = self.shared.clock.now().since(self.began);
         Some(Err(Error::new(ErrorKind::Busy, why).with_effort(self.attempts, effort).of_deadlock()))
     }
@@ -348,8 +356,10 @@ impl Acquire<'_> {
         // Not one that a waiter of this process has just been handed.
         if !self.warned && long(self.began) && self.own().is_some_and(|lease| long(lease.since())) {
             self.warned = true;
-            tracing::warn!(target: "quorlock", name = self.name,
-                "waiting for a lock that this process holds itself: a lock is not re-entrant");
+            events::warn!(
+                name = self.name,
+                "waiting for a lock that this process holds itself: a lock is not re-entrant"
+            );
         }
     }
 

@@ -1,8 +1,22 @@
 //! The function to call when a lease is lost, at most once.
 
 use crate::error::LostReason;
-use std::sync::{Condvar, Mutex, PoisonError};
+use crate::process::events;
+use crate::process::system::SignalMask;
+use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::ThreadId;
+
+/// What is called with the reason of a loss.
+pub(crate) type Function = Box<dyn FnOnce(LostReason) + Send>;
+
+/// Where a function runs.
+#[derive(Clone, Copy)]
+pub(crate) enum RunOn {
+    /// User code, which may block.
+    CallbackThread,
+    /// A binding's own function, which only queues a message.
+    Executor,
+}
 
 /// The function to call when the lease is lost, and the thread that is in it.
 #[derive(Default)]
@@ -13,25 +27,51 @@ pub(crate) struct Callback {
 
 #[derive(Default)]
 struct Slot {
-    function: Option<Box<dyn FnOnce(LostReason) + Send>>,
+    function: Option<(Function, RunOn)>,
     running: Option<ThreadId>,
 }
 
-impl Callback {
-    /// Replaces the function. When this returns, the previous one runs no more, unless this is called from inside it.
-    pub(crate) fn set(&self, function: Option<Box<dyn FnOnce(LostReason) + Send>>) {
-        let mut slot = self.slot.lock().unwrap_or_else(PoisonError::into_inner);
-        while slot.running.is_some_and(|thread| thread != std::thread::current().id()) {
-            slot = self.done.wait(slot).unwrap_or_else(PoisonError::into_inner);
+/// Makes `function` run with the signal mask of the calling thread. Our threads block all signals, so `raise` would do nothing in it.
+pub(crate) fn with_callers_signal_mask(function: Function) -> Function {
+    struct Restore(SignalMask);
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            self.0.apply();
         }
-        slot.function = function;
+    }
+    let mask = SignalMask::current();
+    Box::new(move |reason| {
+        let _restore = Restore(mask.apply());
+        function(reason);
+    })
+}
+
+impl Callback {
+    /// The slot, once no other thread is inside the function.
+    fn idle_slot(&self) -> MutexGuard<'_, Slot> {
+        let slot = self.slot.lock().unwrap_or_else(PoisonError::into_inner);
+        let elsewhere = |slot: &mut Slot| slot.running.is_some_and(|thread| thread != std::thread::current().id());
+        self.done.wait_while(slot, elsewhere).unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Runs the function, if there is one left.
-    pub(crate) fn run(&self, reason: LostReason) {
+    /// Replaces the function. When this returns, the previous one runs no more, unless this is called from inside it.
+    pub(crate) fn set(&self, function: Option<(Function, RunOn)>) {
+        // Dropped after the slot is unlocked: it may own the lease.
+        let previous = std::mem::replace(&mut self.idle_slot().function, function);
+        drop(previous);
+    }
+
+    /// Where the function is to run, if there is one. Does not wait for a running one.
+    pub(crate) fn runs_on(&self) -> Option<RunOn> {
+        self.slot.lock().unwrap_or_else(PoisonError::into_inner).function.as_ref().map(|(_, on)| *on)
+    }
+
+    /// Runs the function, if there is one left; without a reason, only drops it.
+    pub(crate) fn run(&self, reason: Option<LostReason>) {
+        let Some(reason) = reason else { return self.set(None) };
         let function = {
-            let mut slot = self.slot.lock().unwrap_or_else(PoisonError::into_inner);
-            let Some(function) = slot.function.take() else { return };
+            let mut slot = self.idle_slot();
+            let Some((function, _)) = slot.function.take() else { return };
             slot.running = Some(std::thread::current().id());
             function
         };
@@ -39,7 +79,7 @@ impl Callback {
         self.slot.lock().unwrap_or_else(PoisonError::into_inner).running = None;
         self.done.notify_all();
         if result.is_err() {
-            tracing::error!(target: "quorlock", "a callback for a lost lease panicked");
+            events::error!("a callback for a lost lease panicked");
         }
     }
 }

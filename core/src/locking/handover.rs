@@ -30,6 +30,7 @@ use crate::locking::shared::Shared;
 use crate::locking::token;
 use crate::locking::wait::{Message, Waiter};
 use crate::process::clock::{Moment, Reading};
+use crate::process::events;
 use crate::quorum::calls::Calls;
 use crate::quorum::persist::{FIRST_PAUSE, LONGEST_RETRY, over};
 use crate::quorum::votes;
@@ -401,7 +402,10 @@ fn warn_of_polling(place: &Place) {
         _ => None,
     });
     if let Some((link, cause)) = refusal {
-        tracing::warn!(target: "quorlock", server = link.address(), cause,
-            "cannot subscribe to wake-ups: waiting goes on by polling, late by up to a second and not in order");
+        events::warn!(
+            server = link.address(),
+            cause,
+            "cannot subscribe to wake-ups: waiting goes on by polling, late by up to a second and not in order"
+        );
     }
 }

@@ -7,13 +7,14 @@ mod upkeep;
 
 use crate::error::{Error, ErrorKind, LostReason, Result};
 use crate::locking::acquire::{self, Granted};
-use crate::locking::callback::Callback;
+use crate::locking::callback::{Callback, RunOn};
 use crate::locking::keys::Keys;
 use crate::locking::renew;
 use crate::locking::shared::Shared;
 use crate::options::{Caller, LockSettings, SOME_BLOCK};
 use crate::process::clock::Moment;
-use crate::process::tasks;
+use crate::process::events;
+use crate::process::runtime::Process;
 use crate::quorum::votes;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
@@ -261,7 +262,7 @@ impl Hold {
             };
             let held = self.shared.clock.now().since(self.since);
             counters.held(held, counter);
-            tracing::debug!(target: "quorlock", name = %self.name, fence = self.fence(), end, held_us = held.as_micros() as u64, "ended");
+            events::debug!(name = %self.name, fence = self.fence(), end, held_us = held.as_micros() as u64, "ended");
         }
         changed
     }
@@ -272,7 +273,7 @@ impl Hold {
     pub(crate) fn begin_release(&self) -> bool {
         let released = self.held() && self.change(RELEASED);
         if released {
-            tracing::debug!(target: "quorlock", name = %self.name, fence = self.fence(),
+            events::debug!(name = %self.name, fence = self.fence(),
                 held_ms = self.shared.clock.now().since(self.since).as_millis() as u64, "released");
         }
         released
@@ -323,7 +324,7 @@ impl Hold {
     }
 
     pub(crate) fn warn_of_loss(&self, reason: LostReason) {
-        tracing::warn!(target: "quorlock", name = %self.name, fence = self.fence(), reason = reason.name(), "lease lost");
+        events::warn!(name = %self.name, fence = self.fence(), reason = reason.name(), "lease lost");
     }
 
     /// As [`Hold::lose`], without the warning.
@@ -349,7 +350,7 @@ impl Hold {
     pub(crate) fn cut_off(&self) -> bool {
         let lost = self.change(LostReason::Closed as i32);
         if lost {
-            tracing::warn!(target: "quorlock", name = %self.name, fence = self.fence(), "lease lost: the program has closed all descriptors");
+            events::warn!(name = %self.name, fence = self.fence(), "lease lost: the program has closed all descriptors");
         }
         lost
     }
@@ -391,14 +392,15 @@ impl Hold {
         }
     }
 
-    /// Runs the callback if the lease was lost, on a thread of the runtime; drops it if it ended otherwise.
-    pub(crate) async fn call_back(&self) {
-        match self.lost_reason() {
-            Some(reason) => {
-                tasks::on_own_thread().await;
-                self.callback.run(reason);
+    /// Runs the callback if the lease was lost, and drops it if it ended otherwise. For user code, a thread of `process` does either.
+    pub(crate) async fn call_back(self: &Arc<Self>, process: &'static Process) {
+        match self.callback.runs_on() {
+            None => {}
+            Some(RunOn::Executor) => self.callback.run(self.lost_reason()),
+            Some(RunOn::CallbackThread) => {
+                let hold = self.clone();
+                process.callbacks.run(Box::new(move || hold.callback.run(hold.lost_reason()))).await;
             }
-            None => self.callback.set(None),
         }
     }
 

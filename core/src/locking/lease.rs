@@ -1,8 +1,11 @@
 //! A lock that is held, as its holder sees it.
 
 use crate::error::{Error, ErrorKind, LostReason, Result};
+use crate::locking::callback::{Function, RunOn, with_callers_signal_mask};
 use crate::locking::hold::Hold;
+use crate::process::events;
 use crate::process::runtime::{self, Lasting};
+use crate::process::tasks;
 use futures_util::future::{join_all, select_all, try_join_all};
 use std::fmt;
 use std::mem::ManuallyDrop;
@@ -269,16 +272,25 @@ impl Lease {
         waited.await.or_else(|error| self.lost_reason().map(Some).ok_or(error))
     }
 
-    /// Runs `callback` once when the lease is lost (at once if it is lost already), on the library's own thread:
-    /// it must return soon and must not block. Replaces the previous one; `None` removes it. When this returns, no earlier
-    /// callback runs any more, unless it is called from inside that callback.
+    /// Runs `callback` once when the lease is lost, or immediately if it is lost already. Replaces the previous callback; `None` removes
+    /// it. When this returns, no earlier callback is still running, unless this is called from inside that callback.
+    ///
+    /// The callback runs on a thread of the library, with the signal mask of the thread that calls this method. A slow callback delays
+    /// neither renewals nor the callbacks of other leases, which may then run concurrently.
     pub fn on_lost(&self, callback: Option<Box<dyn FnOnce(LostReason) + Send>>) {
+        if callback.is_some() && !self.foreign() {
+            self.hold.shared.process.callbacks.prepare();
+        }
+        self.set_callback(callback.map(with_callers_signal_mask), RunOn::CallbackThread);
+    }
+
+    pub(crate) fn set_callback(&self, callback: Option<Function>, on: RunOn) {
         if self.foreign() {
             return;
         }
         let Some(callback) = callback else { return self.holds().for_each(|hold| hold.callback.set(None)) };
         if self.others.is_empty() {
-            return call_when_lost(&self.hold, callback);
+            return call_when_lost(&self.hold, callback, on);
         }
         // The first loss runs it.
         let once = Arc::new(Mutex::new(Some(callback)));
@@ -290,7 +302,7 @@ impl Lease {
                     callback(reason);
                 }
             };
-            call_when_lost(hold, Box::new(callback));
+            call_when_lost(hold, Box::new(callback), on);
         }
     }
 
@@ -301,7 +313,7 @@ impl Lease {
             return;
         }
         for hold in self.holds().filter(|hold| hold.abandon()) {
-            tracing::warn!(target: "quorlock", name = %hold.name, "a lease was dropped without release: it runs out by its TTL");
+            events::warn!(name = %hold.name, "a lease was dropped without release: it runs out by its TTL");
         }
     }
 
@@ -321,6 +333,10 @@ impl Lease {
 
 async fn release(hold: &Arc<Hold>) -> Result<bool> {
     if hold.begin_release() {
+        if !tasks::inside() {
+            // Dropping it here saves the switch to a callback thread.
+            hold.callback.set(None);
+        }
         let hold = Arc::clone(hold);
         return runtime::run_to_end(Box::pin(async move { hold.free().await })).await;
     }
@@ -342,11 +358,11 @@ async fn ended(holds: impl Iterator<Item = &Arc<Hold>> + Clone) -> Option<LostRe
     holds.into_iter().find_map(|hold| hold.lost_reason())
 }
 
-fn call_when_lost(hold: &Arc<Hold>, callback: Box<dyn FnOnce(LostReason) + Send>) {
-    hold.callback.set(Some(callback));
+fn call_when_lost(hold: &Arc<Hold>, callback: Function, on: RunOn) {
+    hold.callback.set(Some((callback, on)));
     if hold.lost_reason().is_some() {
         let hold = Arc::clone(hold);
-        hold.shared.process.spawn(async move { hold.call_back().await });
+        hold.shared.process.spawn(async move { hold.call_back(hold.shared.process).await });
     }
 }
 

@@ -7,6 +7,7 @@
 use crate::error::ErrorKind;
 use crate::locking::hold::Hold;
 use crate::process::clock::Moment;
+use crate::process::events;
 use crate::process::runtime::Process;
 use crate::process::system;
 use futures_util::future::BoxFuture;
@@ -58,7 +59,7 @@ pub(crate) fn start(lease: &Arc<Hold>, deadline: Moment) {
     lease.shared.process.spawn(async move {
         keep(&lease, deadline).await;
         lease.tidy();
-        lease.call_back().await;
+        lease.call_back(lease.shared.process).await;
     });
 }
 
@@ -90,7 +91,7 @@ async fn keep(lease: &Hold, deadline: Moment) {
             match renewed {
                 Ok(()) => next = now + lease.ttl() / 3,
                 Err(e) if e.kind() == ErrorKind::Unavailable => {
-                    tracing::debug!(target: "quorlock", error = %e, "renewal failed; trying again while the lease is valid");
+                    events::debug!(error = %e, "renewal failed; trying again while the lease is valid");
                     next =
                         clock.now() + (lease.ttl() / 30).clamp(Duration::from_millis(10), Duration::from_millis(200));
                 }

@@ -13,6 +13,7 @@ use crate::locking::shared::Shared;
 use crate::locking::token;
 use crate::options::LockSettings;
 use crate::process::clock::Moment;
+use crate::process::events;
 use crate::quorum::calls::Calls;
 use crate::quorum::persist::until;
 use crate::quorum::votes::{self, Step};
@@ -157,8 +158,11 @@ impl Round {
             Said::Raise(fence, Ok(reply)) => match reply.code() {
                 1 => self.votes.granted(i, fence),
                 -1 => {
-                    tracing::warn!(target: "quorlock", fence, server = self.shared.links[i].address(),
-                        "a server gave a fence far in the future: its clock is ahead");
+                    events::warn!(
+                        fence,
+                        server = self.shared.links[i].address(),
+                        "a server gave a fence far in the future: its clock is ahead"
+                    );
                     self.votes.too_high(i, fence);
                 }
                 _ => self.failed(i, Failure::unanswered("lost the lock before it was confirmed")),

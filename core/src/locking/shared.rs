@@ -7,6 +7,7 @@ use crate::locking::turns::Turns;
 use crate::locking::wait::Wakeups;
 use crate::options::Caller;
 use crate::process::ending::Guest;
+use crate::process::events;
 use crate::process::runtime::{Lasting, Process};
 use crate::quorum::base::{Base, Stage};
 use futures_util::future::{BoxFuture, join, join_all};
@@ -68,7 +69,7 @@ impl Guest for Shared {
         }
         for lease in leases {
             let lease = ManuallyDrop::new(lease);
-            now.spawn(async move { lease.call_back().await });
+            now.spawn(async move { lease.call_back(now).await });
         }
     }
 }
@@ -167,7 +168,7 @@ impl Shared {
         if !ending {
             left.iter().take(NAMED).for_each(|lease| lease.warn_of_loss(LostReason::Closed));
             if left.len() > NAMED {
-                tracing::warn!(target: "quorlock", count = left.len() - NAMED, "more leases lost: the client was closed");
+                events::warn!(count = left.len() - NAMED, "more leases lost: the client was closed");
             }
         }
         self.free(left).await;

@@ -12,6 +12,7 @@
 
 use crate::error::{Error, ErrorKind, Outcome, Result};
 use crate::process::blocked;
+use crate::process::callbacks::Callbacks;
 use crate::process::ending::Guest;
 use crate::process::event_loop::{self, Runtimes};
 use crate::process::here::{self, Descriptors};
@@ -19,7 +20,7 @@ use crate::process::limit::Limits;
 use crate::process::listener::Listener;
 use crate::process::pending::Pending;
 use crate::process::punctual::Punctual;
-use crate::process::system::{self, block_signals, signals};
+use crate::process::system::{self, SignalMask, signals};
 use crate::process::tasks::{self, Task, Tasks};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicPtr, Ordering};
@@ -39,6 +40,7 @@ pub(crate) struct Process {
     starting: Mutex<()>,
     pub tasks: Tasks,
     pub listener: Listener,
+    pub callbacks: Callbacks,
     runtimes: Runtimes,
     /// The limits of the calls under way.
     pub limits: Limits,
@@ -121,6 +123,7 @@ impl Process {
             running: AtomicBool::new(false),
             starting: Mutex::default(),
             listener,
+            callbacks: Callbacks::default(),
             runtimes: Runtimes::default(),
             limits: Limits::default(),
             punctual: Punctual::default(),
@@ -219,11 +222,15 @@ impl Process {
 
 /// Runs `work` on a thread of its own, which no signal hits.
 pub(crate) fn thread(work: impl FnOnce() + Send + 'static) -> std::io::Result<()> {
-    let run = || {
-        block_signals();
-        work();
-    };
-    std::thread::Builder::new().name("quorlock".to_owned()).spawn(run).map(drop)
+    with_signals_blocked(|| std::thread::Builder::new().name("quorlock".to_owned()).spawn(work).map(drop))
+}
+
+/// Threads that `start` creates inherit the mask, so they block all signals from their first instruction on.
+fn with_signals_blocked<T>(start: impl FnOnce() -> T) -> T {
+    let previous = SignalMask::all().apply();
+    let started = start();
+    previous.apply();
+    started
 }
 
 /// The system does not give what we need.
@@ -247,12 +254,11 @@ fn build(descriptors: &Arc<Descriptors>) -> Result<Runtime> {
         .enable_all()
         .on_thread_start(|| {
             tasks::own_this_thread();
-            block_signals();
+            SignalMask::all().apply();
         })
         .on_thread_park(move || leave_if_closed(&before))
-        .on_thread_unpark(move || leave_if_closed(&after))
-        .build()
-        .map_err(|e| lacking(&e))
+        .on_thread_unpark(move || leave_if_closed(&after));
+    with_signals_blocked(|| builder.build()).map_err(|e| lacking(&e))
 }
 
 /// Runs on the runtime's own threads, before and after they sleep: with closed descriptors they have nothing left to do.

@@ -36,16 +36,12 @@ struct Queue {
     ready: VecDeque<Runnable>,
     /// Whether it is some thread's turn.
     taken: bool,
-    /// Whether the next turn is for the runtime's own thread.
-    reserved: bool,
 }
 
 thread_local! {
     /// Whether this thread is the runtime's own.
     static OWN: Cell<bool> = const { Cell::new(false) };
     static RUNNING: Cell<bool> = const { Cell::new(false) };
-    /// Whether the task that has just run is to go on on the runtime's own thread.
-    static HANDING_OVER: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Notes that this thread is the runtime's own.
@@ -108,12 +104,7 @@ impl Tasks {
             return;
         }
         let mut queue = self.queue();
-        if HANDING_OVER.take() {
-            queue.reserved = true;
-            queue.ready.push_front(step);
-        } else {
-            queue.ready.push_back(step);
-        }
+        queue.ready.push_back(step);
         if !queue.taken {
             drop(queue);
             self.left.notify_one();
@@ -126,10 +117,10 @@ impl Tasks {
             return None;
         }
         let mut queue = self.queue();
-        if queue.taken || (queue.reserved && !OWN.get()) {
+        if queue.taken {
             return None;
         }
-        (queue.taken, queue.reserved) = (true, false);
+        queue.taken = true;
         Some(Turn { tasks: self })
     }
 
@@ -175,10 +166,7 @@ impl Turn<'_> {
     /// Runs what is ready, and what gets ready by that.
     fn run(self) {
         let _context = self.tasks.runtime.enter();
-        let next = || {
-            let mut queue = self.tasks.queue();
-            if queue.reserved { None } else { queue.ready.pop_front() }
-        };
+        let next = || self.tasks.queue().ready.pop_front();
         RUNNING.set(true);
         let steps = async {
             for step in std::iter::from_fn(next).take(STEPS) {
@@ -214,12 +202,4 @@ pub(crate) async fn yield_now() {
         Poll::Pending
     })
     .await;
-}
-
-/// Goes on on the runtime's own thread, before any other task. For the program's own code, which may need what a caller holds.
-pub(crate) async fn on_own_thread() {
-    if !OWN.get() {
-        HANDING_OVER.set(true);
-        yield_now().await;
-    }
 }

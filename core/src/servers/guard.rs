@@ -10,6 +10,7 @@
 
 use crate::options::ClientSettings;
 use crate::process::clock::{Clock, Moment, SystemClock};
+use crate::process::events;
 use crate::servers::address::Address;
 use crate::servers::answer::{Failure, NODES};
 use crate::servers::dial::Route;
@@ -171,8 +172,11 @@ impl Guard {
         if let Some(policy) = &info.evicts
             && !self.warned.swap(true, Ordering::Relaxed)
         {
-            tracing::warn!(target: "quorlock", server, maxmemory_policy = policy,
-                "the server drops keys when it is full, locks too: set maxmemory_policy to noeviction");
+            events::warn!(
+                server,
+                maxmemory_policy = policy,
+                "the server drops keys when it is full, locks too: set maxmemory_policy to noeviction"
+            );
         }
         if info.cluster && !self.single {
             return Err(Failure::refused(NODES));
@@ -190,7 +194,7 @@ impl Guard {
             runs.insert(self.place, info.run.clone())
         };
         if before.is_some_and(|before| before != info.run) {
-            tracing::info!(target: "quorlock", server, "the server has started anew, or another has taken its place");
+            events::info!(server, "the server has started anew, or another has taken its place");
             self.note_change(now);
         }
         let left = self.youth.saturating_sub(whole_for);
@@ -207,8 +211,11 @@ impl Guard {
         }
         static TOLD: AtomicBool = AtomicBool::new(false);
         if self.minds_youth() && !TOLD.swap(true, Ordering::Relaxed) {
-            tracing::warn!(target: "quorlock", server, cause,
-                "the server does not say when it was started: if it restarts without its locks, two may hold one");
+            events::warn!(
+                server,
+                cause,
+                "the server does not say when it was started: if it restarts without its locks, two may hold one"
+            );
         }
         Ok(Standing::default())
     }

@@ -5,6 +5,7 @@
 //! people too: `redis-cli GET lock:client:…` shows it, one `key=value` a line.
 
 use crate::options::ClientSettings;
+use crate::process::events;
 use crate::process::system;
 use crate::servers::answer::Failure;
 use crate::servers::script::Call;
@@ -80,7 +81,7 @@ impl Registration {
             let rest = match send(set).await {
                 Ok(_) => RENEW_EVERY,
                 Err(failure) => {
-                    tracing::debug!(target: "quorlock", server, cause = %failure.cause,
+                    events::debug!(server, cause = %failure.cause,
                         "cannot register the client: inspect will not say who holds its locks");
                     if failure.for_good { RENEW_EVERY } else { RETRY_AFTER }
                 }

@@ -17,6 +17,7 @@ pub(crate) use delivery::MAX_SETTLING;
 
 use crate::options::ClientSettings;
 use crate::process::clock::{Clock, Moment, SystemClock};
+use crate::process::events;
 use crate::process::limit::travel;
 use crate::process::pending::Pending;
 use crate::process::runtime::Process;
@@ -370,7 +371,7 @@ impl Inner {
     fn note(&self, failure: &Failure) {
         if failure.read_only() {
             if !self.strayed.swap(true, Ordering::Relaxed) {
-                tracing::warn!(target: "quorlock", server = %self.shown, "the server is a replica: looking for the primary in its place");
+                events::warn!(server = %self.shown, "the server is a replica: looking for the primary in its place");
             }
             self.astray.notify_one();
         }
@@ -387,7 +388,7 @@ impl Inner {
         if up.life.answers.load(Ordering::Relaxed) == answers
             && up.life.unanswered.fetch_add(1, Ordering::Relaxed) + 1 == SILENT_AFTER
         {
-            tracing::debug!(target: "quorlock", server = %self.shown, "server is silent: asked no more until it answers a probe");
+            events::debug!(server = %self.shown, "server is silent: asked no more until it answers a probe");
             self.probe.notify_one();
         }
     }

@@ -1,5 +1,6 @@
 //! Keeps a store's connection: connects when a call or a waiter needs it, and moves to the next node when one fails.
 
+use crate::process::events;
 use crate::servers::answer::Failure;
 use crate::servers::channels::{Channels, Subscription, generation};
 use crate::servers::tcp::first_of;
@@ -136,7 +137,7 @@ impl<S: Store> Keeper<S> {
                     let (failure, retry_at) = self.verdict(last_used).unwrap_or((last, Instant::now()));
                     if !std::mem::replace(&mut warned, true) {
                         let server = self.site.route.address.place.to_string();
-                        tracing::warn!(target: "quorlock", %server, cause = %failure.cause, "cannot reach a server");
+                        events::warn!(%server, cause = %failure.cause, "cannot reach a server");
                     }
                     let wait = if failure.for_good { LOGIN_TIMEOUT } else { self.short_wait() };
                     self.set(State::Down(failure));

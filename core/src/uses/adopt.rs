@@ -14,6 +14,7 @@ use crate::locking::keys::{self, Keys};
 use crate::locking::lease::Lease;
 use crate::locking::shared::Shared;
 use crate::options::LockOptions;
+use crate::process::events;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::base::closed;
 use crate::quorum::votes::{self, Verdict};
@@ -87,7 +88,7 @@ pub(crate) async fn adopt(shared: &Arc<Shared>, export: &Export, keys: Keys) -> 
     let late = ballot.rest().map(|rest| rest.map(|()| drop(giver)).boxed());
     let granted = Granted { late, token: adoption.settled(), fence: export.fence, began, deadline, may_hold };
     let hold = Hold::begin(shared, &export.name, &keys, settings, granted);
-    tracing::debug!(target: "quorlock", name = %export.name, fence = export.fence, "adopted");
+    events::debug!(name = %export.name, fence = export.fence, "adopted");
     Ok(Lease::new(hold))
 }
 

@@ -17,6 +17,7 @@ use crate::error::{Outcome, Result};
 use crate::locking::keys::{self, Keys};
 use crate::locking::mode::Mode;
 use crate::locking::shared::Shared;
+use crate::process::events;
 use crate::process::runtime;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::{self, Verdict};
@@ -46,7 +47,7 @@ impl Client {
         let shared = self.shared().map_err(|e| e.with_name(name))?.clone();
         let fence = runtime::run_to_end(Box::pin(async move { break_all(&shared, &keys).await })).await;
         let fence = fence.map_err(|e| e.with_name(name))?;
-        tracing::warn!(target: "quorlock", name, fence, "lock broken");
+        events::warn!(name, fence, "lock broken");
         Ok(fence)
     }
 }
@@ -85,7 +86,7 @@ async fn outdate(shared: &Arc<Shared>, keys: &Keys) -> Result<Outdated> {
         return Err(ballot.failed(shared, "break", began));
     };
     if given.iter().flatten().any(|(own, _)| *own > fence) {
-        tracing::warn!(target: "quorlock", fence, "a server gave a fence far in the future: its clock is ahead");
+        events::warn!(fence, "a server gave a fence far in the future: its clock is ahead");
     }
     Ok(Outdated { fence, own: given.into_iter().map(|given| Some(given?.0)).collect() })
 }

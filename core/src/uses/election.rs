@@ -7,6 +7,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::locking::lease::Lease;
 use crate::options::{self, LockOptions, Wait};
 use crate::process::clock::Moment;
+use crate::process::events;
 use crate::process::runtime;
 use crate::uses::inspect::LockInfo;
 use crate::uses::lock::Lock;
@@ -74,7 +75,7 @@ impl Election {
         loop {
             match patient.acquire().await {
                 Err(error) if error.kind() == ErrorKind::Unavailable => {
-                    tracing::warn!(target: "quorlock", name = self.name(), %error, "cannot campaign; trying on");
+                    events::warn!(name = self.name(), %error, "cannot campaign; trying on");
                 }
                 ended => return ended,
             }
@@ -190,7 +191,7 @@ impl LeaderWatch {
                         }
                     }
                     Err(error) if error.kind() == ErrorKind::Unavailable => {
-                        tracing::debug!(target: "quorlock", name = watch.election.name(), %error, "cannot see who leads");
+                        events::debug!(name = watch.election.name(), %error, "cannot see who leads");
                     }
                     Err(error) => return Err(error),
                 }

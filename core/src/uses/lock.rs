@@ -8,7 +8,7 @@ use crate::locking::lease::Lease;
 use crate::locking::mode::Mode;
 use crate::options::{Caller, LockOptions, LockSettings, Wait};
 use crate::process::interrupt::Since;
-use crate::process::runtime;
+use crate::process::{runtime, tasks};
 use crate::quorum::base::closed;
 use crate::uses::multi;
 use std::sync::Arc;
@@ -189,7 +189,11 @@ impl Lock {
             return Err(named(closed()));
         }
         let since = since.unwrap_or_else(|| self.client.since(&shared));
-        let span = tracing::info_span!(target: "quorlock", "quorlock.acquire", quorlock.name = self.name());
+        // A span calls the subscriber, which must not run on the executor.
+        let span = match tasks::inside() {
+            true => tracing::Span::none(),
+            false => tracing::info_span!(target: "quorlock", "quorlock.acquire", quorlock.name = self.name()),
+        };
         runtime::run(Box::pin(async move {
             match locks.pop() {
                 Some((name, keys)) if locks.is_empty() => acquire::acquire(&shared, name, keys, settings, &since).await,

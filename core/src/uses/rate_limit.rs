@@ -13,6 +13,7 @@ use crate::error::{Error, ErrorKind, Outcome, Result};
 use crate::locking::keys;
 use crate::locking::shared::Shared;
 use crate::options::{MAX_DURATION, Wait, check_duration};
+use crate::process::events;
 use crate::process::runtime;
 use crate::quorum::ballot::{self, Ballot};
 use crate::quorum::persist::Persistence;
@@ -518,7 +519,7 @@ impl Drop for Reserved {
                 // Where it is not known where they stood they are not the last.
                 let place = |i: usize| ends[i].max(1);
                 if let Err(error) = limit.put_back(&shared, n, place).await {
-                    tracing::debug!(target: "quorlock", name = limit.name(), %error, "tokens are lost that were reserved");
+                    events::debug!(name = limit.name(), %error, "tokens are lost that were reserved");
                 }
             });
         }

@@ -15,6 +15,7 @@ use crate::locking::keys;
 use crate::locking::lease::Lease;
 use crate::locking::shared::Shared;
 use crate::options::{self, LockOptions, Wait};
+use crate::process::events;
 use crate::process::interrupt::Since;
 use crate::process::runtime;
 use crate::quorum::ballot::{self, Ballot};
@@ -164,7 +165,7 @@ impl RunOnce {
         };
         let begun = self.work(start).await?;
         if matches!(begun, Begun::Done(_)) {
-            tracing::info!(target: "quorlock", name = self.name(), "the job has run already, and is not run again while its result is kept");
+            events::info!(name = self.name(), "the job has run already, and is not run again while its result is kept");
         }
         Ok(begun)
     }
@@ -240,8 +241,11 @@ impl RunOnce {
             Given::Json(text) => (b'j', text.into_bytes()),
         };
         if bytes.len() > MAX_RESULT_BYTES {
-            tracing::warn!(target: "quorlock", name = self.name(), size = bytes.len(),
-                "what the job gave has more than 64 KiB, and is not kept");
+            events::warn!(
+                name = self.name(),
+                size = bytes.len(),
+                "what the job gave has more than 64 KiB, and is not kept"
+            );
             (kind, bytes) = (b'-', vec![]);
         }
         let value = [hold.fence().to_string().as_bytes(), &[kind], &bytes].concat();

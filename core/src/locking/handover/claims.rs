@@ -11,6 +11,7 @@ use super::seat::{Asked, Seat, State};
 use crate::locking::keys::Keys;
 use crate::locking::mode::Mode;
 use crate::process::clock::Moment;
+use crate::process::events;
 use crate::quorum::votes;
 use crate::servers::answer::Reply;
 use crate::servers::guard::Vote;
@@ -174,8 +175,11 @@ impl Place {
             (1, _) => self.seats[server].state = State::Ahead,
             (2, Some(larger)) => self.given(server, larger as u64),
             (3, _) => {
-                tracing::warn!(target: "quorlock", fence, server = self.shared.links[server].address(),
-                    "a server gave a fence far in the future: its clock is ahead");
+                events::warn!(
+                    fence,
+                    server = self.shared.links[server].address(),
+                    "a server gave a fence far in the future: its clock is ahead"
+                );
                 self.limit = self.limit.min(fence.saturating_sub(NEAR_US));
                 self.claim = self.claim.filter(|claim| claim.fence < self.limit);
                 for server in 0..self.seats.len() {

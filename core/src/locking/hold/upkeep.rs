@@ -10,6 +10,7 @@ use crate::locking::acquire::{release_call, settle};
 use crate::locking::export::Export;
 use crate::locking::handover::claim_call;
 use crate::locking::round::raise_call;
+use crate::process::events;
 use crate::process::tasks;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::{self, Verdict};
@@ -61,7 +62,7 @@ impl Hold {
         let left = self.deadline().since(self.shared.clock.now());
         let kept = votes::kept(self.ttl(), Some(left), self.shared.settings.drift) + self.linger;
         let answer = link.run(Arc::new(self.repair_call(kept.as_millis() as u64))).await;
-        tracing::info!(target: "quorlock", name = %self.name, fence = self.fence(), server = link.address(),
+        events::info!(name = %self.name, fence = self.fence(), server = link.address(),
             put_back = answer.is_ok_and(|reply| reply.code() == 1), "the server had forgotten a lock");
         true
     }
@@ -206,7 +207,7 @@ impl Hold {
         }
         self.ended.notify_waiters();
         self.leave_taken();
-        tracing::debug!(target: "quorlock", name = %self.name, fence = self.fence(), "exported");
+        events::debug!(name = %self.name, fence = self.fence(), "exported");
         Ok(Export {
             name: self.name.clone(),
             token: self.token.clone(),

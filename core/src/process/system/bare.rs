@@ -39,7 +39,23 @@ pub(crate) fn identity(_: &PipeReader) -> Option<(u64, u64)> {
     None
 }
 
-pub(crate) fn block_signals() {}
+/// Threads have no signal mask here.
+#[derive(Clone, Copy)]
+pub(crate) struct SignalMask;
+
+impl SignalMask {
+    pub(crate) fn all() -> SignalMask {
+        SignalMask
+    }
+
+    pub(crate) fn current() -> SignalMask {
+        SignalMask
+    }
+
+    pub(crate) fn apply(&self) -> SignalMask {
+        SignalMask
+    }
+}
 
 /// What the process lacks when it is given no thread or no handle.
 pub(crate) fn lacks(_: &io::Error) -> &'static str {

@@ -59,13 +59,38 @@ pub(crate) fn identity(file: impl AsFd) -> Option<(u64, u64)> {
     Some((found.st_dev as u64, found.st_ino as u64))
 }
 
-/// Signals are for the program's own threads: a handler of Python or C must not run on ours.
-pub(crate) fn block_signals() {
-    // SAFETY: both calls only write to `set`, which outlives them, and change the mask of this thread.
-    unsafe {
-        let mut set = std::mem::zeroed();
-        libc::sigfillset(&mut set);
-        libc::pthread_sigmask(libc::SIG_SETMASK, &set, std::ptr::null_mut());
+/// The signals that a thread blocks.
+#[derive(Clone, Copy)]
+pub(crate) struct SignalMask(libc::sigset_t);
+
+impl SignalMask {
+    /// All signals. They are for the program's own threads: a handler of Python or C must not run on ours.
+    pub(crate) fn all() -> SignalMask {
+        // SAFETY: writes only to `set`.
+        unsafe {
+            let mut set = std::mem::zeroed();
+            libc::sigfillset(&mut set);
+            SignalMask(set)
+        }
+    }
+
+    /// The mask of this thread.
+    pub(crate) fn current() -> SignalMask {
+        SignalMask::exchange(std::ptr::null())
+    }
+
+    /// Makes it the mask of this thread, and returns the previous one.
+    pub(crate) fn apply(&self) -> SignalMask {
+        SignalMask::exchange(&self.0)
+    }
+
+    fn exchange(new: *const libc::sigset_t) -> SignalMask {
+        // SAFETY: `new` is null or a valid set; the call writes only to `old`, and changes only this thread's mask.
+        unsafe {
+            let mut old = std::mem::zeroed();
+            libc::pthread_sigmask(libc::SIG_SETMASK, new, &mut old);
+            SignalMask(old)
+        }
     }
 }
 

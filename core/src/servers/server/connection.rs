@@ -1,6 +1,7 @@
 //! The life of a connection: one task dials, watches and dials again, until the link is closed.
 
 use super::{Inner, State, Up};
+use crate::process::events;
 use crate::process::tasks::Task;
 use crate::servers::answer::{Failure, answer};
 use crate::servers::channels::generation;
@@ -39,7 +40,7 @@ impl Inner {
             match dialled {
                 Ok(made) => {
                     if down.take().is_some() {
-                        tracing::info!(target: "quorlock", server = %self.shown, "reached a server again");
+                        events::info!(server = %self.shown, "reached a server again");
                     }
                     if !self.watch(made).await {
                         return;
@@ -104,7 +105,7 @@ impl Inner {
     fn tell_down(&self, down: &mut Option<Instant>, failure: Failure) {
         if down.is_none() {
             *down = Some(Instant::now());
-            tracing::warn!(target: "quorlock", server = %self.shown, cause = %failure.cause, "cannot reach a server");
+            events::warn!(server = %self.shown, cause = %failure.cause, "cannot reach a server");
         }
         self.set(State::Down(failure));
     }
@@ -194,7 +195,7 @@ impl Inner {
         let warning = async {
             sleep(PROBE_EVERY).await;
             warned.store(true, Ordering::Relaxed);
-            tracing::warn!(target: "quorlock", server = %self.shown, "the server is silent: it is asked no more until it answers a probe");
+            events::warn!(server = %self.shown, "the server is silent: it is asked no more until it answers a probe");
             std::future::pending::<()>().await;
         };
         tokio::select! {
@@ -216,7 +217,7 @@ impl Inner {
         }
         up.answered();
         if warned.into_inner() {
-            tracing::info!(target: "quorlock", server = %self.shown, "reached a server again");
+            events::info!(server = %self.shown, "reached a server again");
         }
         None
     }

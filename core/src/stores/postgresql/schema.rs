@@ -1,6 +1,7 @@
 //! Creates and upgrades the schema of `postgresql.sql`.
 
 use super::connection::{Connection, count};
+use crate::process::events;
 use crate::servers::answer::Failure;
 use crate::stores::site::Site;
 use crate::stores::store::Answer;
@@ -37,7 +38,7 @@ pub(super) async fn prepare(connection: &Connection, installed: Option<Installed
     connection.execute("ROLLBACK").await?;
     // Another client was quicker, or the older version stays for now.
     if version(connection).await?.is_some() {
-        tracing::debug!(target: "quorlock", cause = %failure.cause, "the schema quorlock was left as it is");
+        events::debug!(cause = %failure.cause, "the schema quorlock was left as it is");
         return Ok(());
     }
     if !failure.for_good {
