@@ -33,6 +33,8 @@ impl quorlock_call {
         request: &Request,
         work: impl Future<Output = Result<Option<Lease>>> + Send + 'static,
     ) -> Result<Box<quorlock_call>> {
+        // Each copy of the future would take kilobytes of what may be a coroutine's stack.
+        let work = Box::pin(work);
         let here = Here::new()?;
         let scarce =
             |error| Error::new(ErrorKind::Unavailable, format!("no descriptor for the call (ulimit -n): {error}"));

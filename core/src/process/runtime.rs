@@ -74,13 +74,20 @@ pub(crate) fn process() -> Result<&'static Process> {
     {
         return process.started();
     }
+    replace(current)
+}
+
+/// Makes the state of this process, in place of `current`. Not inlined, which keeps the stack frame of every other call small.
+#[cold]
+#[inline(never)]
+fn replace(current: *mut Process) -> Result<&'static Process> {
     system::hear_end();
-    let made = Box::into_raw(Box::new(Process::new(Some(build))?));
+    let made = Box::into_raw(on_large_stack(|| Process::new(Some(build)).map(Box::new))?);
     match PROCESS.compare_exchange(current, made, Ordering::AcqRel, Ordering::Acquire) {
         Ok(_) => {
             // SAFETY: `made` is ours, valid, and leaked from here on.
             let made: &'static Process = unsafe { &*made };
-            // SAFETY: as for `current` above.
+            // SAFETY: as in `process`.
             if let Some(old) = unsafe { current.as_ref() }
                 && old.was_closed()
             {
@@ -93,7 +100,7 @@ pub(crate) fn process() -> Result<&'static Process> {
             let loser = unsafe { Box::from_raw(made) };
             // Not a plain drop: this may run on a thread of some other runtime, where blocking is forbidden.
             loser.runtime.into_iter().for_each(Runtime::shutdown_background);
-            // SAFETY: as for `current`; another thread of this very process has put it there.
+            // SAFETY: as in `process`; another thread of this very process has put it there.
             Ok(unsafe { &*winner })
         }
     }
@@ -223,6 +230,22 @@ impl Process {
 /// Runs `work` on a thread of its own, which no signal hits.
 pub(crate) fn thread(work: impl FnOnce() + Send + 'static) -> std::io::Result<()> {
     with_signals_blocked(|| std::thread::Builder::new().name("quorlock".to_owned()).spawn(work).map(drop))
+}
+
+/// Runs set-up `work` that needs more stack than a coroutine may have: on a short-lived thread, unless this stack has room.
+pub(crate) fn on_large_stack<T: Send>(work: impl Fn() -> T + Sync) -> T {
+    /// Keeps the locals of `work` out of the caller's frame.
+    #[inline(never)]
+    fn here<T>(work: &impl Fn() -> T) -> T {
+        work()
+    }
+    if system::stack_has_room() {
+        return here(&work);
+    }
+    std::thread::scope(|scope| match with_signals_blocked(|| std::thread::Builder::new().spawn_scoped(scope, &work)) {
+        Ok(thread) => thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
+        Err(_) => here(&work),
+    })
 }
 
 /// Threads that `start` creates inherit the mask, so they block all signals from their first instruction on.

@@ -93,7 +93,8 @@ fn main_stack() -> Option<Range<usize>> {
     }
     // SAFETY: reads the auxiliary vector. The kernel puts the program's name at the top of the stack.
     let top = unsafe { libc::getauxval(libc::AT_EXECFN) } as usize;
-    let limit = rustix::process::getrlimit(rustix::process::Resource::Stack).current.unwrap_or(USUAL_LIMIT);
+    let limit =
+        rustix::process::getrlimit(rustix::process::Resource::Stack).current.unwrap_or(u64::MAX).min(USUAL_LIMIT);
     Some(top.checked_sub(usize::try_from(limit).ok()?)?..top)
 }
 
