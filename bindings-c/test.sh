@@ -128,6 +128,7 @@ uses() { program uses; }
 memory() { program memory; }
 faults() { program faults; }
 process() { program process; }
+guest() { program guest; }
 cancel() { program cancel; }
 request() { program request; }
 daemon() { program daemon; }
@@ -316,7 +317,7 @@ beside() {
 
 # `make test` runs the fast half, and `make test-all` both.
 fast() {
-    beside scenarios exports header readme behaviour atomic transaction rate_limit uses memory request cancel faults process daemon \
+    beside scenarios exports header readme behaviour atomic transaction rate_limit uses memory request cancel faults process guest daemon \
         loops scopes ending
 }
 slow() { beside scenarios_on_backends null static install archive hosts leaks; }

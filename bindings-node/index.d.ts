@@ -913,5 +913,19 @@ export interface QuorlockEvent {
   [field: string]: string
 }
 
+/**
+ * Releases this process's leases when SIGTERM, SIGINT or SIGHUP ends it, as under `node --watch`. By default they are left to their TTL.
+ *
+ * Child processes and database statements outlive the process, and then run beside the next holder. Use this in development, or for
+ * work that is protected by fencing tokens. For graceful shutdown, handle the signal and call {@link Client.close} with `drain`.
+ *
+ * A signal for which the program has a listener, now or later, is left alone. The locks become free 0.6 s after the signal. The
+ * environment variable `QUORLOCK_RELEASE_ON_SIGNAL=1` does the same. It has no effect on Windows.
+ *
+ * Throws QUORLOCK_UNAVAILABLE if the system has no thread, descriptor or timer to spare, and QUORLOCK_INVALID if one of quorlock's
+ * environment variables has a bad value.
+ */
+export function releaseOnSignal(): void
+
 /** The version of this package. */
 export const version: string

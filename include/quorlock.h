@@ -19,15 +19,16 @@
  *   of _free comes after every other one, once; NULL is fine.
  * - NULL where it is not allowed, bad UTF-8, or an unknown value gives QUORLOCK_INVALID and a message
  *   that names the parameter. A bug in the library is QUORLOCK_INTERNAL; it does not end the process.
- * - Callbacks run on a thread of the library, or on one that waits inside a call of it. They return
- *   soon and throw no C++ exception; functions that block give QUORLOCK_INVALID there, instead of a
- *   deadlock.
+ * - Loss and log callbacks run on threads of the library, where a slow one delays no renewal. They must
+ *   not throw a C++ exception. Functions that block return QUORLOCK_INVALID there.
  * - pthread_cancel of a thread inside a call takes effect when the call has returned.
  * - After fork, a client works in the child too. A lease, a transaction and a replacement belong to the
  *   process that made them: in the child their functions give QUORLOCK_CLOSED, and freeing them does
  *   nothing.
- * - The library handles SIGTERM, SIGINT and SIGHUP where the program does not, to give back what is held.
- *   It raises no SIGPIPE; its threads block all signals.
+ * - exit releases the leases of the exiting thread and of threads that have ended, after it has flushed the
+ *   streams. A signal, _exit and a crash leave leases to their TTL.
+ * - The library installs no signal handler, unless you call quorlock_release_on_signal. It raises no SIGPIPE,
+ *   and its threads block all signals.
  */
 
 
@@ -1097,9 +1098,12 @@ quorlock_status quorlock_lease_wait_lost(const struct quorlock_lease *lease,
                                          quorlock_lost_reason *reason);
 
 /**
- * Calls `callback` once when the lease is lost (soon, if it is lost already), on a thread of the library or on one that
- * waits in a call of it. It replaces the previous callback; NULL only removes it. After this returned, the previous one
- * does not run any more, unless this was called inside of it. Not called after a release.
+ * Calls `callback` once when the lease is lost (soon, if it is lost already). It replaces the previous callback; NULL only
+ * removes it. After this returned, the previous one does not run any more, unless this was called inside of it. Not called
+ * after a release.
+ *
+ * The callback runs on a thread of the library, with the signal mask of the thread that calls this function. It may call exit
+ * or raise. A slow callback delays neither renewals nor the callbacks of other leases, which may then run concurrently.
  */
 quorlock_status quorlock_lease_on_lost(const struct quorlock_lease *lease,
                                        quorlock_lost_fn callback,
@@ -1874,9 +1878,27 @@ size_t quorlock_client_prometheus(const struct quorlock_client *client,
                                   size_t len);
 
 /**
- * Sends every event of this process to `callback`, on whichever thread it happens, also on several at once. It
- * replaces the previous one; NULL only removes it. After this returned, the previous one does not run any more. Not
- * to be called in such a callback. A forked child has no callback until it sets its own.
+ * Releases this process's leases when SIGTERM, SIGINT or SIGHUP ends it. By default they are left to their TTL.
+ *
+ * Child processes and database statements outlive the process, and then run beside the next holder. Use this in development, or
+ * for work that is protected by fencing tokens. For graceful shutdown, handle the signal and call quorlock_client_close with a
+ * drain time.
+ *
+ * It installs a handler for each of these signals that the program neither handles nor ignores; a handler that the program
+ * installs later takes precedence. The signal ends the process within 0.5 s, and the locks become free 0.6 s after the signal.
+ * The environment variable QUORLOCK_RELEASE_ON_SIGNAL=1 does the same. It has no effect on Windows.
+ *
+ * QUORLOCK_UNAVAILABLE: the system has no thread, descriptor or timer to spare. QUORLOCK_INVALID: one of quorlock's environment
+ * variables has a bad value.
+ */
+quorlock_status quorlock_release_on_signal(void);
+
+/**
+ * Sends every event of this process to `callback`, in order, on the library's log thread. A slow or blocked callback delays
+ * nothing else: events wait in a bounded queue, and a warning counts those that were dropped.
+ *
+ * It replaces the previous callback; NULL only removes it. When this returns, the previous one has received the queued events
+ * and does not run any more. Do not call it from the log callback. A forked child has no callback until it sets its own.
  */
 quorlock_status quorlock_set_log(quorlock_log_fn callback,
                                  void *user);

@@ -35,6 +35,7 @@ mod request;
 mod run_once;
 mod rw_lock;
 mod semaphore;
+mod signals;
 mod start;
 mod stats;
 mod transaction;

@@ -168,6 +168,8 @@ pub extern "C" fn quorlock_lease_release_start(
     status(request.as_ref(), || {
         let call = output("call", call, None)?;
         let quorlock_lease(lease, request) = *required("lease", lease)?;
+        // Here, and not where the lease is dropped: the executor must not wait for a callback that is running.
+        lease.as_ref().on_lost(None);
         let release = async move {
             // Of one that was released before, this tells so.
             if lease.as_ref().release().await? { Ok(None) } else { lease.ensure_held().map(|()| None) }

@@ -5,7 +5,7 @@
 use std::path::Path;
 
 /// The sources with something for the header, in the order in which a reader wants it.
-const SOURCES: [&str; 22] = [
+const SOURCES: [&str; 23] = [
     "error.rs",
     "options.rs",
     "client.rs",
@@ -26,6 +26,7 @@ const SOURCES: [&str; 22] = [
     "call.rs",
     "memory.rs",
     "stats.rs",
+    "signals.rs",
     "log.rs",
     "version.rs",
 ];

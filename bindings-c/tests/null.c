@@ -599,6 +599,7 @@ static void o67_panic_in_each_body(void) {
     PANICS(quorlock_lease_on_lost(lease, ignore_loss, NULL) == QUORLOCK_INTERNAL);
     PANICS(quorlock_lease_release(lease) == QUORLOCK_INTERNAL);
     PANICS(quorlock_set_log(NULL, NULL) == QUORLOCK_INTERNAL);
+    PANICS(quorlock_release_on_signal() == QUORLOCK_INTERNAL);
     quorlock_error error = QUORLOCK_ERROR_INIT;
     PANICS(quorlock_last_error(client, &error) == QUORLOCK_INTERNAL);
     PANICS(quorlock_last_error_message(text, sizeof text) == 0);

@@ -4,6 +4,7 @@ const diagnostics = require('node:diagnostics_channel')
 const { constants } = require('node:os')
 const { setInterval } = require('node:timers')
 const { isMainThread } = require('node:worker_threads')
+const { QuorlockError } = require('./error.js')
 const native = require('./native.js')
 
 const channels = {
@@ -30,16 +31,20 @@ if (native.firstLoad()) {
     if (hears(level)) channels[level].publish({ level, message, ...fields })
   })
   setInterval(lookForSubscribers, 1000).unref()
-  // A normal end, process.exit() or an uncaught error: what is still held is released, so that others need not wait for
-  // the TTL. A worker thread ends its own clients only.
-  const end = () => (isMainThread ? native.closeAll() : native.closeOurs())
+  // The core releases after all listeners. This one only tells it that the process ends, and not just a worker thread.
+  const end = () => isMainThread && native.beginExit()
   process.once('exit', Object.assign(end, { listening })) // it listens until it is collected
-  // The same when a signal ends it that the program does not handle: Node's own handler only ends the process.
-  for (const signal of isMainThread ? ['SIGHUP', 'SIGINT', 'SIGTERM'] : []) {
-    if (process.listenerCount(signal) === 0) native.takeOverSignal(constants.signals[signal])
-  }
+  // Node's own handlers only end the process, so releaseOnSignal() may replace them. This installs nothing.
+  for (const signal of isMainThread ? ['SIGINT', 'SIGTERM'] : []) native.noteDefaultHandler(constants.signals[signal])
 }
 
+// Documented in ../index.d.ts.
+function releaseOnSignal() {
+  const failure = native.releaseOnSignal()
+  if (failure) throw new QuorlockError(failure)
+}
+
+exports.releaseOnSignal = releaseOnSignal
 exports.lookForSubscribers = lookForSubscribers
 exports.hears = hears
 exports.warn = (message, fields) => channels.warn.publish({ level: 'warn', message, ...fields })

@@ -2,11 +2,15 @@
 //!
 //! An environment has one thread, so the thread knows. After its end another one may follow there.
 
+use crate::error::Failure;
 use napi::Env;
 use napi_derive::napi;
 use quorlock::{Client, bridge};
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+static EXITING: AtomicBool = AtomicBool::new(false);
 
 thread_local! {
     /// The clients of this environment, once it has loaded the package.
@@ -21,7 +25,12 @@ pub fn first_load(env: Env) -> napi::Result<bool> {
     if first {
         CLIENTS.set(Some(Vec::new()));
         OVER.set(false);
+        // This runs after the last JavaScript, `exit` listeners included.
         env.add_env_cleanup_hook((), |()| {
+            // The exit of the process releases later still, except on Windows.
+            if !exiting() || cfg!(windows) {
+                bridge::close_clients(&clients(), bridge::EXIT_BUDGET);
+            }
             CLIENTS.set(None);
             OVER.set(true);
         })?;
@@ -60,22 +69,28 @@ pub fn blocks() -> Vec<u64> {
     if HOLDER.get() { vec![bridge::SOME_BLOCK] } else { vec![] }
 }
 
-/// Gives back what the process holds also when this signal ends it.
+/// Lets `release_on_signal` replace Node's own handler of this signal.
 #[napi(catch_unwind)]
-pub fn take_over_signal(signal: i32) {
+pub fn note_default_handler(signal: i32) {
     bridge::take_over_signal(signal);
 }
 
-/// For the end of the process: closes all its clients, within the core's budget for that.
+/// Returns the failure, if there is one.
 #[napi(catch_unwind)]
-pub fn close_all() {
-    bridge::close_all(bridge::EXIT_BUDGET);
+pub fn release_on_signal() -> Option<Failure> {
+    quorlock::release_on_signal().err().map(Into::into)
 }
 
-/// For the end of a worker thread: closes its clients, within the same budget.
+/// Notes that the main thread has begun to exit. Worker threads that end from now on were cut short, and keep their leases.
 #[napi(catch_unwind)]
-pub fn close_ours() {
-    bridge::close_clients(&clients(), bridge::EXIT_BUDGET);
+pub fn begin_exit() {
+    bridge::begin_exit(None);
+    EXITING.store(true, Ordering::Release);
+}
+
+/// Whether the process is exiting.
+pub fn exiting() -> bool {
+    EXITING.load(Ordering::Acquire)
 }
 
 /// Those of this environment.

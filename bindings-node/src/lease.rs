@@ -31,11 +31,17 @@ impl Held {
 impl Drop for Held {
     /// Nobody can reach the lease any more, so nobody can have meant to end it now: it was forgotten. A garbage
     /// collector must not release a lock in the middle of the work that it protects; the TTL ends it. If the environment
-    /// has ended, so has the work: a worker thread may be terminated, and then the lease is released.
+    /// has ended, so has the work: a worker thread may be terminated, and then the lease is released. If the process is
+    /// exiting, the core decides.
     fn drop(&mut self) {
-        let forgotten = *self.accepted.get_mut() && self.lease.held() && !environment::over();
+        let received = *self.accepted.get_mut() && self.lease.held();
+        let forgotten = received && !environment::over();
         if forgotten {
             self.lease.abandon();
+        } else if received && environment::exiting() {
+            bridge::keep_until_exit(&self.lease);
+        } else if received {
+            bridge::apply_lock_delay(&self.lease);
         }
         self.end_watch(forgotten.then(|| {
             let name = self.lease.name();

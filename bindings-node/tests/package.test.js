@@ -25,6 +25,7 @@ test('index.d.ts declares what there is, and nothing else', () => {
   const exported = []
   for (const statement of source.statements) {
     if (ts.isVariableStatement(statement)) exported.push(...statement.declarationList.declarations.map((d) => d.name.text))
+    if (ts.isFunctionDeclaration(statement)) exported.push(statement.name.text)
     if (!ts.isClassDeclaration(statement)) continue
     exported.push(statement.name.text)
     const members = statement.members.filter(({ name }) => name)

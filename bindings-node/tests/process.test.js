@@ -64,20 +64,67 @@ for (const [what, script] of Object.entries(ends)) {
 }
 
 // `node --watch`, systemd and Kubernetes end a program so.
-test('what is held is released when a signal ends the process', async (t) => {
+for (const optIn of ['none', 'call', 'environment']) {
+  test(`a signal releases only after an opt-in: ${optIn}`, async (t) => {
+    const bed = await testbed(t)
+    for (const [signal, handles] of [['SIGTERM', false], ['SIGINT', false], ['SIGHUP', false], ['SIGTERM', true]]) {
+      const name = `${signal} ${handles}`
+      // The listener hides from listenerCount, as that of tsx does, and outlasts the time that the opt-in leaves a process.
+      const program = `
+        ${handles ? "process.on('SIGTERM', () => setTimeout(process.exit, 700, 7)); process.listenerCount = () => 0" : ''}
+        const { Client, releaseOnSignal } = require(${JSON.stringify(package_)})
+        ${optIn === 'call' ? 'releaseOnSignal()' : ''}
+        new Client('${bed.urls[0]}').acquire('${name}').then((lease) => { globalThis.lease = lease; console.log('held') })
+        setInterval(() => {}, 1_000)`
+      const env = { ...process.env, QUORLOCK_RELEASE_ON_SIGNAL: optIn === 'environment' ? '1' : '' }
+      const child = spawn(process.execPath, ['-e', program], { env, stdio: ['ignore', 'pipe', 'inherit'] })
+      await once(child.stdout, 'data')
+      child.kill(signal)
+      assert.deepEqual(await once(child, 'exit'), handles ? [7, null] : [null, signal])
+      const [least, most] = handles ? [-2, -2] : optIn === 'none' ? [10_000, 30_000] : [-2, 600]
+      within(await bed.redis(0, 'PTTL', `lock:{${name}}`), least, most)
+    }
+  })
+}
+
+test('the dispositions of signals stay as they are', async (t) => {
   const bed = await testbed(t)
-  for (const [signal, handles] of [['SIGTERM', false], ['SIGINT', false], ['SIGHUP', false], ['SIGTERM', true]]) {
-    const program = `
-      const { Client } = require(${JSON.stringify(package_)})
-      ${handles ? "process.on('SIGTERM', () => process.exit(7))" : ''}
-      new Client('${bed.urls[0]}').acquire('mine').then((lease) => { globalThis.lease = lease; console.log('held') })
-      setInterval(() => {}, 1_000)`
-    const child = spawn(process.execPath, ['-e', program], { stdio: ['ignore', 'pipe', 'inherit'] })
-    await once(child.stdout, 'data')
-    child.kill(signal)
-    assert.deepEqual(await once(child, 'exit'), handles ? [7, null] : [null, signal])
-    assert.equal(await bed.redis(0, 'EXISTS', 'lock:{mine}'), 0, signal)
+  const program = `
+    const dispositions = () => require('node:fs').readFileSync('/proc/self/status', 'utf8').match(/^Sig(Cgt|Ign).*/gm)
+    const before = dispositions()
+    new (require(${JSON.stringify(package_)}).Client)('${bed.urls[0]}').withLock('job', () => require('node:assert').deepEqual(dispositions(), before))`
+  const { status, stderr } = spawnSync(process.execPath, ['-e', program], { encoding: 'utf8', timeout: 20_000 })
+  assert.equal(status, 0, stderr)
+})
+
+for (const end of ['', 'process.exit()']) {
+  for (const where of ['the main thread', 'a worker thread']) {
+    test(`${where} releases after its exit listeners, with the lock delay: ${end || 'last line'}`, async (t) => {
+      const bed = await testbed(t)
+      const leader = `
+        const client = new (require(${JSON.stringify(package_)}).Client)('${bed.urls[0]}', { serverTimeout: 400 })
+        client.election('job', { ttl: 600_000, lockDelay: 60_000 }).campaign().then((lease) => {
+          process.on('exit', () => require('node:fs').writeSync(1, 'held ' + lease.held))
+          ${end}
+        })`
+      const program = where === 'the main thread' ? leader : `new (require('node:worker_threads').Worker)(${JSON.stringify(leader)}, { eval: true })`
+      const { stdout, stderr } = spawnSync(process.execPath, ['-e', program], { encoding: 'utf8', timeout: 20_000 })
+      assert.equal(stdout, 'held true', stderr)
+      within(await bed.redis(0, 'PTTL', 'lock:{job}'), 30_000, 60_000)
+    })
   }
+}
+
+test('the lease of a worker thread that the exit cuts short is left to its TTL', async (t) => {
+  const bed = await testbed(t)
+  const main = async (connect, worker, url) => {
+    global.lease = await connect().acquire('main')
+    const workerData = { url, name: 'job', ttl: 60_000, hold: true }
+    new (require('node:worker_threads').Worker)(worker, { eval: true, workerData }).once('message', () => process.exit())
+  }
+  await new Child(t, bed.urls[0], main, { args: [worker, bed.urls[0]] }).end()
+  assert.equal(await bed.redis(0, 'EXISTS', 'lock:{main}'), 0)
+  within(await bed.redis(0, 'PTTL', 'lock:{job}'), 30_000, 60_000)
 })
 
 test('a job that closing waits for may take other locks', async (t) => {

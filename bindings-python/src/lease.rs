@@ -2,7 +2,7 @@
 //!
 //! What freeing it means is decided here, and not by a `__del__` in Python, which could swallow a Ctrl-C. Freed before
 //! the program has received it (its caller was cancelled just then), it is released, as a lease of the core that is
-//! dropped. After that only the program may release it: it is abandoned, with a warning, unless the program is ending.
+//! dropped. After that only the program may release it: it is abandoned, with a warning, or left to the exit if the program is ending.
 
 use crate::call::Call;
 use crate::convert;
@@ -151,8 +151,9 @@ impl Lease {
 impl Drop for Lease {
     fn drop(&mut self) {
         let kept = *self.kept.get_mut() && !*self.releasing.get_mut();
-        // At the end of the program nobody relies on it any more.
-        if kept && !ending::begun() && self.core.held() {
+        if kept && ending::begun() {
+            bridge::keep_until_exit(&self.core);
+        } else if kept && self.core.held() {
             self.core.abandon();
             Python::attach(|py| {
                 // It may be freed by an exception that is on its way, and that a warning would replace.

@@ -32,12 +32,11 @@ mod transaction;
 mod value;
 
 use pyo3::prelude::*;
-use quorlock::bridge;
 
-/// Closes every client of this process, which is about to end.
+/// See `quorlock.release_on_signal`.
 #[pyfunction]
-fn close_all(py: Python<'_>) {
-    py.detach(|| bridge::close_all(bridge::EXIT_BUDGET));
+fn release_on_signal(py: Python<'_>) -> PyResult<()> {
+    quorlock::release_on_signal().map_err(|error| errors::to_python(py, error))
 }
 
 /// The command `quorlock`; gives its exit status.
@@ -60,7 +59,8 @@ fn _quorlock(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add("VERSION", quorlock::VERSION)?;
     module.add("BOUNDS_MS", quorlock::Histogram::BOUNDS_MS)?;
     module.add_function(wrap_pyfunction!(ending::begin_ending, module)?)?;
-    module.add_function(wrap_pyfunction!(close_all, module)?)?;
+    module.add_function(wrap_pyfunction!(ending::release_after_finalization, module)?)?;
+    module.add_function(wrap_pyfunction!(release_on_signal, module)?)?;
     module.add_function(wrap_pyfunction!(in_main_interpreter, module)?)?;
     module.add_function(wrap_pyfunction!(command_line, module)?)?;
     module.add_class::<client::Client>()?;

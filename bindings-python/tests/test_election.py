@@ -302,13 +302,14 @@ for _ in range(3):
 
 
 @pytest.mark.parametrize("end", ["", "raise SystemExit", "import threading; threading.Thread(target=term.wait_lost, daemon=True).start()"])
-def test_a_program_that_ends_has_resigned(url: str, client: quorlock.Client, end: str) -> None:
+def test_the_lock_delay_applies_when_a_leader_exits(url: str, client: quorlock.Client, end: str) -> None:
     code = '''
 import sys, quorlock
-term = quorlock.Client(sys.argv[1], server_timeout=2).election("a", lock_delay=3600).campaign()
+term = quorlock.Client(sys.argv[1], server_timeout=2).election("a", ttl=600, lock_delay=3600).campaign()
 '''
     assert finish(python(code + end, url)) == ("", "")
-    client.election("a", lock_delay=3600, wait=60).campaign().release()
+    assert client.election("a", lock_delay=3600).leader() is None
+    assert 3500 < client.inspect("a").remaining <= 3600
 
 
 def test_a_leader_that_is_collected_warns(client: quorlock.Client) -> None:

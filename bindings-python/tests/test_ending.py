@@ -1,40 +1,163 @@
-"""The end of a Python program, whoever brings it about, gives back what it held; until then its clean-up may use locks."""
+"""The end of a Python program: a normal exit releases its leases after its clean-up, and a signal does so only after an opt-in."""
 
 import ctypes
 import signal
 import threading
+import time
 from collections.abc import Callable
 
 import pytest
-from bed import finish, python, until
+from bed import Bed, connect, finish, line, python, until
 
 import quorlock
 
 Keys = Callable[[], list[str]]
 
 CLIENT = "import os, signal, sys, threading, quorlock; client = quorlock.Client(sys.argv[1]); lease = client.acquire('a')\n"
-ENDS = {
+EXITS = {
     "the last line": ("", 0),
     "an exception": ("raise SystemExit(3)", 3),
-    "os._exit, as RQ ends its children": ("os._exit(4)", 4),
-    "a forked child": ("child = os.fork()\nif child: lease.release(); os.waitpid(child, 0)\nelse: kept = client.acquire('b'); os._exit(0)", 0),
+    "a thread that has ended": ("threading.Thread(target=lambda: globals().update(kept=client.acquire('b'))).start()", 0),
+    "an uncaught Ctrl-C": ("sys.excepthook = lambda *_: None\nraise KeyboardInterrupt", -signal.SIGINT),
+}
+SIGNALS = {
     "raise_signal, as uvicorn ends": (
-        "signal.signal(signal.SIGTERM, print); signal.signal(signal.SIGTERM, signal.SIG_DFL); signal.raise_signal(signal.SIGTERM)",
-        -signal.SIGTERM,
+        "signal.signal(signal.SIGTERM, print); signal.signal(signal.SIGTERM, signal.SIG_DFL); opt_in(); signal.raise_signal(signal.SIGTERM)"
     ),
-    "a signal": ("os.kill(os.getpid(), signal.SIGTERM); threading.Event().wait()", -signal.SIGTERM),
-    "a signal while it waits": (
-        "threading.Timer(0.2, os.kill, (os.getpid(), signal.SIGTERM)).start(); client.acquire('a')",
-        -signal.SIGTERM,
-    ),
+    "a signal": "opt_in(); os.kill(os.getpid(), signal.SIGTERM); threading.Event().wait()",
+    "a signal while it waits": "opt_in(); threading.Timer(0.2, os.kill, (os.getpid(), signal.SIGTERM)).start(); client.acquire('a')",
 }
 
 
-@pytest.mark.parametrize("end", ENDS)
+def ttl(url: str, name: str) -> float:
+    """The seconds for which the server keeps the lock."""
+    with connect(url) as plain:
+        return float(plain.pttl(f"lock:{{{name}}}")) / 1000
+
+
+@pytest.mark.parametrize("end", EXITS)
 def test_what_a_program_holds_is_free_after_its_end(url: str, keys: Keys, end: str) -> None:
-    code, status = ENDS[end]
+    code, status = EXITS[end]
     process = python(CLIENT + code, url)
     assert (*finish(process), process.returncode) == ("", "", status)
+    assert keys() == []
+
+
+@pytest.mark.parametrize("end", ["os._exit(4)", "os.kill(os.getpid(), signal.SIGTERM)", "signal.raise_signal(signal.SIGTERM)"])
+def test_a_signal_and_os_exit_leave_the_lease_to_its_ttl(url: str, end: str) -> None:
+    process = python(CLIENT + end, url)
+    assert (*finish(process), process.returncode) == ("", "", 4 if "_exit" in end else -signal.SIGTERM)
+    assert ttl(url, "a") > 10
+
+
+@pytest.mark.parametrize("end", SIGNALS)
+def test_with_the_opt_in_a_signal_frees_the_lock(url: str, keys: Keys, end: str) -> None:
+    process = python(CLIENT + "opt_in = quorlock.release_on_signal\n" + SIGNALS[end], url)
+    assert (*finish(process), process.returncode) == ("", "", -signal.SIGTERM)
+    until(lambda: keys() == [])
+
+
+def test_a_forked_child_inherits_the_opt_in_and_releases_only_its_own_leases(url: str, keys: Keys) -> None:
+    code = """
+import warnings; warnings.simplefilter("ignore", DeprecationWarning)
+quorlock.release_on_signal()
+if os.fork() == 0:
+    kept = client.acquire("b")
+    os.kill(os.getpid(), signal.SIGTERM)
+    threading.Event().wait()
+os._exit(os.WTERMSIG(os.wait()[1]))
+"""
+    process = python(CLIENT + code, url)
+    assert (*finish(process), process.returncode) == ("", "", signal.SIGTERM)
+    until(lambda: keys() == ["lock:{a}"])
+    assert ttl(url, "a") > 10
+
+
+@pytest.mark.parametrize(("take", "servers"), [("client.semaphore('s', 2, n=2).acquire()", 1), ("client.rw_lock('s').write().acquire()", 3)])
+def test_the_opt_in_keeps_a_shared_lock_until_the_process_is_dead(bed: Bed, take: str, servers: int) -> None:
+    """A frozen server keeps the process alive long after a majority has answered."""
+    urls = bed.servers(servers)
+    code = f"""
+import os, sys, time, quorlock
+quorlock.release_on_signal()
+client = quorlock.Client(sys.argv[1:], server_timeout=2)
+lease = {take}
+while True:
+    os.write(1, b"%f\\n" % time.monotonic())
+    time.sleep(0.005)
+"""
+    process = python(code, *urls)
+    line(process)
+    with quorlock.Client(urls, server_timeout=2, wait=10) as client:
+        client.ping(5)
+        if servers > 1:
+            bed.ask("freeze", 2)
+        sent = time.monotonic()
+        process.terminate()
+        with eval(take, {"client": client}):
+            taken = time.monotonic()
+    assert max(map(float, finish(process)[0].split()), default=0) < taken
+    assert taken - sent > 0.5, "the kernel kills it only then"
+
+
+def test_nothing_is_patched_and_no_signal_is_handled_or_received(url: str) -> None:
+    code = """
+import glob, os, signal, sys, threading
+def mask(status, kind):
+    with open(status) as lines:
+        return next(int(line.split()[1], 16) for line in lines if line.startswith(kind))
+def state():
+    # glibc handles signal 33 itself from the first thread on.
+    return os._exit, signal.raise_signal, [mask("/proc/self/status", kind) & 0x7FFFFFFF for kind in ("SigCgt", "SigIgn", "SigBlk")]
+before = state()
+import quorlock
+with quorlock.Client(sys.argv[1]).lock("a"):
+    assert state() == before
+    others = [path for path in glob.glob("/proc/self/task/*/status") if f"/{os.getpid()}/" not in path]
+    assert len(others) >= 2 and all(mask(path, "SigBlk") >> (signal.SIGTERM - 1) & 1 for path in others)
+"""
+    process = python(code, url)
+    assert (*finish(process), process.returncode) == ("", "", 0)
+
+
+@pytest.mark.parametrize("work", ["threading.Event().wait()", "while True: time.sleep(0.0001)"])
+def test_the_lease_of_a_daemon_thread_is_left_to_its_ttl(url: str, keys: Keys, work: str) -> None:
+    """The end of the interpreter kills a thread that wakes up, in the middle of its work."""
+    code = f"""
+import time
+def job():
+    global kept
+    kept = client.acquire("job")
+    holds.set()
+    {work}
+holds = threading.Event()
+threading.Thread(target=job, daemon=True).start()
+holds.wait()
+"""
+    process = python(CLIENT + code, url)
+    assert (*finish(process), process.returncode) == ("", "", 0)
+    assert keys() == ["lock:{job}"] and ttl(url, "job") > 10
+
+
+def test_a_collected_client_disconnects_and_the_exit_releases_its_forgotten_lease(url: str, keys: Keys) -> None:
+    code = """
+import gc, logging, sys, warnings, quorlock
+warnings.simplefilter("ignore", ResourceWarning)
+logging.disable()
+for number in range(12):
+    quorlock.Client(sys.argv[1], server_timeout=2).acquire(str(number))
+gc.collect()
+print("forgotten", flush=True)
+sys.stdin.readline()
+"""
+    with connect(url) as plain:
+        keys()
+        before = len(plain.client_list())
+        process = python(code, url)
+        assert line(process) == "forgotten"
+        until(lambda: len(plain.client_list()) == before)
+    assert len(keys()) == 12
+    assert (*finish(process), process.returncode) == ("", "", 0)
     assert keys() == []
 
 

@@ -383,9 +383,13 @@ def test_gunicorn(url: str, tmp_path: Path, worker: str, preload: list[str]) -> 
 
 
 API = """
-import asyncio, os, quorlock
+import asyncio, contextlib, os, quorlock
 from fastapi import FastAPI
-client, app = quorlock.AsyncClient(os.environ["REDIS_URL"]), FastAPI()
+@contextlib.asynccontextmanager
+async def lifespan(app):
+    yield
+    await client.close(drain=5)
+client, app = quorlock.AsyncClient(os.environ["REDIS_URL"]), FastAPI(lifespan=lifespan)
 @app.get("/")
 async def report():
     async with client.lock("report"): await asyncio.sleep(60)

@@ -21,6 +21,9 @@ const TICK: Duration = Duration::from_millis(100);
 
 pub(crate) fn run(servers: &Servers, job: &Job) -> Ended {
     let client = servers.client_within(PATIENCE.min(job.ttl / 3))?;
+    // A signal during the wait gives up the place in the queue. `supervise` replaces this handler before the command starts.
+    // If it cannot be installed, the place expires by itself.
+    let _ = quorlock::release_on_signal();
     // Not its arguments, which may be secrets.
     let program = Path::new(&job.command[0]).file_name().unwrap_or_default().to_string_lossy();
     let label = job.label.clone().unwrap_or_else(|| program.chars().take(64).collect());

@@ -1,6 +1,6 @@
 //! The signals that this process gets, as something to wait for.
 //!
-//! Not by signal-hook, which also calls the handler that was there: the core's would release the lock under the running command.
+//! The handlers replace those of the host and of the core, and call neither.
 #![allow(unsafe_code)]
 
 use libc::{SIG_DFL, SIG_IGN, c_int, sighandler_t};

@@ -7,7 +7,7 @@ use crate::locking::lease::Lease;
 use crate::process::ending::within;
 use crate::process::runtime::{self, Process};
 use crate::process::system::signals;
-use crate::process::{callbacks, event_loop, tasks};
+use crate::process::{callbacks, event_loop, owner, tasks};
 use futures_util::future::join_all;
 use std::future::Future;
 use std::mem::ManuallyDrop;
@@ -16,8 +16,9 @@ use std::time::Duration;
 
 pub use crate::options::SOME_BLOCK;
 pub use crate::process::blocked::{block_on, wait};
-pub use crate::process::ending::{EXIT_BUDGET, close_all};
+pub use crate::process::ending::{EXIT_BUDGET, at_end, close_all};
 pub use crate::process::event_loop::EventLoop;
+pub use crate::process::owner::begin_exit;
 pub use crate::uses::plain::{Grant, PlainLock};
 
 /// This process, as long as the program does not close all descriptors: for what a binding has that belongs to it.
@@ -70,7 +71,7 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    launch(async move { done(future.await) }, |process, work| process.tasks.start(work))
+    launch(owner::carry(async move { done(future.await) }), |process, work| process.tasks.start(work))
 }
 
 /// As [`spawn`], but it begins on this thread, so `done` may run before this returns. If that is the thread of an event loop, it ends there too.
@@ -79,7 +80,7 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    launch(async move { done(future.await) }, |process, work| event_loop::begin(process, on, work))
+    launch(owner::carry(async move { done(future.await) }), |process, work| event_loop::begin(process, on, work))
 }
 
 fn launch<F: Future<Output = ()>>(work: F, start: impl FnOnce(&'static Process, F) -> tasks::Task<()>) -> Task {
@@ -100,8 +101,10 @@ pub fn notify_on_lost(lease: &Lease, notify: Box<dyn FnOnce(LostReason) + Send>)
     lease.set_callback(Some(notify), RunOn::Executor);
 }
 
-/// Closes these clients, for the end of one of several interpreters in a process: takes at most `budget`.
+/// Closes these clients and releases their leases as an exit does, because this thread's interpreter has ended while the process goes on.
+/// Takes at most `budget`.
 pub fn close_clients(clients: &[Client], budget: Duration) {
+    owner::end_this_thread();
     let clients = clients.to_vec();
     within(budget, async move {
         let shut = clients.iter().filter_map(Client::shut);
@@ -109,8 +112,18 @@ pub fn close_clients(clients: &[Client], budget: Duration) {
     });
 }
 
-/// Gives back what the process holds when it is ended by this signal, although its host has a handler for it. Only for a handler that
-/// ends the process, as Node's own does; where there is none this is not needed.
+/// For a lease whose handle an exiting interpreter frees: stops renewing it, and leaves its release to the exit of the process.
+pub fn keep_until_exit(lease: &Lease) {
+    lease.keep_until_exit();
+}
+
+/// For a lease whose handle is freed because its interpreter has ended: makes its release observe an election's `lock_delay`.
+pub fn apply_lock_delay(lease: &Lease) {
+    lease.holds().for_each(|hold| hold.rest(hold.rest_at_exit()));
+}
+
+/// Tells [`release_on_signal`](crate::release_on_signal) that the current one-shot handler of this signal only ends the process, as
+/// Node's own does, and may be replaced. Installs nothing without that opt-in.
 pub fn take_over_signal(signal: i32) {
-    signals::take_over(signal);
+    signals::note_hosts_default(signal);
 }

@@ -44,12 +44,17 @@ pub struct Client {
 }
 
 struct ClientInner {
-    addresses: Vec<Address>,
-    pub settings: Arc<ClientSettings>,
-    #[cfg(feature = "_tls")]
-    tls: Option<tokio_rustls::TlsConnector>,
+    config: Arc<Config>,
     shared: PerProcess<Shared>,
     closed: AtomicBool,
+}
+
+/// What it takes to connect.
+struct Config {
+    addresses: Vec<Address>,
+    settings: Arc<ClientSettings>,
+    #[cfg(feature = "_tls")]
+    tls: Option<tokio_rustls::TlsConnector>,
 }
 
 /// What one server answered to [`Client::ping`].
@@ -144,13 +149,17 @@ impl Client {
         #[cfg(feature = "_tls")]
         let tls = addresses.iter().find(|address| address.tls());
         #[cfg(feature = "_tls")]
-        let tls = tls.map(|address| crate::servers::tls::connector(&settings, &address.place)).transpose()?;
+        let tls = tls
+            .map(|address| runtime::on_large_stack(|| crate::servers::tls::connector(&settings, &address.place)))
+            .transpose()?;
         Ok(Client {
             inner: Arc::new(ClientInner {
-                addresses,
-                settings: Arc::new(settings),
-                #[cfg(feature = "_tls")]
-                tls,
+                config: Arc::new(Config {
+                    addresses,
+                    settings: Arc::new(settings),
+                    #[cfg(feature = "_tls")]
+                    tls,
+                }),
                 shared: PerProcess::new(),
                 closed: AtomicBool::new(false),
             }),
@@ -216,7 +225,7 @@ impl Client {
 
     /// The servers' addresses, without user and password.
     pub fn addresses(&self) -> Vec<String> {
-        self.inner.addresses.iter().map(|a| a.place.to_string()).collect()
+        self.inner.config.addresses.iter().map(|a| a.place.to_string()).collect()
     }
 
     /// Whether [`Client::close`] was called.
@@ -268,12 +277,12 @@ impl Client {
 
     /// How many servers it has.
     pub(crate) fn servers(&self) -> usize {
-        self.inner.addresses.len()
+        self.inner.config.addresses.len()
     }
 
     /// Refuses `what` unless its locks are on Redis.
     pub(crate) fn needs_redis(&self, what: &str) -> Result<()> {
-        match &self.inner.addresses[0].place {
+        match &self.inner.config.addresses[0].place {
             store @ Place::Store(_) => Err(not_on(store, what, "Redis")),
             _ => Ok(()),
         }
@@ -281,7 +290,7 @@ impl Client {
 
     /// Refuses `what` where only one can hold a name.
     pub(crate) fn needs_sharing(&self, what: &str) -> Result<()> {
-        match &self.inner.addresses[0].place {
+        match &self.inner.config.addresses[0].place {
             store @ Place::Store(url) if url.kind == Kind::MySql => {
                 Err(not_on(store, what, "Redis, PostgreSQL or etcd"))
             }
@@ -306,7 +315,7 @@ impl Client {
     }
 
     pub(crate) fn settings(&self) -> &ClientSettings {
-        &self.inner.settings
+        &self.inner.config.settings
     }
 
     /// This process's state, made now if need be.
@@ -314,7 +323,14 @@ impl Client {
         if self.closed() {
             return self.used().filter(|shared| !shared.is_closed()).ok_or_else(closed);
         }
-        self.inner.shared.get_or_init(|| self.inner.connect())
+        self.inner.shared.get_or_init(|| {
+            let shared = self.inner.config.connect()?;
+            // In a dying process its locks are refused anyway, and an error must not get ahead of the signal.
+            if !shared.process.register(shared.clone()) && !shared.process.is_dying() {
+                return Err(Error::new(ErrorKind::Closed, "the interpreter is ending"));
+            }
+            Ok(shared)
+        })
     }
 
     /// The same, for what has nothing to do with locks.
@@ -358,8 +374,8 @@ impl fmt::Debug for Client {
     }
 }
 
-impl ClientInner {
-    fn connect(&self) -> Result<Arc<Shared>> {
+impl Config {
+    fn connect(self: &Arc<Self>) -> Result<Arc<Shared>> {
         let process = runtime::process()?;
         let uuid = SystemRng.uuid();
         let registration = Arc::new(Registration::new(&self.settings, &uuid, SystemClock.wall_us()));
@@ -408,10 +424,8 @@ impl ClientInner {
             batches: Batches::default(),
             reserved: Reservations::default(),
         };
-        let shared = Shared::new(base, wakeups);
-        if !process.register(shared.clone()) {
-            return Err(Error::new(ErrorKind::Closed, "the interpreter is ending"));
-        }
+        let config = self.clone();
+        let shared = Shared::new(base, wakeups, Box::new(move || config.connect()));
         shared.interrupts.listen(process.handle());
         Ok(shared)
     }

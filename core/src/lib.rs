@@ -45,6 +45,7 @@ pub use locking::lease::Lease;
 pub use options::{
     ClientOptions, LockOptions, MAX_DURATION, MAX_EXPORT_BYTES, MAX_LABEL_BYTES, MAX_NAME_BYTES, Unit, Wait, duration,
 };
+pub use process::ending::release_on_signal;
 #[cfg(feature = "memory")]
 #[doc(hidden)]
 pub use servers::memory::parts as memory_parts;

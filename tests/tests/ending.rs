@@ -1,18 +1,22 @@
-//! A process that ends gives back what it held.
+//! The end of a process: a normal exit releases its leases, and a signal does so only after an opt-in.
 
-use quorlock_tests::{Server, ms};
+use quorlock::blocking::Client;
+use quorlock_tests::{Server, apart, eventually, ms, patient, waiting};
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader};
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
-/// A process that holds the lock `a` and is busy with something, until it is ended.
-fn holder(server: &Server, busy_with: &str) -> Child {
+const OPT_IN: &str = "QUORLOCK_RELEASE_ON_SIGNAL";
+
+/// A process that holds the lock `name` with a TTL of 30 s, and is busy with something until it is ended.
+fn holder(server: &Server, name: &str, busy_with: &str, opt_in: &str) -> Child {
     // What a script starts in its background ignores SIGINT.
     let mut holder = Command::new("env")
         .args(["--default-signal", env!("CARGO_BIN_EXE_quorlock-worker")])
-        .args([&server.url(), "end", "a", "by signal", busy_with])
+        .args([&server.url(), "end", name, "by signal", busy_with])
+        .env(OPT_IN, opt_in)
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
@@ -40,23 +44,86 @@ fn what_a_process_held_is_free_when_it_has_ended() {
 }
 
 #[test]
-fn what_a_process_held_is_free_when_a_signal_has_ended_it() {
+fn a_signal_leaves_the_lease_to_its_ttl() {
     let server = Server::start();
-    for signal in [Signal::TERM, Signal::INT, Signal::HUP] {
+    for (signal, off) in [(Signal::TERM, ""), (Signal::INT, "0"), (Signal::HUP, " Off\n")] {
+        let name = signal.as_raw().to_string();
+        let mut holder = holder(&server, &name, "nothing", off);
+        kill_process(Pid::from_child(&holder), signal).unwrap();
+        assert_eq!(holder.wait().unwrap().signal(), Some(signal.as_raw()));
+        assert!(server.pttl(&format!("lock:{{{name}}}")) > 10_000, "{signal:?}");
+    }
+}
+
+#[test]
+fn with_the_opt_in_a_signal_frees_the_lock() {
+    let server = Server::start();
+    for (signal, on) in [(Signal::TERM, "1"), (Signal::INT, "true"), (Signal::HUP, " Yes\n")] {
         for busy_with in ["a wait", "short calls", "work", "nothing"] {
-            let mut holder = holder(&server, busy_with);
+            let name = format!("{signal:?} {busy_with}");
+            let mut holder = holder(&server, &name, busy_with, on);
+            eventually("it waits", || busy_with != "a wait" || waiting(&server, &name) == 1);
             kill_process(Pid::from_child(&holder), signal).unwrap();
-            let ended = holder.wait().unwrap();
-            assert_eq!(ended.signal(), Some(signal.as_raw()), "{busy_with}: it does what it always did");
-            assert!(!server.exists("lock:{a}"), "{signal:?} {busy_with}");
+            assert_eq!(holder.wait().unwrap().signal(), Some(signal.as_raw()), "{name}: it does what it always did");
+            assert!(server.pttl(&format!("lock:{{{name}}}")) <= 600 && waiting(&server, &name) == 0, "{name}");
         }
     }
+    eventually("all are free", || quorlock_tests::left(&server).is_empty());
+}
+
+#[test]
+fn a_bad_value_of_the_opt_in_is_refused_by_name() {
+    let worker = env!("CARGO_BIN_EXE_quorlock-worker");
+    let ended = Command::new(worker).args(["memory://a", "end", "a", "drop"]).env(OPT_IN, "always").output().unwrap();
+    let said = String::from_utf8_lossy(&ended.stderr);
+    assert!(said.contains("Invalid") && said.contains(OPT_IN) && said.contains("always"), "{said}");
+}
+
+#[test]
+fn signal_dispositions_stay_as_they_are_and_our_threads_block_all_signals() {
+    fn mask(thread: &std::path::Path, kind: &str) -> u64 {
+        let status = std::fs::read_to_string(thread.join("status")).unwrap();
+        u64::from_str_radix(status.lines().find_map(|line| line.strip_prefix(kind)).unwrap().trim(), 16).unwrap()
+    }
+    let dispositions = || ["SigCgt:", "SigIgn:"].map(|kind| mask("/proc/self".as_ref(), kind));
+    apart(|url| {
+        let before = dispositions();
+        let client = Client::with_options(url, patient(ms(2000))).unwrap();
+        let lease = client.lock("a").acquire().unwrap();
+        lease.as_async().on_lost(Some(Box::new(drop)));
+        client.lock("b").acquire().unwrap().as_async().abandon();
+        assert_eq!(dispositions(), before);
+
+        let ours = || -> Vec<_> {
+            let threads = std::fs::read_dir("/proc/self/task").unwrap().map(|thread| thread.unwrap().path());
+            threads
+                .filter(|thread| std::fs::read(thread.join("comm")).is_ok_and(|name| name == b"quorlock\n"))
+                .collect()
+        };
+        eventually("the executor, callback and log threads run", || ours().len() == 3);
+        let unblockable = 1 << (libc::SIGKILL - 1) | 1 << (libc::SIGSTOP - 1);
+        assert!(ours().iter().all(|thread| (mask(thread, "SigBlk:") | unblockable) & 0x7fff_ffff == 0x7fff_ffff));
+
+        quorlock::release_on_signal().unwrap();
+        assert_ne!(dispositions()[0] & 1 << (libc::SIGTERM - 1), 0);
+    });
+}
+
+#[test]
+fn a_dropped_client_disconnects_although_a_lease_was_abandoned() {
+    let server = Server::start();
+    let before = server.clients().len();
+    let client = Client::with_options(server.url(), patient(ms(2000))).unwrap();
+    client.lock("a").ttl(ms(60_000)).acquire().unwrap().as_async().abandon();
+    drop(client);
+    eventually("its connection is closed", || server.clients().len() == before);
+    assert!(server.pttl("lock:{a}") > 30_000);
 }
 
 #[test]
 fn a_server_that_hangs_does_not_keep_a_process_from_ending() {
     let server = Server::start();
-    let mut holder = holder(&server, "work");
+    let mut holder = holder(&server, "a", "work", "1");
     server.freeze();
     let asked = Instant::now();
     kill_process(Pid::from_child(&holder), Signal::TERM).unwrap();
@@ -71,6 +138,7 @@ fn a_signal_that_the_program_ignores_ends_nothing() {
     let mut holder = Command::new("sh")
         .args(["-c", "trap '' HUP; exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_quorlock-worker")])
         .args([&server.url(), "end", "a", "by signal", "nothing"])
+        .env(OPT_IN, "1")
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
@@ -78,5 +146,5 @@ fn a_signal_that_the_program_ignores_ends_nothing() {
     kill_process(Pid::from_child(&holder), Signal::HUP).unwrap();
     kill_process(Pid::from_child(&holder), Signal::TERM).unwrap();
     assert_eq!(holder.wait().unwrap().signal(), Some(Signal::TERM.as_raw()));
-    assert!(!server.exists("lock:{a}"));
+    eventually("the lock is free", || !server.exists("lock:{a}"));
 }

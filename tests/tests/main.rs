@@ -42,6 +42,7 @@ mod sentinel;
 mod spans;
 mod testbed;
 mod two_engines;
+mod user_code;
 mod uses_faults;
 
 #[test]

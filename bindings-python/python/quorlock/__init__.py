@@ -17,7 +17,6 @@ or a float) or a `datetime.timedelta`. `...` as an option's default means: what 
 default. Every error is a `QuorlockError`; its subclasses say what to do about it.
 """
 
-from . import _ending  # noqa: F401
 from ._async import AsyncClient
 from ._async_atomic import AsyncAtomic, AsyncTransaction
 from ._async_election import AsyncElection
@@ -46,6 +45,7 @@ from ._memory import MemoryServer
 from ._quorlock import VERSION as __version__
 from ._rate_limit import Decision
 from ._run_once import AsyncJobFunction, JobFunction, JobOutcome, JobResult
+from ._signals import release_on_signal
 from ._sync import Client
 from ._sync_atomic import Atomic, Transaction
 from ._sync_election import Election
@@ -102,4 +102,5 @@ __all__ = [
     "UnavailableError",
     "__version__",
     "current_lease",
+    "release_on_signal",
 ]

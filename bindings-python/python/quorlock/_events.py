@@ -19,7 +19,7 @@ from collections.abc import Callable
 from typing import Protocol
 
 from . import _greenlets, _observer, _relay
-from ._quorlock import Client, Mailbox, Queue, begin_ending, close_all, in_main_interpreter
+from ._quorlock import Client, Mailbox, Queue, begin_ending, in_main_interpreter, release_after_finalization
 
 
 class HasNative(Protocol):
@@ -118,9 +118,10 @@ def _exit() -> None:
         _join(0.2)
     _relay.catch_up()
     if in_main_interpreter():
-        begin_ending()
-        if sys.platform == "win32":  # where the core is not told of the end
-            close_all()
+        begin_ending(list(sys._current_frames()))
+        # The core is not told of the exit on Windows, nor after an uncaught Ctrl-C, when Python ends by sending itself SIGINT.
+        if sys.platform == "win32" or isinstance(getattr(sys, "last_value", None), KeyboardInterrupt):
+            release_after_finalization()
     else:
         for client in list(_clients):
             client._native.close(0).wait()

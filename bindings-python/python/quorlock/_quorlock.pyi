@@ -39,18 +39,20 @@ __all__ = [
     "Semaphore",
     "Transaction",
     "begin_ending",
-    "close_all",
     "command_line",
     "in_main_interpreter",
+    "release_after_finalization",
+    "release_on_signal",
 ]
 
 BOUNDS_MS: list[int]
 VERSION: str
 
-def begin_ending() -> None: ...
-def close_all() -> None: ...
+def begin_ending(running_threads: list[int]) -> None: ...
 def command_line(words: list[str]) -> int: ...
 def in_main_interpreter() -> bool: ...
+def release_after_finalization() -> None: ...
+def release_on_signal() -> None: ...
 
 @final
 class Call(Generic[_T]):

@@ -14,6 +14,7 @@ use crate::locking::shared::Shared;
 use crate::options::{Caller, LockSettings, SOME_BLOCK};
 use crate::process::clock::Moment;
 use crate::process::events;
+use crate::process::owner::Owner;
 use crate::process::runtime::Process;
 use crate::quorum::votes;
 use std::sync::Arc;
@@ -48,6 +49,8 @@ pub(crate) struct Hold {
     block: AtomicU64,
     /// The request for which it was taken; 0 if that is not known.
     request: usize,
+    /// The thread that took it.
+    pub owner: Owner,
     /// When it was taken.
     since: Moment,
     state: AtomicI32,
@@ -109,6 +112,7 @@ impl Hold {
                 max_hold,
                 block: AtomicU64::new(0),
                 request: settings.caller.request,
+                owner: Owner::current(),
                 since: shared.clock.now(),
                 state: AtomicI32::new(HELD),
                 unsettled: AtomicBool::new(granted.deadline < whole),
@@ -154,6 +158,11 @@ impl Hold {
     /// See [`Hold::rest`].
     pub(crate) fn resting(&self) -> Duration {
         Duration::from_millis(self.rest_ms.load(Ordering::Acquire))
+    }
+
+    /// How long the lock stays taken if the end of the process releases it. Its holder has not resigned, so `lock_delay` applies.
+    pub(crate) fn rest_at_exit(&self) -> Duration {
+        self.resting().max(self.linger)
     }
 
     /// How long the servers keep it without renewal.
@@ -290,7 +299,7 @@ impl Hold {
             }
             self.ended.notify_waiters();
             self.leave_taken();
-            self.shared.keep_abandoned(self.id, self);
+            self.shared.abandoned.keep(self.id, self);
         }
         abandoned
     }
@@ -316,6 +325,10 @@ impl Hold {
 
     /// Ends a held lease as lost; false if it has ended before.
     pub(crate) fn lose(&self, reason: LostReason) -> bool {
+        // Before anybody can see the loss, and exit.
+        if self.state.load(Ordering::Acquire) == HELD {
+            self.shared.process.last_loss.store(self.shared.clock.now().0, Ordering::Relaxed);
+        }
         let lost = self.lose_silently(reason);
         if lost {
             self.warn_of_loss(reason);

@@ -317,6 +317,21 @@ impl Lease {
         }
     }
 
+    /// See [`bridge::keep_until_exit`](crate::bridge::keep_until_exit).
+    pub(crate) fn keep_until_exit(&self) {
+        if self.foreign() {
+            return;
+        }
+        for hold in self.holds().filter(|hold| hold.abandon()) {
+            // The client stays connected, so the exit need not connect again.
+            let (client, left) = (hold.shared.clone(), hold.deadline().since(hold.shared.clock.now()));
+            hold.shared.process.spawn(async move {
+                tokio::time::sleep(left).await;
+                drop(client);
+            });
+        }
+    }
+
     /// Whether it was acquired in another process, before a fork, or before the program closed all descriptors.
     fn foreign(&self) -> bool {
         !self.hold.shared.lasts()

@@ -1,5 +1,6 @@
 //! How a lock is taken, kept and lost.
 
+pub(crate) mod abandoned;
 pub(crate) mod acquire;
 pub(crate) mod callback;
 pub(crate) mod export;

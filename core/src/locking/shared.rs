@@ -1,12 +1,13 @@
 //! What a client has in one process: beside its [`Base`] its leases, and who waits for more.
 
 use crate::error::LostReason;
+use crate::locking::abandoned::{Abandoned, Reconnect, Release};
 use crate::locking::hold::Hold;
 use crate::locking::renew::Doubt;
 use crate::locking::turns::Turns;
 use crate::locking::wait::Wakeups;
 use crate::options::Caller;
-use crate::process::ending::Guest;
+use crate::process::ending::{End, Guest};
 use crate::process::events;
 use crate::process::runtime::{Lasting, Process};
 use crate::quorum::base::{Base, Stage};
@@ -34,7 +35,7 @@ pub(crate) struct Shared {
     leases: Mutex<BTreeMap<u64, Weak<Hold>>>,
     lease_gone: Notify,
     /// Leases that nobody refers to any more, and that run out by themselves if the process goes on.
-    abandoned: Mutex<BTreeMap<u64, Arc<Hold>>>,
+    pub abandoned: Arc<Abandoned>,
     acquiring: AtomicUsize,
     next_lease: AtomicU64,
 }
@@ -54,11 +55,14 @@ impl Lasting for Shared {
 }
 
 impl Guest for Shared {
-    fn leave(self: Arc<Self>) -> BoxFuture<'static, ()> {
+    fn leave(self: Arc<Self>, end: End) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let abandoned = std::mem::take(&mut *self.abandoned());
-            let released = self.free(abandoned.into_values());
-            join(released, self.close(Duration::ZERO, true)).await;
+            match end {
+                // The program has closed it, so its connections are gone.
+                _ if self.is_closed() => self.abandoned.clone().leave(end).await,
+                End::Exit => self.close(Duration::ZERO, true).await,
+                End::Signal { .. } => self.release_after_death(end).await,
+            }
         })
     }
 
@@ -75,7 +79,7 @@ impl Guest for Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(base: Base, wakeups: Arc<Wakeups>) -> Arc<Shared> {
+    pub(crate) fn new(base: Base, wakeups: Arc<Wakeups>, reconnect: Reconnect) -> Arc<Shared> {
         let shared = Arc::new(Shared {
             base,
             doubt: Doubt::default(),
@@ -83,7 +87,7 @@ impl Shared {
             wakeups,
             leases: Mutex::default(),
             lease_gone: Notify::new(),
-            abandoned: Mutex::default(),
+            abandoned: Abandoned::new(reconnect),
             acquiring: AtomicUsize::new(0),
             next_lease: AtomicU64::new(0),
         });
@@ -91,10 +95,12 @@ impl Shared {
         shared
     }
 
-    /// Whether a lock is refused to this caller as the client is closing.
+    /// Whether a lock is refused to this caller as the client is closing, or a signal is ending the process.
     pub(crate) fn refuses(&self, caller: &Caller) -> bool {
         let stage = *self.stage.borrow();
-        stage == Stage::Closed || stage == Stage::Draining && self.lease(|lease| lease.is_of(caller)).is_none()
+        stage == Stage::Closed
+            || self.process.is_dying()
+            || stage == Stage::Draining && self.lease(|lease| lease.is_of(caller)).is_none()
     }
 
     /// Ends when it is.
@@ -105,10 +111,6 @@ impl Shared {
 
     fn leases(&self) -> MutexGuard<'_, BTreeMap<u64, Weak<Hold>>> {
         self.leases.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn abandoned(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Hold>>> {
-        self.abandoned.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn register(&self, make: impl FnOnce(u64) -> Arc<Hold>) -> Arc<Hold> {
@@ -123,16 +125,6 @@ impl Shared {
         self.lease_gone.notify_waiters();
     }
 
-    /// Keeps a lease that is abandoned until it has run out: if the process ends before, it is released.
-    pub(crate) fn keep_abandoned(&self, id: u64, lease: &Arc<Hold>) {
-        self.abandoned().insert(id, lease.clone());
-        let (lease, left) = (lease.clone(), lease.deadline().since(self.clock.now()));
-        self.process.spawn(async move {
-            tokio::time::sleep(left).await;
-            lease.shared.abandoned().remove(&id);
-        });
-    }
-
     /// A lease of this process.
     pub(crate) fn lease(&self, is: impl Fn(&Hold) -> bool) -> Option<Arc<Hold>> {
         self.leases_where(is).pop()
@@ -145,45 +137,63 @@ impl Shared {
         leases.into_iter().filter(|lease| are(lease)).collect()
     }
 
-    /// See [`Client::close`](crate::Client::close). When the whole program is `ending`, nothing that it does under a lease goes on: it is
-    /// as good as released.
-    pub(crate) async fn close(&self, drain: Duration, ending: bool) {
-        let all_gone = || async {
-            loop {
-                let gone = self.lease_gone.notified();
-                if self.leases().is_empty() && self.acquiring.load(Ordering::Acquire) == 0 {
-                    break;
-                }
-                gone.await;
+    /// Ends when no acquire is under way, and at most this many leases are left.
+    async fn quiet(&self, leases: usize) {
+        loop {
+            let gone = self.lease_gone.notified();
+            if self.leases().len() <= leases && self.acquiring.load(Ordering::Acquire) == 0 {
+                break;
             }
-        };
+            gone.await;
+        }
+    }
+
+    /// Makes every lock expire just after the process is dead. The program runs on until then and notices nothing: its leases stay held, and
+    /// its waits leave their queues but do not return.
+    async fn release_after_death(&self, end: End) {
+        self.reach(Stage::Draining);
+        let held = self.leases_where(Hold::held);
+        held.iter().for_each(|hold| hold.stop_renewing());
+        let releases = held.iter().map(|hold| Release::of(hold)).chain(self.abandoned.take(end));
+        join(join_all(releases.map(|release| release.send(self, end))), self.quiet(usize::MAX)).await;
+    }
+
+    /// See [`Client::close`](crate::Client::close). When the program is `ending`, leases are released rather than lost, except those of threads
+    /// that are still running: they stay held.
+    pub(crate) async fn close(&self, drain: Duration, ending: bool) {
         if !drain.is_zero() {
-            let _ = tokio::time::timeout(drain, all_gone()).await;
+            let _ = tokio::time::timeout(drain, self.quiet(0)).await;
         }
         self.reach(Stage::Closed);
         // Another call that closes must not cut these releases off.
         let freeing = self.acquiring();
-        let left = self
-            .leases_where(|lease| if ending { lease.begin_release() } else { lease.lose_silently(LostReason::Closed) });
-        if !ending {
+        let release = |lease: &Hold| !lease.owner.is_running() && lease.begin_release();
+        let left =
+            self.leases_where(|lease| if ending { release(lease) } else { lease.lose_silently(LostReason::Closed) });
+        let mut abandoned = Vec::new();
+        if ending {
+            left.iter().for_each(|lease| lease.rest(lease.rest_at_exit()));
+            abandoned = self.abandoned.take(End::Exit);
+        } else {
             left.iter().take(NAMED).for_each(|lease| lease.warn_of_loss(LostReason::Closed));
             if left.len() > NAMED {
                 events::warn!(count = left.len() - NAMED, "more leases lost: the client was closed");
             }
         }
-        self.free(left).await;
+        join(self.free(left), join_all(abandoned.into_iter().map(|release| release.send(self, End::Exit)))).await;
         drop(freeing);
+        let staying = self.leases_where(Hold::held).len();
         // What is being released or undone now is given the time that one call to a server may take.
         let undone = async {
-            all_gone().await;
+            self.quiet(staying).await;
             join_all(self.links.iter().map(|link| link.settled())).await;
         };
-        let unregistered = join_all(self.links.iter().map(|link| link.unregister()));
+        // A lease that stays held still needs its connection, and the registration that names its holder.
+        let unused = || self.links.iter().filter(|_| !ending || staying == 0);
+        let unregistered = join_all(unused().map(|link| link.unregister()));
         let longest = self.links.iter().map(|link| link.limit()).max().unwrap_or_default();
         let _ = tokio::time::timeout(longest, join(undone, unregistered)).await;
-        for link in &self.links {
-            link.close();
-        }
+        unused().for_each(|link| link.close());
     }
 
     /// Releases leases that have ended. Each has a task of its own: one for thousands would be a long step for whichever thread runs it.
@@ -219,6 +229,9 @@ impl Drop for Shared {
         for link in &self.links {
             self.process.spawn(link.unregister());
             link.close();
+        }
+        if !self.abandoned.is_empty() {
+            self.process.register(self.abandoned.clone());
         }
     }
 }

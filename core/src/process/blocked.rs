@@ -1,7 +1,6 @@
 //! A thread that blocks in a call: it listens for the answer itself, unless another such thread does.
 
 use crate::process::runtime::{self, Process};
-use crate::process::system::signals::Calling;
 use crate::process::system::{Bell, Sleeper, Slept};
 use crate::process::tasks;
 use std::cell::Cell;
@@ -42,7 +41,6 @@ fn wait_from<F: Future, E>(
     future: F,
     mut check: impl FnMut() -> Result<(), E>,
 ) -> Result<F::Output, E> {
-    let _calling = Calling::begin();
     let caller = Arc::new(Caller::default());
     let waker = Waker::from(caller.clone());
     let mut future = pin!(future);

@@ -2,7 +2,6 @@
 
 use crate::process::listener::Ear;
 use crate::process::runtime::{self, Process};
-use crate::process::system::signals::Calling;
 use crate::process::tasks::Task;
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -43,7 +42,6 @@ impl EventLoop {
     pub fn hear(&self) -> bool {
         let lasts = self.process.lasts();
         if lasts {
-            let _calling = Calling::begin();
             self.begun.store(0, Ordering::Relaxed);
             self.ear.attentive.store(true, Ordering::Relaxed);
             self.ear.bell.hush();
@@ -69,7 +67,6 @@ pub(crate) fn begin<T: Send + 'static>(
     on: Option<&EventLoop>,
     work: impl Future<Output = T> + Send + 'static,
 ) -> Task<T> {
-    let _calling = Calling::begin();
     let listens = on.filter(|on| std::ptr::eq(on.process, process) && process.listener.lend(&on.ear));
     let tasks = &process.tasks;
     let task = match listens {

@@ -11,6 +11,7 @@ pub(crate) mod here;
 pub(crate) mod interrupt;
 pub(crate) mod limit;
 pub(crate) mod listener;
+pub(crate) mod owner;
 pub(crate) mod pending;
 pub(crate) mod punctual;
 pub(crate) mod runtime;

@@ -13,17 +13,18 @@
 use crate::error::{Error, ErrorKind, Outcome, Result};
 use crate::process::blocked;
 use crate::process::callbacks::Callbacks;
-use crate::process::ending::Guest;
+use crate::process::ending::{self, Guest};
 use crate::process::event_loop::{self, Runtimes};
 use crate::process::here::{self, Descriptors};
 use crate::process::limit::Limits;
 use crate::process::listener::Listener;
+use crate::process::owner;
 use crate::process::pending::Pending;
 use crate::process::punctual::Punctual;
 use crate::process::system::{self, SignalMask, signals};
 use crate::process::tasks::{self, Task, Tasks};
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, AtomicPtr, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::task::{Context, Poll};
 use tokio::runtime::{Builder, Handle, Runtime};
@@ -50,8 +51,9 @@ pub(crate) struct Process {
     pub watching_suspend: AtomicBool,
     /// What is to end before the process does.
     pub pending: Pending,
-    /// Whether a signal has asked it to end.
-    pub asked: signals::Asked,
+    pub signals: signals::State,
+    /// When a lease was last lost, in ns of the system's clock; 0 for never.
+    pub last_loss: AtomicU64,
     /// Every client, to be closed when the interpreter ends; `None` once it has.
     clients: Mutex<Option<Vec<Weak<dyn Guest>>>>,
 }
@@ -106,10 +108,18 @@ fn replace(current: *mut Process) -> Result<&'static Process> {
     }
 }
 
-/// The state of this process, if it has used its runtime, and still can. Async-signal-safe.
+/// The state of this process, if it has used its runtime, and still can.
 pub(crate) fn in_use() -> Option<&'static Process> {
     // SAFETY: as in `process`.
     unsafe { PROCESS.load(Ordering::Acquire).as_ref() }.filter(|process| process.lasts())
+}
+
+/// As [`in_use`], but async-signal-safe: it reads no thread-local variable.
+#[cfg(all(unix, not(quorlock_sim)))]
+pub(crate) fn in_use_from_handler() -> Option<&'static Process> {
+    // SAFETY: as in `process`.
+    unsafe { PROCESS.load(Ordering::Acquire).as_ref() }
+        .filter(|process| process.pid == here::pid() && process.descriptors.open())
 }
 
 /// What makes a runtime.
@@ -119,7 +129,6 @@ impl Process {
     /// With the runtime that `build` makes, or on that of the caller.
     pub(crate) fn new(build: Option<Build>) -> Result<Process> {
         let descriptors = Arc::new(Descriptors::new().map_err(|e| lacking(&e))?);
-        let asked = signals::Asked::new()?;
         let listener = Listener::new().map_err(|e| lacking(&e))?;
         let runtime = build.map(|build| build(&descriptors)).transpose()?;
         Ok(Process {
@@ -137,7 +146,8 @@ impl Process {
             resumed: Notify::new(),
             watching_suspend: AtomicBool::new(false),
             pending: Pending::default(),
-            asked,
+            signals: signals::State::default(),
+            last_loss: AtomicU64::new(0),
             clients: Mutex::new(Some(Vec::new())),
         })
     }
@@ -182,6 +192,11 @@ impl Process {
         self.pid == here::pid() && open()
     }
 
+    /// Whether a signal is about to end it: see [`ending::release_on_signal`].
+    pub(crate) fn is_dying(&self) -> bool {
+        self.signals.received()
+    }
+
     /// Whether it is over although this is its process.
     pub(crate) fn was_closed(&self) -> bool {
         self.pid == here::pid() && !self.lasts()
@@ -207,12 +222,14 @@ impl Process {
         if !self.running.load(Ordering::Acquire) {
             let _one = self.starting.lock().unwrap_or_else(PoisonError::into_inner);
             if !self.running.load(Ordering::Acquire) {
+                if ending::wants_release_on_signal()? {
+                    signals::install(self)?;
+                }
                 let hearing = self.listener.own(self).map_err(|e| lacking(&e))?;
                 if self.tasks.in_turns() {
                     thread(|| self.serve()).map_err(|e| lacking(&e))?;
                 }
                 self.handle().spawn(hearing);
-                self.asked.listen(self);
                 self.running.store(true, Ordering::Release);
             }
         }
@@ -323,6 +340,7 @@ struct Awaited<T> {
 
 impl<T: Send + 'static> Awaited<T> {
     fn begin(process: &'static Process, work: impl Future<Output = Result<T>> + Send + 'static, to_end: bool) -> Self {
+        let work = owner::carry(work);
         let task = if tasks::inside() {
             process.tasks.start(work)
         } else {

@@ -5,8 +5,8 @@
 //! | | macOS | Windows |
 //! |---|---|---|
 //! | a lease that the machine sleeps through is over when it wakes | yes, and told within a second | the same |
-//! | what is held is given back at the end of the process | yes, but for what destructors of globals let go | of a program in Rust |
-//! | the same when a signal ends it | yes | no: nobody can tell whether the program handles it |
+//! | a normal exit releases | yes, but before the destructors of globals that are older than the first client | not at `exit` in C, nor at `process.exit` in Node |
+//! | `release_on_signal` | yes, with SIGALRM as the kill timer | no effect: nobody can tell whether the program handles the event |
 //! | a forked child, and a program that closes all descriptors | as on Linux | there are none |
 //! | a caller sends its calls and hears the answers itself | no: the runtime's own thread does, and wakes it | the same |
 //! | unix sockets | yes | no |
@@ -39,7 +39,7 @@ pub(crate) use portable::*;
 #[cfg(quorlock_sim)]
 pub use simulated::Machine;
 #[cfg(quorlock_sim)]
-pub(crate) use simulated::{CURRENT, hear_end, host_name, machine, now, pid, watch_suspend};
+pub(crate) use simulated::{CURRENT, flush_streams, hear_end, host_name, machine, now, pid, thread_id, watch_suspend};
 #[cfg(all(unix, not(quorlock_sim)))]
 pub(crate) use unix::*;
 #[cfg(windows)]

@@ -8,7 +8,8 @@ use crate::locking::lease::Lease;
 use crate::locking::mode::Mode;
 use crate::options::{Caller, LockOptions, LockSettings, Wait};
 use crate::process::interrupt::Since;
-use crate::process::{runtime, tasks};
+use crate::process::runtime::{self, Process};
+use crate::process::tasks;
 use crate::quorum::base::closed;
 use crate::uses::multi;
 use std::sync::Arc;
@@ -185,8 +186,9 @@ impl Lock {
     ) -> Result<Lease> {
         let named = |e: Error| e.with_name(self.name());
         let shared = self.client.shared().map_err(named)?.clone();
+        let process = shared.process;
         if shared.refuses(&settings.caller) {
-            return Err(named(closed()));
+            return Err(unless_dying(process, named(closed())).await);
         }
         let since = since.unwrap_or_else(|| self.client.since(&shared));
         // A span calls the subscriber, which must not run on the executor.
@@ -194,7 +196,7 @@ impl Lock {
             true => tracing::Span::none(),
             false => tracing::info_span!(target: "quorlock", "quorlock.acquire", quorlock.name = self.name()),
         };
-        runtime::run(Box::pin(async move {
+        let taken = runtime::run(Box::pin(async move {
             match locks.pop() {
                 Some((name, keys)) if locks.is_empty() => acquire::acquire(&shared, name, keys, settings, &since).await,
                 last => {
@@ -204,6 +206,15 @@ impl Lock {
             }
         }))
         .instrument(span)
-        .await
+        .await;
+        match taken {
+            Ok(lease) => Ok(lease),
+            Err(error) => Err(unless_dying(process, error).await),
+        }
     }
+}
+
+/// Returns `error`, unless a signal is ending the process: the caller's error handling would not run without `release_on_signal` either.
+async fn unless_dying(process: &Process, error: Error) -> Error {
+    if process.is_dying() { std::future::pending().await } else { error }
 }

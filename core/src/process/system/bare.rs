@@ -70,28 +70,23 @@ pub(crate) async fn connect(_: &Path) -> io::Result<TcpStream> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
-/// Console events end no process here that others would not have ended: see the table in `system.rs`.
+/// No signal is handled here: see the table in `system.rs`.
 pub(crate) mod signals {
     use crate::error::Result;
     use crate::process::runtime::Process;
 
-    pub(crate) struct Asked;
+    #[derive(Default)]
+    pub(crate) struct State(());
 
-    impl Asked {
-        pub(crate) fn new() -> Result<Asked> {
-            Ok(Asked)
-        }
-
-        pub(crate) fn listen(&self, _: &'static Process) {}
-    }
-
-    pub(crate) fn take_over(_: i32) {}
-
-    pub(crate) struct Calling;
-
-    impl Calling {
-        pub(crate) fn begin() -> Calling {
-            Calling
+    impl State {
+        pub(crate) fn received(&self) -> bool {
+            false
         }
     }
+
+    pub(crate) fn install(_: &'static Process) -> Result<()> {
+        Ok(())
+    }
+
+    pub(crate) fn note_hosts_default(_: i32) {}
 }

@@ -86,7 +86,7 @@ pub(crate) fn stack_has_room() -> bool {
 /// The addresses to which the main thread's stack can grow, if this is the main thread. musl reports only the part that is mapped
 /// already, and glibc needs /proc.
 fn main_stack() -> Option<Range<usize>> {
-    /// Without a limit, other mappings may lie anywhere below the stack.
+    /// Other mappings may lie within a larger limit, if the program has raised it.
     const USUAL_LIMIT: u64 = 8 << 20;
     if rustix::thread::gettid() != rustix::process::getpid() {
         return None;
@@ -206,16 +206,57 @@ pub(crate) fn limit_silence(socket: &socket2::Socket, limit: Duration) -> io::Re
     socket.set_tcp_user_timeout(Some(limit))
 }
 
-/// Sees to it that [`at_end`] is called: makes sure that the linker takes [`AT_END`], which nobody calls by its name.
+/// Sees to it that [`at_end`] is called: makes sure that the linker takes [`FINALIZER`], which nobody calls by its name.
 pub(crate) fn hear_end() {
-    std::hint::black_box(&AT_END);
+    std::hint::black_box(&FINALIZER);
 }
 
-/// `exit` calls it behind all destructors, and behind what was registered by `atexit`.
+/// `exit` calls it after C++ destructors and `atexit` handlers.
 #[used]
 // SAFETY: the section holds functions of this type.
 #[unsafe(link_section = ".fini_array")]
-static AT_END: extern "C" fn() = at_end;
+static FINALIZER: extern "C" fn() = finalize;
+
+/// The finalizers of other libraries may follow this one. glibc runs an exit handler that is registered now after all of them.
+extern "C" fn finalize() {
+    #[cfg(target_env = "gnu")]
+    if crate::process::runtime::in_use().is_some() {
+        unsafe extern "C" {
+            fn __cxa_atexit(
+                call: extern "C" fn(*mut libc::c_void),
+                argument: *mut libc::c_void,
+                library: *mut libc::c_void,
+            ) -> libc::c_int;
+        }
+        extern "C" fn last(_: *mut libc::c_void) {
+            at_end();
+        }
+        // SAFETY: this library is not unloaded while it is in use, as its threads run. Naming no library keeps the handler from being run
+        // with this library's own.
+        if unsafe { __cxa_atexit(last, null_mut(), null_mut()) } == 0 {
+            return;
+        }
+    }
+    at_end();
+}
+
+/// Flushes C's output streams, as `exit` is about to.
+pub(crate) fn flush_streams() {
+    // glibc's `fflush(NULL)` would wait for a thread that is blocked reading stdin. Its `fcloseall` is what its `exit` calls: the streams
+    // stay open, unbuffered.
+    #[cfg(target_env = "gnu")]
+    {
+        unsafe extern "C" {
+            safe fn fcloseall() -> libc::c_int;
+        }
+        fcloseall();
+    }
+    #[cfg(not(target_env = "gnu"))]
+    // SAFETY: null means all streams.
+    unsafe {
+        libc::fflush(null_mut());
+    }
+}
 
 /// A timer of the kernel that ends the process.
 pub(super) struct Deadline(libc::timer_t);
@@ -226,25 +267,28 @@ unsafe impl Send for Deadline {}
 unsafe impl Sync for Deadline {}
 
 impl Deadline {
-    pub(super) fn new() -> Option<Deadline> {
+    pub(super) fn new() -> io::Result<Deadline> {
         // SAFETY: writes only to `timer`; the notice is plain data.
         unsafe {
             let mut notice: libc::sigevent = zeroed();
             notice.sigev_notify = libc::SIGEV_SIGNAL;
             notice.sigev_signo = libc::SIGKILL;
             let mut timer = zeroed();
-            (libc::timer_create(libc::CLOCK_MONOTONIC, &mut notice, &mut timer) == 0).then_some(Deadline(timer))
+            match libc::timer_create(libc::CLOCK_BOOTTIME, &mut notice, &mut timer) {
+                0 => Ok(Deadline(timer)),
+                _ => Err(io::Error::last_os_error()),
+            }
         }
     }
 
-    /// Async-signal-safe.
-    pub(super) fn set(&self, limit: Duration) {
+    /// Starts it, and returns whether that worked. Async-signal-safe.
+    pub(super) fn set(&self, limit: Duration) -> bool {
         // SAFETY: a timer of this process, which is never deleted.
         unsafe {
             let mut once: libc::itimerspec = zeroed();
             once.it_value.tv_nsec = limit.subsec_nanos().into();
             once.it_value.tv_sec = limit.as_secs() as _; // musl is about to change it
-            libc::timer_settime(self.0, 0, &once, null_mut());
+            libc::timer_settime(self.0, 0, &once, null_mut()) == 0
         }
     }
 }

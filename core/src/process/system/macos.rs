@@ -40,16 +40,22 @@ pub(crate) fn hear_end() {
     }
 }
 
+/// Flushes C's output streams, as `exit` is about to.
+pub(crate) fn flush_streams() {
+    // SAFETY: null means all streams.
+    unsafe { libc::fflush(null_mut()) };
+}
+
 /// SIGALRM, which ends the process once nobody handles it.
 pub(super) struct Deadline;
 
 impl Deadline {
-    pub(super) fn new() -> Option<Deadline> {
-        Some(Deadline)
+    pub(super) fn new() -> io::Result<Deadline> {
+        Ok(Deadline)
     }
 
-    /// Async-signal-safe.
-    pub(super) fn set(&self, limit: Duration) {
+    /// Starts it, and returns whether that worked. Async-signal-safe.
+    pub(super) fn set(&self, limit: Duration) -> bool {
         // SAFETY: the calls read only what is given to them.
         unsafe {
             let mut action: libc::sigaction = zeroed();
@@ -58,7 +64,7 @@ impl Deadline {
             let mut once: libc::itimerval = zeroed();
             once.it_value.tv_sec = limit.as_secs() as libc::time_t;
             once.it_value.tv_usec = limit.subsec_micros() as libc::suseconds_t;
-            libc::setitimer(libc::ITIMER_REAL, &once, null_mut());
+            libc::setitimer(libc::ITIMER_REAL, &once, null_mut()) == 0
         }
     }
 }

@@ -1,150 +1,170 @@
-//! A signal that asks the process to end: it gives back what it holds first.
+//! The signal handler behind [`release_on_signal`](crate::release_on_signal). Without that opt-in nothing here is installed.
 //!
-//! Kubernetes, systemd, `node --watch` and Ctrl-C end a program by a signal. One that does not handle it would leave its locks to their
-//! TTL. So where nobody handles it we do: the thread that it hits is held up, all clients are closed, and then the signal does what
-//! it would have done. A second one does so at once, and after [`LONGEST`] the kernel ends the process.
+//! A dead process cannot release, and a live one may still be at work. So the handler first sets a kernel timer that kills the process
+//! after [`LONGEST`]. The executor then tells the servers to let each lock expire just after that moment, and sends the signal again,
+//! which now has its old effect. If the executor is stuck, the timer ends the process and the TTL frees the locks.
 #![allow(unsafe_code)]
 
 use super::{Deadline, Flag, errno};
 use crate::error::Result;
-use crate::process::ending::{self, EXIT_BUDGET};
+use crate::process::clock::{Clock, Moment, SystemClock};
+use crate::process::ending::{self, EXIT_BUDGET, End, GRACE};
 use crate::process::here;
-use crate::process::runtime::{self, Process};
-use crate::process::tasks;
-use libc::c_int;
-use std::cell::Cell;
+use crate::process::runtime::{self, Process, lacking};
+use libc::{c_int, sighandler_t};
 use std::mem::zeroed;
 use std::ptr::{null, null_mut};
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicPtr, Ordering};
+use std::sync::atomic::{AtomicI32, AtomicPtr, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// Closing is over by then, unless something hangs.
-const LONGEST: Duration = EXIT_BUDGET.saturating_add(Duration::from_millis(200));
+/// The time from the signal until the kernel kills the process.
+const LONGEST: Duration = EXIT_BUDGET.saturating_add(GRACE);
 
-/// Closing mostly takes a small part of this.
-const MOSTLY: Duration = Duration::from_millis(50);
+/// Allows for the kernel to stop all threads, and for a server whose clock runs fast.
+const MARGIN: Duration = Duration::from_millis(100);
 
-/// A signal, and what it did before we took it over.
-struct Taken(c_int, AtomicPtr<libc::sigaction>);
-
-static TAKEN: [Taken; 3] = [
-    Taken(libc::SIGHUP, AtomicPtr::new(null_mut())),
-    Taken(libc::SIGINT, AtomicPtr::new(null_mut())),
-    Taken(libc::SIGTERM, AtomicPtr::new(null_mut())),
-];
-
-/// What the signals need of a process.
-pub(crate) struct Asked {
-    flag: Flag,
-    by: AtomicI32,
-    deadline: OnceLock<Deadline>,
+/// A signal that asks a process to end.
+struct Signal {
+    number: c_int,
+    /// A handler of the host that only ends the process, and so counts as no handler.
+    hosts_default: AtomicUsize,
+    /// The action that ours has replaced. Never freed.
+    previous: AtomicPtr<libc::sigaction>,
 }
 
-impl Asked {
-    pub(crate) fn new() -> Result<Asked> {
-        Ok(Asked { flag: Flag::new()?, by: AtomicI32::new(0), deadline: OnceLock::new() })
+static SIGNALS: [Signal; 3] = [Signal::new(libc::SIGHUP), Signal::new(libc::SIGINT), Signal::new(libc::SIGTERM)];
+
+impl Signal {
+    const fn new(number: c_int) -> Signal {
+        Signal { number, hosts_default: AtomicUsize::new(libc::SIG_DFL), previous: AtomicPtr::new(null_mut()) }
     }
 
-    /// Makes `process`, which this belongs to, give back what it holds when it is ended by a signal that nobody handles.
-    pub(crate) fn listen(&'static self, process: &'static Process) {
-        let Some(deadline) = Deadline::new() else { return };
-        let _ = self.deadline.set(deadline);
-        self.flag.listen(process.handle(), move || {
-            process.spawn(async move {
-                let _ = tokio::time::timeout(EXIT_BUDGET, ending::close(process)).await;
-                // SAFETY: sends this process a signal, whose old effect is there again.
-                unsafe { libc::kill(here::pid() as libc::pid_t, self.by.load(Ordering::Acquire)) };
-            });
+    fn find(number: c_int) -> Option<&'static Signal> {
+        SIGNALS.iter().find(|signal| signal.number == number)
+    }
+
+    /// Its current action. Async-signal-safe.
+    fn action(&self) -> libc::sigaction {
+        // SAFETY: writes only to `action`, and cannot fail for a valid signal.
+        unsafe {
+            let mut action = zeroed();
+            libc::sigaction(self.number, null(), &mut action);
+            action
+        }
+    }
+
+    /// Installs our handler, unless the program handles or ignores the signal.
+    fn take(&self) {
+        let previous = self.action();
+        if ![libc::SIG_DFL, self.hosts_default.load(Ordering::Acquire)].contains(&previous.sa_sigaction) {
+            return;
+        }
+        self.previous.store(Box::into_raw(Box::new(previous)), Ordering::Release);
+        // SAFETY: reads only `action`. The handler is async-signal-safe.
+        unsafe {
+            let mut action: libc::sigaction = zeroed();
+            action.sa_sigaction = ours();
+            // Go requires handlers to run on the alternate stack.
+            action.sa_flags = libc::SA_ONSTACK | libc::SA_NODEFER | libc::SA_RESTART;
+            libc::sigaction(self.number, &action, null_mut());
+        }
+    }
+}
+
+/// What the handler needs of a process. Empty without the opt-in.
+#[derive(Default)]
+pub(crate) struct State {
+    armed: OnceLock<(Deadline, Flag)>,
+    /// The signal that is ending the process; 0 before that.
+    received: AtomicI32,
+    /// When the process is certainly dead.
+    dead_by: AtomicU64,
+}
+
+impl State {
+    /// Whether a signal is ending the process.
+    pub(crate) fn received(&self) -> bool {
+        self.received.load(Ordering::Acquire) != 0
+    }
+}
+
+/// Makes `process` release its leases when a signal ends it that the program does not handle.
+pub(crate) fn install(process: &'static Process) -> Result<()> {
+    // The kernel drops such signals for the first process of a container, which must therefore keep its leases.
+    if here::pid() == 1 {
+        return Ok(());
+    }
+    let state = &process.signals;
+    if state.armed.get().is_none()
+        && state.armed.set((Deadline::new().map_err(|e| lacking(&e))?, Flag::new()?)).is_ok()
+        && let Some((_, flag)) = state.armed.get()
+    {
+        flag.listen(process.handle(), move || {
+            process.spawn(release_and_die(process));
             false
         });
-        for Taken(signal, _) in &TAKEN {
-            take(*signal, |now| now == libc::SIG_DFL);
+    }
+    SIGNALS.iter().for_each(Signal::take);
+    Ok(())
+}
+
+/// Lets the opt-in replace the current handler of this signal if it is a one-shot handler. Node's own, which only ends the process, is
+/// one; that behind `process.on` is not.
+pub(crate) fn note_hosts_default(number: c_int) {
+    let Some(signal) = Signal::find(number) else { return };
+    let action = signal.action();
+    if action.sa_flags & libc::SA_RESETHAND != 0 && action.sa_sigaction != libc::SIG_IGN {
+        signal.hosts_default.store(action.sa_sigaction, Ordering::Release);
+        if runtime::in_use().is_some_and(|process| process.signals.armed.get().is_some()) {
+            signal.take();
         }
     }
 }
 
-/// Takes over a signal that a host handles only to end the process, as Node does.
-pub(crate) fn take_over(signal: c_int) {
-    take(signal, |now| now != libc::SIG_IGN);
+async fn release_and_die(process: &'static Process) {
+    let end = End::Signal { dead_by: Moment(process.signals.dead_by.load(Ordering::Acquire)) };
+    let _ = tokio::time::timeout(ending::budget(process), ending::close(process, end)).await;
+    send(process.signals.received.load(Ordering::Acquire));
 }
 
-fn take(signal: c_int, which: impl Fn(libc::sighandler_t) -> bool) {
-    let Some(Taken(_, before)) = TAKEN.iter().find(|taken| taken.0 == signal) else { return };
-    let ours = on_signal as *const () as libc::sighandler_t;
-    // The first process of a container cannot be ended this way: it lives on.
-    if here::pid() == 1 {
-        return;
-    }
-    // SAFETY: the calls read and write only what is given to them. The handler is async-signal-safe, and what it finds in `before`
-    // is never freed.
-    unsafe {
-        let mut now: libc::sigaction = zeroed();
-        if libc::sigaction(signal, null(), &mut now) != 0 || now.sa_sigaction == ours || !which(now.sa_sigaction) {
-            return;
-        }
-        before.store(Box::into_raw(Box::new(now)), Ordering::Release);
-        let mut action: libc::sigaction = zeroed();
-        action.sa_sigaction = ours;
-        // Go wants its handlers on a stack of their own. The signal comes again while we are in it.
-        action.sa_flags = libc::SA_ONSTACK | libc::SA_NODEFER | libc::SA_RESTART;
-        libc::sigaction(signal, &action, null_mut());
-    }
+/// Sends this process a signal. Async-signal-safe.
+fn send(number: c_int) {
+    // SAFETY: touches no memory.
+    unsafe { libc::kill(libc::getpid(), number) };
 }
 
-extern "C" fn on_signal(signal: c_int) {
-    let before = TAKEN.iter().find(|taken| taken.0 == signal).map(|taken| taken.1.load(Ordering::Acquire));
-    // SAFETY: all of it is async-signal-safe; `before` was stored before this became the handler.
-    unsafe {
-        libc::sigaction(signal, before.unwrap_or_default(), null_mut());
-        let Some((process, deadline)) = runtime::in_use().and_then(|p| Some((p, p.asked.deadline.get()?))) else {
-            libc::raise(signal);
-            return;
-        };
-        deadline.set(LONGEST);
-        process.asked.by.store(signal, Ordering::Release);
-        process.asked.flag.raise();
-        // This thread goes no further for now, as it may be at work under a lease. Inside of a call it goes on to its end, which closing needs. And
-        // what takes longer may need a lock of the allocator that this thread has.
-        GOING.store(true, Ordering::Release);
-        if !CALLING.get() {
-            let before = *errno();
-            libc::poll(null_mut(), 0, MOSTLY.as_millis() as c_int);
-            *errno() = before;
+fn ours() -> sighandler_t {
+    on_signal as *const () as sighandler_t
+}
+
+/// Async-signal-safe: it makes system calls and uses atomics. It must not touch a thread-local variable, which may allocate.
+extern "C" fn on_signal(number: c_int) {
+    // SAFETY: the address of this thread's own `errno`.
+    let saved = unsafe { *errno() };
+    // Another handler that calls us as its predecessor handles the signal itself.
+    if let Some(signal) = Signal::find(number).filter(|signal| signal.action().sa_sigaction == ours()) {
+        // SAFETY: `previous` was stored before this became the handler.
+        unsafe { libc::sigaction(number, signal.previous.load(Ordering::Acquire), null_mut()) };
+        if !begin_release(number) {
+            send(number);
         }
     }
+    // SAFETY: as above.
+    unsafe { *errno() = saved };
 }
 
-/// Whether the process has been asked to end.
-static GOING: AtomicBool = AtomicBool::new(false);
-
-thread_local! {
-    /// Whether this thread is inside of a call of ours.
-    static CALLING: Cell<bool> = const { Cell::new(false) };
-}
-
-/// What a thread does that blocks in a call of ours or runs our tasks, as long as this lives.
-pub(crate) struct Calling(bool);
-
-impl Calling {
-    pub(crate) fn begin() -> Calling {
-        Calling(CALLING.replace(true))
+/// Sets the kill timer and wakes the executor. False if the process is to end immediately, as after a second signal.
+fn begin_release(number: c_int) -> bool {
+    let Some(Process { signals: state, .. }) = runtime::in_use_from_handler() else { return false };
+    let Some((deadline, flag)) = state.armed.get() else { return false };
+    if state.received.compare_exchange(0, number, Ordering::AcqRel, Ordering::Acquire).is_err()
+        || !deadline.set(LONGEST)
+    {
+        return false;
     }
-}
-
-impl Drop for Calling {
-    fn drop(&mut self) {
-        CALLING.set(self.0);
-        if !self.0 && !tasks::inside() && GOING.load(Ordering::Acquire) {
-            stay();
-        }
-    }
-}
-
-/// Until the end of the process, which is near.
-fn stay() -> ! {
-    loop {
-        // SAFETY: waits for a signal.
-        unsafe { libc::pause() };
-    }
+    // The clock is read after the timer was set, so this errs on the late side.
+    state.dead_by.store((SystemClock.now() + LONGEST + MARGIN).0, Ordering::Release);
+    flag.raise();
+    true
 }

@@ -37,6 +37,12 @@ pub(crate) fn pid() -> u32 {
 
 pub(crate) fn hear_end() {}
 
+pub(crate) fn flush_streams() {}
+
+pub(crate) fn thread_id() -> usize {
+    1
+}
+
 /// Timers go on while a process is paused.
 pub(crate) async fn watch_suspend(_: impl Fn()) {}
 

@@ -103,6 +103,12 @@ pub(crate) fn lacks(error: &io::Error) -> &'static str {
     }
 }
 
+/// The system's id of this thread.
+pub(crate) fn thread_id() -> usize {
+    // SAFETY: always succeeds.
+    unsafe { libc::pthread_self() as usize }
+}
+
 /// The machine's name.
 pub(crate) fn host_name() -> String {
     let mut bytes = [0; 256];

@@ -34,6 +34,22 @@ pub(crate) fn hear_end() {
     }
 }
 
+/// Flushes C's output streams, as `exit` is about to.
+pub(crate) fn flush_streams() {
+    unsafe extern "C" {
+        safe fn _flushall() -> i32;
+    }
+    _flushall();
+}
+
+/// The system's id of this thread.
+pub(crate) fn thread_id() -> usize {
+    unsafe extern "system" {
+        safe fn GetCurrentThreadId() -> u32;
+    }
+    GetCurrentThreadId() as usize
+}
+
 /// The machine's name.
 pub(crate) fn host_name() -> String {
     std::env::var("COMPUTERNAME").unwrap_or_default()
