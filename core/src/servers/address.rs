@@ -5,7 +5,9 @@
 mod dialects;
 mod store;
 
-pub(crate) use store::{Kind, StoreUrl, TlsMode};
+#[cfg(any(feature = "_tls", feature = "_stores"))]
+pub(crate) use store::TlsMode;
+pub(crate) use store::{Kind, StoreUrl};
 
 use crate::error::{Error, Result};
 use crate::options::MAX_NAME_BYTES;
