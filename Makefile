@@ -205,7 +205,7 @@ SLOW_BEHIND := "sim mutants" "platforms docs git-url packages"
 test: ## what every change needs, in at most 15 minutes; ends with the counts
 	@rm -rf $(LOGS) && mkdir -p $(LOGS)
 	@$(MAKE) test-build PROFILE=ci
-	@tools/parts.sh $(LANES) -- $(BEHIND)
+	@BEFORE=test-install tools/parts.sh $(LANES) -- $(BEHIND)
 
 .PHONY: test-all
 test-all: ## `make test`, then the slow and the rarely affected checks; ends with the total counts
@@ -217,17 +217,20 @@ test-all: ## `make test`, then the slow and the rarely affected checks; ends wit
 test-slow:
 	$(SETUP) redis sqlite tls databases cxx libuv cmake go php valgrind doxygen
 	@mkdir -p $(LOGS)
-	@$(MAKE) test-build PROFILE=ci
+	@$(MAKE) test-build test-install PROFILE=ci
 	@tools/parts.sh $(SLOW_LANES) -- $(SLOW_BEHIND)
 
 # Builds and installs what the parts share before any of them runs, so that no test competes with a compiler. The installations
 # run beside cargo, which does not always fill both cores.
-.PHONY: test-build
+.PHONY: test-build test-install
 test-build:
 	$(SETUP) redis sqlite tls databases cxx libuv
 	@$(call together, \
 	  cargo build --profile ci -p quorlock-python -p quorlock-node -p quorlock-c -p quorlock-tests, \
 	  $(MAKE) $(TOOLS)/.made $(TARGET)/programs/.made $(TARGET)/lint-tools/.made bindings-node/node_modules/.made)
+
+# This leaves a core free for much of the time, so the lint starts beside it.
+test-install:
 	@$(MAKE) wheel npm clib testbed
 	@$(call together, $(RUST_TESTS) --no-run, $(MAKE) $(TARGET)/test-python/.$(PROFILE))
 

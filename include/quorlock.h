@@ -1896,6 +1896,8 @@ quorlock_status quorlock_release_on_signal(void);
 /**
  * Sends every event of this process to `callback`, in order, on the library's log thread. A slow or blocked callback delays
  * nothing else: events wait in a bounded queue, and a warning counts those that were dropped.
+ * quorlock_client_close and quorlock_client_free wait up to a second for queued events. Remove the callback before you free
+ * what it uses. It runs with all signals blocked, which a child process that it starts inherits.
  *
  * It replaces the previous callback; NULL only removes it. When this returns, the previous one has received the queued events
  * and does not run any more. Do not call it from the log callback. A forked child has no callback until it sets its own.

@@ -1,7 +1,8 @@
 #!/bin/bash
 # Runs `make test-PART` for each part. Each argument is a lane: lanes run concurrently, and the parts of a lane in order. Prints a part's
 # output when it ends, continues after a failure, and ends with the times and the counts. Parts that write the same files must share a lane.
-# Usage: tools/parts.sh LANE... [-- IDLE_LANE...]
+# BEFORE names a make target that must succeed before the normal lanes start; the idle lanes already run beside it.
+# Usage: [BEFORE=TARGET] tools/parts.sh LANE... [-- IDLE_LANE...]
 set -uo pipefail
 cd "$(dirname "$0")/.."
 logs=target/test-logs
@@ -29,18 +30,26 @@ fi
 # One that is only nice keeps its core for a while when a test wakes.
 rank_behind='chrt --idle 0'
 $rank_behind true 2>/dev/null || rank_behind='nice -n 19'
-lanes=()
-for parts in "$@"; do
-    if [ "$parts" = -- ]; then
-        export CARGO_TARGET_DIR=$PWD/target/behind
-        rank=$rank_behind limit=3000
-        continue
-    fi
+lanes=() normal=()
+while [ $# -gt 0 ] && [ "$1" != -- ]; do
+    normal+=("$1")
+    shift
+done
+for parts in "${@:2}"; do
+    # shellcheck disable=SC2086
+    CARGO_TARGET_DIR=$PWD/target/behind rank=$rank_behind limit=3000 lane $parts &
+    lanes+=($!)
+done
+failed=0
+if [ -n "${BEFORE:-}" ] && ! make PROFILE=ci "$BEFORE"; then
+    wait
+    exit 1
+fi
+for parts in "${normal[@]}"; do
     # shellcheck disable=SC2086
     lane $parts &
     lanes+=($!)
 done
-failed=0
 for lane in "${lanes[@]}"; do wait "$lane" || failed=1; done
 # Of thousands of lines, often only the last are read or kept.
 for end in "$logs"/*.end; do

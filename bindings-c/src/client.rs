@@ -41,6 +41,7 @@ pub unsafe extern "C" fn quorlock_client_new(
 pub extern "C" fn quorlock_client_free(client: Option<Box<quorlock_client>>) {
     boundary((), || {
         drop(client);
+        core_::log::flush();
         Ok(())
     })
 }
@@ -263,7 +264,9 @@ pub extern "C" fn quorlock_client_servers(
 /// those left that their lease is lost, and releases it. Handles stay valid until they are freed.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_client_close(client: Option<&quorlock_client>, drain_ms: u32) -> quorlock_status {
-    status(client, || required("client", client)?.0.close(longest("drain_ms", drain_ms)?))
+    status(client, || {
+        required("client", client)?.0.close(longest("drain_ms", drain_ms)?).inspect(|()| core_::log::flush())
+    })
 }
 
 /// Ends the waits of the moment, in all threads, with QUORLOCK_CANCELLED; later calls are as before. For those of one request

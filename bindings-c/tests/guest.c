@@ -225,6 +225,30 @@ static void a_blocked_log_callback_stops_neither_renewals_nor_the_exit(void) {
     CHECK(child_wait(child_start(log_into_a_blocked_callback, NULL), 20000) == 0);
 }
 
+static void log_slowly(void *count, int level, const char *message) {
+    (void)level, (void)message;
+    usleep(20000);
+    __atomic_add_fetch((int *)count, 1, __ATOMIC_SEQ_CST);
+}
+
+static int close_with_a_slow_log(void *unused) {
+    (void)unused;
+    static int count;
+    GIVES(OK, quorlock_set_log(log_slowly, &count));
+    quorlock_client *client = patient_client(url);
+    take(client, "a", lock_options(10000, 10000));
+    GIVES(OK, quorlock_client_close(client, 0));
+    int at_close = __atomic_load_n(&count, __ATOMIC_SEQ_CST);
+    GIVES(OK, quorlock_set_log(NULL, NULL));
+    CHECK(at_close > 0 && at_close == count);
+    return 0;
+}
+
+static void closing_waits_for_the_log_callback(void) {
+    new_server();
+    CHECK(child_wait(child_start(close_with_a_slow_log, NULL), 20000) == 0);
+}
+
 /* ---- emulators ---- */
 
 /* Takes the place of libc's for the library. As under qemu-user, MADV_WIPEONFORK succeeds and does nothing; with the variable at
@@ -312,6 +336,7 @@ static const test_case cases[] = {
     CASE(exit_leaves_the_lease_of_a_running_thread_to_its_ttl),
     CASE(a_loss_callback_ends_the_process_without_waiting_for_releases),
     CASE(a_blocked_log_callback_stops_neither_renewals_nor_the_exit),
+    CASE(closing_waits_for_the_log_callback),
     CASE(a_fork_is_detected_where_madvise_does_nothing),
     CASE(a_coroutine_with_32_kib_of_stack_can_lock),
 };

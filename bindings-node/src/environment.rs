@@ -25,12 +25,17 @@ pub fn first_load(env: Env) -> napi::Result<bool> {
     if first {
         CLIENTS.set(Some(Vec::new()));
         OVER.set(false);
-        // This runs after the last JavaScript, `exit` listeners included.
-        env.add_env_cleanup_hook((), |()| {
+        let to_close = Rc::<RefCell<Vec<Client>>>::default();
+        // This is finalized after all handles, which need their client to undo what they have begun.
+        env.set_instance_data(to_close.clone(), (), |context| {
             // The exit of the process releases later still, except on Windows.
             if !exiting() || cfg!(windows) {
-                bridge::close_clients(&clients(), bridge::EXIT_BUDGET);
+                bridge::close_clients(&context.value.take(), bridge::EXIT_BUDGET);
             }
+        })?;
+        // This runs after the last JavaScript, `exit` listeners included, and before the handles are dropped.
+        env.add_env_cleanup_hook((), move |()| {
+            to_close.replace(clients());
             CLIENTS.set(None);
             OVER.set(true);
         })?;

@@ -57,6 +57,24 @@ def test_with_the_opt_in_a_signal_frees_the_lock(url: str, keys: Keys, end: str)
     until(lambda: keys() == [])
 
 
+@pytest.mark.parametrize("write", ["pass", "client.atomic().compare_and_set('done', None, 'yes')"])
+def test_after_the_signal_no_work_is_recorded(url: str, write: str) -> None:
+    """A signal to the process group also ends the job's child, so the job returns early."""
+    code = f"""
+quorlock.release_on_signal()
+def job(lease):
+    signal.raise_signal(signal.SIGTERM)
+    {write}
+client.run_once("job", keep=600).run(job)
+print("done", flush=True)
+"""
+    process = python(CLIENT + code, url)
+    assert (*finish(process), process.returncode) == ("", "", -signal.SIGTERM)
+    with quorlock.Client(url, wait=20) as client, connect(url) as plain:
+        assert client.run_once("job", keep=600).run(lambda _: b"again") == b"again"
+        assert not plain.exists("done")
+
+
 def test_a_forked_child_inherits_the_opt_in_and_releases_only_its_own_leases(url: str, keys: Keys) -> None:
     code = """
 import warnings; warnings.simplefilter("ignore", DeprecationWarning)

@@ -9,7 +9,7 @@ use crate::exit::{self, Ended, Failure, say};
 use crate::show;
 use crate::signals::{self, Signals};
 use crate::watchdog::Watchdog;
-use quorlock::bridge::block_on;
+use quorlock::bridge::{block_on, unless_dying};
 use quorlock::{Begun, Client, Error, ErrorKind, Lease, LockOptions, RunOnceOptions};
 use std::io;
 use std::path::Path;
@@ -70,6 +70,8 @@ fn start(job: &Job, lease: &Lease) -> Result<Child, Failure> {
 fn supervise(job: &Job, lease: &Lease) -> Ended {
     let (third, margin) = (job.ttl / 3, job.ttl / 20);
     let mut signals = Signals::catch()?;
+    // A signal that came just before has already set the kill timer.
+    block_on(unless_dying());
     let mut child = start(job, lease)?;
     let mut watchdog = Watchdog::start(child.group()).inspect_err(|_| child.signal(libc::SIGKILL))?;
     let mut kill_at = Instant::now();

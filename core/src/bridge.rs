@@ -19,6 +19,7 @@ pub use crate::process::blocked::{block_on, wait};
 pub use crate::process::ending::{EXIT_BUDGET, at_end, close_all};
 pub use crate::process::event_loop::EventLoop;
 pub use crate::process::owner::begin_exit;
+pub use crate::process::runtime::unless_dying;
 pub use crate::uses::plain::{Grant, PlainLock};
 
 /// This process, as long as the program does not close all descriptors: for what a binding has that belongs to it.

@@ -76,6 +76,13 @@ pub fn set_nonblocking_hook(level: Level, hook: Hook) {
     install(level, Some(hook), true);
 }
 
+/// Waits up to a second until the hook has received the events so far, so that the program can free what the hook uses.
+pub fn flush() {
+    if !crate::process::callbacks::inside() {
+        events::flush(FLUSH_TIMEOUT);
+    }
+}
+
 fn install(level: Level, hook: Option<Hook>, nonblocking: bool) {
     static SUBSCRIBED: LazyLock<bool> = LazyLock::new(|| tracing::subscriber::set_global_default(Subscriber).is_ok());
     // If the program has a subscriber of its own, events keep going there.

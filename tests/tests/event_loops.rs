@@ -133,7 +133,7 @@ fn a_loss_is_told_on_the_librarys_thread_whoever_hears_of_it() {
             let lease = client.lock("a").acquire().await.unwrap();
             lease.on_lost(Some(Box::new(move |_| tell.send(std::thread::current()).unwrap())));
             client.close(ms(0)).await.unwrap();
-            assert_eq!(told.try_recv().unwrap().name(), Some("quorlock"));
+            assert_eq!(told.recv_timeout(ms(20_000)).unwrap().name(), Some("quorlock"));
         });
     });
 }

@@ -95,12 +95,17 @@ pub(crate) fn send(level: Level, emit: impl FnOnce() + Send + 'static) {
     queue.filled.notify_one();
 }
 
-/// Waits until the events that are queued now have been delivered, at most for `timeout`.
+/// Waits until the events that are queued now have been delivered, at most for `timeout`. Does not wait twice for the same blocked event.
 pub(crate) fn flush(timeout: Duration) {
     if let Some(queue) = QUEUE.get() {
         let state = queue.state();
+        if state.stuck_at == Some(state.delivered) {
+            return;
+        }
         let queued = state.queued;
-        drop(queue.progress.wait_timeout_while(state, timeout, |state| state.delivered < queued));
+        let waited = queue.progress.wait_timeout_while(state, timeout, |state| state.delivered < queued);
+        let (mut state, waited) = waited.unwrap_or_else(PoisonError::into_inner);
+        state.stuck_at = waited.timed_out().then_some(state.delivered);
     }
 }
 
@@ -119,6 +124,8 @@ struct State {
     entries: VecDeque<Entry>,
     queued: u64,
     delivered: u64,
+    /// What `delivered` was when a flush last timed out.
+    stuck_at: Option<u64>,
     /// Events that found the queue full, and have not been reported yet.
     dropped: u64,
     has_thread: bool,

@@ -314,10 +314,20 @@ pub(crate) type Work<T> = Pin<Box<dyn Future<Output = Result<T>> + Send>>;
 
 /// Runs `work` as a task. Dropping the returned future drops `work` there, or its result: a lease undoes itself.
 pub(crate) async fn run<T: Send + 'static>(work: Work<T>) -> Result<T> {
-    if tasks::inside() {
-        return work.await;
+    unless_dying().await;
+    let outcome = if tasks::inside() { work.await } else { Awaited::begin(process()?, work, false).await };
+    unless_dying().await;
+    outcome
+}
+
+/// Never returns if a signal is ending the process after [`ending::release_on_signal`]. Without that opt-in the program would be dead
+/// already, so it must neither start work nor record work that the signal cut short.
+pub async fn unless_dying() {
+    // SAFETY: as in `process`.
+    let process = unsafe { PROCESS.load(Ordering::Acquire).as_ref() };
+    if process.is_some_and(|process| process.is_dying() && process.pid == here::pid()) {
+        std::future::pending().await
     }
-    Awaited::begin(process()?, work, false).await
 }
 
 /// Runs `work` as a task to its end, whether or not anybody awaits the returned future.

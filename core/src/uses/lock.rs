@@ -8,7 +8,7 @@ use crate::locking::lease::Lease;
 use crate::locking::mode::Mode;
 use crate::options::{Caller, LockOptions, LockSettings, Wait};
 use crate::process::interrupt::Since;
-use crate::process::runtime::{self, Process};
+use crate::process::runtime;
 use crate::process::tasks;
 use crate::quorum::base::closed;
 use crate::uses::multi;
@@ -186,9 +186,9 @@ impl Lock {
     ) -> Result<Lease> {
         let named = |e: Error| e.with_name(self.name());
         let shared = self.client.shared().map_err(named)?.clone();
-        let process = shared.process;
         if shared.refuses(&settings.caller) {
-            return Err(unless_dying(process, named(closed())).await);
+            runtime::unless_dying().await;
+            return Err(named(closed()));
         }
         let since = since.unwrap_or_else(|| self.client.since(&shared));
         // A span calls the subscriber, which must not run on the executor.
@@ -196,7 +196,7 @@ impl Lock {
             true => tracing::Span::none(),
             false => tracing::info_span!(target: "quorlock", "quorlock.acquire", quorlock.name = self.name()),
         };
-        let taken = runtime::run(Box::pin(async move {
+        runtime::run(Box::pin(async move {
             match locks.pop() {
                 Some((name, keys)) if locks.is_empty() => acquire::acquire(&shared, name, keys, settings, &since).await,
                 last => {
@@ -206,15 +206,6 @@ impl Lock {
             }
         }))
         .instrument(span)
-        .await;
-        match taken {
-            Ok(lease) => Ok(lease),
-            Err(error) => Err(unless_dying(process, error).await),
-        }
+        .await
     }
-}
-
-/// Returns `error`, unless a signal is ending the process: the caller's error handling would not run without `release_on_signal` either.
-async fn unless_dying(process: &Process, error: Error) -> Error {
-    if process.is_dying() { std::future::pending().await } else { error }
 }

@@ -234,6 +234,7 @@ impl RunOnce {
         if hold.name != self.name() || lease.holds().count() > 1 {
             return Err(Error::invalid("lease", format_args!("{:?}", hold.name), "is not that of this job"));
         }
+        runtime::unless_dying().await;
         lease.ensure_held()?;
         let (mut kind, mut bytes) = match given {
             Given::Nothing => (b'-', vec![]),
