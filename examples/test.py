@@ -799,7 +799,7 @@ def readme_program(language: str, number: int, block: str, folder: str) -> list[
 
 def documents(_: str) -> None:
     """The tables of the manual and of ARCHITECTURE name what exists, and all of it; every `make` target exists."""
-    core = (ROOT / "core/src/options.rs").read_text()
+    core = (ROOT / "core/src/options/mod.rs").read_text()
     header = (ROOT / "include/quorlock.h").read_text()
     node = (ROOT / "bindings-node/index.d.ts").read_text()
     rows = re.findall(r"^\| `(\w+)` \|.*\|$", (ROOT / "docs/options.md").read_text(), re.MULTILINE)

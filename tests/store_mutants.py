@@ -11,7 +11,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
 COPY = ROOT / "target/store-mutants"
-SQL, ETCD, MYSQL = "stores/postgresql.sql", "stores/etcd.rs", "stores/mysql.rs"
+SQL, ETCD, MYSQL = "backend/postgres/schema.sql", "backend/etcd/mod.rs", "backend/mysql/mod.rs"
 AT_ONCE, PASSED = "of_those_who_try_at_once_one_gets_in", "a_waiter_that_does_not_come_is_passed"
 MUTANTS = {
     "a take without the key's lock": (SQL, "pg_advisory_xact_lock(hashtextextended(encode", "(hashtextextended(encode", f"{AT_ONCE}[postgresql]"),
@@ -19,7 +19,7 @@ MUTANTS = {
     "a release wakes nobody": (SQL, "wake(k, now, claim, true), ", "", "a_release_wakes_the_next[postgresql]"),
     "a dead waiter is not skipped": (SQL, "IF pg_try_", "IF false AND pg_try_", f"{PASSED}[killed-postgresql]"),
     "a deadline from the answer": (
-        "locking/round.rs",
+        "lease/round.rs",
         "began, deadline, may_hold",
         "began, deadline: crate::process::clock::Clock::now(&crate::process::clock::SystemClock) + deadline.since(began), may_hold",
         "a_deadline_counts_from_before_the_call[etcd]",
@@ -41,19 +41,19 @@ MUTANTS = {
     "a watch ends without a wake-up": (ETCD, "site.wake(&token, ", "site.wake(&token[1..], ", "a_release_wakes_the_next[etcd]"),
     "the row is taken as it was seen": (MYSQL, "AND fence = {seen} AND (token = '' OR ends <= {NOW})", "AND {seen}", f"{AT_ONCE}[mysql]"),
     "a dead waiter keeps the queue lock": (
-        "stores/mysql/queue.rs",
+        "backend/mysql/queue.rs",
         "wait_timeout = {}",
         "net_read_timeout = {}",
         "a_killed_waiter_whose_child_has_its_sockets_is_passed_in_order[mysql]",
     ),
     "a frozen waiter keeps the bell": (MYSQL, "bell + {passes}", "bell", "a_first_waiter_that_the_server_keeps_is_passed[mysql]"),
     "a write on a read-only server": (
-        "stores/mysql/connection.rs",
+        "backend/mysql/connection.rs",
         "statement(WRITABLE)",
         'statement("TRUE")',
         "a_switchover_has_one_holder[MIXED-mysql]",
     ),
-    "the name is a text": ("stores/mysql/schema.rs", "VARBINARY(2100)", "VARCHAR(2100) CHARACTER SET latin1", "names_stay_text[mysql]"),
+    "the name is a text": ("backend/mysql/schema.rs", "VARBINARY(2100)", "VARCHAR(2100) CHARACTER SET latin1", "names_stay_text[mysql]"),
 }
 
 

@@ -2,12 +2,12 @@
 
 use crate::client::Client;
 use crate::error::{LostReason, Result};
-use crate::locking::callback::RunOn;
-use crate::locking::lease::Lease;
-use crate::process::ending::within;
-use crate::process::runtime::{self, Process};
-use crate::process::system::signals;
-use crate::process::{callbacks, event_loop, owner, tasks};
+use crate::lease::handle::Lease;
+use crate::lease::loss_callback::RunOn;
+use crate::runtime::shutdown::within;
+use crate::runtime::sys::signals;
+use crate::runtime::{self, Process};
+use crate::runtime::{callback_threads, event_loop, executor, owner_thread};
 use futures_util::future::join_all;
 use std::future::Future;
 use std::mem::ManuallyDrop;
@@ -15,13 +15,13 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 pub use crate::options::SOME_BLOCK;
-pub use crate::process::blocked::{block_on, wait};
-pub use crate::process::ending::{EXIT_BUDGET, at_end, close_all};
-pub use crate::process::event_loop::EventLoop;
-pub use crate::process::owner::begin_exit;
-pub use crate::process::runtime::unless_dying;
-pub use crate::uses::plain::{Grant, PlainLock};
-pub use crate::uses::reentrant::{find_reentrant, make_reentrant, reenter};
+pub use crate::primitives::plain_lock::{Grant, PlainLock};
+pub use crate::primitives::reentrant::{find_reentrant, make_reentrant, reenter};
+pub use crate::runtime::block_on::{block_on, wait};
+pub use crate::runtime::event_loop::EventLoop;
+pub use crate::runtime::owner_thread::begin_exit;
+pub use crate::runtime::shutdown::{EXIT_BUDGET, at_end, close_all};
+pub use crate::runtime::unless_dying;
 
 /// The timeout of [`Client::ping`] when the caller of a binding passes none.
 pub const PING_TIMEOUT: Duration = Duration::from_secs(1);
@@ -48,7 +48,7 @@ impl Here {
 }
 
 /// A handle to a future started by [`spawn`]. Dropping the handle does not cancel the future.
-pub struct Task(Mutex<Option<(&'static Process, tasks::Task<()>)>>);
+pub struct Task(Mutex<Option<(&'static Process, executor::Task<()>)>>);
 
 impl Task {
     /// Cancels the future by dropping it, which rolls back its work. Its `done` is not called afterwards, unless it is
@@ -57,7 +57,7 @@ impl Task {
         drop(self.take(Process::lasts));
     }
 
-    fn take(&self, lasts: fn(&Process) -> bool) -> Option<tasks::Task<()>> {
+    fn take(&self, lasts: fn(&Process) -> bool) -> Option<executor::Task<()>> {
         let (process, task) = self.0.lock().unwrap_or_else(PoisonError::into_inner).take()?;
         let task = ManuallyDrop::new(task);
         lasts(process).then(|| ManuallyDrop::into_inner(task))
@@ -81,7 +81,7 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    launch(owner::carry(async move { done(future.await) }), |process, work| process.tasks.start(work))
+    launch(owner_thread::carry(async move { done(future.await) }), |process, work| process.tasks.start(work))
 }
 
 /// Like [`spawn`], but starts the future on the calling thread, so `done` may run before this returns. If that is the
@@ -91,10 +91,10 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    launch(owner::carry(async move { done(future.await) }), |process, work| event_loop::begin(process, on, work))
+    launch(owner_thread::carry(async move { done(future.await) }), |process, work| event_loop::begin(process, on, work))
 }
 
-fn launch<F: Future<Output = ()>>(work: F, start: impl FnOnce(&'static Process, F) -> tasks::Task<()>) -> Task {
+fn launch<F: Future<Output = ()>>(work: F, start: impl FnOnce(&'static Process, F) -> executor::Task<()>) -> Task {
     let Ok(process) = runtime::process() else {
         block_on(work);
         return Task(Mutex::new(None));
@@ -104,7 +104,7 @@ fn launch<F: Future<Output = ()>>(work: F, start: impl FnOnce(&'static Process, 
 
 /// Returns whether the caller is inside a quorlock task or callback, where blocking calls fail.
 pub fn on_runtime_thread() -> bool {
-    tasks::inside() || callbacks::inside()
+    executor::inside() || callback_threads::inside()
 }
 
 /// Like [`Lease::on_lost`], but runs `notify` on the executor, which saves a thread. It must only queue a message, and
@@ -116,7 +116,7 @@ pub fn notify_on_lost(lease: &Lease, notify: Box<dyn FnOnce(LostReason) + Send>)
 /// Closes `clients` and releases their leases as a process exit does, taking at most `budget`. Call it when this
 /// thread's interpreter ends but the process continues.
 pub fn close_clients(clients: &[Client], budget: Duration) {
-    owner::end_this_thread();
+    owner_thread::end_this_thread();
     let clients = clients.to_vec();
     within(budget, async move {
         let shut = clients.iter().filter_map(Client::shut);

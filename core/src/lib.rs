@@ -47,42 +47,43 @@ pub mod log;
 #[cfg(quorlock_sim)]
 pub mod sim;
 
+mod backend;
 mod client;
 mod error;
+mod lease;
 pub mod limits;
-mod locking;
+#[cfg(feature = "memory")]
+mod memory_server;
+mod net;
 mod options;
-mod process;
+mod primitives;
 mod quorum;
-mod servers;
+mod runtime;
 mod stats;
-#[cfg(feature = "_stores")]
-mod stores;
-mod uses;
 
 pub use atomic::Atomic;
 pub use atomic::FenceGate;
+#[cfg(feature = "memory")]
+#[doc(hidden)]
+pub use backend::redis::memory::parts as memory_parts;
+pub use backend::registration::{Holder, VERSION};
+pub use backend::value::Value;
 pub use client::{Client, IntoUrls, ServerStatus};
 pub use error::{Error, ErrorKind, LostReason, Outcome, Result, ServerReport};
-pub use locking::lease::Lease;
+pub use lease::handle::Lease;
+#[cfg(feature = "memory")]
+pub use memory_server::MemoryServer;
 pub use options::{
     ClientOptions, Credentials, CredentialsProvider, CredentialsRequest, LockOptions, MAX_DURATION, MAX_EXPORT_BYTES,
     MAX_LABEL_BYTES, MAX_NAME_BYTES, Unit, Wait, duration,
 };
-pub use process::ending::release_on_signal;
-#[cfg(feature = "memory")]
-#[doc(hidden)]
-pub use servers::memory::parts as memory_parts;
-pub use servers::registration::{Holder, VERSION};
-pub use servers::value::Value;
+pub use primitives::admin::inspect::LockInfo;
+pub use primitives::admin::status::{Names, Status};
+pub use primitives::election::{Election, ElectionOptions, LeaderWatch};
+pub use primitives::lock::Lock;
+pub use primitives::rate_limit::{Decision, Rate, RateLimit};
+pub use primitives::run_once::{Begun, Given, JobResult, MAX_RESULT_BYTES, RunOnce, RunOnceOptions};
+pub use primitives::rw_lock::RwLock;
+pub use primitives::semaphore::Semaphore;
+pub use runtime::shutdown::release_on_signal;
 pub use stats::{Histogram, Losses, ServerStats, Stats};
-pub use uses::election::{Election, ElectionOptions, LeaderWatch};
-pub use uses::inspect::LockInfo;
-pub use uses::lock::Lock;
-#[cfg(feature = "memory")]
-pub use uses::memory_server::MemoryServer;
-pub use uses::rate_limit::{Decision, Rate, RateLimit};
-pub use uses::run_once::{Begun, Given, JobResult, MAX_RESULT_BYTES, RunOnce, RunOnceOptions};
-pub use uses::rw_lock::RwLock;
-pub use uses::semaphore::Semaphore;
-pub use uses::status::{Names, Status};

@@ -1,7 +1,7 @@
 //! Log hooks for language bindings. In Rust, use the `tracing` crate instead; the target is `quorlock`.
 
-use crate::process::events::{self, HOOK_IS_NONBLOCKING, HOOK_RANK};
-use crate::process::runtime::{Lasting, PerProcess};
+use crate::runtime::events::{self, HOOK_IS_NONBLOCKING, HOOK_RANK};
+use crate::runtime::{Lasting, PerProcess};
 use std::fmt::{self, Debug, Write};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock, PoisonError, RwLock};
@@ -80,7 +80,7 @@ pub fn set_nonblocking_hook(level: Level, hook: Hook) {
 
 /// Waits up to a second until the hook has received the events so far, so that the program can free what the hook uses.
 pub fn flush() {
-    if !crate::process::callbacks::inside() {
+    if !crate::runtime::callback_threads::inside() {
         events::flush(FLUSH_TIMEOUT);
     }
 }

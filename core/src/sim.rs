@@ -1,11 +1,11 @@
 //! The door for the simulation (`tests/sim`), which compiles the core with `--cfg quorlock_sim`.
 
-pub use crate::process::system::Machine;
-pub use crate::servers::script::file_of;
+pub use crate::backend::redis::script::file_of;
+pub use crate::runtime::sys::Machine;
 
-use crate::locking::lease::Lease;
-use crate::process::system::CURRENT;
-use crate::process::{runtime, tasks};
+use crate::lease::handle::Lease;
+use crate::runtime::sys::CURRENT;
+use crate::runtime::{self, executor};
 
 /// A process whose tasks run only when it is told, on the caller's thread and by its tokio runtime's timers.
 #[derive(Clone, Copy)]
@@ -14,7 +14,7 @@ pub struct Process(&'static runtime::Process, &'static dyn Machine);
 impl Process {
     /// A new one.
     pub fn on(machine: &'static dyn Machine) -> Process {
-        tasks::own_this_thread();
+        executor::own_this_thread();
         let process = runtime::Process::new(None).expect("there is a descriptor");
         Process(Box::leak(Box::new(process)), machine)
     }
@@ -41,5 +41,5 @@ pub fn locks(lease: &Lease) -> impl Iterator<Item = (&str, &str, u64)> {
 
 /// A cluster's slot for this key.
 pub fn slot(key: &str) -> u16 {
-    crate::servers::slot::hash_slot(key)
+    crate::backend::hash_tag::hash_slot(key)
 }

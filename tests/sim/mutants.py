@@ -33,7 +33,7 @@ def mutated_sources():
             edit(files, f"core/src/{file}", old, re.sub(r"\bON\b", on, new))
     switch = 'static MUTANT: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| std::env::var("MUTANT").unwrap());'
     edit(files, "core/src/lib.rs", "pub mod atomic;", f"#![allow(unused_parens)] {switch} OLD")
-    edit(files, "core/src/servers/script.rs", "Script::of(text)", 'Script::of(text.replace("MUTANT", &format!("{:?}", *crate::MUTANT)))')
+    edit(files, "core/src/backend/redis/script.rs", "Script::of(text)", 'Script::of(text.replace("MUTANT", &format!("{:?}", *crate::MUTANT)))')
     # In another folder and by another name, it shares only what it depends on with the build that has no mutants.
     files["tests/sim/Cargo.toml"] += '[[bin]]\nname = "mutants"\npath = "src/main.rs"\n'
     files = {f"mutated/{name}": text for name, text in files.items()}

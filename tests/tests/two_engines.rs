@@ -106,7 +106,9 @@ struct Pair {
 }
 
 fn text_of(script: &str) -> String {
-    let text = std::fs::read_to_string(format!("{}/../core/src/scripts/{script}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    let text =
+        std::fs::read_to_string(format!("{}/../core/src/backend/redis/scripts/{script}", env!("CARGO_MANIFEST_DIR")))
+            .unwrap();
     text.lines().map(|line| line.strip_prefix("-- include ").map_or_else(|| format!("{line}\n"), text_of)).collect()
 }
 

@@ -4,11 +4,11 @@
 //! IFEQ, DELIFEQ); the others run our script, which means the same.
 
 use super::{Atomic, check_key, link, ttl_ms};
+use crate::backend::redis::reply::{Failure, Reply};
+use crate::backend::redis::script::{COMPARE_AND_SET, Call};
 use crate::error::{Error, Result};
-use crate::process::runtime;
-use crate::quorum::base::Base;
-use crate::servers::answer::{Failure, Reply};
-use crate::servers::script::{COMPARE_AND_SET, Call};
+use crate::quorum::context::Base;
+use crate::runtime;
 use redis::Value;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,9 +1,9 @@
 //! Counters that stay within a limit: stock, credit, places.
 
 use super::{Atomic, check_key, ttl_ms};
+use crate::backend::redis::reply::{Failure, Reply};
+use crate::backend::redis::script::{COUNT, Call};
 use crate::error::{Error, ErrorKind, Result};
-use crate::servers::answer::{Failure, Reply};
-use crate::servers::script::{COUNT, Call};
 use std::time::Duration;
 
 impl Atomic {

@@ -1,12 +1,12 @@
 //! Values that refuse a stale fencing token: the check and the write are one step on the server.
 
 use super::{Atomic, beside, check_key, check_keys, ttl_ms};
-use crate::atomic::fence::{self, MAX_FENCE};
+use crate::atomic::fence_gate::{self, MAX_FENCE};
+use crate::backend::redis::reply::{Failure, Reply, classify};
+use crate::backend::redis::script::{Call, FENCED_SET, FENCED_UPDATE};
+use crate::backend::value::Value;
 use crate::error::{Error, ErrorKind, Outcome, Result, abridge};
 use crate::limits::{MAX_ARGUMENTS, check_count};
-use crate::servers::answer::{Failure, Reply, classify};
-use crate::servers::script::{Call, FENCED_SET, FENCED_UPDATE};
-use crate::servers::value::Value;
 use std::time::Duration;
 
 /// The fence of a value that has a TTL is kept for at least so long: later than that no late write comes.
@@ -29,7 +29,7 @@ impl Atomic {
     /// - [`Invalid`](crate::ErrorKind::Invalid): `fence` is not from 1 to 2^53 - 1.
     pub async fn fenced_set(&self, key: &str, value: &[u8], fence: u64, ttl: Option<Duration>) -> Result<()> {
         check_key("key", key)?;
-        fence::check(fence)?;
+        fence_gate::check(fence)?;
         let mut args = vec![value.to_vec(), fence.to_string().into_bytes(), ttl_ms(KEEP)?];
         args.extend(ttl.map(ttl_ms).transpose()?);
         let guard = beside(key, "fence");
@@ -53,7 +53,7 @@ impl Atomic {
     pub async fn fenced_update(&self, keys: &[&str], fence: u64, script: &str, args: &[&[u8]]) -> Result<Value> {
         check_keys(keys)?;
         check_count("args", args.len(), MAX_ARGUMENTS)?;
-        fence::check(fence)?;
+        fence_gate::check(fence)?;
         if script.trim_start().starts_with("#!") {
             return Err(Error::invalid(
                 "script",

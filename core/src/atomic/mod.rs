@@ -6,28 +6,28 @@
 
 mod compare_and_set;
 mod counter;
-mod fence;
+mod fence_gate;
 mod fenced;
 mod replace;
-mod transaction;
+pub(crate) mod transaction;
 mod transfer;
 
-pub use fence::FenceGate;
+pub use fence_gate::FenceGate;
 pub use replace::{Kind, Replacement};
 pub use transaction::{Transaction, TransactionOptions};
 pub use transfer::Balances;
 
+use crate::backend::hash_tag::{hash_slot, hash_tag};
+use crate::backend::redis::link::Link;
+use crate::backend::redis::reply::{Failure, Reply};
+use crate::backend::redis::script::Call;
 use crate::client::{Client, Open};
 use crate::error::{Error, ErrorKind, Outcome, Result, ServerReport, abridge};
 use crate::limits::{MAX_KEY_BYTES, MAX_KEYS, check_count};
 use crate::options::check_duration;
-use crate::process::clock::Moment;
-use crate::process::runtime;
-use crate::quorum::base::Base;
-use crate::servers::answer::{Failure, Reply};
-use crate::servers::link::Link;
-use crate::servers::script::Call;
-use crate::servers::slot::{hash_slot, hash_tag};
+use crate::quorum::context::Base;
+use crate::runtime;
+use crate::runtime::clock::Moment;
 use std::collections::HashSet;
 use std::fmt;
 use std::sync::Arc;

@@ -2,8 +2,8 @@
 
 use super::counter::integer;
 use super::{Atomic, check_key};
+use crate::backend::redis::script::{Call, TRANSFER};
 use crate::error::{Error, Result};
-use crate::servers::script::{Call, TRANSFER};
 
 /// The values of both counters after a [transfer](Atomic::transfer).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

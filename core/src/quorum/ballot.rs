@@ -1,13 +1,13 @@
 //! One question to every server, and the answers so far.
 
+use crate::backend::redis::link::Link;
+use crate::backend::redis::reply::{Failure, Reply};
+use crate::backend::redis::script::Call;
 use crate::error::{self, Error, ErrorKind, Outcome, ServerReport, summary};
-use crate::process::clock::Moment;
-use crate::quorum::base::Base;
-use crate::quorum::calls::Calls;
+use crate::quorum::context::Base;
+use crate::quorum::in_flight::Calls;
 use crate::quorum::votes::{Others, Tally, Verdict, elected, majority};
-use crate::servers::answer::{Failure, Reply};
-use crate::servers::link::Link;
-use crate::servers::script::Call;
+use crate::runtime::clock::Moment;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,11 +1,7 @@
-//! Several servers: one question to all of them, and what the answers amount to.
+//! Sends one request to all of a client's backends, and counts their replies.
 
 pub(crate) mod ballot;
-pub(crate) mod base;
-pub(crate) mod batch;
-pub(crate) mod calls;
-pub(crate) mod key_queues;
-pub(crate) mod persist;
-pub(crate) mod reserved;
-pub(crate) mod taken;
+pub(crate) mod context;
+pub(crate) mod in_flight;
+pub(crate) mod retry;
 pub(crate) mod votes;

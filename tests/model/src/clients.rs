@@ -1,4 +1,4 @@
-//! The clients, as far as `core/src/locking/handover.rs` matters here, and what happens to them. Untimed: what a clock decides may happen
+//! The clients, as far as `core/src/lease/wait_queue` matters here, and what happens to them. Untimed: what a clock decides may happen
 //! at any time at which it could.
 
 use crate::engine::{Steps, System};

@@ -1,4 +1,4 @@
-//! Servers that restart and forget their locks: `core/src/servers/guard.rs`, and how leases get them back.
+//! Servers that restart and forget their locks: `core/src/backend/redis/restart_guard`, and how leases get them back.
 //!
 //! Time goes in ticks. A client takes the lock once, and may extend it once; what it asks is served at any later time, or never. Its lease is
 //! sure from the moment at which it knows of a majority until its deadline.

@@ -1,4 +1,4 @@
-//! The server: `core/src/scripts/shared/*.lua`. Functions have the names that they have there.
+//! The server: `core/src/backend/redis/scripts/shared/*.lua`. Functions have the names that they have there.
 
 use crate::promises::FREE;
 use crate::rules::Rule;

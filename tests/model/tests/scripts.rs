@@ -119,7 +119,7 @@ impl Drop for Server {
 
 /// A script with what it includes, each once.
 fn script(name: &str, included: &mut Vec<String>) -> String {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../core/src/scripts");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../core/src/backend/redis/scripts");
     let mut text = String::new();
     for line in read_to_string(folder.join(name)).unwrap().lines() {
         match line.strip_prefix("-- include ") {

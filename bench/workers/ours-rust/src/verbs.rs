@@ -42,7 +42,7 @@ fn fields() -> Vec<Vec<u8>> {
 
 /// A script of quorlock by its file, with what it includes.
 fn script(file: &str) -> String {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../core/src/scripts");
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../core/src/backend/redis/scripts");
     let text = std::fs::read_to_string(format!("{folder}/{file}")).unwrap();
     let expand = |line: &str| line.strip_prefix("-- include ").map_or(line.to_owned(), |file| script(file.trim_end()));
     text.split_inclusive('\n').map(expand).collect()

@@ -1,0 +1,171 @@
+//! Where a store is: the way to its nodes, and the way back to who waits.
+
+use crate::backend::database::login_backoff::Logins;
+use crate::backend::database::store::Answer;
+use crate::backend::redis::connection::dial::Route;
+use crate::backend::redis::reply::Failure;
+use crate::net::dns::Name;
+use crate::net::tcp;
+use crate::net::url::{Place, StoreUrl, TlsMode};
+use crate::options::ClientSettings;
+use crate::runtime::executor::Task;
+use crate::runtime::sys;
+use std::io;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+/// The default timeout of a call: a store writes to a disk.
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(1);
+/// The code of a failed login that may succeed with TLS if it had none, or without TLS if it had it.
+pub(crate) const TRY_OTHER_TRANSPORT: &str = "TRANSPORT";
+
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+
+pub(crate) struct Site {
+    pub url: StoreUrl,
+    /// One for each node.
+    pub names: Vec<Name>,
+    /// One for each node. Every connection that authenticates goes through it.
+    pub logins: Vec<Logins>,
+    pub route: Route,
+    pub settings: std::sync::Arc<ClientSettings>,
+    /// That of the client's waiters. It ends in the client's part of a token.
+    pub channel: String,
+}
+
+impl Site {
+    /// The client's part of a token.
+    pub(crate) fn client(&self) -> &str {
+        self.channel.rsplit(':').next().unwrap_or_default()
+    }
+
+    /// The user that the client logs in as at present.
+    pub(crate) fn username(&self) -> Option<String> {
+        self.route.login(self.route.credentials.as_ref().and_then(|cache| cache.latest()).as_ref()).username
+    }
+
+    /// How long a caller waits for an answer.
+    pub(crate) fn call_timeout(&self) -> Duration {
+        if self.settings.patient { CALL_TIMEOUT } else { self.settings.server_timeout }
+    }
+
+    /// How long a call may run before its connection is given up.
+    pub(crate) fn abandon_after(&self) -> Duration {
+        self.call_timeout() + CALL_TIMEOUT
+    }
+
+    /// The same, rounded up.
+    pub(crate) fn abandon_after_seconds(&self) -> u64 {
+        self.abandon_after().as_millis().div_ceil(1000) as u64
+    }
+
+    /// Tells a waiter to ask again in so many ms.
+    pub(crate) fn wake(&self, token: &str, in_ms: u64) {
+        (self.route.on_message)(self.channel.as_bytes(), format!("look {token} {in_ms} -").as_bytes());
+    }
+
+    /// Runs `work` for as long as the result lives.
+    pub(crate) fn start(&self, work: impl Future<Output = ()> + Send + 'static) -> Task<()> {
+        self.route.process.tasks.start(work)
+    }
+
+    /// A connection to a node, without TLS.
+    pub(crate) async fn reach(&self, node: usize) -> Answer<Box<dyn Stream>> {
+        let (sockets, unreached) = (&self.route.process.listener.sockets, |error| tcp::unreached(&error));
+        match &self.url.nodes[node].place {
+            Place::Tcp { host, port, .. } => {
+                let stream = tcp::connect(&self.names[node].addresses(host, *port).await?).await?;
+                Ok(Box::new(sockets.tcp(stream).map_err(unreached)?))
+            }
+            Place::Unix(path) => {
+                Ok(Box::new(sys::connect(path).await.and_then(|stream| sockets.unix(stream)).map_err(unreached)?))
+            }
+            _ => Err(Failure::not_sent("the server's address is not known")),
+        }
+    }
+
+    /// A Unix socket never has TLS.
+    pub(crate) fn tls_mode(&self, node: usize) -> TlsMode {
+        if self.url.nodes[node].tls() { self.url.tls } else { TlsMode::Disable }
+    }
+
+    /// Calls `login` with whether to ask for TLS. Where TLS is optional, it falls back to the other transport.
+    pub(crate) async fn negotiate<T, F>(&self, node: usize, login: impl Fn(bool) -> F) -> Answer<T>
+    where
+        F: Future<Output = Answer<T>>,
+    {
+        let mode = self.tls_mode(node);
+        let first = match login(mode >= TlsMode::Prefer).await {
+            Err(first) if first.code == TRY_OTHER_TRANSPORT && matches!(mode, TlsMode::Allow | TlsMode::Prefer) => {
+                first
+            }
+            outcome => return outcome,
+        };
+        login(mode == TlsMode::Allow).await.map_err(|second| {
+            if second.code != TRY_OTHER_TRANSPORT || second.cause == first.cause {
+                return second;
+            }
+            let cause = format!("{}; {}", first.cause, second.cause);
+            Failure { cause, for_good: first.for_good && second.for_good, ..second }
+        })
+    }
+
+    /// The name that a node's certificate must have.
+    #[cfg(feature = "_tls")]
+    fn server_name(&self, node: usize) -> &str {
+        match (self.url.server_names.get(node), &self.url.nodes[node].place) {
+            (Some(name), _) | (None, Place::Tcp { host: name, .. }) => name,
+            _ => "localhost",
+        }
+    }
+
+    /// Does the TLS handshake. `protocol` is the name for ALPN.
+    #[cfg_attr(not(feature = "_tls"), allow(unused_variables))]
+    pub(crate) async fn encrypt(
+        &self,
+        node: usize,
+        stream: Box<dyn Stream>,
+        protocol: Option<&str>,
+    ) -> Answer<Box<dyn Stream>> {
+        let failure = match () {
+            #[cfg(feature = "_tls")]
+            () if self.route.tls.is_some() => match self.handshake(node, stream, protocol).await {
+                Ok(stream) => return Ok(stream),
+                Err(error) => {
+                    self.tls_refusal(node, &error).unwrap_or_else(|| Failure::not_sent(format!("TLS: {error}")))
+                }
+            },
+            () => Failure::refused("this build has no TLS"),
+        };
+        Err(Failure { code: TRY_OTHER_TRANSPORT.into(), ..failure })
+    }
+
+    #[cfg(feature = "_tls")]
+    async fn handshake(
+        &self,
+        node: usize,
+        stream: Box<dyn Stream>,
+        protocol: Option<&str>,
+    ) -> io::Result<Box<dyn Stream>> {
+        let tls = self.route.tls.as_ref().ok_or(io::ErrorKind::Unsupported)?.connector().await;
+        let name = self.server_name(node).to_owned().try_into().map_err(io::Error::other)?;
+        Ok(Box::new(tls.with_alpn(protocol.into_iter().map(Vec::from).collect()).connect(name, stream).await?))
+    }
+
+    /// The refusal behind an I/O error, if a certificate caused it. In TLS 1.3 a server rejects the client's only after the handshake.
+    #[cfg_attr(not(feature = "_tls"), allow(unused_variables))]
+    pub(crate) fn tls_refusal(&self, node: usize, error: &io::Error) -> Option<Failure> {
+        #[cfg(feature = "_tls")]
+        return crate::net::tls::refusal(error, self.server_name(node)).map(Failure::refused);
+        #[cfg(not(feature = "_tls"))]
+        None
+    }
+}
+
+/// The refusal for a server without TLS.
+pub(crate) fn no_tls_on_server() -> Failure {
+    Failure::refused(
+        "the server does not offer TLS, which the connection settings require (sslmode, channel_binding or ca_file)",
+    )
+}

@@ -1,0 +1,269 @@
+//! Names, and the keys that servers keep for them.
+
+use crate::backend::hash_tag::{hash_slot, hash_tag, tag_in_slot};
+use crate::backend::mode::Mode;
+use crate::backend::redis::script::{Call, Script};
+use crate::error::{Error, Result};
+use crate::options::{ClientSettings, MAX_NAME_BYTES};
+use std::ops::Deref;
+use std::sync::{Arc, LazyLock};
+
+/// The keys of one name. All of them share one hash slot. Cheap to clone.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Keys(Arc<Named>);
+
+impl Deref for Keys {
+    type Target = Named;
+
+    fn deref(&self) -> &Named {
+        &self.0
+    }
+}
+
+/// See [`Keys`].
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Named {
+    pub lock: String,
+    pub fence: String,
+    pub label: String,
+    /// Who waits, in order.
+    pub queue: String,
+    pub mode: Mode,
+    /// With `exact_keys`: the fence, the lock and the queue that this name has without the option (`exact.lua`).
+    pub twin: Option<[String; 3]>,
+}
+
+/// What the keys beside a lock's own end with.
+const SIDE_KEYS: [&str; 7] = [":fence", ":queue", ":label", ":rate", ":semaphore", ":rw", ":result"];
+
+/// The key of this name for something other than a lock.
+pub(crate) fn side(name: &str, settings: &ClientSettings, what: &str) -> Result<String> {
+    check(name, settings)?;
+    Ok(format!("{}:{what}", base(name, settings)))
+}
+
+/// Checks `name` and gives its keys (ARCHITECTURE.md, "The protocol").
+pub(crate) fn of(name: &str, settings: &ClientSettings) -> Result<Keys> {
+    check(name, settings)?;
+    Ok(Keys::new(&base(name, settings), settings.exact_keys.then_some(name), Mode::Alone))
+}
+
+/// Like [`of`], but accepts any name if the client has `exact_keys`, as the libraries that the drop-ins replace do.
+pub(crate) fn of_drop_in(name: &str, settings: &ClientSettings) -> Result<Keys> {
+    if settings.exact_keys { Ok(Keys::new(&base(name, settings), Some(name), Mode::Alone)) } else { of(name, settings) }
+}
+
+pub(crate) fn check(name: &str, settings: &ClientSettings) -> Result<()> {
+    let Some(why) = unusable_in_keys(name, settings) else { return Ok(()) };
+    // With `exact_keys` such a name is hashed. It must still not be a key that belongs to another lock.
+    let could_be_side_key = name.starts_with(&settings.prefix) && has_reserved_suffix(name);
+    if settings.exact_keys && (1..=MAX_NAME_BYTES).contains(&name.len()) && !could_be_side_key {
+        return Ok(());
+    }
+    Err(Error::invalid("name", format_args!("{:?}", shorten(name)), &why))
+}
+
+/// Returns why the keys beside a lock cannot contain this name, if they cannot.
+fn unusable_in_keys(name: &str, settings: &ClientSettings) -> Option<String> {
+    if name.is_empty() {
+        Some("must not be empty".into())
+    } else if name.len() > MAX_NAME_BYTES {
+        Some(format!("must be at most {MAX_NAME_BYTES} bytes long, but has {}", name.len()))
+    } else if has_reserved_suffix(name) {
+        Some(format!("a name with a hash tag must not end in a reserved suffix: {}", SIDE_KEYS.join(", ")))
+    } else if name.starts_with('}') {
+        Some("must not start with }, because the lock's keys would be in different cluster slots".into())
+    } else if settings.exact_keys && name.contains('}') && hash_tag(name).is_none() {
+        Some(
+            "must not contain } outside a hash tag, because the lock's keys would be in different cluster slots".into(),
+        )
+    } else {
+        None
+    }
+}
+
+fn has_reserved_suffix(name: &str) -> bool {
+    hash_tag(name).is_some() && SIDE_KEYS.iter().any(|end| name.ends_with(end))
+}
+
+/// Checks `name` and gives the keys of what is held in this mode.
+pub(crate) fn in_mode(name: &str, settings: &ClientSettings, mode: Mode) -> Result<Keys> {
+    match mode.side() {
+        None => of(name, settings),
+        Some(what) => Ok(Keys::new(&side(name, settings, what)?, None, mode)),
+    }
+}
+
+/// The keys of what is at this key, and held in this mode; `None` if it cannot be one of this client's.
+pub(crate) fn at(key: &str, settings: &ClientSettings, mode: Mode) -> Option<Keys> {
+    if settings.exact_keys && mode == Mode::Alone {
+        Some(Keys::new(&base(key, settings), Some(key), mode))
+    } else {
+        key.strip_prefix(&settings.prefix).and_then(hash_tag).map(|_| Keys::new(key, None, mode))
+    }
+}
+
+/// The name of what may be held or waited for, as this key is there.
+pub(crate) fn name_in<'a>(key: &'a str, settings: &ClientSettings) -> Option<&'a str> {
+    let less = |key: &'a str, ends: &[&str]| ends.iter().find_map(|end| key.strip_suffix(end)).unwrap_or(key);
+    // A lock whose key is its name is known only by its fence.
+    let sides = if settings.exact_keys { &[":queue", ":fence"][..] } else { &[":queue"] };
+    let base = less(less(key.strip_prefix(&settings.prefix)?, sides), &[":semaphore", ":rw"]);
+    hash_tag(base)?;
+    let wrapped = base.strip_prefix('{').and_then(|name| name.strip_suffix('}'));
+    // `{a}{b}` and `a}{b` are one lock.
+    let torn = |name: &str| name.split_once('}').is_some_and(|(_, rest)| rest.contains('{'));
+    Some(wrapped.filter(|name| hash_tag(name).is_none() && !torn(name)).unwrap_or(base))
+        .filter(|name| unusable_in_keys(name, settings).is_none())
+}
+
+impl Keys {
+    fn new(base: &str, exact: Option<&str>, mode: Mode) -> Keys {
+        let named = |lock: &str, base: &str| Named {
+            lock: lock.to_owned(),
+            fence: [base, ":fence"].concat(),
+            label: [base, ":label"].concat(),
+            queue: [base, ":queue"].concat(),
+            mode,
+            twin: None,
+        };
+        let usual = named(base, base);
+        let Some(name) = exact.filter(|name| *name != base) else { return Keys(Arc::new(usual)) };
+        // No lock can have these keys, as no name with a hash tag may end so. `a` and `{a}` have one twin, and are two locks.
+        let own = named(name, &[base, if hash_tag(name).is_some() { ":label" } else { ":fence" }].concat());
+        let is_only_a_tag = hash_tag(name).is_some_and(|tag| tag.len() + 2 == name.len());
+        let queue = if is_only_a_tag { own.queue.clone() } else { usual.queue };
+        Keys(Arc::new(Named { twin: Some([usual.fence, usual.lock, queue]), ..own }))
+    }
+
+    /// The call of a script that gives out a fence or uses the queue, with `keys` from these.
+    pub(crate) fn call<'a>(
+        &'a self,
+        script: &'static LazyLock<Script>,
+        keys: impl IntoIterator<Item = &'a str, IntoIter: Clone>,
+        args: impl IntoIterator<Item = String>,
+    ) -> Call {
+        match &self.twin {
+            None => Call::new(script, keys.into_iter(), args),
+            Some(twin) => Call::with_exact_keys(script, keys.into_iter().chain(twin.iter().map(String::as_str)), args),
+        }
+    }
+
+    /// Those that a holder's scripts take. Without a label a lock needs none for it: a cluster that is just moving the slot serves a script
+    /// only if all its keys exist.
+    pub(crate) fn of_holder(&self, label: &str) -> impl Iterator<Item = &str> + Clone {
+        self.first(if self.mode == Mode::Alone && label.is_empty() { 2 } else { 3 })
+    }
+
+    /// The first of lock, fence and label.
+    pub(crate) fn first(&self, count: usize) -> impl Iterator<Item = &str> + Clone {
+        [&self.lock, &self.fence, &self.label].into_iter().take(count).map(String::as_str)
+    }
+
+    /// Those that most scripts take, in their order.
+    pub(crate) fn all(&self) -> [&str; 4] {
+        [&self.lock, &self.fence, &self.label, &self.queue]
+    }
+}
+
+/// What the keys of a lock begin with: the name with one hash tag, its own or one around it. With `exact_keys`, a name that cannot be
+/// part of a key is replaced by its hash, with a tag in the name's slot.
+fn base(name: &str, settings: &ClientSettings) -> String {
+    if settings.exact_keys && unusable_in_keys(name, settings).is_some() {
+        format!("{}{{{}}}{}", settings.prefix, tag_in_slot(hash_slot(name)), sha1_smol::Sha1::from(name).digest())
+    } else if hash_tag(name).is_some() {
+        [&settings.prefix, name].concat()
+    } else {
+        [&settings.prefix, "{", name, "}"].concat()
+    }
+}
+
+/// Returns the start of a name that may be too long for a message.
+pub(crate) fn shorten(text: &str) -> String {
+    match text.char_indices().nth(64) {
+        Some((at, _)) => format!("{}…", &text[..at]),
+        None => text.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::of as keys;
+    use super::*;
+    use crate::error::ErrorKind;
+    use crate::options::ClientOptions;
+
+    fn settings() -> ClientSettings {
+        ClientOptions::default().resolve().unwrap()
+    }
+
+    #[test]
+    fn keys_of_a_name_share_a_hash_tag() {
+        let k = keys("orders/42 ü", &settings()).unwrap();
+        assert_eq!(k.lock, "lock:{orders/42 ü}");
+        assert_eq!(k.fence, "lock:{orders/42 ü}:fence");
+        assert_eq!(k.label, "lock:{orders/42 ü}:label");
+        assert_eq!(keys("{job}", &settings()).unwrap(), keys("job", &settings()).unwrap());
+        assert_eq!(keys("x{y}z", &settings()).unwrap().fence, "lock:x{y}z:fence");
+        assert_eq!(keys("{}x", &settings()).unwrap().lock, "lock:{{}x}");
+    }
+
+    #[test]
+    fn a_name_is_found_in_its_keys() {
+        let s = settings();
+        for name in ["a", "a:fence", "a:queue", "x{y}z", "{a}{b}", "{}x", "a}b", "client:1"] {
+            for keys in Mode::KINDS.map(|mode| in_mode(name, &s, mode).unwrap()) {
+                assert_eq!(keys.all().map(|key| name_in(key, &s)), [Some(name), None, None, Some(name)]);
+            }
+        }
+        for other in ["lock:client:12", "lock:{a}:rate:queue", "lock:{a}:result", "{a}"] {
+            assert_eq!(name_in(other, &s), None);
+        }
+    }
+
+    #[test]
+    fn exact_keys_use_the_name_itself() {
+        let s = ClientOptions { exact_keys: Some(true), ..Default::default() }.resolve().unwrap();
+        let k = keys("orders:42", &s).unwrap();
+        assert_eq!((k.lock.as_str(), k.fence.as_str()), ("orders:42", "lock:{orders:42}:fence:fence"));
+        let others = [keys("orders:42", &settings()).unwrap(), keys("{orders:42}", &s).unwrap()];
+        assert!(
+            others.iter().all(|other| other.all().iter().all(|key| !k.all().contains(key))),
+            "they are three locks"
+        );
+    }
+
+    #[test]
+    fn exact_keys_hash_a_name_that_cannot_be_part_of_a_key() {
+        let s = ClientOptions { exact_keys: Some(true), ..Default::default() }.resolve().unwrap();
+        let mut seen = std::collections::HashSet::new();
+        for name in ["", "}", "a}b", "a{}", "{a}", "{a}:queue", "{a}:fence", "lock:{b}:queue", &"x".repeat(5000)] {
+            let k = of_drop_in(name, &s).unwrap();
+            assert_eq!(k.lock, name);
+            assert_eq!(at(name, &s, Mode::Alone), Some(k.clone()));
+            for key in k.all().into_iter().chain(k.twin.iter().flatten().map(String::as_str)) {
+                assert_eq!(hash_slot(key), hash_slot(name), "{key}");
+            }
+            assert!(k.all().iter().all(|key| seen.insert(key.to_string())), "{name} shares no key with another name");
+            let is_refused = name.is_empty() || name.len() > MAX_NAME_BYTES || name.starts_with("lock:");
+            assert_eq!(keys(name, &s).ok(), Some(k).filter(|_| !is_refused), "{name}");
+        }
+        assert_eq!(
+            keys("a}b", &s).unwrap().fence,
+            "lock:{29Mx}1839300f5a583115bd13305ba5dd5b8f4dfb9838:fence:fence",
+            "the stored format"
+        );
+    }
+
+    #[test]
+    fn hostile_names_are_refused() {
+        let long = "x".repeat(1025);
+        for name in ["", "}", "}x", "{a}:fence", "{a}b:queue", "{a}:label", long.as_str()] {
+            let e = keys(name, &settings()).unwrap_err();
+            assert_eq!(e.kind(), ErrorKind::Invalid, "{name}");
+            assert!(e.message().starts_with("name = "), "{e}");
+        }
+        assert!(keys(&"x".repeat(1024), &settings()).is_ok());
+        assert!(keys("a:fence", &settings()).is_ok(), "it is wrapped, so it is no side key");
+    }
+}

@@ -1,0 +1,19 @@
+//! The servers that store locks, behind one typed interface.
+
+pub(crate) mod binary_key;
+#[cfg(feature = "_stores")]
+pub(crate) mod database;
+#[cfg(feature = "etcd")]
+pub(crate) mod etcd;
+pub(crate) mod hash_tag;
+pub(crate) mod keys;
+pub(crate) mod mode;
+#[cfg(feature = "mysql")]
+pub(crate) mod mysql;
+#[cfg(feature = "postgresql")]
+pub(crate) mod postgres;
+pub(crate) mod redis;
+pub(crate) mod registration;
+pub(crate) mod subscriptions;
+pub(crate) mod token;
+pub(crate) mod value;

@@ -1,0 +1,188 @@
+//! MySQL's text protocol on one of our own streams, with the packets of `mysql_common`.
+//!
+//! `mysql_async` opens its own socket. It cannot verify a certificate by our rules, and it keeps the socket of an abandoned statement open.
+
+use crate::backend::database::nodes::Stream;
+use crate::backend::redis::reply::Failure;
+use bytes::BytesMut;
+use futures_util::FutureExt;
+use mysql_common::io::ParseBuf;
+use mysql_common::proto::codec::PacketCodec;
+use std::io;
+use std::str::FromStr;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+/// The default `max_allowed_packet` of MySQL 8.
+pub(super) const MAX_PACKET: u32 = 64 << 20;
+const COM_QUIT: u8 = 1;
+const COM_QUERY: u8 = 3;
+const NULL: u8 = 0xfb;
+
+pub(super) enum Error {
+    Io(io::Error),
+    /// An error packet: its number and message.
+    Server(u16, String),
+}
+
+impl From<io::Error> for Error {
+    fn from(error: io::Error) -> Error {
+        Error::Io(error)
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Failure {
+        let (number, message) = match error {
+            Error::Io(error) => return Failure::unanswered(error.to_string()),
+            Error::Server(number, message) => (number, message),
+        };
+        let advice = match number {
+            // Read-only, a shutdown, a Galera node outside its cluster, the table is gone, killed, idle for too long: use the next host.
+            1015 | 1036 | 1047 | 1053 | 1146 | 1290 | 1792 | 1836 | 1874 | 1927 | 4031 => {
+                return Failure::unanswered(message);
+            }
+            1820 | 1862 => ": the password has expired; set a new one with ALTER USER",
+            3118 | 4151 => ": unlock it with ALTER USER ... ACCOUNT UNLOCK",
+            3159 => ": write sslmode=require",
+            1054 | 1136 => ": the database has another table called quorlock",
+            1142 | 1143 => ": GRANT SELECT, INSERT, UPDATE, DELETE ON quorlock",
+            // The login, the database, a blocked host or account, the authentication plugin.
+            1044 | 1045 | 1049 | 1129 | 1130 | 1251 | 1275 | 1524 | 1698 | 3955 | 3957 | 4150 => "",
+            _ => return Failure { code: number.to_string(), ..Failure::unanswered(message) },
+        };
+        let message = if advice.is_empty() { &message } else { message.trim_end_matches('.') };
+        Failure { code: number.to_string(), ..Failure::refused(format!("{message}{advice}")) }
+    }
+}
+
+pub(super) fn malformed() -> Error {
+    Error::Io(io::Error::other("the reply is not valid MySQL protocol; check the port"))
+}
+
+/// The values of one row. NULL is empty.
+pub(super) struct Row(Vec<Vec<u8>>);
+
+impl Row {
+    pub(super) fn bytes(&self, column: usize) -> &[u8] {
+        self.0.get(column).map_or(&[], Vec::as_slice)
+    }
+
+    pub(super) fn is_true(&self, column: usize) -> bool {
+        self.bytes(column) == b"1"
+    }
+
+    pub(super) fn get<T: FromStr>(&self, column: usize) -> Result<T, Failure> {
+        let value = str::from_utf8(self.bytes(column)).ok().and_then(|text| text.parse().ok());
+        value.ok_or_else(|| Failure::unanswered("the table quorlock has a row in an unknown format"))
+    }
+}
+
+/// The result of a statement.
+#[derive(Default)]
+pub(super) struct Outcome {
+    pub rows: Vec<Row>,
+    /// How many rows a write matched, whether or not it changed them.
+    pub matched: u64,
+}
+
+pub(super) struct Wire {
+    stream: Box<dyn Stream>,
+    codec: PacketCodec,
+    input: BytesMut,
+    /// Logged in, and between two statements.
+    pub ready: bool,
+}
+
+impl Wire {
+    pub(super) fn new(stream: Box<dyn Stream>) -> Wire {
+        let mut codec = PacketCodec::default();
+        codec.max_allowed_packet = MAX_PACKET as usize;
+        Wire { stream, codec, input: BytesMut::new(), ready: false }
+    }
+
+    /// Replaces the stream by what `wrap` makes of it. Bytes that arrived before are discarded: TLS did not protect them.
+    pub(super) async fn upgrade<F>(&mut self, wrap: impl FnOnce(Box<dyn Stream>) -> F) -> Result<(), Failure>
+    where
+        F: Future<Output = Result<Box<dyn Stream>, Failure>>,
+    {
+        self.input.clear();
+        self.stream = wrap(std::mem::replace(&mut self.stream, Box::new(tokio::io::empty()))).await?;
+        Ok(())
+    }
+
+    pub(super) async fn send(&mut self, mut packet: &[u8]) -> Result<(), Error> {
+        let mut output = BytesMut::new();
+        self.codec.encode(&mut packet, &mut output).map_err(io::Error::other)?;
+        self.stream.write_all(&output).await?;
+        Ok(self.stream.flush().await?)
+    }
+
+    pub(super) async fn receive(&mut self) -> Result<Vec<u8>, Error> {
+        let mut packet = Vec::new();
+        while !self.codec.decode(&mut self.input, &mut packet).map_err(|_| malformed())? {
+            self.input.reserve(4096);
+            if self.stream.read_buf(&mut self.input).await? == 0 {
+                return Err(io::Error::other("the server closed the connection").into());
+            }
+        }
+        match &packet[..] {
+            [0xff, low, high, b'#', _, _, _, _, _, message @ ..] | [0xff, low, high, message @ ..] => {
+                Err(Error::Server(u16::from_le_bytes([*low, *high]), String::from_utf8_lossy(message).into_owned()))
+            }
+            _ => Ok(packet),
+        }
+    }
+
+    pub(super) async fn query(&mut self, statement: &str) -> Result<Outcome, Error> {
+        self.ready = false;
+        self.codec.reset_seq_id();
+        self.send(&[&[COM_QUERY], statement.as_bytes()].concat()).await?;
+        let outcome = self.outcome().await;
+        self.ready = !matches!(outcome, Err(Error::Io(_)));
+        outcome
+    }
+
+    async fn outcome(&mut self) -> Result<Outcome, Error> {
+        let number = |bytes: &[u8]| ParseBuf(bytes).checked_eat_lenenc_int().ok_or_else(malformed);
+        let columns = match &self.receive().await?[..] {
+            [0, ok @ ..] => return Ok(Outcome { matched: number(ok)?, rows: Vec::new() }),
+            [NULL, ..] => return Err(malformed()),
+            header => number(header)?,
+        };
+        // The columns' definitions, and the packet that ends them.
+        for _ in 0..=columns {
+            self.receive().await?;
+        }
+        let mut outcome = Outcome::default();
+        loop {
+            let packet = self.receive().await?;
+            if packet.first() == Some(&0xfe) && packet.len() < 9 {
+                return Ok(outcome);
+            }
+            let (mut rest, mut values) = (ParseBuf(&packet), Vec::new());
+            while let Some(&first) = rest.0.first() {
+                let value =
+                    if first == NULL { rest.checked_skip(1).then_some(&[][..]) } else { rest.checked_eat_lenenc_str() };
+                values.push(value.ok_or_else(malformed)?.to_vec());
+            }
+            outcome.rows.push(Row(values));
+        }
+    }
+
+    /// Hangs up, and returns when the server has noticed.
+    pub(super) async fn hang_up(&mut self) {
+        self.ready = false;
+        let _ = self.stream.shutdown().await;
+        let _ = tokio::io::copy(&mut self.stream, &mut tokio::io::sink()).await;
+    }
+}
+
+impl Drop for Wire {
+    /// Says goodbye if that needs no waiting. Otherwise the server logs an aborted connection.
+    fn drop(&mut self) {
+        if self.ready {
+            self.codec.reset_seq_id();
+            self.send(&[COM_QUIT]).now_or_never();
+        }
+    }
+}

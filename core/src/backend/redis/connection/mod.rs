@@ -1,0 +1,9 @@
+//! Opens connections to Redis: the handshake, protocol negotiation and proxies.
+
+pub(crate) mod certificate_names;
+pub(crate) mod dedicated;
+pub(crate) mod dial;
+pub(crate) mod handshake;
+pub(crate) mod hosts;
+pub(crate) mod proxy;
+pub(crate) mod pushes;

@@ -1,0 +1,100 @@
+//! Telling a proxy (Envoy, twemproxy) from the server behind it.
+//!
+//! When Redis rejects a command, the command has not run. When a proxy reports a failure, it may have forwarded the command before.
+
+use crate::backend::redis::reply::Failure;
+
+/// Why twemproxy cannot be used. Without INFO, a restart or another server behind the proxy would go unnoticed.
+pub(crate) const CLOSES_AT_HANDSHAKE: &str = "it answers PING but closes the connection at HELLO and CLIENT SETINFO, as the proxy \
+     twemproxy (nutcracker) does, which does not forward INFO or SUBSCRIBE either: connect to the Redis server directly";
+
+/// The error codes with which Redis and Valkey reject a command. ERR is not among them, because proxies use it too.
+const REJECTIONS: &[&str] = &[
+    "ASK",
+    "BUSY",
+    "BUSYGROUP",
+    "BUSYKEY",
+    "CLUSTERDOWN",
+    "CROSSSLOT",
+    "DENIED",
+    "EXECABORT",
+    "LOADING",
+    "MASTERDOWN",
+    "MISCONF",
+    "MOVED",
+    "NOAUTH",
+    "NOGROUP",
+    "NOPERM",
+    "NOPROTO",
+    "NOREPLICAS",
+    "NOSCRIPT",
+    "OOM",
+    "READONLY",
+    "REDIRECT",
+    "TRYAGAIN",
+    "WRONGPASS",
+    "WRONGTYPE",
+];
+
+/// Words, in lower case, by which a proxy's ERR reply names a failure between it and the server. twemproxy sends `strerror(errno)`.
+const TRANSPORT_FAILURES: &[&str] = &[
+    "backend",
+    "broken pipe",
+    "connection abort",
+    "connection close",
+    "connection refused",
+    "connection reset",
+    "host is down",
+    "no route to host",
+    "not connected",
+    "proxy",
+    "timed out",
+    "unreachable",
+    "upstream",
+];
+
+/// Whether an error with this code proves that the command was not run.
+pub(crate) fn is_rejection(code: &str) -> bool {
+    REJECTIONS.contains(&code)
+}
+
+/// Whether this error reply reports that a proxy failed to reach the server or to get its answer.
+pub(crate) fn is_transport_failure(code: &str, detail: &str) -> bool {
+    match code {
+        // Envoy's errors have no code: "upstream failure", "upstream protocol error", "no upstream host".
+        "upstream" => true,
+        "no" => detail.starts_with("upstream"),
+        "ERR" => {
+            let detail = detail.to_ascii_lowercase();
+            !is_rejected_request(&detail)
+                && (detail == "timeout" || TRANSPORT_FAILURES.iter().any(|words| detail.contains(words)))
+        }
+        _ => false,
+    }
+}
+
+/// Whether the text of an ERR reply is one with which Redis rejects a request of ours before running it.
+pub(crate) fn is_rejected_request(detail: &str) -> bool {
+    const BEGINNINGS: &[&str] = &[
+        "error compiling script",
+        "invalid expire time",
+        "key should be of string type",
+        "max number of clients",
+        "protocol error",
+        "syntax error",
+        "unknown command",
+        "unknown subcommand",
+        "value is not",
+        "wrong number of arguments",
+    ];
+    let detail = detail.to_ascii_lowercase();
+    BEGINNINGS.iter().any(|beginning| detail.starts_with(beginning))
+}
+
+/// Whether this reply to a CLUSTER command shows that the server is no node of a cluster. `claims_to_be`: its INFO says that it is
+/// one, so a missing command may only have been renamed.
+pub(crate) fn denies_cluster(failure: &Failure, claims_to_be: bool) -> bool {
+    failure.cause.contains("cluster support disabled")
+        || failure.cause.contains("unsupported command")
+        || (!claims_to_be && failure.cause.starts_with("unknown command"))
+}

@@ -1,0 +1,54 @@
+//! The restart guard's work on a connection: finding out when a restarted server accepts writes, and keeping its roster.
+
+use super::Inner;
+use crate::backend::redis::connection::dial::ENTRY;
+use crate::backend::redis::script::Call;
+use redis::aio::MultiplexedConnection;
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout};
+
+/// The shortest and the longest pause between probes. In between it is a twentieth of the time waited so far.
+const PROBE_PAUSE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
+
+impl Inner {
+    /// Runs for as long as the connection is in use.
+    pub(crate) async fn guard_connection(&self, connection: &MultiplexedConnection) {
+        let grace = async {
+            loop {
+                self.guard.awaits_writes().await;
+                let late = self.await_writes(connection).await;
+                self.guard.accepts_writes(late);
+            }
+        };
+        tokio::select! {
+            biased;
+            () = grace => {}
+            () = self.guard.keep_roster(connection, &self.shown, || self.demotion.noticed.notify_one()) => {}
+        }
+    }
+
+    /// Waits until the server is not loading, not a replica, and its cluster is up. Returns whether that took more than one probe.
+    async fn await_writes(&self, connection: &MultiplexedConnection) -> bool {
+        let (probe, began) = (Call::command("DEL", &[&self.guard.probe_key()], Vec::new()).unhurried(), Instant::now());
+        let mut late = false;
+        loop {
+            match self.run(&probe).await {
+                Err(failure) if failure.is_temporary() => self.guard.rejects_writes(failure),
+                Err(failure) if failure.code.is_empty() => {}
+                // Any other error, such as a redirect, comes from a server that is ready.
+                _ if !self.guard.needs_meeting(late) => return late,
+                // It may have been promoted meanwhile, and can now answer what it could not before.
+                _ => {
+                    if let Ok(Ok(standing)) =
+                        timeout(ENTRY, self.guard.meet(connection, &self.route, &self.shown)).await
+                    {
+                        self.guard.adopt(standing, &self.shown);
+                        return true;
+                    }
+                }
+            }
+            late = true;
+            sleep((began.elapsed() / 20).clamp(PROBE_PAUSE.0, PROBE_PAUSE.1)).await;
+        }
+    }
+}

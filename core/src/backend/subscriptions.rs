@@ -1,0 +1,306 @@
+//! The channels of one server that somebody in this process listens to: subscribed on every connection anew, on the
+//! same connection as the commands, so that messages and replies keep their order.
+
+use crate::backend::redis::connection::pushes::{Delivery, PROBE, Pushes, SENDS_ARRAYS};
+use crate::backend::redis::reply::classify;
+use futures_util::future::{join, try_join_all};
+use redis::aio::MultiplexedConnection;
+use redis::{ProtocolVersion, RedisError, Value};
+use std::collections::HashMap;
+use std::pin::pin;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep_until, timeout};
+
+/// For how long a channel that nobody listens to any more stays subscribed: whoever waits again soon need not wait for
+/// the subscription first.
+const LINGER: Duration = Duration::from_secs(5);
+
+/// How long after it is published the probe message may arrive.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long to rest without channels.
+const LONG: Duration = Duration::from_secs(24 * 3600);
+
+/// Numbers connections, in all of this process: where the messages about a lock come from another server, or another connection, its waiters
+/// must notice.
+pub(crate) fn generation() -> u64 {
+    static NEXT: AtomicU64 = AtomicU64::new(1);
+    NEXT.fetch_add(1, Ordering::Relaxed)
+}
+
+/// What the server said to a subscription.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Subscription {
+    /// Asked, or to be asked on the next connection.
+    Pending,
+    /// Confirmed on this connection.
+    On(u64),
+    /// It said no, on this connection: rights, no RESP3, or no pushes.
+    Refused(String),
+}
+
+struct Channel {
+    listeners: usize,
+    idle_since: Instant,
+    state: Arc<State>,
+}
+
+/// Not a `watch` channel, which wakes its receivers in no order: waiters should ask in the order of their arrival.
+struct State {
+    /// Counted with its changes.
+    now: Mutex<(u64, Subscription)>,
+    changed: Notify,
+}
+
+impl State {
+    fn lock(&self) -> MutexGuard<'_, (u64, Subscription)> {
+        self.now.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn set(&self, next: Subscription) {
+        let mut now = self.lock();
+        if now.1 != next {
+            *now = (now.0 + 1, next);
+            self.changed.notify_waiters();
+        }
+    }
+}
+
+/// See the module.
+#[derive(Default)]
+pub(crate) struct Channels {
+    channels: Mutex<HashMap<String, Channel>>,
+    changed: Notify,
+}
+
+/// Keeps a channel subscribed as long as it lives.
+pub(crate) struct Listening {
+    channels: Arc<Channels>,
+    name: String,
+    state: Arc<State>,
+    seen: u64,
+}
+
+impl Channels {
+    fn lock(&self) -> MutexGuard<'_, HashMap<String, Channel>> {
+        self.channels.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Subscribes to a channel, unless it is subscribed already.
+    pub(crate) fn listen(self: &Arc<Channels>, name: &str) -> Listening {
+        let mut channels = self.lock();
+        let channel = channels.entry(name.to_owned()).or_insert_with(|| {
+            self.changed.notify_one();
+            let state = State { now: Mutex::new((0, Subscription::Pending)), changed: Notify::new() };
+            Channel { listeners: 0, idle_since: Instant::now(), state: Arc::new(state) }
+        });
+        self.join_channel(name, channel)
+    }
+
+    /// As [`Channels::listen`], if it is subscribed already.
+    pub(crate) fn join(self: &Arc<Channels>, name: &str) -> Option<Listening> {
+        let mut channels = self.lock();
+        let channel = channels.get_mut(name).filter(|channel| matches!(channel.state.lock().1, Subscription::On(_)))?;
+        Some(self.join_channel(name, channel))
+    }
+
+    fn join_channel(self: &Arc<Channels>, name: &str, channel: &mut Channel) -> Listening {
+        channel.listeners += 1;
+        Listening { channels: self.clone(), name: name.to_owned(), state: channel.state.clone(), seen: u64::MAX }
+    }
+
+    /// Subscribes and unsubscribes on one connection, until it breaks or this is dropped.
+    pub(crate) async fn serve(
+        &self,
+        connection: &MultiplexedConnection,
+        protocol: ProtocolVersion,
+        generation: u64,
+        pushes: &Pushes,
+    ) {
+        loop {
+            let (wanted, idle, next) = self.plan();
+            let subscriptions = wanted.iter().map(|name| async move {
+                let state = match protocol {
+                    ProtocolVersion::RESP2 => Subscription::Refused("the server does not support RESP3".to_owned()),
+                    _ => self.subscribe(connection, name, generation, pushes).await?,
+                };
+                self.set(name, state);
+                Ok::<_, RedisError>(())
+            });
+            if try_join_all(subscriptions).await.is_err() {
+                return;
+            }
+            if !idle.is_empty() && connection.clone().unsubscribe(&idle).await.is_err() {
+                return;
+            }
+            tokio::select! {
+                () = self.changed.notified() => {}
+                () = sleep_until(next) => {}
+            }
+        }
+    }
+
+    /// Subscribes, and checks with a probe that messages arrive, unless one has arrived before. Fails if the connection breaks.
+    async fn subscribe(
+        &self,
+        connection: &MultiplexedConnection,
+        name: &str,
+        generation: u64,
+        pushes: &Pushes,
+    ) -> Result<Subscription, RedisError> {
+        let is_untested = match pushes.delivery() {
+            Delivery::Arrays => return Ok(Subscription::Refused(SENDS_ARRAYS.to_owned())),
+            delivery => delivery == Delivery::Untested,
+        };
+        pushes.watch_channel(name);
+        let (mut subscriber, mut publisher) = (connection.clone(), connection.clone());
+        let probe = async {
+            if !is_untested {
+                return Ok(Value::Nil);
+            }
+            publisher.send_packed_command(redis::cmd("PUBLISH").arg(name).arg(PROBE)).await
+        };
+        match join(subscriber.subscribe(name), probe).await {
+            (Err(error), _) if error.code().is_some() => return Ok(Subscription::Refused(classify(&error).cause)),
+            (Err(error), _) | (_, Err(error)) => return Err(error),
+            (Ok(()), Ok(Value::Int(_))) => {
+                if timeout(PROBE_TIMEOUT, pushes.proven()).await.is_err() {
+                    self.set(
+                        name,
+                        Subscription::Refused(
+                            "the server accepts the subscription but delivers no messages".to_owned(),
+                        ),
+                    );
+                    pushes.proven().await;
+                }
+            }
+            // There was no probe, or this user may not publish. Other users' scripts may still wake it.
+            (Ok(()), Ok(_)) => {}
+        }
+        Ok(Subscription::On(generation))
+    }
+
+    fn set(&self, name: &str, state: Subscription) {
+        if let Some(channel) = self.lock().get(name) {
+            channel.state.set(state);
+        }
+    }
+
+    /// For a store: waits until somebody listens who has no answer yet.
+    #[cfg(feature = "_stores")]
+    pub(crate) async fn wanted(&self) {
+        while self.plan().0.is_empty() {
+            self.changed.notified().await;
+        }
+    }
+
+    /// For a store: gives this answer to all, until nobody has listened for a while.
+    #[cfg(feature = "_stores")]
+    pub(crate) async fn answer(&self, state: Subscription) {
+        loop {
+            let (.., next) = self.plan();
+            self.lock().values().for_each(|channel| channel.state.set(state.clone()));
+            if self.lock().is_empty() {
+                return;
+            }
+            let _ = tokio::time::timeout_at(next, self.changed.notified()).await;
+        }
+    }
+
+    /// What to subscribe to, what to leave, and when to look again: a channel that is left in the meantime lingers longer.
+    fn plan(&self) -> (Vec<String>, Vec<String>, Instant) {
+        let now = Instant::now();
+        let mut channels = self.lock();
+        let rest = if channels.is_empty() { LONG } else { LINGER };
+        let (mut wanted, mut idle, mut next) = (Vec::new(), Vec::new(), now + rest);
+        channels.retain(|name, channel| {
+            let end = channel.idle_since + LINGER;
+            let keep = channel.listeners > 0 || end > now;
+            if channel.listeners == 0 && keep {
+                next = next.min(end);
+            }
+            match channel.state.lock().1 {
+                Subscription::On(_) if !keep => idle.push(name.clone()),
+                Subscription::Pending if keep => wanted.push(name.clone()),
+                _ => {}
+            }
+            keep
+        });
+        (wanted, idle, next)
+    }
+
+    /// Whether somebody listens.
+    pub(crate) fn in_use(&self) -> bool {
+        self.lock().values().any(|channel| channel.listeners > 0)
+    }
+
+    /// Wakes all who listen: some of the messages may come from elsewhere by now. Or, `anew`, some may have been missed: then it is as if the
+    /// connection were another.
+    pub(crate) fn stir(&self, anew: bool) {
+        for channel in self.lock().values() {
+            let mut now = channel.state.lock();
+            now.0 += 1;
+            if anew && let Subscription::On(on) = &mut now.1 {
+                *on = generation();
+            }
+            channel.state.changed.notify_waiters();
+        }
+    }
+
+    /// The connection is gone, and all subscriptions with it.
+    pub(crate) fn forget_connection(&self) {
+        self.lock().retain(|_, channel| {
+            channel.state.set(Subscription::Pending);
+            channel.listeners > 0
+        });
+    }
+}
+
+impl Listening {
+    /// Whether it is one of these.
+    pub(crate) fn is_on(&self, channels: &Arc<Channels>) -> bool {
+        Arc::ptr_eq(&self.channels, channels)
+    }
+
+    /// The channel's name.
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// How it is now; [`Listening::changed`] tells of what comes after this look.
+    pub(crate) fn now(&mut self) -> Subscription {
+        let now = self.state.lock();
+        self.seen = now.0;
+        now.1.clone()
+    }
+
+    /// How it is now.
+    pub(crate) fn peek(&self) -> Subscription {
+        self.state.lock().1.clone()
+    }
+
+    /// Waits until it changes.
+    pub(crate) async fn changed(&self) {
+        loop {
+            let mut changed = pin!(self.state.changed.notified());
+            changed.as_mut().enable();
+            if self.state.lock().0 != self.seen {
+                return;
+            }
+            changed.await;
+        }
+    }
+}
+
+impl Drop for Listening {
+    fn drop(&mut self) {
+        let mut channels = self.channels.lock();
+        if let Some(channel) = channels.get_mut(&self.name) {
+            channel.listeners -= 1;
+            channel.idle_since = Instant::now();
+        }
+    }
+}

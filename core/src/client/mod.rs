@@ -1,0 +1,519 @@
+//! The client: its configuration, its connections and its shutdown.
+//!
+//! A [`Client`] outlives a fork, its connections and leases do not: what belongs to one process is in [`Shared`],
+//! made at the first use in each process.
+
+use crate::atomic::transaction::key_queues::KeyQueues;
+use crate::backend::redis::cluster::Cluster;
+use crate::backend::redis::connection::certificate_names::Certified;
+use crate::backend::redis::connection::dial::Route;
+use crate::backend::redis::link::{Link, Pong};
+use crate::backend::redis::replicas::Replicated;
+use crate::backend::redis::reply::Failure;
+use crate::backend::redis::restart_guard::{Guard, Members};
+use crate::backend::redis::server::Server;
+use crate::backend::registration::Registration;
+use crate::error::{Error, ErrorKind, Result};
+use crate::lease::client_state::Shared;
+use crate::lease::wakeups::Wakeups;
+use crate::limits::{MAX_URL_BYTES, MAX_URLS, check_count};
+use crate::net::credentials::CredentialCache;
+use crate::net::dns::Name;
+#[cfg(feature = "_tls")]
+use crate::net::tls::{Tls, TlsConfig};
+use crate::net::url::{Address, Kind, Place, TlsMode};
+use crate::options::{self, ClientOptions, ClientSettings};
+use crate::primitives::rate_limit::accounts::Accounts;
+use crate::primitives::rate_limit::batch::Batches;
+use crate::primitives::rate_limit::reservations::Reservations;
+use crate::quorum::context::{Base, Lacking, Stage, closed};
+use crate::runtime::clock::{Clock, SystemClock};
+use crate::runtime::events;
+use crate::runtime::interrupt::{Interrupts, Since};
+use crate::runtime::rng::{Rng, SystemRng};
+use crate::runtime::{self, PerProcess};
+use crate::stats::{Counters, ServerStats, Stats};
+use futures_util::future::join_all;
+use std::collections::HashSet;
+use std::fmt;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// A client for one deployment, or for a quorum of independent Redis servers.
+///
+/// Create one per process. It is thread-safe and cheap to clone, and clones share their connections and leases. It connects on first use,
+/// reconnects automatically, and keeps working after a fork.
+#[derive(Clone)]
+pub struct Client {
+    inner: Arc<ClientInner>,
+    /// Whether the one request is over that this is for.
+    request: Option<Arc<AtomicBool>>,
+}
+
+struct ClientInner {
+    config: Arc<Config>,
+    shared: PerProcess<Shared>,
+    closed: AtomicBool,
+}
+
+/// What it takes to connect.
+struct Config {
+    addresses: Vec<Address>,
+    settings: Arc<ClientSettings>,
+    /// One for each address. `None` if it has no TLS.
+    #[cfg(feature = "_tls")]
+    tls: Vec<Option<Arc<TlsConfig>>>,
+    warned_of_unverified_tls: AtomicBool,
+}
+
+/// One server's result in [`Client::ping`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ServerStatus {
+    /// `host:port` or the socket's path, without credentials.
+    pub address: String,
+    /// The round-trip time, or why the ping failed.
+    pub answer: std::result::Result<Duration, String>,
+    /// `primary`, `replica` or `loading`, if the server reports its role. A replica grants no locks.
+    pub role: Option<&'static str>,
+    /// The time left in the server's restart guard. It restarted recently and may have lost locks, so its vote is restricted.
+    pub guarded: Option<Duration>,
+}
+
+/// One URL, or a list of URLs for a quorum.
+pub trait IntoUrls {
+    /// Returns the URLs in order.
+    fn into_urls(self) -> Vec<String>;
+}
+
+impl IntoUrls for &str {
+    fn into_urls(self) -> Vec<String> {
+        vec![self.to_owned()]
+    }
+}
+
+impl IntoUrls for String {
+    fn into_urls(self) -> Vec<String> {
+        vec![self]
+    }
+}
+
+impl IntoUrls for &String {
+    fn into_urls(self) -> Vec<String> {
+        vec![self.clone()]
+    }
+}
+
+impl<S: Into<String>> IntoUrls for Vec<S> {
+    fn into_urls(self) -> Vec<String> {
+        self.into_iter().map(Into::into).collect()
+    }
+}
+
+impl<S: Into<String>, const N: usize> IntoUrls for [S; N] {
+    fn into_urls(self) -> Vec<String> {
+        self.into_iter().map(Into::into).collect()
+    }
+}
+
+impl<S: AsRef<str>> IntoUrls for &[S] {
+    fn into_urls(self) -> Vec<String> {
+        self.iter().map(|s| s.as_ref().to_owned()).collect()
+    }
+}
+
+impl Client {
+    /// Creates a client for one URL, or for a quorum (Redlock) of several Redis URLs. This makes no network call, so it succeeds
+    /// while the servers are down.
+    ///
+    /// # Errors
+    /// [`Invalid`](ErrorKind::Invalid) if there is no URL or more than 1000, a URL is malformed, or a server appears twice.
+    pub fn new(urls: impl IntoUrls) -> Result<Client> {
+        Client::with_options(urls, ClientOptions::default())
+    }
+
+    /// Creates a client like [`Client::new`], with options.
+    ///
+    /// # Errors
+    /// [`Invalid`](ErrorKind::Invalid), naming the URL or option that is invalid.
+    pub fn with_options(urls: impl IntoUrls, options: ClientOptions) -> Result<Client> {
+        let mut settings = options.resolve()?;
+        let urls = urls.into_urls();
+        if urls.is_empty() {
+            return Err(Error::invalid("urls", "[]", "at least one server is needed"));
+        }
+        check_count("urls", urls.len(), MAX_URLS)?;
+        if let Some(i) = urls.iter().position(|url| url.len() > MAX_URL_BYTES) {
+            return Err(Error::invalid(&format!("urls[{i}]"), "(not shown)", "must be at most 64 KiB"));
+        }
+        let mut addresses = Address::parse_all(&urls, &settings)?;
+        settings.one_url = addresses.len() == 1;
+        check_store(&addresses, &settings)?;
+        if let Place::Store(url) = &mut addresses[0].place {
+            url.merge_certificates(&mut settings);
+        }
+        let mut seen = HashSet::new();
+        for Address { place, .. } in &addresses {
+            let servers = place.servers();
+            if servers.iter().any(|server| seen.contains(server)) {
+                return Err(Error::invalid("urls", place, "is given twice; a quorum needs independent servers"));
+            }
+            seen.extend(servers);
+        }
+        if addresses.len() > 1 && settings.confirm_replicas > 0 {
+            let why = "cannot be used with a quorum, whose servers have no replicas";
+            return Err(Error::invalid("confirm_replicas", settings.confirm_replicas, why));
+        }
+        #[cfg(feature = "_tls")]
+        let tls = tls_configs(&addresses, &settings)?;
+        Ok(Client {
+            inner: Arc::new(ClientInner {
+                config: Arc::new(Config {
+                    addresses,
+                    settings: Arc::new(settings),
+                    #[cfg(feature = "_tls")]
+                    tls,
+                    warned_of_unverified_tls: AtomicBool::new(false),
+                }),
+                shared: PerProcess::new(),
+                closed: AtomicBool::new(false),
+            }),
+            request: None,
+        })
+    }
+
+    /// Pings every server and returns its status, for use in a health check. Takes at most `timeout`.
+    ///
+    /// # Errors
+    /// [`Closed`](ErrorKind::Closed) if the client is closed, and [`Invalid`](ErrorKind::Invalid) if `timeout` is longer than a year. An
+    /// unreachable server is not an error: its status has the cause.
+    pub async fn ping(&self, timeout: Duration) -> Result<Vec<ServerStatus>> {
+        options::check_duration("timeout", timeout)?;
+        let shared = self.shared()?.clone();
+        runtime::run(Box::pin(async move {
+            let pings = shared.links.iter().map(|link| async {
+                let (answer, role, guarded) = match link.ping(timeout).await {
+                    Ok(Pong { round_trip, role, guarded }) => (Ok(round_trip), role, guarded),
+                    Err(Failure { cause, code, .. }) => (Err(cause), code, None),
+                };
+                let role = match role.as_str() {
+                    "master" => Some("primary"),
+                    "slave" => Some("replica"),
+                    "LOADING" => Some("loading"),
+                    _ => None,
+                };
+                ServerStatus { address: link.address().to_owned(), answer, role, guarded }
+            });
+            Ok(join_all(pings).await)
+        }))
+        .await
+    }
+
+    /// Shuts the client down gracefully. Calling it again does nothing.
+    ///
+    /// Waiting calls fail with [`Closed`](ErrorKind::Closed). Holders get up to `drain` to finish. Leases that are still held after that
+    /// are reported as lost, and then released.
+    ///
+    /// While the client drains, it refuses only new acquires. Holders can still make other calls, and a request that holds a lock can
+    /// acquire more (see [`Client::for_request`]).
+    ///
+    /// # Cancel safety
+    /// Dropping the future does not stop the shutdown.
+    pub async fn close(&self, drain: Duration) -> Result<()> {
+        let Some(shared) = self.shut() else { return Ok(()) };
+        shared.reach(if drain.is_zero() { Stage::Closed } else { Stage::Draining });
+        runtime::run_to_end(Box::pin(async move {
+            shared.close(drain.min(options::MAX_DURATION), false).await;
+            Ok(())
+        }))
+        .await
+    }
+
+    /// Returns this client's counters and histograms for the current process. This makes no network call, and also works on a closed
+    /// client. The result has no lock names, so its size is bounded.
+    pub fn stats(&self) -> Stats {
+        match self.used() {
+            Some(shared) => shared.counters.snapshot(shared.links.iter().map(|link| link.stats()).collect()),
+            None => {
+                let server = |address| ServerStats { address, ..ServerStats::default() };
+                Stats { servers: self.addresses().into_iter().map(server).collect(), ..Stats::default() }
+            }
+        }
+    }
+
+    /// Returns the servers' addresses, without credentials.
+    pub fn addresses(&self) -> Vec<String> {
+        self.inner.config.addresses.iter().map(|a| a.place.to_string()).collect()
+    }
+
+    /// Returns whether [`Client::close`] has been called.
+    pub fn closed(&self) -> bool {
+        self.inner.closed.load(Ordering::Acquire)
+    }
+
+    /// Returns a handle to this client that is scoped to one request.
+    ///
+    /// [`Client::interrupt`] on the handle cancels only the waits made through it and through its locks and rate limits, including later
+    /// ones. While the client drains, a request that holds a lock can acquire more. Closing the handle closes the client.
+    pub fn for_request(&self) -> Client {
+        let mut request = self.clone();
+        request.request = Some(Arc::default());
+        request
+    }
+
+    /// Makes all calls that are waiting now fail with [`Cancelled`](ErrorKind::Cancelled). This is async-signal-safe.
+    pub fn interrupt(&self) {
+        if let Some(over) = &self.request {
+            over.store(true, Ordering::Release);
+        }
+        if let Some(shared) = self.used() {
+            match self.request {
+                Some(_) => shared.interrupts.raise(),
+                None => shared.interrupts.all(),
+            }
+        }
+    }
+
+    /// Which request it is for; 0 for none.
+    pub(crate) fn request_number(&self) -> usize {
+        self.request.as_ref().map_or(0, |request| Arc::as_ptr(request) as usize)
+    }
+
+    /// For a call that begins now.
+    pub(crate) fn since(&self, shared: &Shared) -> Since {
+        shared.interrupts.since(self.request.clone())
+    }
+
+    /// Runs `work` on the runtime, and names in an error what it is about.
+    pub(crate) async fn run<T, F>(&self, name: &str, work: impl FnOnce(Arc<Shared>) -> F) -> Result<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T>> + Send + 'static,
+    {
+        let shared = self.shared().map_err(|e| e.with_name(name))?.clone();
+        runtime::run(Box::pin(work(shared))).await.map_err(|e| e.with_name(name))
+    }
+
+    /// How many servers it has.
+    pub(crate) fn servers(&self) -> usize {
+        self.inner.config.addresses.len()
+    }
+
+    /// Refuses `what` unless its locks are on Redis.
+    pub(crate) fn needs_redis(&self, what: &str) -> Result<()> {
+        match &self.inner.config.addresses[0].place {
+            store @ Place::Store(_) => Err(not_on(store, what, "Redis")),
+            _ => Ok(()),
+        }
+    }
+
+    /// Refuses `what` where only one can hold a name.
+    pub(crate) fn needs_sharing(&self, what: &str) -> Result<()> {
+        match &self.inner.config.addresses[0].place {
+            store @ Place::Store(url) if url.kind == Kind::MySql => {
+                Err(not_on(store, what, "Redis, PostgreSQL or etcd"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether both are clones of one.
+    pub(crate) fn is(&self, other: &Client) -> bool {
+        Arc::ptr_eq(&self.inner, &other.inner)
+    }
+
+    /// Refuses new calls; gives what there is to close in this process.
+    pub(crate) fn shut(&self) -> Option<Arc<Shared>> {
+        self.inner.closed.store(true, Ordering::Release);
+        self.used().cloned()
+    }
+
+    /// This process's state, if there is one.
+    pub(crate) fn used(&self) -> Option<&Arc<Shared>> {
+        self.inner.shared.get()
+    }
+
+    pub(crate) fn settings(&self) -> &ClientSettings {
+        &self.inner.config.settings
+    }
+
+    /// This process's state, made now if need be.
+    pub(crate) fn shared(&self) -> Result<&Arc<Shared>> {
+        if self.closed() {
+            return self.used().filter(|shared| !shared.is_closed()).ok_or_else(closed);
+        }
+        self.inner.shared.get_or_init(|| {
+            let shared = self.inner.config.connect()?;
+            // In a dying process its locks are refused anyway, and an error must not get ahead of the signal.
+            if !shared.process.register(shared.clone()) && !shared.process.is_dying() {
+                return Err(Error::new(ErrorKind::Closed, "the interpreter is shutting down"));
+            }
+            Ok(shared)
+        })
+    }
+
+    /// The same, for what has nothing to do with locks.
+    pub(crate) fn base(&self) -> Result<Open> {
+        self.shared().cloned().map(Open)
+    }
+}
+
+/// Whether the certificate of the server at `address` is verified. The option wins over the URL.
+fn verifies_tls(address: &Address, settings: &ClientSettings) -> bool {
+    settings.tls_verify.unwrap_or(address.tls_verify)
+}
+
+/// Returns each address's TLS configuration. They are shared, because loading the system's CAs is slow.
+#[cfg(feature = "_tls")]
+fn tls_configs(addresses: &[Address], settings: &ClientSettings) -> Result<Vec<Option<Arc<TlsConfig>>>> {
+    let mut shared = [None, None];
+    let config = |address: &Address| {
+        let verifies = verifies_tls(address, settings);
+        let config = &mut shared[usize::from(verifies)];
+        if address.tls() && config.is_none() {
+            *config =
+                Some(runtime::on_large_stack(|| TlsConfig::new(settings, &address.place, verifies).map(Arc::new))?);
+        }
+        Ok(config.clone().filter(|_| address.tls()))
+    };
+    addresses.iter().map(config).collect()
+}
+
+/// Refuses what does not go with a store.
+fn check_store(addresses: &[Address], settings: &ClientSettings) -> Result<()> {
+    let Some(store) = addresses.iter().find(|address| matches!(address.place, Place::Store(_))) else { return Ok(()) };
+    if addresses.len() > 1 {
+        return Err(Error::invalid(
+            "urls",
+            &store.place,
+            "only Redis servers can form a quorum; list the hosts of other backends in one URL",
+        ));
+    }
+    if !store.tls() && (settings.ca_file.is_some() || settings.client_cert.is_some()) {
+        return Err(Error::invalid(
+            "url",
+            &store.place,
+            "does not use TLS, but certificates are configured: write ?sslmode=require, or etcds://",
+        ));
+    }
+    if let Place::Store(url) = &store.place {
+        if url.tls == TlsMode::VerifyFull && settings.tls_verify == Some(false) {
+            let why = "contradicts the URL, which asks for full verification: use sslmode=require";
+            return Err(Error::invalid("tls_verify", false, why));
+        }
+        if url.kind == Kind::Etcd && settings.password.is_some() && store.username.is_none() {
+            return Err(Error::invalid("password", "(not shown)", "needs a username on etcd"));
+        }
+    }
+    let given = [
+        ("exact_keys", settings.exact_keys),
+        ("confirm_replicas", settings.confirm_replicas > 0),
+        ("restart_guard", settings.restart_guard == Some(true)),
+    ];
+    given.iter().find(|(_, given)| *given).map_or(Ok(()), |(option, _)| Err(not_on(&store.place, option, "Redis")))
+}
+
+fn not_on(store: &Place, what: &str, needs: &str) -> Error {
+    Error::new(ErrorKind::Invalid, format!("{what} needs {needs}, but this client uses {store}"))
+}
+
+impl fmt::Debug for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Client").field("servers", &self.addresses()).field("closed", &self.closed()).finish()
+    }
+}
+
+impl Config {
+    /// Logs at the first use, when the program has set up its logging.
+    fn warn_of_unverified_tls(&self) {
+        let unverified =
+            self.addresses.iter().filter(|address| address.tls() && !verifies_tls(address, &self.settings));
+        let server = unverified.map(|address| address.place.to_string()).collect::<Vec<_>>().join(", ");
+        if !server.is_empty() && !self.warned_of_unverified_tls.swap(true, Ordering::Relaxed) {
+            events::warn!(%server, "TLS certificate verification is off: anybody on the network path can impersonate the server");
+        }
+    }
+
+    fn connect(self: &Arc<Self>) -> Result<Arc<Shared>> {
+        let process = runtime::process()?;
+        let uuid = SystemRng.uuid();
+        let registration = Arc::new(Registration::new(&self.settings, &uuid, SystemClock.wall_us()));
+        let wakeups = Arc::new(Wakeups::new(&self.settings, &uuid));
+        let members = Arc::new(Members::new(&self.settings, self.addresses.len()));
+        let credentials = self.settings.provider.clone().map(|provider| CredentialCache::new(provider, process));
+        self.warn_of_unverified_tls();
+        let links = self.addresses.iter().enumerate().map(|(i, address)| {
+            #[cfg(feature = "_stores")]
+            let channel = wakeups.channel.clone();
+            let (wakeups, holders, leases) = (wakeups.clone(), wakeups.clone(), wakeups.clone());
+            let on_change = Arc::new(move || holders.server_changed());
+            let route = Route {
+                address: address.clone(),
+                name: Name::default(),
+                on_message: Arc::new(move |channel, text| wakeups.deliver(i, channel, text)),
+                certified: Certified::default(),
+                pushes: Arc::default(),
+                process,
+                credentials: credentials.clone().filter(|_| !matches!(address.place, Place::Memory(_))),
+                #[cfg(feature = "_tls")]
+                tls: self.tls[i].clone().map(|config| Tls::new(config, process)),
+            };
+            let registration = registration.clone();
+            #[cfg(feature = "_stores")]
+            if let Place::Store(url) = &address.place {
+                return crate::backend::database::link(
+                    (**url).clone(),
+                    route,
+                    self.settings.clone(),
+                    registration,
+                    channel,
+                );
+            }
+            if self.addresses.len() > 1 {
+                let guard = Guard::new(&self.settings, i, members.clone(), on_change);
+                return Arc::new(Server::new(route, &self.settings, process, registration, guard)) as Arc<dyn Link>;
+            }
+            let holds_leases = Box::new(move || leases.holds_leases());
+            let alone =
+                Arc::new(Cluster::new(route, self.settings.clone(), process, registration, on_change, holds_leases));
+            match self.settings.confirm_replicas {
+                0 => alone,
+                _ => Arc::new(Replicated::new(alone, &self.settings)),
+            }
+        });
+        let base = Base {
+            settings: self.settings.clone(),
+            links: links.collect(),
+            clock: Arc::new(SystemClock),
+            rng: Arc::new(SystemRng),
+            counters: Counters::default(),
+            uuid,
+            process,
+            interrupts: Arc::new(Interrupts::new()?),
+            stage: watch::Sender::new(Stage::Open),
+            lacking: Lacking::default(),
+            batches: Batches::default(),
+            taken: Accounts::default(),
+            reserved: Reservations::default(),
+            key_queues: KeyQueues::default(),
+        };
+        let config = self.clone();
+        let shared = Shared::new(base, wakeups, Box::new(move || config.connect()));
+        shared.interrupts.listen(process.handle());
+        Ok(shared)
+    }
+}
+
+/// A client in this process, for what has nothing to do with its locks.
+#[derive(Clone)]
+pub(crate) struct Open(Arc<Shared>);
+
+impl Deref for Open {
+    type Target = Base;
+
+    fn deref(&self) -> &Base {
+        &self.0
+    }
+}

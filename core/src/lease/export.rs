@@ -1,0 +1,132 @@
+//! What travels when a held lease is handed over to another process.
+
+use crate::backend::mode::Mode;
+use crate::options::{Caller, LockSettings, MAX_DURATION, Wait};
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use std::time::Duration;
+
+/// A lease on its way to another process.
+#[derive(Clone, PartialEq)]
+pub(crate) struct Export {
+    pub name: String,
+    /// The secret.
+    pub token: String,
+    pub mode: Mode,
+    pub fence: u64,
+    pub ttl: Duration,
+    pub renew: bool,
+    /// What is left of it.
+    pub max_hold: Option<Duration>,
+    pub linger: Duration,
+    pub label: String,
+}
+
+/// What every export begins with; the number is that of the format.
+const MARK: &str = "quorlock1-";
+
+impl Export {
+    pub(crate) fn to_text(&self) -> String {
+        let Export { name, token, mode: _, fence, ttl, renew, max_hold, linger, label } = self;
+        let (ttl, renew, linger) = (ttl.as_millis(), u8::from(*renew), linger.as_millis());
+        // 0: none. What is left may be less than a millisecond.
+        let max_hold = max_hold.map_or(0, |left| left.as_millis().max(1));
+        let text = format!("{token} {fence} {ttl} {renew} {max_hold} {linger} {} {label}{name}", label.len());
+        format!("{MARK}{}", BASE64_URL_SAFE_NO_PAD.encode(text))
+    }
+
+    pub(crate) fn from_text(text: &str) -> Option<Export> {
+        let text = BASE64_URL_SAFE_NO_PAD.decode(text.trim().strip_prefix(MARK)?).ok()?;
+        let text = String::from_utf8(text).ok()?;
+        let mut parts = text.splitn(8, ' ');
+        let token = parts.next()?.to_owned();
+        let mode = Mode::of(&token)?;
+        let fence = parts.next()?.parse().ok()?;
+        let mut number = || parts.next()?.parse::<u64>().ok();
+        let [ttl, renew, max_hold, linger, label_len] = [number()?, number()?, number()?, number()?, number()?];
+        let (label, name) = parts.next()?.split_at_checked(usize::try_from(label_len).ok()?)?;
+        Some(Export {
+            name: name.to_owned(),
+            token,
+            mode,
+            fence,
+            ttl: Duration::from_millis(ttl),
+            renew: renew == 1,
+            max_hold: Some(max_hold).filter(|left| *left != 0).map(Duration::from_millis),
+            linger: Some(Duration::from_millis(linger)).filter(|linger| *linger <= MAX_DURATION)?,
+            label: label.to_owned(),
+        })
+    }
+
+    pub(crate) fn settings(&self) -> LockSettings {
+        LockSettings {
+            ttl: self.ttl,
+            wait: Wait::Forever,
+            renew: self.renew,
+            // What is left of it may be shorter than any that could be asked for.
+            max_hold: self.max_hold,
+            label: Some(self.label.clone()).filter(|label| !label.is_empty()),
+            linger: self.linger,
+            look_every: None,
+            caller: Caller::default(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::options;
+    use proptest::prelude::*;
+
+    fn export(name: &str, label: &str, max_hold: Option<u64>) -> Export {
+        Export {
+            name: name.to_owned(),
+            token: "a".repeat(73),
+            mode: Mode::Alone,
+            fence: 9_007_199_254_740_991,
+            ttl: Duration::from_secs(30),
+            renew: true,
+            max_hold: max_hold.map(Duration::from_millis),
+            linger: Duration::ZERO,
+            label: label.to_owned(),
+        }
+    }
+
+    #[test]
+    fn it_is_short_and_safe_in_urls() {
+        let text = export("orders/42", "", None).to_text();
+        assert!(text.len() < 200, "{text}");
+        let mut longest = export(&"n".repeat(options::MAX_NAME_BYTES), &"l".repeat(options::MAX_LABEL_BYTES), None);
+        (longest.ttl, longest.max_hold) = (options::MAX_DURATION, Some(options::MAX_DURATION));
+        longest.linger = options::MAX_DURATION;
+        assert!(longest.to_text().len() <= options::MAX_EXPORT_BYTES);
+        assert!(text.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_'), "{text}");
+    }
+
+    #[test]
+    fn what_is_no_export_is_none() {
+        let text = export("orders/42", "ü x", Some(7)).to_text();
+        for end in 0..MARK.len() + 120 {
+            assert!(Export::from_text(&text[..end]).is_none(), "{end}");
+        }
+        for text in ["", "quorlock1-", "quorlock2-AAAA", "é", "{}", &text[1..]] {
+            assert!(Export::from_text(text).is_none(), "{text}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn it_comes_back_as_it_was(name in ".{1,40}", label in ".{0,20}", max_hold in proptest::option::of(1u64..1000)) {
+            let export = export(&name, &label, max_hold);
+            prop_assert!(Export::from_text(&export.to_text()) == Some(export.clone()));
+            let pasted = format!(" {}\n", export.to_text());
+            prop_assert!(Export::from_text(&pasted) == Some(export));
+        }
+
+        #[test]
+        fn any_text_is_read_without_a_panic(text in ".{0,200}") {
+            let encoded = format!("{MARK}{}", BASE64_URL_SAFE_NO_PAD.encode(&text));
+            let _ = (Export::from_text(&text), Export::from_text(&encoded));
+        }
+    }
+}

@@ -1,0 +1,246 @@
+//! One attempt on all servers, with a fresh owner token.
+//!
+//! It reads the clock and sends `try.lua` everywhere at once, which takes the lock where it is free and nobody waits. When a majority has
+//! granted it, F is the largest of their fences, and `raise.lua` lifts the others to F. The round is complete when a majority holds exactly F
+//! *and* the clock, read at that step, is before the deadline: start of the round + TTL - drift.
+//!
+//! A round that does not end in a lease is undone on every server that may have granted it, or may yet do so, whatever ended it: this
+//! is [`Round`]'s drop, so that a dropped future, a lost vote and an error all take the same way.
+
+use crate::backend::keys::Keys;
+use crate::backend::redis::reply::{Failure, Reply};
+use crate::backend::redis::script::Call;
+use crate::backend::token;
+use crate::lease::acquire::{Granted, Otherwise, Why, presence, settle_release, try_call};
+use crate::lease::client_state::Shared;
+use crate::lease::rivals::Rivals;
+use crate::options::LockSettings;
+use crate::quorum::in_flight::Calls;
+use crate::quorum::retry::until;
+use crate::quorum::votes::{self, Step};
+use crate::runtime::clock::Moment;
+use crate::runtime::events;
+use futures_util::future::BoxFuture;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// A round that gave no lease. Dropping it undoes it.
+pub(crate) struct Missed {
+    pub why: Why,
+    pub round: Round,
+}
+
+/// The call that lifts the fence of what `token` holds.
+pub(crate) fn raise_call(keys: &Keys, token: &str, fence: u64) -> Call {
+    keys.call(keys.mode.scripts().raise, keys.first(2), [token.to_owned(), fence.to_string()])
+}
+
+/// Why a server's yes does not count.
+pub(crate) const LATELY: &str =
+    "restarted recently, perhaps without its locks: its vote does not count yet (restart_guard)";
+
+enum Said {
+    Acquire(Result<Reply, Failure>),
+    Raise(u64, Result<Reply, Failure>),
+}
+
+/// One attempt on all servers, with a token of its own.
+pub(crate) struct Round {
+    shared: Arc<Shared>,
+    keys: Keys,
+    ttl: Duration,
+    /// How long the servers are to keep the lock.
+    kept: Duration,
+    confirm_within: Duration,
+    token: String,
+    began: Moment,
+    votes: votes::Round,
+    said: Vec<Option<Result<(), Failure>>>,
+    /// Who has the lock on the servers that are busy.
+    pub rivals: Rivals,
+    /// When a busy server was asked, by its clock, in µs; 0 if none has said so.
+    pub asked_at: i64,
+    asked: Calls<(usize, Said)>,
+    /// Whether dropping it gives up what it may have been granted.
+    undo: bool,
+}
+
+impl Round {
+    pub(crate) fn start(shared: &Arc<Shared>, keys: &Keys, settings: &LockSettings, otherwise: Otherwise) -> Round {
+        let n = shared.links.len();
+        let token = token::fresh(&*shared.rng, &shared.uuid, keys);
+        let began = shared.clock.now();
+        // One server's own clock decides; several need one proposal to agree on in one trip.
+        let proposal = if n == 1 { 0 } else { shared.clock.wall_us() };
+        let label = settings.label.as_deref().unwrap_or_default();
+        let kept = settings.kept(shared.settings.drift);
+        let call = Arc::new(try_call(shared, keys, &token, kept, proposal, label, otherwise).taking(settings.ttl));
+        let mut asked = Calls::new();
+        for (i, link) in shared.links.iter().enumerate() {
+            let answer = link.run(call.clone());
+            asked.push(async move { (i, Said::Acquire(answer.await)) });
+        }
+        Round {
+            shared: shared.clone(),
+            keys: keys.clone(),
+            ttl: settings.ttl,
+            kept,
+            confirm_within: settings.confirm_within(),
+            token,
+            began,
+            votes: votes::Round::new(n),
+            said: vec![None; n],
+            rivals: Rivals::new(n),
+            asked_at: 0,
+            asked,
+            undo: true,
+        }
+    }
+
+    pub(crate) async fn run(mut self, end: Option<Instant>) -> Result<Granted, Missed> {
+        let deadline = self.began + votes::validity(self.ttl, self.shared.settings.drift);
+        let why = loop {
+            self.raise();
+            match self.votes.step() {
+                Step::Open if self.shared.clock.now() >= deadline => break Why::Late,
+                Step::Open => {}
+                // This reading of the clock is the completion: the lock is ours from here, if it is in time.
+                Step::Confirmed { .. } if self.shared.clock.now() >= deadline => break Why::Late,
+                Step::Confirmed { .. } if self.is_past_max_hold() => break Why::Late,
+                Step::Confirmed { fence } => {
+                    self.undo = false;
+                    let (token, began) = (self.token.clone(), self.began);
+                    let may_hold = (0..self.said.len()).map(|i| self.may_hold(i)).collect();
+                    let present = presence(self.said.len(), |i| self.votes.confirms(i));
+                    let late = (!self.asked.is_empty())
+                        .then(|| Box::pin(self.finish(present.clone())) as BoxFuture<'static, ()>);
+                    return Ok(Granted { late, token, fence, began, deadline, may_hold, present });
+                }
+                Step::Busy { free_in } => break Why::Busy { free_in },
+                Step::Short => break Why::Short,
+                Step::Refused => break Why::Refused,
+            }
+            match until(end, self.asked.next()).await {
+                Some(Some((i, said))) => self.hear(i, said),
+                Some(None) => break Why::Short,
+                None => break Why::Cut,
+            }
+        };
+        Err(Missed { why, round: self })
+    }
+
+    fn is_past_max_hold(&self) -> bool {
+        self.shared.clock.now() >= self.began + self.confirm_within
+    }
+
+    /// Servers that answer after the completion are still raised to the fence of the round.
+    async fn finish(mut self, present: Arc<[AtomicBool]>) {
+        let fence = self.votes.fence();
+        while let Some((i, said)) = self.asked.next().await {
+            self.hear(i, said);
+            present[i].store(self.votes.confirms(i) && self.votes.fence() == fence, Ordering::Release);
+            self.raise();
+        }
+    }
+
+    /// When the outcome is known: what the others say, within their limits, may help whoever reads the error.
+    pub(crate) async fn hear_all(&mut self, end: Option<Instant>) {
+        while let Some(Some((i, said))) = until(end, self.asked.next()).await {
+            self.hear(i, said);
+        }
+    }
+
+    /// Whether one rival has a majority. Waits for as many answers as it takes to know.
+    pub(crate) async fn finds_holder(&mut self) -> bool {
+        while !self.rivals.has_holder()
+            && let Some((i, said)) = self.asked.next().await
+        {
+            self.hear(i, said);
+        }
+        self.rivals.has_holder()
+    }
+
+    fn hear(&mut self, i: usize, said: Said) {
+        // A server that has just connected may have evidence about the others.
+        for (server, link) in self.shared.links.iter().enumerate() {
+            self.votes.votes_with(server, link.vote(self.began));
+        }
+        match said {
+            Said::Acquire(Ok(reply)) => match (reply.code(), reply.number(1)) {
+                (1, Some(fence)) if fence > 0 => {
+                    self.said[i] = Some(Ok(()));
+                    self.votes.granted(i, fence as u64);
+                }
+                (0, Some(pttl)) => {
+                    self.said[i] = Some(Ok(()));
+                    self.rivals.note(i, &reply);
+                    self.asked_at = reply.number(4).unwrap_or_default();
+                    self.votes.busy(i, u64::try_from(pttl).ok().map(Duration::from_millis));
+                }
+                _ => self.failed(i, Failure::unexpected(&reply)),
+            },
+            Said::Raise(fence, Ok(reply)) => match reply.code() {
+                1 => self.votes.granted(i, fence),
+                -1 => {
+                    events::warn!(
+                        fence,
+                        server = self.shared.links[i].address(),
+                        "a server returned a fencing token far in the future: its clock is ahead; synchronize the clocks"
+                    );
+                    self.votes.too_high(i, fence);
+                }
+                _ => self.failed(i, Failure::unanswered("the server lost the lock before confirming it")),
+            },
+            Said::Acquire(Err(failure)) => self.failed(i, failure),
+            // It granted before, so it may hold the lock still.
+            Said::Raise(_, Err(failure)) => self.failed(i, Failure { maybe_applied: true, ..failure }),
+        }
+    }
+
+    fn failed(&mut self, i: usize, failure: Failure) {
+        self.votes.failed(i, failure.for_good);
+        self.said[i] = Some(Err(failure));
+    }
+
+    fn raise(&mut self) {
+        for (i, fence) in self.votes.raises() {
+            let call = raise_call(&self.keys, &self.token, fence);
+            let answer = self.shared.links[i].run(Arc::new(call));
+            self.asked.push(async move { (i, Said::Raise(fence, answer.await)) });
+        }
+    }
+
+    /// Whether a server may yet do what it was asked, until the undoing reaches it.
+    pub(crate) fn unanswered(&self) -> bool {
+        self.said.iter().any(|said| !matches!(said, Some(Ok(()))) && !matches!(said, Some(Err(f)) if !f.maybe_applied))
+    }
+
+    /// Whether this server may hold the lock for us, now or when a late message gets there.
+    fn may_hold(&self, server: usize) -> bool {
+        let maybe = matches!(&self.said[server], Some(Err(failure)) if failure.maybe_applied);
+        self.votes.may_hold(server, maybe)
+    }
+
+    /// What this server said, if it has.
+    pub(crate) fn cause(&self, server: usize) -> Option<String> {
+        Some(match self.said[server].as_ref()? {
+            Ok(()) if self.votes.is_busy(server) => "held by others".to_owned(),
+            Ok(()) if self.votes.is_ahead(server) => {
+                "its fencing token is far ahead of the other servers': synchronize the clocks".to_owned()
+            }
+            Ok(()) if self.votes.apart(server) => LATELY.to_owned(),
+            Ok(()) => "granted".to_owned(),
+            Err(failure) => failure.cause.clone(),
+        })
+    }
+}
+
+impl Drop for Round {
+    fn drop(&mut self) {
+        if self.undo {
+            settle_release(&self.shared, &self.keys, &self.token, self.kept, |server| self.may_hold(server));
+        }
+    }
+}

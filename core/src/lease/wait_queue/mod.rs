@@ -1,0 +1,465 @@
+//! Waiting for a lock in order of arrival: a place in each server's queue, until the lock is handed over.
+//!
+//! `try.lua` puts a waiter into the queue, a sorted set of tokens by ticket. Token and ticket are the same on all servers; the ticket is the
+//! time by the client's clock, and a single server gives it itself. The waiter sleeps. A release gives the lock to the first of the queue for
+//! the claim window and tells it so; it tells the next that it is first now. A waiter whose channel has no subscriber is dead, and skipped. When
+//! a waiter has been given a majority of the servers (of one: that one) it claims them (`claim.lua`), with one fence for all, for the whole
+//! TTL: validity counts only from a message that the holder itself has sent.
+//!
+//! **On a single server** the waiter need not wait for the answer to its claim: the lock is its own for the claim window from the grant on. A
+//! try's answer and the grant both say what the server's clock showed, so the waiter knows a moment of its own clock before which the grant
+//! was not made ([`Reading`]), however late the message is. If enough of the window is left the lease begins there, with the end of the window
+//! for its deadline, and its first renewal is the claim, a millisecond later. Most short jobs are over by then. A server whose clock is set
+//! forward while somebody waits could make that deadline late by so much, as it makes every lock run out early; the claim ends that after one
+//! round trip. Leases that are not renewed, have a label, or keep a lock delay are claimed first.
+//!
+//! **Messages may get lost** with whoever was to get them, so each waiter also looks for itself, when the lock is known to expire (one after
+//! the other, 50 ms apart), and at least every 5 s; the first once a second. After a broken connection it subscribes and tries again with the same ticket: it keeps
+//! its place. A wait that ends leaves the queue by `release.lua`, which also hands on what it may have been granted. So a handoff costs
+//! each server three commands at most, whatever the number of waiters.
+
+mod claims;
+mod entry;
+
+use crate::backend::keys::Keys;
+use crate::backend::mode::Mode;
+use crate::backend::redis::reply::{Failure, Reply};
+use crate::backend::redis::script::{Call, REQUEUE};
+use crate::backend::subscriptions::{Listening, Subscription};
+use crate::backend::token;
+use crate::lease::acquire::{Acquire, Granted, Otherwise, Why, presence, settle_release, try_call};
+use crate::lease::client_state::Shared;
+use crate::lease::handle::Lease;
+use crate::lease::held_lock::Hold;
+use crate::lease::rivals::Rivals;
+use crate::lease::wakeups::{Message, Waiter};
+use crate::quorum::in_flight::Calls;
+use crate::quorum::retry::{FIRST_PAUSE, LONGEST_RETRY, over};
+use crate::quorum::votes;
+use crate::runtime::clock::{Moment, Reading};
+use crate::runtime::events;
+use futures_util::future::select_all;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::{Instant, sleep_until};
+
+pub(crate) use claims::claim_call;
+use claims::{Claim, Step};
+use entry::{Asked, Seat, State};
+
+/// How often the first waiter looks: a lock may vanish without a message.
+const FIRST_LOOKS_EVERY: Duration = Duration::from_secs(1);
+/// The longest sleep of any waiter: those before it may all be frozen. Each of the first few sleeps a second longer than the one before it.
+const LONGEST_SLEEP: Duration = Duration::from_secs(5);
+/// Between the looks of two neighbours in the queue when a lock expires, up to so many of them.
+const STAGGER: (Duration, u32) = (Duration::from_millis(50), 20);
+/// How long a restored queue is kept at least. The next try that reaches the server prolongs it.
+const REQUEUED_FOR: Duration = Duration::from_secs(5);
+
+/// How a wait ended.
+pub(crate) enum Outcome {
+    Taken(Lease),
+    Missed(Why),
+    /// Too few servers let us subscribe.
+    NoMessages,
+}
+
+/// Waits until the lock is handed to us, or the wait is over. `listening`: to each server's wake-ups.
+pub(crate) async fn wait(acquire: &mut Acquire<'_>, listening: Vec<Listening>) -> Outcome {
+    let end = acquire.end;
+    let mut place = Place::new(acquire, listening, acquire.ticket);
+    loop {
+        acquire.saw_holder = acquire.saw_holder || place.rivals.has_holder();
+        match place.step() {
+            Step::Open => {}
+            Step::Taken(claim) => return Outcome::Taken(place.hold(acquire, claim)),
+            Step::Renew => {
+                place = place.renew(acquire);
+                continue;
+            }
+            Step::NoMessages => {
+                warn_of_polling(&place);
+                return Outcome::NoMessages;
+            }
+            Step::Refused => return Outcome::Missed(place.tell(acquire, Why::Refused)),
+        }
+        if acquire.outage(place.silent_since) {
+            return Outcome::Missed(place.tell(acquire, Why::Short));
+        }
+        // After the step: one that is complete must leave no question under way.
+        if place.ask_where_due() {
+            acquire.count_attempt();
+        }
+        acquire.warn_of_own();
+        let due = place.next_due();
+        tokio::select! {
+            biased;
+            () = over(end) => return Outcome::Missed(place.tell(acquire, place.why(acquire.before))),
+            Some((server, asked, answer)) = place.calls.next() => place.hear(server, asked, answer),
+            (server, message) = place.waiter.message() => place.read(server, message),
+            () = subscriptions_changed(&place.seats) => {}
+            () = sleep_until(due) => {}
+        }
+    }
+}
+
+/// Waits until messages of a server begin or cease to reach us.
+async fn subscriptions_changed(seats: &[Seat]) {
+    select_all(seats.iter().map(|seat| Box::pin(seat.listening.changed()))).await;
+}
+
+/// Which server answered what to which question.
+type Answered = (usize, Asked, Result<Reply, Failure>);
+
+/// A place in the queues, with an owner token of its own. Dropping it gives up the place, and the lock where it has it.
+struct Place {
+    shared: Arc<Shared>,
+    keys: Keys,
+    ttl: Duration,
+    /// How long the servers are to keep the lock.
+    kept: Duration,
+    confirm_within: Duration,
+    /// Whether a lease may begin before it is claimed.
+    early: bool,
+    /// How often it looks when it is the first.
+    look_every: Duration,
+    label: String,
+    token: String,
+    waiter: Waiter,
+    /// Kept when asking again: an entry that was served is gone from the queue.
+    ticket: i64,
+    seats: Vec<Seat>,
+    calls: Calls<Answered>,
+    claim: Option<Claim>,
+    rivals: Rivals,
+    /// The smallest fence that a server refused as too high: none from there on can be confirmed.
+    limit: u64,
+    /// Since when too few servers answer.
+    silent_since: Option<Moment>,
+    /// A yield may yet be run: the token must not be granted anything more.
+    spent: bool,
+}
+
+impl Place {
+    fn new(acquire: &Acquire<'_>, listening: Vec<Listening>, ticket: i64) -> Place {
+        let shared = acquire.shared;
+        let token = token::fresh(&*shared.rng, &shared.uuid, acquire.keys);
+        let now = Instant::now();
+        let seats = listening.into_iter().zip(&shared.links).map(|(listening, link)| Seat {
+            listening,
+            state: State::Out,
+            was_busy: false,
+            asked_on: None,
+            requeued_on: None,
+            // A subscription that is not confirmed by then may never be.
+            due: now + link.limit(),
+            pause: FIRST_PAUSE,
+            calling: None,
+            messages: Vec::new(),
+            inquired: false,
+            tried: shared.clock.now(),
+            clock: None,
+            owed: false,
+            said: None,
+        });
+        Place {
+            waiter: shared.wakeups.enter(&token, acquire.keys),
+            shared: shared.clone(),
+            keys: acquire.keys.clone(),
+            ttl: acquire.settings.ttl,
+            kept: acquire.settings.kept(shared.settings.drift),
+            confirm_within: acquire.settings.confirm_within(),
+            early: shared.links.len() == 1
+                && shared.settings.confirm_replicas == 0
+                && acquire.settings.renew
+                // An earlier version hands it over without writing its own fence key: the claim does that.
+                && acquire.keys.twin.is_none()
+                && acquire.settings.linger.is_zero()
+                // A version that knows of one permit only gives one: the claim completes them.
+                && !matches!(acquire.keys.mode, Mode::Permits { take: 2.., .. })
+                && acquire.settings.label.is_none(),
+            look_every: acquire.settings.look_every.map_or(FIRST_LOOKS_EVERY, |every| every.min(FIRST_LOOKS_EVERY)),
+            label: acquire.settings.label.clone().unwrap_or_default(),
+            token,
+            ticket,
+            seats: seats.collect(),
+            calls: Calls::new(),
+            claim: None,
+            rivals: Rivals::new(shared.links.len()),
+            limit: u64::MAX,
+            silent_since: None,
+            spent: false,
+        }
+    }
+
+    /// The same place in the queue under a fresh token; the old one is given up.
+    fn renew(self, acquire: &Acquire<'_>) -> Place {
+        let channel = &self.shared.wakeups.channel;
+        let listening = self.shared.links.iter().map(|link| link.listen(channel, &self.keys.lock)).collect();
+        let mut renewed = Place::new(acquire, listening, self.ticket);
+        renewed.silent_since = self.silent_since;
+        renewed
+    }
+
+    fn call(&mut self, server: usize, asked: Asked, call: Call) {
+        self.seats[server].calling = Some(asked);
+        let answer = self.shared.links[server].run(Arc::new(call));
+        self.calls.push(async move { (server, asked, answer.await) });
+    }
+
+    /// Asks the servers where it is time to, or where the connection is another; whether it asked one.
+    fn ask_where_due(&mut self) -> bool {
+        let now = Instant::now();
+        let single = self.seats.len() == 1;
+        let window = self.shared.settings.claim_window;
+        let mut any = false;
+        for server in 0..self.seats.len() {
+            let seat = &mut self.seats[server];
+            if let Some(elsewhere) = self.shared.links[server].follow(&seat.listening, &self.keys.lock) {
+                seat.listening = elsewhere;
+            }
+            let on = match seat.listening.now() {
+                Subscription::On(generation) => Some(generation),
+                _ => None,
+            };
+            if !seat.idle() || (now < seat.due && (on.is_none() || on == seat.asked_on)) {
+                continue;
+            }
+            any = true;
+            seat.asked_on = on;
+            seat.tried = self.shared.clock.now();
+            // Until there is an answer it may have been granted.
+            seat.owed = true;
+            // Of several servers, each is only ours to claim: another may have the others.
+            let ttl = if single { self.kept } else { window };
+            let otherwise = on.map_or(Otherwise::Leave, |_| Otherwise::Queue(self.ticket));
+            let call = try_call(&self.shared, &self.keys, &self.token, ttl, 0, &self.label, otherwise);
+            self.call(server, Asked::Try, call.taking(self.ttl).unhurried());
+        }
+        any
+    }
+
+    fn hear(&mut self, server: usize, asked: Asked, answer: Result<Reply, Failure>) {
+        self.seats[server].calling = None;
+        match answer {
+            Ok(reply) => {
+                self.seats[server].said = Some(Ok(()));
+                self.seats[server].pause = FIRST_PAUSE;
+                // The first sending may yet be run, when we have been given the lock again.
+                self.spent |= asked == Asked::Yield && reply.resent;
+                match asked {
+                    Asked::Claim { fence } => self.hear_claim(server, fence, &reply),
+                    Asked::Try => self.hear_place(server, &reply),
+                    Asked::Yield => {
+                        self.seats[server].inquired &= reply.code() == 0;
+                        self.hear_place(server, &reply);
+                    }
+                }
+            }
+            Err(failure) => {
+                self.spent |= asked == Asked::Yield && failure.maybe_applied;
+                if asked == Asked::Try && !failure.maybe_applied {
+                    self.requeue(server);
+                }
+                self.failed(server, failure);
+            }
+        }
+        for message in std::mem::take(&mut self.seats[server].messages) {
+            self.read(server, message);
+        }
+    }
+
+    /// Restores our place in the queue of a new primary, once per connection. While that server lets holders go first, no try is sent;
+    /// afterwards, the waiter that happened to retry first would get the lock.
+    fn requeue(&mut self, server: usize) {
+        if self.claim_is_guarded() {
+            // A handoff would keep out the holders that have yet to restore their locks.
+            return;
+        }
+        let (link, seat) = (&self.shared.links[server], &mut self.seats[server]);
+        let was_replaced = self.shared.links.len() == 1 && link.changed().0 != 0;
+        if was_replaced && self.ticket != 0 && seat.asked_on.is_some() && seat.asked_on != seat.requeued_on {
+            seat.requeued_on = seat.asked_on;
+            let call = self.keys.call(&REQUEUE, self.keys.all(), []).with((
+                &self.token,
+                self.ticket,
+                REQUEUED_FOR.as_millis(),
+            ));
+            link.settle(Arc::new(call), Duration::ZERO);
+        }
+    }
+
+    fn failed(&mut self, server: usize, failure: Failure) {
+        let seat = &mut self.seats[server];
+        seat.state = State::Out;
+        seat.due = Instant::now() + self.shared.rng.jitter(seat.pause);
+        seat.pause = (seat.pause * 2).min(LONGEST_RETRY);
+        seat.said = Some(Err(failure));
+    }
+
+    /// The answer of try.lua or yield.lua.
+    fn hear_place(&mut self, server: usize, reply: &Reply) {
+        let now = Instant::now();
+        match [0, 1, 2, 3].map(|place| reply.number(place)) {
+            // A single server gives it to who asks for the whole TTL, and there is no other to confirm it.
+            [Some(1), Some(fence), ..] if fence > 0 && self.seats.len() == 1 => {
+                self.seats[server].state = State::Claimed { fence: fence as u64 };
+                self.claim = Some(self.claim(fence as u64, self.seats[server].tried));
+            }
+            [Some(1), Some(fence), ..] if fence > 0 => self.given(server, fence as u64),
+            [Some(0), Some(left), Some(rank), Some(ticket)] => {
+                self.rivals.note(server, reply);
+                let single = self.seats.len() == 1;
+                let seat = &mut self.seats[server];
+                // What we could not give back, as it was another grant, may be asked for still.
+                seat.inquired &= rank < 0;
+                seat.state = if rank >= 0 { State::Queued } else { State::Out };
+                seat.was_busy = true;
+                if rank >= 0 && single {
+                    self.ticket = ticket;
+                }
+                seat.clock =
+                    reply.number(4).map(|showed_us| Reading { after: seat.tried, showed_us: showed_us as u64 });
+                let look_in = match left {
+                    // Messages do not reach us (yet): ask now and again.
+                    _ if rank < 0 && seat.asked_on.is_none() => LONGEST_RETRY,
+                    // It was not ours any more.
+                    _ if rank < 0 => Duration::ZERO,
+                    // Free, but it could not be handed over.
+                    -2 => LONGEST_RETRY,
+                    -1 => LONGEST_SLEEP,
+                    // A key may outlive its TTL, which is rounded, by a millisecond.
+                    _ => Duration::from_millis(u64::try_from(left).unwrap_or_default()) + FIRST_PAUSE,
+                };
+                let rank = u32::try_from(rank).unwrap_or_default();
+                let longest = FIRST_LOOKS_EVERY.saturating_mul(rank.saturating_add(1)).min(LONGEST_SLEEP);
+                let look_in = look_in.min(if rank == 0 { self.look_every } else { longest });
+                seat.due = now + look_in + STAGGER.0 * rank.min(STAGGER.1);
+            }
+            _ => self.failed(server, Failure::unexpected(reply)),
+        }
+    }
+
+    fn read(&mut self, server: usize, message: Message) {
+        let ticket = self.ticket;
+        let seat = &mut self.seats[server];
+        if seat.calling.is_some() {
+            seat.messages.push(message);
+            return;
+        }
+        match message {
+            Message::Granted { fence: given, at_us, window } => match seat.state {
+                State::Claimed { fence } if fence >= given => {}
+                _ => {
+                    let began = self.shared.clock.now();
+                    let until = seat.granted_until(at_us, window, self.ttl, began, self.shared.settings.drift);
+                    self.given(server, given);
+                    if let Some(deadline) = until.filter(|_| self.early && !self.claim_is_guarded()) {
+                        // It is ours already, and the lease's keeper claims it.
+                        self.seats[server].state = State::Claimed { fence: given };
+                        self.claim = Some(Claim { fence: given, began, deadline });
+                    }
+                }
+            },
+            Message::Look { at } if seat.state == State::Queued => {
+                let look_in = at.since(self.shared.clock.now());
+                // At once is how a store says that it is our turn.
+                let look_in = if look_in.is_zero() { look_in } else { look_in + FIRST_PAUSE };
+                let due = Instant::now() + look_in.min(self.look_every);
+                // Each holder that leaves a shared lock sends this. If it postponed the next look, the server would take us for frozen.
+                seat.due = if self.keys.mode == Mode::Alone { due } else { due.min(seat.due) };
+            }
+            Message::Inquire { ticket: earlier } if earlier <= ticket => seat.inquired = true,
+            _ => {}
+        }
+    }
+
+    fn next_due(&self) -> Instant {
+        let waiting = self.seats.iter().filter(|seat| seat.idle()).map(|seat| seat.due);
+        waiting.min().unwrap_or_else(|| Instant::now() + FIRST_LOOKS_EVERY)
+    }
+
+    /// Why there is no lease yet. What was found `before` this place was taken holds for those that have said nothing since.
+    fn why(&self, before: Why) -> Why {
+        let held = matches!(before, Why::Busy { .. });
+        let free = self.seats.iter().filter(|seat| matches!(seat.said, Some(Ok(()))) && !seat.was_busy).count();
+        if !held && free >= votes::majority(self.seats.len()) {
+            // Nobody else had the lock: the wait ended before the claim was confirmed.
+            return Why::Late;
+        }
+        let answered = self.seats.iter().filter(|seat| seat.said.as_ref().map_or(held, Result::is_ok)).count();
+        if answered >= votes::majority(self.seats.len()) { Why::Busy { free_in: None } } else { Why::Short }
+    }
+
+    /// Notes what each server said, for the error.
+    fn tell(&self, acquire: &mut Acquire<'_>, why: Why) -> Why {
+        acquire.unanswered = self
+            .seats
+            .iter()
+            .any(|seat| seat.calling.is_some() || matches!(&seat.said, Some(Err(failure)) if failure.maybe_applied));
+        for (seat, known) in self.seats.iter().zip(&mut acquire.known) {
+            match (&seat.said, seat.state) {
+                (Some(Err(failure)), _) => *known = Some(failure.cause.clone()),
+                (Some(Ok(())), State::Ahead) => {
+                    *known =
+                        Some("its fencing token is far ahead of the other servers': synchronize the clocks".to_owned());
+                }
+                (Some(Ok(())), State::Granted { .. } | State::Claimed { .. }) => *known = Some("granted".to_owned()),
+                (Some(Ok(())), _) => *known = Some("held by others".to_owned()),
+                (None, _) if seat.deaf() => *known = Some("cannot subscribe to notifications".to_owned()),
+                (None, _) => {}
+            }
+        }
+        why
+    }
+
+    fn hold(mut self, acquire: &Acquire<'_>, Claim { fence, began, deadline }: Claim) -> Lease {
+        let may_hold = self.seats.iter_mut().map(|seat| std::mem::replace(&mut seat.owed, false)).collect();
+        // The claims of the other servers go on.
+        let present = presence(self.seats.len(), |server| self.seats[server].state == State::Claimed { fence });
+        let (mut calls, confirmed) = (std::mem::replace(&mut self.calls, Calls::new()), present.clone());
+        let late = (!calls.is_empty()).then(|| {
+            Box::pin(async move {
+                while let Some((server, asked, answer)) = calls.next().await {
+                    if asked == (Asked::Claim { fence }) && answer.is_ok_and(|reply| reply.code() == 1) {
+                        confirmed[server].store(true, Ordering::Release);
+                    }
+                }
+            }) as _
+        });
+        let granted = Granted { late, token: self.token.clone(), fence, began, deadline, may_hold, present };
+        let hold = Hold::begin(acquire.shared, acquire.name, acquire.keys, acquire.settings, granted);
+        // What has come just now, and what comes from here on, goes to the lease.
+        for (server, message) in self.waiter.unread() {
+            if let Message::Granted { .. } = message {
+                hold.clone().claim_more(server);
+            }
+        }
+        Lease::new(hold)
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        settle_release(&self.shared, &self.keys, &self.token, self.kept, |server| self.seats[server].owed);
+    }
+}
+
+/// Says once that waiting goes on by polling.
+fn warn_of_polling(place: &Place) {
+    if place.shared.wakeups.warned.swap(true, Ordering::Relaxed) {
+        return;
+    }
+    let refusal = place.seats.iter().zip(&place.shared.links).find_map(|(seat, link)| match seat.listening.peek() {
+        Subscription::Refused(cause) => Some((link, cause)),
+        _ => None,
+    });
+    if let Some((link, cause)) = refusal {
+        events::warn!(
+            server = link.address(),
+            cause,
+            "cannot subscribe to notifications: waiters fall back to polling at least every 0.5 s, and are not served in FIFO order"
+        );
+    }
+}

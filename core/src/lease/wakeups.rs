@@ -1,0 +1,156 @@
+//! Wake-ups: who waits in this process, and the messages that servers send them.
+//!
+//! Each waiter has a place in the servers' queues under its owner token. All waiters of a client share one channel,
+//! `PREFIXwake:UUID`: so a script finds a waiter's channel from its token.
+
+use crate::backend::binary_key;
+use crate::backend::keys::{self, Keys};
+use crate::backend::mode::Mode;
+use crate::lease::acquire::release_call;
+use crate::lease::client_state::Shared;
+use crate::options::ClientSettings;
+use crate::runtime::clock::Moment;
+use std::collections::HashMap;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::time::Duration;
+use tokio::sync::mpsc;
+
+/// What a waiter on one server is told.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Message {
+    /// The lock is ours, with this fence, for the `window` from `at_us` on, by the server's clock.
+    Granted { fence: u64, at_us: u64, window: Duration },
+    /// We are first; look at the lock then.
+    Look { at: Moment },
+    /// We were given the lock, but this ticket, which is earlier than others, waits for it.
+    Inquire { ticket: i64 },
+}
+
+/// The messages to one waiter that it has not read yet, by server.
+type Mailbox = mpsc::UnboundedSender<(usize, Message)>;
+
+/// All waiters of one client in one process.
+pub(crate) struct Wakeups {
+    /// The client's channel.
+    pub channel: String,
+    /// By owner token.
+    waiters: Mutex<HashMap<String, (Keys, Mailbox)>>,
+    shared: OnceLock<Weak<Shared>>,
+    /// Whether it was told that messages do not reach us.
+    pub warned: AtomicBool,
+}
+
+impl Wakeups {
+    pub(crate) fn new(settings: &ClientSettings, uuid: &uuid::Uuid) -> Wakeups {
+        Wakeups {
+            channel: format!("{}wake:{}", settings.prefix, uuid.simple()),
+            waiters: Mutex::default(),
+            shared: OnceLock::new(),
+            warned: AtomicBool::new(false),
+        }
+    }
+
+    /// Whom to act for when a grant comes for a wait that has ended.
+    pub(crate) fn serve(&self, shared: &Arc<Shared>) {
+        let _ = self.shared.set(Arc::downgrade(shared));
+    }
+
+    /// Another server answers, or the same one after another start: the keepers of all leases ask it at once.
+    pub(crate) fn server_changed(&self) {
+        if let Some(shared) = self.shared.get().and_then(Weak::upgrade) {
+            shared.doubt.server_changed(shared.clock.now());
+        }
+    }
+
+    /// Whether the client holds a lease.
+    pub(crate) fn holds_leases(&self) -> bool {
+        self.shared.get().and_then(Weak::upgrade).is_some_and(|shared| shared.lease(|lease| lease.held()).is_some())
+    }
+
+    /// Makes `token` known until the result is dropped.
+    pub(crate) fn enter(self: &Arc<Wakeups>, token: &str, keys: &Keys) -> Waiter {
+        let (mailbox, messages) = mpsc::unbounded_channel();
+        self.lock().insert(token.to_owned(), (keys.clone(), mailbox));
+        Waiter { wakeups: self.clone(), token: token.to_owned(), messages }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<String, (Keys, Mailbox)>> {
+        self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Takes a message that has come from a server. Quick: it runs where the connection is read.
+    pub(crate) fn deliver(&self, server: usize, channel: &[u8], text: &[u8]) {
+        if channel != self.channel.as_bytes() {
+            return;
+        }
+        // KIND TOKEN NUMBER,... KEY: only the key may have spaces.
+        let mut words = text.splitn(4, |byte| *byte == b' ').map(binary_key::encode);
+        let (Some(kind), Some(token), Some(numbers), Some(key)) =
+            (words.next(), words.next(), words.next(), words.next())
+        else {
+            return;
+        };
+        let (kind, token, key) = (&*kind, &*token, &*key);
+        let Ok(numbers) = numbers.split(',').map(str::parse).collect::<Result<Vec<u64>, _>>() else { return };
+        let mailbox = self.lock().get(token).cloned();
+        let Some(shared) = self.shared.get().and_then(Weak::upgrade) else { return };
+        let message = match (kind, &numbers[..]) {
+            ("granted", &[fence, at_us, ms]) => Message::Granted { fence, at_us, window: Duration::from_millis(ms) },
+            ("look", &[ms]) => Message::Look { at: shared.clock.now() + Duration::from_millis(ms) },
+            ("inquire", &[ticket]) => Message::Inquire { ticket: i64::try_from(ticket).unwrap_or(i64::MAX) },
+            _ => return,
+        };
+        if let Some((keys, mailbox)) = mailbox {
+            // The same name with and without `exact_keys` are two locks, whose waiters can meet in one queue. It has lost its place there.
+            let message = if keys.lock == key { message } else { Message::Look { at: shared.clock.now() } };
+            // It fails only if the wait ends in this moment, and then gives up its place.
+            let _ = mailbox.send((server, message));
+        } else if kind == "granted" {
+            match shared.lease(|lease| lease.token() == token) {
+                // It is complete without this server, and better off with it.
+                Some(lease) if lease.key() == key => lease.claim_more(server),
+                Some(_) => {}
+                // A command that came late has put an ended wait back into the queue: the next one need not wait for it.
+                None => {
+                    let Some(keys) = Mode::of(token).and_then(|mode| keys::at(key, &shared.settings, mode)) else {
+                        return;
+                    };
+                    let release = release_call(&shared, &keys, token, Duration::ZERO);
+                    shared.links[server].settle(Arc::new(release), shared.settings.claim_window);
+                }
+            }
+        }
+    }
+}
+
+/// A place in [`Wakeups`]: dropping it leaves.
+pub(crate) struct Waiter {
+    wakeups: Arc<Wakeups>,
+    token: String,
+    messages: mpsc::UnboundedReceiver<(usize, Message)>,
+}
+
+impl Waiter {
+    /// Waits for a message; gives the server that sent it, too.
+    pub(crate) async fn message(&mut self) -> (usize, Message) {
+        match self.messages.recv().await {
+            Some(message) => message,
+            None => std::future::pending().await,
+        }
+    }
+}
+
+impl Waiter {
+    /// Leaves, and gives the messages that were not read.
+    pub(crate) fn unread(&mut self) -> Vec<(usize, Message)> {
+        self.wakeups.lock().remove(&self.token);
+        std::iter::from_fn(|| self.messages.try_recv().ok()).collect()
+    }
+}
+
+impl Drop for Waiter {
+    fn drop(&mut self) {
+        self.wakeups.lock().remove(&self.token);
+    }
+}

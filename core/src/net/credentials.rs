@@ -1,0 +1,281 @@
+//! Logging in with credentials that change: when the provider is called, and which of its results a connection uses.
+//!
+//! The provider is user code, so each call has a thread of its own and only new connections wait for it. All connections of a client
+//! share one call. While the provider is slow or fails, they use its previous result, unless a server has rejected that.
+
+use crate::backend::redis::connection::dial::Route;
+use crate::backend::redis::reply::Failure;
+use crate::options::{Credentials, CredentialsProvider, CredentialsRequest, Provided};
+use crate::runtime::events;
+use crate::runtime::{self, Process};
+use std::mem::ManuallyDrop;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+/// How long a result serves further connections. This limits the calls during an outage, when a client redials often.
+const REUSE_FOR: Duration = Duration::from_secs(1);
+/// How long a connection waits for a call if it could use the previous result.
+const FALLBACK_AFTER: Duration = Duration::from_millis(250);
+/// How long it waits otherwise. The call goes on, and its result serves the next connection.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// When a call counts as hung, so that another may start. A call cannot be stopped, so this doubles with each one that is still running.
+const HUNG_AFTER: Duration = Duration::from_secs(10);
+/// The first and the longest backoff after a failed call.
+const BACKOFF: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));
+/// How often open Redis connections look for new credentials. Azure's SDKs renew a token five minutes before it expires, and its
+/// servers want the new one three minutes before.
+pub(crate) const REFRESH_EVERY: Duration = Duration::from_secs(60);
+
+/// The user and password for one attempt to log in.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Login {
+    pub username: Option<String>,
+    pub password: Option<String>,
+}
+
+/// The results of one client's provider in one process.
+pub(crate) struct CredentialCache {
+    provider: CredentialsProvider,
+    process: &'static Process,
+    state: watch::Sender<State>,
+}
+
+#[derive(Default)]
+struct State {
+    latest: Option<Latest>,
+    /// When the last call began.
+    called: Option<Instant>,
+    /// Whether that call is still running.
+    is_calling: bool,
+    /// Calls that have not returned, including hung ones.
+    running: u32,
+    /// Set if the last call failed.
+    failed: Option<Failed>,
+    /// A rejection has already caused an immediate call, and no login has succeeded since.
+    has_retried: bool,
+}
+
+struct Latest {
+    credentials: Credentials,
+    reuse_until: Instant,
+    is_rejected: bool,
+    /// The call before returned the same, so the provider does not sign a new token each time.
+    #[cfg_attr(not(feature = "_stores"), expect(dead_code))]
+    is_stable: bool,
+}
+
+struct Failed {
+    cause: String,
+    backoff: Duration,
+    retry_at: Instant,
+}
+
+impl State {
+    fn fresh(&self) -> Option<&Latest> {
+        self.latest.as_ref().filter(|latest| Instant::now() < latest.reuse_until)
+    }
+
+    fn fallback(&self) -> Option<&Latest> {
+        self.latest.as_ref().filter(|latest| !latest.is_rejected)
+    }
+
+    fn may_call(&self, now: Instant) -> bool {
+        match self.called.filter(|_| self.is_calling) {
+            Some(called) => now >= called + HUNG_AFTER * (1 << self.running.saturating_sub(1).min(16)),
+            None => self.failed.as_ref().is_none_or(|failed| now >= failed.retry_at),
+        }
+    }
+}
+
+impl CredentialCache {
+    pub(crate) fn new(provider: CredentialsProvider, process: &'static Process) -> Arc<CredentialCache> {
+        Arc::new(CredentialCache { provider, process, state: watch::Sender::default() })
+    }
+
+    /// Returns the credentials for a new connection.
+    pub(crate) async fn get(self: &Arc<Self>) -> Result<Credentials, Failure> {
+        if let Some(latest) = self.state.borrow().fresh() {
+            return Ok(latest.credentials.clone());
+        }
+        self.call();
+        let deadline = {
+            let state = self.state.borrow();
+            state.called.unwrap_or_else(Instant::now)
+                + if state.fallback().is_some() { FALLBACK_AFTER } else { TIMEOUT }
+        };
+        let mut changes = self.state.subscribe();
+        let _ = timeout_at(deadline, async { drop(changes.wait_for(|state| !state.is_calling).await) }).await;
+        let state = self.state.borrow();
+        match (state.fresh().or(state.fallback()), &state.failed) {
+            (Some(latest), _) => Ok(latest.credentials.clone()),
+            (None, Some(failed)) if !state.is_calling => Err(Failure::not_sent(failed.cause.clone())),
+            (None, _) => Err(self.unanswered(&state)),
+        }
+    }
+
+    /// Why there is no connection yet, if it is waiting for the provider.
+    pub(crate) fn delay(&self) -> Option<Failure> {
+        let state = self.state.borrow();
+        (state.is_calling && state.fallback().is_none()).then(|| self.unanswered(&state))
+    }
+
+    fn unanswered(&self, state: &State) -> Failure {
+        let seconds = state.called.map_or(0.0, |called| called.elapsed().as_secs_f64());
+        Failure::not_sent(format!("no result from {} after {seconds:.1} s", self.provider.name))
+    }
+
+    pub(crate) fn latest(&self) -> Option<Credentials> {
+        self.state.borrow().latest.as_ref().map(|latest| latest.credentials.clone())
+    }
+
+    /// Starts a call, unless one is running or the provider is in its backoff.
+    fn call(self: &Arc<Self>) {
+        let now = Instant::now();
+        let may_call = self.state.send_if_modified(|state| {
+            let may_call = state.may_call(now);
+            if may_call {
+                (state.called, state.is_calling, state.running) = (Some(now), true, state.running + 1);
+            }
+            may_call
+        });
+        if !may_call {
+            return;
+        }
+        let (cache, provider) = (self.clone(), self.provider.clone());
+        let started = runtime::thread(move || {
+            (provider.call)(CredentialsRequest::new(move |provided| {
+                // A forked child may inherit the request, and must not touch its parent's state.
+                let cache = ManuallyDrop::new(cache);
+                if cache.process.lasts() {
+                    ManuallyDrop::into_inner(cache).record(now, provided);
+                }
+            }));
+        });
+        if let Err(error) = started {
+            self.record(now, Err(format!("needs a thread: {error}")));
+        }
+    }
+
+    /// Records the result of the call that began at `called`.
+    fn record(&self, called: Instant, provided: Provided) {
+        let (now, mut first_failure) = (Instant::now(), None);
+        self.state.send_modify(|state| {
+            state.running -= 1;
+            let is_last = state.called == Some(called);
+            match provided {
+                // A hung call's result may be older than the one in use.
+                Ok(credentials) if is_last || state.fallback().is_none() => {
+                    let same = state.latest.take().filter(|latest| latest.credentials == credentials);
+                    let (is_stable, is_rejected) = (same.is_some(), same.is_some_and(|latest| latest.is_rejected));
+                    state.latest = Some(Latest { credentials, reuse_until: now + REUSE_FOR, is_rejected, is_stable });
+                    (state.failed, state.is_calling) = (None, false);
+                }
+                Err(reason) if is_last => {
+                    let cause = format!("{} {reason}", self.provider.name);
+                    first_failure = state.failed.is_none().then(|| cause.clone());
+                    let backoff = state.failed.as_ref().map_or(BACKOFF.0, |last| (last.backoff * 2).min(BACKOFF.1));
+                    (state.failed, state.is_calling) =
+                        (Some(Failed { cause, backoff, retry_at: now + backoff }), false);
+                }
+                _ => {}
+            }
+        });
+        if let Some(cause) = first_failure {
+            events::warn!(%cause, "cannot get new credentials");
+        }
+    }
+
+    /// Records whether a server accepted `used`.
+    fn judge(&self, used: &Credentials, is_accepted: bool) {
+        self.state.send_modify(|state| {
+            state.has_retried &= !is_accepted;
+            if let Some(latest) = state.latest.as_mut().filter(|latest| latest.credentials == *used) {
+                latest.is_rejected = !is_accepted;
+            }
+        });
+    }
+
+    /// Returns the credentials to try after `used` was refused. Only the first refusal in a row calls the provider immediately.
+    pub(crate) async fn after_refusal(self: &Arc<Self>, used: &Credentials) -> Result<Credentials, Failure> {
+        self.state.send_modify(|state| {
+            if let Some(latest) = state.latest.as_mut().filter(|latest| latest.credentials == *used)
+                && !std::mem::replace(&mut state.has_retried, true)
+            {
+                latest.reuse_until = Instant::now();
+            }
+        });
+        self.get().await
+    }
+
+    /// For open connections: returns the credentials when they differ from `before`, and at least every [`REFRESH_EVERY`].
+    pub(crate) async fn refreshed(self: &Arc<Self>, before: Option<Credentials>) -> Option<Credentials> {
+        let mut changes = self.state.subscribe();
+        let is_new = |state: &State| state.latest.as_ref().map(|latest| &latest.credentials) != before.as_ref();
+        let due = Instant::now() + REFRESH_EVERY;
+        let call_regularly = async {
+            // The connections of a client share this call too.
+            let called = self.state.borrow().called;
+            sleep_until(called.map_or(due, |called| called + REFRESH_EVERY)).await;
+            if self.state.borrow().called == called {
+                self.call();
+            }
+            sleep_until(due).await;
+        };
+        tokio::select! {
+            () = async { drop(changes.wait_for(is_new).await) } => {}
+            () = call_regularly => {}
+        }
+        self.latest()
+    }
+
+    /// Returns when a rejected password has been replaced. Never returns for tokens that differ on every call.
+    #[cfg(feature = "_stores")]
+    pub(crate) async fn replaced(self: &Arc<Self>) {
+        let stale = |latest: &&Latest| latest.is_rejected && latest.is_stable;
+        let rejected = self.state.borrow().latest.as_ref().filter(stale).map(|latest| latest.credentials.clone());
+        let Some(rejected) = rejected else { return std::future::pending().await };
+        let began = Instant::now();
+        loop {
+            tokio::time::sleep(REUSE_FOR.max(began.elapsed() / 10)).await;
+            if self.get().await.is_ok_and(|credentials| credentials != rejected) {
+                return;
+            }
+        }
+    }
+}
+
+impl Route {
+    /// The login with these credentials, or with the client's fixed ones.
+    pub(crate) fn login(&self, credentials: Option<&Credentials>) -> Login {
+        let username = credentials.and_then(|given| given.username.as_ref()).or(self.address.username.as_ref());
+        let password = credentials.map(|given| &given.password).or(self.address.password.as_ref());
+        Login { username: username.cloned(), password: password.cloned() }
+    }
+
+    /// Runs `attempt` with the current credentials. If the server refuses and the provider has newer ones, runs it once more.
+    pub(crate) async fn log_in<T, F>(&self, attempt: impl Fn(Login) -> F) -> Result<T, Failure>
+    where
+        F: Future<Output = Result<T, Failure>>,
+    {
+        let Some(cache) = &self.credentials else { return attempt(self.login(None)).await };
+        let (mut credentials, mut may_retry) = (cache.get().await?, true);
+        loop {
+            let refusal = match attempt(self.login(Some(&credentials))).await {
+                Err(failure) if failure.for_good => failure,
+                outcome => return outcome.inspect(|_| cache.judge(&credentials, true)),
+            };
+            cache.judge(&credentials, false);
+            if !std::mem::take(&mut may_retry) {
+                return Err(refusal);
+            }
+            match cache.after_refusal(&credentials).await {
+                Ok(newer) if newer != credentials => credentials = newer,
+                Ok(_) => return Err(refusal),
+                // The provider may still recover, and return what the server accepts.
+                Err(failure) => return Err(Failure::not_sent(format!("{}; {}", refusal.cause, failure.cause))),
+            }
+        }
+    }
+}

@@ -1,0 +1,9 @@
+//! What every backend needs to reach a server: URLs, DNS, TCP, TLS, credentials and timeouts.
+
+pub(crate) mod adaptive_timeout;
+pub(crate) mod credentials;
+pub(crate) mod dns;
+pub(crate) mod tcp;
+#[cfg(feature = "_tls")]
+pub(crate) mod tls;
+pub(crate) mod url;

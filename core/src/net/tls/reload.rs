@@ -1,0 +1,67 @@
+//! Picks up certificate files that have changed, before each TLS handshake.
+//!
+//! A file system can block, so the files are read on a thread of their own. While they are missing, half written or do not match each
+//! other, the previous certificates stay in use.
+
+use super::TlsConfig;
+use crate::runtime::events;
+use crate::runtime::{self, Process};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+
+/// How long a handshake waits for the files.
+const TIMEOUT: Duration = Duration::from_millis(500);
+
+/// A client's TLS connector in one process.
+pub(crate) struct Tls {
+    config: Arc<TlsConfig>,
+    process: &'static Process,
+    connector: Mutex<TlsConnector>,
+    /// What the files contained when they were last read. The reading thread holds the lock.
+    contents: Arc<tokio::sync::Mutex<Vec<Option<String>>>>,
+}
+
+impl Tls {
+    pub(crate) fn new(config: Arc<TlsConfig>, process: &'static Process) -> Arc<Tls> {
+        let (connector, contents) = (config.connector.clone(), config.contents.clone());
+        Arc::new(Tls { config, process, connector: connector.into(), contents: Arc::new(contents.into()) })
+    }
+
+    /// Returns the connector for a new connection.
+    pub(crate) async fn connector(self: &Arc<Self>) -> TlsConnector {
+        if !self.config.contents.is_empty() {
+            let _ = timeout(TIMEOUT, self.reload()).await;
+        }
+        self.connector.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    async fn reload(self: &Arc<Self>) {
+        let (tls, mut known) = (self.clone(), self.contents.clone().lock_owned().await);
+        let _ = runtime::thread(move || {
+            let contents = tls.config.sources.read_files();
+            if contents != *known && !contents.contains(&None) {
+                *known = contents;
+                tls.rebuild();
+            }
+            if !tls.process.lasts() {
+                // Unlocking would wake a task of a runtime whose descriptors are closed.
+                std::mem::forget(known);
+            }
+        });
+        drop(self.contents.lock().await);
+    }
+
+    fn rebuild(&self) {
+        match self.config.sources.connector() {
+            Ok(connector) => {
+                *self.connector.lock().unwrap_or_else(PoisonError::into_inner) = connector;
+                events::info!("reloaded the TLS certificate files");
+            }
+            Err(error) => {
+                events::warn!(%error, "cannot use the changed TLS certificate files; keeping the previous certificates");
+            }
+        }
+    }
+}

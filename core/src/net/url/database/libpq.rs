@@ -1,0 +1,170 @@
+//! libpq's conventions: keyword strings, `PG*` variables, the service file and the password file.
+
+use super::parameters::{Key, Parameters};
+use super::{Environment, TlsMode};
+use crate::net::url::Why;
+use crate::runtime::sys::UNIX_SOCKETS;
+use std::path::Path;
+
+/// Each variable, and the parameter that it stands for. The others only tune a session.
+const VARIABLES: [(&str, &str); 22] = [
+    ("PGHOST", "host"),
+    ("PGHOSTADDR", "hostaddr"),
+    ("PGPORT", "port"),
+    ("PGDATABASE", "dbname"),
+    ("PGUSER", "user"),
+    ("PGPASSWORD", "password"),
+    ("PGPASSFILE", "passfile"),
+    ("PGOPTIONS", "options"),
+    ("PGSSLMODE", "sslmode"),
+    ("PGREQUIRESSL", "requiressl"),
+    ("PGCHANNELBINDING", "channel_binding"),
+    ("PGSSLNEGOTIATION", "sslnegotiation"),
+    ("PGSSLROOTCERT", "sslrootcert"),
+    ("PGSSLCERT", "sslcert"),
+    ("PGSSLKEY", "sslkey"),
+    ("PGSSLCERTMODE", "sslcertmode"),
+    ("PGSSLCRL", "sslcrl"),
+    ("PGSSLCRLDIR", "sslcrldir"),
+    ("PGSSLMINPROTOCOLVERSION", "ssl_min_protocol_version"),
+    ("PGGSSENCMODE", "gssencmode"),
+    ("PGREQUIREAUTH", "require_auth"),
+    ("PGREQUIREPEER", "requirepeer"),
+];
+/// Where Linux distributions put the server's socket. Other builds use `/tmp`.
+const SOCKET_DIRECTORY: &str = "/var/run/postgresql";
+
+/// Reads `host=db dbname=shop password='a b'`. Returns `None` if the text does not begin with one of libpq's keywords.
+pub(super) fn keywords(text: &str) -> Option<Result<Parameters, Why>> {
+    let (first, value) = text.split_once('=')?;
+    let first = first.trim().to_ascii_lowercase();
+    if ["host", "server", "data source"].contains(&&*first) && value.split(' ').next()?.contains(';') {
+        let urls = "postgresql://USER:PASSWORD@host/DATABASE or mysql://USER:PASSWORD@host/DATABASE";
+        return Some(Err(format!("is an ADO.NET connection string: write {urls}").into()));
+    }
+    let others = ["service", "application_name", "connect_timeout"];
+    VARIABLES.iter().map(|(_, keyword)| keyword).chain(&others).find(|keyword| **keyword == first)?;
+    Some(match pairs(text) {
+        Some(pairs) => Parameters::from_pairs(pairs, "put a password with spaces in single quotes"),
+        None => {
+            Err("is not a valid libpq string: write keyword=value, and put a value with spaces in single quotes".into())
+        }
+    })
+}
+
+fn pairs(mut rest: &str) -> Option<Vec<(&str, String)>> {
+    let mut pairs = Vec::new();
+    while !rest.trim().is_empty() {
+        let (name, behind) = rest.split_once('=')?;
+        let behind = behind.trim_start();
+        let quoted = behind.starts_with('\'');
+        let (mut characters, mut value) = (behind[usize::from(quoted)..].chars(), String::new());
+        loop {
+            match characters.next() {
+                Some('\\') => value.extend(characters.next()),
+                Some('\'') if quoted => break,
+                Some(space) if space.is_whitespace() && !quoted => break,
+                Some(character) => value.push(character),
+                None if quoted => return None,
+                None => break,
+            }
+        }
+        pairs.push((name.trim(), value));
+        rest = characters.as_str();
+    }
+    Some(pairs)
+}
+
+/// Fills in what `given` leaves out: from the service file, then from the environment, then with libpq's defaults.
+pub(super) fn with_defaults(mut given: Parameters, environment: Environment<'_>) -> Result<Parameters, Why> {
+    if let Some(name) = given.get(Key::Service).map(str::to_owned).or_else(|| environment("PGSERVICE")) {
+        given = given.or(service(name.trim(), environment)?);
+    }
+    let (mut variables, mut about_certificates) = (Parameters::default(), None);
+    for (variable, name) in VARIABLES {
+        let Some(value) = environment(variable) else { continue };
+        // libpq ignores a client certificate that does not exist.
+        if name == "sslcert" && !Path::new(value.trim()).exists() {
+            continue;
+        }
+        let Err(problem) = variables.add(name, &value) else { continue };
+        let why = format!("is combined with the environment variable {}", problem.describe(variable, &value));
+        if name == "sslmode" || !name.starts_with("ssl") {
+            return Err(why.into());
+        }
+        about_certificates = Some(why);
+    }
+    given = given.or(variables);
+    // Optional TLS verifies nothing, so there such a variable has no effect to lose.
+    if let Some(why) = about_certificates.filter(|_| given.tls() >= Some(TlsMode::Require)) {
+        return Err(why.into());
+    }
+
+    let mut defaults = Parameters::default();
+    let user = given.get(Key::User).map(str::to_owned);
+    let user = user.or_else(|| ["USER", "LOGNAME", "USERNAME"].into_iter().find_map(environment)).unwrap_or_default();
+    defaults.set(Key::Database, user.clone());
+    defaults.set(Key::User, user);
+    if given.get(Key::HostAddress).is_none() {
+        defaults.set(Key::Host, default_host().to_owned());
+    }
+    Ok(given.or(defaults))
+}
+
+fn default_host() -> &'static str {
+    match UNIX_SOCKETS {
+        true if Path::new(SOCKET_DIRECTORY).exists() => SOCKET_DIRECTORY,
+        true => "/tmp",
+        false => "localhost",
+    }
+}
+
+/// The section of this name in the user's service file, or else in the system's.
+fn service(name: &str, environment: Environment<'_>) -> Result<Parameters, Why> {
+    let own = environment("PGSERVICEFILE").or_else(|| Some(environment("HOME")? + "/.pg_service.conf"));
+    let system =
+        environment("PGSYSCONFDIR").unwrap_or_else(|| "/etc/postgresql-common".to_owned()) + "/pg_service.conf";
+    let heading = format!("[{name}]");
+    for text in own.into_iter().chain([system]).flat_map(std::fs::read_to_string) {
+        let mut lines = text.lines().map(str::trim).skip_while(|line| *line != heading);
+        if lines.next().is_some() {
+            let section = lines.take_while(|line| !line.starts_with('[')).filter(|line| !line.starts_with('#'));
+            let mut parameters = Parameters::default();
+            for (key, value) in section.filter_map(|line| line.split_once('=')) {
+                parameters.add(key, value).map_err(|problem| {
+                    format!("uses the service {name:?}, which has the parameter {}", problem.describe(key, value))
+                })?;
+            }
+            return Ok(parameters.verifying());
+        }
+    }
+    Err(format!("uses the service {name:?}, which is neither in PGSERVICEFILE nor in ~/.pg_service.conf").into())
+}
+
+/// The password of the first matching line `host:port:database:user:password` in the password file.
+pub(super) fn stored_password(
+    given: &Parameters,
+    host: &str,
+    port: u16,
+    environment: Environment<'_>,
+) -> Option<String> {
+    let file = given.get(Key::PasswordFile).map(str::to_owned).or_else(|| Some(environment("HOME")? + "/.pgpass"))?;
+    let host = if host == default_host() { "localhost" } else { host.trim_matches(['[', ']']) };
+    let wanted = [host, &port.to_string(), given.get(Key::Database)?, given.get(Key::User)?];
+    let text = std::fs::read_to_string(file).ok()?;
+    let matches = |line: &Vec<String>| line.iter().zip(wanted).all(|(field, wanted)| field == "*" || field == wanted);
+    text.lines().map(fields).filter(|line| line.len() > 4).find(matches).map(|mut line| line.swap_remove(4))
+}
+
+fn fields(line: &str) -> Vec<String> {
+    let (mut fields, mut field, mut characters) = (Vec::new(), String::new(), line.chars());
+    while let Some(character) = characters.next() {
+        match character {
+            ':' => fields.push(std::mem::take(&mut field)),
+            '\\' => field.extend(characters.next()),
+            _ => field.push(character),
+        }
+    }
+    fields.push(field);
+    fields
+}

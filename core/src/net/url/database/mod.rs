@@ -1,0 +1,286 @@
+//! The addresses of PostgreSQL, etcd and MySQL, as their own clients write them: URLs, libpq's keyword strings and Go's DSNs.
+
+mod libpq;
+mod parameters;
+#[cfg(test)]
+mod tests;
+
+use super::{Address, NO_UNIX, Overrides, Place, UNESCAPED, Why, decode, server};
+use crate::options::{ClientSettings, Pem};
+use crate::runtime::sys::UNIX_SOCKETS;
+use parameters::{Key, Parameters};
+
+/// What keeps the locks, if not Redis.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    PostgreSql,
+    Etcd,
+    MySql,
+}
+
+/// libpq's `sslmode`, from the weakest to the strongest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum TlsMode {
+    Disable,
+    /// Plain text, or unverified TLS if the server demands TLS.
+    Allow,
+    /// Unverified TLS, or plain text if TLS does not work.
+    Prefer,
+    /// Verified TLS. MySQL's auto-generated certificate, which names no host, is accepted if `ca_file` signed it.
+    Require,
+    /// Verified TLS without that exception.
+    VerifyFull,
+}
+
+/// To a lock it is one server, however many nodes it has.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct StoreUrl {
+    pub kind: Kind,
+    /// A node has a password of its own if it came from libpq's password file.
+    pub nodes: Vec<Address>,
+    pub database: String,
+    pub tls: TlsMode,
+    /// For each node, the name that its certificate must have. Empty unless `hostaddr` was given.
+    pub server_names: Vec<String>,
+    /// PostgreSQL's startup options.
+    pub options: Option<String>,
+    ca_file: Option<String>,
+    /// The certificate and its key.
+    identity: Option<(String, String)>,
+}
+
+/// Looks up an environment variable.
+type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+impl Kind {
+    /// Also with the driver that SQLAlchemy and JDBC name.
+    pub(super) fn of(scheme: &str) -> Option<Kind> {
+        match scheme.trim_start_matches("jdbc:").split('+').next()? {
+            "postgresql" | "postgres" | "postgis" | "pgsql" | "psql" | "pgx" | "pgx5" => Some(Kind::PostgreSql),
+            "etcd" | "etcds" if !scheme.contains('+') => Some(Kind::Etcd),
+            "mysql" | "mysql2" | "mariadb" | "trilogy" => Some(Kind::MySql),
+            _ => None,
+        }
+    }
+
+    /// Which is the name of the crate's feature, too.
+    pub(super) fn scheme(self) -> &'static str {
+        match self {
+            Kind::PostgreSql => "postgresql",
+            Kind::Etcd => "etcd",
+            Kind::MySql => "mysql",
+        }
+    }
+
+    fn default_port(self) -> u16 {
+        match self {
+            Kind::PostgreSql => 5432,
+            Kind::Etcd => 2379,
+            Kind::MySql => 3306,
+        }
+    }
+
+    fn is_built(self) -> bool {
+        match self {
+            Kind::PostgreSql => cfg!(feature = "postgresql"),
+            Kind::Etcd => cfg!(feature = "etcd"),
+            Kind::MySql => cfg!(feature = "mysql"),
+        }
+    }
+}
+
+impl StoreUrl {
+    /// Combines the URL's TLS settings with the client's. A certificate option wins over the URL's. It makes optional TLS required, and so
+    /// does an explicit `tls_verify = true`.
+    pub(crate) fn merge_certificates(&mut self, settings: &mut ClientSettings) {
+        if self.tls == TlsMode::Disable {
+            return;
+        }
+        if settings.ca_file.is_some() || settings.client_cert.is_some() || settings.tls_verify == Some(true) {
+            self.tls = self.tls.max(TlsMode::Require);
+        }
+        if settings.ca_file.is_none() && self.tls >= TlsMode::Require {
+            settings.ca_file = self.ca_file.clone().map(Pem);
+        }
+        if let (None, Some((certificate, key))) = (&settings.client_cert, self.identity.clone()) {
+            (settings.client_cert, settings.client_key) = (Some(Pem(certificate)), Some(Pem(key)));
+        }
+    }
+}
+
+fn environment(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.trim().is_empty())
+}
+
+/// Reads a URL from behind its scheme: `[user[:password]@]host[:port],…[/database][?…]`.
+pub(super) fn read(kind: Kind, rest: &str, tls: bool, overrides: Overrides<'_>) -> Result<Address, Why> {
+    let mut parameters = url(rest)?;
+    if tls {
+        parameters.require_tls(TlsMode::Require);
+    }
+    resolve(kind, parameters.overridden(overrides), &environment)
+}
+
+/// Reads a libpq keyword string or a Go MySQL DSN. Returns `None` if the text is neither.
+pub(super) fn read_dsn(text: &str, overrides: Overrides<'_>) -> Option<Result<Address, Why>> {
+    let (kind, parameters) = match libpq::keywords(text) {
+        Some(parameters) => (Kind::PostgreSql, parameters),
+        None => (Kind::MySql, go_dsn(text)?),
+    };
+    Some(parameters.and_then(|parameters| resolve(kind, parameters.overridden(overrides), &environment)))
+}
+
+fn url(rest: &str) -> Result<Parameters, Why> {
+    let (authority, behind) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+    let (path, query) = behind.split_once('?').unwrap_or((behind, ""));
+    if path.contains('@') || behind.contains('#') {
+        return Err(UNESCAPED.into());
+    }
+    let (login, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
+    let (user, password) = login.split_once(':').unwrap_or((login, ""));
+    let mut parameters = Parameters::default();
+    parameters.set(Key::User, decode(user)?);
+    parameters.set(Key::Password, decode(password)?);
+    parameters.set(Key::Database, decode(path.trim_matches('/'))?);
+    set_hosts(&mut parameters, &decode(hosts)?);
+    // An @ is valid in a value, as in Azure's user=app@server. If the query is invalid, the ? was probably part of a password.
+    let overrides = from_query(query).map_err(|why| if query.contains('@') { UNESCAPED.into() } else { why })?;
+    Ok(overrides.or(parameters))
+}
+
+fn from_query(query: &str) -> Result<Parameters, Why> {
+    let pairs = query.split('&').filter(|pair| !pair.is_empty()).map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+    let pairs = pairs.map(|(name, value)| Ok((name, decode(value)?))).collect::<Result<Vec<_>, Why>>()?;
+    Parameters::from_pairs(pairs, "write %26 for an & in a password")
+}
+
+/// Reads `[mysql://][user[:password]@]tcp(host:port)/database[?…]`, or the same with `unix(/path)`.
+fn go_dsn(text: &str) -> Option<Result<Parameters, Why>> {
+    let (text, escaped) = text.strip_prefix("mysql://").map_or((text, false), |rest| (rest, true));
+    let (login, rest) = ["tcp(", "unix("].iter().find_map(|network| {
+        text.rsplit_once(&format!("@{network}")).or_else(|| Some(("", text.strip_prefix(network)?)))
+    })?;
+    let (host, rest) = rest.split_once(")/")?;
+    let (user, password) = login.split_once(':').unwrap_or((login, ""));
+    if password.starts_with("//") {
+        // A URL with another scheme.
+        return None;
+    }
+    let (database, query) = rest.split_once('?').unwrap_or((rest, ""));
+    let unescape = |text: &str| if escaped { decode(text) } else { Ok(text.to_owned()) };
+    Some(from_query(query).and_then(|overrides| {
+        let mut parameters = Parameters::default();
+        parameters.set(Key::User, unescape(user)?);
+        parameters.set(Key::Password, unescape(password)?);
+        parameters.set(Key::Database, decode(database)?);
+        set_hosts(&mut parameters, host);
+        Ok(overrides.or(parameters))
+    }))
+}
+
+/// Splits `a:1,b:2` into a list of hosts and a list of ports, so that a parameter can replace either.
+fn set_hosts(parameters: &mut Parameters, hosts: &str) {
+    fn split(host: &str) -> (&str, &str) {
+        host.rsplit_once(':').filter(|(name, _)| !name.contains(':') || name.ends_with(']')).unwrap_or((host, ""))
+    }
+    let (hosts, ports): (Vec<_>, Vec<_>) = hosts.split(',').map(str::trim).map(split).unzip();
+    parameters.set(Key::Host, hosts.join(","));
+    if ports.iter().any(|port| !port.is_empty()) {
+        parameters.set(Key::Port, ports.join(","));
+    }
+}
+
+/// Fills in the defaults and checks the result.
+fn resolve(kind: Kind, mut given: Parameters, environment: Environment<'_>) -> Result<Address, Why> {
+    if !kind.is_built() {
+        return Err(format!("needs the crate feature `{}`, which is not enabled in this build", kind.scheme()).into());
+    }
+    if kind == Kind::PostgreSql {
+        given = libpq::with_defaults(given, environment)?;
+    }
+    let tls = tls_mode(kind, &given)?;
+    let (username, database) = (given.get(Key::User), given.get(Key::Database));
+    match kind {
+        Kind::Etcd if database.is_some() => {
+            return Err("has a path, which etcd does not support: use the option prefix".into());
+        }
+        Kind::PostgreSql | Kind::MySql if (username.is_none() && !given.has_provider) || database.is_none() => {
+            let scheme = kind.scheme();
+            return Err(format!("must name a user and a database: {scheme}://USER:PASSWORD@host/DATABASE").into());
+        }
+        _ => {}
+    }
+    let (names, addresses, ports) = (given.list(Key::Host), given.list(Key::HostAddress), given.list(Key::Port));
+    let hosts = if addresses.is_empty() { &names } else { &addresses };
+    if hosts.is_empty() {
+        return Err("has no host".into());
+    }
+    if (ports.len() > 1 && ports.len() != hosts.len()) || (!names.is_empty() && names.len() != hosts.len()) {
+        return Err("has lists of hosts and ports that differ in length".into());
+    }
+    let mut nodes = Vec::new();
+    for (index, host) in hosts.iter().enumerate() {
+        let port = match ports.get(index).or(ports.first()) {
+            None | Some(&"") => kind.default_port(),
+            Some(port) => port.parse().ok().filter(|port| *port > 0).ok_or("has a port that is not from 1 to 65535")?,
+        };
+        let mut node = node(kind, host, port, tls != TlsMode::Disable)?;
+        if kind == Kind::PostgreSql && given.get(Key::Password).is_none() {
+            node.password = libpq::stored_password(&given, names.get(index).unwrap_or(host), port, environment);
+        }
+        nodes.push(node);
+    }
+    let owned = |key| given.get(key).map(str::to_owned);
+    let url = StoreUrl {
+        kind,
+        nodes,
+        database: owned(Key::Database).unwrap_or_default(),
+        tls,
+        server_names: names.iter().filter(|_| !addresses.is_empty()).map(|name| (*name).to_owned()).collect(),
+        options: owned(Key::Options),
+        ca_file: owned(Key::CaFile),
+        identity: owned(Key::Certificate).map(|file| (file.clone(), owned(Key::CertificateSecret).unwrap_or(file))),
+    };
+    Ok(Address {
+        username: owned(Key::User),
+        password: owned(Key::Password),
+        ..Address::at(Place::Store(Box::new(url)))
+    })
+}
+
+/// The default is that of each backend's own client.
+fn tls_mode(kind: Kind, given: &Parameters) -> Result<TlsMode, Why> {
+    match (kind, given.tls()) {
+        (_, Some(TlsMode::Require | TlsMode::VerifyFull)) if !cfg!(feature = "_tls") => {
+            Err("needs TLS, which is not enabled in this build".into())
+        }
+        (Kind::Etcd, Some(TlsMode::Allow | TlsMode::Prefer)) => {
+            Err("asks for optional TLS, which etcd does not have: write etcds:// for TLS, or etcd://".into())
+        }
+        _ if !cfg!(feature = "_tls") => Ok(TlsMode::Disable),
+        (Kind::Etcd, None) => Ok(TlsMode::Disable),
+        // MySQL's greeting says whether it has TLS, so nothing is gained by trying plain text first.
+        (_, None) | (Kind::MySql, Some(TlsMode::Allow)) => Ok(TlsMode::Prefer),
+        (_, Some(mode)) => Ok(mode),
+    }
+}
+
+fn node(kind: Kind, host: &str, port: u16, tls: bool) -> Result<Address, Why> {
+    if host.starts_with('/') {
+        // libpq takes the socket's directory.
+        let is_directory = kind == Kind::PostgreSql && !host.contains("/.s.PGSQL.");
+        let path = if is_directory { format!("{}/.s.PGSQL.{port}", host.trim_end_matches('/')) } else { host.into() };
+        let address = Address::at(Place::Unix(path.into()));
+        return if UNIX_SOCKETS { Ok(address) } else { Err(NO_UNIX.into()) };
+    }
+    if host.contains(['@', '/']) {
+        return Err("has a host that is neither a name, an IP address nor the absolute path of a socket".into());
+    }
+    if !host.is_empty() && host.bytes().all(|byte| byte.is_ascii_digit()) {
+        return Err("has a port without a host: write host:port for each host".into());
+    }
+    match host.parse::<std::net::Ipv6Addr>() {
+        Ok(_) => server(&format!("[{host}]"), port, tls),
+        Err(_) => server(host, port, tls),
+    }
+}

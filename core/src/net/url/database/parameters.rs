@@ -1,0 +1,257 @@
+//! What the connection parameters of other PostgreSQL and MySQL clients mean here.
+//!
+//! Each parameter is honoured, or known to be harmless, or refused by name. Names are compared in lower case, without `_` and `-`.
+
+use super::TlsMode;
+use crate::net::url::{Overrides, Why};
+use std::collections::BTreeMap;
+
+/// Parameters that only tune another client: its pool, timeouts, caches, encodings and types.
+const IGNORED: &str = "adapter advisorylocks allowallfiles allowcleartextpasswords allowfallbacktoplaintext allowmultiqueries \
+    allownativepasswords allowpublickeyretrieval applicationname assumeminserverversion asyncfallback atomicrequests autocommit \
+    autoreconnect autosave binaryparameters binaryprefix binarytransfer characterencoding charactersetresults charset \
+    checkconnliveness checkouttimeout clientencoding clientfoundrows collation columnswithalias commandtimeout compress connhealthchecks \
+    connmaxage connectionattributes connectioncollation connectionlimit connectiontimezone connecttimeout createdatabaseifnotexist \
+    currentschema datestrings datestyle decimalnumbers defaultqueryexecmode defaultrowfetchsize descriptioncachecapacity \
+    disableserversidecursors encoding extrafloatdigits failoverreadonly fallbackapplicationname gssdelegation gsslib \
+    idleintransactionsessiontimeout idletimeout initcommand interpolateparams jit krbsrvname loadbalancehosts loc localinfile \
+    locktimeout logintimeout maxallowedpacket maxconnectionlifetime maxidleconnectionlifetime maxprotocolversion maxreconnects \
+    minmessages minprotocolversion multiplestatements multistatements namedplaceholders nullcatalogmeanscurrent parsetime pgbouncer \
+    preferquerymode prefersimpleprotocol programname queuelimit readtimeout reapingfrequency reconnect rejectreadonly \
+    rewritebatchedinserts rewritebatchedstatements schema schemasearchpath searchpath servertimezone serverversion sessionvariables \
+    sockettimeout sqlmode sslcompression sslmaxprotocolversion sslsni statementlimit statementtimeout stringtype supa \
+    supportbignumbers targetservertype targetsessionattrs tcpkeepalive tcpnodelay tcpusertimeout timeout timezone tinyint1isbit \
+    uselegacydatetimecode uselibpqcompat uselocalsessionstate useserverprepstmts useunicode waitforconnections waittimeout workaround \
+    writetimeout zerodatetimebehavior";
+/// The same for whole families of parameters, by how their names begin.
+const IGNORED_PREFIXES: [&str; 7] =
+    ["cache", "keepalives", "pool", "prepare", "prepstmt", "statementcache", "xmigrations"];
+
+const ALWAYS_VERIFIES: &str = "this is not supported. Write sslmode=require, and pass the server's certificate or its CA as \
+    ca_file or turn verification off with the option tls_verify";
+const UNSUPPORTED: &str = "quorlock cannot enforce this; remove it if a verified TLS connection is enough";
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Key {
+    User,
+    Password,
+    PasswordFile,
+    Database,
+    Host,
+    HostAddress,
+    Port,
+    Options,
+    Service,
+    CaFile,
+    Certificate,
+    /// The private key of that certificate.
+    CertificateSecret,
+}
+
+/// Why a parameter is refused.
+pub(super) enum Problem {
+    Unknown,
+    /// What to do about its value, which is shown if it is one word.
+    Value(&'static str),
+    /// The same for a value that must not be shown.
+    Secret(&'static str),
+}
+
+impl Problem {
+    /// Describes the problem, beginning with the parameter's name.
+    pub(super) fn describe(&self, name: &str, value: &str) -> String {
+        // After a wrong separator, a value contains the parameters that follow it, perhaps the password.
+        let is_word = value.trim().chars().all(|c| c.is_alphanumeric() || "-_.".contains(c));
+        match self {
+            Problem::Unknown => format!("{name:?}, which is not known"),
+            Problem::Value(advice) if is_word => format!("{name}={value:?}: {advice}"),
+            Problem::Value(advice) | Problem::Secret(advice) => format!("{name}: {advice}"),
+        }
+    }
+}
+
+/// The parameters from one source: a URL, a service file or the environment.
+#[derive(Default)]
+pub(super) struct Parameters {
+    values: BTreeMap<Key, String>,
+    /// `sslmode` or an equivalent. It replaces that of a later source.
+    mode: Option<TlsMode>,
+    /// What other parameters demand, such as `channel_binding=require`. No `sslmode` lowers it.
+    minimum: Option<TlsMode>,
+    /// The client has a credentials provider, which may return the user.
+    pub has_provider: bool,
+}
+
+fn normalized(word: &str) -> String {
+    word.trim().to_ascii_lowercase().replace(['_', '-'], "")
+}
+
+fn boolean(value: &str) -> Result<bool, Problem> {
+    match value {
+        "true" | "1" | "yes" | "on" => Ok(true),
+        "false" | "0" | "no" | "off" => Ok(false),
+        _ => Err(Problem::Value("write true or false")),
+    }
+}
+
+fn tls_mode(value: &str) -> Result<TlsMode, Problem> {
+    match &*value.replace(['"', '\'', ' '], "") {
+        "disable" | "disabled" | "false" | "0" => Ok(TlsMode::Disable),
+        "allow" => Ok(TlsMode::Allow),
+        "prefer" | "preferred" => Ok(TlsMode::Prefer),
+        "require" | "required" | "verifyca" | "true" | "1" => Ok(TlsMode::Require),
+        "verifyfull" | "verifyidentity" | "{rejectunauthorized:true}" => Ok(TlsMode::VerifyFull),
+        "noverify" | "skipverify" | "trust" | "{rejectunauthorized:false}" => Err(Problem::Value(ALWAYS_VERIFIES)),
+        _ => Err(Problem::Value("write disable, allow, prefer, require, verify-ca or verify-full")),
+    }
+}
+
+impl Parameters {
+    /// Reads what the user wrote. `escaping` says how to write a password that contains the separator.
+    pub(super) fn from_pairs(pairs: Vec<(&str, String)>, escaping: &str) -> Result<Parameters, Why> {
+        let mut parameters = Parameters::default();
+        for (name, value) in pairs {
+            match parameters.add(name, &value) {
+                Ok(()) => {}
+                // What follows a password may be a part of it.
+                Err(Problem::Unknown)
+                    if parameters.get(Key::Password).is_some() || normalized(name).contains("password") =>
+                {
+                    return Err(format!(
+                        "has a parameter that is not known and may be part of the password; {escaping}"
+                    )
+                    .into());
+                }
+                Err(problem) => return Err(format!("has the parameter {}", problem.describe(name, &value)).into()),
+            }
+        }
+        Ok(parameters.verifying())
+    }
+
+    /// Applies the client's options. The default database and libpq's password file depend on the user.
+    pub(super) fn overridden(mut self, overrides: Overrides<'_>) -> Parameters {
+        self.set(Key::User, overrides.username.unwrap_or_default().to_owned());
+        Parameters { has_provider: overrides.has_provider, ..self }
+    }
+
+    /// Requires TLS if a certificate is named, unless TLS is turned off.
+    pub(super) fn verifying(mut self) -> Parameters {
+        if self.get(Key::CaFile).or(self.get(Key::Certificate)).is_some() && self.mode != Some(TlsMode::Disable) {
+            self.require_tls(TlsMode::Require);
+        }
+        self
+    }
+
+    pub(super) fn add(&mut self, name: &str, value: &str) -> Result<(), Problem> {
+        let key = match &*normalized(name) {
+            "user" | "username" => Key::User,
+            "password" => Key::Password,
+            "passfile" => Key::PasswordFile,
+            "dbname" | "database" => Key::Database,
+            "host" => Key::Host,
+            "socket" | "unixsocket" | "socketpath" => {
+                // Prisma allows parentheses in place of escapes.
+                self.set(Key::Host, value.trim_matches(['(', ')']).to_owned());
+                return Ok(());
+            }
+            "hostaddr" => Key::HostAddress,
+            "port" => Key::Port,
+            "options" => Key::Options,
+            "service" => Key::Service,
+            "sslrootcert" if value.trim() == "system" => {
+                self.require_tls(TlsMode::VerifyFull);
+                return Ok(());
+            }
+            "sslrootcert" | "sslca" => Key::CaFile,
+            "sslcert" => Key::Certificate,
+            "sslkey" => Key::CertificateSecret,
+            name => return self.add_option(name, &normalized(value)),
+        };
+        let value = match (key, self.get(key)) {
+            (Key::Password, _) => value.to_owned(),
+            // SQLAlchemy repeats the parameter for each host.
+            (Key::Host, Some(earlier)) => format!("{earlier},{value}"),
+            _ => value.trim().to_owned(),
+        };
+        self.set(key, value);
+        Ok(())
+    }
+
+    /// A parameter that says something about TLS, or nothing of interest.
+    fn add_option(&mut self, name: &str, value: &str) -> Result<(), Problem> {
+        match (name, value) {
+            // If they contradict each other, the strongest counts.
+            ("sslmode" | "ssl" | "tls" | "usessl", mode) => self.mode = self.mode.max(Some(tls_mode(mode)?)),
+            ("ssldisabled", disabled) => self.mode = self.mode.max(boolean(disabled)?.then_some(TlsMode::Disable)),
+            ("requiressl" | "verifyservercertificate" | "sslverifycert", on) => {
+                self.minimum = self.minimum.max(boolean(on)?.then_some(TlsMode::Require));
+            }
+            ("sslverifyidentity" | "sslcheckhostname", on) => {
+                self.minimum = self.minimum.max(boolean(on)?.then_some(TlsMode::VerifyFull));
+            }
+            ("channelbinding", "require") | ("sslaccept", "strict") | ("sslnegotiation", "direct") => {
+                self.require_tls(TlsMode::VerifyFull);
+            }
+            ("channelbinding" | "gssencmode", "prefer" | "disable")
+            | ("sslnegotiation", "postgres")
+            | ("sslcertmode", "allow")
+            | ("sslminprotocolversion", "tlsv1" | "tlsv1.1" | "tlsv1.2") => {}
+            ("channelbinding", _) => return Err(Problem::Value("write require, prefer or disable")),
+            ("sslaccept", _) => return Err(Problem::Value(ALWAYS_VERIFIES)),
+            (
+                "gssencmode"
+                | "sslnegotiation"
+                | "sslcertmode"
+                | "sslminprotocolversion"
+                | "sslcrl"
+                | "sslcrldir"
+                | "requireauth"
+                | "requirepeer",
+                _,
+            ) => return Err(Problem::Value(UNSUPPORTED)),
+            ("sslpassword" | "sslidentity", _) => {
+                return Err(Problem::Secret("pass client_cert and client_key in PEM form, without a passphrase"));
+            }
+            _ if IGNORED.split(' ').any(|ignored| ignored == name) => {}
+            _ if IGNORED_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) => {}
+            _ => return Err(Problem::Unknown),
+        }
+        Ok(())
+    }
+
+    /// An empty value counts as none.
+    pub(super) fn set(&mut self, key: Key, value: String) {
+        if !value.is_empty() {
+            self.values.insert(key, value);
+        }
+    }
+
+    pub(super) fn get(&self, key: Key) -> Option<&str> {
+        self.values.get(&key).map(String::as_str)
+    }
+
+    /// A comma-separated value.
+    pub(super) fn list(&self, key: Key) -> Vec<&str> {
+        self.get(key).into_iter().flat_map(|list| list.split(',')).map(str::trim).collect()
+    }
+
+    pub(super) fn require_tls(&mut self, mode: TlsMode) {
+        self.minimum = self.minimum.max(Some(mode));
+    }
+
+    /// `None` if no parameter says anything about TLS.
+    pub(super) fn tls(&self) -> Option<TlsMode> {
+        self.mode.max(self.minimum)
+    }
+
+    /// Takes what is missing here from `defaults`.
+    pub(super) fn or(self, mut defaults: Parameters) -> Parameters {
+        defaults.values.extend(self.values);
+        Parameters {
+            values: defaults.values,
+            mode: self.mode.or(defaults.mode),
+            minimum: self.minimum.max(defaults.minimum),
+            has_provider: self.has_provider,
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! Taking a lock away from whoever holds it: the lock of a name, its semaphore's permits, its readers' and writers' hold.
+//!
+//! The holder is told at its next renewal or question. Until then it may go on writing, so what protects the data is
+//! the fence: the new one is above every earlier grant's, and below every later one's.
+//!
+//! Two steps, each sent to all servers. The first (`outdate.lua`) takes a new fence on each of them, so that none of the holder's
+//! extensions counts any more. F, the largest of these that a majority can have, is the fence of the break. The second (`break.lua`)
+//! lifts every server to F, deletes the lock and hands it to the first waiter, with a larger fence. Each earlier lease had one of these servers,
+//! with a lower fence; each later one needs one of them, with a higher. In one step a waiter could
+//! be served with a fence below F, and be outdated in the same moment. And each step may arrive twice: where the lock was
+//! granted since, the second finds nothing to do.
+//!
+//! What several can hold has a fence of its own, so F is the largest of all.
+
+use crate::backend::keys::{self, Keys};
+use crate::backend::mode::Mode;
+use crate::client::Client;
+use crate::error::{Outcome, Result};
+use crate::lease::client_state::Shared;
+use crate::primitives::lock_delay;
+use crate::quorum::ballot::Ballot;
+use crate::quorum::votes::{self, Verdict};
+use crate::runtime;
+use crate::runtime::events;
+use futures_util::future::try_join_all;
+use std::sync::Arc;
+
+impl Client {
+    /// Force-releases everything held under `name`, and returns a new fencing token.
+    ///
+    /// This is an operator's tool for a holder that is gone or must be removed. It frees the lock, all permits of the
+    /// semaphore and the read-write lock, and hands them to their waiters. It also succeeds if nothing is held.
+    ///
+    /// The token is larger than that of every earlier lease and smaller than that of every later one. Once a protected
+    /// resource has seen it, the old holder's writes are rejected there. The old lease is lost, with the reason
+    /// `taken`, at its next renewal, or when it ends if it is not renewed.
+    ///
+    /// If the holder leads an election with a `lock_delay`, the lock stays taken until its next renewal is due and the
+    /// delay has passed.
+    ///
+    /// # Errors
+    /// - [`Unavailable`](crate::ErrorKind::Unavailable): the server or the quorum did not confirm it. The error's
+    ///   outcome shows whether it may have been applied.
+    /// - [`Refused`](crate::ErrorKind::Refused): permissions are missing, the key is not a lock, or the fencing tokens
+    ///   are exhausted.
+    /// - [`Invalid`](crate::ErrorKind::Invalid): `name` is invalid. Nothing was sent.
+    /// - [`Closed`](crate::ErrorKind::Closed): the client is closed.
+    ///
+    /// # Cancel safety
+    /// Dropping the future does not stop the operation.
+    pub async fn break_lock(&self, name: &str) -> Result<u64> {
+        // The lock itself comes first: what is wrong is told of it.
+        let keys = Mode::KINDS.map(|mode| keys::in_mode(name, self.settings(), mode));
+        let keys = keys.into_iter().collect::<Result<Vec<_>>>()?;
+        let shared = self.shared().map_err(|e| e.with_name(name))?.clone();
+        let fence = runtime::run_to_end(Box::pin(async move { break_all(&shared, &keys).await })).await;
+        let fence = fence.map_err(|e| e.with_name(name))?;
+        events::warn!(name, fence, "lock broken");
+        Ok(fence)
+    }
+}
+
+/// Frees what has these keys, with one fence for all.
+async fn break_all(shared: &Arc<Shared>, keys: &[Keys]) -> Result<u64> {
+    let given = try_join_all(keys.iter().map(|keys| outdate(shared, keys))).await?;
+    let fence = given.iter().map(|given| given.fence).max().unwrap_or_default();
+    try_join_all(keys.iter().zip(&given).map(|(keys, given)| take_away(shared, keys, given, fence))).await?;
+    Ok(fence)
+}
+
+/// What the first step found on each server.
+struct Outdated {
+    /// The largest fence that a majority can have; 0 where nobody has held it lately.
+    fence: u64,
+    /// Each server's own.
+    own: Vec<Option<u64>>,
+}
+
+/// The first step.
+async fn outdate(shared: &Arc<Shared>, keys: &Keys) -> Result<Outdated> {
+    let began = shared.clock.now();
+    // As for an acquire: one server's own clock decides.
+    let proposal = if shared.links.len() == 1 { 0 } else { shared.clock.wall_us() };
+    let call = keys.call(keys.mode.scripts().outdate, keys.first(3), [proposal.to_string()]);
+    let mut ballot = Ballot::open(shared, call, |reply| reply.code() >= 0);
+    // All of them, if they answer in time: a fence that we do not know of may be larger.
+    while ballot.next().await {}
+    let given = ballot.answers.iter().map(|answer| {
+        let reply = answer.as_ref()?.as_ref().ok()?;
+        Some((u64::try_from(reply.number(0)?).ok()?, reply.number(1).map_or(u64::MAX, i64::unsigned_abs)))
+    });
+    let given: Vec<_> = given.collect();
+    let Some(fence) = votes::break_fence(&given) else {
+        return Err(ballot.failed(shared, "break", began));
+    };
+    if given.iter().flatten().any(|(own, _)| *own > fence) {
+        events::warn!(
+            fence,
+            "a server returned a fencing token far in the future: its clock is ahead; synchronize the clocks"
+        );
+    }
+    Ok(Outdated { fence, own: given.into_iter().map(|given| Some(given?.0)).collect() })
+}
+
+/// The second step.
+async fn take_away(shared: &Arc<Shared>, keys: &Keys, given: &Outdated, fence: u64) -> Result<()> {
+    if given.fence == 0 {
+        return Ok(());
+    }
+    let began = shared.clock.now();
+    let settings = &shared.settings;
+    let delay = (keys.mode == Mode::Alone).then(|| lock_delay::key(keys));
+    let placeholder = lock_delay::placeholder(fence);
+    let call = |i: usize| {
+        // A server that is far ahead keeps its own.
+        let fence = given.own[i].map_or(fence, |own| own.max(fence));
+        let args = [fence.to_string(), settings.claim_window.as_millis().to_string(), settings.prefix.clone()];
+        let all = keys.all().into_iter().chain(delay.as_deref());
+        keys.call(keys.mode.scripts().take_away, all, args).with(&placeholder)
+    };
+    let mut ballot = Ballot::each(shared, call, |reply| reply.code() == 1);
+    let verdict = ballot.decide().await;
+    // Those of this process who ask now and again need not wait for it.
+    shared.turns.freed(&keys.lock);
+    if verdict != Verdict::Yes {
+        // Whatever came of the second step, the first has been done.
+        return Err(ballot.failed(shared, "break", began).with_outcome(Outcome::Unknown));
+    }
+    // Those that are late still get it.
+    ballot.go_on(shared);
+    Ok(())
+}

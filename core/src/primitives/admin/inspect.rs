@@ -1,0 +1,231 @@
+//! Looking at a lock: who holds it, for how long, and how many wait.
+//!
+//! The owner token never leaves a server: it answers with the token's fingerprint, by which a majority is counted, and
+//! with the part that names the client, by which the holder's registration is found.
+
+use crate::backend::keys::{self, Keys};
+use crate::backend::redis::reply::Reply;
+use crate::backend::redis::script::{Call, INSPECT, WHO};
+use crate::backend::registration::{self, Holder};
+use crate::client::Client;
+use crate::error::Result;
+use crate::lease::client_state::Shared;
+use crate::options::MAX_DURATION;
+use crate::quorum::ballot::Ballot;
+use crate::quorum::votes::majority;
+use futures_util::future::join_all;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// A snapshot of a lock on the servers, for monitoring and debugging.
+///
+/// It may be outdated by the time you read it. To check whether *you* hold a lock, use its lease.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LockInfo {
+    /// Whether the lock is held. On a quorum, one owner must have it on a majority of the servers.
+    pub held: bool,
+    /// The time until the lock expires on a majority of the servers, unless it is renewed. Zero if it is not held, and
+    /// [`MAX_DURATION`] if another program created it without a TTL.
+    pub remaining: Duration,
+    /// The holder, or `None` if the lock is free.
+    pub holder: Option<Holder>,
+    /// The number of queued waiters from all processes, on the server with the longest queue. Crashed waiters count
+    /// until they are skipped. Polling waiters do not count.
+    pub waiters: u64,
+    /// The holder's fencing token, or the largest one issued if the lock is free. `None` if the servers have no record
+    /// of one.
+    pub fence: Option<u64>,
+}
+
+impl Client {
+    /// Returns a lock's holder, remaining time and number of waiters, without changing anything.
+    ///
+    /// # Errors
+    /// - [`Unavailable`](crate::ErrorKind::Unavailable): the server or the quorum did not respond.
+    /// - [`Refused`](crate::ErrorKind::Refused): permissions are missing, or the key is not a lock.
+    /// - [`Invalid`](crate::ErrorKind::Invalid): `name` is invalid. Nothing was sent.
+    /// - [`Closed`](crate::ErrorKind::Closed): the client is closed.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn inspect(&self, name: &str) -> Result<LockInfo> {
+        let keys = keys::of(name, self.settings())?;
+        self.run(name, |shared| async move { inspect(&shared, &keys).await }).await
+    }
+}
+
+pub(crate) async fn inspect(shared: &Shared, keys: &Keys) -> Result<LockInfo> {
+    Ok(with_owner(shared, keys).await?.0)
+}
+
+/// As [`inspect`], and also returns the client part of the holder's token.
+pub(crate) async fn with_owner(shared: &Shared, keys: &Keys) -> Result<(LockInfo, Option<String>)> {
+    let began = shared.clock.now();
+    let need = majority(shared.links.len());
+    let call = keys.call(&INSPECT, keys.all(), []);
+    let mut ballot = Ballot::open(shared, call, |reply| reply.number(0).is_some());
+    let mut views = Vec::new();
+    while !clear(&views, need) && ballot.next().await {
+        views = ballot.answers.iter().flatten().flatten().filter_map(View::read).collect();
+    }
+    if views.len() < need {
+        return Err(ballot.failed(shared, "inspect", began));
+    }
+    let (mut info, client) = together(&views, need);
+    if let (Some(holder), Some(client)) = (&mut info.holder, &client) {
+        *holder = Holder { label: holder.label.take(), ..who(shared, client).await };
+    }
+    Ok((info, client))
+}
+
+/// Who holds what several can, by the reply of `shared/inspect.lua`.
+pub(crate) async fn sharers(shared: &Shared, reply: &Reply) -> Vec<Holder> {
+    let holders = (1..).step_by(3).map_while(|place| Some((reply.text(place)?, reply.text(place + 2))));
+    describe(shared, holders.collect()).await
+}
+
+/// These clients, each with a label. Each one's registration is asked for once.
+pub(crate) async fn describe(shared: &Shared, labelled: Vec<(String, Option<String>)>) -> Vec<Holder> {
+    let clients: BTreeSet<_> = labelled.iter().map(|(client, _)| client).collect();
+    let described = join_all(clients.iter().map(|client| who(shared, client))).await;
+    let known: BTreeMap<_, _> = clients.into_iter().zip(described).collect();
+    labelled.iter().map(|(client, label)| Holder { label: label.clone(), ..known[client].clone() }).collect()
+}
+
+/// A client's registration, from the first server that has it.
+async fn who(shared: &Shared, client: &str) -> Holder {
+    let call = Call::new(&WHO, [registration::key(&shared.settings, client)], []);
+    let mut ballot = Ballot::open(shared, call, |reply| reply.text(0).is_some());
+    while ballot.tally.yes == 0 && ballot.next().await {}
+    let text = ballot.answers.iter().flatten().flatten().find_map(|reply| reply.text(0));
+    registration::read(&text.unwrap_or_default())
+}
+
+/// What one server says.
+#[derive(Debug, Clone)]
+struct View {
+    owner: Option<Owner>,
+    fence: Option<u64>,
+    waiters: u64,
+}
+
+#[derive(Debug, Clone)]
+struct Owner {
+    /// Of its token.
+    fingerprint: String,
+    /// The client that made the token, if it is one of ours.
+    client: Option<String>,
+    remaining: Duration,
+    label: Option<String>,
+}
+
+impl View {
+    fn read(reply: &Reply) -> Option<View> {
+        let remaining = match reply.number(0)? {
+            -1 => MAX_DURATION,
+            left => Duration::from_millis(u64::try_from(left).unwrap_or_default()).min(MAX_DURATION),
+        };
+        let owner = reply.text(2).map(|fingerprint| Owner {
+            fingerprint,
+            client: reply.text(1),
+            remaining,
+            label: reply.text(4),
+        });
+        let positive = |place| reply.number(place).and_then(|n| u64::try_from(n).ok());
+        Some(View { owner, fence: positive(3), waiters: positive(5).unwrap_or_default() })
+    }
+
+    fn fingerprint(&self) -> Option<&str> {
+        self.owner.as_ref().map(|owner| owner.fingerprint.as_str())
+    }
+}
+
+/// The owner that so many servers name, or that so many say there is none.
+fn agreed(views: &[View], need: usize) -> Option<Option<&str>> {
+    let count = |owner| views.iter().filter(|view| view.fingerprint() == owner).count();
+    views.iter().map(View::fingerprint).find(|owner| count(*owner) >= need)
+}
+
+/// The fence of who holds it, which so many servers have: one that gave it late may have a larger one.
+fn held_with(views: &[View], need: usize) -> Option<u64> {
+    let owner = agreed(views, need)??;
+    let fences = || views.iter().filter(|view| view.fingerprint() == Some(owner)).filter_map(|view| view.fence);
+    fences().find(|fence| fences().filter(|other| other == fence).count() >= need)
+}
+
+/// Whether more answers would change nothing.
+fn clear(views: &[View], need: usize) -> bool {
+    match agreed(views, need) {
+        None => false,
+        Some(None) => true,
+        Some(Some(_)) => held_with(views, need).is_some(),
+    }
+}
+
+/// What the servers say together, and which client holds the lock.
+fn together(views: &[View], need: usize) -> (LockInfo, Option<String>) {
+    let agreed = agreed(views, need).flatten();
+    let mut owners: Vec<_> = views
+        .iter()
+        .filter_map(|view| view.owner.as_ref())
+        .filter(|owner| Some(&*owner.fingerprint) == agreed)
+        .collect();
+    owners.sort_by_key(|owner| std::cmp::Reverse(owner.remaining));
+    let info = LockInfo {
+        held: agreed.is_some(),
+        // Of a majority of them, the one that keeps it for the shortest time.
+        remaining: owners.get(need - 1).map(|owner| owner.remaining).unwrap_or_default(),
+        holder: agreed
+            .map(|_| Holder { label: owners.iter().find_map(|owner| owner.label.clone()), ..Holder::default() }),
+        waiters: views.iter().map(|view| view.waiters).max().unwrap_or_default(),
+        fence: held_with(views, need).or(views.iter().filter_map(|view| view.fence).max()),
+    };
+    (info, owners.iter().find_map(|owner| owner.client.clone()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A server where this owner has so many ms left; `-` is nobody.
+    fn view(owner: &str, left: u64) -> View {
+        let owner = (owner != "-").then(|| Owner {
+            fingerprint: owner.to_owned(),
+            client: Some(format!("client of {owner}")),
+            remaining: Duration::from_millis(left),
+            label: (left % 2 == 1).then(|| "odd".to_owned()),
+        });
+        View { owner, fence: Some(left), waiters: left / 10 }
+    }
+
+    #[test]
+    fn a_majority_says_who_holds_it_and_for_how_long() {
+        let table = [
+            (vec![view("a", 10)], 1, true, 10, None),
+            (vec![view("-", 0)], 1, false, 0, None),
+            (vec![view("a", 30), view("a", 11), view("a", 20)], 2, true, 20, Some("odd")),
+            (vec![view("a", 30), view("a", 10)], 2, true, 10, None),
+            (vec![view("a", 30), view("b", 10)], 2, false, 0, None),
+            (vec![view("a", 31), view("b", 10), view("a", 20)], 2, true, 20, Some("odd")),
+            (vec![view("a", 30), view("b", 10), view("-", 0)], 2, false, 0, None),
+            (vec![view("-", 0), view("b", 10), view("-", 0)], 2, false, 0, None),
+        ];
+        for (views, need, held, remaining, label) in table {
+            let (info, client) = together(&views, need);
+            assert_eq!((info.held, info.remaining.as_millis() as u64), (held, remaining), "{views:?}");
+            assert_eq!(info.holder.is_some(), held, "{views:?}");
+            assert_eq!(info.holder.and_then(|holder| holder.label).as_deref(), label, "{views:?}");
+            assert_eq!(client.as_deref(), held.then_some("client of a"), "{views:?}");
+        }
+        let (info, _) = together(&[view("a", 30), view("b", 59), view("a", 20)], 2);
+        assert_eq!((info.fence, info.waiters), (Some(59), 5), "the largest that any server knows");
+    }
+
+    #[test]
+    fn more_answers_are_awaited_until_a_majority_agrees() {
+        assert_eq!(agreed(&[], 1), None);
+        assert_eq!(agreed(&[view("a", 1), view("b", 1)], 2), None);
+        assert_eq!(agreed(&[view("a", 1), view("b", 1), view("b", 2)], 2), Some(Some("b")));
+        assert_eq!(agreed(&[view("-", 0), view("a", 1), view("-", 0)], 2), Some(None));
+    }
+}

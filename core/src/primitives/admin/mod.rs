@@ -1,0 +1,5 @@
+//! Operations for monitoring and for operators.
+
+pub(crate) mod break_lock;
+pub(crate) mod inspect;
+pub(crate) mod status;

@@ -1,0 +1,129 @@
+//! For whoever runs it: which names are in use, and all who hold one or wait for it.
+
+use crate::backend::keys::{self, Keys};
+use crate::backend::mode::Mode;
+use crate::backend::redis::reply::Reply;
+use crate::backend::redis::script::{Call, SHARED_INSPECT, WAITERS};
+use crate::backend::registration::Holder;
+use crate::client::Client;
+use crate::error::{Error, ErrorKind, Result, ServerReport};
+use crate::lease::client_state::Shared;
+use crate::primitives::admin::inspect::{LockInfo, describe, inspect, sharers};
+use crate::quorum::ballot::Ballot;
+use crate::quorum::votes::{Verdict, majority};
+use crate::runtime;
+use futures_util::future::{join_all, try_join_all, try_join4};
+use std::collections::BTreeSet;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// So many of each queue are told by name.
+const NAMED: usize = 20;
+
+/// A snapshot of the lock, semaphore and read-write lock of one name, for monitoring. It may be outdated by the time
+/// you read it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Status {
+    /// The state of the lock.
+    pub lock: LockInfo,
+    /// When the lock was acquired, by the clock that produced its fencing token. `None` if that is unknown.
+    pub since: Option<SystemTime>,
+    /// The holders of the semaphore's permits.
+    pub permits: Vec<Holder>,
+    /// The holders of the read-write lock.
+    pub rw: Vec<Holder>,
+    /// The total number of waiters for all three.
+    pub waiters: u64,
+    /// The first 20 waiters of each queue, in order.
+    pub queue: Vec<Holder>,
+}
+
+/// The result of [`Client::names`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Names {
+    /// The names, sorted bytewise.
+    pub names: Vec<String>,
+    /// The number of commands that the scan took, on all servers together.
+    pub commands: u64,
+}
+
+impl Client {
+    /// Returns the holders and waiters of the lock, semaphore and read-write lock called `name`.
+    ///
+    /// Errors and cancel safety are as for [`Client::inspect`].
+    pub async fn status(&self, name: &str) -> Result<Status> {
+        let [lock, rw, permits] = Mode::KINDS.map(|mode| keys::in_mode(name, self.settings(), mode));
+        let keys = [lock?, rw?, permits?];
+        self.run(name, |shared| async move { status(&shared, &keys).await }).await
+    }
+
+    /// Lists the names that start with `beginning` and are held or waited for on any server.
+    ///
+    /// With `exact_keys`, recently held names are included. This scans all keys of each server, about 500 per command,
+    /// and needs permission to run SCAN.
+    ///
+    /// # Errors
+    /// Unavailable, Refused or Closed, as for [`Client::inspect`].
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn names(&self, beginning: &str) -> Result<Names> {
+        let (shared, beginning) = (self.shared()?.clone(), beginning.to_owned());
+        runtime::run(Box::pin(async move { names(&shared, &beginning).await })).await
+    }
+}
+
+async fn status(shared: &Shared, keys: &[Keys; 3]) -> Result<Status> {
+    let holders = |keys: &Keys| fullest(shared, Call::new(&SHARED_INSPECT, keys.all(), []));
+    let queue = |keys: &Keys| fullest(shared, keys.call(&WAITERS, [keys.queue.as_str()], []).with(NAMED - 1));
+    let queues = try_join_all(keys.each_ref().map(queue));
+    let (lock, rw, permits, queues) =
+        try_join4(inspect(shared, &keys[0]), holders(&keys[1]), holders(&keys[2]), queues).await?;
+    let waiting: Vec<_> =
+        queues.iter().flat_map(|reply| (1..).map_while(|place| Some((reply.text(place)?, None)))).collect();
+    // Another library takes no fence.
+    let fenced = lock.holder.as_ref().is_some_and(|holder| holder.version.is_some());
+    Ok(Status {
+        since: lock.fence.filter(|_| fenced).map(|fence| UNIX_EPOCH + Duration::from_micros(fence)),
+        lock,
+        permits: sharers(shared, &permits).await,
+        rw: sharers(shared, &rw).await,
+        waiters: queues.iter().map(|reply| reply.code().unsigned_abs()).fold(0, u64::saturating_add),
+        queue: describe(shared, waiting).await,
+    })
+}
+
+/// Of a majority's replies, which begin with a count, the one with the largest.
+async fn fullest(shared: &Shared, call: Call) -> Result<Reply> {
+    let began = shared.clock.now();
+    let mut ballot = Ballot::open(shared, call, |reply| reply.code() >= 0);
+    let enough = ballot.decide().await == Verdict::Yes;
+    let reply = ballot.answers.iter().flatten().flatten().max_by_key(|reply| reply.code());
+    reply.filter(|_| enough).cloned().ok_or_else(|| ballot.failed(shared, "read the status of", began))
+}
+
+async fn names(shared: &Shared, beginning: &str) -> Result<Names> {
+    let (began, links, settings) = (shared.clock.now(), &shared.links, &shared.settings);
+    let scans = join_all(links.iter().map(|link| link.scan(settings.prefix.clone()))).await;
+    if scans.iter().flatten().count() < majority(links.len()) {
+        let failures = || links.iter().zip(&scans).filter_map(|(link, scan)| Some((link, scan.as_ref().err()?)));
+        let refused = failures().all(|(_, failure)| failure.for_good);
+        let kind = if refused { ErrorKind::Refused } else { ErrorKind::Unavailable };
+        let reports = failures()
+            .map(|(link, failure)| ServerReport { address: link.address().to_owned(), cause: failure.cause.clone() });
+        let reports: Vec<_> = reports.collect();
+        let reason = match &links[..] {
+            [_] => crate::error::summary::of_servers(kind, &reports),
+            _ => format!("no quorum: {} of {} servers usable", links.len() - reports.len(), links.len()),
+        };
+        let error = Error::new(kind, format!("cannot list the locks: {reason}")).with_servers(reports);
+        return Err(error.with_effort(1, shared.clock.now().since(began)));
+    }
+    let found = scans.iter().flatten().flat_map(|scan| &scan.keys).filter_map(|key| keys::name_in(key, settings));
+    let names: BTreeSet<_> = found.filter(|name| name.starts_with(beginning)).collect();
+    Ok(Names {
+        names: names.into_iter().map(str::to_owned).collect(),
+        commands: scans.iter().flatten().map(|scan| scan.commands).sum(),
+    })
+}

@@ -1,0 +1,112 @@
+//! Taking over a lease that another process has given away.
+//!
+//! The giver confirms the lease for a whole TTL, so that a majority still has it, and then forgets it. The taker puts a fresh token in the place
+//! of the giver's (`adopt.lua`), only where that is still there and the fence is the same; a majority decides, so of several takers one gets it
+//! at most. The fence stays: it is the same grant. A deadline is never handed over: the taker's counts from before its own message. An adoption
+//! that fails gives up what it got.
+
+use crate::backend::keys::{self, Keys};
+use crate::backend::mode::Mode;
+use crate::client::Client;
+use crate::error::{Error, ErrorKind, Result};
+use crate::lease::acquire::{Granted, Tentative, presence};
+use crate::lease::client_state::Shared;
+use crate::lease::export::Export;
+use crate::lease::handle::Lease;
+use crate::lease::held_lock::Hold;
+use crate::options::LockOptions;
+use crate::primitives::lock_delay;
+use crate::quorum::ballot::Ballot;
+use crate::quorum::context::closed;
+use crate::quorum::votes::{self, Verdict};
+use crate::runtime::events;
+use futures_util::FutureExt;
+use std::sync::Arc;
+
+impl Client {
+    /// Takes over a lease exported by [`Lease::export`], with its fencing token, TTL, renewal setting and label.
+    ///
+    /// The client must use the same servers and prefix as the exporting one. The remainder of `max_hold` counts from
+    /// this call.
+    ///
+    /// # Errors
+    /// - [`Lost`](crate::ErrorKind::Lost): the lease expired or was already adopted, or the lock was taken away.
+    /// - [`Unavailable`](crate::ErrorKind::Unavailable): the server or the quorum did not respond. Whatever was taken
+    ///   over is released.
+    /// - [`Refused`](crate::ErrorKind::Refused): the servers rejected the request permanently.
+    /// - [`Invalid`](crate::ErrorKind::Invalid): `export` is not an exported lease, or its TTL is too short for this
+    ///   client's options.
+    /// - [`Closed`](crate::ErrorKind::Closed): the client is closed.
+    ///
+    /// # Cancel safety
+    /// Dropping the future releases the lock in the background, on the servers where it had been taken over.
+    pub async fn adopt(&self, export: &str) -> Result<Lease> {
+        let Some(export) = Export::from_text(export) else {
+            // The value is a secret, or may be part of one.
+            return Err(Error::invalid("export", "(not shown)", "is not an exported lease"));
+        };
+        let (name, settings) = (export.name.clone(), self.settings());
+        let keys = keys::in_mode(&name, settings, export.mode)?;
+        let label = Some(export.label.clone());
+        settings.lock_settings(&LockOptions { ttl: Some(export.ttl), label, ..LockOptions::default() })?;
+        self.run(&name, |shared| async move {
+            let lease = adopt(&shared, &export, keys).await?;
+            if export.mode == Mode::Alone && !export.linger.is_zero() {
+                lock_delay::record(lease.first(), export.linger).await?;
+            }
+            Ok(lease)
+        })
+        .await
+    }
+}
+
+/// Puts a fresh token in the place of the export's, with what these keys let its owner do.
+pub(crate) async fn adopt(shared: &Arc<Shared>, export: &Export, keys: Keys) -> Result<Lease> {
+    let settings = &export.settings();
+    let kept = settings.kept(shared.settings.drift);
+    let _counted = shared.acquiring();
+    let adoption = Tentative::new(shared, &keys, kept);
+    let began = shared.clock.now();
+    let call = keys.call(
+        keys.mode.scripts().adopt,
+        keys.all(),
+        [
+            export.token.clone(),
+            export.fence.to_string(),
+            adoption.token.clone(),
+            kept.as_millis().to_string(),
+            export.label.clone(),
+            shared.settings.claim_window.as_millis().to_string(),
+            shared.settings.prefix.clone(),
+        ],
+    );
+    let mut ballot = Ballot::guarded(shared, call, |reply| reply.code() == 1);
+    match ballot.decide().await {
+        Verdict::Yes => {}
+        Verdict::No => return Err(gone("it expired, or another client holds the lock")),
+        Verdict::Short | Verdict::Open => return Err(ballot.failed(shared, "adopt the lease on", began)),
+    }
+    let deadline = began + votes::validity(settings.ttl, shared.settings.drift);
+    // This reading of the clock is the completion.
+    if shared.clock.now() >= deadline {
+        return Err(gone("it expired before the adoption was confirmed"));
+    }
+    if shared.refuses(&settings.caller) {
+        return Err(closed());
+    }
+    // Those that have not answered may have it yet; only a no is known to have nothing.
+    let has = |answer: &Option<std::result::Result<crate::backend::redis::reply::Reply, _>>| !matches!(answer, Some(Ok(reply)) if reply.code() != 1);
+    let may_hold = ballot.answers.iter().map(has).collect();
+    let present = presence(shared.links.len(), |server| ballot.in_favour().any(|it| it == server));
+    // A minority may have the giver in its queue, or with another fence. That is given up when all have answered.
+    let giver = (shared.links.len() > 1).then(|| Tentative::of(shared, &keys, export.token.clone(), kept));
+    let late = ballot.rest().map(|rest| rest.map(|()| drop(giver)).boxed());
+    let granted = Granted { late, token: adoption.settled(), fence: export.fence, began, deadline, may_hold, present };
+    let hold = Hold::begin(shared, &export.name, &keys, settings, granted);
+    events::debug!(name = %export.name, fence = export.fence, "adopted");
+    Ok(Lease::new(hold))
+}
+
+fn gone(why: &str) -> Error {
+    Error::cannot(ErrorKind::Lost, "adopt the lease on", why)
+}

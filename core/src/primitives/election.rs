@@ -1,0 +1,243 @@
+//! Leader election: who holds the lock of this name leads, and its fence is the term.
+//!
+//! The servers keep the lock for longer than its holder may rely on it: nobody leads for the lock delay.
+
+use crate::backend::keys;
+use crate::backend::token::NO_CLIENT;
+use crate::client::Client;
+use crate::error::{Error, ErrorKind, Result};
+use crate::lease::handle::Lease;
+use crate::options::{self, LockOptions, Wait};
+use crate::primitives::admin::inspect::{self, LockInfo};
+use crate::primitives::lock::Lock;
+use crate::primitives::lock_delay;
+use crate::runtime;
+use crate::runtime::clock::Moment;
+use crate::runtime::events;
+use futures_util::FutureExt;
+use std::future::Future;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+/// Options for a leader election. `None` selects the default.
+#[derive(Debug, Clone, Default)]
+pub struct ElectionOptions {
+    /// The options of the leader's lock: its TTL, the campaign's timeout (`wait`), and the label that identifies the
+    /// leader.
+    pub lock: LockOptions,
+    /// How long nobody may lead after a leader is lost without resigning, so that its work in flight can finish.
+    /// Default: no delay.
+    ///
+    /// It also applies after `break_lock`, counted from when the leader is due to notice.
+    pub lock_delay: Option<Duration>,
+}
+
+/// A leader election, which keeps one instance active while the others stand by. Created by [`Client::election`]; cheap
+/// to clone.
+///
+/// The leader holds a [`Lease`], whose fencing token is the term number and increases with each term. A
+/// [lost](Lease::lost) lease is a demotion, which is detected by the local clock. [Releasing](Lease::release) the lease
+/// resigns, and the next candidate leads immediately.
+#[derive(Debug, Clone)]
+pub struct Election {
+    lock: Lock,
+}
+
+/// No faster than this does a watch look.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+impl Client {
+    /// Creates a handle for the election `name`, without a network call.
+    ///
+    /// The election uses the [lock](Client::lock) of the same name, so `inspect` shows its leader and `break_lock`
+    /// deposes it.
+    ///
+    /// # Errors
+    /// - [`Invalid`](crate::ErrorKind::Invalid): the name or an option is invalid.
+    pub fn election(&self, name: impl Into<String>, options: ElectionOptions) -> Result<Election> {
+        let lock_delay = options.lock_delay.unwrap_or_default();
+        options::check_duration("lock_delay", lock_delay)?;
+        Ok(Election { lock: self.lock_with(name, options.lock)?.lingering(lock_delay) })
+    }
+}
+
+impl Election {
+    /// Declares the code blocks that the caller is in. For bindings; see [`Lock::inside`].
+    pub fn inside(self, blocks: Vec<u64>) -> Election {
+        Election { lock: self.lock.inside(blocks) }
+    }
+
+    /// Waits until this candidate is the leader, and returns its lease. Candidates are served in FIFO order.
+    ///
+    /// Errors and cancel safety are as for [`Lock::acquire`].
+    pub async fn campaign(&self) -> Result<Lease> {
+        self.win(&self.lock).await
+    }
+
+    async fn win(&self, lock: &Lock) -> Result<Lease> {
+        let delay = lock.linger();
+        loop {
+            let lease = lock.acquire().await?;
+            if delay.is_zero() {
+                return Ok(lease);
+            }
+            let hold = lease.first().clone();
+            match lock.client().run(self.name(), |_| async move { lock_delay::record(&hold, delay).await }).await {
+                // The term was over before it began.
+                Err(error) if error.kind() == ErrorKind::Lost => {}
+                recorded => return recorded.map(|()| lease),
+            }
+        }
+    }
+
+    /// Waits until this candidate is the leader, ignoring `wait` and retrying through outages of any length.
+    ///
+    /// # Errors
+    /// Only non-retryable errors are returned: Refused, Closed and Cancelled.
+    ///
+    /// # Cancel safety
+    /// As for [`Lock::acquire`].
+    pub async fn next_term(&self) -> Result<Lease> {
+        let patient = self.lock.clone().wait(Wait::Forever);
+        loop {
+            match self.win(&patient).await {
+                Err(error) if error.kind() == ErrorKind::Unavailable => {
+                    events::warn!(name = self.name(), %error, "cannot campaign for leadership; retrying");
+                }
+                ended => return ended,
+            }
+        }
+    }
+
+    /// Runs `body` while this candidate is the leader, and campaigns again after each loss.
+    ///
+    /// On a loss, the body's future is dropped. When the body completes, this resigns and returns its output.
+    ///
+    /// An output produced after the lease was lost is discarded, even if it is an `Err`. To report such a failure, use
+    /// state that outlives the term. A panic always propagates.
+    ///
+    /// # Errors
+    /// As for [`Election::next_term`].
+    ///
+    /// # Cancel safety
+    /// Dropping the future drops the body's future, and resigns in the background.
+    pub async fn run<T, F: Future<Output = T>>(&self, mut body: impl FnMut(Arc<Lease>) -> F) -> Result<T> {
+        loop {
+            let lease = Arc::new(self.next_term().await?);
+            tokio::select! {
+                biased;
+                given = body(lease.clone()) => {
+                    if resigned(lease.release().await)? {
+                        return Ok(given);
+                    }
+                }
+                _ = lease.lost() => {}
+            }
+        }
+    }
+
+    /// Returns the current leader, whose `fence` is the term. Returns `None` if there is none, which includes the lock
+    /// delay.
+    ///
+    /// # Errors
+    /// As for [`Client::inspect`].
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn leader(&self) -> Result<Option<LockInfo>> {
+        let keys = keys::of(self.name(), self.lock.client().settings())?;
+        let look =
+            self.lock.client().run(self.name(), |shared| async move { inspect::with_owner(&shared, &keys).await });
+        let (found, owner) = look.await?;
+        if owner.as_deref() == Some(NO_CLIENT) {
+            return Ok(None);
+        }
+        let remaining = found.remaining.saturating_sub(self.lock.linger());
+        Ok(Some(LockInfo { remaining, ..found }).filter(|leader| leader.held && !remaining.is_zero()))
+    }
+
+    /// Returns a watcher that reports changes of the leader.
+    pub fn watch(&self) -> LeaderWatch {
+        let seen = Seen { looked: AtomicU64::new(0), term: AtomicU64::new(NOTHING) };
+        LeaderWatch { election: self.clone(), seen: Arc::new(seen) }
+    }
+
+    /// Returns the election's name.
+    pub fn name(&self) -> &str {
+        self.lock.name()
+    }
+}
+
+/// Whether a body had ended before its lease did: so a release that found it lost says no.
+pub(crate) fn resigned(released: Result<bool>) -> Result<bool, Error> {
+    match released {
+        Err(error) if error.kind() == ErrorKind::Lost => Ok(false),
+        // The body led to its end, and the release goes on in the background.
+        Err(error) if error.kind() == ErrorKind::Unavailable => Ok(true),
+        released => released.map(|_| true),
+    }
+}
+
+/// Reports changes of an election's leader. Created by [`Election::watch`].
+#[derive(Debug, Clone)]
+pub struct LeaderWatch {
+    election: Election,
+    seen: Arc<Seen>,
+}
+
+/// No mutex: another thread could hold it at a fork.
+#[derive(Debug)]
+struct Seen {
+    /// When it looked last, by the client's clock; 0 before that.
+    looked: AtomicU64,
+    /// Which term it told last: [`NOBODY`] led, or [`NOTHING`] was told yet.
+    term: AtomicU64,
+}
+
+const NOBODY: u64 = 0;
+const NOTHING: u64 = u64::MAX;
+
+impl LeaderWatch {
+    /// Waits for the next change of leader or term, and returns the new leader, or `None` if there is none.
+    ///
+    /// The first call returns the current state. The watcher polls once per second and retries through outages, so it
+    /// may miss a term shorter than a second.
+    ///
+    /// # Errors
+    /// Only non-retryable errors are returned: Refused, Closed and Cancelled.
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn next(&self) -> Result<Option<LockInfo>> {
+        let (watch, client) = (self.clone(), self.election.lock.client().clone());
+        let shared = client.shared()?.clone();
+        let since = client.since(&shared);
+        let (leader, term) = runtime::run(Box::pin(async move {
+            loop {
+                let (looked, now) = (watch.seen.looked.load(Ordering::Relaxed), shared.clock.now());
+                if looked != 0 {
+                    let pause = tokio::time::sleep((Moment(looked) + LOOK_EVERY).since(now));
+                    shared.unless_ended(&since, pause.map(Ok)).await?;
+                }
+                watch.seen.looked.store(shared.clock.now().0, Ordering::Relaxed);
+                match watch.election.leader().await {
+                    Ok(leader) => {
+                        let term = leader.as_ref().and_then(|leader| leader.fence).unwrap_or(NOBODY);
+                        if watch.seen.term.load(Ordering::Relaxed) != term {
+                            return Ok((leader, term));
+                        }
+                    }
+                    Err(error) if error.kind() == ErrorKind::Unavailable => {
+                        events::debug!(name = watch.election.name(), %error, "cannot read the current leader");
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+        }))
+        .await?;
+        // Noted here: what was seen for a future that was dropped has not been told.
+        self.seen.term.store(term, Ordering::Relaxed);
+        Ok(leader)
+    }
+}

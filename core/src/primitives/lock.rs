@@ -1,0 +1,217 @@
+//! `Lock`: a name and the options for acquiring it.
+
+use crate::backend::keys::{self, Keys};
+use crate::backend::mode::Mode;
+use crate::client::Client;
+use crate::error::{Error, ErrorKind, Result};
+use crate::lease::acquire;
+use crate::lease::handle::Lease;
+use crate::options::{Caller, LockOptions, LockSettings, Wait};
+use crate::primitives::multi_lock;
+use crate::quorum::context::closed;
+use crate::runtime;
+use crate::runtime::executor;
+use crate::runtime::interrupt::Since;
+use std::sync::Arc;
+use std::time::Duration;
+use tracing::Instrument;
+
+/// A lock's name and options. It is reusable, and threads and tasks can share it.
+///
+/// It is not reentrant: a holder that acquires it again waits like any other caller. The blocking API has
+/// [reentrant locks](crate::blocking::Lock::reentrant).
+///
+/// Get one from [`Client::lock`] or [`Client::lock_all`], or from a [semaphore](crate::Semaphore) or a [read-write lock](crate::RwLock).
+/// The methods that set an option accept any value. [`Lock::acquire`] reports an invalid one before anything is sent.
+#[derive(Clone, Debug)]
+#[must_use = "a lock holds nothing until it is acquired"]
+pub struct Lock {
+    client: Client,
+    /// One, or several that are taken together.
+    names: Arc<[String]>,
+    options: LockOptions,
+    mode: Mode,
+    /// See [`LockSettings::linger`].
+    linger: Duration,
+    /// See [`Lock::inside`].
+    blocks: Vec<u64>,
+}
+
+impl Client {
+    /// Creates a lock without a network call. An invalid name or option is reported when you acquire it.
+    pub fn lock(&self, name: impl Into<String>) -> Lock {
+        Lock::new(self.clone(), [name.into()], LockOptions::default())
+    }
+
+    /// Creates a lock, and checks its name and options immediately.
+    ///
+    /// # Errors
+    /// Invalid, with the name and value of the offending argument.
+    pub fn lock_with(&self, name: impl Into<String>, options: LockOptions) -> Result<Lock> {
+        Lock::new(self.clone(), [name.into()], options).checked()
+    }
+}
+
+impl Lock {
+    pub(crate) fn new(client: Client, names: impl Into<Arc<[String]>>, options: LockOptions) -> Lock {
+        Lock { client, names: names.into(), options, mode: Mode::Alone, linger: Duration::ZERO, blocks: vec![] }
+    }
+
+    pub(crate) fn in_mode(self, mode: Mode) -> Lock {
+        Lock { mode, ..self }
+    }
+
+    pub(crate) fn lingering(self, linger: Duration) -> Lock {
+        Lock { linger, ..self }
+    }
+
+    /// For bindings: sets the blocks of code that the caller is inside, as numbered by [`Lease::in_block`].
+    ///
+    /// If one of them holds the lock, an acquire fails immediately as a deadlock. A caller inside a block that holds any lease is still served
+    /// while the client drains. [`SOME_BLOCK`](crate::bridge::SOME_BLOCK) stands for an unknown block.
+    pub fn inside(self, blocks: Vec<u64>) -> Lock {
+        Lock { blocks, ..self }
+    }
+
+    /// The same with other options, which are checked.
+    pub(crate) fn with(&self, options: LockOptions) -> Result<Lock> {
+        Lock { options, ..self.clone() }.checked()
+    }
+
+    fn checked(self) -> Result<Lock> {
+        let settings = self.client.settings();
+        self.names().try_for_each(|name| keys::check(name, settings))?;
+        settings.lock_settings(&self.options)?;
+        Ok(self)
+    }
+
+    /// Sets how long the backend keeps the lock if it is not renewed. Defaults to the client's setting, else 30 s.
+    pub fn ttl(mut self, ttl: Duration) -> Lock {
+        self.options.ttl = Some(ttl);
+        self
+    }
+
+    /// Sets the timeout for acquiring. Zero makes one attempt. Defaults to the client's setting, else no timeout.
+    pub fn wait(mut self, wait: impl Into<Wait>) -> Lock {
+        self.options.wait = Some(wait.into());
+        self
+    }
+
+    /// Sets whether the lease is renewed in the background, every third of its TTL. Defaults to true.
+    pub fn renew(mut self, renew: bool) -> Lock {
+        self.options.renew = Some(renew);
+        self
+    }
+
+    /// Sets the time after the grant at which the lease is lost and the lock becomes free. Defaults to no limit.
+    pub fn max_hold(mut self, max_hold: Duration) -> Lock {
+        self.options.max_hold = Some(max_hold);
+        self
+    }
+
+    /// Sets a description of the holder, at most 256 bytes. Defaults to the client's setting.
+    pub fn label(mut self, label: impl Into<String>) -> Lock {
+        self.options.label = Some(label.into());
+        self
+    }
+
+    /// Returns the lock's name. For a multi-lock, it is the first name.
+    pub fn name(&self) -> &str {
+        &self.names[0]
+    }
+
+    /// Returns all the lock's names, in the order that you passed them.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.names.iter().map(String::as_str)
+    }
+
+    pub(crate) fn client(&self) -> &Client {
+        &self.client
+    }
+
+    pub(crate) fn linger(&self) -> Duration {
+        self.linger
+    }
+
+    /// Each name with its keys, and the options.
+    pub(crate) fn check(&self) -> Result<(Vec<(String, Keys)>, LockSettings)> {
+        let settings = self.client.settings();
+        let with_keys = |name: &String| Ok((name.clone(), keys::in_mode(name, settings, self.mode)?));
+        let locks = self.names.iter().map(with_keys).collect::<Result<_>>()?;
+        let caller = Caller { blocks: self.blocks.clone(), request: self.client.request_number() };
+        Ok((locks, LockSettings { linger: self.linger, caller, ..settings.lock_settings(&self.options)? }))
+    }
+
+    /// Acquires the lock, waiting up to its `wait` timeout. Waiters are served in FIFO order.
+    ///
+    /// # Errors
+    /// - Busy: the lock was still held when `wait` expired.
+    /// - Unavailable: the server, or a majority of the quorum, was unavailable until then. Without a timeout, for longer than one TTL.
+    /// - Refused: the server rejected the credentials, permissions or key type.
+    /// - Invalid: the name or an option is invalid. Nothing was sent.
+    /// - Closed: the client is closed, or was closed during the wait.
+    /// - Cancelled: [`Client::interrupt`] was called.
+    ///
+    /// # Cancel safety
+    /// Dropping the future cancels the attempt immediately and undoes it in the background, so nothing stays locked.
+    pub fn acquire(&self) -> impl Future<Output = Result<Lease>> + Send + use<> {
+        // It owns what it needs, for `join!` and `spawn`.
+        let lock = self.clone();
+        async move {
+            let (locks, settings) = lock.check()?;
+            lock.take(locks, settings, None).await
+        }
+    }
+
+    /// As [`Lock::acquire`], in a call that has begun before.
+    pub(crate) async fn acquire_since(&self, since: Since) -> Result<Lease> {
+        let (locks, settings) = self.check()?;
+        self.take(locks, settings, Some(since)).await
+    }
+
+    /// Acquires the lock without waiting, whatever its `wait` is. Returns `None` if it is held.
+    ///
+    /// The other errors and the cancel safety are those of [`Lock::acquire`].
+    pub fn try_acquire(&self) -> impl Future<Output = Result<Option<Lease>>> + Send + use<> {
+        let lock = self.clone();
+        async move {
+            let (locks, settings) = lock.check()?;
+            match lock.take(locks, LockSettings { wait: Wait::For(Duration::ZERO), ..settings }, None).await {
+                Ok(lease) => Ok(Some(lease)),
+                Err(e) if e.kind() == ErrorKind::Busy => Ok(None),
+                Err(e) => Err(e),
+            }
+        }
+    }
+
+    pub(super) async fn take(
+        &self,
+        mut locks: Vec<(String, Keys)>,
+        settings: LockSettings,
+        since: Option<Since>,
+    ) -> Result<Lease> {
+        let named = |e: Error| e.with_name(self.name());
+        let shared = self.client.shared().map_err(named)?.clone();
+        if shared.refuses(&settings.caller) {
+            runtime::unless_dying().await;
+            return Err(named(closed()));
+        }
+        let since = since.unwrap_or_else(|| self.client.since(&shared));
+        // A span calls the subscriber, which must not run on the executor.
+        let span = match executor::inside() {
+            true => tracing::Span::none(),
+            false => tracing::info_span!(target: "quorlock", "quorlock.acquire", quorlock.name = self.name()),
+        };
+        runtime::run(Box::pin(async move {
+            match locks.pop() {
+                Some((name, keys)) if locks.is_empty() => acquire::acquire(&shared, name, keys, settings, &since).await,
+                last => {
+                    locks.extend(last);
+                    Box::pin(multi_lock::acquire(&shared, locks, &settings, &since)).await
+                }
+            }
+        }))
+        .instrument(span)
+        .await
+    }
+}

@@ -1,0 +1,53 @@
+//! Makes `break_lock` respect a leader's `lock_delay`.
+//!
+//! Whoever breaks a lock does not know the holder's options, so the holder records the delay beside the lock. The break then puts a
+//! placeholder token in the holder's place for that long.
+
+use crate::backend::keys::Keys;
+use crate::backend::redis::script::{Call, KEEP_DELAY};
+use crate::backend::token::NO_CLIENT;
+use crate::error::{Error, ErrorKind, Result};
+use crate::lease::held_lock::Hold;
+use crate::options::Wait;
+use crate::primitives::side_key;
+use crate::quorum::ballot::Ballot;
+use crate::quorum::retry::Persistence;
+use crate::quorum::votes::Verdict;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Where the delay of this lock is recorded. No name may end so that this would be its key.
+pub(crate) fn key(keys: &Keys) -> String {
+    format!("{}:label", keys.queue)
+}
+
+/// The token that holds a lock after the break with this fence.
+pub(crate) fn placeholder(fence: u64) -> String {
+    format!("{NO_CLIENT}.{fence:040x}")
+}
+
+/// Records `delay` on a majority of the servers, and keeps it there while the lease is held. Fails as Lost if the lease ends first.
+pub(crate) async fn record(hold: &Arc<Hold>, delay: Duration) -> Result<()> {
+    let (shared, began) = (&hold.shared, hold.shared.clock.now());
+    let call = move |hold: &Hold| {
+        // The delay begins when the holder learns of the break: at its next renewal, or else at its deadline.
+        let unaware = if hold.renews() { hold.ttl() / 3 } else { side_key::lifetime(hold) };
+        let times = [side_key::lifetime(hold) + delay, unaware + delay].map(|time| time.as_millis().to_string());
+        Call::new(&KEEP_DELAY, [hold.key(), &key(hold.keys())], [hold.token().to_owned()].into_iter().chain(times))
+    };
+    let write = || async {
+        let mut ballot = Ballot::open(shared, call(hold), |reply| reply.code() == 1);
+        match ballot.decide().await {
+            Verdict::Yes => {
+                ballot.go_on(shared);
+                Ok(())
+            }
+            Verdict::No => Err(Error::new(ErrorKind::Lost, "the lease was lost immediately after it was granted")),
+            Verdict::Short | Verdict::Open => Err(ballot.failed(shared, "record lock_delay for", began)),
+        }
+    };
+    let left = hold.deadline().since(began);
+    Persistence::new(shared, Wait::For(left), left).persist(write).await?;
+    side_key::while_held(hold, call);
+    hold.ensure_held()
+}

@@ -1,0 +1,15 @@
+//! The primitives that users build on: locks, semaphores, elections, jobs and rate limits.
+
+pub(crate) mod admin;
+pub(crate) mod adopt;
+pub(crate) mod election;
+pub(crate) mod lock;
+pub(crate) mod lock_delay;
+pub(crate) mod multi_lock;
+pub(crate) mod plain_lock;
+pub(crate) mod rate_limit;
+pub(crate) mod reentrant;
+pub(crate) mod run_once;
+pub(crate) mod rw_lock;
+pub(crate) mod semaphore;
+pub(crate) mod side_key;

@@ -1,0 +1,196 @@
+//! Several locks at once: all of them, or none.
+//!
+//! On one server (of a cluster: in one slot) a single script takes them, if all are free. Otherwise they are taken one after the other, in the order of
+//! their keys, each with a place in its queue: so callers that name them in different orders never wait for each other in a circle.
+//! All have one fence, the largest, so that one number guards whatever they protect.
+//!
+//! The TTL and `max_hold` start at the last grant. Until then the earlier locks are renewed, whatever the options say.
+
+use crate::backend::keys::Keys;
+use crate::backend::redis::script::{Call, TAKE_ALL};
+use crate::client::Client;
+use crate::error::{Error, ErrorKind, Result};
+use crate::lease::acquire::{self, Granted, Tentative};
+use crate::lease::client_state::Shared;
+use crate::lease::handle::Lease;
+use crate::lease::held_lock::Hold;
+use crate::limits::{MAX_NAMES, collect_texts};
+use crate::options::{LockOptions, LockSettings, Wait};
+use crate::primitives::lock::Lock;
+use crate::quorum::ballot::Ballot;
+use crate::quorum::votes;
+use crate::runtime::executor;
+use crate::runtime::interrupt::Since;
+use futures_util::future::{join_all, try_join_all};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+impl Client {
+    /// Creates a multi-lock, which acquires all of `names` or none of them.
+    ///
+    /// Callers that list the names in different orders cannot deadlock each other. The [`Lease`] has one fencing token
+    /// for all the locks, and is lost as soon as any of them is lost.
+    ///
+    /// # Errors
+    /// - [`Invalid`](crate::ErrorKind::Invalid): `names` is empty, has over 1000 entries or names a lock twice, or a
+    ///   name or option is invalid.
+    pub fn lock_all(&self, names: impl IntoIterator<Item = impl Into<String>>, options: LockOptions) -> Result<Lock> {
+        let names = collect_texts("names", names, MAX_NAMES)?;
+        if names.is_empty() {
+            return Err(Error::invalid("names", "[]", "must contain from 1 to 1000 names"));
+        }
+        let lock = Lock::new(self.clone(), names, options);
+        let (mut locks, _) = lock.check()?;
+        locks.sort_by(|(_, a), (_, b)| a.lock.cmp(&b.lock));
+        if let Some(twice) = locks.windows(2).find(|pair| pair[0].1.lock == pair[1].1.lock) {
+            return Err(Error::invalid("names", format_args!("{:?}", twice[1].0), "is given twice"));
+        }
+        Ok(lock)
+    }
+}
+
+/// Takes all of these or none, as `settings.wait` says for all together.
+pub(crate) async fn acquire(
+    shared: &Arc<Shared>,
+    locks: Vec<(String, Keys)>,
+    settings: &LockSettings,
+    since: &Since,
+) -> Result<Lease> {
+    let end = match settings.wait {
+        Wait::For(limit) => Some(Instant::now() + limit),
+        Wait::Forever => None,
+    };
+    let keys: Vec<_> = locks.iter().map(|(_, keys)| keys.lock.as_str()).collect();
+    if let [link] = &shared.links[..]
+        && link.together(&keys)
+        && !shared.settings.exact_keys
+        && let Some(lease) = take_free(shared, &locks, settings).await?
+    {
+        return Ok(lease);
+    }
+    let mut order: Vec<usize> = (0..locks.len()).collect();
+    order.sort_by(|&a, &b| locks[a].1.lock.cmp(&locks[b].1.lock));
+    // Servers never shorten a lock, so the first TTL must not outlast `max_hold`.
+    let ttl = settings.ttl.min(settings.max_hold.unwrap_or(settings.ttl));
+    let waiting = LockSettings { ttl, renew: true, max_hold: None, ..settings.clone() };
+    loop {
+        let mut taken: Vec<Option<Lease>> = locks.iter().map(|_| None).collect();
+        for &i in &order {
+            let (name, keys) = &locks[i];
+            let take = |wait| {
+                acquire::acquire(shared, name.clone(), keys.clone(), LockSettings { wait, ..waiting.clone() }, since)
+            };
+            let left = end.map(|end| end.saturating_duration_since(Instant::now()));
+            let scant = |left: Duration| !left.is_zero() && shared.links.iter().any(|link| left < link.limit());
+            let one = match take(left.map_or(Wait::Forever, Wait::For)).await {
+                // The locks before it have used up the wait: that says nothing of the servers.
+                Err(error) if error.kind() == ErrorKind::Unavailable && i != order[0] && left.is_some_and(scant) => {
+                    take(Wait::For(Duration::ZERO)).await
+                }
+                one => one,
+            };
+            if one.as_ref().is_err_and(|error| error.kind() == ErrorKind::Busy) {
+                join_all(taken.iter().flatten().map(Lease::give_back)).await;
+            }
+            // If one fails the others are dropped, which releases them.
+            taken[i] = Some(one?);
+        }
+        let mut taken = taken.into_iter().flatten();
+        let first = taken.next().expect("there is a name at least");
+        let lease = Lease::together(first, taken.collect());
+        let started = start(shared, &lease, settings).await;
+        let lost = match &started {
+            Ok(_) => !lease.held(),
+            Err(_) => lease.confirm().await.is_err_and(|error| error.kind() == ErrorKind::Lost),
+        };
+        // One that was lost while another was waited for is taken anew, and so are all.
+        if !lost {
+            return started.map(|()| lease);
+        }
+    }
+}
+
+/// Gives locks that were taken one by one a common fence, and starts their TTL and `max_hold`.
+async fn start(shared: &Shared, lease: &Lease, settings: &LockSettings) -> Result<()> {
+    let fence = lease.holds().map(|hold| hold.fence()).max().unwrap_or_default();
+    try_join_all(lease.holds().map(|hold| hold.lift(fence))).await?;
+    if settings.renew && settings.max_hold.is_none() {
+        return Ok(());
+    }
+    let now = shared.clock.now();
+    for hold in lease.holds() {
+        if let Some(max_hold) = settings.max_hold {
+            hold.limit_to(now + max_hold);
+        }
+        if !settings.renew {
+            hold.stop_renewing();
+        }
+    }
+    try_join_all(lease.holds().map(|hold| hold.extend_now(Some(settings.ttl)))).await.map(drop)
+}
+
+/// On a single server: takes all of them if each is free. `None` if they have to be taken one by one, which then also tells
+/// what is wrong.
+async fn take_free(shared: &Arc<Shared>, locks: &[(String, Keys)], settings: &LockSettings) -> Result<Option<Lease>> {
+    let kept = settings.kept(shared.settings.drift);
+    let mut taking: Vec<_> = locks.iter().map(|(_, keys)| Tentative::new(shared, keys, kept)).collect();
+    let _counted = shared.acquiring();
+    let began = shared.clock.now();
+    let keys = locks.iter().flat_map(|(_, keys)| keys.all());
+    let label = settings.label.clone().unwrap_or_default();
+    let args =
+        [kept.as_millis().to_string(), label].into_iter().chain(taking.iter().map(|taking| taking.token.clone()));
+    let args = args.chain([shared.settings.keep_fence.as_millis().to_string()]);
+    shared.counters.attempts.add(1);
+    let mut ballot =
+        Ballot::open(shared, Call::new(&TAKE_ALL, keys, args).taking(settings.ttl), |reply| reply.code() == 1);
+    ballot.next().await;
+    let Some(Some(Ok(reply))) = ballot.answers.pop() else {
+        // What may have been taken is given up before it is asked for again, which must not meet it.
+        drop(taking);
+        executor::yield_now().await;
+        return Ok(None);
+    };
+    // Whatever else was said, nothing was taken; the first sending may have taken all, and the second found it so.
+    if reply.code() != 1 && !reply.resent {
+        taking.drain(..).for_each(|nothing| drop(nothing.settled()));
+    }
+    if reply.code() == 0 {
+        let busy = reply.number(2).is_some_and(|left| left != -2);
+        let which = reply.number(1).and_then(|i| locks.get(usize::try_from(i).ok()?));
+        return match which {
+            Some((name, _)) if busy && settings.wait == Wait::For(Duration::ZERO) => {
+                let effort = shared.clock.now().since(began);
+                Err(Error::cannot(ErrorKind::Busy, "acquire", acquire::HELD)
+                    .with_effort(1, effort)
+                    .with_name(name)
+                    .with_label(settings.label.as_deref()))
+            }
+            _ => Ok(None),
+        };
+    }
+    let Some(fence) = reply.number(1).and_then(|fence| u64::try_from(fence).ok()) else { return Ok(None) };
+    let deadline = began + votes::validity(settings.ttl, shared.settings.drift);
+    // This reading of the clock is the completion.
+    if reply.code() != 1
+        || shared.clock.now() >= deadline.min(began + settings.confirm_within())
+        || shared.refuses(&settings.caller)
+    {
+        return Ok(None);
+    }
+    let mut leases = locks.iter().zip(taking).map(|((name, keys), taken)| {
+        let granted = Granted {
+            late: None,
+            token: taken.settled(),
+            fence,
+            began,
+            deadline,
+            may_hold: vec![true],
+            present: Arc::default(),
+        };
+        Lease::new(Hold::begin(shared, name, keys, settings, granted))
+    });
+    let first = leases.next().expect("there is a name at least");
+    Ok(Some(Lease::together(first, leases.collect())))
+}

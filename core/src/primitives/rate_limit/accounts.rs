@@ -1,0 +1,73 @@
+//! The tokens of strict rate limits that a caller has taken and may still return.
+//!
+//! `give_back` does not say which take it undoes, so it is assumed to undo the oldest. Once that has left the window nothing is returned,
+//! because the log would lose tokens that somebody has used.
+
+use crate::runtime::clock::Moment;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
+
+/// The most limits that one client keeps an account for. An account is never dropped, because a new one would not know the old takes.
+const MAX_ACCOUNTS: usize = 1024;
+
+/// When tokens were taken.
+#[derive(Debug, Clone)]
+pub(crate) struct TakenAt {
+    /// By the client's clock.
+    pub moment: Moment,
+    /// By the clock of each server that counted them, in microseconds. Servers that answer late are filled in later.
+    pub times: Arc<[OnceLock<i64>]>,
+}
+
+/// The tokens of one limit that were taken and not returned.
+#[derive(Debug, Default)]
+pub(crate) struct Account(Mutex<Option<Balance>>);
+
+#[derive(Debug)]
+struct Balance {
+    tokens: u64,
+    oldest: TakenAt,
+}
+
+impl Account {
+    pub(crate) fn add(&self, tokens: u64, at: &TakenAt) {
+        let mut balance = lock(&self.0);
+        let balance = balance.get_or_insert_with(|| Balance { tokens: 0, oldest: at.clone() });
+        if balance.tokens == 0 || at.moment < balance.oldest.moment {
+            balance.oldest = at.clone();
+        }
+        balance.tokens = balance.tokens.saturating_add(tokens);
+    }
+
+    /// Removes up to `tokens`. Returns how many, and when the oldest was taken; `None` if nothing was ever added.
+    pub(crate) fn remove(&self, tokens: u64) -> Option<(u64, TakenAt)> {
+        let mut balance = lock(&self.0);
+        let balance = balance.as_mut()?;
+        let removed = tokens.min(balance.tokens);
+        balance.tokens -= removed;
+        Some((removed, balance.oldest.clone()))
+    }
+}
+
+/// A client's accounts by key and period, for handles that return tokens without having taken any.
+#[derive(Default)]
+pub(crate) struct Accounts(Mutex<HashMap<(String, Duration), Account>>);
+
+impl Accounts {
+    pub(crate) fn add(&self, key: &str, per: Duration, tokens: u64, at: &TakenAt) {
+        let (mut accounts, id) = (lock(&self.0), (key.to_owned(), per));
+        if accounts.len() < MAX_ACCOUNTS || accounts.contains_key(&id) {
+            accounts.entry(id).or_default().add(tokens, at);
+        }
+    }
+
+    /// As [`Account::remove`].
+    pub(crate) fn remove(&self, key: &str, per: Duration, tokens: u64) -> Option<(u64, TakenAt)> {
+        lock(&self.0).get(&(key.to_owned(), per))?.remove(tokens)
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,100 @@
+//! Reentrant locks: which of its leases a holder can enter again, without a server call.
+//!
+//! Each language decides who the holder is, and passes that holder's leases. For the blocking API it is the thread.
+
+use crate::backend::mode::Mode;
+use crate::error::{Error, ErrorKind, Result, excerpt};
+use crate::lease::handle::Lease;
+use crate::lease::reentrancy::Level;
+use crate::primitives::lock::Lock;
+use std::cell::RefCell;
+use std::sync::{Arc, Weak};
+
+/// Marks a lease that was just acquired, so that [`reenter`] can add levels to it.
+pub fn make_reentrant(lease: &Lease) {
+    lease.make_reentrant();
+}
+
+/// Returns the index of the first of the caller's reentrant `leases` that covers `lock`, if any.
+///
+/// # Errors
+/// Busy, as a deadlock: the caller holds only part of `lock`, or wants to write while it reads. Lost: the lease that covers `lock` was
+/// lost. Invalid: `lock` is a semaphore, or has an invalid name or option. Closed.
+pub fn find_reentrant(lock: &Lock, leases: &[&Lease]) -> Result<Option<usize>> {
+    find(lock, leases.iter().map(|lease| lease.level().map(Arc::as_ref)))
+}
+
+/// Adds a level for `lock` to the lease that [`find_reentrant`] returned. Returns `None` if that lease has been released since.
+pub fn reenter(lock: &Lock, lease: &Lease) -> Option<Lease> {
+    enter(lock, lease.level()?)
+}
+
+fn enter(lock: &Lock, outer: &Level) -> Option<Lease> {
+    outer.enter(lock.names().map(str::to_owned).collect()).map(Lease::of_level)
+}
+
+fn find<'a>(lock: &Lock, levels: impl Iterator<Item = Option<&'a Level>>) -> Result<Option<usize>> {
+    let (wanted, _) = lock.check()?;
+    if wanted.iter().any(|(_, keys)| matches!(keys.mode, Mode::Permits { .. })) {
+        let why = "a semaphore cannot be reentrant, because each acquire takes more permits";
+        return Err(Error::invalid("reentrant", true, why));
+    }
+    let shared = lock.client().shared().map_err(|error| error.with_name(lock.name()))?;
+    let mut deadlock = None;
+    for (index, level) in levels.enumerate() {
+        // A forked child has its own `Shared`, so this also skips the leases of its parent.
+        let Some(level) = level.filter(|level| level.is_open() && Arc::ptr_eq(&level.holds()[0].shared, shared)) else {
+            continue;
+        };
+        let holds = level.holds();
+        let hold_of = |key: &str| holds.iter().find(|hold| hold.key() == key);
+        let Some(common) = wanted.iter().find_map(|(_, keys)| hold_of(&keys.lock)) else { continue };
+        let held = holds.iter().all(|hold| hold.held());
+        let why = if let Some((missing, _)) = wanted.iter().find(|(_, keys)| hold_of(&keys.lock).is_none()) {
+            let missing = excerpt(format_args!("{missing:?}"));
+            format!("the caller's lease has this lock but not {missing}: acquire them together in the outermost call")
+        } else if common.keys().mode == Mode::Read && wanted[0].1.mode == Mode::Write {
+            "the caller holds the read lock, which cannot be upgraded: acquire the write lock first".to_owned()
+        } else if held {
+            return Ok(Some(index));
+        } else {
+            // A lease that was exported or downgraded has ended without a loss.
+            match holds.iter().find(|hold| hold.lost_reason().is_some()) {
+                Some(lost) => return Err(lost.lost_error()),
+                None => continue,
+            }
+        };
+        if held {
+            deadlock = Some(Error::new(ErrorKind::Busy, why).with_name(&common.name).of_deadlock());
+        }
+    }
+    deadlock.map_or(Ok(None), Err)
+}
+
+thread_local! {
+    /// The levels that this thread has entered, each with the tokio task that it was running, if any.
+    static ENTERED: RefCell<Vec<(Weak<Level>, Option<tokio::task::Id>)>> = const { RefCell::new(Vec::new()) };
+}
+
+/// Enters a lease of the calling thread that covers `lock`, if there is one. The errors are those of [`find_reentrant`].
+pub(crate) fn reenter_on_this_thread(lock: &Lock) -> Result<Option<Lease>> {
+    // Tasks share a thread, and must still exclude each other.
+    let task = tokio::task::try_id();
+    let own = ENTERED.try_with(|entered| {
+        let entered = entered.borrow();
+        entered.iter().filter(|(_, of)| *of == task).filter_map(|(level, _)| level.upgrade()).collect::<Vec<_>>()
+    });
+    let own = own.unwrap_or_default();
+    let found = find(lock, own.iter().map(|level| Some(level.as_ref())))?;
+    Ok(found.and_then(|index| enter(lock, &own[index])).inspect(own_on_this_thread))
+}
+
+/// Makes the calling thread the owner of `lease`.
+pub(crate) fn own_on_this_thread(lease: &Lease) {
+    let entry = (Arc::downgrade(lease.make_reentrant()), tokio::task::try_id());
+    let _ = ENTERED.try_with(|entered| {
+        let mut entered = entered.borrow_mut();
+        entered.retain(|(level, _)| level.upgrade().is_some_and(|level| level.is_open()));
+        entered.push(entry);
+    });
+}

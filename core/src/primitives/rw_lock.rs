@@ -1,0 +1,102 @@
+//! A readers-writer lock: many may read at once, or one write.
+
+use crate::backend::keys;
+use crate::backend::mode::Mode;
+use crate::client::Client;
+use crate::error::{Error, Result};
+use crate::lease::acquire::settle_release;
+use crate::lease::handle::Lease;
+use crate::options::LockOptions;
+use crate::primitives::adopt::adopt;
+use crate::primitives::lock::Lock;
+use crate::runtime;
+
+/// A fair read-write lock, held by many readers or one writer. Created by [`Client::rw_lock`]; cheap to clone.
+///
+/// Readers and writers wait in one FIFO queue, so neither starves. The fencing token increases with each writer.
+/// Readers get the last writer's token; on a quorum, at least that.
+#[derive(Debug, Clone)]
+pub struct RwLock(Lock);
+
+impl Client {
+    /// Creates a handle for the read-write lock `name`, without a network call. It is independent of the
+    /// [lock](Client::lock) of the same name.
+    ///
+    /// # Errors
+    /// - [`Invalid`](crate::ErrorKind::Invalid): `name` is invalid.
+    pub fn rw_lock(&self, name: impl Into<String>) -> Result<RwLock> {
+        self.needs_sharing("a read-write lock")?;
+        let lock = Lock::new(self.clone(), vec![name.into()], LockOptions::default()).in_mode(Mode::Read);
+        lock.check()?;
+        Ok(RwLock(lock))
+    }
+}
+
+impl RwLock {
+    /// Returns a [`Lock`] that acquires shared read access.
+    pub fn read(&self) -> Lock {
+        self.0.clone()
+    }
+
+    /// Returns a [`Lock`] that acquires exclusive write access.
+    pub fn write(&self) -> Lock {
+        self.0.clone().in_mode(Mode::Write)
+    }
+
+    /// Like [`RwLock::read`], but takes the options as a struct and validates them immediately.
+    ///
+    /// # Errors
+    /// - [`Invalid`](crate::ErrorKind::Invalid): an option is invalid.
+    pub fn read_with(&self, options: LockOptions) -> Result<Lock> {
+        self.read().with(options)
+    }
+
+    /// Like [`RwLock::write`], but takes the options as a struct and validates them immediately.
+    ///
+    /// # Errors
+    /// - [`Invalid`](crate::ErrorKind::Invalid): an option is invalid.
+    pub fn write_with(&self, options: LockOptions) -> Result<Lock> {
+        self.write().with(options)
+    }
+
+    /// Returns the read-write lock's name.
+    pub fn name(&self) -> &str {
+        self.0.name()
+    }
+}
+
+impl Lease {
+    /// Converts a write lease to a read lease, without letting another writer in between.
+    ///
+    /// This lease ends and the returned one replaces it. Other readers can then enter.
+    ///
+    /// # Errors
+    /// - [`Lost`](crate::ErrorKind::Lost): the lease was lost.
+    /// - [`Unavailable`](crate::ErrorKind::Unavailable): the server or the quorum did not respond. If this lease is
+    ///   still held, it remains valid; otherwise the lock is released.
+    /// - [`Invalid`](crate::ErrorKind::Invalid): this is not a write lease.
+    /// - [`Closed`](crate::ErrorKind::Closed): the lease was released, or belongs to another process.
+    ///
+    /// # Cancel safety
+    /// Dropping the future releases the lock in the background.
+    pub async fn downgrade(&self) -> Result<Lease> {
+        self.ensure_held()?;
+        self.ensure_only_level("downgrade")?;
+        let hold = self.first().clone();
+        if hold.keys().mode != Mode::Write {
+            return Err(Error::invalid("lease", format_args!("{:?}", hold.name), "is not a write lease"));
+        }
+        // To its end: in the middle the lock is nobody's. A new lease that nobody receives is dropped, which releases it.
+        runtime::run_to_end(Box::pin(async move {
+            let shared = &hold.shared;
+            let given = hold.export().await?;
+            let keys = keys::in_mode(&given.name, &shared.settings, Mode::Read)?;
+            let lease = adopt(shared, &given, keys).await;
+            if lease.is_err() {
+                settle_release(shared, hold.keys(), &given.token, given.ttl, |_| true);
+            }
+            lease.map_err(|e| e.with_name(&given.name))
+        }))
+        .await
+    }
+}

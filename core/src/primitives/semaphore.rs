@@ -1,0 +1,133 @@
+//! A semaphore: so many may hold it at once.
+
+use crate::backend::keys;
+use crate::backend::mode::Mode;
+use crate::backend::redis::reply::Reply;
+use crate::backend::redis::script::{Call, SHARED_INSPECT};
+use crate::backend::registration::Holder;
+use crate::client::Client;
+use crate::error::{Error, Result};
+use crate::lease::client_state::Shared;
+use crate::options::LockOptions;
+use crate::primitives::admin::inspect::sharers;
+use crate::primitives::lock::Lock;
+use crate::quorum::ballot::Ballot;
+use std::sync::Arc;
+
+/// A fair distributed semaphore, which limits the number of concurrent holders. Created by [`Client::semaphore`]; cheap
+/// to clone.
+///
+/// Each permit is a [`Lease`](crate::Lease): it is renewed automatically, and expires with its TTL if its holder
+/// crashes. Waiters are served in FIFO order.
+#[derive(Debug, Clone)]
+pub struct Semaphore {
+    lock: Lock,
+    permits: u32,
+}
+
+/// The most that one lease takes: each permit is an entry on the server.
+const MOST_AT_ONCE: u32 = 1000;
+
+impl Client {
+    /// Creates a handle for the semaphore `name` with `permits` permits, without a network call.
+    ///
+    /// The number may change between deploys. Each caller is admitted when fewer permits are held than its own number
+    /// allows. Callers with a larger number do not wait behind those with a smaller one.
+    ///
+    /// # Errors
+    /// - [`Invalid`](crate::ErrorKind::Invalid): `name` is invalid, `permits` is 0, or the client is a quorum. Three
+    ///   servers with two permits each could admit three holders.
+    pub fn semaphore(&self, name: impl Into<String>, permits: u32) -> Result<Semaphore> {
+        let name = name.into();
+        self.needs_sharing("a semaphore")?;
+        if permits == 0 {
+            return Err(Error::invalid("permits", permits, "must be at least 1"));
+        }
+        if self.servers() > 1 {
+            let why = "needs a client of one server: on a quorum of three, a semaphore with two permits could admit three holders";
+            return Err(Error::invalid("semaphore", format_args!("{name:?}"), why));
+        }
+        let mode = Mode::Permits { take: 1, of: permits };
+        let lock = Lock::new(self.clone(), vec![name], LockOptions::default()).in_mode(mode);
+        lock.check()?;
+        Ok(Semaphore { lock, permits })
+    }
+}
+
+impl Semaphore {
+    /// Returns a handle whose leases each take `n` permits atomically, in FIFO order.
+    ///
+    /// Taking permits one at a time can deadlock: two callers that each need 3 of 4 could get 2 each.
+    ///
+    /// # Errors
+    /// - [`Invalid`](crate::ErrorKind::Invalid): `n` is 0, exceeds the number of permits, or is over 1000.
+    pub fn taking(&self, n: u32) -> Result<Semaphore> {
+        let most = self.permits.min(MOST_AT_ONCE);
+        if !(1..=most).contains(&n) {
+            return Err(Error::invalid("n", n, format_args!("must be from 1 to {most}")));
+        }
+        let mode = Mode::Permits { take: n, of: self.permits };
+        Ok(Semaphore { lock: self.lock.clone().in_mode(mode), permits: self.permits })
+    }
+
+    /// Returns a [`Lock`] that acquires a permit.
+    pub fn permit(&self) -> Lock {
+        self.lock.clone()
+    }
+
+    /// Like [`Semaphore::permit`], but takes the options as a struct and validates them immediately.
+    ///
+    /// # Errors
+    /// - [`Invalid`](crate::ErrorKind::Invalid): an option is invalid.
+    pub fn permit_with(&self, options: LockOptions) -> Result<Lock> {
+        self.lock.with(options)
+    }
+
+    /// Returns the number of free permits. Existing waiters get them before a new caller does.
+    ///
+    /// # Errors
+    /// Unavailable, Refused or Closed, as for [`Client::inspect`].
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn available(&self) -> Result<u32> {
+        let taken = self.look(|_, reply| async move { reply.code() }).await?;
+        Ok(self.permits.saturating_sub(u32::try_from(taken).unwrap_or(u32::MAX)))
+    }
+
+    /// Returns the current holders with their permits' labels. A holder appears once, however many permits it has.
+    ///
+    /// # Errors
+    /// Unavailable, Refused or Closed, as for [`Client::inspect`].
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn holders(&self) -> Result<Vec<Holder>> {
+        self.look(|shared, reply| async move { sharers(&shared, &reply).await }).await
+    }
+
+    /// What `read` makes of what the server knows.
+    async fn look<T: Send + 'static, F: Future<Output = T> + Send>(
+        &self,
+        read: impl FnOnce(Arc<Shared>, Reply) -> F + Send + 'static,
+    ) -> Result<T> {
+        let (client, name) = (self.lock.client(), self.lock.name());
+        let keys = keys::in_mode(name, client.settings(), Mode::Permits { take: 1, of: self.permits })?;
+        let look = |shared: Arc<Shared>| async move {
+            let began = shared.clock.now();
+            let mut ballot =
+                Ballot::open(&shared, Call::new(&SHARED_INSPECT, keys.all(), []), |reply| reply.code() >= 0);
+            ballot.next().await;
+            let Some(Some(Ok(reply))) = ballot.answers.first().cloned() else {
+                return Err(ballot.failed(&shared, "list the holders of", began));
+            };
+            Ok(read(shared, reply).await)
+        };
+        client.run(name, look).await
+    }
+
+    /// Returns the semaphore's name.
+    pub fn name(&self) -> &str {
+        self.lock.name()
+    }
+}

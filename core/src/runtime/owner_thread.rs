@@ -1,0 +1,127 @@
+//! Which thread took a lease, and whether that thread is still running.
+//!
+//! When the process exits, a thread that is still running may be in the middle of its work, so its leases are left to their TTL. Any
+//! thread may run the task that acquires a lease; [`carry`] lets that task remember its caller.
+#![allow(unsafe_code)]
+
+use crate::runtime::sys;
+use std::cell::Cell;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll};
+
+/// A thread of the program. `None` for one that had ended but for its destructors.
+#[derive(Clone)]
+pub(crate) struct Owner(Option<Arc<Thread>>);
+
+struct Thread {
+    /// `None` if its first call came after [`begin_exit`], which therefore says nothing about it.
+    id: Option<usize>,
+    running: AtomicBool,
+}
+
+/// Set by [`begin_exit`], to the ids of the threads that were at work then, if the host knows them.
+static EXIT: OnceLock<Option<Vec<usize>>> = OnceLock::new();
+
+/// Notes the end of its thread.
+struct ThisThread(Arc<Thread>);
+
+impl Drop for ThisThread {
+    fn drop(&mut self) {
+        self.end_unless_exiting();
+    }
+}
+
+impl ThisThread {
+    fn end_unless_exiting(&self) {
+        if EXIT.get().is_none() {
+            self.0.running.store(false, Ordering::Release);
+        }
+    }
+}
+
+thread_local! {
+    static THIS: ThisThread = ThisThread(Arc::new(Thread {
+        id: EXIT.get().is_none().then(sys::thread_id),
+        running: AtomicBool::new(true),
+    }));
+    /// The caller of the task that this thread is polling.
+    static CALLER: Cell<Option<Owner>> = const { Cell::new(None) };
+}
+
+impl Owner {
+    /// The thread on whose behalf this code runs.
+    pub(crate) fn current() -> Owner {
+        let caller = CALLER.try_with(|slot| {
+            let caller = slot.take();
+            slot.set(caller.clone());
+            caller
+        });
+        caller.ok().flatten().unwrap_or_else(|| Owner(THIS.try_with(|this| this.0.clone()).ok()))
+    }
+
+    /// Whether it may still be at work.
+    pub(crate) fn is_running(&self) -> bool {
+        let at_work = |id| EXIT.get().and_then(Option::as_ref).is_none_or(|ids| ids.contains(&id));
+        self.0.as_ref().is_some_and(|thread| thread.running.load(Ordering::Acquire) && thread.id.is_none_or(at_work))
+    }
+}
+
+/// Notes that this thread is ending the process, so its work is over.
+pub(crate) fn exit_from_this_thread() {
+    let _ = THIS.try_with(|this| this.0.running.store(false, Ordering::Release));
+}
+
+/// Notes that this thread's work is over, unless the exit of the process has cut it short.
+pub(crate) fn end_this_thread() {
+    let _ = THIS.try_with(ThisThread::end_unless_exiting);
+}
+
+/// Records that an interpreter has started to exit on this thread.
+///
+/// The interpreter will kill its other threads in the middle of their work, so a thread that ends from now on still
+/// counts as running.
+///
+/// `at_work` lists the `pthread_self` IDs of the threads that still run the program's code, if the host knows them. It
+/// is needed because a thread that Python has joined lives on briefly.
+pub fn begin_exit(at_work: Option<Vec<usize>>) {
+    exit_from_this_thread();
+    let _ = EXIT.set(at_work);
+}
+
+/// Makes the current owner that of the leases that `work` takes, whichever thread polls it.
+pub(crate) fn carry<F: Future>(work: F) -> Carried<F> {
+    Carried { caller: Some(Owner::current()), work }
+}
+
+/// See [`carry`].
+pub(crate) struct Carried<F> {
+    caller: Option<Owner>,
+    work: F,
+}
+
+impl<F: Future> Future for Carried<F> {
+    type Output = F::Output;
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
+        /// Swaps the caller back, also after a panic.
+        struct Swapped<'a>(&'a mut Option<Owner>);
+        impl Drop for Swapped<'_> {
+            fn drop(&mut self) {
+                swap(self.0);
+            }
+        }
+        fn swap(caller: &mut Option<Owner>) {
+            let _ = CALLER.try_with(|slot| *caller = slot.replace(caller.take()));
+        }
+        // SAFETY: `work` is pinned with `self`: nothing moves it, and `Carried` implements neither `Drop` nor `Unpin` by hand.
+        let (caller, work) = unsafe {
+            let this = self.get_unchecked_mut();
+            (&mut this.caller, Pin::new_unchecked(&mut this.work))
+        };
+        swap(caller);
+        let _swapped = Swapped(caller);
+        work.poll(cx)
+    }
+}
