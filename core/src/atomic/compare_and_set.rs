@@ -4,8 +4,9 @@
 //! IFEQ, DELIFEQ); the others run our script, which means the same.
 
 use super::{Atomic, check_key, link, ttl_ms};
-use crate::backend::redis::reply::{Failure, Reply};
+use crate::backend::redis::reply::Reply;
 use crate::backend::redis::script::{COMPARE_AND_SET, Call};
+use crate::error::backend::Failure;
 use crate::error::{Error, Result};
 use crate::quorum::context::Base;
 use crate::runtime;

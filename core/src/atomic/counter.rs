@@ -1,8 +1,9 @@
 //! Counters that stay within a limit: stock, credit, places.
 
 use super::{Atomic, check_key, ttl_ms};
-use crate::backend::redis::reply::{Failure, Reply};
+use crate::backend::redis::reply::Reply;
 use crate::backend::redis::script::{COUNT, Call};
+use crate::error::backend::Failure;
 use crate::error::{Error, ErrorKind, Result};
 use std::time::Duration;
 

@@ -2,9 +2,10 @@
 
 use super::{Atomic, beside, check_key, check_keys, ttl_ms};
 use crate::atomic::fence_gate::{self, MAX_FENCE};
-use crate::backend::redis::reply::{Failure, Reply, classify};
+use crate::backend::redis::reply::{Reply, classify};
 use crate::backend::redis::script::{Call, FENCED_SET, FENCED_UPDATE};
 use crate::backend::value::Value;
+use crate::error::backend::Failure;
 use crate::error::{Error, ErrorKind, Outcome, Result, abridge};
 use crate::limits::{MAX_ARGUMENTS, check_count};
 use std::time::Duration;

@@ -19,9 +19,10 @@ pub use transfer::Balances;
 
 use crate::backend::hash_tag::{hash_slot, hash_tag};
 use crate::backend::redis::link::Link;
-use crate::backend::redis::reply::{Failure, Reply};
+use crate::backend::redis::reply::Reply;
 use crate::backend::redis::script::Call;
 use crate::client::{Client, Open};
+use crate::error::backend::Failure;
 use crate::error::{Error, ErrorKind, Outcome, Result, ServerReport, abridge};
 use crate::limits::{MAX_KEY_BYTES, MAX_KEYS, check_count};
 use crate::options::check_duration;

@@ -3,9 +3,10 @@
 //! It is filled under a shadow key, which runs out by itself if its writer dies, and is then renamed.
 
 use super::{Atomic, beside, check_key, failed, link, ttl_ms};
-use crate::backend::redis::reply::{Failure, Reply};
+use crate::backend::redis::reply::Reply;
 use crate::backend::redis::script::{Call, SHADOW_FILL, SHADOW_SWAP};
 use crate::client::Open;
+use crate::error::backend::Failure;
 use crate::error::{Error, ErrorKind, Outcome, Result};
 use crate::runtime::{self, Lasting};
 use std::fmt;

@@ -17,3 +17,4 @@ pub(crate) mod registration;
 pub(crate) mod subscriptions;
 pub(crate) mod token;
 pub(crate) mod value;
+pub(crate) mod vote;

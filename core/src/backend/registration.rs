@@ -4,8 +4,8 @@
 //! Each new connection writes it before any call, and again every hour; closing the client deletes it. Nobody waits for it. The text is for
 //! people too: `redis-cli GET lock:client:…` shows it, one `key=value` a line.
 
-use crate::backend::redis::reply::Failure;
 use crate::backend::redis::script::Call;
+use crate::error::backend::Failure;
 use crate::options::ClientSettings;
 use crate::runtime::events;
 use crate::runtime::sys;

@@ -5,20 +5,18 @@
 
 use crate::atomic::transaction::key_queues::KeyQueues;
 use crate::backend::redis::cluster::Cluster;
-use crate::backend::redis::connection::certificate_names::Certified;
 use crate::backend::redis::connection::dial::Route;
 use crate::backend::redis::link::{Link, Pong};
 use crate::backend::redis::replicas::Replicated;
-use crate::backend::redis::reply::Failure;
 use crate::backend::redis::restart_guard::{Guard, Members};
 use crate::backend::redis::server::Server;
 use crate::backend::registration::Registration;
+use crate::error::backend::Failure;
 use crate::error::{Error, ErrorKind, Result};
 use crate::lease::client_state::Shared;
 use crate::lease::wakeups::Wakeups;
 use crate::limits::{MAX_URL_BYTES, MAX_URLS, check_count};
 use crate::net::credentials::CredentialCache;
-use crate::net::dns::Name;
 #[cfg(feature = "_tls")]
 use crate::net::tls::{Tls, TlsConfig};
 use crate::net::url::{Address, Kind, Place, TlsMode};
@@ -449,17 +447,14 @@ impl Config {
             let channel = wakeups.channel.clone();
             let (wakeups, holders, leases) = (wakeups.clone(), wakeups.clone(), wakeups.clone());
             let on_change = Arc::new(move || holders.server_changed());
-            let route = Route {
+            let endpoint = crate::net::endpoint::Endpoint {
                 address: address.clone(),
-                name: Name::default(),
-                on_message: Arc::new(move |channel, text| wakeups.deliver(i, channel, text)),
-                certified: Certified::default(),
-                pushes: Arc::default(),
                 process,
                 credentials: credentials.clone().filter(|_| !matches!(address.place, Place::Memory(_))),
                 #[cfg(feature = "_tls")]
                 tls: self.tls[i].clone().map(|config| Tls::new(config, process)),
             };
+            let route = Route::new(endpoint, Arc::new(move |channel, text| wakeups.deliver(i, channel, text)));
             let registration = registration.clone();
             #[cfg(feature = "_stores")]
             if let Place::Store(url) = &address.place {

@@ -4,6 +4,7 @@
 //! compile until each language has a name for it. A kind exists only where a caller would act differently;
 //! the text says the rest, and never contains a password or an owner token.
 
+pub(crate) mod backend;
 pub(crate) mod summary;
 
 use std::fmt;

@@ -8,9 +8,10 @@
 //! is [`Round`]'s drop, so that a dropped future, a lost vote and an error all take the same way.
 
 use crate::backend::keys::Keys;
-use crate::backend::redis::reply::{Failure, Reply};
+use crate::backend::redis::reply::Reply;
 use crate::backend::redis::script::Call;
 use crate::backend::token;
+use crate::error::backend::Failure;
 use crate::lease::acquire::{Granted, Otherwise, Why, presence, settle_release, try_call};
 use crate::lease::client_state::Shared;
 use crate::lease::rivals::Rivals;

@@ -6,8 +6,7 @@
 //! That short limit suits a quorum, where other servers answer in place of a slow one. A client of one URL has no other server, so by
 //! default it waits out a stall (a fork for BGSAVE, a slow command) of up to a second.
 
-use crate::backend::redis::reply::Failure;
-use crate::backend::redis::script::Call;
+use crate::error::backend::Failure;
 use crate::options::ClientSettings;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -67,9 +66,9 @@ impl Patience {
     }
 
     /// The timeout for this call.
-    pub(crate) fn of(&self, call: &Call) -> Duration {
-        match call.takes {
-            _ if call.unhurried && !self.hard => self.call().max(FIRST_CONTACT),
+    pub(crate) fn of(&self, takes: Option<Duration>, unhurried: bool) -> Duration {
+        match takes {
+            _ if unhurried && !self.hard => self.call().max(FIRST_CONTACT),
             // A grant that arrives after its TTL is useless.
             Some(ttl) => self.call().min(self.healthy().max(ttl)),
             None => self.call(),
@@ -188,12 +187,11 @@ mod tests {
             patience.measured(ms(1));
             patience
         };
-        let taking = |ttl| Call::query("GET", "key").taking(ms(ttl));
         let p = single(None);
         assert_eq!((p.call(), p.connection(), p.healthy()), (STALL, STALL, ms(50)));
-        assert_eq!((p.of(&taking(30_000)), p.of(&taking(300))), (STALL, ms(300)));
+        assert_eq!((p.of(Some(ms(30_000)), false), p.of(Some(ms(300)), false)), (STALL, ms(300)));
         let p = single(Some(ms(70)));
-        assert_eq!((p.call(), p.connection(), p.of(&taking(30_000))), (ms(70), ms(70), ms(70)));
+        assert_eq!((p.call(), p.connection(), p.of(Some(ms(30_000)), false)), (ms(70), ms(70), ms(70)));
     }
 
     #[test]

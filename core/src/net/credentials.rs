@@ -3,8 +3,7 @@
 //! The provider is user code, so each call has a thread of its own and only new connections wait for it. All connections of a client
 //! share one call. While the provider is slow or fails, they use its previous result, unless a server has rejected that.
 
-use crate::backend::redis::connection::dial::Route;
-use crate::backend::redis::reply::Failure;
+use crate::error::backend::Failure;
 use crate::options::{Credentials, CredentialsProvider, CredentialsRequest, Provided};
 use crate::runtime::events;
 use crate::runtime::{self, Process};
@@ -188,7 +187,7 @@ impl CredentialCache {
     }
 
     /// Records whether a server accepted `used`.
-    fn judge(&self, used: &Credentials, is_accepted: bool) {
+    pub(crate) fn judge(&self, used: &Credentials, is_accepted: bool) {
         self.state.send_modify(|state| {
             state.has_retried &= !is_accepted;
             if let Some(latest) = state.latest.as_mut().filter(|latest| latest.credentials == *used) {
@@ -241,40 +240,6 @@ impl CredentialCache {
             tokio::time::sleep(REUSE_FOR.max(began.elapsed() / 10)).await;
             if self.get().await.is_ok_and(|credentials| credentials != rejected) {
                 return;
-            }
-        }
-    }
-}
-
-impl Route {
-    /// The login with these credentials, or with the client's fixed ones.
-    pub(crate) fn login(&self, credentials: Option<&Credentials>) -> Login {
-        let username = credentials.and_then(|given| given.username.as_ref()).or(self.address.username.as_ref());
-        let password = credentials.map(|given| &given.password).or(self.address.password.as_ref());
-        Login { username: username.cloned(), password: password.cloned() }
-    }
-
-    /// Runs `attempt` with the current credentials. If the server refuses and the provider has newer ones, runs it once more.
-    pub(crate) async fn log_in<T, F>(&self, attempt: impl Fn(Login) -> F) -> Result<T, Failure>
-    where
-        F: Future<Output = Result<T, Failure>>,
-    {
-        let Some(cache) = &self.credentials else { return attempt(self.login(None)).await };
-        let (mut credentials, mut may_retry) = (cache.get().await?, true);
-        loop {
-            let refusal = match attempt(self.login(Some(&credentials))).await {
-                Err(failure) if failure.for_good => failure,
-                outcome => return outcome.inspect(|_| cache.judge(&credentials, true)),
-            };
-            cache.judge(&credentials, false);
-            if !std::mem::take(&mut may_retry) {
-                return Err(refusal);
-            }
-            match cache.after_refusal(&credentials).await {
-                Ok(newer) if newer != credentials => credentials = newer,
-                Ok(_) => return Err(refusal),
-                // The provider may still recover, and return what the server accepts.
-                Err(failure) => return Err(Failure::not_sent(format!("{}; {}", refusal.cause, failure.cause))),
             }
         }
     }

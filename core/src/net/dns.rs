@@ -3,9 +3,7 @@
 //! A look-up can take many seconds where the first name server is dead, and cannot be broken off: each has a thread. So a
 //! server has one under way at a time, and who dials again waits for the same one.
 
-use crate::backend::redis::connection::hosts::Hosts;
-use crate::backend::redis::reply::Failure;
-use crate::backend::redis::sentinel::Sentinels;
+use crate::error::backend::Failure;
 use crate::runtime::{lacking, thread};
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
@@ -31,10 +29,6 @@ pub(crate) type Resolver = fn(&str, u16) -> io::Result<Vec<SocketAddr>>;
 
 /// What is known of the place that one server's name leads to.
 pub(crate) struct Name {
-    /// For a URL with several hosts.
-    pub hosts: Hosts,
-    /// For a name that sentinels know.
-    pub sentinels: Sentinels,
     resolver: Resolver,
     known: Mutex<Known>,
 }
@@ -63,7 +57,7 @@ impl Default for Name {
 
 impl Name {
     pub(crate) fn new(resolver: Resolver) -> Name {
-        Name { hosts: Hosts::default(), sentinels: Sentinels::default(), resolver, known: Mutex::default() }
+        Name { resolver, known: Mutex::default() }
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {

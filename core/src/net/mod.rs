@@ -3,7 +3,9 @@
 pub(crate) mod adaptive_timeout;
 pub(crate) mod credentials;
 pub(crate) mod dns;
+pub(crate) mod endpoint;
 pub(crate) mod tcp;
 #[cfg(feature = "_tls")]
 pub(crate) mod tls;
+pub(crate) mod tls_probe;
 pub(crate) mod url;

@@ -1,6 +1,6 @@
 //! A connection to the first of several addresses that answers (RFC 8305, "Happy Eyeballs").
 
-use crate::backend::redis::reply::Failure;
+use crate::error::backend::Failure;
 use crate::runtime::sys;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;

@@ -1,8 +1,9 @@
 //! One question to every server, and the answers so far.
 
 use crate::backend::redis::link::Link;
-use crate::backend::redis::reply::{Failure, Reply};
+use crate::backend::redis::reply::Reply;
 use crate::backend::redis::script::Call;
+use crate::error::backend::Failure;
 use crate::error::{self, Error, ErrorKind, Outcome, ServerReport, summary};
 use crate::quorum::context::Base;
 use crate::quorum::in_flight::Calls;

@@ -3,7 +3,7 @@
 //! Sources: Redlock (redis.io/docs/latest/develop/clients/patterns/distributed-locks) for majority and validity;
 //! ARCHITECTURE.md, "The protocol" for the confirmation of fences at exactly F, which Redlock does not have.
 
-use crate::backend::redis::restart_guard::Vote;
+use crate::backend::vote::Vote;
 use std::time::Duration;
 
 /// How many of `n` servers are a majority.

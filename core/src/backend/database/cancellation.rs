@@ -6,7 +6,7 @@
 
 use crate::backend::database::nodes::Site;
 use crate::backend::database::store::{Answer, Later};
-use crate::backend::redis::reply::Failure;
+use crate::error::backend::Failure;
 use std::time::Duration;
 use tokio::time::sleep;
 

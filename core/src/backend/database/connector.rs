@@ -3,8 +3,8 @@
 use crate::backend::database::login_backoff::{AFTER_FAILURE, Failed, LOGIN_TIMEOUT, not_connected};
 use crate::backend::database::nodes::{CALL_TIMEOUT, Site};
 use crate::backend::database::store::{Answer, Driver, Store};
-use crate::backend::redis::reply::Failure;
 use crate::backend::subscriptions::{Channels, Subscription, generation};
+use crate::error::backend::Failure;
 use crate::net::tcp::first_of;
 use crate::runtime::events;
 use std::sync::{Arc, OnceLock};

@@ -5,7 +5,7 @@
 
 use crate::backend::database::adapter::lock;
 use crate::backend::database::store::Answer;
-use crate::backend::redis::reply::Failure;
+use crate::error::backend::Failure;
 use futures_util::FutureExt;
 use std::panic::AssertUnwindSafe;
 use std::sync::Mutex;

@@ -3,7 +3,7 @@
 use crate::backend::database::login_backoff::Logins;
 use crate::backend::database::store::Answer;
 use crate::backend::redis::connection::dial::Route;
-use crate::backend::redis::reply::Failure;
+use crate::error::backend::Failure;
 use crate::net::dns::Name;
 use crate::net::tcp;
 use crate::net::url::{Place, StoreUrl, TlsMode};

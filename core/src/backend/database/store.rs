@@ -5,7 +5,7 @@
 
 use crate::backend::database::nodes::Site;
 use crate::backend::mode::Mode;
-use crate::backend::redis::reply::Failure;
+use crate::error::backend::Failure;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;

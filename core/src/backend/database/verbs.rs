@@ -1,9 +1,9 @@
 //! A script's call as verbs of a store, and their answers as its reply. The first line of each script names its keys and arguments.
 
 use crate::backend::database::store::{Answer, Place, Seen, Store, Taken, share};
-use crate::backend::redis::reply::Failure;
 use crate::backend::redis::script::Call;
 use crate::backend::token::NO_CLIENT;
+use crate::error::backend::Failure;
 use redis::Value::{self, Array, BulkString, Int, Nil};
 use std::time::Duration;
 

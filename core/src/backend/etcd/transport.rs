@@ -3,7 +3,7 @@
 use super::protobuf::Message;
 use crate::backend::database::nodes::{CALL_TIMEOUT, Site};
 use crate::backend::database::store::{Answer, Driver};
-use crate::backend::redis::reply::Failure;
+use crate::error::backend::Failure;
 use crate::net::credentials::Login;
 use crate::net::url::TlsMode;
 use bytes::Bytes;
@@ -145,7 +145,7 @@ pub(super) async fn diagnose(site: &Site, node: usize) -> Option<Failure> {
     let uses_tls = site.tls_mode(node) != TlsMode::Disable;
     let mut stream = site.reach(node).await.ok()?;
     if !uses_tls {
-        let speaks_tls = crate::backend::redis::connection::handshake::answers_tls(&mut stream).await;
+        let speaks_tls = crate::net::tls_probe::answers_tls(&mut stream).await;
         return speaks_tls.then(|| Failure::refused("the server expects TLS: write etcds:// in place of etcd://"));
     }
     if let Ok(mut encrypted) = site.encrypt(node, stream, Some("h2")).await {

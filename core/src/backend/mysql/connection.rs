@@ -5,7 +5,7 @@ use super::wire::{Outcome, Row, Wire};
 use crate::backend::database::cancellation::{self, Running, Sessions, TAG};
 use crate::backend::database::nodes::Site;
 use crate::backend::database::store::Answer;
-use crate::backend::redis::reply::Failure;
+use crate::error::backend::Failure;
 
 /// `read_only` does not stop a user with all privileges, so each statement checks it. Newer MariaDB has words for its values.
 pub(super) const WRITABLE: &str =

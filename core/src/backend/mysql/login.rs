@@ -3,7 +3,7 @@
 use super::wire::{Error, MAX_PACKET, Wire, malformed};
 use crate::backend::database::nodes::{Site, TRY_OTHER_TRANSPORT, no_tls_on_server};
 use crate::backend::database::store::Answer;
-use crate::backend::redis::reply::Failure;
+use crate::error::backend::Failure;
 use crate::net::credentials::Login;
 use crate::net::url::{Place, TlsMode};
 use mysql_common::constants::CapabilityFlags as Flags;

@@ -5,7 +5,7 @@ use super::wire::Row;
 use crate::backend::database::adapter::lock;
 use crate::backend::database::nodes::Site;
 use crate::backend::database::store::Answer;
-use crate::backend::redis::reply::Failure;
+use crate::error::backend::Failure;
 use crate::runtime::executor::Task;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};

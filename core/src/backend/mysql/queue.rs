@@ -11,7 +11,7 @@ use super::{NOW, QUEUE_LOCK};
 use crate::backend::database::adapter::lock;
 use crate::backend::database::nodes::Site;
 use crate::backend::database::store::{Answer, Place};
-use crate::backend::redis::reply::Failure;
+use crate::error::backend::Failure;
 use futures_util::future::join;
 use std::collections::HashMap;
 use std::pin::pin;

@@ -5,7 +5,7 @@
 
 use super::connection::Connection;
 use crate::backend::database::store::Answer;
-use crate::backend::redis::reply::Failure;
+use crate::error::backend::Failure;
 
 /// The version that this client writes. It works with every version.
 const CURRENT: u64 = 2;

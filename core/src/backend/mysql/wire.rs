@@ -3,7 +3,7 @@
 //! `mysql_async` opens its own socket. It cannot verify a certificate by our rules, and it keeps the socket of an abandoned statement open.
 
 use crate::backend::database::nodes::Stream;
-use crate::backend::redis::reply::Failure;
+use crate::error::backend::Failure;
 use bytes::BytesMut;
 use futures_util::FutureExt;
 use mysql_common::io::ParseBuf;

@@ -4,7 +4,7 @@ use crate::backend::database::cancellation::{self, Running, Sessions, TAG};
 use crate::backend::database::login_backoff::LOGIN_TIMEOUT;
 use crate::backend::database::nodes::{Site, Stream, TRY_OTHER_TRANSPORT, no_tls_on_server};
 use crate::backend::database::store::{Answer, Driver};
-use crate::backend::redis::reply::Failure;
+use crate::error::backend::Failure;
 use crate::net::credentials::Login;
 use crate::net::tcp::unreached;
 use crate::net::url::TlsMode;

@@ -9,7 +9,7 @@ mod schema;
 use crate::backend::database::cancellation;
 use crate::backend::database::nodes::Site;
 use crate::backend::database::store::{Answer, Driver, Inside, Place, Seen, Store, Taken, share};
-use crate::backend::redis::reply::Failure;
+use crate::error::backend::Failure;
 use connection::{Connection, column, count};
 use std::sync::Arc;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 use super::connection::{Connection, count};
 use crate::backend::database::nodes::Site;
 use crate::backend::database::store::Answer;
-use crate::backend::redis::reply::Failure;
+use crate::error::backend::Failure;
 use crate::runtime::events;
 
 /// The version that `postgresql.sql` installs. This client works with every version.

@@ -2,7 +2,8 @@
 //! and whether it may drop locks. Who has no right to ask, or gets no answer that helps, goes on without.
 
 use crate::backend::redis::connection::proxy;
-use crate::backend::redis::reply::{Failure, answer};
+use crate::backend::redis::reply::answer;
+use crate::error::backend::Failure;
 use futures_util::future::try_join_all;
 use redis::Value;
 use redis::aio::MultiplexedConnection;

@@ -1,11 +1,12 @@
 //! The seam below which servers can be exchanged.
 
 use crate::backend::redis::connection::dedicated::Exclusive;
-use crate::backend::redis::reply::{Failure, Reply};
-use crate::backend::redis::restart_guard::Vote;
+use crate::backend::redis::reply::Reply;
 use crate::backend::redis::scan::Scanned;
 use crate::backend::redis::script::Call;
 use crate::backend::subscriptions::Listening;
+use crate::backend::vote::Vote;
+use crate::error::backend::Failure;
 use crate::runtime::clock::Moment;
 use crate::stats::ServerStats;
 use futures_util::future::BoxFuture;

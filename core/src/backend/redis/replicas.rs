@@ -10,11 +10,12 @@
 use crate::backend::redis::connection::dedicated::Exclusive;
 use crate::backend::redis::info::Run;
 use crate::backend::redis::link::{Link, Pong};
-use crate::backend::redis::reply::{Failure, Reply, classify};
-use crate::backend::redis::restart_guard::Vote;
+use crate::backend::redis::reply::{Reply, classify};
 use crate::backend::redis::scan::Scanned;
 use crate::backend::redis::script::{Call, REWRITE};
 use crate::backend::subscriptions::Listening;
+use crate::backend::vote::Vote;
+use crate::error::backend::Failure;
 use crate::net::adaptive_timeout::STALL;
 use crate::options::ClientSettings;
 use crate::runtime::clock::Moment;

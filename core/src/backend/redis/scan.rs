@@ -1,7 +1,8 @@
 //! Going through all keys of a server, in steps so small that nobody else waits for them.
 
-use crate::backend::redis::reply::{Failure, Reply};
+use crate::backend::redis::reply::Reply;
 use crate::backend::redis::script::Call;
+use crate::error::backend::Failure;
 
 /// About so many keys are looked at by one command.
 const STEP: usize = 500;

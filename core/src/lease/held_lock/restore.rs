@@ -10,9 +10,9 @@
 use super::Hold;
 use crate::backend::redis::link::Link;
 use crate::backend::redis::reply::Reply;
-use crate::backend::redis::restart_guard::Vote;
 use crate::backend::redis::script::Call;
 use crate::backend::subscriptions::{Listening, Subscription};
+use crate::backend::vote::Vote;
 use crate::lease::acquire::{Otherwise, try_call};
 use crate::lease::round::raise_call;
 use crate::quorum::ballot::Ballot;

@@ -1,7 +1,7 @@
 //! What a waiter has on one server, and what it knows of it.
 
-use crate::backend::redis::reply::Failure;
 use crate::backend::subscriptions::{Listening, Subscription};
+use crate::error::backend::Failure;
 use crate::lease::wakeups::Message;
 use crate::quorum::votes;
 use crate::runtime::clock::{Moment, Reading};

@@ -23,10 +23,11 @@ mod entry;
 
 use crate::backend::keys::Keys;
 use crate::backend::mode::Mode;
-use crate::backend::redis::reply::{Failure, Reply};
+use crate::backend::redis::reply::Reply;
 use crate::backend::redis::script::{Call, REQUEUE};
 use crate::backend::subscriptions::{Listening, Subscription};
 use crate::backend::token;
+use crate::error::backend::Failure;
 use crate::lease::acquire::{Acquire, Granted, Otherwise, Why, presence, settle_release, try_call};
 use crate::lease::client_state::Shared;
 use crate::lease::handle::Lease;

@@ -5,8 +5,9 @@
 
 use super::table::{self, Shard};
 use super::{Inner, Node, READ_AGAIN, aliases};
-use crate::backend::redis::reply::{Failure, text};
+use crate::backend::redis::reply::text;
 use crate::backend::redis::script::Call;
+use crate::error::backend::Failure;
 use crate::net::tcp::first_of;
 use redis::Value;
 use std::sync::atomic::{AtomicBool, Ordering};

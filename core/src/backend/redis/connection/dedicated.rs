@@ -1,7 +1,8 @@
 //! Connections that one caller has for itself: what a WATCH covers must not be mixed with the commands of others, whose
 //! EXEC would end it.
 
-use crate::backend::redis::reply::{Failure, classify};
+use crate::backend::redis::reply::classify;
+use crate::error::backend::Failure;
 use crate::net::adaptive_timeout::{Patience, REST};
 use crate::runtime::Process;
 use crate::runtime::executor::Task;

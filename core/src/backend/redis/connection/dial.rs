@@ -1,17 +1,21 @@
 //! Making a connection: the way there, TLS and the handshake, each with a limit of its own.
 
 use crate::backend::redis::connection::certificate_names::Certified;
-use crate::backend::redis::connection::handshake::{self, Words};
+use crate::backend::redis::connection::handshake::Words;
+use crate::backend::redis::connection::hosts::Hosts;
 use crate::backend::redis::connection::proxy;
 use crate::backend::redis::connection::pushes::{self, Pushes};
 use crate::backend::redis::info::{self, Info};
-use crate::backend::redis::reply::{Failure, classify, full, refuses};
+use crate::backend::redis::reply::{classify, full, refuses};
+use crate::backend::redis::sentinel::Sentinels;
 use crate::backend::registration::VERSION;
-use crate::net::credentials::{CredentialCache, Login};
+use crate::error::backend::Failure;
+use crate::net::credentials::Login;
 use crate::net::dns::Name;
+use crate::net::endpoint::Endpoint;
 use crate::net::tcp;
+use crate::net::tls_probe;
 use crate::net::url::{Address, Place};
-use crate::runtime::Process;
 use crate::runtime::sys;
 use futures_util::future::BoxFuture;
 use redis::aio::MultiplexedConnection;
@@ -60,16 +64,23 @@ pub(crate) type OnMessage = Arc<dyn Fn(&[u8], &[u8]) + Send + Sync>;
 
 /// How to reach one server.
 pub(crate) struct Route {
-    pub address: Address,
+    endpoint: Endpoint,
     pub name: Name,
-    pub process: &'static Process,
+    /// For a URL with several hosts.
+    pub hosts: Hosts,
+    /// For a name that sentinels know.
+    pub sentinels: Sentinels,
     pub on_message: OnMessage,
     pub certified: Certified,
     pub pushes: Arc<Pushes>,
-    /// Replaces the address's password.
-    pub credentials: Option<Arc<CredentialCache>>,
-    #[cfg(feature = "_tls")]
-    pub tls: Option<Arc<crate::net::tls::Tls>>,
+}
+
+impl std::ops::Deref for Route {
+    type Target = Endpoint;
+
+    fn deref(&self) -> &Endpoint {
+        &self.endpoint
+    }
 }
 
 /// Why a server did not let us in, by what may help.
@@ -117,19 +128,19 @@ impl Refusal {
 }
 
 impl Route {
+    pub(crate) fn new(endpoint: Endpoint, on_message: OnMessage) -> Route {
+        let (name, hosts, sentinels, certified, pushes) = Default::default();
+        Route { endpoint, name, hosts, sentinels, on_message, certified, pushes }
+    }
+
     /// The way to another address, by the same means.
     pub(crate) fn to(&self, address: Address) -> Route {
+        // Sentinels may have credentials of their own.
+        let credentials = self.credentials.clone().filter(|_| address.has_login_of(&self.address));
         Route {
-            // Sentinels may have credentials of their own.
-            credentials: self.credentials.clone().filter(|_| address.has_login_of(&self.address)),
-            address,
-            name: Name::default(),
-            process: self.process,
-            on_message: self.on_message.clone(),
             certified: self.certified.inherit(&self.address.place),
             pushes: self.pushes.clone(),
-            #[cfg(feature = "_tls")]
-            tls: self.tls.clone(),
+            ..Route::new(Endpoint { address, credentials, ..self.endpoint.clone() }, self.on_message.clone())
         }
     }
 
@@ -223,7 +234,7 @@ impl Route {
             };
         }
         if let (Refusal::HungUp, Some(at), false) = (&refusal, *at, self.address.tls())
-            && handshake::speaks_tls(at).await
+            && tls_probe::speaks_tls(at).await
         {
             return Err(expects_tls());
         }
@@ -454,7 +465,7 @@ async fn encrypt(
     let speaks_plainly = async {
         tokio::time::sleep(SILENCE).await;
         match at {
-            Some(at) if handshake::speaks_plainly(at).await => {}
+            Some(at) if tls_probe::speaks_plainly(at).await => {}
             _ => std::future::pending().await,
         }
     };
@@ -520,17 +531,14 @@ mod tests {
 
     fn route(name: Name) -> Route {
         let address = Address::parse("redis://server").unwrap();
-        Route {
+        let endpoint = Endpoint {
             address,
-            name,
             process: crate::runtime::process().unwrap(),
-            on_message: Arc::new(|_, _| ()),
-            certified: Certified::default(),
-            pushes: Arc::default(),
             credentials: None,
             #[cfg(feature = "_tls")]
             tls: None,
-        }
+        };
+        Route { name, ..Route::new(endpoint, Arc::new(|_, _| ())) }
     }
 
     /// What a dial comes to, however slow the machine looks a name up.

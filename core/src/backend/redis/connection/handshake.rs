@@ -1,23 +1,13 @@
 //! What a server says while a connection is being made: its last words before it hangs up, which the handshake itself
 //! drops, and whether it speaks TLS, which no server says by itself.
 
+use crate::net::tls_probe::is_tls;
 use redis::{Parser, RedisError, Value};
 use std::io;
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::{Context, Poll};
-use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
-use tokio::net::TcpStream;
-use tokio::time::timeout;
-
-/// Limit for finding out what a server speaks.
-const LIMIT: Duration = Duration::from_secs(1);
-
-/// What a TLS client begins with (1.2, one cipher). Whoever speaks TLS answers, if only with an alert.
-const CLIENT_HELLO: &[u8] = b"\x16\x03\x01\x00\x2f\x01\x00\x00\x2b\x03\x03\
-    quorlock asks if you speak TLS..\x00\x00\x04\xc0\x2f\xc0\x30\x01\x00";
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// What a server has said since it was last spoken to.
 #[derive(Clone, Default)]
@@ -108,35 +98,4 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Overheard<S> {
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_shutdown(cx)
     }
-}
-
-/// Whether a server there answers those who speak TLS.
-pub(crate) async fn speaks_tls(address: SocketAddr) -> bool {
-    first_byte(address, CLIENT_HELLO).await.is_some_and(is_tls)
-}
-
-/// The same on a new connection, without a timeout.
-#[cfg(feature = "etcd")]
-pub(crate) async fn answers_tls(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> bool {
-    stream.write_all(CLIENT_HELLO).await.is_ok() && stream.read_u8().await.is_ok_and(is_tls)
-}
-
-/// Whether a server there answers those who do not speak TLS.
-#[cfg(feature = "_tls")]
-pub(crate) async fn speaks_plainly(address: SocketAddr) -> bool {
-    first_byte(address, b"PING\r\n").await.is_some_and(|byte| matches!(byte, b'+' | b'-'))
-}
-
-/// Whether a message that begins so is one of TLS: a handshake or an alert.
-fn is_tls(byte: u8) -> bool {
-    matches!(byte, 0x15 | 0x16)
-}
-
-async fn first_byte(address: SocketAddr, words: &[u8]) -> Option<u8> {
-    let asked = async {
-        let mut stream = TcpStream::connect(address).await.ok()?;
-        stream.write_all(words).await.ok()?;
-        stream.read_u8().await.ok()
-    };
-    timeout(LIMIT, asked).await.ok().flatten()
 }

@@ -2,7 +2,8 @@
 
 use crate::backend::redis::connection::dial::{Connection, Dialled, ENTRY, Route};
 use crate::backend::redis::connection::proxy;
-use crate::backend::redis::reply::{Failure, answer};
+use crate::backend::redis::reply::answer;
+use crate::error::backend::Failure;
 use crate::net::tcp::first_of;
 use crate::net::url::{Address, Place};
 use redis::Value;
@@ -34,12 +35,12 @@ impl Hosts {
 impl Route {
     /// Returns the routes to the URL's hosts. They are made once, so that what is known of their names outlives a dial.
     pub(crate) fn host_routes(&self, hosts: &[Address]) -> &[Arc<Route>] {
-        self.name.hosts.routes.get_or_init(|| hosts.iter().map(|host| Arc::new(self.to(host.clone()))).collect())
+        self.hosts.routes.get_or_init(|| hosts.iter().map(|host| Arc::new(self.to(host.clone()))).collect())
     }
 
     /// Returns the address of the server that was last dialled.
     pub(crate) fn reached(&self) -> Place {
-        self.name.hosts.current().map_or_else(|| self.address.place.clone(), |route| route.address.place.clone())
+        self.hosts.current().map_or_else(|| self.address.place.clone(), |route| route.address.place.clone())
     }
 
     /// Connects to the first of these nodes that answers and is part of a cluster.
@@ -58,7 +59,7 @@ impl Route {
             // A host that is only down may be usable in a moment, whatever the others say.
             Failure { for_good: failures.iter().all(|(_, for_good)| *for_good), ..Failure::not_sent(causes.join("; ")) }
         })?;
-        self.name.hosts.set_current(route);
+        self.hosts.set_current(route);
         Ok(made)
     }
 
@@ -86,7 +87,7 @@ impl Route {
 
     /// Opens an exclusive connection to the server of the shared one. It ends when the shared one goes to another server.
     pub(crate) async fn dial_current_apart(&self) -> Result<Connection, Failure> {
-        let mut current = self.name.hosts.current.subscribe();
+        let mut current = self.hosts.current.subscribe();
         let route = current.borrow_and_update().clone();
         let route = route.ok_or_else(|| Failure::not_sent("the server's address is not known yet"))?;
         let (connection, driver) = route.dial_server_apart().await?;

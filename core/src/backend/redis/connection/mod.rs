@@ -6,4 +6,5 @@ pub(crate) mod dial;
 pub(crate) mod handshake;
 pub(crate) mod hosts;
 pub(crate) mod proxy;
+mod pubsub;
 pub(crate) mod pushes;

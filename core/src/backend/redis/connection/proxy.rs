@@ -2,7 +2,7 @@
 //!
 //! When Redis rejects a command, the command has not run. When a proxy reports a failure, it may have forwarded the command before.
 
-use crate::backend::redis::reply::Failure;
+use crate::error::backend::Failure;
 
 /// Why twemproxy cannot be used. Without INFO, a restart or another server behind the proxy would go unnoticed.
 pub(crate) const CLOSES_AT_HANDSHAKE: &str = "it answers PING but closes the connection at HELLO and CLIENT SETINFO, as the proxy \

@@ -5,6 +5,7 @@
 //! address; another server's roster (`roster.rs`) has no room for this run ID; another server is much older.
 
 use super::roster::{Entry, Roster};
+use crate::backend::vote::Vote;
 use crate::options::ClientSettings;
 use crate::runtime::clock::{Clock, Moment, SystemClock};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -15,22 +16,6 @@ use tokio::sync::watch;
 const MARGIN: Duration = Duration::from_millis(1300);
 /// Servers whose uptimes differ by less than this started together. Uptime is reported in whole seconds.
 const TOGETHER: Duration = Duration::from_millis(2500);
-
-/// What a server's yes is worth. `votes::elected` says which combinations make a majority.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum Vote {
-    /// It has forgotten no lease that is still valid.
-    #[default]
-    Whole,
-    /// It looks like the first start in a new deployment, but a server that has not answered may know better.
-    Unverified,
-    /// It has restarted recently.
-    Restarted,
-    /// It may have replaced another server recently.
-    Suspect,
-    /// It is young, and `restart_guard` is on.
-    None,
-}
 
 /// The time since an event, as measured at one moment.
 #[derive(Debug, Clone, Copy)]

@@ -10,11 +10,14 @@
 mod members;
 mod roster;
 
-pub(crate) use members::{Members, Vote};
+pub(crate) use members::Members;
+
+use crate::backend::vote::Vote;
 
 use crate::backend::redis::connection::dial::Route;
 use crate::backend::redis::info::{self, Info, Run};
-use crate::backend::redis::reply::{Failure, NODES};
+use crate::backend::redis::reply::NODES;
+use crate::error::backend::Failure;
 use crate::net::url::Address;
 use crate::options::ClientSettings;
 use crate::runtime::clock::{Clock, Moment, SystemClock};

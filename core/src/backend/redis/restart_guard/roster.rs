@@ -6,7 +6,8 @@
 
 use super::members::{Age, Replacement};
 use crate::backend::redis::info;
-use crate::backend::redis::reply::{Failure, answer};
+use crate::backend::redis::reply::answer;
+use crate::error::backend::Failure;
 use crate::runtime::clock::{Clock, SystemClock};
 use redis::aio::MultiplexedConnection;
 use std::time::Duration;

@@ -8,7 +8,8 @@ mod session;
 mod tally;
 
 use crate::backend::redis::connection::dial::{Dialled, Route};
-use crate::backend::redis::reply::{Answer, Failure, read, text};
+use crate::backend::redis::reply::{Answer, read, text};
+use crate::error::backend::Failure;
 use crate::net::url::{Address, Place};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
@@ -38,12 +39,12 @@ impl Sentinels {
 impl Route {
     /// Connects to the primary that these sentinels know by `name`. The connection ends when they name another one.
     pub(crate) async fn dial_primary(&self, name: &str, sentinels: &[Address]) -> Result<Dialled, Failure> {
-        self.name.sentinels.roster().restart(self.host_routes(sentinels));
-        let mut watch = Watch::new(name, self.name.sentinels.clone());
+        self.sentinels.roster().restart(self.host_routes(sentinels));
+        let mut watch = Watch::new(name, self.sentinels.clone());
         let place = watch.primary().await?;
-        let route = self.name.hosts.current().filter(|route| route.address.place == place).unwrap_or_else(|| {
+        let route = self.hosts.current().filter(|route| route.address.place == place).unwrap_or_else(|| {
             let route = Arc::new(self.to(Address { place: place.clone(), ..self.address.clone() }));
-            self.name.hosts.set_current(route.clone());
+            self.hosts.set_current(route.clone());
             route
         });
         let mut moved = Box::pin(watch.until_moved_from(place.clone()));

@@ -3,7 +3,7 @@
 use super::session::{Peer, Report};
 use super::tally::{self, Named, Opinion};
 use crate::backend::redis::connection::dial::Route;
-use crate::backend::redis::reply::Failure;
+use crate::error::backend::Failure;
 use crate::net::url::{Address, Place};
 use crate::net::{dns, tcp};
 use std::sync::Arc;

@@ -2,7 +2,8 @@
 
 use super::tally::Named;
 use crate::backend::redis::connection::dial::Route;
-use crate::backend::redis::reply::{Answer, Failure, read, text};
+use crate::backend::redis::reply::{Answer, read, text};
+use crate::error::backend::Failure;
 use crate::net::url::Place;
 use crate::runtime::executor::Task;
 use redis::aio::MultiplexedConnection;

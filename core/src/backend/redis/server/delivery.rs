@@ -3,9 +3,10 @@
 
 use super::reconnect::REDIAL;
 use super::{Inner, State, Up};
-use crate::backend::redis::reply::{Answer, Failure};
+use crate::backend::redis::reply::Answer;
 use crate::backend::redis::reply_shape::Shape;
 use crate::backend::redis::script::Call;
+use crate::error::backend::Failure;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
 use std::sync::Arc;

@@ -6,8 +6,9 @@
 
 use super::Inner;
 use crate::backend::redis::connection::dial::OnMessage;
-use crate::backend::redis::reply::{Failure, answer, text};
+use crate::backend::redis::reply::{answer, text};
 use crate::backend::redis::scan::pattern;
+use crate::error::backend::Failure;
 use crate::runtime::events;
 use redis::aio::MultiplexedConnection;
 use redis::{Pipeline, Value};

@@ -22,14 +22,16 @@ use crate::backend::redis::connection::dedicated::{Exclusive, Pool};
 use crate::backend::redis::connection::dial::Route;
 use crate::backend::redis::info::{self, Run};
 use crate::backend::redis::link::{Link, Pong};
-use crate::backend::redis::reply::{Answer, Failure, Reply, classify, read};
+use crate::backend::redis::reply::{Answer, Reply, classify, read};
 use crate::backend::redis::reply_shape::{self, Shape};
-use crate::backend::redis::restart_guard::{Guard, Vote};
+use crate::backend::redis::restart_guard::Guard;
 use crate::backend::redis::scan::{Scanned, scan};
 use crate::backend::redis::script::Call;
 use crate::backend::redis::sentinel;
 use crate::backend::registration::Registration;
 use crate::backend::subscriptions::{Channels, Listening};
+use crate::backend::vote::Vote;
+use crate::error::backend::Failure;
 use crate::net::adaptive_timeout::{FIRST_CONTACT, Patience};
 use crate::net::credentials::REFRESH_EVERY;
 use crate::net::url::Place;
@@ -496,7 +498,7 @@ impl Inner {
         let _permit = if refused { None } else { self.gate.acquire().await.ok() };
         let began = Instant::now();
         let travel = travel(call.bytes()) + self.patience.behind(GATE - self.gate.available_permits());
-        let limit = self.patience.of(call);
+        let limit = self.patience.of(call.takes, call.unhurried);
         let mut deadline = began + limit + travel;
         let (mut sent, mut full) = (false, self.whole_scripts.load(Ordering::Relaxed).then(|| call.full()));
         // What cannot be sent again is sent on a connection that is known to be alive.

@@ -2,9 +2,10 @@
 
 use super::{Inner, State, Up};
 use crate::backend::redis::connection::dial::{Dialled, ENTRY};
-use crate::backend::redis::reply::{Failure, answer};
+use crate::backend::redis::reply::answer;
 use crate::backend::redis::restart_guard::Standing;
 use crate::backend::subscriptions::generation;
+use crate::error::backend::Failure;
 use crate::net::adaptive_timeout::FIRST_CONTACT;
 use crate::runtime::events;
 use crate::runtime::executor::Task;

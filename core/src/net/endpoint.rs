@@ -1,0 +1,52 @@
+//! A server's address, with the credentials and TLS configuration to connect to it.
+
+use crate::error::backend::Failure;
+use crate::net::credentials::{CredentialCache, Login};
+use crate::net::url::Address;
+use crate::options::Credentials;
+use crate::runtime::Process;
+use std::sync::Arc;
+
+#[derive(Clone)]
+pub(crate) struct Endpoint {
+    pub address: Address,
+    pub process: &'static Process,
+    /// Replaces the address's password.
+    pub credentials: Option<Arc<CredentialCache>>,
+    #[cfg(feature = "_tls")]
+    pub tls: Option<Arc<crate::net::tls::Tls>>,
+}
+
+impl Endpoint {
+    /// The login with these credentials, or with the client's fixed ones.
+    pub(crate) fn login(&self, credentials: Option<&Credentials>) -> Login {
+        let username = credentials.and_then(|given| given.username.as_ref()).or(self.address.username.as_ref());
+        let password = credentials.map(|given| &given.password).or(self.address.password.as_ref());
+        Login { username: username.cloned(), password: password.cloned() }
+    }
+
+    /// Runs `attempt` with the current credentials. If the server refuses and the provider has newer ones, runs it once more.
+    pub(crate) async fn log_in<T, F>(&self, attempt: impl Fn(Login) -> F) -> Result<T, Failure>
+    where
+        F: Future<Output = Result<T, Failure>>,
+    {
+        let Some(cache) = &self.credentials else { return attempt(self.login(None)).await };
+        let (mut credentials, mut may_retry) = (cache.get().await?, true);
+        loop {
+            let refusal = match attempt(self.login(Some(&credentials))).await {
+                Err(failure) if failure.for_good => failure,
+                outcome => return outcome.inspect(|_| cache.judge(&credentials, true)),
+            };
+            cache.judge(&credentials, false);
+            if !std::mem::take(&mut may_retry) {
+                return Err(refusal);
+            }
+            match cache.after_refusal(&credentials).await {
+                Ok(newer) if newer != credentials => credentials = newer,
+                Ok(_) => return Err(refusal),
+                // The provider may still recover, and return what the server accepts.
+                Err(failure) => return Err(Failure::not_sent(format!("{}; {}", refusal.cause, failure.cause))),
+            }
+        }
+    }
+}
