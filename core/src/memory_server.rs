@@ -4,8 +4,8 @@ use crate::backend::keys;
 use crate::backend::mode::Mode;
 use crate::backend::redis::memory::{Memory, Server};
 use crate::error::{Error, LostReason, Result};
-use crate::lease::client_state::Shared;
-use crate::net::url::{Place, memory_name};
+use crate::lease::client_state::ClientState;
+use crate::net::url::{Location, memory_name};
 use crate::options::{ClientOptions, check_duration};
 use crate::runtime;
 use std::any::Any;
@@ -38,7 +38,7 @@ impl MemoryServer {
 
     /// Returns the URL to pass to a client.
     pub fn url(&self) -> String {
-        Place::Memory(self.name.clone()).to_string()
+        Location::Memory(self.name.clone()).to_string()
     }
 
     /// Expires everything held under `name`: the lock, permits, readers and writers.
@@ -111,9 +111,9 @@ impl MemoryServer {
     }
 
     /// Those that use it.
-    fn clients(&self) -> Result<Vec<Arc<Shared>>> {
+    fn clients(&self) -> Result<Vec<Arc<ClientState>>> {
         let (all, url) = (runtime::process()?.clients().into_iter(), self.url());
-        let all = all.flat_map(|client| (client as Arc<dyn Any + Send + Sync>).downcast::<Shared>());
+        let all = all.flat_map(|client| (client as Arc<dyn Any + Send + Sync>).downcast::<ClientState>());
         Ok(all.filter(|client| client.links.iter().any(|link| link.address() == url)).collect())
     }
 

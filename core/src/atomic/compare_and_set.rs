@@ -6,9 +6,9 @@
 use super::{Atomic, check_key, link, ttl_ms};
 use crate::backend::redis::reply::Reply;
 use crate::backend::redis::script::{COMPARE_AND_SET, Call};
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use crate::error::{Error, Result};
-use crate::quorum::context::Base;
+use crate::quorum::context::ClientContext;
 use crate::runtime;
 use redis::Value;
 use std::sync::Arc;
@@ -83,7 +83,7 @@ impl Atomic {
 }
 
 /// Runs the first of these calls that the server knows, and remembers which that is.
-async fn first_known(base: &Base, deletes: bool, calls: &[Arc<Call>]) -> Result<Reply, Failure> {
+async fn first_known(base: &ClientContext, deletes: bool, calls: &[Arc<Call>]) -> Result<Reply, BackendError> {
     let lacking = if deletes { &base.lacking.delete } else { &base.lacking.set };
     let mut at = lacking.load(Ordering::Relaxed).min(calls.len() - 1);
     loop {
@@ -101,13 +101,13 @@ async fn first_known(base: &Base, deletes: bool, calls: &[Arc<Call>]) -> Result<
 }
 
 /// Whether the server does not know the command, or forbids what the script may do all the same. Nothing was done.
-fn unknown(failure: &Failure) -> bool {
+fn unknown(failure: &BackendError) -> bool {
     failure.code == "NOPERM"
         || failure.code == "ERR"
             && (failure.cause.contains("syntax error") || failure.cause.contains("unknown command"))
 }
 
 /// Whether the key holds something other than a string.
-fn mistyped(failure: &Failure) -> bool {
+fn mistyped(failure: &BackendError) -> bool {
     failure.code == "WRONGTYPE" || failure.cause.contains("should be of string type")
 }

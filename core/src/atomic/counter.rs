@@ -3,7 +3,7 @@
 use super::{Atomic, check_key, ttl_ms};
 use crate::backend::redis::reply::Reply;
 use crate::backend::redis::script::{COUNT, Call};
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use crate::error::{Error, ErrorKind, Result};
 use std::time::Duration;
 
@@ -96,5 +96,5 @@ impl Atomic {
 /// The 64-bit integer that a script gives as text.
 pub(super) fn integer(reply: &Reply, place: usize) -> Result<i64> {
     let number = reply.text(place).and_then(|text| text.parse().ok());
-    number.ok_or_else(|| Error::new(ErrorKind::Internal, Failure::unexpected(reply).cause))
+    number.ok_or_else(|| Error::new(ErrorKind::Internal, BackendError::unexpected(reply).cause))
 }

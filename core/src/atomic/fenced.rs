@@ -5,7 +5,7 @@ use crate::atomic::fence_gate::{self, MAX_FENCE};
 use crate::backend::redis::reply::{Reply, classify};
 use crate::backend::redis::script::{Call, FENCED_SET, FENCED_UPDATE};
 use crate::backend::value::Value;
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use crate::error::{Error, ErrorKind, Outcome, Result, abridge};
 use crate::limits::{MAX_ARGUMENTS, check_count};
 use std::time::Duration;
@@ -90,6 +90,6 @@ fn admitted(reply: &Reply, key: &str, fence: u64) -> Result<()> {
         Some(seen) => {
             Err(Error::stale(fence, (seen as u64).min(MAX_FENCE)).with_name(key).with_outcome(Outcome::NotApplied))
         }
-        None => Err(Error::new(ErrorKind::Internal, Failure::unexpected(reply).cause)),
+        None => Err(Error::new(ErrorKind::Internal, BackendError::unexpected(reply).cause)),
     }
 }

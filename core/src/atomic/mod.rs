@@ -22,11 +22,11 @@ use crate::backend::redis::link::Link;
 use crate::backend::redis::reply::Reply;
 use crate::backend::redis::script::Call;
 use crate::client::{Client, Open};
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use crate::error::{Error, ErrorKind, Outcome, Result, ServerReport, abridge};
 use crate::limits::{MAX_KEY_BYTES, MAX_KEYS, check_count};
 use crate::options::check_duration;
-use crate::quorum::context::Base;
+use crate::quorum::context::ClientContext;
 use crate::runtime;
 use crate::runtime::clock::Moment;
 use std::collections::HashSet;
@@ -93,24 +93,24 @@ impl Atomic {
     }
 }
 
-fn link(base: &Base) -> &Arc<dyn Link> {
+fn link(base: &ClientContext) -> &Arc<dyn Link> {
     &base.links[0]
 }
 
 /// The error of a verb on these keys.
-fn failed(base: &Base, what: &str, keys: &[String], began: Moment, failure: Failure) -> Error {
+fn failed(base: &ClientContext, what: &str, keys: &[String], began: Moment, failure: BackendError) -> Error {
     let elsewhere = keys.iter().find(|key| hash_slot(key) != hash_slot(&keys[0]));
     let kind = match (&*failure.code, elsewhere) {
         // Said before anything is done. Where these keys share a slot it is about those of a command of the caller's own.
         ("CROSSSLOT", Some(other)) => return across_slots(&keys[0], other),
         // Our scripts and native commands are well-formed, so this is about the key or the caller's own commands.
         ("ERR" | "NOSCRIPT", _) => ErrorKind::Refused,
-        _ if failure.for_good => ErrorKind::Refused,
+        _ if failure.permanent => ErrorKind::Refused,
         _ => ErrorKind::Unavailable,
     };
     // The server's message may quote a key or an argument.
     let cause = abridge(failure.cause);
-    let outcome = if failure.maybe_applied || failure.broke_off { Outcome::Unknown } else { Outcome::NotApplied };
+    let outcome = if failure.maybe_applied || failure.script_aborted { Outcome::Unknown } else { Outcome::NotApplied };
     let report = ServerReport { address: link(base).address().to_owned(), cause };
     Error::cannot(kind, what, crate::error::summary::of_server(&report))
         .with_name(&keys[0])

@@ -6,7 +6,7 @@ use super::{Atomic, beside, check_key, failed, link, ttl_ms};
 use crate::backend::redis::reply::Reply;
 use crate::backend::redis::script::{Call, SHADOW_FILL, SHADOW_SWAP};
 use crate::client::Open;
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use crate::error::{Error, ErrorKind, Outcome, Result};
 use crate::runtime::{self, Lasting};
 use std::fmt;
@@ -278,7 +278,7 @@ impl Inner {
 
     fn lost(&self) -> Error {
         let began = self.base.clock.now();
-        let failure = Failure::not_sent(format!("the shadow key {:?} expired or was evicted", self.keys[1]));
+        let failure = BackendError::not_sent(format!("the shadow key {:?} expired or was evicted", self.keys[1]));
         failed(&self.base, "replace", &self.keys, began, failure)
     }
 

@@ -30,7 +30,7 @@ pub(crate) struct Named {
     pub queue: String,
     pub mode: Mode,
     /// With `exact_keys`: the fence, the lock and the queue that this name has without the option (`exact.lua`).
-    pub twin: Option<[String; 3]>,
+    pub default_keys: Option<[String; 3]>,
 }
 
 /// What the keys beside a lock's own end with.
@@ -45,12 +45,16 @@ pub(crate) fn side(name: &str, settings: &ClientSettings, what: &str) -> Result<
 /// Checks `name` and gives its keys (ARCHITECTURE.md, "The protocol").
 pub(crate) fn of(name: &str, settings: &ClientSettings) -> Result<Keys> {
     check(name, settings)?;
-    Ok(Keys::new(&base(name, settings), settings.exact_keys.then_some(name), Mode::Alone))
+    Ok(Keys::new(&base(name, settings), settings.exact_keys.then_some(name), Mode::Exclusive))
 }
 
 /// Like [`of`], but accepts any name if the client has `exact_keys`, as the libraries that the drop-ins replace do.
 pub(crate) fn of_drop_in(name: &str, settings: &ClientSettings) -> Result<Keys> {
-    if settings.exact_keys { Ok(Keys::new(&base(name, settings), Some(name), Mode::Alone)) } else { of(name, settings) }
+    if settings.exact_keys {
+        Ok(Keys::new(&base(name, settings), Some(name), Mode::Exclusive))
+    } else {
+        of(name, settings)
+    }
 }
 
 pub(crate) fn check(name: &str, settings: &ClientSettings) -> Result<()> {
@@ -96,7 +100,7 @@ pub(crate) fn in_mode(name: &str, settings: &ClientSettings, mode: Mode) -> Resu
 
 /// The keys of what is at this key, and held in this mode; `None` if it cannot be one of this client's.
 pub(crate) fn at(key: &str, settings: &ClientSettings, mode: Mode) -> Option<Keys> {
-    if settings.exact_keys && mode == Mode::Alone {
+    if settings.exact_keys && mode == Mode::Exclusive {
         Some(Keys::new(&base(key, settings), Some(key), mode))
     } else {
         key.strip_prefix(&settings.prefix).and_then(hash_tag).map(|_| Keys::new(key, None, mode))
@@ -125,7 +129,7 @@ impl Keys {
             label: [base, ":label"].concat(),
             queue: [base, ":queue"].concat(),
             mode,
-            twin: None,
+            default_keys: None,
         };
         let usual = named(base, base);
         let Some(name) = exact.filter(|name| *name != base) else { return Keys(Arc::new(usual)) };
@@ -133,7 +137,7 @@ impl Keys {
         let own = named(name, &[base, if hash_tag(name).is_some() { ":label" } else { ":fence" }].concat());
         let is_only_a_tag = hash_tag(name).is_some_and(|tag| tag.len() + 2 == name.len());
         let queue = if is_only_a_tag { own.queue.clone() } else { usual.queue };
-        Keys(Arc::new(Named { twin: Some([usual.fence, usual.lock, queue]), ..own }))
+        Keys(Arc::new(Named { default_keys: Some([usual.fence, usual.lock, queue]), ..own }))
     }
 
     /// The call of a script that gives out a fence or uses the queue, with `keys` from these.
@@ -143,16 +147,18 @@ impl Keys {
         keys: impl IntoIterator<Item = &'a str, IntoIter: Clone>,
         args: impl IntoIterator<Item = String>,
     ) -> Call {
-        match &self.twin {
+        match &self.default_keys {
             None => Call::new(script, keys.into_iter(), args),
-            Some(twin) => Call::with_exact_keys(script, keys.into_iter().chain(twin.iter().map(String::as_str)), args),
+            Some(default_keys) => {
+                Call::with_exact_keys(script, keys.into_iter().chain(default_keys.iter().map(String::as_str)), args)
+            }
         }
     }
 
     /// Those that a holder's scripts take. Without a label a lock needs none for it: a cluster that is just moving the slot serves a script
     /// only if all its keys exist.
     pub(crate) fn of_holder(&self, label: &str) -> impl Iterator<Item = &str> + Clone {
-        self.first(if self.mode == Mode::Alone && label.is_empty() { 2 } else { 3 })
+        self.first(if self.mode == Mode::Exclusive && label.is_empty() { 2 } else { 3 })
     }
 
     /// The first of lock, fence and label.
@@ -240,8 +246,8 @@ mod tests {
         for name in ["", "}", "a}b", "a{}", "{a}", "{a}:queue", "{a}:fence", "lock:{b}:queue", &"x".repeat(5000)] {
             let k = of_drop_in(name, &s).unwrap();
             assert_eq!(k.lock, name);
-            assert_eq!(at(name, &s, Mode::Alone), Some(k.clone()));
-            for key in k.all().into_iter().chain(k.twin.iter().flatten().map(String::as_str)) {
+            assert_eq!(at(name, &s, Mode::Exclusive), Some(k.clone()));
+            for key in k.all().into_iter().chain(k.default_keys.iter().flatten().map(String::as_str)) {
                 assert_eq!(hash_slot(key), hash_slot(name), "{key}");
             }
             assert!(k.all().iter().all(|key| seen.insert(key.to_string())), "{name} shares no key with another name");

@@ -22,7 +22,7 @@ use std::sync::LazyLock;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
     /// A lock: nobody else.
-    Alone,
+    Exclusive,
     /// So many permits of a semaphore.
     Permits { take: u32, of: u32 },
     /// With other readers.
@@ -79,16 +79,16 @@ const PLAIN: usize = 73;
 
 impl Mode {
     /// One for each set of keys that a name has. The lock itself comes first.
-    pub(crate) const KINDS: [Mode; 3] = [Mode::Alone, Mode::Write, Mode::Permits { take: 1, of: 1 }];
+    pub(crate) const KINDS: [Mode; 3] = [Mode::Exclusive, Mode::Write, Mode::Permits { take: 1, of: 1 }];
 
     pub(crate) fn scripts(self) -> &'static Scripts {
-        if self == Mode::Alone { &LOCK } else { &SHARED }
+        if self == Mode::Exclusive { &LOCK } else { &SHARED }
     }
 
     /// What the keys of a name end with; nothing for those of a lock.
     pub(crate) fn side(self) -> Option<&'static str> {
         match self {
-            Mode::Alone => None,
+            Mode::Exclusive => None,
             Mode::Permits { .. } => Some("semaphore"),
             Mode::Read | Mode::Write => Some("rw"),
         }
@@ -97,7 +97,7 @@ impl Mode {
     /// Adds to a fresh token what its owner may do.
     pub(crate) fn mark(self, token: &mut String) {
         match self {
-            Mode::Alone => {}
+            Mode::Exclusive => {}
             Mode::Permits { take: 1, of } => token.push_str(&of.to_string()),
             // What versions that know of one permit only read as a number: see `holders.lua`.
             Mode::Permits { take, of } => token.push_str(&format!("{}.{take}", of - take)),
@@ -109,7 +109,7 @@ impl Mode {
     /// What the owner of this token may do; `None` if it is no token.
     pub(crate) fn of(token: &str) -> Option<Mode> {
         match token.split_at_checked(PLAIN)?.1 {
-            "" => Some(Mode::Alone),
+            "" => Some(Mode::Exclusive),
             "r" => Some(Mode::Read),
             "w" => Some(Mode::Write),
             permits => match permits.split_once('.') {
@@ -131,7 +131,7 @@ mod tests {
     fn a_token_tells_what_its_owner_may_do() {
         let permits = [(1, 1), (1, u32::MAX), (3, 4), (4, 4), (10, 20), (100, 101)];
         let permits = permits.map(|(take, of)| Mode::Permits { take, of });
-        for mode in [Mode::Alone, Mode::Read, Mode::Write].into_iter().chain(permits) {
+        for mode in [Mode::Exclusive, Mode::Read, Mode::Write].into_iter().chain(permits) {
             let mut token = "a".repeat(PLAIN);
             mode.mark(&mut token);
             assert_eq!(Mode::of(&token), Some(mode));

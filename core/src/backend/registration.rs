@@ -5,7 +5,7 @@
 //! people too: `redis-cli GET lock:client:…` shows it, one `key=value` a line.
 
 use crate::backend::redis::script::Call;
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use crate::options::ClientSettings;
 use crate::runtime::events;
 use crate::runtime::sys;
@@ -76,7 +76,11 @@ impl Registration {
     }
 
     /// Writes it on a new connection (at the first poll it is in the connection's queue), and every hour. Never ends.
-    pub(crate) async fn keep<T, F: Future<Output = Result<T, Failure>>>(&self, server: &str, send: impl Fn(Call) -> F) {
+    pub(crate) async fn keep<T, F: Future<Output = Result<T, BackendError>>>(
+        &self,
+        server: &str,
+        send: impl Fn(Call) -> F,
+    ) {
         while !self.ended.load(Ordering::Acquire) {
             let set = Call::command("SET", &[&self.key], vec![]).with((&self.text, "PX", TTL.as_millis()));
             let rest = match send(set).await {
@@ -84,7 +88,7 @@ impl Registration {
                 Err(failure) => {
                     events::debug!(server, cause = %failure.cause,
                         "cannot register the client: inspect will not identify it as the holder of its locks");
-                    if failure.for_good { RENEW_EVERY } else { RETRY_AFTER }
+                    if failure.permanent { RENEW_EVERY } else { RETRY_AFTER }
                 }
             };
             sleep(rest).await;

@@ -25,7 +25,7 @@ pub(crate) fn generation() -> u64 {
 
 /// What the server said to a subscription.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Subscription {
+pub(crate) enum SubscriptionState {
     /// Asked, or to be asked on the next connection.
     Pending,
     /// Confirmed on this connection.
@@ -43,16 +43,16 @@ struct Channel {
 /// Not a `watch` channel, which wakes its receivers in no order: waiters should ask in the order of their arrival.
 struct State {
     /// Counted with its changes.
-    now: Mutex<(u64, Subscription)>,
+    now: Mutex<(u64, SubscriptionState)>,
     changed: Notify,
 }
 
 impl State {
-    fn lock(&self) -> MutexGuard<'_, (u64, Subscription)> {
+    fn lock(&self) -> MutexGuard<'_, (u64, SubscriptionState)> {
         self.now.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn set(&self, next: Subscription) {
+    fn set(&self, next: SubscriptionState) {
         let mut now = self.lock();
         if now.1 != next {
             *now = (now.0 + 1, next);
@@ -63,48 +63,49 @@ impl State {
 
 /// See the module.
 #[derive(Default)]
-pub(crate) struct Channels {
+pub(crate) struct Subscriptions {
     channels: Mutex<HashMap<String, Channel>>,
     pub(super) changed: Notify,
 }
 
 /// Keeps a channel subscribed as long as it lives.
-pub(crate) struct Listening {
-    channels: Arc<Channels>,
+pub(crate) struct Subscription {
+    channels: Arc<Subscriptions>,
     name: String,
     state: Arc<State>,
     seen: u64,
 }
 
-impl Channels {
+impl Subscriptions {
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Channel>> {
         self.channels.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Subscribes to a channel, unless it is subscribed already.
-    pub(crate) fn listen(self: &Arc<Channels>, name: &str) -> Listening {
+    pub(crate) fn listen(self: &Arc<Subscriptions>, name: &str) -> Subscription {
         let mut channels = self.lock();
         let channel = channels.entry(name.to_owned()).or_insert_with(|| {
             self.changed.notify_one();
-            let state = State { now: Mutex::new((0, Subscription::Pending)), changed: Notify::new() };
+            let state = State { now: Mutex::new((0, SubscriptionState::Pending)), changed: Notify::new() };
             Channel { listeners: 0, idle_since: Instant::now(), state: Arc::new(state) }
         });
         self.join_channel(name, channel)
     }
 
-    /// As [`Channels::listen`], if it is subscribed already.
-    pub(crate) fn join(self: &Arc<Channels>, name: &str) -> Option<Listening> {
+    /// As [`Subscriptions::listen`], if it is subscribed already.
+    pub(crate) fn join(self: &Arc<Subscriptions>, name: &str) -> Option<Subscription> {
         let mut channels = self.lock();
-        let channel = channels.get_mut(name).filter(|channel| matches!(channel.state.lock().1, Subscription::On(_)))?;
+        let channel =
+            channels.get_mut(name).filter(|channel| matches!(channel.state.lock().1, SubscriptionState::On(_)))?;
         Some(self.join_channel(name, channel))
     }
 
-    fn join_channel(self: &Arc<Channels>, name: &str, channel: &mut Channel) -> Listening {
+    fn join_channel(self: &Arc<Subscriptions>, name: &str, channel: &mut Channel) -> Subscription {
         channel.listeners += 1;
-        Listening { channels: self.clone(), name: name.to_owned(), state: channel.state.clone(), seen: u64::MAX }
+        Subscription { channels: self.clone(), name: name.to_owned(), state: channel.state.clone(), seen: u64::MAX }
     }
 
-    pub(super) fn set(&self, name: &str, state: Subscription) {
+    pub(super) fn set(&self, name: &str, state: SubscriptionState) {
         if let Some(channel) = self.lock().get(name) {
             channel.state.set(state);
         }
@@ -120,7 +121,7 @@ impl Channels {
 
     /// For a store: gives this answer to all, until nobody has listened for a while.
     #[cfg(feature = "_stores")]
-    pub(crate) async fn answer(&self, state: Subscription) {
+    pub(crate) async fn answer(&self, state: SubscriptionState) {
         loop {
             let (.., next) = self.plan();
             self.lock().values().for_each(|channel| channel.state.set(state.clone()));
@@ -144,8 +145,8 @@ impl Channels {
                 next = next.min(end);
             }
             match channel.state.lock().1 {
-                Subscription::On(_) if !keep => idle.push(name.clone()),
-                Subscription::Pending if keep => wanted.push(name.clone()),
+                SubscriptionState::On(_) if !keep => idle.push(name.clone()),
+                SubscriptionState::Pending if keep => wanted.push(name.clone()),
                 _ => {}
             }
             keep
@@ -164,7 +165,7 @@ impl Channels {
         for channel in self.lock().values() {
             let mut now = channel.state.lock();
             now.0 += 1;
-            if anew && let Subscription::On(on) = &mut now.1 {
+            if anew && let SubscriptionState::On(on) = &mut now.1 {
                 *on = generation();
             }
             channel.state.changed.notify_waiters();
@@ -174,15 +175,15 @@ impl Channels {
     /// The connection is gone, and all subscriptions with it.
     pub(crate) fn forget_connection(&self) {
         self.lock().retain(|_, channel| {
-            channel.state.set(Subscription::Pending);
+            channel.state.set(SubscriptionState::Pending);
             channel.listeners > 0
         });
     }
 }
 
-impl Listening {
+impl Subscription {
     /// Whether it is one of these.
-    pub(crate) fn is_on(&self, channels: &Arc<Channels>) -> bool {
+    pub(crate) fn is_on(&self, channels: &Arc<Subscriptions>) -> bool {
         Arc::ptr_eq(&self.channels, channels)
     }
 
@@ -191,15 +192,15 @@ impl Listening {
         &self.name
     }
 
-    /// How it is now; [`Listening::changed`] tells of what comes after this look.
-    pub(crate) fn now(&mut self) -> Subscription {
+    /// How it is now; [`Subscription::changed`] tells of what comes after this look.
+    pub(crate) fn now(&mut self) -> SubscriptionState {
         let now = self.state.lock();
         self.seen = now.0;
         now.1.clone()
     }
 
     /// How it is now.
-    pub(crate) fn peek(&self) -> Subscription {
+    pub(crate) fn peek(&self) -> SubscriptionState {
         self.state.lock().1.clone()
     }
 
@@ -216,7 +217,7 @@ impl Listening {
     }
 }
 
-impl Drop for Listening {
+impl Drop for Subscription {
     fn drop(&mut self) {
         let mut channels = self.channels.lock();
         if let Some(channel) = channels.get_mut(&self.name) {

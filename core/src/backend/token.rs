@@ -13,7 +13,7 @@ pub(crate) const NO_CLIENT: &str = "00000000000000000000000000000000";
 pub(crate) fn fresh(rng: &dyn Rng, client: &uuid::Uuid, keys: &Keys) -> String {
     let mut bytes = [0; 20];
     rng.fill(&mut bytes);
-    if keys.twin.is_some() {
+    if keys.default_keys.is_some() {
         bytes[..EXACT.len()].copy_from_slice(&EXACT);
     }
     let mut token = String::with_capacity(73);

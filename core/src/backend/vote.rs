@@ -5,7 +5,7 @@
 pub(crate) enum Vote {
     /// It has forgotten no lease that is still valid.
     #[default]
-    Whole,
+    Full,
     /// It looks like the first start in a new deployment, but a server that has not answered may know better.
     Unverified,
     /// It has restarted recently.

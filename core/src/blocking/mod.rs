@@ -115,8 +115,8 @@ fn wait<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
 macro_rules! twins {
     ($($name:ident),*) => { $(
         impl From<crate::$name> for $name {
-            fn from(twin: crate::$name) -> $name {
-                $name(twin)
+            fn from(default_keys: crate::$name) -> $name {
+                $name(default_keys)
             }
         }
 

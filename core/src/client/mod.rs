@@ -1,6 +1,6 @@
 //! The client: its configuration, its connections and its shutdown.
 //!
-//! A [`Client`] outlives a fork, its connections and leases do not: what belongs to one process is in [`Shared`],
+//! A [`Client`] outlives a fork, its connections and leases do not: what belongs to one process is in [`ClientState`],
 //! made at the first use in each process.
 
 use crate::atomic::transaction::key_queues::KeyQueues;
@@ -8,23 +8,23 @@ use crate::backend::redis::cluster::Cluster;
 use crate::backend::redis::connection::dial::Route;
 use crate::backend::redis::link::{Link, Pong};
 use crate::backend::redis::replicas::Replicated;
-use crate::backend::redis::restart_guard::{Guard, Members};
+use crate::backend::redis::restart_guard::{Members, RestartGuard};
 use crate::backend::redis::server::Server;
 use crate::backend::registration::Registration;
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use crate::error::{Error, ErrorKind, Result};
-use crate::lease::client_state::Shared;
+use crate::lease::client_state::ClientState;
 use crate::lease::wakeups::Wakeups;
 use crate::limits::{MAX_URL_BYTES, MAX_URLS, check_count};
 use crate::net::credentials::CredentialCache;
 #[cfg(feature = "_tls")]
 use crate::net::tls::{Tls, TlsConfig};
-use crate::net::url::{Address, Kind, Place, TlsMode};
+use crate::net::url::{Address, Kind, Location, TlsMode};
 use crate::options::{self, ClientOptions, ClientSettings};
 use crate::primitives::rate_limit::accounts::Accounts;
 use crate::primitives::rate_limit::batch::Batches;
 use crate::primitives::rate_limit::reservations::Reservations;
-use crate::quorum::context::{Base, Lacking, Stage, closed};
+use crate::quorum::context::{ClientContext, Lacking, Stage, closed};
 use crate::runtime::clock::{Clock, SystemClock};
 use crate::runtime::events;
 use crate::runtime::interrupt::{Interrupts, Since};
@@ -53,7 +53,7 @@ pub struct Client {
 
 struct ClientInner {
     config: Arc<Config>,
-    shared: PerProcess<Shared>,
+    shared: PerProcess<ClientState>,
     closed: AtomicBool,
 }
 
@@ -149,7 +149,7 @@ impl Client {
         let mut addresses = Address::parse_all(&urls, &settings)?;
         settings.one_url = addresses.len() == 1;
         check_store(&addresses, &settings)?;
-        if let Place::Store(url) = &mut addresses[0].place {
+        if let Location::Store(url) = &mut addresses[0].place {
             url.merge_certificates(&mut settings);
         }
         let mut seen = HashSet::new();
@@ -194,7 +194,7 @@ impl Client {
             let pings = shared.links.iter().map(|link| async {
                 let (answer, role, guarded) = match link.ping(timeout).await {
                     Ok(Pong { round_trip, role, guarded }) => (Ok(round_trip), role, guarded),
-                    Err(Failure { cause, code, .. }) => (Err(cause), code, None),
+                    Err(BackendError { cause, code, .. }) => (Err(cause), code, None),
                 };
                 let role = match role.as_str() {
                     "master" => Some("primary"),
@@ -280,12 +280,12 @@ impl Client {
     }
 
     /// For a call that begins now.
-    pub(crate) fn since(&self, shared: &Shared) -> Since {
+    pub(crate) fn since(&self, shared: &ClientState) -> Since {
         shared.interrupts.since(self.request.clone())
     }
 
     /// Runs `work` on the runtime, and names in an error what it is about.
-    pub(crate) async fn run<T, F>(&self, name: &str, work: impl FnOnce(Arc<Shared>) -> F) -> Result<T>
+    pub(crate) async fn run<T, F>(&self, name: &str, work: impl FnOnce(Arc<ClientState>) -> F) -> Result<T>
     where
         T: Send + 'static,
         F: Future<Output = Result<T>> + Send + 'static,
@@ -302,7 +302,7 @@ impl Client {
     /// Refuses `what` unless its locks are on Redis.
     pub(crate) fn needs_redis(&self, what: &str) -> Result<()> {
         match &self.inner.config.addresses[0].place {
-            store @ Place::Store(_) => Err(not_on(store, what, "Redis")),
+            store @ Location::Store(_) => Err(not_on(store, what, "Redis")),
             _ => Ok(()),
         }
     }
@@ -310,7 +310,7 @@ impl Client {
     /// Refuses `what` where only one can hold a name.
     pub(crate) fn needs_sharing(&self, what: &str) -> Result<()> {
         match &self.inner.config.addresses[0].place {
-            store @ Place::Store(url) if url.kind == Kind::MySql => {
+            store @ Location::Store(url) if url.kind == Kind::MySql => {
                 Err(not_on(store, what, "Redis, PostgreSQL or etcd"))
             }
             _ => Ok(()),
@@ -323,13 +323,13 @@ impl Client {
     }
 
     /// Refuses new calls; gives what there is to close in this process.
-    pub(crate) fn shut(&self) -> Option<Arc<Shared>> {
+    pub(crate) fn shut(&self) -> Option<Arc<ClientState>> {
         self.inner.closed.store(true, Ordering::Release);
         self.used().cloned()
     }
 
     /// This process's state, if there is one.
-    pub(crate) fn used(&self) -> Option<&Arc<Shared>> {
+    pub(crate) fn used(&self) -> Option<&Arc<ClientState>> {
         self.inner.shared.get()
     }
 
@@ -338,7 +338,7 @@ impl Client {
     }
 
     /// This process's state, made now if need be.
-    pub(crate) fn shared(&self) -> Result<&Arc<Shared>> {
+    pub(crate) fn shared(&self) -> Result<&Arc<ClientState>> {
         if self.closed() {
             return self.used().filter(|shared| !shared.is_closed()).ok_or_else(closed);
         }
@@ -381,7 +381,9 @@ fn tls_configs(addresses: &[Address], settings: &ClientSettings) -> Result<Vec<O
 
 /// Refuses what does not go with a store.
 fn check_store(addresses: &[Address], settings: &ClientSettings) -> Result<()> {
-    let Some(store) = addresses.iter().find(|address| matches!(address.place, Place::Store(_))) else { return Ok(()) };
+    let Some(store) = addresses.iter().find(|address| matches!(address.place, Location::Store(_))) else {
+        return Ok(());
+    };
     if addresses.len() > 1 {
         return Err(Error::invalid(
             "urls",
@@ -396,7 +398,7 @@ fn check_store(addresses: &[Address], settings: &ClientSettings) -> Result<()> {
             "does not use TLS, but certificates are configured: write ?sslmode=require, or etcds://",
         ));
     }
-    if let Place::Store(url) = &store.place {
+    if let Location::Store(url) = &store.place {
         if url.tls == TlsMode::VerifyFull && settings.tls_verify == Some(false) {
             let why = "contradicts the URL, which asks for full verification: use sslmode=require";
             return Err(Error::invalid("tls_verify", false, why));
@@ -413,7 +415,7 @@ fn check_store(addresses: &[Address], settings: &ClientSettings) -> Result<()> {
     given.iter().find(|(_, given)| *given).map_or(Ok(()), |(option, _)| Err(not_on(&store.place, option, "Redis")))
 }
 
-fn not_on(store: &Place, what: &str, needs: &str) -> Error {
+fn not_on(store: &Location, what: &str, needs: &str) -> Error {
     Error::new(ErrorKind::Invalid, format!("{what} needs {needs}, but this client uses {store}"))
 }
 
@@ -434,7 +436,7 @@ impl Config {
         }
     }
 
-    fn connect(self: &Arc<Self>) -> Result<Arc<Shared>> {
+    fn connect(self: &Arc<Self>) -> Result<Arc<ClientState>> {
         let process = runtime::process()?;
         let uuid = SystemRng.uuid();
         let registration = Arc::new(Registration::new(&self.settings, &uuid, SystemClock.wall_us()));
@@ -450,14 +452,14 @@ impl Config {
             let endpoint = crate::net::endpoint::Endpoint {
                 address: address.clone(),
                 process,
-                credentials: credentials.clone().filter(|_| !matches!(address.place, Place::Memory(_))),
+                credentials: credentials.clone().filter(|_| !matches!(address.place, Location::Memory(_))),
                 #[cfg(feature = "_tls")]
                 tls: self.tls[i].clone().map(|config| Tls::new(config, process)),
             };
             let route = Route::new(endpoint, Arc::new(move |channel, text| wakeups.deliver(i, channel, text)));
             let registration = registration.clone();
             #[cfg(feature = "_stores")]
-            if let Place::Store(url) = &address.place {
+            if let Location::Store(url) = &address.place {
                 return crate::backend::database::link(
                     (**url).clone(),
                     route,
@@ -467,7 +469,7 @@ impl Config {
                 );
             }
             if self.addresses.len() > 1 {
-                let guard = Guard::new(&self.settings, i, members.clone(), on_change);
+                let guard = RestartGuard::new(&self.settings, i, members.clone(), on_change);
                 return Arc::new(Server::new(route, &self.settings, process, registration, guard)) as Arc<dyn Link>;
             }
             let holds_leases = Box::new(move || leases.holds_leases());
@@ -478,7 +480,7 @@ impl Config {
                 _ => Arc::new(Replicated::new(alone, &self.settings)),
             }
         });
-        let base = Base {
+        let base = ClientContext {
             settings: self.settings.clone(),
             links: links.collect(),
             clock: Arc::new(SystemClock),
@@ -495,7 +497,7 @@ impl Config {
             key_queues: KeyQueues::default(),
         };
         let config = self.clone();
-        let shared = Shared::new(base, wakeups, Box::new(move || config.connect()));
+        let shared = ClientState::new(base, wakeups, Box::new(move || config.connect()));
         shared.interrupts.listen(process.handle());
         Ok(shared)
     }
@@ -503,12 +505,12 @@ impl Config {
 
 /// A client in this process, for what has nothing to do with its locks.
 #[derive(Clone)]
-pub(crate) struct Open(Arc<Shared>);
+pub(crate) struct Open(Arc<ClientState>);
 
 impl Deref for Open {
-    type Target = Base;
+    type Target = ClientContext;
 
-    fn deref(&self) -> &Base {
+    fn deref(&self) -> &ClientContext {
         &self.0
     }
 }

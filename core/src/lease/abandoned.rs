@@ -5,12 +5,12 @@
 use crate::backend::keys::Keys;
 use crate::error::Result;
 use crate::lease::acquire::release_call;
-use crate::lease::client_state::Shared;
-use crate::lease::held_lock::Hold;
+use crate::lease::client_state::ClientState;
+use crate::lease::held_lock::HeldLock;
 use crate::quorum::ballot::Ballot;
 use crate::runtime::Process;
 use crate::runtime::owner_thread::Owner;
-use crate::runtime::shutdown::{End, Guest};
+use crate::runtime::shutdown::{End, ShutdownHook};
 use futures_util::future::{BoxFuture, join_all};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -21,7 +21,7 @@ use tokio::sync::Semaphore;
 static RECONNECTING: Semaphore = Semaphore::const_new(8);
 
 /// Makes a new client with the same servers and options.
-pub(crate) type Reconnect = Box<dyn Fn() -> Result<Arc<Shared>> + Send + Sync>;
+pub(crate) type Reconnect = Box<dyn Fn() -> Result<Arc<ClientState>> + Send + Sync>;
 
 /// What it takes to release a lock without its lease.
 pub(crate) struct Release {
@@ -32,7 +32,7 @@ pub(crate) struct Release {
 }
 
 impl Release {
-    pub(crate) fn of(hold: &Hold) -> Release {
+    pub(crate) fn of(hold: &HeldLock) -> Release {
         Release {
             keys: hold.keys().clone(),
             token: hold.token().to_owned(),
@@ -42,7 +42,7 @@ impl Release {
     }
 
     /// Sends it to all servers once, and waits for their answers.
-    pub(crate) async fn send(self, client: &Shared, end: End) {
+    pub(crate) async fn send(self, client: &ClientState, end: End) {
         let until_dead = match end {
             End::Exit => Duration::ZERO,
             End::Signal { dead_by } => dead_by.since(client.clock.now()),
@@ -73,7 +73,7 @@ impl Abandoned {
     }
 
     /// Remembers a lease until it has run out.
-    pub(crate) fn keep(self: &Arc<Self>, id: u64, hold: &Hold) {
+    pub(crate) fn keep(self: &Arc<Self>, id: u64, hold: &HeldLock) {
         self.leases().insert(id, Release::of(hold));
         let (abandoned, left) = (self.clone(), hold.deadline().since(hold.shared.clock.now()));
         hold.shared.process.spawn(async move {
@@ -93,7 +93,7 @@ impl Abandoned {
 }
 
 /// The process knows it only once its client has been dropped.
-impl Guest for Abandoned {
+impl ShutdownHook for Abandoned {
     fn leave(self: Arc<Self>, end: End) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let releases = self.take(end);

@@ -8,13 +8,13 @@ use crate::backend::keys::Keys;
 use crate::backend::mode::Mode;
 use crate::backend::redis::link::Link;
 use crate::backend::redis::script::Call;
-use crate::backend::subscriptions::Listening;
+use crate::backend::subscriptions::Subscription;
 use crate::backend::token;
 use crate::error::{self, Error, ErrorKind, Result, ServerReport, summary};
-use crate::lease::client_state::Shared;
-use crate::lease::contenders::Place;
+use crate::lease::client_state::ClientState;
+use crate::lease::contenders::ContenderQueue;
 use crate::lease::handle::Lease;
-use crate::lease::held_lock::Hold;
+use crate::lease::held_lock::HeldLock;
 use crate::lease::round::{Missed, Round};
 use crate::lease::wait_queue::{self, Outcome};
 use crate::options::{LockSettings, Wait};
@@ -51,7 +51,7 @@ pub(crate) const HELD: &str = "another client holds it";
 
 /// Takes the lock or says why not, as `settings.wait` says. The call began `since`.
 pub(crate) async fn acquire(
-    shared: &Arc<Shared>,
+    shared: &Arc<ClientState>,
     name: String,
     keys: Keys,
     settings: LockSettings,
@@ -76,7 +76,7 @@ pub(crate) async fn acquire(
         attempts: 0,
         known: vec![None; shared.links.len()],
         unanswered: false,
-        before: Why::Short,
+        before: AttemptFailure::NoQuorum,
         saw_holder: shared.links.len() == 1,
         polling: false,
         warned: false,
@@ -108,7 +108,7 @@ pub(crate) async fn acquire(
 }
 
 /// Says once that the restart guard of a quorum does not last as long as this lock.
-fn warn_of_long_ttl(shared: &Shared, settings: &LockSettings) {
+fn warn_of_long_ttl(shared: &ClientState, settings: &LockSettings) {
     static TOLD: AtomicBool = AtomicBool::new(false);
     let of_client = &shared.settings;
     let guarded = shared.links.len() > 1 && of_client.restart_guard != Some(false);
@@ -123,7 +123,7 @@ fn warn_of_long_ttl(shared: &Shared, settings: &LockSettings) {
 
 /// One acquire, and what it has learnt.
 pub(crate) struct Acquire<'a> {
-    pub shared: &'a Arc<Shared>,
+    pub shared: &'a Arc<ClientState>,
     pub name: &'a str,
     pub keys: &'a Keys,
     pub settings: &'a LockSettings,
@@ -138,7 +138,7 @@ pub(crate) struct Acquire<'a> {
     /// Whether it may yet be granted somewhere, until its undoing gets there.
     pub unanswered: bool,
     /// What the last round found that was not cut.
-    pub before: Why,
+    pub before: AttemptFailure,
     /// Whether a Busy error would be true: one rival was seen on a majority.
     pub saw_holder: bool,
     /// Whether no messages reach us.
@@ -148,25 +148,25 @@ pub(crate) struct Acquire<'a> {
 
 /// Why an attempt gave no lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Why {
+pub(crate) enum AttemptFailure {
     /// Others hold the lock; when enough servers may be free, if they said so.
     Busy { free_in: Option<Duration> },
     /// Rivals keep us from a majority, and none of them was seen to have one.
-    Split,
+    SplitVote,
     /// Too few servers answered usefully.
-    Short,
+    NoQuorum,
     /// Confirmed, but after the deadline.
-    Late,
+    ConfirmedTooLate,
     /// They refuse for good.
     Refused,
     /// The wait was over before the attempt was.
-    Cut,
+    WaitExpired,
 }
 
-impl Why {
+impl AttemptFailure {
     /// Whether too few servers answered in time.
     pub(crate) fn silent(self) -> bool {
-        matches!(self, Why::Short | Why::Late)
+        matches!(self, AttemptFailure::NoQuorum | AttemptFailure::ConfirmedTooLate)
     }
 }
 
@@ -203,14 +203,14 @@ impl Acquire<'_> {
                 Ok(lease) => return Ok(lease),
                 Err(missed) => missed,
             };
-            if !matches!(missed.why, Why::Busy { .. }) || missed.round.finds_holder().await {
+            if !matches!(missed.why, AttemptFailure::Busy { .. }) || missed.round.finds_holder().await {
                 return Err(self.give_up(missed).await);
             }
             let (took, rivals) = (asked.elapsed(), Some(missed.round.rivals.clone()));
             rounds += 1;
             if began.elapsed() > timeout.max(4 * took) && (rivals == before || rounds >= SPLIT_VOTE_ROUNDS) {
                 if !missed.round.rivals.are_all_foreign() {
-                    missed.why = Why::Split;
+                    missed.why = AttemptFailure::SplitVote;
                 }
                 return Err(self.give_up(missed).await);
             }
@@ -228,7 +228,7 @@ impl Acquire<'_> {
         let mut turn = shared.turns.enter(&self.keys.lock);
         let mut queue = self.join(turn.contended());
         if until(end, turn.behind_first()).await.is_none() {
-            return Err(self.error(Why::Short));
+            return Err(self.error(AttemptFailure::NoQuorum));
         }
         let mut pause = FIRST_PAUSE;
         loop {
@@ -256,7 +256,7 @@ impl Acquire<'_> {
                 }
                 Err(missed) => missed,
             };
-            if missed.why == Why::Cut {
+            if missed.why == AttemptFailure::WaitExpired {
                 missed.why = self.before;
                 return Err(self.give_up(missed).await);
             }
@@ -267,13 +267,13 @@ impl Acquire<'_> {
                 turn.place.answered();
                 None
             };
-            if missed.why == Why::Refused || self.outage(silent_since) {
+            if missed.why == AttemptFailure::Refused || self.outage(silent_since) {
                 return Err(self.give_up(missed).await);
             }
             self.warn_of_own();
             let mut rest = shared.rng.jitter(pause);
             let mut longest = LONGEST_RETRY;
-            if let Why::Busy { free_in } = missed.why {
+            if let AttemptFailure::Busy { free_in } = missed.why {
                 if !self.polling {
                     self.learn(&missed.round);
                     queue = self.join(true);
@@ -286,7 +286,7 @@ impl Acquire<'_> {
             pause = (pause * 2).min(longest);
             let next = Instant::now() + rest;
             let next = end.map_or(next, |end| end.min(next));
-            if missed.why == Why::Short {
+            if missed.why == AttemptFailure::NoQuorum {
                 missed.round.hear_all(Some(next)).await;
             }
             self.learn(&missed.round);
@@ -316,7 +316,7 @@ impl Acquire<'_> {
             // As long as no writer waits for the first one.
             Mode::Read if held.iter().all(|lease| lease.keys().mode == Mode::Read) => match self.round().await {
                 Ok(lease) => return Some(Ok(lease)),
-                Err(missed) if matches!(missed.why, Why::Busy { .. }) => self.learn(&missed.round),
+                Err(missed) if matches!(missed.why, AttemptFailure::Busy { .. }) => self.learn(&missed.round),
                 Err(_) => return None,
             },
             Mode::Permits { take, of } => {
@@ -335,22 +335,23 @@ impl Acquire<'_> {
     }
 
     /// Listens to each server's wake-ups, if others wait or the client does so already.
-    fn join(&self, others: bool) -> Option<Vec<Listening>> {
+    fn join(&self, others: bool) -> Option<Vec<Subscription>> {
         let (channel, key) = (&self.shared.wakeups.channel, &self.keys.lock);
         let links = &self.shared.links;
         let joined: Vec<_> = links.iter().map(|link| link.join(channel, key)).collect();
         let known = joined.iter().flatten().count() >= votes::majority(links.len());
-        let listen =
-            |(joined, link): (Option<Listening>, &Arc<dyn Link>)| joined.unwrap_or_else(|| link.listen(channel, key));
+        let listen = |(joined, link): (Option<Subscription>, &Arc<dyn Link>)| {
+            joined.unwrap_or_else(|| link.listen(channel, key))
+        };
         (others || known).then(|| joined.into_iter().zip(links).map(listen).collect())
     }
 
     /// One round, which is cut at the end of the wait.
     async fn round(&mut self) -> Result<Lease, Missed> {
         self.count_attempt();
-        let otherwise = if self.polling { Otherwise::AskAgain } else { Otherwise::Leave };
+        let otherwise = if self.polling { IfBusy::Poll } else { IfBusy::Return };
         let granted = Round::start(self.shared, self.keys, self.settings, otherwise).run(self.end).await?;
-        Ok(Lease::new(Hold::begin(self.shared, self.name, self.keys, self.settings, granted)))
+        Ok(Lease::new(HeldLock::begin(self.shared, self.name, self.keys, self.settings, granted)))
     }
 
     /// Notes that the servers are asked for the lock.
@@ -361,7 +362,7 @@ impl Acquire<'_> {
 
     async fn give_up(&mut self, missed: Missed) -> Error {
         let Missed { why, mut round } = missed;
-        if why == Why::Short {
+        if why == AttemptFailure::NoQuorum {
             // Not as long as a first contact may take: the outcome is known.
             let soon = Instant::now() + self.shared.settings.server_timeout;
             round.hear_all(Some(self.end.map_or(soon, |end| end.min(soon)))).await;
@@ -412,7 +413,7 @@ impl Acquire<'_> {
     }
 
     /// A lease of this client that keeps it waiting.
-    fn own(&self) -> Option<Arc<Hold>> {
+    fn own(&self) -> Option<Arc<HeldLock>> {
         let shares = matches!(self.keys.mode, Mode::Permits { .. });
         self.shared.lease(|lease| !shares && lease.key() == self.keys.lock)
     }
@@ -427,7 +428,7 @@ impl Acquire<'_> {
     }
 
     /// The error of a wait that ended while other callers in this process were polling. It reports what they found.
-    fn never_came(&self, place: &Place) -> Error {
+    fn never_came(&self, place: &ContenderQueue) -> Error {
         if place.found_busy() {
             self.failure(ErrorKind::Busy, "another client holds it, and other callers in this process are waiting too")
         } else {
@@ -435,7 +436,7 @@ impl Acquire<'_> {
         }
     }
 
-    fn error(&self, why: Why) -> Error {
+    fn error(&self, why: AttemptFailure) -> Error {
         let servers: Vec<_> = self
             .shared
             .links
@@ -447,21 +448,28 @@ impl Acquire<'_> {
             })
             .collect();
         let kind = match why {
-            Why::Busy { .. } => ErrorKind::Busy,
-            Why::Refused => ErrorKind::Refused,
-            Why::Short | Why::Cut | Why::Split | Why::Late => ErrorKind::Unavailable,
+            AttemptFailure::Busy { .. } => ErrorKind::Busy,
+            AttemptFailure::Refused => ErrorKind::Refused,
+            AttemptFailure::NoQuorum
+            | AttemptFailure::WaitExpired
+            | AttemptFailure::SplitVote
+            | AttemptFailure::ConfirmedTooLate => ErrorKind::Unavailable,
         };
         let reason = match why {
-            Why::Busy { .. } if !self.once() && self.own().is_some() => OWN.to_owned(),
-            Why::Busy { .. } if matches!(self.keys.mode, Mode::Permits { .. }) => {
+            AttemptFailure::Busy { .. } if !self.once() && self.own().is_some() => OWN.to_owned(),
+            AttemptFailure::Busy { .. } if matches!(self.keys.mode, Mode::Permits { .. }) => {
                 "not enough permits are free".to_owned()
             }
-            Why::Busy { .. } => HELD.to_owned(),
-            Why::Short | Why::Cut | Why::Refused => summary::of_servers(kind, &servers),
-            Why::Split => {
+            AttemptFailure::Busy { .. } => HELD.to_owned(),
+            AttemptFailure::NoQuorum | AttemptFailure::WaitExpired | AttemptFailure::Refused => {
+                summary::of_servers(kind, &servers)
+            }
+            AttemptFailure::SplitVote => {
                 "split vote: the lock is taken on some servers, but no holder was found on a majority".to_owned()
             }
-            Why::Late => "the grant was confirmed too late to be valid; raise ttl or max_hold".to_owned(),
+            AttemptFailure::ConfirmedTooLate => {
+                "the grant was confirmed too late to be valid; raise ttl or max_hold".to_owned()
+            }
         };
         let error = self
             .failure(kind, &reason)
@@ -510,30 +518,30 @@ impl LockSettings {
 
 /// What to do if others have the lock, or wait for it.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Otherwise {
-    Leave,
+pub(crate) enum IfBusy {
+    Return,
     /// Stand in the queue with this ticket; 0: behind all others.
     Queue(i64),
     /// Nothing now: no message reaches us, so we ask now and again.
-    AskAgain,
+    Poll,
 }
 
 /// The call that takes the lock for `ttl` if it is free and nobody waits, with this fence or a larger one (0: the server's
 /// clock decides). Anybody but a holder must mark it with [`Call::taking`].
 pub(crate) fn try_call(
-    shared: &Shared,
+    shared: &ClientState,
     keys: &Keys,
     token: &str,
     ttl: Duration,
     proposal_us: u64,
     label: &str,
-    otherwise: Otherwise,
+    otherwise: IfBusy,
 ) -> Call {
     let settings = &shared.settings;
     let (enqueue, ticket) = match otherwise {
-        Otherwise::Leave => (0, 0),
-        Otherwise::Queue(ticket) => (1, ticket),
-        Otherwise::AskAgain => (2, 0),
+        IfBusy::Return => (0, 0),
+        IfBusy::Queue(ticket) => (1, ticket),
+        IfBusy::Poll => (2, 0),
     };
     // Only on several servers may the lock have been given to a later ticket than one that comes.
     let inquire = shared.links.len() > 1;
@@ -543,20 +551,26 @@ pub(crate) fn try_call(
 }
 
 /// The call that gives up whatever `token` holds, and its place in the queue. For as long as `rest` the lock stays taken.
-pub(crate) fn release_call(shared: &Shared, keys: &Keys, token: impl AsRef<[u8]>, rest: Duration) -> Call {
+pub(crate) fn release_call(shared: &ClientState, keys: &Keys, token: impl AsRef<[u8]>, rest: Duration) -> Call {
     let settings = &shared.settings;
     let args = (token.as_ref(), settings.claim_window.as_millis(), &settings.prefix, rest.as_millis());
     keys.call(keys.mode.scripts().release, keys.all(), []).with(args)
 }
 
 /// Gives up, in the background, whatever `token` has on the servers to which that is `owed`.
-pub(crate) fn settle_release(shared: &Shared, keys: &Keys, token: &str, keep: Duration, owed: impl Fn(usize) -> bool) {
+pub(crate) fn settle_release(
+    shared: &ClientState,
+    keys: &Keys,
+    token: &str,
+    keep: Duration,
+    owed: impl Fn(usize) -> bool,
+) {
     settle(shared, keep, || release_call(shared, keys, token, Duration::ZERO), owed);
 }
 
 /// A fresh token that may be granted a lock. Dropping it gives up what it may have got.
 pub(crate) struct Tentative {
-    shared: Arc<Shared>,
+    shared: Arc<ClientState>,
     keys: Keys,
     pub token: String,
     /// How long the servers would keep it.
@@ -565,12 +579,12 @@ pub(crate) struct Tentative {
 }
 
 impl Tentative {
-    pub(crate) fn new(shared: &Arc<Shared>, keys: &Keys, kept: Duration) -> Tentative {
+    pub(crate) fn new(shared: &Arc<ClientState>, keys: &Keys, kept: Duration) -> Tentative {
         Tentative::of(shared, keys, token::fresh(&*shared.rng, &shared.uuid, keys), kept)
     }
 
     /// The same of a token that has been in use.
-    pub(crate) fn of(shared: &Arc<Shared>, keys: &Keys, token: String, kept: Duration) -> Tentative {
+    pub(crate) fn of(shared: &Arc<ClientState>, keys: &Keys, token: String, kept: Duration) -> Tentative {
         Tentative { shared: shared.clone(), keys: keys.clone(), token, kept, undo: true }
     }
 
@@ -590,7 +604,12 @@ impl Drop for Tentative {
 }
 
 /// Sees to it that a release reaches the servers to which it is `owed`, for about `keep`.
-pub(crate) fn settle(shared: &Shared, keep: Duration, release: impl FnOnce() -> Call, owed: impl Fn(usize) -> bool) {
+pub(crate) fn settle(
+    shared: &ClientState,
+    keep: Duration,
+    release: impl FnOnce() -> Call,
+    owed: impl Fn(usize) -> bool,
+) {
     let mut owed = shared.links.iter().enumerate().filter(|(server, _)| owed(*server)).peekable();
     if owed.peek().is_some() {
         let release = Arc::new(release());

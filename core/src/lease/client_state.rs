@@ -1,15 +1,15 @@
-//! What a client has in one process: beside its [`Base`] its leases, and who waits for more.
+//! What a client has in one process: beside its [`ClientContext`] its leases, and who waits for more.
 
 use crate::error::LostReason;
 use crate::lease::abandoned::{Abandoned, Reconnect, Release};
 use crate::lease::contenders::Turns;
-use crate::lease::held_lock::Hold;
+use crate::lease::held_lock::HeldLock;
 use crate::lease::renewal::Doubt;
 use crate::lease::wakeups::Wakeups;
 use crate::options::Caller;
-use crate::quorum::context::{Base, Stage};
+use crate::quorum::context::{ClientContext, Stage};
 use crate::runtime::events;
-use crate::runtime::shutdown::{End, Guest};
+use crate::runtime::shutdown::{End, ShutdownHook};
 use crate::runtime::{Lasting, Process};
 use futures_util::future::{BoxFuture, join, join_all};
 use std::collections::BTreeMap;
@@ -24,15 +24,15 @@ use tokio::sync::Notify;
 const NAMED: usize = 10;
 
 /// See the module.
-pub(crate) struct Shared {
-    base: Base,
+pub(crate) struct ClientState {
+    base: ClientContext,
     /// Whether its leases may be gone before their time.
     pub doubt: Doubt,
     /// Who wants to take which lock now.
     pub turns: Turns,
     /// Who waits for messages of the servers.
     pub wakeups: Arc<Wakeups>,
-    leases: Mutex<BTreeMap<u64, Weak<Hold>>>,
+    leases: Mutex<BTreeMap<u64, Weak<HeldLock>>>,
     lease_gone: Notify,
     /// Leases that nobody refers to any more, and that run out by themselves if the process goes on.
     pub abandoned: Arc<Abandoned>,
@@ -40,21 +40,21 @@ pub(crate) struct Shared {
     next_lease: AtomicU64,
 }
 
-impl Deref for Shared {
-    type Target = Base;
+impl Deref for ClientState {
+    type Target = ClientContext;
 
-    fn deref(&self) -> &Base {
+    fn deref(&self) -> &ClientContext {
         &self.base
     }
 }
 
-impl Lasting for Shared {
+impl Lasting for ClientState {
     fn lasts(&self) -> bool {
         self.base.lasts()
     }
 }
 
-impl Guest for Shared {
+impl ShutdownHook for ClientState {
     fn leave(self: Arc<Self>, end: End) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             match end {
@@ -78,9 +78,9 @@ impl Guest for Shared {
     }
 }
 
-impl Shared {
-    pub(crate) fn new(base: Base, wakeups: Arc<Wakeups>, reconnect: Reconnect) -> Arc<Shared> {
-        let shared = Arc::new(Shared {
+impl ClientState {
+    pub(crate) fn new(base: ClientContext, wakeups: Arc<Wakeups>, reconnect: Reconnect) -> Arc<ClientState> {
+        let shared = Arc::new(ClientState {
             base,
             doubt: Doubt::default(),
             turns: Turns::default(),
@@ -109,11 +109,11 @@ impl Shared {
         while !self.refuses(caller) && stage.changed().await.is_ok() {}
     }
 
-    fn leases(&self) -> MutexGuard<'_, BTreeMap<u64, Weak<Hold>>> {
+    fn leases(&self) -> MutexGuard<'_, BTreeMap<u64, Weak<HeldLock>>> {
         self.leases.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn register(&self, make: impl FnOnce(u64) -> Arc<Hold>) -> Arc<Hold> {
+    pub(crate) fn register(&self, make: impl FnOnce(u64) -> Arc<HeldLock>) -> Arc<HeldLock> {
         let id = self.next_lease.fetch_add(1, Ordering::Relaxed);
         let inner = make(id);
         self.leases().insert(id, Arc::downgrade(&inner));
@@ -126,12 +126,12 @@ impl Shared {
     }
 
     /// A lease of this process.
-    pub(crate) fn lease(&self, is: impl Fn(&Hold) -> bool) -> Option<Arc<Hold>> {
+    pub(crate) fn lease(&self, is: impl Fn(&HeldLock) -> bool) -> Option<Arc<HeldLock>> {
         self.leases_where(is).pop()
     }
 
     /// All such leases of this process.
-    pub(crate) fn leases_where(&self, are: impl Fn(&Hold) -> bool) -> Vec<Arc<Hold>> {
+    pub(crate) fn leases_where(&self, are: impl Fn(&HeldLock) -> bool) -> Vec<Arc<HeldLock>> {
         // Not in one expression: the last reference to a lease may be dropped here, or `are` may end it, which needs the list.
         let leases: Vec<_> = self.leases().values().filter_map(Weak::upgrade).collect();
         leases.into_iter().filter(|lease| are(lease)).collect()
@@ -152,7 +152,7 @@ impl Shared {
     /// its waits leave their queues but do not return.
     async fn release_after_death(&self, end: End) {
         self.reach(Stage::Draining);
-        let held = self.leases_where(Hold::held);
+        let held = self.leases_where(HeldLock::held);
         held.iter().for_each(|hold| hold.stop_renewing());
         let releases = held.iter().map(|hold| Release::of(hold)).chain(self.abandoned.take(end));
         join(join_all(releases.map(|release| release.send(self, end))), self.quiet(usize::MAX)).await;
@@ -167,7 +167,7 @@ impl Shared {
         self.reach(Stage::Closed);
         // Another call that closes must not cut these releases off.
         let freeing = self.acquiring();
-        let release = |lease: &Hold| !lease.owner.is_running() && lease.begin_release();
+        let release = |lease: &HeldLock| !lease.owner.is_running() && lease.begin_release();
         let left =
             self.leases_where(|lease| if ending { release(lease) } else { lease.lose_silently(LostReason::Closed) });
         let mut abandoned = Vec::new();
@@ -182,7 +182,7 @@ impl Shared {
         }
         join(self.free(left), join_all(abandoned.into_iter().map(|release| release.send(self, End::Exit)))).await;
         drop(freeing);
-        let staying = self.leases_where(Hold::held).len();
+        let staying = self.leases_where(HeldLock::held).len();
         // What is being released or undone now is given the time that one call to a server may take.
         let undone = async {
             self.quiet(staying).await;
@@ -197,30 +197,30 @@ impl Shared {
     }
 
     /// Releases leases that have ended. Each has a task of its own: one for thousands would be a long step for whichever thread runs it.
-    async fn free(&self, leases: impl IntoIterator<Item = Arc<Hold>>) {
-        let free = |lease: Arc<Hold>| self.process.tasks.start(async move { lease.free().await });
+    async fn free(&self, leases: impl IntoIterator<Item = Arc<HeldLock>>) {
+        let free = |lease: Arc<HeldLock>| self.process.tasks.start(async move { lease.free().await });
         for freed in leases.into_iter().map(free).collect::<Vec<_>>() {
             freed.await;
         }
     }
 
     /// Counts an acquire as long as it lives, so that closing can wait for its undoing.
-    pub(crate) fn acquiring(&self) -> Acquiring<&Shared> {
+    pub(crate) fn acquiring(&self) -> Acquiring<&ClientState> {
         Acquiring::new(self)
     }
 }
 
-/// See [`Shared::acquiring`].
-pub(crate) struct Acquiring<S: Deref<Target = Shared>>(S);
+/// See [`ClientState::acquiring`].
+pub(crate) struct Acquiring<S: Deref<Target = ClientState>>(S);
 
-impl<S: Deref<Target = Shared>> Acquiring<S> {
+impl<S: Deref<Target = ClientState>> Acquiring<S> {
     pub(crate) fn new(shared: S) -> Acquiring<S> {
         shared.acquiring.fetch_add(1, Ordering::AcqRel);
         Acquiring(shared)
     }
 }
 
-impl<S: Deref<Target = Shared>> Drop for Acquiring<S> {
+impl<S: Deref<Target = ClientState>> Drop for Acquiring<S> {
     fn drop(&mut self) {
         self.0.acquiring.fetch_sub(1, Ordering::AcqRel);
         if *self.0.stage.borrow() > Stage::Open {
@@ -229,7 +229,7 @@ impl<S: Deref<Target = Shared>> Drop for Acquiring<S> {
     }
 }
 
-impl Drop for Shared {
+impl Drop for ClientState {
     fn drop(&mut self) {
         // In a forked child nothing of the parent's may be touched; there it is never dropped, only leaked.
         for link in &self.links {

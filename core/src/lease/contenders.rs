@@ -7,11 +7,11 @@ use tokio::sync::{Mutex as Queue, Notify, OwnedMutexGuard, OwnedRwLockWriteGuard
 
 /// Who tries to take which lock now.
 #[derive(Default)]
-pub(crate) struct Turns(Mutex<HashMap<String, Arc<Place>>>);
+pub(crate) struct Turns(Mutex<HashMap<String, Arc<ContenderQueue>>>);
 
 /// What the contenders of one lock share.
 #[derive(Default)]
-pub(crate) struct Place {
+pub(crate) struct ContenderQueue {
     /// Served in order of arrival.
     queue: Arc<Queue<()>>,
     /// Held by a call that found no other, until it knows whether it has to wait: those that come later stand behind it.
@@ -32,7 +32,7 @@ enum Last {
     SilentSince(Moment),
 }
 
-impl Place {
+impl ContenderQueue {
     fn last(&self) -> MutexGuard<'_, Last> {
         self.last.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -60,13 +60,13 @@ impl Place {
 pub(crate) struct Turn<'a> {
     turns: &'a Turns,
     key: &'a str,
-    pub place: Arc<Place>,
+    pub place: Arc<ContenderQueue>,
     guard: Option<OwnedMutexGuard<()>>,
     first: Option<OwnedRwLockWriteGuard<()>>,
 }
 
 impl Turns {
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, Arc<Place>>> {
+    fn lock(&self) -> MutexGuard<'_, HashMap<String, Arc<ContenderQueue>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

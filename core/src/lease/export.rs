@@ -82,7 +82,7 @@ mod tests {
         Export {
             name: name.to_owned(),
             token: "a".repeat(73),
-            mode: Mode::Alone,
+            mode: Mode::Exclusive,
             fence: 9_007_199_254_740_991,
             ttl: Duration::from_secs(30),
             renew: true,

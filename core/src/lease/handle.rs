@@ -1,7 +1,7 @@
 //! A lock that is held, as its holder sees it.
 
 use crate::error::{Error, ErrorKind, LostReason, Result};
-use crate::lease::held_lock::Hold;
+use crate::lease::held_lock::HeldLock;
 use crate::lease::loss_callback::{Function, RunOn, with_callers_signal_mask};
 use crate::lease::reentrancy::{Exit, Level};
 use crate::runtime::events;
@@ -24,15 +24,15 @@ use std::time::Duration;
 #[must_use = "dropping a lease releases it"]
 pub struct Lease {
     /// Not dropped in a forked child, where nothing that belongs to the parent may be touched.
-    hold: ManuallyDrop<Arc<Hold>>,
+    hold: ManuallyDrop<Arc<HeldLock>>,
     /// The others, if it has several.
-    others: ManuallyDrop<Vec<Arc<Hold>>>,
+    others: ManuallyDrop<Vec<Arc<HeldLock>>>,
     /// Set if the lease is one entry into a reentrant lock, whose other levels have the same holds.
     level: ManuallyDrop<OnceLock<Arc<Level>>>,
 }
 
 impl Lease {
-    pub(crate) fn new(hold: Arc<Hold>) -> Lease {
+    pub(crate) fn new(hold: Arc<HeldLock>) -> Lease {
         Lease { hold: ManuallyDrop::new(hold), others: ManuallyDrop::default(), level: ManuallyDrop::default() }
     }
 
@@ -93,7 +93,7 @@ impl Lease {
     }
 
     /// What is behind it; nothing is released.
-    fn into_holds(self) -> Vec<Arc<Hold>> {
+    fn into_holds(self) -> Vec<Arc<HeldLock>> {
         let mut lease = ManuallyDrop::new(self);
         #[allow(unsafe_code, reason = "fields cannot be moved out of what has a drop of its own")]
         // SAFETY: the lease is neither dropped nor used again, so each field is taken once.
@@ -103,11 +103,11 @@ impl Lease {
         others
     }
 
-    pub(crate) fn first(&self) -> &Arc<Hold> {
+    pub(crate) fn first(&self) -> &Arc<HeldLock> {
         &self.hold
     }
 
-    pub(crate) fn holds(&self) -> impl Iterator<Item = &Arc<Hold>> + Clone {
+    pub(crate) fn holds(&self) -> impl Iterator<Item = &Arc<HeldLock>> + Clone {
         std::iter::once(&*self.hold).chain(self.others.iter())
     }
 
@@ -234,7 +234,7 @@ impl Lease {
     /// Runs this on the runtime for the lock, or for each of several at once. Gives what it gave for each.
     async fn each<T: Send + 'static, F: Future<Output = Result<T>> + Send + 'static>(
         &self,
-        ask: impl Fn(Arc<Hold>) -> F,
+        ask: impl Fn(Arc<HeldLock>) -> F,
     ) -> Result<Vec<T>> {
         let asked: Vec<_> = self.holds().cloned().map(ask).collect();
         runtime::run(Box::pin(try_join_all(asked))).await
@@ -463,7 +463,7 @@ impl Lease {
     }
 }
 
-async fn release(hold: &Arc<Hold>) -> Result<bool> {
+async fn release(hold: &Arc<HeldLock>) -> Result<bool> {
     if hold.begin_release() {
         if !executor::inside() {
             // Dropping it here saves the switch to a callback thread.
@@ -485,7 +485,7 @@ async fn release(hold: &Arc<Hold>) -> Result<bool> {
 }
 
 /// Waits until the first of them ends; gives a loss, if there is one.
-async fn ended(holds: impl Iterator<Item = &Arc<Hold>> + Clone, level: Option<&Arc<Level>>) -> Option<LostReason> {
+async fn ended(holds: impl Iterator<Item = &Arc<HeldLock>> + Clone, level: Option<&Arc<Level>>) -> Option<LostReason> {
     let first = select_all(holds.clone().map(|hold| Box::pin(hold.ended())));
     if let Some(level) = level {
         select(first, pin!(level.wait_released())).await;
@@ -499,12 +499,12 @@ async fn ended(holds: impl Iterator<Item = &Arc<Hold>> + Clone, level: Option<&A
 }
 
 /// Returns the error for the first lock that was lost, unless `level` was released before that.
-fn loss<'a>(mut holds: impl Iterator<Item = &'a Arc<Hold>>, level: Option<&Arc<Level>>) -> Option<Error> {
+fn loss<'a>(mut holds: impl Iterator<Item = &'a Arc<HeldLock>>, level: Option<&Arc<Level>>) -> Option<Error> {
     let released = level.is_some_and(|level| level.is_released());
     holds.find(|hold| !released && hold.lost_reason().is_some()).map(|hold| hold.lost_error())
 }
 
-fn call_when_lost(hold: &Arc<Hold>, callback: Function, on: RunOn) {
+fn call_when_lost(hold: &Arc<HeldLock>, callback: Function, on: RunOn) {
     hold.callback.set(Some((callback, on)));
     if hold.lost_reason().is_some() {
         let hold = Arc::clone(hold);

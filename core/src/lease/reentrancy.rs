@@ -1,7 +1,7 @@
 //! The levels of a reentrant lease. Each entry is one level, and the last level to exit releases the lock.
 
 use crate::error::LostReason;
-use crate::lease::held_lock::Hold;
+use crate::lease::held_lock::HeldLock;
 use crate::lease::loss_callback::{Callback, Function};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -24,7 +24,7 @@ pub(crate) struct Level {
 
 /// What all levels of one lease share.
 struct Group {
-    holds: Vec<Arc<Hold>>,
+    holds: Vec<Arc<HeldLock>>,
     members: Mutex<Members>,
 }
 
@@ -72,13 +72,13 @@ impl Group {
 
 impl Level {
     /// Creates the outermost level for locks that were just acquired.
-    pub(crate) fn first(holds: Vec<Arc<Hold>>) -> Arc<Level> {
+    pub(crate) fn first(holds: Vec<Arc<HeldLock>>) -> Arc<Level> {
         let names = holds.iter().map(|hold| hold.name.clone()).collect();
         let group = Arc::new(Group { holds, members: Mutex::default() });
         group.add(&mut group.members(), names)
     }
 
-    pub(crate) fn holds(&self) -> &[Arc<Hold>] {
+    pub(crate) fn holds(&self) -> &[Arc<HeldLock>] {
         &self.group.holds
     }
 

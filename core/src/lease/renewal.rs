@@ -5,7 +5,7 @@
 //! lease's clock.
 
 use crate::error::ErrorKind;
-use crate::lease::held_lock::Hold;
+use crate::lease::held_lock::HeldLock;
 use crate::runtime::Process;
 use crate::runtime::clock::Moment;
 use crate::runtime::events;
@@ -56,7 +56,7 @@ impl Doubt {
 }
 
 /// Starts the keeper of a lease that the servers keep until `deadline`.
-pub(crate) fn start(lease: &Arc<Hold>, deadline: Moment) {
+pub(crate) fn start(lease: &Arc<HeldLock>, deadline: Moment) {
     watch_suspend(lease.shared.process);
     let lease = lease.clone();
     lease.shared.process.spawn(async move {
@@ -66,7 +66,7 @@ pub(crate) fn start(lease: &Arc<Hold>, deadline: Moment) {
     });
 }
 
-async fn keep(lease: &Hold, deadline: Moment) {
+async fn keep(lease: &HeldLock, deadline: Moment) {
     let clock = &lease.shared.clock;
     let begun = clock.now();
     // When the servers were last known to have it.
@@ -129,13 +129,13 @@ async fn keep(lease: &Hold, deadline: Moment) {
     }
 }
 
-fn retry_pause(lease: &Hold) -> Duration {
+fn retry_pause(lease: &HeldLock) -> Duration {
     (lease.ttl() / 30).clamp(Duration::from_millis(10), Duration::from_millis(200))
 }
 
 /// Runs `work` until the deadline of the moment, or an earlier one that the holder sets meanwhile. It is boxed, or each lease would carry kilobytes
 /// for it from the start.
-async fn while_valid<T>(lease: &Hold, mut work: BoxFuture<'_, T>) -> Option<T> {
+async fn while_valid<T>(lease: &HeldLock, mut work: BoxFuture<'_, T>) -> Option<T> {
     let mut deadline = lease.deadline();
     loop {
         tokio::select! {

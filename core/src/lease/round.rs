@@ -11,12 +11,12 @@ use crate::backend::keys::Keys;
 use crate::backend::redis::reply::Reply;
 use crate::backend::redis::script::Call;
 use crate::backend::token;
-use crate::error::backend::Failure;
-use crate::lease::acquire::{Granted, Otherwise, Why, presence, settle_release, try_call};
-use crate::lease::client_state::Shared;
+use crate::error::backend::BackendError;
+use crate::lease::acquire::{AttemptFailure, Granted, IfBusy, presence, settle_release, try_call};
+use crate::lease::client_state::ClientState;
 use crate::lease::rivals::Rivals;
 use crate::options::LockSettings;
-use crate::quorum::in_flight::Calls;
+use crate::quorum::in_flight::InFlight;
 use crate::quorum::retry::until;
 use crate::quorum::votes::{self, Step};
 use crate::runtime::clock::Moment;
@@ -29,7 +29,7 @@ use tokio::time::Instant;
 
 /// A round that gave no lease. Dropping it undoes it.
 pub(crate) struct Missed {
-    pub why: Why,
+    pub why: AttemptFailure,
     pub round: Round,
 }
 
@@ -43,13 +43,13 @@ pub(crate) const LATELY: &str =
     "restarted recently, perhaps without its locks: its vote does not count yet (restart_guard)";
 
 enum Said {
-    Acquire(Result<Reply, Failure>),
-    Raise(u64, Result<Reply, Failure>),
+    Acquire(Result<Reply, BackendError>),
+    Raise(u64, Result<Reply, BackendError>),
 }
 
 /// One attempt on all servers, with a token of its own.
 pub(crate) struct Round {
-    shared: Arc<Shared>,
+    shared: Arc<ClientState>,
     keys: Keys,
     ttl: Duration,
     /// How long the servers are to keep the lock.
@@ -58,18 +58,18 @@ pub(crate) struct Round {
     token: String,
     began: Moment,
     votes: votes::Round,
-    said: Vec<Option<Result<(), Failure>>>,
+    said: Vec<Option<Result<(), BackendError>>>,
     /// Who has the lock on the servers that are busy.
     pub rivals: Rivals,
     /// When a busy server was asked, by its clock, in µs; 0 if none has said so.
     pub asked_at: i64,
-    asked: Calls<(usize, Said)>,
+    asked: InFlight<(usize, Said)>,
     /// Whether dropping it gives up what it may have been granted.
     undo: bool,
 }
 
 impl Round {
-    pub(crate) fn start(shared: &Arc<Shared>, keys: &Keys, settings: &LockSettings, otherwise: Otherwise) -> Round {
+    pub(crate) fn start(shared: &Arc<ClientState>, keys: &Keys, settings: &LockSettings, otherwise: IfBusy) -> Round {
         let n = shared.links.len();
         let token = token::fresh(&*shared.rng, &shared.uuid, keys);
         let began = shared.clock.now();
@@ -78,7 +78,7 @@ impl Round {
         let label = settings.label.as_deref().unwrap_or_default();
         let kept = settings.kept(shared.settings.drift);
         let call = Arc::new(try_call(shared, keys, &token, kept, proposal, label, otherwise).taking(settings.ttl));
-        let mut asked = Calls::new();
+        let mut asked = InFlight::new();
         for (i, link) in shared.links.iter().enumerate() {
             let answer = link.run(call.clone());
             asked.push(async move { (i, Said::Acquire(answer.await)) });
@@ -105,11 +105,13 @@ impl Round {
         let why = loop {
             self.raise();
             match self.votes.step() {
-                Step::Open if self.shared.clock.now() >= deadline => break Why::Late,
+                Step::Open if self.shared.clock.now() >= deadline => break AttemptFailure::ConfirmedTooLate,
                 Step::Open => {}
                 // This reading of the clock is the completion: the lock is ours from here, if it is in time.
-                Step::Confirmed { .. } if self.shared.clock.now() >= deadline => break Why::Late,
-                Step::Confirmed { .. } if self.is_past_max_hold() => break Why::Late,
+                Step::Confirmed { .. } if self.shared.clock.now() >= deadline => {
+                    break AttemptFailure::ConfirmedTooLate;
+                }
+                Step::Confirmed { .. } if self.is_past_max_hold() => break AttemptFailure::ConfirmedTooLate,
                 Step::Confirmed { fence } => {
                     self.undo = false;
                     let (token, began) = (self.token.clone(), self.began);
@@ -119,14 +121,14 @@ impl Round {
                         .then(|| Box::pin(self.finish(present.clone())) as BoxFuture<'static, ()>);
                     return Ok(Granted { late, token, fence, began, deadline, may_hold, present });
                 }
-                Step::Busy { free_in } => break Why::Busy { free_in },
-                Step::Short => break Why::Short,
-                Step::Refused => break Why::Refused,
+                Step::Busy { free_in } => break AttemptFailure::Busy { free_in },
+                Step::Short => break AttemptFailure::NoQuorum,
+                Step::Refused => break AttemptFailure::Refused,
             }
             match until(end, self.asked.next()).await {
                 Some(Some((i, said))) => self.hear(i, said),
-                Some(None) => break Why::Short,
-                None => break Why::Cut,
+                Some(None) => break AttemptFailure::NoQuorum,
+                None => break AttemptFailure::WaitExpired,
             }
         };
         Err(Missed { why, round: self })
@@ -180,7 +182,7 @@ impl Round {
                     self.asked_at = reply.number(4).unwrap_or_default();
                     self.votes.busy(i, u64::try_from(pttl).ok().map(Duration::from_millis));
                 }
-                _ => self.failed(i, Failure::unexpected(&reply)),
+                _ => self.failed(i, BackendError::unexpected(&reply)),
             },
             Said::Raise(fence, Ok(reply)) => match reply.code() {
                 1 => self.votes.granted(i, fence),
@@ -192,16 +194,16 @@ impl Round {
                     );
                     self.votes.too_high(i, fence);
                 }
-                _ => self.failed(i, Failure::unanswered("the server lost the lock before confirming it")),
+                _ => self.failed(i, BackendError::outcome_unknown("the server lost the lock before confirming it")),
             },
             Said::Acquire(Err(failure)) => self.failed(i, failure),
             // It granted before, so it may hold the lock still.
-            Said::Raise(_, Err(failure)) => self.failed(i, Failure { maybe_applied: true, ..failure }),
+            Said::Raise(_, Err(failure)) => self.failed(i, BackendError { maybe_applied: true, ..failure }),
         }
     }
 
-    fn failed(&mut self, i: usize, failure: Failure) {
-        self.votes.failed(i, failure.for_good);
+    fn failed(&mut self, i: usize, failure: BackendError) {
+        self.votes.failed(i, failure.permanent);
         self.said[i] = Some(Err(failure));
     }
 

@@ -7,7 +7,7 @@ use crate::backend::binary_key;
 use crate::backend::keys::{self, Keys};
 use crate::backend::mode::Mode;
 use crate::lease::acquire::release_call;
-use crate::lease::client_state::Shared;
+use crate::lease::client_state::ClientState;
 use crate::options::ClientSettings;
 use crate::runtime::clock::Moment;
 use std::collections::HashMap;
@@ -36,7 +36,7 @@ pub(crate) struct Wakeups {
     pub channel: String,
     /// By owner token.
     waiters: Mutex<HashMap<String, (Keys, Mailbox)>>,
-    shared: OnceLock<Weak<Shared>>,
+    shared: OnceLock<Weak<ClientState>>,
     /// Whether it was told that messages do not reach us.
     pub warned: AtomicBool,
 }
@@ -52,7 +52,7 @@ impl Wakeups {
     }
 
     /// Whom to act for when a grant comes for a wait that has ended.
-    pub(crate) fn serve(&self, shared: &Arc<Shared>) {
+    pub(crate) fn serve(&self, shared: &Arc<ClientState>) {
         let _ = self.shared.set(Arc::downgrade(shared));
     }
 

@@ -6,7 +6,7 @@
 //! That short limit suits a quorum, where other servers answer in place of a slow one. A client of one URL has no other server, so by
 //! default it waits out a stall (a fork for BGSAVE, a slow command) of up to a second.
 
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use crate::options::ClientSettings;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -25,7 +25,7 @@ pub(crate) const FIRST_CONTACT: Duration = Duration::from_secs(1);
 pub(crate) const STALL: Duration = Duration::from_secs(1);
 
 /// How long one server may take.
-pub(crate) struct Patience {
+pub(crate) struct AdaptiveTimeout {
     /// `server_timeout`: all that it may take if the caller has set it, else what it always may.
     given: Duration,
     hard: bool,
@@ -35,9 +35,9 @@ pub(crate) struct Patience {
     round_trip: AtomicU64,
 }
 
-impl Patience {
-    pub(crate) fn new(settings: &ClientSettings) -> Patience {
-        Patience {
+impl AdaptiveTimeout {
+    pub(crate) fn new(settings: &ClientSettings) -> AdaptiveTimeout {
+        AdaptiveTimeout {
             given: settings.server_timeout,
             hard: !settings.patient,
             waits_out_stalls: settings.waits_out_stalls(),
@@ -129,13 +129,13 @@ impl Patience {
     }
 
     /// Why a call failed that was sent.
-    pub(crate) fn silent(&self, limit: Duration) -> Failure {
-        Failure::unanswered(format!("no answer within {}", self.shown(limit)))
+    pub(crate) fn silent(&self, limit: Duration) -> BackendError {
+        BackendError::outcome_unknown(format!("no answer within {}", self.shown(limit)))
     }
 
     /// Why a call was not sent.
-    pub(crate) fn unconnected(&self, limit: Duration) -> Failure {
-        Failure::not_sent(format!("not connected within {}", self.shown(limit)))
+    pub(crate) fn unconnected(&self, limit: Duration) -> BackendError {
+        BackendError::not_sent(format!("not connected within {}", self.shown(limit)))
     }
 
     /// The limit, and who has set it: that one can raise it.
@@ -159,8 +159,8 @@ mod tests {
         Duration::from_millis(count)
     }
 
-    fn patience(server_timeout: Option<Duration>) -> Patience {
-        Patience::new(&ClientOptions { server_timeout, ..Default::default() }.resolve().unwrap())
+    fn patience(server_timeout: Option<Duration>) -> AdaptiveTimeout {
+        AdaptiveTimeout::new(&ClientOptions { server_timeout, ..Default::default() }.resolve().unwrap())
     }
 
     #[test]
@@ -183,7 +183,7 @@ mod tests {
     fn a_single_server_is_waited_for_within_the_ttl() {
         let single = |server_timeout| {
             let settings = ClientOptions { server_timeout, ..Default::default() }.resolve().unwrap();
-            let patience = Patience::new(&ClientSettings { one_url: true, ..settings });
+            let patience = AdaptiveTimeout::new(&ClientSettings { one_url: true, ..settings });
             patience.measured(ms(1));
             patience
         };

@@ -3,7 +3,7 @@
 //! The provider is user code, so each call has a thread of its own and only new connections wait for it. All connections of a client
 //! share one call. While the provider is slow or fails, they use its previous result, unless a server has rejected that.
 
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use crate::options::{Credentials, CredentialsProvider, CredentialsRequest, Provided};
 use crate::runtime::events;
 use crate::runtime::{self, Process};
@@ -94,7 +94,7 @@ impl CredentialCache {
     }
 
     /// Returns the credentials for a new connection.
-    pub(crate) async fn get(self: &Arc<Self>) -> Result<Credentials, Failure> {
+    pub(crate) async fn get(self: &Arc<Self>) -> Result<Credentials, BackendError> {
         if let Some(latest) = self.state.borrow().fresh() {
             return Ok(latest.credentials.clone());
         }
@@ -109,20 +109,20 @@ impl CredentialCache {
         let state = self.state.borrow();
         match (state.fresh().or(state.fallback()), &state.failed) {
             (Some(latest), _) => Ok(latest.credentials.clone()),
-            (None, Some(failed)) if !state.is_calling => Err(Failure::not_sent(failed.cause.clone())),
+            (None, Some(failed)) if !state.is_calling => Err(BackendError::not_sent(failed.cause.clone())),
             (None, _) => Err(self.unanswered(&state)),
         }
     }
 
     /// Why there is no connection yet, if it is waiting for the provider.
-    pub(crate) fn delay(&self) -> Option<Failure> {
+    pub(crate) fn delay(&self) -> Option<BackendError> {
         let state = self.state.borrow();
         (state.is_calling && state.fallback().is_none()).then(|| self.unanswered(&state))
     }
 
-    fn unanswered(&self, state: &State) -> Failure {
+    fn unanswered(&self, state: &State) -> BackendError {
         let seconds = state.called.map_or(0.0, |called| called.elapsed().as_secs_f64());
-        Failure::not_sent(format!("no result from {} after {seconds:.1} s", self.provider.name))
+        BackendError::not_sent(format!("no result from {} after {seconds:.1} s", self.provider.name))
     }
 
     pub(crate) fn latest(&self) -> Option<Credentials> {
@@ -197,7 +197,7 @@ impl CredentialCache {
     }
 
     /// Returns the credentials to try after `used` was refused. Only the first refusal in a row calls the provider immediately.
-    pub(crate) async fn after_refusal(self: &Arc<Self>, used: &Credentials) -> Result<Credentials, Failure> {
+    pub(crate) async fn after_refusal(self: &Arc<Self>, used: &Credentials) -> Result<Credentials, BackendError> {
         self.state.send_modify(|state| {
             if let Some(latest) = state.latest.as_mut().filter(|latest| latest.credentials == *used)
                 && !std::mem::replace(&mut state.has_retried, true)

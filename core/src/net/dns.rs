@@ -3,7 +3,7 @@
 //! A look-up can take many seconds where the first name server is dead, and cannot be broken off: each has a thread. So a
 //! server has one under way at a time, and who dials again waits for the same one.
 
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use crate::runtime::{lacking, thread};
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
@@ -20,7 +20,7 @@ const LIMIT: Duration = Duration::from_secs(30);
 const NO_ADDRESS: &str = "cannot resolve host";
 
 /// Whether a dial failed because the name has no address.
-pub(crate) fn is_unknown(failure: &Failure) -> bool {
+pub(crate) fn is_unknown(failure: &BackendError) -> bool {
     failure.cause.starts_with(NO_ADDRESS)
 }
 
@@ -28,7 +28,7 @@ pub(crate) fn is_unknown(failure: &Failure) -> bool {
 pub(crate) type Resolver = fn(&str, u16) -> io::Result<Vec<SocketAddr>>;
 
 /// What is known of the place that one server's name leads to.
-pub(crate) struct Name {
+pub(crate) struct HostResolver {
     resolver: Resolver,
     known: Mutex<Known>,
 }
@@ -49,15 +49,15 @@ struct LookUp {
     answer: watch::Receiver<Option<Result<Vec<SocketAddr>, String>>>,
 }
 
-impl Default for Name {
-    fn default() -> Name {
-        Name::new(|host, port| Ok((host, port).to_socket_addrs()?.collect()))
+impl Default for HostResolver {
+    fn default() -> HostResolver {
+        HostResolver::new(|host, port| Ok((host, port).to_socket_addrs()?.collect()))
     }
 }
 
-impl Name {
-    pub(crate) fn new(resolver: Resolver) -> Name {
-        Name { resolver, known: Mutex::default() }
+impl HostResolver {
+    pub(crate) fn new(resolver: Resolver) -> HostResolver {
+        HostResolver { resolver, known: Mutex::default() }
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {
@@ -65,7 +65,7 @@ impl Name {
     }
 
     /// The addresses in the order in which to try them: families in turn, and last those that were no good.
-    pub(crate) async fn addresses(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, Failure> {
+    pub(crate) async fn addresses(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, BackendError> {
         if let Ok(ip) = host.parse::<IpAddr>() {
             return Ok(vec![(ip, port).into()]);
         }
@@ -75,7 +75,7 @@ impl Name {
             Ok(Err(_)) => Err("the DNS lookup failed".to_owned()),
             Err(_) => {
                 let seconds = began.elapsed().as_secs();
-                return Err(Failure::not_sent(format!(
+                return Err(BackendError::not_sent(format!(
                     "the DNS lookup of {host:?} has run for {seconds} s without an answer"
                 )));
             }
@@ -86,7 +86,7 @@ impl Name {
             other => other,
         }
         .map(in_turn)
-        .map_err(|why| Failure::not_sent(format!("{NO_ADDRESS} {host:?}: {why}")))?;
+        .map_err(|why| BackendError::not_sent(format!("{NO_ADDRESS} {host:?}: {why}")))?;
         let known = self.known();
         addresses
             .sort_by_key(|address| known.poor.iter().position(|poor| poor == address).map_or(0, |place| place + 1));
@@ -148,7 +148,7 @@ mod tests {
     }
 
     /// The answer, however slow the machine is.
-    async fn answer(name: &Name) -> Result<Vec<SocketAddr>, Failure> {
+    async fn answer(name: &HostResolver) -> Result<Vec<SocketAddr>, BackendError> {
         loop {
             match name.addresses("server", 7).await {
                 Err(failure) if failure.cause.contains("without an answer") => {}
@@ -161,7 +161,7 @@ mod tests {
     async fn a_slow_look_up_is_under_way_once_and_the_next_dial_takes_its_answer() {
         static ASKED: AtomicUsize = AtomicUsize::new(0);
         static ANSWER: Barrier = Barrier::new(2);
-        let name = Name::new(|_, port| {
+        let name = HostResolver::new(|_, port| {
             ASKED.fetch_add(1, Ordering::SeqCst);
             ANSWER.wait();
             Ok(vec![([127, 0, 0, 1], port).into()])
@@ -169,7 +169,7 @@ mod tests {
         let both = tokio::join!(name.addresses("server", 7), name.addresses("server", 7));
         for failure in [both.0.unwrap_err(), both.1.unwrap_err()] {
             assert!(failure.cause.contains("\"server\" has run for "), "{failure:?}");
-            assert!(!failure.for_good && !failure.maybe_applied);
+            assert!(!failure.permanent && !failure.maybe_applied);
         }
         // A thread of its own: the answer comes while nobody waits for it.
         ANSWER.wait();
@@ -184,7 +184,7 @@ mod tests {
 
     #[tokio::test]
     async fn families_take_turns_and_what_was_no_good_comes_last() {
-        let name = Name::new(|_, _| Ok(addresses(&["[::1]:1", "[::2]:1", "[::3]:1", "1.0.0.1:1"])));
+        let name = HostResolver::new(|_, _| Ok(addresses(&["[::1]:1", "[::2]:1", "[::3]:1", "1.0.0.1:1"])));
         let all = addresses(&["[::1]:1", "1.0.0.1:1", "[::2]:1", "[::3]:1"]);
         assert_eq!(answer(&name).await.unwrap(), all);
         name.judge(all[0], false);
@@ -204,7 +204,7 @@ mod tests {
             (|_, _| Err(io::Error::other("Temporary failure in name resolution")), "Temporary failure"),
             (|_, _| panic!("a resolver's own bug"), "the DNS lookup failed"),
         ] {
-            let failure = answer(&Name::new(resolver)).await.unwrap_err();
+            let failure = answer(&HostResolver::new(resolver)).await.unwrap_err();
             assert!(failure.cause.starts_with("cannot resolve host \"server\": "), "{failure:?}");
             assert!(failure.cause.contains(why), "{failure:?}");
         }

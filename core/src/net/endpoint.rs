@@ -1,6 +1,6 @@
 //! A server's address, with the credentials and TLS configuration to connect to it.
 
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use crate::net::credentials::{CredentialCache, Login};
 use crate::net::url::Address;
 use crate::options::Credentials;
@@ -26,15 +26,15 @@ impl Endpoint {
     }
 
     /// Runs `attempt` with the current credentials. If the server refuses and the provider has newer ones, runs it once more.
-    pub(crate) async fn log_in<T, F>(&self, attempt: impl Fn(Login) -> F) -> Result<T, Failure>
+    pub(crate) async fn log_in<T, F>(&self, attempt: impl Fn(Login) -> F) -> Result<T, BackendError>
     where
-        F: Future<Output = Result<T, Failure>>,
+        F: Future<Output = Result<T, BackendError>>,
     {
         let Some(cache) = &self.credentials else { return attempt(self.login(None)).await };
         let (mut credentials, mut may_retry) = (cache.get().await?, true);
         loop {
             let refusal = match attempt(self.login(Some(&credentials))).await {
-                Err(failure) if failure.for_good => failure,
+                Err(failure) if failure.permanent => failure,
                 outcome => return outcome.inspect(|_| cache.judge(&credentials, true)),
             };
             cache.judge(&credentials, false);
@@ -45,7 +45,7 @@ impl Endpoint {
                 Ok(newer) if newer != credentials => credentials = newer,
                 Ok(_) => return Err(refusal),
                 // The provider may still recover, and return what the server accepts.
-                Err(failure) => return Err(Failure::not_sent(format!("{}; {}", refusal.cause, failure.cause))),
+                Err(failure) => return Err(BackendError::not_sent(format!("{}; {}", refusal.cause, failure.cause))),
             }
         }
     }

@@ -1,6 +1,6 @@
 //! A connection to the first of several addresses that answers (RFC 8305, "Happy Eyeballs").
 
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use crate::runtime::sys;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -17,16 +17,16 @@ const HEAD_START: Duration = Duration::from_millis(250);
 const REFUSED: &str = "connection refused";
 
 /// Connects to one of these addresses, of which there is at least one.
-pub(crate) async fn connect(addresses: &[SocketAddr]) -> Result<TcpStream, Failure> {
+pub(crate) async fn connect(addresses: &[SocketAddr]) -> Result<TcpStream, BackendError> {
     first_of(addresses.iter().map(|&address| connect_to(address))).await
 }
 
 /// What the first of these attempts gives that succeeds; or the last failure. What the others do is dropped.
-pub(crate) async fn first_of<T, F: Future<Output = Result<T, Failure>>>(
+pub(crate) async fn first_of<T, F: Future<Output = Result<T, BackendError>>>(
     mut rest: impl ExactSizeIterator<Item = F>,
-) -> Result<T, Failure> {
+) -> Result<T, BackendError> {
     let mut under_way = FuturesUnordered::new();
-    let mut last = Failure::not_sent("no address");
+    let mut last = BackendError::not_sent("no address");
     loop {
         under_way.extend(rest.next());
         tokio::select! {
@@ -40,7 +40,7 @@ pub(crate) async fn first_of<T, F: Future<Output = Result<T, Failure>>>(
     }
 }
 
-async fn connect_to(address: SocketAddr) -> Result<TcpStream, Failure> {
+async fn connect_to(address: SocketAddr) -> Result<TcpStream, BackendError> {
     let made = async {
         let stream = TcpStream::connect(address).await?;
         prepare(&stream)?;
@@ -48,13 +48,13 @@ async fn connect_to(address: SocketAddr) -> Result<TcpStream, Failure> {
     };
     match timeout(LIMIT, made).await {
         Ok(made) => made.map_err(|error| unreached(&error)),
-        Err(_) => Err(Failure::not_sent(format!("no connection within {} ms", LIMIT.as_millis()))),
+        Err(_) => Err(BackendError::not_sent(format!("no connection within {} ms", LIMIT.as_millis()))),
     }
 }
 
 /// Why there is no connection to a socket.
-pub(crate) fn unreached(error: &io::Error) -> Failure {
-    Failure::not_sent(match error.kind() {
+pub(crate) fn unreached(error: &io::Error) -> BackendError {
+    BackendError::not_sent(match error.kind() {
         // Of a unix socket: nobody has made it yet.
         io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound => REFUSED.to_owned(),
         _ => error.to_string(),
@@ -62,7 +62,7 @@ pub(crate) fn unreached(error: &io::Error) -> Failure {
 }
 
 /// Whether a dial failed because nothing listens at the address.
-pub(crate) fn is_refused(failure: &Failure) -> bool {
+pub(crate) fn is_refused(failure: &BackendError) -> bool {
     failure.cause == REFUSED
 }
 

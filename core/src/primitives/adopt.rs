@@ -10,10 +10,10 @@ use crate::backend::mode::Mode;
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
 use crate::lease::acquire::{Granted, Tentative, presence};
-use crate::lease::client_state::Shared;
+use crate::lease::client_state::ClientState;
 use crate::lease::export::Export;
 use crate::lease::handle::Lease;
-use crate::lease::held_lock::Hold;
+use crate::lease::held_lock::HeldLock;
 use crate::options::LockOptions;
 use crate::primitives::lock_delay;
 use crate::quorum::ballot::Ballot;
@@ -51,7 +51,7 @@ impl Client {
         settings.lock_settings(&LockOptions { ttl: Some(export.ttl), label, ..LockOptions::default() })?;
         self.run(&name, |shared| async move {
             let lease = adopt(&shared, &export, keys).await?;
-            if export.mode == Mode::Alone && !export.linger.is_zero() {
+            if export.mode == Mode::Exclusive && !export.linger.is_zero() {
                 lock_delay::record(lease.first(), export.linger).await?;
             }
             Ok(lease)
@@ -61,7 +61,7 @@ impl Client {
 }
 
 /// Puts a fresh token in the place of the export's, with what these keys let its owner do.
-pub(crate) async fn adopt(shared: &Arc<Shared>, export: &Export, keys: Keys) -> Result<Lease> {
+pub(crate) async fn adopt(shared: &Arc<ClientState>, export: &Export, keys: Keys) -> Result<Lease> {
     let settings = &export.settings();
     let kept = settings.kept(shared.settings.drift);
     let _counted = shared.acquiring();
@@ -84,7 +84,7 @@ pub(crate) async fn adopt(shared: &Arc<Shared>, export: &Export, keys: Keys) -> 
     match ballot.decide().await {
         Verdict::Yes => {}
         Verdict::No => return Err(gone("it expired, or another client holds the lock")),
-        Verdict::Short | Verdict::Open => return Err(ballot.failed(shared, "adopt the lease on", began)),
+        Verdict::NoQuorum | Verdict::Undecided => return Err(ballot.failed(shared, "adopt the lease on", began)),
     }
     let deadline = began + votes::validity(settings.ttl, shared.settings.drift);
     // This reading of the clock is the completion.
@@ -102,7 +102,7 @@ pub(crate) async fn adopt(shared: &Arc<Shared>, export: &Export, keys: Keys) -> 
     let giver = (shared.links.len() > 1).then(|| Tentative::of(shared, &keys, export.token.clone(), kept));
     let late = ballot.rest().map(|rest| rest.map(|()| drop(giver)).boxed());
     let granted = Granted { late, token: adoption.settled(), fence: export.fence, began, deadline, may_hold, present };
-    let hold = Hold::begin(shared, &export.name, &keys, settings, granted);
+    let hold = HeldLock::begin(shared, &export.name, &keys, settings, granted);
     events::debug!(name = %export.name, fence = export.fence, "adopted");
     Ok(Lease::new(hold))
 }

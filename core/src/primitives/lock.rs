@@ -54,7 +54,7 @@ impl Client {
 
 impl Lock {
     pub(crate) fn new(client: Client, names: impl Into<Arc<[String]>>, options: LockOptions) -> Lock {
-        Lock { client, names: names.into(), options, mode: Mode::Alone, linger: Duration::ZERO, blocks: vec![] }
+        Lock { client, names: names.into(), options, mode: Mode::Exclusive, linger: Duration::ZERO, blocks: vec![] }
     }
 
     pub(crate) fn in_mode(self, mode: Mode) -> Lock {

@@ -7,11 +7,11 @@ use crate::backend::keys::Keys;
 use crate::backend::redis::script::{Call, KEEP_DELAY};
 use crate::backend::token::NO_CLIENT;
 use crate::error::{Error, ErrorKind, Result};
-use crate::lease::held_lock::Hold;
+use crate::lease::held_lock::HeldLock;
 use crate::options::Wait;
 use crate::primitives::side_key;
 use crate::quorum::ballot::Ballot;
-use crate::quorum::retry::Persistence;
+use crate::quorum::retry::Retry;
 use crate::quorum::votes::Verdict;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,9 +27,9 @@ pub(crate) fn placeholder(fence: u64) -> String {
 }
 
 /// Records `delay` on a majority of the servers, and keeps it there while the lease is held. Fails as Lost if the lease ends first.
-pub(crate) async fn record(hold: &Arc<Hold>, delay: Duration) -> Result<()> {
+pub(crate) async fn record(hold: &Arc<HeldLock>, delay: Duration) -> Result<()> {
     let (shared, began) = (&hold.shared, hold.shared.clock.now());
-    let call = move |hold: &Hold| {
+    let call = move |hold: &HeldLock| {
         // The delay begins when the holder learns of the break: at its next renewal, or else at its deadline.
         let unaware = if hold.renews() { hold.ttl() / 3 } else { side_key::lifetime(hold) };
         let times = [side_key::lifetime(hold) + delay, unaware + delay].map(|time| time.as_millis().to_string());
@@ -43,11 +43,11 @@ pub(crate) async fn record(hold: &Arc<Hold>, delay: Duration) -> Result<()> {
                 Ok(())
             }
             Verdict::No => Err(Error::new(ErrorKind::Lost, "the lease was lost immediately after it was granted")),
-            Verdict::Short | Verdict::Open => Err(ballot.failed(shared, "record lock_delay for", began)),
+            Verdict::NoQuorum | Verdict::Undecided => Err(ballot.failed(shared, "record lock_delay for", began)),
         }
     };
     let left = hold.deadline().since(began);
-    Persistence::new(shared, Wait::For(left), left).persist(write).await?;
+    Retry::new(shared, Wait::For(left), left).persist(write).await?;
     side_key::while_held(hold, call);
     hold.ensure_held()
 }

@@ -11,9 +11,9 @@ use crate::backend::redis::script::{Call, TAKE_ALL};
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
 use crate::lease::acquire::{self, Granted, Tentative};
-use crate::lease::client_state::Shared;
+use crate::lease::client_state::ClientState;
 use crate::lease::handle::Lease;
-use crate::lease::held_lock::Hold;
+use crate::lease::held_lock::HeldLock;
 use crate::limits::{MAX_NAMES, collect_texts};
 use crate::options::{LockOptions, LockSettings, Wait};
 use crate::primitives::lock::Lock;
@@ -52,7 +52,7 @@ impl Client {
 
 /// Takes all of these or none, as `settings.wait` says for all together.
 pub(crate) async fn acquire(
-    shared: &Arc<Shared>,
+    shared: &Arc<ClientState>,
     locks: Vec<(String, Keys)>,
     settings: &LockSettings,
     since: &Since,
@@ -112,7 +112,7 @@ pub(crate) async fn acquire(
 }
 
 /// Gives locks that were taken one by one a common fence, and starts their TTL and `max_hold`.
-async fn start(shared: &Shared, lease: &Lease, settings: &LockSettings) -> Result<()> {
+async fn start(shared: &ClientState, lease: &Lease, settings: &LockSettings) -> Result<()> {
     let fence = lease.holds().map(|hold| hold.fence()).max().unwrap_or_default();
     try_join_all(lease.holds().map(|hold| hold.lift(fence))).await?;
     if settings.renew && settings.max_hold.is_none() {
@@ -132,7 +132,11 @@ async fn start(shared: &Shared, lease: &Lease, settings: &LockSettings) -> Resul
 
 /// On a single server: takes all of them if each is free. `None` if they have to be taken one by one, which then also tells
 /// what is wrong.
-async fn take_free(shared: &Arc<Shared>, locks: &[(String, Keys)], settings: &LockSettings) -> Result<Option<Lease>> {
+async fn take_free(
+    shared: &Arc<ClientState>,
+    locks: &[(String, Keys)],
+    settings: &LockSettings,
+) -> Result<Option<Lease>> {
     let kept = settings.kept(shared.settings.drift);
     let mut taking: Vec<_> = locks.iter().map(|(_, keys)| Tentative::new(shared, keys, kept)).collect();
     let _counted = shared.acquiring();
@@ -189,7 +193,7 @@ async fn take_free(shared: &Arc<Shared>, locks: &[(String, Keys)], settings: &Lo
             may_hold: vec![true],
             present: Arc::default(),
         };
-        Lease::new(Hold::begin(shared, name, keys, settings, granted))
+        Lease::new(HeldLock::begin(shared, name, keys, settings, granted))
     });
     let first = leases.next().expect("there is a name at least");
     Ok(Some(Lease::together(first, leases.collect())))

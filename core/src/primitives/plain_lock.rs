@@ -10,13 +10,13 @@ use crate::backend::token;
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
 use crate::lease::acquire::{release_call, settle};
-use crate::lease::client_state::Shared;
+use crate::lease::client_state::ClientState;
 use crate::lease::handle::Lease;
 use crate::limits::MAX_NAMES;
 use crate::options::{LockOptions, LockSettings, MAX_DURATION, MAX_NAME_BYTES, Wait};
 use crate::primitives::lock::Lock;
 use crate::quorum::ballot::Ballot;
-use crate::quorum::retry::{FIRST_PAUSE, Persistence};
+use crate::quorum::retry::{FIRST_PAUSE, Retry};
 use crate::quorum::votes::{self, Verdict};
 use crate::runtime::clock::Moment;
 use crate::runtime::{self, Lasting};
@@ -134,8 +134,8 @@ impl PlainLock {
     /// - [`Unavailable`](crate::ErrorKind::Unavailable), Refused, Invalid or Closed, as for [`Lock::acquire`].
     pub async fn extend(&self, token: Vec<u8>, ttl: Duration) -> Result<Duration> {
         let (locks, settings, ttl) = (self.locks.clone(), self.settings.clone(), checked(ttl)?);
-        let extend = |shared: Arc<Shared>| async move {
-            let (began, patience) = (shared.clock.now(), Persistence::new(&shared, settings.wait, settings.ttl));
+        let extend = |shared: Arc<ClientState>| async move {
+            let (began, patience) = (shared.clock.now(), Retry::new(&shared, settings.wait, settings.ttl));
             for (_, keys) in &locks {
                 patience.persist(|| rewrite(&shared, keys, &token, &token, Some(ttl))).await?;
             }
@@ -191,21 +191,21 @@ fn checked(ttl: Duration) -> Result<Duration> {
     if ttl.as_millis() == 0 { Err(Error::invalid("ttl", "0 ms", "must be at least 1 ms")) } else { Ok(ttl) }
 }
 
-fn validity(shared: &Shared, ttl: Duration) -> Duration {
+fn validity(shared: &ClientState, ttl: Duration) -> Duration {
     votes::validity(ttl.min(MAX_DURATION), shared.settings.drift)
 }
 
 /// How long a release is tried again in the background. A token of the caller's may be that of its next lock by then.
-fn owed_for(shared: &Shared, token: &[u8], ttl: Duration) -> Duration {
+fn owed_for(shared: &ClientState, token: &[u8], ttl: Duration) -> Duration {
     if token::is_of(token, &shared.uuid) { ttl } else { Duration::ZERO }
 }
 
-async fn rewrite(shared: &Shared, keys: &Keys, old: &[u8], new: &[u8], ttl: Option<Duration>) -> Result<()> {
+async fn rewrite(shared: &ClientState, keys: &Keys, old: &[u8], new: &[u8], ttl: Option<Duration>) -> Result<()> {
     let call = Call::new(&PLAIN, [&keys.lock], []).with((old, new, ttl.unwrap_or_default().as_millis()));
     confirmed(shared, Ballot::guarded(shared, call, |reply| reply.code() == 1), "set the TTL of").await
 }
 
-async fn release(shared: &Shared, keys: &Keys, token: &[u8], settings: &LockSettings) -> Result<()> {
+async fn release(shared: &ClientState, keys: &Keys, token: &[u8], settings: &LockSettings) -> Result<()> {
     let everywhere: Vec<_> = shared.links.iter().map(|_| AtomicBool::new(true)).collect();
     let (keep, mut sendings) = (owed_for(shared, token, settings.ttl), 0);
     let send = || {
@@ -218,15 +218,15 @@ async fn release(shared: &Shared, keys: &Keys, token: &[u8], settings: &LockSett
         };
         confirmed(shared, ballot, "release")
     };
-    Persistence::new(shared, settings.wait, settings.ttl).persist(send).await
+    Retry::new(shared, settings.wait, settings.ttl).persist(send).await
 }
 
-async fn confirmed(shared: &Shared, mut ballot: Ballot, what: &str) -> Result<()> {
+async fn confirmed(shared: &ClientState, mut ballot: Ballot, what: &str) -> Result<()> {
     let began = shared.clock.now();
     let outcome = match ballot.decide().await {
         Verdict::Yes => Ok(()),
         Verdict::No => Err(Error::new(ErrorKind::Lost, "the lock expired, or another client holds it")),
-        Verdict::Short | Verdict::Open => Err(ballot.failed(shared, what, began)),
+        Verdict::NoQuorum | Verdict::Undecided => Err(ballot.failed(shared, what, began)),
     };
     ballot.go_on(shared);
     outcome

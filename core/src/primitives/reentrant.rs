@@ -42,7 +42,7 @@ fn find<'a>(lock: &Lock, levels: impl Iterator<Item = Option<&'a Level>>) -> Res
     let shared = lock.client().shared().map_err(|error| error.with_name(lock.name()))?;
     let mut deadlock = None;
     for (index, level) in levels.enumerate() {
-        // A forked child has its own `Shared`, so this also skips the leases of its parent.
+        // A forked child has its own `ClientState`, so this also skips the leases of its parent.
         let Some(level) = level.filter(|level| level.is_open() && Arc::ptr_eq(&level.holds()[0].shared, shared)) else {
             continue;
         };

@@ -7,7 +7,7 @@ use crate::backend::redis::script::{Call, SHARED_INSPECT};
 use crate::backend::registration::Holder;
 use crate::client::Client;
 use crate::error::{Error, Result};
-use crate::lease::client_state::Shared;
+use crate::lease::client_state::ClientState;
 use crate::options::LockOptions;
 use crate::primitives::admin::inspect::sharers;
 use crate::primitives::lock::Lock;
@@ -109,11 +109,11 @@ impl Semaphore {
     /// What `read` makes of what the server knows.
     async fn look<T: Send + 'static, F: Future<Output = T> + Send>(
         &self,
-        read: impl FnOnce(Arc<Shared>, Reply) -> F + Send + 'static,
+        read: impl FnOnce(Arc<ClientState>, Reply) -> F + Send + 'static,
     ) -> Result<T> {
         let (client, name) = (self.lock.client(), self.lock.name());
         let keys = keys::in_mode(name, client.settings(), Mode::Permits { take: 1, of: self.permits })?;
-        let look = |shared: Arc<Shared>| async move {
+        let look = |shared: Arc<ClientState>| async move {
             let began = shared.clock.now();
             let mut ballot =
                 Ballot::open(&shared, Call::new(&SHARED_INSPECT, keys.all(), []), |reply| reply.code() >= 0);

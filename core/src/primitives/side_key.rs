@@ -1,18 +1,18 @@
 //! Keeps a key beside a lock alive while a lease holds that lock.
 
 use crate::backend::redis::script::Call;
-use crate::lease::held_lock::Hold;
+use crate::lease::held_lock::HeldLock;
 use crate::quorum::ballot::Ballot;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a key that is written now has to live to outlast the lease, even if its holder dies just before the next refresh.
-pub(super) fn lifetime(hold: &Hold) -> Duration {
+pub(super) fn lifetime(hold: &HeldLock) -> Duration {
     hold.deadline().since(hold.shared.clock.now()).max(hold.ttl()) + hold.ttl() / 2
 }
 
 /// Sends `call` to all servers at every third of the TTL, until the lease ends.
-pub(super) fn while_held(hold: &Arc<Hold>, call: impl Fn(&Hold) -> Call + Send + 'static) {
+pub(super) fn while_held(hold: &Arc<HeldLock>, call: impl Fn(&HeldLock) -> Call + Send + 'static) {
     let hold = hold.clone();
     hold.shared.process.spawn(async move {
         loop {

@@ -3,10 +3,10 @@
 use crate::backend::redis::link::Link;
 use crate::backend::redis::reply::Reply;
 use crate::backend::redis::script::Call;
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use crate::error::{self, Error, ErrorKind, Outcome, ServerReport, summary};
-use crate::quorum::context::Base;
-use crate::quorum::in_flight::Calls;
+use crate::quorum::context::ClientContext;
+use crate::quorum::in_flight::InFlight;
 use crate::quorum::votes::{Others, Tally, Verdict, elected, majority};
 use crate::runtime::clock::Moment;
 use futures_util::future::BoxFuture;
@@ -17,8 +17,8 @@ use std::time::Duration;
 /// A script that runs on all servers at once. Dropping it stops waiting for the answers.
 pub(crate) struct Ballot {
     pub tally: Tally,
-    pub answers: Vec<Option<Result<Reply, Failure>>>,
-    asked: Calls<(usize, Result<Reply, Failure>)>,
+    pub answers: Vec<Option<Result<Reply, BackendError>>>,
+    asked: InFlight<(usize, Result<Reply, BackendError>)>,
     count: fn(&Reply) -> bool,
     guarded: Option<Guarded>,
 }
@@ -33,18 +33,18 @@ struct Guarded {
 
 impl Ballot {
     /// Asks every server; `count` says which answers mean yes.
-    pub(crate) fn open(base: &Base, call: Call, count: fn(&Reply) -> bool) -> Ballot {
+    pub(crate) fn open(base: &ClientContext, call: Call, count: fn(&Reply) -> bool) -> Ballot {
         let call = Arc::new(call);
         Ballot::ask(base, |_| call.clone(), count, |_| None)
     }
 
     /// As [`Ballot::open`], about who holds a lock: of that a server may know too little that has come back lately.
-    pub(crate) fn guarded(base: &Base, call: Call, count: fn(&Reply) -> bool) -> Ballot {
+    pub(crate) fn guarded(base: &ClientContext, call: Call, count: fn(&Reply) -> bool) -> Ballot {
         Ballot::guard(base, Vec::new(), || Ballot::open(base, call, count))
     }
 
     /// Applies the restart guard to the ballot that `open` makes. The `provisional` servers have no vote, but can agree with the others.
-    pub(crate) fn guard(base: &Base, provisional: Vec<bool>, open: impl FnOnce() -> Ballot) -> Ballot {
+    pub(crate) fn guard(base: &ClientContext, provisional: Vec<bool>, open: impl FnOnce() -> Ballot) -> Ballot {
         let guarded = (base.links.len() > 1).then(|| Guarded {
             links: base.links.to_vec(),
             asked: base.clock.now(),
@@ -54,13 +54,13 @@ impl Ballot {
     }
 
     /// As [`Ballot::open`], with a call of its own for each server.
-    pub(crate) fn each(base: &Base, call: impl Fn(usize) -> Call, count: fn(&Reply) -> bool) -> Ballot {
+    pub(crate) fn each(base: &ClientContext, call: impl Fn(usize) -> Call, count: fn(&Reply) -> bool) -> Ballot {
         Ballot::ask(base, |i| Arc::new(call(i)), count, |_| None)
     }
 
     /// As [`Ballot::open`], and sees to it that the call reaches those of the `holders` that fail now, for about `keep`.
     pub(crate) fn insist(
-        base: &Base,
+        base: &ClientContext,
         call: Call,
         count: fn(&Reply) -> bool,
         holders: &[AtomicBool],
@@ -71,14 +71,14 @@ impl Ballot {
     }
 
     fn ask(
-        base: &Base,
+        base: &ClientContext,
         call: impl Fn(usize) -> Arc<Call>,
         count: fn(&Reply) -> bool,
         keep: impl Fn(usize) -> Option<Duration>,
     ) -> Ballot {
         let n = base.links.len();
         let mut ballot =
-            Ballot { tally: Tally::new(n), answers: vec![None; n], asked: Calls::new(), count, guarded: None };
+            Ballot { tally: Tally::new(n), answers: vec![None; n], asked: InFlight::new(), count, guarded: None };
         for (i, link) in base.links.iter().enumerate() {
             let call = call(i);
             let answer = link.run(call.clone());
@@ -128,38 +128,38 @@ impl Ballot {
 
     /// Waits until the answers decide it.
     pub(crate) async fn decide(&mut self) -> Verdict {
-        while self.tally.verdict() == Verdict::Open && self.next().await {}
+        while self.tally.verdict() == Verdict::Undecided && self.next().await {}
         self.tally.verdict()
     }
 
-    /// See [`Calls::rest`].
+    /// See [`InFlight::rest`].
     pub(crate) fn rest(self) -> Option<BoxFuture<'static, ()>> {
         self.asked.rest()
     }
 
     /// Lets those that have not answered yet go on in the background.
-    pub(crate) fn go_on(self, base: &Base) {
+    pub(crate) fn go_on(self, base: &ClientContext) {
         if let Some(rest) = self.rest() {
             base.process.spawn(rest);
         }
     }
 
     /// The Unavailable error `cannot WHAT "NAME": …`.
-    pub(crate) fn short(&self, base: &Base, what: &str, began: Moment) -> Error {
+    pub(crate) fn short(&self, base: &ClientContext, what: &str, began: Moment) -> Error {
         self.error(ErrorKind::Unavailable, what, base, began)
     }
 
     /// As [`Ballot::short`], or Refused if a majority has rejected the request permanently.
-    pub(crate) fn failed(&self, base: &Base, what: &str, began: Moment) -> Error {
-        let refusals = self.answers.iter().flatten().flat_map(|answer| answer.as_ref().err()).filter(|f| f.for_good);
+    pub(crate) fn failed(&self, base: &ClientContext, what: &str, began: Moment) -> Error {
+        let refusals = self.answers.iter().flatten().flat_map(|answer| answer.as_ref().err()).filter(|f| f.permanent);
         if refusals.count() < majority(self.answers.len()) {
             return self.short(base, what, began);
         }
         self.error(ErrorKind::Refused, what, base, began)
     }
 
-    fn error(&self, kind: ErrorKind, what: &str, base: &Base, began: Moment) -> Error {
-        let report = |(answer, link): (&Option<Result<Reply, Failure>>, &Arc<dyn Link>)| ServerReport {
+    fn error(&self, kind: ErrorKind, what: &str, base: &ClientContext, began: Moment) -> Error {
+        let report = |(answer, link): (&Option<Result<Reply, BackendError>>, &Arc<dyn Link>)| ServerReport {
             address: link.address().to_owned(),
             cause: match answer {
                 None => "not answered yet".to_owned(),
@@ -177,7 +177,7 @@ impl Ballot {
 }
 
 /// Deletes a key on a majority of the servers at least. `what` says what that is for.
-pub(crate) async fn delete(base: &Base, key: &str, what: &str) -> error::Result<()> {
+pub(crate) async fn delete(base: &ClientContext, key: &str, what: &str) -> error::Result<()> {
     let began = base.clock.now();
     let mut ballot = Ballot::open(base, Call::command("DEL", &[key], vec![]), |_| true);
     match ballot.decide().await {

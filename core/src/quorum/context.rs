@@ -17,7 +17,7 @@ use std::sync::atomic::AtomicUsize;
 use tokio::sync::watch;
 
 /// See the module.
-pub(crate) struct Base {
+pub(crate) struct ClientContext {
     pub settings: Arc<ClientSettings>,
     pub links: Vec<Arc<dyn Link>>,
     pub clock: Arc<dyn Clock>,
@@ -58,13 +58,13 @@ pub(crate) struct Lacking {
     pub delete: AtomicUsize,
 }
 
-impl Lasting for Base {
+impl Lasting for ClientContext {
     fn lasts(&self) -> bool {
         self.process.lasts()
     }
 }
 
-impl Base {
+impl ClientContext {
     /// Fails for what was begun (`what`) in another process, or before the program closed all descriptors.
     pub(crate) fn check_process(&self, what: &str) -> Result<()> {
         if self.lasts() {

@@ -6,14 +6,14 @@ use std::task::Poll;
 
 /// What each call gives, as it comes. There are as many as servers, so all are looked at each time: `FuturesUnordered` is
 /// made for thousands, and wakes its task once more than there is news.
-pub(crate) struct Calls<T>(Vec<BoxFuture<'static, T>>);
+pub(crate) struct InFlight<T>(Vec<BoxFuture<'static, T>>);
 
-impl<T> Calls<T> {
-    pub(crate) fn new() -> Calls<T> {
-        Calls(Vec::new())
+impl<T> InFlight<T> {
+    pub(crate) fn new() -> InFlight<T> {
+        InFlight(Vec::new())
     }
 
-    /// Begins a call when [`Calls::next`] is awaited.
+    /// Begins a call when [`InFlight::next`] is awaited.
     pub(crate) fn push(&mut self, call: impl Future<Output = T> + Send + 'static) {
         self.0.push(Box::pin(call));
     }
@@ -37,7 +37,7 @@ impl<T> Calls<T> {
     }
 }
 
-impl<T: Send + 'static> Calls<T> {
+impl<T: Send + 'static> InFlight<T> {
     /// What lets them go on although nobody waits for what they give; `None` if none is left.
     pub(crate) fn rest(mut self) -> Option<BoxFuture<'static, ()>> {
         (!self.is_empty()).then(|| Box::pin(async move { while self.next().await.is_some() {} }) as _)

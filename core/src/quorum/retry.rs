@@ -2,7 +2,7 @@
 
 use crate::error::{Error, ErrorKind, Outcome, Result, ServerReport, summary};
 use crate::options::{MAX_DURATION, Wait};
-use crate::quorum::context::Base;
+use crate::quorum::context::ClientContext;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -12,8 +12,8 @@ pub(crate) const FIRST_PAUSE: Duration = Duration::from_millis(2);
 pub(crate) const LONGEST_RETRY: Duration = Duration::from_millis(200);
 
 /// How long a caller waits, counted from when this was made.
-pub(crate) struct Persistence<'a> {
-    base: &'a Base,
+pub(crate) struct Retry<'a> {
+    base: &'a ClientContext,
     /// `None`: without a limit.
     end: Option<Instant>,
     /// Whether the end of the wait also ends an attempt. A wait of zero means one whole attempt.
@@ -22,14 +22,14 @@ pub(crate) struct Persistence<'a> {
     ttl: Duration,
 }
 
-impl<'a> Persistence<'a> {
-    pub(crate) fn new(base: &'a Base, wait: Wait, ttl: Duration) -> Persistence<'a> {
+impl<'a> Retry<'a> {
+    pub(crate) fn new(base: &'a ClientContext, wait: Wait, ttl: Duration) -> Retry<'a> {
         let end = match wait {
             Wait::Forever => None,
             Wait::For(limit) => Some(Instant::now() + limit),
         };
         let cuts_attempts = base.settings.waits_out_stalls() && wait != Wait::For(Duration::ZERO);
-        Persistence { base, end, cuts_attempts, ttl }
+        Retry { base, end, cuts_attempts, ttl }
     }
 
     /// What is left of the wait.

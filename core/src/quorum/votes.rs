@@ -30,9 +30,9 @@ pub(crate) enum Others {
 pub(crate) fn elected(n: usize, by: impl Iterator<Item = Vote> + Clone, others: Others) -> bool {
     let enough = |kinds: &[Vote]| by.clone().filter(|vote| kinds.contains(vote)).count() >= majority(n);
     match others {
-        Others::Agree => enough(&[Vote::Whole, Vote::Unverified, Vote::Restarted, Vote::Suspect]),
-        Others::Absent => enough(&[Vote::Whole, Vote::Unverified]) || enough(&[Vote::Restarted]),
-        Others::Object => enough(&[Vote::Whole]),
+        Others::Agree => enough(&[Vote::Full, Vote::Unverified, Vote::Restarted, Vote::Suspect]),
+        Others::Absent => enough(&[Vote::Full, Vote::Unverified]) || enough(&[Vote::Restarted]),
+        Others::Object => enough(&[Vote::Full]),
     }
 }
 
@@ -89,9 +89,9 @@ pub(crate) enum Verdict {
     /// So many said no that there can be no majority.
     No,
     /// All have answered or failed, and it is neither.
-    Short,
+    NoQuorum,
     /// More answers may decide it.
-    Open,
+    Undecided,
 }
 
 impl Tally {
@@ -105,9 +105,9 @@ impl Tally {
         } else if self.no > self.n - majority(self.n) {
             Verdict::No
         } else if self.yes + self.apart + self.no + self.failed >= self.n || self.failed > self.n - majority(self.n) {
-            Verdict::Short
+            Verdict::NoQuorum
         } else {
-            Verdict::Open
+            Verdict::Undecided
         }
     }
 }
@@ -179,8 +179,8 @@ impl Round {
         self.votes[server] = Said::Busy { free_in };
     }
 
-    pub(crate) fn failed(&mut self, server: usize, for_good: bool) {
-        self.votes[server] = if for_good { Said::Refused } else { Said::Failed };
+    pub(crate) fn failed(&mut self, server: usize, permanent: bool) {
+        self.votes[server] = if permanent { Said::Refused } else { Said::Failed };
     }
 
     /// A server refused to be raised so high: those that hold such a fence have a clock far ahead, and are left out.
@@ -226,7 +226,7 @@ impl Round {
 
     /// Whether the restart guard limits what its grant is worth.
     pub(crate) fn apart(&self, server: usize) -> bool {
-        !matches!(self.with[server], Vote::Whole | Vote::Unverified)
+        !matches!(self.with[server], Vote::Full | Vote::Unverified)
     }
 
     /// Whether this server said that others hold the lock.
@@ -358,16 +358,16 @@ mod tests {
 
     #[test]
     fn young_servers_make_a_majority_only_as_far_as_the_others_allow() {
-        use Vote::{Restarted, Suspect, Unverified, Whole};
+        use Vote::{Full, Restarted, Suspect, Unverified};
         // Whether they are elected if the others agree, are absent, or object.
         let table = [
-            ([Whole, Whole], [true, true, true]),
-            ([Whole, Unverified], [true, true, false]),
+            ([Full, Full], [true, true, true]),
+            ([Full, Unverified], [true, true, false]),
             ([Restarted, Restarted], [true, true, false]),
-            ([Whole, Restarted], [true, false, false]),
+            ([Full, Restarted], [true, false, false]),
             ([Unverified, Restarted], [true, false, false]),
             ([Suspect, Suspect], [true, false, false]),
-            ([Whole, Vote::None], [false, false, false]),
+            ([Full, Vote::None], [false, false, false]),
         ];
         for (votes, expected) in table {
             let elects = |others| elected(3, votes.into_iter(), others);
@@ -563,24 +563,24 @@ mod tests {
         let table = [
             (1, 1, 0, 0, Verdict::Yes),
             (1, 0, 1, 0, Verdict::No),
-            (1, 0, 0, 1, Verdict::Short),
+            (1, 0, 0, 1, Verdict::NoQuorum),
             (2, 1, 1, 0, Verdict::No),
-            (2, 1, 0, 1, Verdict::Short),
+            (2, 1, 0, 1, Verdict::NoQuorum),
             (3, 2, 0, 0, Verdict::Yes),
-            (3, 1, 1, 0, Verdict::Open),
-            (3, 1, 1, 1, Verdict::Short),
+            (3, 1, 1, 0, Verdict::Undecided),
+            (3, 1, 1, 1, Verdict::NoQuorum),
             (3, 0, 2, 0, Verdict::No),
-            (5, 2, 2, 0, Verdict::Open),
-            (5, 0, 0, 3, Verdict::Short),
+            (5, 2, 2, 0, Verdict::Undecided),
+            (5, 0, 0, 3, Verdict::NoQuorum),
             (5, 2, 3, 0, Verdict::No),
         ];
         for (n, yes, no, failed, verdict) in table {
             assert_eq!(Tally { n, yes, apart: 0, no, failed }.verdict(), verdict, "{n} {yes} {no} {failed}");
         }
-        for (yes, apart, verdict) in [(1, 1, Verdict::Open), (1, 2, Verdict::Short), (2, 1, Verdict::Yes)] {
+        for (yes, apart, verdict) in [(1, 1, Verdict::Undecided), (1, 2, Verdict::NoQuorum), (2, 1, Verdict::Yes)] {
             assert_eq!(Tally { n: 3, yes, apart, no: 0, failed: 0 }.verdict(), verdict, "{yes} {apart}");
         }
-        assert_eq!(Tally { n: 3, yes: 1, apart: 1, no: 0, failed: 1 }.verdict(), Verdict::Short);
+        assert_eq!(Tally { n: 3, yes: 1, apart: 1, no: 0, failed: 1 }.verdict(), Verdict::NoQuorum);
     }
 
     #[derive(Debug, Clone, Copy)]

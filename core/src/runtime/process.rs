@@ -19,10 +19,10 @@ use crate::runtime::fork::{self, Descriptors};
 use crate::runtime::owner_thread;
 use crate::runtime::precise_sleep::Punctual;
 use crate::runtime::reactor::Listener;
-use crate::runtime::shutdown::{self, Guest};
+use crate::runtime::shutdown::{self, ShutdownHook};
 use crate::runtime::sys::{self, SignalMask, signals};
 use crate::runtime::timeout::Limits;
-use crate::runtime::wait_group::Pending;
+use crate::runtime::wait_group::WaitGroup;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -50,12 +50,12 @@ pub(crate) struct Process {
     pub resumed: Notify,
     pub watching_suspend: AtomicBool,
     /// What is to end before the process does.
-    pub pending: Pending,
+    pub pending: WaitGroup,
     pub signals: signals::State,
     /// When a lease was last lost, in ns of the system's clock; 0 for never.
     pub last_loss: AtomicU64,
     /// Every client, to be closed when the interpreter ends; `None` once it has.
-    clients: Mutex<Option<Vec<Weak<dyn Guest>>>>,
+    clients: Mutex<Option<Vec<Weak<dyn ShutdownHook>>>>,
 }
 
 static PROCESS: AtomicPtr<Process> = AtomicPtr::new(std::ptr::null_mut());
@@ -145,7 +145,7 @@ impl Process {
             punctual: Punctual::default(),
             resumed: Notify::new(),
             watching_suspend: AtomicBool::new(false),
-            pending: Pending::default(),
+            pending: WaitGroup::default(),
             signals: signals::State::default(),
             last_loss: AtomicU64::new(0),
             clients: Mutex::new(Some(Vec::new())),
@@ -154,12 +154,12 @@ impl Process {
 
     /// The clients that are in use.
     #[cfg(feature = "memory")]
-    pub(crate) fn clients(&self) -> Vec<Arc<dyn Guest>> {
+    pub(crate) fn clients(&self) -> Vec<Arc<dyn ShutdownHook>> {
         self.clients.lock().unwrap_or_else(PoisonError::into_inner).iter().flatten().filter_map(Weak::upgrade).collect()
     }
 
     /// Notes a client that has come into use; false if the interpreter has ended.
-    pub(crate) fn register(&self, client: Arc<dyn Guest>) -> bool {
+    pub(crate) fn register(&self, client: Arc<dyn ShutdownHook>) -> bool {
         let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(clients) = &mut *clients {
             clients.retain(|c| c.strong_count() > 0);
@@ -169,7 +169,7 @@ impl Process {
     }
 
     /// Takes all clients, and lets no other come into use.
-    pub(crate) fn end(&self) -> Vec<Arc<dyn Guest>> {
+    pub(crate) fn end(&self) -> Vec<Arc<dyn ShutdownHook>> {
         let clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner).take();
         clients.unwrap_or_default().iter().filter_map(Weak::upgrade).collect()
     }

@@ -40,7 +40,7 @@ pub(crate) enum End {
 }
 
 /// What the process knows of a client that is in use.
-pub(crate) trait Guest: Any + Send + Sync {
+pub(crate) trait ShutdownHook: Any + Send + Sync {
     /// Releases what may be released at this end of the process, and takes no more locks.
     fn leave(self: Arc<Self>, end: End) -> BoxFuture<'static, ()>;
     /// The program has closed all descriptors: ends its leases, and calls those who want to know on `now`, which takes the place of

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::Notify;
 
 #[derive(Default)]
-pub(crate) struct Pending(Arc<Count>);
+pub(crate) struct WaitGroup(Arc<Count>);
 
 #[derive(Default)]
 struct Count {
@@ -14,12 +14,12 @@ struct Count {
 }
 
 /// One of it, as long as this lives.
-pub(crate) struct Begun(Arc<Count>);
+pub(crate) struct WaitGuard(Arc<Count>);
 
-impl Pending {
-    pub(crate) fn begin(&self) -> Begun {
+impl WaitGroup {
+    pub(crate) fn begin(&self) -> WaitGuard {
         self.0.now.fetch_add(1, Ordering::AcqRel);
-        Begun(self.0.clone())
+        WaitGuard(self.0.clone())
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -38,7 +38,7 @@ impl Pending {
     }
 }
 
-impl Drop for Begun {
+impl Drop for WaitGuard {
     fn drop(&mut self) {
         if self.0.now.fetch_sub(1, Ordering::AcqRel) == 1 {
             self.0.none.notify_waiters();

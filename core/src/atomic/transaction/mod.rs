@@ -10,11 +10,11 @@ pub(crate) mod key_queues;
 use super::{Atomic, check_key_length, check_keys, failed, link};
 use crate::atomic::transaction::key_queues::KeyTurns;
 use crate::backend::hash_tag::hash_slot;
-use crate::backend::redis::connection::dedicated::Exclusive;
+use crate::backend::redis::connection::dedicated::DedicatedConnection;
 use crate::backend::redis::reply::{ACROSS_SLOTS, classify};
 use crate::backend::value::Value;
 use crate::client::Open;
-use crate::error::backend::{Failure, Redirect};
+use crate::error::backend::{BackendError, Redirect};
 use crate::error::{Error, ErrorKind, Outcome, Result};
 use crate::limits::{MAX_QUEUED_COMMANDS, MAX_WATCHED_KEYS, check_count, collect_texts};
 use crate::options::check_duration;
@@ -62,7 +62,7 @@ struct Inner {
     progress: Mutex<Progress>,
     /// The connection of the attempt, which watches the keys. Taken out while it is used: what a dropped call leaves
     /// half done is closed with it.
-    watching: tokio::sync::Mutex<Option<Exclusive>>,
+    watching: tokio::sync::Mutex<Option<DedicatedConnection>>,
 }
 
 #[derive(Default)]
@@ -383,10 +383,10 @@ impl Inner {
     /// Watches the `new` keys, and then runs a read-only command.
     async fn watch_and_run(
         &self,
-        connection: &mut Exclusive,
+        connection: &mut DedicatedConnection,
         new: Vec<Vec<u8>>,
         command: &Cmd,
-    ) -> Result<Raw, Failure> {
+    ) -> Result<Raw, BackendError> {
         if !new.is_empty() {
             connection.run(redis::cmd("WATCH").arg(&new)).await?;
             self.progress().watched.extend(new);
@@ -422,9 +422,9 @@ impl Inner {
         if !failure.maybe_applied {
             *watching = Some(connection);
         }
-        let for_good = failure.for_good && !link(&self.base).sent_elsewhere(&failure);
+        let permanent = failure.permanent && !link(&self.base).sent_elsewhere(&failure);
         Err(self
-            .failed("read in the transaction on", Failure { for_good, ..failure }, began)
+            .failed("read in the transaction on", BackendError { permanent, ..failure }, began)
             .with_outcome(Outcome::NotApplied))
     }
 
@@ -480,7 +480,7 @@ impl Inner {
                 };
                 let whole = results.iter().all(|result| error(result).is_some());
                 let cause = format!("command {} of {}: {}", place + 1, queued.len(), failure.cause);
-                let failure = Failure { cause, code: "ERR".to_owned(), ..failure };
+                let failure = BackendError { cause, code: "ERR".to_owned(), ..failure };
                 let outcome = if whole { Outcome::NotApplied } else { Outcome::Partly };
                 Err(self.failed("run the transaction on", failure, began).with_outcome(outcome))
             }
@@ -489,21 +489,22 @@ impl Inner {
                 let noticed = replies.iter().skip(1).enumerate().find_map(|(i, reply)| {
                     let failure = error(reply)?;
                     let cause = format!("command {} of {}: {}", i + 1, queued.len(), failure.cause);
-                    Some(Failure { cause, ..failure })
+                    Some(BackendError { cause, ..failure })
                 });
                 let other_slot = |to: &Redirect| to.slot != hash_slot(&self.keys[0]);
                 let noticed = match noticed {
                     Some(failure) if failure.redirect.as_deref().is_some_and(other_slot) => {
                         let cause = failure.cause.split(": ").next().unwrap_or_default();
                         let cause = format!("{cause}: {ACROSS_SLOTS}");
-                        Some(Failure { cause, code: "CROSSSLOT".to_owned(), ..failure })
+                        Some(BackendError { cause, code: "CROSSSLOT".to_owned(), ..failure })
                     }
                     // The keys have gone to another node of a cluster since the attempt began.
                     Some(failure) if link(&self.base).sent_elsewhere(&failure) => return Ok(false),
                     other => other,
                 };
                 let failure = noticed.or_else(|| error(&refused));
-                let failure = failure.unwrap_or_else(|| Failure::unanswered(format!("unexpected reply {refused:?}")));
+                let failure =
+                    failure.unwrap_or_else(|| BackendError::outcome_unknown(format!("unexpected reply {refused:?}")));
                 Err(self.failed("commit the transaction on", failure, began))
             }
         }
@@ -516,13 +517,13 @@ impl Inner {
         unwatch(connection).await;
     }
 
-    fn failed(&self, what: &str, failure: Failure, began: Moment) -> Error {
+    fn failed(&self, what: &str, failure: BackendError, began: Moment) -> Error {
         failed(&self.base, what, &self.keys, began, failure)
     }
 }
 
 /// Returns the connection to the pool, or closes it if it may still watch keys.
-async fn unwatch(mut connection: Exclusive) {
+async fn unwatch(mut connection: DedicatedConnection) {
     if connection.run(&redis::cmd("UNWATCH")).await.is_ok() {
         connection.give_back();
     }

@@ -3,24 +3,24 @@
 //! A verb may take several round trips. So it runs to its end when its caller has gone, and the next one for its token begins only then: a release
 //! stays behind what it undoes. A verb that hangs ends the connection, and the next node is dialled.
 
-use crate::backend::database::connector::Keeper;
+use crate::backend::database::connector::Connector;
 use crate::backend::database::login_backoff::AFTER_FAILURE;
-use crate::backend::database::nodes::Site;
+use crate::backend::database::nodes::Database;
 use crate::backend::database::store::{Answer, Store};
 use crate::backend::database::verbs;
-use crate::backend::redis::connection::dedicated::Exclusive;
+use crate::backend::redis::connection::dedicated::DedicatedConnection;
 use crate::backend::redis::link::{Link, Pong};
 use crate::backend::redis::reply::Reply;
 use crate::backend::redis::scan::Scanned;
 use crate::backend::redis::script::Call;
 use crate::backend::redis::server::MAX_SETTLING;
 use crate::backend::registration::Registration;
-use crate::backend::subscriptions::Listening;
+use crate::backend::subscriptions::Subscription;
 use crate::backend::vote::Vote;
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use crate::runtime::clock::Moment;
 use crate::runtime::executor::Task;
-use crate::runtime::wait_group::Pending;
+use crate::runtime::wait_group::WaitGroup;
 use crate::stats::{Counter, ServerStats};
 use futures_util::future::BoxFuture;
 use redis::Value;
@@ -30,7 +30,7 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout};
 
-pub(crate) struct Stored<S: Store>(Arc<Inner<S>>);
+pub(crate) struct Adapter<S: Store>(Arc<Inner<S>>);
 
 /// Whose turn it is among the calls of one [line](verbs::line).
 type Turn = tokio::sync::Mutex<()>;
@@ -53,20 +53,20 @@ impl<T: Default> Each<T> {
 }
 
 struct Inner<S> {
-    site: Arc<Site>,
+    site: Arc<Database>,
     shown: String,
     limit: Duration,
     registration: Arc<Registration>,
-    keeper: Keeper<S>,
+    keeper: Connector<S>,
     keeper_task: Mutex<Option<Task<()>>>,
     lines: Each<Turn>,
     /// Limits the calls in flight. The rest wait where no timeout runs, or a burst would make a store look silent.
     gate: Arc<Semaphore>,
     /// The same for renewals, so that they never wait behind other calls.
     renewal_gate: Arc<Semaphore>,
-    settling: Pending,
+    settling: WaitGroup,
     /// The same, by key.
-    owed: Each<Pending>,
+    owed: Each<WaitGroup>,
     calls: Counter,
     failures: Counter,
 }
@@ -75,20 +75,20 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl<S: Store> Stored<S> {
-    pub(crate) fn new(site: Site, registration: Arc<Registration>) -> Stored<S> {
+impl<S: Store> Adapter<S> {
+    pub(crate) fn new(site: Database, registration: Arc<Registration>) -> Adapter<S> {
         let site = Arc::new(site);
-        Stored(Arc::new(Inner {
+        Adapter(Arc::new(Inner {
             shown: site.route.address.place.to_string(),
             limit: site.call_timeout(),
-            keeper: Keeper::new(site.clone()),
+            keeper: Connector::new(site.clone()),
             site,
             registration,
             keeper_task: Mutex::default(),
             lines: Each::default(),
             gate: Arc::new(Semaphore::new(S::IN_FLIGHT)),
             renewal_gate: Arc::new(Semaphore::new(S::RENEWALS_IN_FLIGHT)),
-            settling: Pending::default(),
+            settling: WaitGroup::default(),
             owed: Each::default(),
             calls: Counter::default(),
             failures: Counter::default(),
@@ -121,7 +121,7 @@ impl<S: Store> Inner<S> {
                 }
                 Ok(Err(failure)) | Err(failure) => failure,
             };
-            return Err(Failure { maybe_applied: failure.maybe_applied || resent, ..failure });
+            return Err(BackendError { maybe_applied: failure.maybe_applied || resent, ..failure });
         }
     }
 
@@ -137,7 +137,7 @@ impl<S: Store> Inner<S> {
         let up = self.keeper.connection().await?;
         let turn = (self.lines.of(verbs::line(&call)).lock_owned().await, gate.clone().acquire_owned().await);
         if !self.keeper.current().is_some_and(|now| Arc::ptr_eq(&now, &up)) {
-            return Ok(Err(Failure::not_sent("connection lost")));
+            return Ok(Err(BackendError::not_sent("connection lost")));
         }
         let (inner, process, began) = (self.clone(), self.site.route.process, Instant::now());
         let (tell, told) = oneshot::channel();
@@ -146,23 +146,23 @@ impl<S: Store> Inner<S> {
             let answer =
                 process.until(began + inner.site.abandon_after(), Box::pin(verbs::run(&up.store, &call))).await;
             let timed_out = answer.is_none();
-            let answer = answer.unwrap_or_else(|| Err(Failure::silent(inner.limit)));
+            let answer = answer.unwrap_or_else(|| Err(BackendError::timed_out(inner.limit)));
             if answer.as_ref().is_err_and(|failure| failure.code.is_empty()) {
                 inner.keeper.give_up(&up, timed_out);
             }
             drop((turn, tell.send(answer)));
         });
         let answer = process.until(began + self.limit, told).await.and_then(Result::ok);
-        match answer.ok_or_else(|| Failure::silent(self.limit))? {
-            Err(refusal) if refusal.for_good && Box::pin(self.keeper.give_up_if_user_changed(&used)).await => {
-                Ok(Err(Failure::not_sent(refusal.cause)))
+        match answer.ok_or_else(|| BackendError::timed_out(self.limit))? {
+            Err(refusal) if refusal.permanent && Box::pin(self.keeper.give_up_if_user_changed(&used)).await => {
+                Ok(Err(BackendError::not_sent(refusal.cause)))
             }
             answer => Ok(answer),
         }
     }
 }
 
-impl<S: Store> Link for Stored<S> {
+impl<S: Store> Link for Adapter<S> {
     fn address(&self) -> &str {
         &self.0.shown
     }
@@ -189,7 +189,7 @@ impl<S: Store> Link for Stored<S> {
     }
 
     fn vote(&self, _asked: Moment) -> Vote {
-        Vote::Whole
+        Vote::Full
     }
 
     fn settle(&self, call: Arc<Call>, keep: Duration) {
@@ -201,7 +201,7 @@ impl<S: Store> Link for Stored<S> {
         let begun = (inner.settling.begin(), process.pending.begin(), owed.begin(), owed);
         process.spawn(async move {
             let _begun = begun;
-            while inner.call(call.clone()).await.is_err_and(|failure| !failure.for_good)
+            while inner.call(call.clone()).await.is_err_and(|failure| !failure.permanent)
                 && Instant::now() < end
                 && !inner.keeper.is_closed()
             {
@@ -215,11 +215,11 @@ impl<S: Store> Link for Stored<S> {
         Box::pin(async move { inner.settling.over().await })
     }
 
-    fn exclusive(&self, _: &str, _: bool, _: Duration) -> BoxFuture<'static, Answer<Exclusive>> {
-        Box::pin(async { Err(Failure::refused("a transaction needs Redis")) })
+    fn exclusive(&self, _: &str, _: bool, _: Duration) -> BoxFuture<'static, Answer<DedicatedConnection>> {
+        Box::pin(async { Err(BackendError::refused("a transaction needs Redis")) })
     }
 
-    fn sent_elsewhere(&self, _: &Failure) -> bool {
+    fn sent_elsewhere(&self, _: &BackendError) -> bool {
         false
     }
 
@@ -231,18 +231,18 @@ impl<S: Store> Link for Stored<S> {
             inner.call(Arc::new(Call::command("GET", &[inner.registration.key()], vec![]))).await?;
             Ok(Pong { round_trip: sent.elapsed(), role: String::new(), guarded: None })
         };
-        Box::pin(async move { timeout(limit, ping).await.unwrap_or_else(|_| Err(Failure::silent(limit))) })
+        Box::pin(async move { timeout(limit, ping).await.unwrap_or_else(|_| Err(BackendError::timed_out(limit))) })
     }
 
-    fn listen(&self, channel: &str, _: &str) -> Listening {
+    fn listen(&self, channel: &str, _: &str) -> Subscription {
         self.started().keeper.channels.listen(channel)
     }
 
-    fn join(&self, channel: &str, _: &str) -> Option<Listening> {
+    fn join(&self, channel: &str, _: &str) -> Option<Subscription> {
         self.0.keeper.channels.join(channel)
     }
 
-    fn follow(&self, _: &Listening, _: &str) -> Option<Listening> {
+    fn follow(&self, _: &Subscription, _: &str) -> Option<Subscription> {
         None
     }
 
@@ -284,7 +284,7 @@ impl<S: Store> Link for Stored<S> {
     }
 }
 
-impl<S: Store> Drop for Stored<S> {
+impl<S: Store> Drop for Adapter<S> {
     fn drop(&mut self) {
         self.close();
     }

@@ -4,9 +4,9 @@
 //! retry would then occupy one more connection. So every statement begins with a comment that names its client and its timeout, and a
 //! client that logs in stops its own earlier statements, and those of other clients that have outlived their timeout.
 
-use crate::backend::database::nodes::Site;
+use crate::backend::database::nodes::Database;
 use crate::backend::database::store::{Answer, Later};
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -32,7 +32,7 @@ pub(crate) trait Sessions {
 }
 
 /// The comment for a statement of this client that is abandoned after these seconds.
-pub(crate) fn tag(site: &Site, seconds: u64) -> String {
+pub(crate) fn tag(site: &Database, seconds: u64) -> String {
     format!("{TAG}{} {seconds}s */ ", site.client())
 }
 
@@ -45,7 +45,7 @@ impl Running {
 }
 
 /// Call it on a new connection, before it is used. Errors from the server are ignored: a proxy or a missing permission may hide the sessions.
-pub(crate) async fn stop_all(site: &Site, sessions: &mut impl Sessions) -> Answer<()> {
+pub(crate) async fn stop_all(site: &Database, sessions: &mut impl Sessions) -> Answer<()> {
     let mut own = 0;
     for _ in 0..CHECKS.0 {
         own = 0;
@@ -61,7 +61,7 @@ pub(crate) async fn stop_all(site: &Site, sessions: &mut impl Sessions) -> Answe
         }
         sleep(CHECKS.1).await;
     }
-    Err(Failure::not_sent(format!("the server is still running {own} statements of this client that timed out")))
+    Err(BackendError::not_sent(format!("the server is still running {own} statements of this client that timed out")))
 }
 
 fn unless_denied<T: Default>(answer: Answer<T>) -> Answer<T> {

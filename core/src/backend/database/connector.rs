@@ -1,10 +1,10 @@
 //! Keeps a store's connection: connects when a call or a waiter needs it, and moves to the next node when one fails.
 
 use crate::backend::database::login_backoff::{AFTER_FAILURE, Failed, LOGIN_TIMEOUT, not_connected};
-use crate::backend::database::nodes::{CALL_TIMEOUT, Site};
+use crate::backend::database::nodes::{CALL_TIMEOUT, Database};
 use crate::backend::database::store::{Answer, Driver, Store};
-use crate::backend::subscriptions::{Channels, Subscription, generation};
-use crate::error::backend::Failure;
+use crate::backend::subscriptions::{SubscriptionState, Subscriptions, generation};
+use crate::error::backend::BackendError;
 use crate::net::tcp::first_of;
 use crate::runtime::events;
 use std::sync::{Arc, OnceLock};
@@ -12,11 +12,11 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-pub(crate) struct Keeper<S> {
-    site: Arc<Site>,
+pub(crate) struct Connector<S> {
+    site: Arc<Database>,
     state: watch::Sender<State<S>>,
     backoff_ended: Notify,
-    pub channels: Arc<Channels>,
+    pub channels: Arc<Subscriptions>,
 }
 
 enum State<S> {
@@ -25,7 +25,7 @@ enum State<S> {
     Connecting(Duration),
     Up(Arc<Up<S>>),
     /// Every node is in its backoff.
-    Down(Failure),
+    Down(BackendError),
     Closed,
 }
 
@@ -38,10 +38,10 @@ pub(crate) struct Up<S> {
     changed: Notify,
 }
 
-impl<S: Store> Keeper<S> {
-    pub(crate) fn new(site: Arc<Site>) -> Keeper<S> {
+impl<S: Store> Connector<S> {
+    pub(crate) fn new(site: Arc<Database>) -> Connector<S> {
         let state = watch::Sender::new(State::Idle(LOGIN_TIMEOUT));
-        Keeper { site, state, backoff_ended: Notify::new(), channels: Arc::default() }
+        Connector { site, state, backoff_ended: Notify::new(), channels: Arc::default() }
     }
 
     pub(crate) fn is_closed(&self) -> bool {
@@ -144,7 +144,7 @@ impl<S: Store> Keeper<S> {
                 State::Connecting(wait) => *wait,
                 State::Up(up) => return Ok(up.clone()),
                 State::Down(failure) => return Err(failure.clone()),
-                State::Closed => return Err(Failure::not_sent("the client is closed")),
+                State::Closed => return Err(BackendError::not_sent("the client is closed")),
             };
             let changed = self.site.route.process.until(began + wait, changes.changed()).await;
             changed.map(drop).ok_or_else(|| not_connected(wait))?;
@@ -165,7 +165,7 @@ impl<S: Store> Keeper<S> {
                         let message = crate::error::summary::connect_failure(&server, &failure.cause);
                         events::warn!(%server, cause = %failure.cause, "{message}");
                     }
-                    let wait = if failure.for_good { LOGIN_TIMEOUT } else { self.short_wait() };
+                    let wait = if failure.permanent { LOGIN_TIMEOUT } else { self.short_wait() };
                     self.set(State::Down(failure));
                     let _ = timeout_at(retry_at.max(Instant::now() + AFTER_FAILURE.0), self.backoff_cut_short()).await;
                     self.set(State::Idle(wait));
@@ -232,10 +232,10 @@ impl<S: Store> Keeper<S> {
     /// What to report when no node has accepted, and when the first backoff ends.
     ///
     /// A refusal by another node than the one that was in use is not final: a standby may refuse us while the primary restarts.
-    fn verdict(&self, last_used: Option<usize>) -> Option<(Failure, Instant)> {
+    fn verdict(&self, last_used: Option<usize>) -> Option<(BackendError, Instant)> {
         let nodes: Vec<Failed> = self.site.logins.iter().map(|logins| logins.last_failed()).collect::<Option<_>>()?;
         let retry_at = nodes.iter().map(|node| node.retry_at).min()?;
-        let decisive = last_used.or_else(|| nodes.iter().position(|node| node.failure.for_good)).unwrap_or(0);
+        let decisive = last_used.or_else(|| nodes.iter().position(|node| node.failure.permanent)).unwrap_or(0);
         let mut failure = nodes[decisive].failure.clone();
         if nodes.iter().any(|node| node.failure.cause != failure.cause) {
             let each = self.site.url.nodes.iter().zip(&nodes);
@@ -251,11 +251,11 @@ impl<S: Store> Keeper<S> {
             self.channels.wanted().await;
             match timeout(LOGIN_TIMEOUT, store.listen()).await {
                 Ok(Ok(listener)) => tokio::select! {
-                    () = self.channels.answer(Subscription::On(generation())) => {}
+                    () = self.channels.answer(SubscriptionState::On(generation())) => {}
                     () = listener => self.channels.forget_connection(),
                 },
-                Ok(Err(failure)) if failure.for_good => {
-                    self.channels.answer(Subscription::Refused(failure.cause)).await
+                Ok(Err(failure)) if failure.permanent => {
+                    self.channels.answer(SubscriptionState::Refused(failure.cause)).await
                 }
                 _ => sleep(AFTER_FAILURE.1).await,
             }

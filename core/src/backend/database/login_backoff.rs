@@ -5,7 +5,7 @@
 
 use crate::backend::database::adapter::lock;
 use crate::backend::database::store::Answer;
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use futures_util::FutureExt;
 use std::panic::AssertUnwindSafe;
 use std::sync::Mutex;
@@ -31,7 +31,7 @@ pub(crate) struct Logins {
 /// The last login, if it failed.
 #[derive(Clone)]
 pub(crate) struct Failed {
-    pub failure: Failure,
+    pub failure: BackendError,
     at: Instant,
     pub retry_at: Instant,
     backoff: Duration,
@@ -40,10 +40,10 @@ pub(crate) struct Failed {
 }
 
 impl Failed {
-    fn new(failure: Failure, before: Option<Failed>) -> Failed {
+    fn new(failure: BackendError, before: Option<Failed>) -> Failed {
         let (backoff, refusal_backoff) = before.map(|last| (last.backoff, last.refusal_backoff)).unwrap_or_default();
-        let (failure, at) = (Failure { maybe_applied: false, ..failure }, Instant::now());
-        if failure.for_good {
+        let (failure, at) = (BackendError { maybe_applied: false, ..failure }, Instant::now());
+        if failure.permanent {
             let refusal_backoff = (refusal_backoff * 3).clamp(AFTER_REFUSAL.0, AFTER_REFUSAL.1);
             Failed { failure, at, retry_at: at + refusal_backoff, backoff, refusal_backoff }
         } else {
@@ -73,7 +73,7 @@ impl Logins {
     /// The same for a further connection of a client that has one. It can do without, so it backs off for as long as possible.
     pub(crate) async fn attempt_optional<T>(&self, login: impl Future<Output = Answer<T>>) -> Answer<T> {
         let retry_at =
-            |last: &Failed| last.at + if last.failure.for_good { AFTER_REFUSAL.1 } else { OPTIONAL_AFTER_FAILURE };
+            |last: &Failed| last.at + if last.failure.permanent { AFTER_REFUSAL.1 } else { OPTIONAL_AFTER_FAILURE };
         self.attempt_from(retry_at, login).await
     }
 
@@ -94,15 +94,15 @@ impl Logins {
                 return Ok(connection);
             }
             Ok(Ok(Err(failure))) => failure,
-            Ok(Err(_)) => Failure::refused("the server's handshake is malformed"),
+            Ok(Err(_)) => BackendError::refused("the server's handshake is malformed"),
             Err(_) => not_connected(LOGIN_TIMEOUT),
         };
         Err(lock(&self.last).insert(Failed::new(failure, before)).failure.clone())
     }
 }
 
-pub(crate) fn not_connected(limit: Duration) -> Failure {
-    Failure::not_sent(format!("not connected within {} ms", limit.as_millis()))
+pub(crate) fn not_connected(limit: Duration) -> BackendError {
+    BackendError::not_sent(format!("not connected within {} ms", limit.as_millis()))
 }
 
 #[cfg(test)]
@@ -113,9 +113,9 @@ mod tests {
     fn refusals_back_off_to_minutes_even_between_other_failures() {
         let (mut last, mut seconds) = (None, Vec::new());
         for _ in 0..7 {
-            let refused = Failed::new(Failure::refused("wrong password"), last);
+            let refused = Failed::new(BackendError::refused("wrong password"), last);
             seconds.push(refused.refusal_backoff.as_secs());
-            let down = Failed::new(Failure::not_sent("connection refused"), Some(refused));
+            let down = Failed::new(BackendError::not_sent("connection refused"), Some(refused));
             assert!(down.retry_at <= Instant::now() + AFTER_FAILURE.1);
             last = Some(down);
         }

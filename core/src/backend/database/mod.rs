@@ -17,7 +17,7 @@ use crate::backend::redis::link::Link;
 use crate::backend::registration::Registration;
 use crate::net::url::{Kind, StoreUrl};
 use crate::options::ClientSettings;
-use adapter::Stored;
+use adapter::Adapter;
 use std::sync::Arc;
 
 /// Prepares a link; it connects at the first call. `channel`: on which the client's waiters expect to be woken.
@@ -30,14 +30,14 @@ pub(crate) fn link(
 ) -> Arc<dyn Link> {
     let names = url.nodes.iter().map(|_| Default::default()).collect();
     let logins = url.nodes.iter().map(|_| Default::default()).collect();
-    let site = nodes::Site { url, names, logins, route, settings, channel };
+    let site = nodes::Database { url, names, logins, route, settings, channel };
     match site.url.kind {
         #[cfg(feature = "postgresql")]
-        Kind::PostgreSql => Arc::new(Stored::<super::postgres::PostgreSql>::new(site, registration)),
+        Kind::PostgreSql => Arc::new(Adapter::<super::postgres::PostgreSql>::new(site, registration)),
         #[cfg(feature = "etcd")]
-        Kind::Etcd => Arc::new(Stored::<super::etcd::Etcd>::new(site, registration)),
+        Kind::Etcd => Arc::new(Adapter::<super::etcd::Etcd>::new(site, registration)),
         #[cfg(feature = "mysql")]
-        Kind::MySql => Arc::new(Stored::<super::mysql::MySql>::new(site, registration)),
+        Kind::MySql => Arc::new(Adapter::<super::mysql::MySql>::new(site, registration)),
         #[allow(unreachable_patterns, reason = "with all features")]
         _ => unreachable!("its URL was refused"),
     }

@@ -3,10 +3,10 @@
 use crate::backend::database::login_backoff::Logins;
 use crate::backend::database::store::Answer;
 use crate::backend::redis::connection::dial::Route;
-use crate::error::backend::Failure;
-use crate::net::dns::Name;
+use crate::error::backend::BackendError;
+use crate::net::dns::HostResolver;
 use crate::net::tcp;
-use crate::net::url::{Place, StoreUrl, TlsMode};
+use crate::net::url::{Location, StoreUrl, TlsMode};
 use crate::options::ClientSettings;
 use crate::runtime::executor::Task;
 use crate::runtime::sys;
@@ -22,10 +22,10 @@ pub(crate) const TRY_OTHER_TRANSPORT: &str = "TRANSPORT";
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 
-pub(crate) struct Site {
+pub(crate) struct Database {
     pub url: StoreUrl,
     /// One for each node.
-    pub names: Vec<Name>,
+    pub names: Vec<HostResolver>,
     /// One for each node. Every connection that authenticates goes through it.
     pub logins: Vec<Logins>,
     pub route: Route,
@@ -34,7 +34,7 @@ pub(crate) struct Site {
     pub channel: String,
 }
 
-impl Site {
+impl Database {
     /// The client's part of a token.
     pub(crate) fn client(&self) -> &str {
         self.channel.rsplit(':').next().unwrap_or_default()
@@ -74,14 +74,14 @@ impl Site {
     pub(crate) async fn reach(&self, node: usize) -> Answer<Box<dyn Stream>> {
         let (sockets, unreached) = (&self.route.process.listener.sockets, |error| tcp::unreached(&error));
         match &self.url.nodes[node].place {
-            Place::Tcp { host, port, .. } => {
+            Location::Tcp { host, port, .. } => {
                 let stream = tcp::connect(&self.names[node].addresses(host, *port).await?).await?;
                 Ok(Box::new(sockets.tcp(stream).map_err(unreached)?))
             }
-            Place::Unix(path) => {
+            Location::Unix(path) => {
                 Ok(Box::new(sys::connect(path).await.and_then(|stream| sockets.unix(stream)).map_err(unreached)?))
             }
-            _ => Err(Failure::not_sent("the server's address is not known")),
+            _ => Err(BackendError::not_sent("the server's address is not known")),
         }
     }
 
@@ -107,7 +107,7 @@ impl Site {
                 return second;
             }
             let cause = format!("{}; {}", first.cause, second.cause);
-            Failure { cause, for_good: first.for_good && second.for_good, ..second }
+            BackendError { cause, permanent: first.permanent && second.permanent, ..second }
         })
     }
 
@@ -115,7 +115,7 @@ impl Site {
     #[cfg(feature = "_tls")]
     fn server_name(&self, node: usize) -> &str {
         match (self.url.server_names.get(node), &self.url.nodes[node].place) {
-            (Some(name), _) | (None, Place::Tcp { host: name, .. }) => name,
+            (Some(name), _) | (None, Location::Tcp { host: name, .. }) => name,
             _ => "localhost",
         }
     }
@@ -133,12 +133,12 @@ impl Site {
             () if self.route.tls.is_some() => match self.handshake(node, stream, protocol).await {
                 Ok(stream) => return Ok(stream),
                 Err(error) => {
-                    self.tls_refusal(node, &error).unwrap_or_else(|| Failure::not_sent(format!("TLS: {error}")))
+                    self.tls_refusal(node, &error).unwrap_or_else(|| BackendError::not_sent(format!("TLS: {error}")))
                 }
             },
-            () => Failure::refused("this build has no TLS"),
+            () => BackendError::refused("this build has no TLS"),
         };
-        Err(Failure { code: TRY_OTHER_TRANSPORT.into(), ..failure })
+        Err(BackendError { code: TRY_OTHER_TRANSPORT.into(), ..failure })
     }
 
     #[cfg(feature = "_tls")]
@@ -155,17 +155,17 @@ impl Site {
 
     /// The refusal behind an I/O error, if a certificate caused it. In TLS 1.3 a server rejects the client's only after the handshake.
     #[cfg_attr(not(feature = "_tls"), allow(unused_variables))]
-    pub(crate) fn tls_refusal(&self, node: usize, error: &io::Error) -> Option<Failure> {
+    pub(crate) fn tls_refusal(&self, node: usize, error: &io::Error) -> Option<BackendError> {
         #[cfg(feature = "_tls")]
-        return crate::net::tls::refusal(error, self.server_name(node)).map(Failure::refused);
+        return crate::net::tls::refusal(error, self.server_name(node)).map(BackendError::refused);
         #[cfg(not(feature = "_tls"))]
         None
     }
 }
 
 /// The refusal for a server without TLS.
-pub(crate) fn no_tls_on_server() -> Failure {
-    Failure::refused(
+pub(crate) fn no_tls_on_server() -> BackendError {
+    BackendError::refused(
         "the server does not offer TLS, which the connection settings require (sslmode, channel_binding or ca_file)",
     )
 }

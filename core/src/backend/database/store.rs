@@ -3,14 +3,14 @@
 //! **One rule says who goes in.** Each place has a weight, and knows of so much room. It goes in if there is room for it beside all who are in, and
 //! all who wait before it and know of as much room. Order, permits, readers and writers follow from that.
 
-use crate::backend::database::nodes::Site;
+use crate::backend::database::nodes::Database;
 use crate::backend::mode::Mode;
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(crate) type Answer<T> = Result<T, Failure>;
+pub(crate) type Answer<T> = Result<T, BackendError>;
 
 /// What an `async fn` gives.
 pub(crate) trait Later<T>: Future<Output = Answer<T>> + Send {}
@@ -33,7 +33,7 @@ pub(crate) fn share(token: &str) -> (u64, u64) {
     match Mode::of(token) {
         Some(Mode::Permits { take, of }) => (take.into(), of.into()),
         Some(Mode::Read) => (1, ALL),
-        Some(Mode::Write | Mode::Alone) | None => (ALL, ALL),
+        Some(Mode::Write | Mode::Exclusive) | None => (ALL, ALL),
     }
 }
 
@@ -74,7 +74,7 @@ pub(crate) trait Store: Sized + Send + Sync + 'static {
     const RENEWALS_IN_FLIGHT: usize = Self::IN_FLIGHT;
 
     /// Logs in at this node if it is writable, and creates or upgrades the schema.
-    fn connect(site: &Arc<Site>, node: usize) -> impl Later<(Self, Driver)>;
+    fn connect(site: &Arc<Database>, node: usize) -> impl Later<(Self, Driver)>;
     /// Lets waiters be woken for as long as the result runs. Refused for good, they poll.
     fn listen(&self) -> impl Later<Driver> {
         async { Ok(Box::pin(std::future::pending()) as Driver) }

@@ -3,7 +3,7 @@
 use crate::backend::database::store::{Answer, Place, Seen, Store, Taken, share};
 use crate::backend::redis::script::Call;
 use crate::backend::token::NO_CLIENT;
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use redis::Value::{self, Array, BulkString, Int, Nil};
 use std::time::Duration;
 
@@ -78,7 +78,7 @@ pub(crate) async fn run(store: &impl Store, call: &Call) -> Answer<Value> {
         "SET" => number(store.keep(key, args[0], ms(2), None).await?),
         "DEL" => number(store.keep(key, b"", Duration::ZERO, None).await?),
         "KEYS" => Array(store.keys(key).await?.into_iter().map(|key| BulkString(key.into())).collect()),
-        _ => return Err(Failure { code: "ERR".into(), ..Failure::refused(format!("{name} needs Redis")) }),
+        _ => return Err(BackendError { code: "ERR".into(), ..BackendError::refused(format!("{name} needs Redis")) }),
     })
 }
 

@@ -3,7 +3,7 @@
 use super::protobuf::Message;
 use super::transport::Transport;
 use super::watches::{Watch, Watches};
-use crate::backend::database::nodes::Site;
+use crate::backend::database::nodes::Database;
 use crate::backend::database::store::{Answer, Driver};
 use std::ops::Range;
 use std::sync::Arc;
@@ -97,13 +97,13 @@ pub(super) struct Granted {
 /// A connection to one member. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Grpc {
-    site: Arc<Site>,
+    site: Arc<Database>,
     transport: Transport,
     watches: Arc<Watches>,
 }
 
 impl Grpc {
-    pub(super) async fn connect(site: &Arc<Site>, node: usize) -> Answer<(Grpc, Driver)> {
+    pub(super) async fn connect(site: &Arc<Database>, node: usize) -> Answer<(Grpc, Driver)> {
         let (transport, driver) = Transport::connect(site, node).await?;
         Ok((Grpc { site: site.clone(), transport, watches: Arc::default() }, driver))
     }

@@ -13,7 +13,7 @@ mod transport;
 mod watches;
 
 use crate::backend::database::adapter::lock;
-use crate::backend::database::nodes::{CALL_TIMEOUT, Site, TRY_OTHER_TRANSPORT};
+use crate::backend::database::nodes::{CALL_TIMEOUT, Database, TRY_OTHER_TRANSPORT};
 use crate::backend::database::store::{Answer, Driver, Inside, Place, Seen, Store, Taken, share};
 use crate::backend::mode::Mode;
 use crate::runtime::clock::{Clock, SystemClock};
@@ -35,7 +35,7 @@ const LAG: u64 = 1_000_000;
 const HOUR: Duration = Duration::from_secs(3600);
 
 pub(crate) struct Etcd {
-    site: Arc<Site>,
+    site: Arc<Database>,
     grpc: Grpc,
     /// What watches for each waiter, by its token.
     watches: Mutex<HashMap<String, Task<()>>>,
@@ -259,7 +259,7 @@ impl Store for Etcd {
     /// The gRPC proxy passes keep-alives on only twice a second.
     const RENEWALS_IN_FLIGHT: usize = 256;
 
-    async fn connect(site: &Arc<Site>, node: usize) -> Answer<(Etcd, Driver)> {
+    async fn connect(site: &Arc<Database>, node: usize) -> Answer<(Etcd, Driver)> {
         let connected = async {
             let (grpc, driver) = Grpc::connect(site, node).await?;
             let etcd = Etcd { site: site.clone(), grpc, watches: Mutex::default() };
@@ -268,7 +268,7 @@ impl Store for Etcd {
             Answer::Ok((etcd, driver))
         };
         match connected.await {
-            Err(failure) if !failure.for_good && (failure.maybe_applied || failure.code == TRY_OTHER_TRANSPORT) => {
+            Err(failure) if !failure.permanent && (failure.maybe_applied || failure.code == TRY_OTHER_TRANSPORT) => {
                 Err(timeout(CALL_TIMEOUT, transport::diagnose(site, node)).await.ok().flatten().unwrap_or(failure))
             }
             connected => connected,

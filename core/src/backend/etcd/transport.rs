@@ -1,9 +1,9 @@
 //! gRPC over one HTTP/2 connection to an etcd member, and what its errors mean.
 
 use super::protobuf::Message;
-use crate::backend::database::nodes::{CALL_TIMEOUT, Site};
+use crate::backend::database::nodes::{CALL_TIMEOUT, Database};
 use crate::backend::database::store::{Answer, Driver};
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use crate::net::credentials::Login;
 use crate::net::url::TlsMode;
 use bytes::Bytes;
@@ -38,11 +38,11 @@ pub(super) struct Exchange {
 }
 
 impl Transport {
-    pub(super) async fn connect(site: &Site, node: usize) -> Answer<(Transport, Driver)> {
+    pub(super) async fn connect(site: &Database, node: usize) -> Answer<(Transport, Driver)> {
         site.route.log_in(|login| Transport::connect_as(login, site, node)).await
     }
 
-    async fn connect_as(login: Login, site: &Site, node: usize) -> Answer<(Transport, Driver)> {
+    async fn connect_as(login: Login, site: &Database, node: usize) -> Answer<(Transport, Driver)> {
         let (mut stream, tls) = (site.reach(node).await?, site.tls_mode(node) != TlsMode::Disable);
         if tls {
             stream = site.encrypt(node, stream, Some("h2")).await?;
@@ -141,12 +141,12 @@ impl Exchange {
 }
 
 /// Looks for a TLS mistake behind a failed login. HTTP/2 only reports that the connection broke.
-pub(super) async fn diagnose(site: &Site, node: usize) -> Option<Failure> {
+pub(super) async fn diagnose(site: &Database, node: usize) -> Option<BackendError> {
     let uses_tls = site.tls_mode(node) != TlsMode::Disable;
     let mut stream = site.reach(node).await.ok()?;
     if !uses_tls {
         let speaks_tls = crate::net::tls_probe::answers_tls(&mut stream).await;
-        return speaks_tls.then(|| Failure::refused("the server expects TLS: write etcds:// in place of etcd://"));
+        return speaks_tls.then(|| BackendError::refused("the server expects TLS: write etcds:// in place of etcd://"));
     }
     if let Ok(mut encrypted) = site.encrypt(node, stream, Some("h2")).await {
         return site.tls_refusal(node, &encrypted.read_u8().await.err()?);
@@ -156,15 +156,15 @@ pub(super) async fn diagnose(site: &Site, node: usize) -> Option<Failure> {
     stream.read_exact(&mut frame).await.ok()?;
     let is_settings = matches!(frame, [0, _, _, 4]);
     is_settings.then(|| {
-        Failure::refused("the server does not offer TLS: turn TLS on there, or write etcd:// in place of etcds://")
+        BackendError::refused("the server does not offer TLS: turn TLS on there, or write etcd:// in place of etcds://")
     })
 }
 
-pub(super) fn broken(error: impl ToString) -> Failure {
-    Failure::unanswered(error.to_string())
+pub(super) fn broken(error: impl ToString) -> BackendError {
+    BackendError::outcome_unknown(error.to_string())
 }
 
-fn not_etcd() -> Failure {
+fn not_etcd() -> BackendError {
     broken("the reply is not valid etcd gRPC; check the port")
 }
 
@@ -173,7 +173,7 @@ fn http_status(status: StatusCode) -> Answer<()> {
     let cause = || format!("HTTP status {status}: the URL must lead to etcd's gRPC port");
     match status.as_u16() {
         200 => Ok(()),
-        401 | 403 => Err(Failure { code: status.as_str().into(), ..Failure::refused(cause()) }),
+        401 | 403 => Err(BackendError { code: status.as_str().into(), ..BackendError::refused(cause()) }),
         _ => Err(broken(cause())),
     }
 }
@@ -194,7 +194,7 @@ fn grpc_status(headers: &HeaderMap, skipped_login: bool) -> Answer<()> {
         "3" => "",
         // The gRPC proxy passes some errors on without their code.
         _ if cause.contains("authentication failed") || cause.contains("permission denied") => "",
-        _ => return Err(Failure { code, ..broken(cause) }),
+        _ => return Err(BackendError { code, ..broken(cause) }),
     };
-    Err(Failure { code, ..Failure::refused(format!("{cause}{advice}")) })
+    Err(BackendError { code, ..BackendError::refused(format!("{cause}{advice}")) })
 }

@@ -3,7 +3,7 @@
 use super::protobuf::Message;
 use super::transport::{Transport, broken};
 use crate::backend::database::adapter::lock;
-use crate::backend::database::nodes::Site;
+use crate::backend::database::nodes::Database;
 use crate::backend::database::store::Answer;
 use crate::runtime::executor::Task;
 use std::collections::{HashMap, VecDeque};
@@ -51,7 +51,12 @@ impl Drop for Watch {
 
 impl Watches {
     /// Returns the revision after which the watch begins, and the watch.
-    pub(super) async fn create(&self, site: &Site, transport: &Transport, message: Message) -> Answer<(u64, Watch)> {
+    pub(super) async fn create(
+        &self,
+        site: &Database,
+        transport: &Transport,
+        message: Message,
+    ) -> Answer<(u64, Watch)> {
         let commands = {
             let mut running = lock(&self.0);
             running.take_if(|(commands, _)| commands.is_closed());

@@ -3,9 +3,9 @@
 use super::login::login;
 use super::wire::{Outcome, Row, Wire};
 use crate::backend::database::cancellation::{self, Running, Sessions, TAG};
-use crate::backend::database::nodes::Site;
+use crate::backend::database::nodes::Database;
 use crate::backend::database::store::Answer;
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 
 /// `read_only` does not stop a user with all privileges, so each statement checks it. Newer MariaDB has words for its values.
 pub(super) const WRITABLE: &str =
@@ -40,13 +40,13 @@ pub(super) fn hex(bytes: impl AsRef<[u8]>) -> String {
 pub(super) fn check_writable(row: Option<&Row>, column: usize) -> Answer<()> {
     match row {
         Some(row) if row.is_true(column) => Ok(()),
-        _ => Err(Failure::unanswered("the server is read-only: connect to the primary")),
+        _ => Err(BackendError::outcome_unknown("the server is read-only: connect to the primary")),
     }
 }
 
 impl Connection {
     /// `settings`: further assignments for SET, each after a comma.
-    pub(super) async fn open(site: &Site, node: usize, settings: &str) -> Answer<Connection> {
+    pub(super) async fn open(site: &Database, node: usize, settings: &str) -> Answer<Connection> {
         let connect =
             |user| async move { site.negotiate(node, |ask_for_tls| login(site, node, &user, ask_for_tls)).await };
         let (mut wire, id) = site.route.log_in(connect).await?;
@@ -82,7 +82,7 @@ impl Connection {
     pub(super) async fn query(&mut self, statement: &str) -> Answer<Outcome> {
         let (statement, mut retries) = (format!("{}{statement}", self.tag), 0);
         loop {
-            match self.wire.query(&statement).await.map_err(Failure::from) {
+            match self.wire.query(&statement).await.map_err(BackendError::from) {
                 Err(failure) if failure.code == DEADLOCK && retries < DEADLOCK_RETRIES => retries += 1,
                 outcome => return outcome,
             }

@@ -1,11 +1,11 @@
 //! The handshake with MySQL or MariaDB: TLS and the authentication plugins.
 
 use super::wire::{Error, MAX_PACKET, Wire, malformed};
-use crate::backend::database::nodes::{Site, TRY_OTHER_TRANSPORT, no_tls_on_server};
+use crate::backend::database::nodes::{Database, TRY_OTHER_TRANSPORT, no_tls_on_server};
 use crate::backend::database::store::Answer;
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use crate::net::credentials::Login;
-use crate::net::url::{Place, TlsMode};
+use crate::net::url::{Location, TlsMode};
 use mysql_common::constants::CapabilityFlags as Flags;
 use mysql_common::io::ParseBuf;
 use mysql_common::packets::{AuthPlugin, AuthSwitchRequest, HandshakePacket, HandshakeResponse, SslRequest};
@@ -34,7 +34,7 @@ fn serialized(packet: &impl MySerialize) -> Vec<u8> {
 }
 
 /// Returns the logged-in connection and the ID that the server gave it.
-pub(super) async fn login(site: &Site, node: usize, user: &Login, ask_for_tls: bool) -> Answer<(Wire, u64)> {
+pub(super) async fn login(site: &Database, node: usize, user: &Login, ask_for_tls: bool) -> Answer<(Wire, u64)> {
     let mut wire = Wire::new(site.reach(node).await?);
     let greeting = wire.receive().await?;
     let greeting = ParseBuf(&greeting).parse::<HandshakePacket<'_>>(()).map_err(|_| malformed())?;
@@ -48,7 +48,7 @@ pub(super) async fn login(site: &Site, node: usize, user: &Login, ask_for_tls: b
     } else if is_verified {
         return Err(no_tls_on_server());
     }
-    let is_socket = matches!(site.url.nodes[node].place, Place::Unix(_));
+    let is_socket = matches!(site.url.nodes[node].place, Location::Unix(_));
     let mut authentication = Authentication {
         password: user.password.as_deref().unwrap_or_default(),
         plugin: match greeting.auth_plugin() {
@@ -72,10 +72,10 @@ pub(super) async fn login(site: &Site, node: usize, user: &Login, ask_for_tls: b
     wire.send(&serialized(&response)).await?;
     match authentication.finish(&mut wire).await {
         Ok(None) => wire.ready = true,
-        Ok(Some(refusal)) => return Err(Failure::refused(refusal)),
+        Ok(Some(refusal)) => return Err(BackendError::refused(refusal)),
         Err(Error::Io(error)) => {
             return Err(match site.tls_refusal(node, &error) {
-                Some(refusal) => Failure { code: TRY_OTHER_TRANSPORT.into(), ..refusal },
+                Some(refusal) => BackendError { code: TRY_OTHER_TRANSPORT.into(), ..refusal },
                 None => Error::Io(error).into(),
             });
         }

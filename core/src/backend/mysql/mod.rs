@@ -10,7 +10,7 @@ mod schema;
 mod wire;
 
 use crate::backend::database::cancellation;
-use crate::backend::database::nodes::Site;
+use crate::backend::database::nodes::Database;
 use crate::backend::database::store::{Answer, Driver, Inside, Place, Seen, Store, Taken};
 use connection::{Connection, WRITABLE, check_writable, hex};
 use pool::Pool;
@@ -26,7 +26,7 @@ const DAY_US: u64 = 86_400_000_000;
 const ASK_EVERY: Duration = Duration::from_secs(3);
 
 pub(crate) struct MySql {
-    site: Arc<Site>,
+    site: Arc<Database>,
     pool: Arc<Pool>,
     queue: Queue,
 }
@@ -122,7 +122,7 @@ impl MySql {
 impl Store for MySql {
     const IN_FLIGHT: usize = pool::MAX_CONNECTIONS / 2;
 
-    async fn connect(site: &Arc<Site>, node: usize) -> Answer<(MySql, Driver)> {
+    async fn connect(site: &Arc<Database>, node: usize) -> Answer<(MySql, Driver)> {
         let mut connection = Connection::open(site, node, "").await?;
         cancellation::stop_all(site, &mut connection).await?;
         schema::prepare(&mut connection).await?;

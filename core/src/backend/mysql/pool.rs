@@ -3,9 +3,9 @@
 use super::connection::Connection;
 use super::wire::Row;
 use crate::backend::database::adapter::lock;
-use crate::backend::database::nodes::Site;
+use crate::backend::database::nodes::Database;
 use crate::backend::database::store::Answer;
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use crate::runtime::executor::Task;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
@@ -21,7 +21,7 @@ const GROW_AFTER: Duration = Duration::from_millis(10);
 const SHRINK_AFTER: Duration = Duration::from_secs(2);
 
 pub(super) struct Pool {
-    site: Arc<Site>,
+    site: Arc<Database>,
     node: usize,
     /// One permit for each idle connection. It is closed when a connection breaks.
     available: Semaphore,
@@ -53,12 +53,12 @@ impl Drop for Lent<'_> {
     }
 }
 
-fn broken() -> Failure {
-    Failure::not_sent("connection lost")
+fn broken() -> BackendError {
+    BackendError::not_sent("connection lost")
 }
 
 impl Pool {
-    pub(super) fn new(site: Arc<Site>, node: usize, first: Connection) -> Arc<Pool> {
+    pub(super) fn new(site: Arc<Database>, node: usize, first: Connection) -> Arc<Pool> {
         let state = State { idle: vec![(first, Instant::now())], count: 1, is_growing: false, extras: Vec::new() };
         Arc::new(Pool { site, node, available: Semaphore::new(1), state: Mutex::new(state) })
     }

@@ -9,9 +9,9 @@ use super::connection::{Connection, hex};
 use super::pool::Pool;
 use super::{NOW, QUEUE_LOCK};
 use crate::backend::database::adapter::lock;
-use crate::backend::database::nodes::Site;
+use crate::backend::database::nodes::Database;
 use crate::backend::database::store::{Answer, Place};
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use futures_util::future::join;
 use std::collections::HashMap;
 use std::pin::pin;
@@ -40,13 +40,13 @@ const LINGER: Duration = Duration::from_secs(10);
 const NOT_SUPPORTED: &str = "1235";
 
 pub(super) struct Queue {
-    shared: Arc<Shared>,
+    shared: Arc<ClientState>,
     /// By token. Dropping an entry ends its task.
     waiters: Mutex<HashMap<String, Entry>>,
 }
 
-struct Shared {
-    site: Arc<Site>,
+struct ClientState {
+    site: Arc<Database>,
     node: usize,
     pool: Arc<Pool>,
     slots: Semaphore,
@@ -64,7 +64,7 @@ struct Entry {
 
 /// The task that stands in the queue for one token.
 struct Waiter {
-    shared: Arc<Shared>,
+    shared: Arc<ClientState>,
     token: String,
     /// As a literal.
     name: String,
@@ -74,9 +74,12 @@ struct Waiter {
 }
 
 impl Queue {
-    pub(super) fn new(site: Arc<Site>, node: usize, pool: Arc<Pool>) -> Queue {
+    pub(super) fn new(site: Arc<Database>, node: usize, pool: Arc<Pool>) -> Queue {
         let (slots, spares, interrupting) = (Semaphore::new(MAX_CONNECTIONS), Mutex::default(), Default::default());
-        Queue { shared: Arc::new(Shared { site, node, pool, slots, spares, interrupting }), waiters: Mutex::default() }
+        Queue {
+            shared: Arc::new(ClientState { site, node, pool, slots, spares, interrupting }),
+            waiters: Mutex::default(),
+        }
     }
 
     /// How long the server keeps the session of a first waiter that has stopped polling.
@@ -116,7 +119,7 @@ impl Queue {
     }
 }
 
-impl Shared {
+impl ClientState {
     fn idle_timeout(&self) -> Duration {
         Duration::from_secs((self.site.settings.claim_window.as_millis().div_ceil(1000) as u64).max(MIN_IDLE_SECONDS))
     }
@@ -131,7 +134,7 @@ impl Shared {
 
     fn keep_spare(self: &Arc<Self>, connection: Connection) {
         lock(&self.spares).push((connection, Instant::now()));
-        let shared: Weak<Shared> = Arc::downgrade(self);
+        let shared: Weak<ClientState> = Arc::downgrade(self);
         self.site.route.process.spawn(async move {
             sleep(KEEP_SPARE).await;
             if let Some(shared) = shared.upgrade() {
@@ -232,7 +235,7 @@ impl Waiter {
                 })
             }
             Some(Err(error)) => Err(error.into()),
-            None => Err(Failure::not_sent("GET_LOCK cannot be interrupted")),
+            None => Err(BackendError::not_sent("GET_LOCK cannot be interrupted")),
         }
     }
 

@@ -5,7 +5,7 @@
 
 use super::connection::Connection;
 use crate::backend::database::store::Answer;
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 
 /// The version that this client writes. It works with every version.
 const CURRENT: u64 = 2;
@@ -28,7 +28,7 @@ pub(super) async fn prepare(connection: &mut Connection) -> Answer<()> {
             connection.query(TABLE).await.map_err(|failure| {
                 let advice = ", after a user who may create that table has run `quorlock ping` once";
                 let advice = if failure.code == "1142" { advice } else { "" };
-                Failure { cause: format!("{}{advice}", failure.cause), ..failure }
+                BackendError { cause: format!("{}{advice}", failure.cause), ..failure }
             })?;
             Vec::new()
         }

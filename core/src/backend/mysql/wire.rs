@@ -3,7 +3,7 @@
 //! `mysql_async` opens its own socket. It cannot verify a certificate by our rules, and it keeps the socket of an abandoned statement open.
 
 use crate::backend::database::nodes::Stream;
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use bytes::BytesMut;
 use futures_util::FutureExt;
 use mysql_common::io::ParseBuf;
@@ -30,16 +30,16 @@ impl From<io::Error> for Error {
     }
 }
 
-impl From<Error> for Failure {
-    fn from(error: Error) -> Failure {
+impl From<Error> for BackendError {
+    fn from(error: Error) -> BackendError {
         let (number, message) = match error {
-            Error::Io(error) => return Failure::unanswered(error.to_string()),
+            Error::Io(error) => return BackendError::outcome_unknown(error.to_string()),
             Error::Server(number, message) => (number, message),
         };
         let advice = match number {
             // Read-only, a shutdown, a Galera node outside its cluster, the table is gone, killed, idle for too long: use the next host.
             1015 | 1036 | 1047 | 1053 | 1146 | 1290 | 1792 | 1836 | 1874 | 1927 | 4031 => {
-                return Failure::unanswered(message);
+                return BackendError::outcome_unknown(message);
             }
             1820 | 1862 => ": the password has expired; set a new one with ALTER USER",
             3118 | 4151 => ": unlock it with ALTER USER ... ACCOUNT UNLOCK",
@@ -48,10 +48,10 @@ impl From<Error> for Failure {
             1142 | 1143 => ": GRANT SELECT, INSERT, UPDATE, DELETE ON quorlock",
             // The login, the database, a blocked host or account, the authentication plugin.
             1044 | 1045 | 1049 | 1129 | 1130 | 1251 | 1275 | 1524 | 1698 | 3955 | 3957 | 4150 => "",
-            _ => return Failure { code: number.to_string(), ..Failure::unanswered(message) },
+            _ => return BackendError { code: number.to_string(), ..BackendError::outcome_unknown(message) },
         };
         let message = if advice.is_empty() { &message } else { message.trim_end_matches('.') };
-        Failure { code: number.to_string(), ..Failure::refused(format!("{message}{advice}")) }
+        BackendError { code: number.to_string(), ..BackendError::refused(format!("{message}{advice}")) }
     }
 }
 
@@ -71,9 +71,9 @@ impl Row {
         self.bytes(column) == b"1"
     }
 
-    pub(super) fn get<T: FromStr>(&self, column: usize) -> Result<T, Failure> {
+    pub(super) fn get<T: FromStr>(&self, column: usize) -> Result<T, BackendError> {
         let value = str::from_utf8(self.bytes(column)).ok().and_then(|text| text.parse().ok());
-        value.ok_or_else(|| Failure::unanswered("the table quorlock has a row in an unknown format"))
+        value.ok_or_else(|| BackendError::outcome_unknown("the table quorlock has a row in an unknown format"))
     }
 }
 
@@ -101,9 +101,9 @@ impl Wire {
     }
 
     /// Replaces the stream by what `wrap` makes of it. Bytes that arrived before are discarded: TLS did not protect them.
-    pub(super) async fn upgrade<F>(&mut self, wrap: impl FnOnce(Box<dyn Stream>) -> F) -> Result<(), Failure>
+    pub(super) async fn upgrade<F>(&mut self, wrap: impl FnOnce(Box<dyn Stream>) -> F) -> Result<(), BackendError>
     where
-        F: Future<Output = Result<Box<dyn Stream>, Failure>>,
+        F: Future<Output = Result<Box<dyn Stream>, BackendError>>,
     {
         self.input.clear();
         self.stream = wrap(std::mem::replace(&mut self.stream, Box::new(tokio::io::empty()))).await?;

@@ -2,9 +2,9 @@
 
 use crate::backend::database::cancellation::{self, Running, Sessions, TAG};
 use crate::backend::database::login_backoff::LOGIN_TIMEOUT;
-use crate::backend::database::nodes::{Site, Stream, TRY_OTHER_TRANSPORT, no_tls_on_server};
+use crate::backend::database::nodes::{Database, Stream, TRY_OTHER_TRANSPORT, no_tls_on_server};
 use crate::backend::database::store::{Answer, Driver};
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use crate::net::credentials::Login;
 use crate::net::tcp::unreached;
 use crate::net::url::TlsMode;
@@ -49,42 +49,42 @@ pub(super) struct Connection {
 }
 
 pub(super) fn column<T: FromSqlOwned>(row: Option<&Row>, at: usize) -> Answer<T> {
-    row.ok_or_else(|| Failure::unanswered("the query returned no row"))?.try_get(at).map_err(failure)
+    row.ok_or_else(|| BackendError::outcome_unknown("the query returned no row"))?.try_get(at).map_err(failure)
 }
 
 pub(super) fn count(row: Option<&Row>, at: usize) -> Answer<u64> {
     Ok(column::<Option<i64>>(row, at)?.unwrap_or_default().max(0).cast_unsigned())
 }
 
-fn failure(error: Error) -> Failure {
+fn failure(error: Error) -> BackendError {
     let Some(said) = error.as_db_error() else {
-        return Failure::unanswered(
+        return BackendError::outcome_unknown(
             error.source().map_or_else(|| error.to_string(), |source| format!("{error}: {source}")),
         );
     };
     let (code, cause) = (said.code().code(), said.message());
     match code.get(..2) {
         // Not supported, the login, the database, permissions.
-        Some("0A" | "28" | "3D" | "42") => Failure { code: code.into(), ..Failure::refused(cause) },
+        Some("0A" | "28" | "3D" | "42") => BackendError { code: code.into(), ..BackendError::refused(cause) },
         // The connection, a standby, the schema is gone, a shutdown: reconnect.
-        Some("08" | "25" | "3F" | "57") => Failure::unanswered(cause),
-        _ => Failure { code: code.into(), ..Failure::unanswered(cause) },
+        Some("08" | "25" | "3F" | "57") => BackendError::outcome_unknown(cause),
+        _ => BackendError { code: code.into(), ..BackendError::outcome_unknown(cause) },
     }
 }
 
 /// `switchable`: the other transport has not been ruled out.
-fn login_failure(error: Error, site: &Site, node: usize, switchable: bool) -> Failure {
+fn login_failure(error: Error, site: &Database, node: usize, switchable: bool) -> BackendError {
     let of_tls = error.source().and_then(|source| site.tls_refusal(node, source.downcast_ref()?));
     let is_bad_option = error.code().is_some_and(|code| matches!(code.code(), "22023" | "55P02"));
     let of_transport = of_tls.is_some();
     let mut failure = of_tls.unwrap_or_else(|| failure(error));
     let has = |words: &[&str]| words.iter().any(|word| failure.cause.contains(word));
     if has(&["password missing"]) {
-        return Failure::refused("a password is needed");
+        return BackendError::refused("a password is needed");
     }
     let (of_transport, needs_tls) =
         (of_transport || has(&["pg_hba.conf", "SSL"]), has(&["no encryption", "SSL off", "SSL required"]));
-    failure.for_good |= is_bad_option || has(&POOLER_REFUSALS) || has(&["unsupported authentication"]);
+    failure.permanent |= is_bad_option || has(&POOLER_REFUSALS) || has(&["unsupported authentication"]);
     if needs_tls && site.tls_mode(node) == TlsMode::Disable {
         failure.cause += ": the server may require TLS; write sslmode=require";
     }
@@ -95,7 +95,7 @@ fn login_failure(error: Error, site: &Site, node: usize, switchable: bool) -> Fa
 }
 
 /// Returns the stream, and whether it is encrypted.
-async fn transport(site: &Site, node: usize, ask_for_tls: bool) -> Answer<(Box<dyn Stream>, bool)> {
+async fn transport(site: &Database, node: usize, ask_for_tls: bool) -> Answer<(Box<dyn Stream>, bool)> {
     let mut stream = site.reach(node).await?;
     if !ask_for_tls {
         return Ok((stream, false));
@@ -105,7 +105,7 @@ async fn transport(site: &Site, node: usize, ask_for_tls: bool) -> Answer<(Box<d
         b'S' => Ok((site.encrypt(node, stream, Some("postgresql")).await?, true)),
         b'N' if site.tls_mode(node) < TlsMode::Require => Ok((stream, false)),
         b'N' => Err(no_tls_on_server()),
-        _ => Err(Failure::not_sent(
+        _ => Err(BackendError::not_sent(
             "the server is overloaded or is not PostgreSQL: it did not answer the request for TLS",
         )),
     }
@@ -113,13 +113,13 @@ async fn transport(site: &Site, node: usize, ask_for_tls: bool) -> Answer<(Box<d
 
 impl Connection {
     /// `options` follow the URL's startup options.
-    pub(super) async fn open(site: &Arc<Site>, node: usize, options: Option<&str>) -> Answer<(Connection, Driver)> {
+    pub(super) async fn open(site: &Arc<Database>, node: usize, options: Option<&str>) -> Answer<(Connection, Driver)> {
         site.route.log_in(|login| Connection::open_as(login, site, node, options)).await
     }
 
     async fn open_as(
         login: Login,
-        site: &Arc<Site>,
+        site: &Arc<Database>,
         node: usize,
         options: Option<&str>,
     ) -> Answer<(Connection, Driver)> {
@@ -174,7 +174,7 @@ impl Connection {
     }
 
     /// The same for statements that may take as long as a login.
-    pub(super) async fn execute_during_login(&self, site: &Site, statements: &str) -> Answer<()> {
+    pub(super) async fn execute_during_login(&self, site: &Database, statements: &str) -> Answer<()> {
         self.run(
             self.client.batch_execute(&format!("{}{statements}", cancellation::tag(site, LOGIN_TIMEOUT.as_secs()))),
         )
@@ -186,7 +186,7 @@ impl Connection {
         let answer = request.await;
         self.unanswered.fetch_sub(1, Ordering::SeqCst);
         if self.cancelled.load(Ordering::SeqCst) {
-            return Err(Failure::unanswered("the statement was cancelled"));
+            return Err(BackendError::outcome_unknown("the statement was cancelled"));
         }
         answer.map_err(failure)
     }
@@ -194,7 +194,7 @@ impl Connection {
     /// Cancels the statements that have no answer. This needs no login, so it also works on a server that is full.
     ///
     /// Behind a pooler it does nothing, and the next login stops them: PgBouncer 1.18 crashes if a cancelling client leaves too early.
-    pub(super) async fn cancel(&self, site: &Site, node: usize, backend_pid: i32) -> Option<()> {
+    pub(super) async fn cancel(&self, site: &Database, node: usize, backend_pid: i32) -> Option<()> {
         self.cancelled.store(true, Ordering::SeqCst);
         let mut request = Vec::new();
         self.client

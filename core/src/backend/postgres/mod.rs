@@ -7,9 +7,9 @@ mod connection;
 mod schema;
 
 use crate::backend::database::cancellation;
-use crate::backend::database::nodes::Site;
+use crate::backend::database::nodes::Database;
 use crate::backend::database::store::{Answer, Driver, Inside, Place, Seen, Store, Taken, share};
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use connection::{Connection, column, count};
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,7 @@ const SETTINGS: &str = "SELECT current_setting('transaction_read_only') = 'on', 
 const READ_COMMITTED: &str = r"-c default_transaction_isolation=read\ committed";
 
 pub(crate) struct PostgreSql {
-    site: Arc<Site>,
+    site: Arc<Database>,
     node: usize,
     connection: Connection,
     backend_pid: i32,
@@ -68,7 +68,7 @@ impl PostgreSql {
 }
 
 impl Store for PostgreSql {
-    async fn connect(site: &Arc<Site>, node: usize) -> Answer<(PostgreSql, Driver)> {
+    async fn connect(site: &Arc<Database>, node: usize) -> Answer<(PostgreSql, Driver)> {
         let (mut connection, mut driver) = Connection::open(site, node, None).await?;
         let settings = connection.query(SETTINGS, &[]);
         let (settings, version, stopped) = tokio::join!(settings, schema::version(&connection), async {
@@ -76,7 +76,7 @@ impl Store for PostgreSql {
         });
         let settings = settings?;
         if column(settings.first(), 0)? {
-            return Err(Failure::not_sent("the server is read-only: connect to the primary"));
+            return Err(BackendError::not_sent("the server is read-only: connect to the primary"));
         }
         stopped?;
         let mut backend_pid = column(settings.first(), 2)?;
@@ -101,7 +101,9 @@ impl Store for PostgreSql {
         self.connection.execute(&format!("NOTIFY quorlock_{client}")).await?;
         if timeout(ECHO, listener.echo.notified()).await.is_err() {
             listener.execute(&format!("UNLISTEN quorlock_{client}")).await?;
-            return Err(Failure::refused("NOTIFY is not delivered, which is typical of a pooler in transaction mode"));
+            return Err(BackendError::refused(
+                "NOTIFY is not delivered, which is typical of a pooler in transaction mode",
+            ));
         }
         listener.execute(&format!("SELECT pg_advisory_lock_shared(hashtextextended('{client}', 1))")).await?;
         Ok(Box::pin(async move {

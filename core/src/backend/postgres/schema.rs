@@ -1,9 +1,9 @@
 //! Creates and upgrades the schema of `postgresql.sql`.
 
 use super::connection::{Connection, count};
-use crate::backend::database::nodes::Site;
+use crate::backend::database::nodes::Database;
 use crate::backend::database::store::Answer;
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use crate::runtime::events;
 
 /// The version that `postgresql.sql` installs. This client works with every version.
@@ -25,7 +25,7 @@ pub(super) async fn version(connection: &Connection) -> Answer<Option<Installed>
     Ok(Some(Installed { version: count(Some(row), 0)?, may_upgrade: count(Some(row), 1)? == 1 }))
 }
 
-pub(super) async fn prepare(connection: &Connection, installed: Option<Installed>, site: &Site) -> Answer<()> {
+pub(super) async fn prepare(connection: &Connection, installed: Option<Installed>, site: &Database) -> Answer<()> {
     if installed.as_ref().is_some_and(|installed| installed.version >= CURRENT || !installed.may_upgrade) {
         return Ok(());
     }
@@ -41,22 +41,22 @@ pub(super) async fn prepare(connection: &Connection, installed: Option<Installed
         events::debug!(cause = %failure.cause, "the schema quorlock was not changed");
         return Ok(());
     }
-    if !failure.for_good {
+    if !failure.permanent {
         return Err(failure);
     }
     let advice = "run `quorlock ping` once as a user who owns the schema quorlock or may create it, and then";
-    Err(Failure { cause: format!("{}: {advice} {}", failure.cause, grants(site)), ..failure })
+    Err(BackendError { cause: format!("{}: {advice} {}", failure.cause, grants(site)), ..failure })
 }
 
 /// Adds the missing GRANTs to a permission error.
-pub(super) fn with_advice(failure: Failure, site: &Site) -> Failure {
+pub(super) fn with_advice(failure: BackendError, site: &Database) -> BackendError {
     if failure.code != INSUFFICIENT_PRIVILEGE {
         return failure;
     }
-    Failure { cause: format!("{}: as the schema's owner, run {}", failure.cause, grants(site)), ..failure }
+    BackendError { cause: format!("{}: as the schema's owner, run {}", failure.cause, grants(site)), ..failure }
 }
 
-fn grants(site: &Site) -> String {
+fn grants(site: &Database) -> String {
     let user = site.username().unwrap_or_default().replace('"', "\"\"");
     format!(
         "GRANT USAGE ON SCHEMA quorlock TO \"{user}\"; GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA quorlock TO \"{user}\""

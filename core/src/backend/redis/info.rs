@@ -3,7 +3,7 @@
 
 use crate::backend::redis::connection::proxy;
 use crate::backend::redis::reply::answer;
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use futures_util::future::try_join_all;
 use redis::Value;
 use redis::aio::MultiplexedConnection;
@@ -48,7 +48,7 @@ impl Run {
 }
 
 /// Asks on a connection. The connection's driver has to be polled meanwhile.
-pub(crate) async fn ask(connection: &MultiplexedConnection) -> Result<Info, Failure> {
+pub(crate) async fn ask(connection: &MultiplexedConnection) -> Result<Info, BackendError> {
     let sections = ["server", "replication", "memory"].map(|section| {
         let (mut info, connection) = (redis::cmd("INFO"), connection.clone());
         info.arg(section);
@@ -80,7 +80,7 @@ impl Info {
         &self,
         connection: &MultiplexedConnection,
         prefix: &str,
-    ) -> Result<Duration, Failure> {
+    ) -> Result<Duration, BackendError> {
         let (key, now) = (format!("{prefix}boot:{}", self.history), clock(connection).await?.as_secs());
         let (mut note, mut keep, mut get) = (redis::cmd("SET"), redis::cmd("PEXPIRE"), redis::cmd("GET"));
         note.arg(&key).arg(now).arg("NX").arg("EX").arg(PROMOTION_KEPT.as_secs());
@@ -93,7 +93,7 @@ impl Info {
 }
 
 /// The server's clock, or zero if its reply makes no sense.
-pub(crate) async fn clock(connection: &MultiplexedConnection) -> Result<Duration, Failure> {
+pub(crate) async fn clock(connection: &MultiplexedConnection) -> Result<Duration, BackendError> {
     let said = text(answer(connection.clone(), redis::cmd("INFO").arg("server")).await?);
     if let Some(us) = said.lines().find_map(|line| line.strip_prefix("server_time_usec:")?.trim().parse().ok()) {
         return Ok(Duration::from_micros(us));

@@ -7,15 +7,15 @@
 //! it would stop every call behind it for as long as a replica is slow. After a failover the other connection may lead to the new primary, whose
 //! replicas say nothing of what the old one grants: so it is asked who it is.
 
-use crate::backend::redis::connection::dedicated::Exclusive;
+use crate::backend::redis::connection::dedicated::DedicatedConnection;
 use crate::backend::redis::info::Run;
 use crate::backend::redis::link::{Link, Pong};
 use crate::backend::redis::reply::{Reply, classify};
 use crate::backend::redis::scan::Scanned;
 use crate::backend::redis::script::{Call, REWRITE};
-use crate::backend::subscriptions::Listening;
+use crate::backend::subscriptions::Subscription;
 use crate::backend::vote::Vote;
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use crate::net::adaptive_timeout::STALL;
 use crate::options::ClientSettings;
 use crate::runtime::clock::Moment;
@@ -45,7 +45,7 @@ impl Replicated {
 }
 
 impl Link for Replicated {
-    fn run(&self, call: Arc<Call>) -> BoxFuture<'static, Result<Reply, Failure>> {
+    fn run(&self, call: Arc<Call>) -> BoxFuture<'static, Result<Reply, BackendError>> {
         let (primary, wanted, is_default) = (self.primary.clone(), self.wanted, self.waits_out_stalls);
         Box::pin(async move {
             let reply = primary.run(call.clone()).await?;
@@ -58,8 +58,12 @@ impl Link for Replicated {
                 };
                 let advice = if is_default { "; if replicas are slow or far away, raise server_timeout" } else { "" };
                 confirm(&*primary, key, reply.run, wanted, limit).await.map_err(|failure| {
-                    let advice = if failure.for_good { "" } else { advice };
-                    Failure { cause: format!("granted, but {}{advice}", failure.cause), maybe_applied: true, ..failure }
+                    let advice = if failure.permanent { "" } else { advice };
+                    BackendError {
+                        cause: format!("granted, but {}{advice}", failure.cause),
+                        maybe_applied: true,
+                        ..failure
+                    }
                 })?;
             }
             Ok(reply)
@@ -90,27 +94,32 @@ impl Link for Replicated {
         self.primary.settled()
     }
 
-    fn exclusive(&self, key: &str, anew: bool, patience: Duration) -> BoxFuture<'static, Result<Exclusive, Failure>> {
+    fn exclusive(
+        &self,
+        key: &str,
+        anew: bool,
+        patience: Duration,
+    ) -> BoxFuture<'static, Result<DedicatedConnection, BackendError>> {
         self.primary.exclusive(key, anew, patience)
     }
 
-    fn sent_elsewhere(&self, failure: &Failure) -> bool {
+    fn sent_elsewhere(&self, failure: &BackendError) -> bool {
         self.primary.sent_elsewhere(failure)
     }
 
-    fn ping(&self, limit: Duration) -> BoxFuture<'static, Result<Pong, Failure>> {
+    fn ping(&self, limit: Duration) -> BoxFuture<'static, Result<Pong, BackendError>> {
         self.primary.ping(limit)
     }
 
-    fn listen(&self, channel: &str, key: &str) -> Listening {
+    fn listen(&self, channel: &str, key: &str) -> Subscription {
         self.primary.listen(channel, key)
     }
 
-    fn join(&self, channel: &str, key: &str) -> Option<Listening> {
+    fn join(&self, channel: &str, key: &str) -> Option<Subscription> {
         self.primary.join(channel, key)
     }
 
-    fn follow(&self, listening: &Listening, key: &str) -> Option<Listening> {
+    fn follow(&self, listening: &Subscription, key: &str) -> Option<Subscription> {
         self.primary.follow(listening, key)
     }
 
@@ -118,7 +127,7 @@ impl Link for Replicated {
         self.primary.together(keys)
     }
 
-    fn scan(&self, prefix: String) -> BoxFuture<'static, Result<Scanned, Failure>> {
+    fn scan(&self, prefix: String) -> BoxFuture<'static, Result<Scanned, BackendError>> {
         self.primary.scan(prefix)
     }
 
@@ -136,7 +145,13 @@ impl Link for Replicated {
 }
 
 /// Waits until so many replicas have what the primary has written so far. `key` is one that it has just written, in this `run`.
-async fn confirm(primary: &dyn Link, key: &str, run: Option<Run>, wanted: u32, limit: Duration) -> Result<(), Failure> {
+async fn confirm(
+    primary: &dyn Link,
+    key: &str,
+    run: Option<Run>,
+    wanted: u32,
+    limit: Duration,
+) -> Result<(), BackendError> {
     let patience = limit.mul_f64(SHARE).max(Duration::from_millis(1));
     let mut commands = Pipeline::with_capacity(3);
     commands.add_command(Call::new(&REWRITE, [key], []).full());
@@ -159,25 +174,25 @@ async fn confirm(primary: &dyn Link, key: &str, run: Option<Run>, wanted: u32, l
         }
     };
     if run.is_some() && run != replies.pop().map(Run::read) {
-        return Err(Failure::unanswered("the primary changed"));
+        return Err(BackendError::outcome_unknown("the primary changed"));
     }
     let have = match &replies[..] {
         [Value::ServerError(error), _] | [_, Value::ServerError(error)] => {
             return Err(unasked(classify(&error.clone().into())));
         }
         [Value::Int(1), Value::Int(have)] => *have,
-        _ => return Err(Failure::unanswered("the primary no longer has it")),
+        _ => return Err(BackendError::outcome_unknown("the primary no longer has it")),
     };
     if have < i64::from(wanted) {
         // Not given back: it may lead to where the primary was before.
-        return Err(Failure::unanswered(format!("only {have} of {wanted} replicas have it")));
+        return Err(BackendError::outcome_unknown(format!("only {have} of {wanted} replicas have it")));
     }
     connection.give_back();
     Ok(())
 }
 
-fn unasked(failure: Failure) -> Failure {
-    Failure { cause: format!("replication was not confirmed: {}", failure.cause), ..failure }
+fn unasked(failure: BackendError) -> BackendError {
+    BackendError { cause: format!("replication was not confirmed: {}", failure.cause), ..failure }
 }
 
 /// A server that has nothing else to do looks only ten times a second whether a WAIT is over. Any command makes it look.

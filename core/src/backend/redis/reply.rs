@@ -3,7 +3,7 @@
 use crate::backend::redis::connection::proxy;
 use crate::backend::redis::info::Run;
 use crate::backend::redis::script;
-use crate::error::backend::{Failure, Redirect};
+use crate::error::backend::{BackendError, Redirect};
 use redis::aio::MultiplexedConnection;
 use redis::{RedisError, Value};
 
@@ -61,7 +61,7 @@ impl Redirect {
     }
 }
 
-impl Failure {
+impl BackendError {
     /// Whether it comes from a replica: behind a name or an address that has moved, the primary is somewhere else.
     pub(crate) fn read_only(&self) -> bool {
         self.code == "READONLY"
@@ -73,8 +73,8 @@ impl Failure {
             .contains(&&*self.code)
     }
 
-    pub(crate) fn unexpected(reply: &Reply) -> Failure {
-        Failure::unanswered(format!("unexpected reply {:?}", reply.value))
+    pub(crate) fn unexpected(reply: &Reply) -> BackendError {
+        BackendError::outcome_unknown(format!("unexpected reply {:?}", reply.value))
     }
 }
 
@@ -83,7 +83,7 @@ pub(crate) enum Answer {
     Value(Value),
     /// It does not have the script that was named by its hash; or (true) it takes none by its hash.
     NoScript(bool),
-    Failed(Failure),
+    Failed(BackendError),
     Broken,
 }
 
@@ -165,7 +165,7 @@ pub(crate) fn text(value: &Value) -> Option<String> {
 }
 
 /// The answer to a command that nobody limits or sends again.
-pub(crate) async fn answer(mut connection: MultiplexedConnection, command: &redis::Cmd) -> Result<Value, Failure> {
+pub(crate) async fn answer(mut connection: MultiplexedConnection, command: &redis::Cmd) -> Result<Value, BackendError> {
     match connection.send_packed_command(command).await {
         Ok(Value::ServerError(error)) => Err(classify(&RedisError::from(error))),
         Ok(value) => Ok(value),
@@ -174,23 +174,23 @@ pub(crate) async fn answer(mut connection: MultiplexedConnection, command: &redi
 }
 
 /// An error in words. The server's own text says most; secrets are in none of them.
-pub(crate) fn classify(e: &RedisError) -> Failure {
+pub(crate) fn classify(e: &RedisError) -> BackendError {
     let said = e.detail().unwrap_or_default();
     let met = met_by_script(said).filter(|_| e.code() == Some("ERR"));
     let (code, mut detail) = met.map_or((e.code(), said), |(code, text)| (Some(code), text));
-    let mut broke_off = met.is_some();
+    let mut script_aborted = met.is_some();
     // What our scripts say ends in a key, which may have anything in it.
     if !code.is_some_and(ours) {
         // So Redis 8 and Valkey 9 begin what they do not let a script do.
         detail = detail.strip_prefix("ACL failure in script: ").unwrap_or(detail);
-        broke_off |= detail.contains(" script: ") && !detail.starts_with("Error compiling script");
+        script_aborted |= detail.contains(" script: ") && !detail.starts_with("Error compiling script");
         // A script's error ends in where it happened, which helps nobody.
         detail = detail.split(" script: ").next().unwrap_or_default().trim();
         // An unknown command comes with its arguments: a password (HELLO, AUTH) or an owner token.
         detail = detail.split(", with args beginning with").next().unwrap_or_default();
     }
-    if let Some(code) = code.filter(|code| !broke_off && proxy::is_transport_failure(code, detail)) {
-        return Failure::unanswered(format!("a proxy reports \"{code} {detail}\""));
+    if let Some(code) = code.filter(|code| !script_aborted && proxy::is_transport_failure(code, detail)) {
+        return BackendError::outcome_unknown(format!("a proxy reports \"{code} {detail}\""));
     }
     let cause = match (code, detail.split_once(' ')) {
         (Some(code), Some((kind, key))) if code.starts_with(WRONG_TYPE) => {
@@ -213,7 +213,7 @@ pub(crate) fn classify(e: &RedisError) -> Failure {
         }
         (Some("ERR"), _) if detail.is_empty() => "error".to_owned(),
         // A command that was taken from the server, or from the user.
-        (Some("ERR"), _) if broke_off && detail.contains("ommand") => match called(said) {
+        (Some("ERR"), _) if script_aborted && detail.contains("ommand") => match called(said) {
             Some(command) => format!("{detail}: {command}"),
             None => detail.to_owned(),
         },
@@ -233,11 +233,11 @@ pub(crate) fn classify(e: &RedisError) -> Failure {
     let maybe_applied = code.is_some_and(|code| {
         let is_known = proxy::is_rejection(code) || ours(code) || (code == "ERR" && proxy::is_rejected_request(detail));
         // Redis 6.2 puts the place before an error that a script has caught and returned.
-        !(is_known || impossible || broke_off || code == "@user_script:")
+        !(is_known || impossible || script_aborted || code == "@user_script:")
     });
     let code = code.unwrap_or_default().to_owned();
     let redirect = Redirect::read(&code, detail).map(Box::new);
-    Failure { cause, for_good: refuses(&code) || impossible, maybe_applied, code, broke_off, redirect }
+    BackendError { cause, permanent: refuses(&code) || impossible, maybe_applied, code, script_aborted, redirect }
 }
 
 #[cfg(test)]
@@ -267,7 +267,7 @@ mod tests {
     }
 
     /// What a lock makes of an error reply.
-    fn meaning(reply: &str) -> Failure {
+    fn meaning(reply: &str) -> BackendError {
         let reply = redis::parse_redis_value(format!("-{reply}\r\n").as_bytes());
         let Answer::Failed(failure) = read(reply) else { panic!("not an error") };
         failure
@@ -284,7 +284,7 @@ mod tests {
         ] {
             let old = meaning(&format!("{on_6}@user_script: 1: -{code} {text}"));
             assert_eq!(old, meaning(&format!("{code} {text}{on_7}")));
-            assert_eq!((&*old.code, old.for_good, old.broke_off), (code, false, true));
+            assert_eq!((&*old.code, old.permanent, old.script_aborted), (code, false, true));
             let told = match code {
                 "READONLY" => "READONLY: the server is a replica; connect to the primary".to_owned(),
                 _ => format!("{code} {text}"),
@@ -296,7 +296,7 @@ mod tests {
         let forbidden = "The user executing the script can't run this command or subcommand";
         let old = meaning(&format!("{on_6}@user_script: 1: {forbidden}"));
         assert_eq!(old, meaning(&format!("ERR {forbidden}{on_7}")));
-        assert!(old.for_good && old.cause == forbidden, "{old:?}");
+        assert!(old.permanent && old.cause == forbidden, "{old:?}");
         let own = "user_script:1: attempt to index local 'a' (a nil value)";
         assert_eq!(meaning(&format!("{on_6}{own}")), meaning(&format!("ERR {own}{on_7}")));
     }
@@ -312,7 +312,7 @@ mod tests {
             "ERR handle response, backend conn reset",
         ] {
             let failure = meaning(reply);
-            assert!(failure.maybe_applied && !failure.for_good && failure.code.is_empty(), "{failure:?}");
+            assert!(failure.maybe_applied && !failure.permanent && failure.code.is_empty(), "{failure:?}");
             assert!(failure.cause.contains(reply), "{failure:?}");
         }
         for reply in ["ERR request failed", "SHARDDOWN try later"] {
@@ -344,7 +344,7 @@ mod tests {
             "ERR unknown command 'EVAL', with args beginning with: 'EVALSHA' ",
             "NOPERM this user has no permissions to run the 'evalsha' command",
         ] {
-            assert!(meaning(no_retry_helps).for_good);
+            assert!(meaning(no_retry_helps).permanent);
         }
     }
 
@@ -362,13 +362,13 @@ mod tests {
             format!("ERR The user executing the script can't run this command script: {sha}, on @user_script:{line}."),
         ] {
             let failure = meaning(&reply);
-            assert!(failure.cause.ends_with(": TIME") && failure.for_good, "{failure:?}");
+            assert!(failure.cause.ends_with(": TIME") && failure.permanent, "{failure:?}");
         }
         let unknown = "Unknown Redis command called from script";
         let of_a_caller = format!("ERR {unknown} script: {}, on @user_script:1.", "0".repeat(40));
         assert_eq!(meaning(&of_a_caller).cause, unknown);
         // Valkey 9.1 does not say which script it was.
         let failure = meaning("ERR Unknown command called from script script: on @user_script:1.");
-        assert!(failure.cause == "Unknown command called from script" && failure.for_good, "{failure:?}");
+        assert!(failure.cause == "Unknown command called from script" && failure.permanent, "{failure:?}");
     }
 }

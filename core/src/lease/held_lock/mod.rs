@@ -9,7 +9,7 @@ mod restore;
 use crate::backend::keys::Keys;
 use crate::error::{Error, ErrorKind, LostReason, Result};
 use crate::lease::acquire::{self, Granted};
-use crate::lease::client_state::Shared;
+use crate::lease::client_state::ClientState;
 use crate::lease::loss_callback::{Callback, RunOn};
 use crate::lease::renewal;
 use crate::options::{Caller, LockSettings, SOME_BLOCK};
@@ -25,8 +25,8 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 /// What the lease, its keeper and the client share.
-pub(crate) struct Hold {
-    pub shared: Arc<Shared>,
+pub(crate) struct HeldLock {
+    pub shared: Arc<ClientState>,
     id: u64,
     pub name: String,
     keys: Keys,
@@ -85,19 +85,19 @@ fn earlier(a: Moment, b: Option<Moment>) -> Moment {
     b.map_or(a, |b| a.min(b))
 }
 
-impl Hold {
+impl HeldLock {
     /// Begins with a round that has completed.
     pub(crate) fn begin(
-        shared: &Arc<Shared>,
+        shared: &Arc<ClientState>,
         name: &str,
         keys: &Keys,
         settings: &LockSettings,
         granted: Granted,
-    ) -> Arc<Hold> {
+    ) -> Arc<HeldLock> {
         let max_hold = settings.max_hold.map(|limit| granted.began + limit);
         let whole = granted.began + votes::validity(settings.ttl, shared.settings.drift);
         let hold = shared.register(|id| {
-            Arc::new(Hold {
+            Arc::new(HeldLock {
                 shared: shared.clone(),
                 id,
                 name: name.to_owned(),
@@ -168,7 +168,7 @@ impl Hold {
         self.rest_ms.store(rest.as_millis() as u64, Ordering::Release);
     }
 
-    /// See [`Hold::rest`].
+    /// See [`HeldLock::rest`].
     pub(crate) fn resting(&self) -> Duration {
         Duration::from_millis(self.rest_ms.load(Ordering::Acquire))
     }
@@ -289,8 +289,8 @@ impl Hold {
         changed
     }
 
-    /// Ends a held lease as released; false if it has ended before, or its deadline has passed. [`Hold::free`] or
-    /// [`Hold::settle_release`] must follow, on the runtime, where waking the keeper costs no system call: they tell
+    /// Ends a held lease as released; false if it has ended before, or its deadline has passed. [`HeldLock::free`] or
+    /// [`HeldLock::settle_release`] must follow, on the runtime, where waking the keeper costs no system call: they tell
     /// those who wait for the end, and let the client forget the lease.
     pub(crate) fn begin_release(&self) -> bool {
         let released = self.held() && self.change(RELEASED);
@@ -354,7 +354,7 @@ impl Hold {
         events::warn!(name = %self.name, label = self.label(), fence = self.fence(), reason = reason.name(), "lease lost");
     }
 
-    /// As [`Hold::lose`], without the warning.
+    /// As [`HeldLock::lose`], without the warning.
     pub(crate) fn lose_silently(&self, reason: LostReason) -> bool {
         let lost = self.change(reason as i32);
         if lost {

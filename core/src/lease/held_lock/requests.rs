@@ -2,7 +2,7 @@
 //!
 //! An extension counts only if a majority confirms it before the deadline in force. Servers that lack the lock get it back (`restore.rs`).
 
-use super::{EXPORTED, Hold, earlier};
+use super::{EXPORTED, HeldLock, earlier};
 use crate::backend::redis::reply::Reply;
 use crate::backend::redis::script::Call;
 use crate::error::{ErrorKind, Result};
@@ -18,12 +18,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-impl Hold {
+impl HeldLock {
     pub(crate) async fn confirm(&self) -> Result<()> {
         self.check().await.map(drop)
     }
 
-    /// As [`Hold::confirm`], and then restores the lock on the servers that lack it.
+    /// As [`HeldLock::confirm`], and then restores the lock on the servers that lack it.
     pub(crate) async fn confirm_and_restore(&self) -> Result<()> {
         let work = async {
             let _sending = self.sending.lock().await;
@@ -44,7 +44,7 @@ impl Hold {
         match ballot.tally.verdict() {
             Verdict::Yes => _ = self.confirmed.fetch_max(began.0, Ordering::AcqRel),
             Verdict::No => self.gone(began),
-            Verdict::Short | Verdict::Open => {
+            Verdict::NoQuorum | Verdict::Undecided => {
                 return Err(self.named(ballot.short(&self.shared, "confirm the lease on", began)));
             }
         }
@@ -66,7 +66,7 @@ impl Hold {
         Ok(self.deadline().since(self.shared.clock.now()))
     }
 
-    /// One renewal, as [`Hold::extend`], with the repair that follows; ends early if the lease does.
+    /// One renewal, as [`HeldLock::extend`], with the repair that follows; ends early if the lease does.
     pub(crate) async fn renew_now(&self) -> Result<()> {
         let renewal = async {
             let _sending = self.sending.lock().await;
@@ -124,7 +124,7 @@ impl Hold {
                 self.gone(began);
                 return Err(self.lost_error());
             }
-            Verdict::Short | Verdict::Open => {
+            Verdict::NoQuorum | Verdict::Undecided => {
                 return Err(self.named(ballot.short(&self.shared, "extend the lease on", began)));
             }
         }
@@ -197,8 +197,8 @@ impl Hold {
             Verdict::Yes => Ok(true),
             Verdict::No => Err(self.lease_error(ErrorKind::Lost, "was lost: the lock was no longer held at release")),
             // A majority is known to be free of it.
-            Verdict::Short if ballot.tally.yes + ballot.tally.no >= majority => Ok(true),
-            Verdict::Short | Verdict::Open => Err(self.named(ballot.short(&self.shared, "release", began))),
+            Verdict::NoQuorum if ballot.tally.yes + ballot.tally.no >= majority => Ok(true),
+            Verdict::NoQuorum | Verdict::Undecided => Err(self.named(ballot.short(&self.shared, "release", began))),
         };
         // The client knows the lease until every server has been told, so that closing it does not cut that off.
         if ballot.complete() {

@@ -7,13 +7,13 @@
 //! the first waiter would: that makes a waiter yield it. The server then has a larger fence for this lease. It counts again once a round that
 //! began later is confirmed without it, which proves that the larger fence belongs to no other lease and no break. No fence is ever lowered.
 
-use super::Hold;
+use super::HeldLock;
 use crate::backend::redis::link::Link;
 use crate::backend::redis::reply::Reply;
 use crate::backend::redis::script::Call;
-use crate::backend::subscriptions::{Listening, Subscription};
+use crate::backend::subscriptions::{Subscription, SubscriptionState};
 use crate::backend::vote::Vote;
-use crate::lease::acquire::{Otherwise, try_call};
+use crate::lease::acquire::{IfBusy, try_call};
 use crate::lease::round::raise_call;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::{self, Verdict};
@@ -43,7 +43,7 @@ struct OnServer {
     /// The reported fence, once it counts.
     accepted: u64,
     /// Kept while the lease is in the server's queue, which drops waiters that do not listen.
-    listening: Option<Listening>,
+    listening: Option<Subscription>,
 }
 
 impl Restoring {
@@ -57,7 +57,7 @@ impl Restoring {
     }
 }
 
-impl Hold {
+impl HeldLock {
     /// Asks whether the lock is still ours. `call` gets the fence that a server is expected to have.
     pub(super) async fn ask(&self, call: &impl Fn(u64) -> Call) -> Ballot {
         let mut ballot = self.ask_once(call).await;
@@ -129,7 +129,7 @@ impl Hold {
         });
         if !queued {
             // Nobody relies on what a young server had before its restart.
-            let young = single || link.vote(self.shared.clock.now()) != Vote::Whole;
+            let young = single || link.vote(self.shared.clock.now()) != Vote::Full;
             let restarted = young && link.changed() > self.since;
             let answer = link.run(Arc::new(self.repair_call(kept, restarted))).await;
             let put_back = answer.as_ref().is_ok_and(|reply| reply.code() == 1);
@@ -158,12 +158,12 @@ impl Hold {
     async fn take_from_rivals(&self, server: usize, kept: Duration) {
         let link = &self.shared.links[server];
         let mut listening = link.listen(&self.shared.wakeups.channel, &self.keys.lock);
-        if listening.now() == Subscription::Pending {
+        if listening.now() == SubscriptionState::Pending {
             let _ = tokio::time::timeout(link.limit(), listening.changed()).await;
         }
-        let subscribed = matches!(listening.peek(), Subscription::On(_));
+        let subscribed = matches!(listening.peek(), SubscriptionState::On(_));
         self.restoring.servers()[server].listening = Some(listening);
-        let otherwise = if subscribed { Otherwise::Queue(FIRST_TICKET) } else { Otherwise::Leave };
+        let otherwise = if subscribed { IfBusy::Queue(FIRST_TICKET) } else { IfBusy::Return };
         let call = try_call(&self.shared, &self.keys, &self.token, kept, 0, &self.label, otherwise);
         if let Ok(reply) = link.run(Arc::new(call.unhurried())).await
             && let (1, Some(fence)) = (reply.code(), reply.number(1))

@@ -6,8 +6,8 @@
 //! Maekawa's algorithm. An owner that is complete ignores the question. A yield names the fence that it gives back, so that one that comes late
 //! cannot give back a later grant; and if it is not known to have run, the waiter goes on under a fresh token, with the same ticket.
 
-use super::Place;
-use super::entry::{Asked, Seat, State};
+use super::QueuedWaiter;
+use super::entry::{Asked, QueueEntry, State};
 use crate::backend::keys::Keys;
 use crate::backend::mode::Mode;
 use crate::backend::redis::link::Link;
@@ -45,17 +45,17 @@ pub(super) enum Step {
     Refused,
 }
 
-impl Place {
+impl QueuedWaiter {
     /// Claims, completes or yields, as the servers' answers and messages allow.
     pub(super) fn step(&mut self) -> Step {
         let need = votes::majority(self.seats.len());
-        let count = |is: fn(&Seat) -> bool| self.seats.iter().filter(|seat| is(seat)).count();
-        if count(Seat::refuses) >= need {
+        let count = |is: fn(&QueueEntry) -> bool| self.seats.iter().filter(|seat| is(seat)).count();
+        if count(QueueEntry::refuses) >= need {
             return Step::Refused;
         }
         let too_many = |useless: usize| useless > self.seats.len() - need;
         let failing = count(|seat| !seat.deaf() && matches!(seat.said, Some(Err(_))));
-        let deaf = count(Seat::deaf);
+        let deaf = count(QueueEntry::deaf);
         if deaf > 0 && too_many(deaf + failing) {
             return Step::NoMessages;
         }
@@ -65,7 +65,8 @@ impl Place {
             return Step::Renew;
         }
         if let Some(claim @ Claim { fence, began, deadline }) = self.claim {
-            let claimed = |seat: &Seat| seat.state == State::Claimed { fence } && seat.calling != Some(Asked::Yield);
+            let claimed =
+                |seat: &QueueEntry| seat.state == State::Claimed { fence } && seat.calling != Some(Asked::Yield);
             if self.elected(began, claimed) {
                 // This reading of the clock is the completion.
                 let late = self.shared.clock.now() >= deadline.min(began + self.confirm_within);
@@ -80,8 +81,8 @@ impl Place {
     }
 
     /// Whether these servers make a majority for a claim that is sent after `asked`.
-    fn elected(&self, asked: Moment, are: impl Fn(&Seat) -> bool) -> bool {
-        let absent = |(seat, link): (&Seat, &Arc<dyn Link>)| match seat.said {
+    fn elected(&self, asked: Moment, are: impl Fn(&QueueEntry) -> bool) -> bool {
+        let absent = |(seat, link): (&QueueEntry, &Arc<dyn Link>)| match seat.said {
             Some(Err(_)) => true,
             Some(Ok(())) => seat.state == State::Ahead || seat.deaf(),
             None => seat.deaf() || !link.is_reachable(),
@@ -103,7 +104,7 @@ impl Place {
 
     /// Claims what we were given, once it is a majority; and what is given meanwhile.
     fn send_claims(&mut self) {
-        let claiming = |seat: &Seat| matches!(seat.calling, Some(Asked::Claim { .. }));
+        let claiming = |seat: &QueueEntry| matches!(seat.calling, Some(Asked::Claim { .. }));
         if let Some(Claim { fence, .. }) = self.claim {
             for server in 0..self.seats.len() {
                 let seat = &self.seats[server];
@@ -115,7 +116,7 @@ impl Place {
                 self.claim = None;
             }
         }
-        let given = |seat: &Seat| match seat.state {
+        let given = |seat: &QueueEntry| match seat.state {
             State::Granted { fence } | State::Claimed { fence } if seat.calling.is_none() => Some(fence),
             _ => None,
         };
@@ -159,7 +160,7 @@ impl Place {
     /// when one holder releases it, although it has forgotten another.
     pub(super) fn claim_is_guarded(&self) -> bool {
         let [link] = &self.shared.links[..] else { return false };
-        self.shared.settings.restart_guard == Some(true) || (self.keys.mode != Mode::Alone && link.changed().0 != 0)
+        self.shared.settings.restart_guard == Some(true) || (self.keys.mode != Mode::Exclusive && link.changed().0 != 0)
     }
 
     /// Gives back what an earlier ticket waits for.

@@ -1,7 +1,7 @@
 //! What a waiter has on one server, and what it knows of it.
 
-use crate::backend::subscriptions::{Listening, Subscription};
-use crate::error::backend::Failure;
+use crate::backend::subscriptions::{Subscription, SubscriptionState};
+use crate::error::backend::BackendError;
 use crate::lease::wakeups::Message;
 use crate::quorum::votes;
 use crate::runtime::clock::{Moment, Reading};
@@ -39,8 +39,8 @@ pub(super) enum State {
 }
 
 /// Our place on one server.
-pub(super) struct Seat {
-    pub listening: Listening,
+pub(super) struct QueueEntry {
+    pub listening: Subscription,
     pub state: State,
     /// Whether the server has ever replied that others have the lock.
     pub was_busy: bool,
@@ -62,18 +62,18 @@ pub(super) struct Seat {
     pub clock: Option<Reading>,
     /// Whether the server may have something of ours.
     pub owed: bool,
-    pub said: Option<Result<(), Failure>>,
+    pub said: Option<Result<(), BackendError>>,
 }
 
-impl Seat {
+impl QueueEntry {
     /// Whether no messages reach us from there.
     pub(super) fn deaf(&self) -> bool {
-        matches!(self.listening.peek(), Subscription::Refused(_))
+        matches!(self.listening.peek(), SubscriptionState::Refused(_))
     }
 
     /// Whether it said no for good.
     pub(super) fn refuses(&self) -> bool {
-        matches!(&self.said, Some(Err(failure)) if failure.for_good)
+        matches!(&self.said, Some(Err(failure)) if failure.permanent)
     }
 
     /// Until when a grant is ours without a claim, if there is time enough to claim it. `at_us`: when it was made, by the server's
@@ -87,7 +87,8 @@ impl Seat {
         drift: f64,
     ) -> Option<Moment> {
         // Another connection may lead to another machine.
-        let same = matches!(self.listening.peek(), Subscription::On(generation) if self.asked_on == Some(generation));
+        let same =
+            matches!(self.listening.peek(), SubscriptionState::On(generation) if self.asked_on == Some(generation));
         let granted = self.clock.filter(|_| same)?.moment(at_us, drift).min(now);
         let until = granted + votes::validity(window.min(ttl), drift);
         (until.since(now) >= TIME_TO_CLAIM.max(window / 2)).then_some(until)

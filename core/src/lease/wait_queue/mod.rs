@@ -25,16 +25,16 @@ use crate::backend::keys::Keys;
 use crate::backend::mode::Mode;
 use crate::backend::redis::reply::Reply;
 use crate::backend::redis::script::{Call, REQUEUE};
-use crate::backend::subscriptions::{Listening, Subscription};
+use crate::backend::subscriptions::{Subscription, SubscriptionState};
 use crate::backend::token;
-use crate::error::backend::Failure;
-use crate::lease::acquire::{Acquire, Granted, Otherwise, Why, presence, settle_release, try_call};
-use crate::lease::client_state::Shared;
+use crate::error::backend::BackendError;
+use crate::lease::acquire::{Acquire, AttemptFailure, Granted, IfBusy, presence, settle_release, try_call};
+use crate::lease::client_state::ClientState;
 use crate::lease::handle::Lease;
-use crate::lease::held_lock::Hold;
+use crate::lease::held_lock::HeldLock;
 use crate::lease::rivals::Rivals;
 use crate::lease::wakeups::{Message, Waiter};
-use crate::quorum::in_flight::Calls;
+use crate::quorum::in_flight::InFlight;
 use crate::quorum::retry::{FIRST_PAUSE, LONGEST_RETRY, over};
 use crate::quorum::votes;
 use crate::runtime::clock::{Moment, Reading};
@@ -47,7 +47,7 @@ use tokio::time::{Instant, sleep_until};
 
 pub(crate) use claims::claim_call;
 use claims::{Claim, Step};
-use entry::{Asked, Seat, State};
+use entry::{Asked, QueueEntry, State};
 
 /// How often the first waiter looks: a lock may vanish without a message.
 const FIRST_LOOKS_EVERY: Duration = Duration::from_secs(1);
@@ -61,15 +61,15 @@ const REQUEUED_FOR: Duration = Duration::from_secs(5);
 /// How a wait ended.
 pub(crate) enum Outcome {
     Taken(Lease),
-    Missed(Why),
+    Missed(AttemptFailure),
     /// Too few servers let us subscribe.
     NoMessages,
 }
 
 /// Waits until the lock is handed to us, or the wait is over. `listening`: to each server's wake-ups.
-pub(crate) async fn wait(acquire: &mut Acquire<'_>, listening: Vec<Listening>) -> Outcome {
+pub(crate) async fn wait(acquire: &mut Acquire<'_>, listening: Vec<Subscription>) -> Outcome {
     let end = acquire.end;
-    let mut place = Place::new(acquire, listening, acquire.ticket);
+    let mut place = QueuedWaiter::new(acquire, listening, acquire.ticket);
     loop {
         acquire.saw_holder = acquire.saw_holder || place.rivals.has_holder();
         match place.step() {
@@ -83,10 +83,10 @@ pub(crate) async fn wait(acquire: &mut Acquire<'_>, listening: Vec<Listening>) -
                 warn_of_polling(&place);
                 return Outcome::NoMessages;
             }
-            Step::Refused => return Outcome::Missed(place.tell(acquire, Why::Refused)),
+            Step::Refused => return Outcome::Missed(place.tell(acquire, AttemptFailure::Refused)),
         }
         if acquire.outage(place.silent_since) {
-            return Outcome::Missed(place.tell(acquire, Why::Short));
+            return Outcome::Missed(place.tell(acquire, AttemptFailure::NoQuorum));
         }
         // After the step: one that is complete must leave no question under way.
         if place.ask_where_due() {
@@ -106,16 +106,16 @@ pub(crate) async fn wait(acquire: &mut Acquire<'_>, listening: Vec<Listening>) -
 }
 
 /// Waits until messages of a server begin or cease to reach us.
-async fn subscriptions_changed(seats: &[Seat]) {
+async fn subscriptions_changed(seats: &[QueueEntry]) {
     select_all(seats.iter().map(|seat| Box::pin(seat.listening.changed()))).await;
 }
 
 /// Which server answered what to which question.
-type Answered = (usize, Asked, Result<Reply, Failure>);
+type Answered = (usize, Asked, Result<Reply, BackendError>);
 
 /// A place in the queues, with an owner token of its own. Dropping it gives up the place, and the lock where it has it.
-struct Place {
-    shared: Arc<Shared>,
+struct QueuedWaiter {
+    shared: Arc<ClientState>,
     keys: Keys,
     ttl: Duration,
     /// How long the servers are to keep the lock.
@@ -130,8 +130,8 @@ struct Place {
     waiter: Waiter,
     /// Kept when asking again: an entry that was served is gone from the queue.
     ticket: i64,
-    seats: Vec<Seat>,
-    calls: Calls<Answered>,
+    seats: Vec<QueueEntry>,
+    calls: InFlight<Answered>,
     claim: Option<Claim>,
     rivals: Rivals,
     /// The smallest fence that a server refused as too high: none from there on can be confirmed.
@@ -142,12 +142,12 @@ struct Place {
     spent: bool,
 }
 
-impl Place {
-    fn new(acquire: &Acquire<'_>, listening: Vec<Listening>, ticket: i64) -> Place {
+impl QueuedWaiter {
+    fn new(acquire: &Acquire<'_>, listening: Vec<Subscription>, ticket: i64) -> QueuedWaiter {
         let shared = acquire.shared;
         let token = token::fresh(&*shared.rng, &shared.uuid, acquire.keys);
         let now = Instant::now();
-        let seats = listening.into_iter().zip(&shared.links).map(|(listening, link)| Seat {
+        let seats = listening.into_iter().zip(&shared.links).map(|(listening, link)| QueueEntry {
             listening,
             state: State::Out,
             was_busy: false,
@@ -164,7 +164,7 @@ impl Place {
             owed: false,
             said: None,
         });
-        Place {
+        QueuedWaiter {
             waiter: shared.wakeups.enter(&token, acquire.keys),
             shared: shared.clone(),
             keys: acquire.keys.clone(),
@@ -175,7 +175,7 @@ impl Place {
                 && shared.settings.confirm_replicas == 0
                 && acquire.settings.renew
                 // An earlier version hands it over without writing its own fence key: the claim does that.
-                && acquire.keys.twin.is_none()
+                && acquire.keys.default_keys.is_none()
                 && acquire.settings.linger.is_zero()
                 // A version that knows of one permit only gives one: the claim completes them.
                 && !matches!(acquire.keys.mode, Mode::Permits { take: 2.., .. })
@@ -185,7 +185,7 @@ impl Place {
             token,
             ticket,
             seats: seats.collect(),
-            calls: Calls::new(),
+            calls: InFlight::new(),
             claim: None,
             rivals: Rivals::new(shared.links.len()),
             limit: u64::MAX,
@@ -195,10 +195,10 @@ impl Place {
     }
 
     /// The same place in the queue under a fresh token; the old one is given up.
-    fn renew(self, acquire: &Acquire<'_>) -> Place {
+    fn renew(self, acquire: &Acquire<'_>) -> QueuedWaiter {
         let channel = &self.shared.wakeups.channel;
         let listening = self.shared.links.iter().map(|link| link.listen(channel, &self.keys.lock)).collect();
-        let mut renewed = Place::new(acquire, listening, self.ticket);
+        let mut renewed = QueuedWaiter::new(acquire, listening, self.ticket);
         renewed.silent_since = self.silent_since;
         renewed
     }
@@ -221,7 +221,7 @@ impl Place {
                 seat.listening = elsewhere;
             }
             let on = match seat.listening.now() {
-                Subscription::On(generation) => Some(generation),
+                SubscriptionState::On(generation) => Some(generation),
                 _ => None,
             };
             if !seat.idle() || (now < seat.due && (on.is_none() || on == seat.asked_on)) {
@@ -234,14 +234,14 @@ impl Place {
             seat.owed = true;
             // Of several servers, each is only ours to claim: another may have the others.
             let ttl = if single { self.kept } else { window };
-            let otherwise = on.map_or(Otherwise::Leave, |_| Otherwise::Queue(self.ticket));
+            let otherwise = on.map_or(IfBusy::Return, |_| IfBusy::Queue(self.ticket));
             let call = try_call(&self.shared, &self.keys, &self.token, ttl, 0, &self.label, otherwise);
             self.call(server, Asked::Try, call.taking(self.ttl).unhurried());
         }
         any
     }
 
-    fn hear(&mut self, server: usize, asked: Asked, answer: Result<Reply, Failure>) {
+    fn hear(&mut self, server: usize, asked: Asked, answer: Result<Reply, BackendError>) {
         self.seats[server].calling = None;
         match answer {
             Ok(reply) => {
@@ -291,7 +291,7 @@ impl Place {
         }
     }
 
-    fn failed(&mut self, server: usize, failure: Failure) {
+    fn failed(&mut self, server: usize, failure: BackendError) {
         let seat = &mut self.seats[server];
         seat.state = State::Out;
         seat.due = Instant::now() + self.shared.rng.jitter(seat.pause);
@@ -338,7 +338,7 @@ impl Place {
                 let look_in = look_in.min(if rank == 0 { self.look_every } else { longest });
                 seat.due = now + look_in + STAGGER.0 * rank.min(STAGGER.1);
             }
-            _ => self.failed(server, Failure::unexpected(reply)),
+            _ => self.failed(server, BackendError::unexpected(reply)),
         }
     }
 
@@ -369,7 +369,7 @@ impl Place {
                 let look_in = if look_in.is_zero() { look_in } else { look_in + FIRST_PAUSE };
                 let due = Instant::now() + look_in.min(self.look_every);
                 // Each holder that leaves a shared lock sends this. If it postponed the next look, the server would take us for frozen.
-                seat.due = if self.keys.mode == Mode::Alone { due } else { due.min(seat.due) };
+                seat.due = if self.keys.mode == Mode::Exclusive { due } else { due.min(seat.due) };
             }
             Message::Inquire { ticket: earlier } if earlier <= ticket => seat.inquired = true,
             _ => {}
@@ -382,19 +382,23 @@ impl Place {
     }
 
     /// Why there is no lease yet. What was found `before` this place was taken holds for those that have said nothing since.
-    fn why(&self, before: Why) -> Why {
-        let held = matches!(before, Why::Busy { .. });
+    fn why(&self, before: AttemptFailure) -> AttemptFailure {
+        let held = matches!(before, AttemptFailure::Busy { .. });
         let free = self.seats.iter().filter(|seat| matches!(seat.said, Some(Ok(()))) && !seat.was_busy).count();
         if !held && free >= votes::majority(self.seats.len()) {
             // Nobody else had the lock: the wait ended before the claim was confirmed.
-            return Why::Late;
+            return AttemptFailure::ConfirmedTooLate;
         }
         let answered = self.seats.iter().filter(|seat| seat.said.as_ref().map_or(held, Result::is_ok)).count();
-        if answered >= votes::majority(self.seats.len()) { Why::Busy { free_in: None } } else { Why::Short }
+        if answered >= votes::majority(self.seats.len()) {
+            AttemptFailure::Busy { free_in: None }
+        } else {
+            AttemptFailure::NoQuorum
+        }
     }
 
     /// Notes what each server said, for the error.
-    fn tell(&self, acquire: &mut Acquire<'_>, why: Why) -> Why {
+    fn tell(&self, acquire: &mut Acquire<'_>, why: AttemptFailure) -> AttemptFailure {
         acquire.unanswered = self
             .seats
             .iter()
@@ -419,7 +423,7 @@ impl Place {
         let may_hold = self.seats.iter_mut().map(|seat| std::mem::replace(&mut seat.owed, false)).collect();
         // The claims of the other servers go on.
         let present = presence(self.seats.len(), |server| self.seats[server].state == State::Claimed { fence });
-        let (mut calls, confirmed) = (std::mem::replace(&mut self.calls, Calls::new()), present.clone());
+        let (mut calls, confirmed) = (std::mem::replace(&mut self.calls, InFlight::new()), present.clone());
         let late = (!calls.is_empty()).then(|| {
             Box::pin(async move {
                 while let Some((server, asked, answer)) = calls.next().await {
@@ -430,7 +434,7 @@ impl Place {
             }) as _
         });
         let granted = Granted { late, token: self.token.clone(), fence, began, deadline, may_hold, present };
-        let hold = Hold::begin(acquire.shared, acquire.name, acquire.keys, acquire.settings, granted);
+        let hold = HeldLock::begin(acquire.shared, acquire.name, acquire.keys, acquire.settings, granted);
         // What has come just now, and what comes from here on, goes to the lease.
         for (server, message) in self.waiter.unread() {
             if let Message::Granted { .. } = message {
@@ -441,19 +445,19 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for QueuedWaiter {
     fn drop(&mut self) {
         settle_release(&self.shared, &self.keys, &self.token, self.kept, |server| self.seats[server].owed);
     }
 }
 
 /// Says once that waiting goes on by polling.
-fn warn_of_polling(place: &Place) {
+fn warn_of_polling(place: &QueuedWaiter) {
     if place.shared.wakeups.warned.swap(true, Ordering::Relaxed) {
         return;
     }
     let refusal = place.seats.iter().zip(&place.shared.links).find_map(|(seat, link)| match seat.listening.peek() {
-        Subscription::Refused(cause) => Some((link, cause)),
+        SubscriptionState::Refused(cause) => Some((link, cause)),
         _ => None,
     });
     if let Some((link, cause)) = refusal {

@@ -4,7 +4,7 @@ mod reload;
 mod verify;
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::net::url::{Kind, Place, TlsMode};
+use crate::net::url::{Kind, Location, TlsMode};
 use crate::options::{ClientSettings, Pem};
 #[cfg(not(feature = "tls-ring"))]
 use rustls::crypto::aws_lc_rs as crypto;
@@ -43,9 +43,9 @@ impl TlsConfig {
     ///
     /// # Errors
     /// Invalid, naming the option that cannot be read or used.
-    pub(crate) fn new(settings: &ClientSettings, place: &Place, verifies: bool) -> Result<TlsConfig> {
+    pub(crate) fn new(settings: &ClientSettings, place: &Location, verifies: bool) -> Result<TlsConfig> {
         let (is_mysql, mode) = match place {
-            Place::Store(url) => (url.kind == Kind::MySql, url.tls),
+            Location::Store(url) => (url.kind == Kind::MySql, url.tls),
             _ => (false, TlsMode::VerifyFull),
         };
         let given = [

@@ -19,7 +19,7 @@ use url::Url;
 /// One server's endpoint and credentials. Shown without user and password.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Address {
-    pub place: Place,
+    pub place: Location,
     pub username: Option<String>,
     pub password: Option<String>,
     pub db: i64,
@@ -36,7 +36,7 @@ struct Overrides<'a> {
 }
 
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum Location {
     Tcp {
         host: String,
         port: u16,
@@ -56,26 +56,28 @@ pub(crate) enum Place {
     Store(Box<StoreUrl>),
 }
 
-impl Place {
+impl Location {
     /// An identifier for each server that this names. Two places lead to one server, with TLS or without, if they share one.
     pub(crate) fn servers(&self) -> Vec<String> {
         let all = |addresses: &[Address]| addresses.iter().flat_map(|one| one.place.servers()).collect::<Vec<_>>();
         match self {
-            Place::Tcp { host, port, .. } => vec![format!("tcp {host} {port}")],
-            Place::Unix(path) => vec![format!("unix {}", path.display())],
-            Place::Memory(name) => vec![format!("memory {name}")],
-            Place::Primary { name, sentinels } => all(sentinels).iter().map(|one| format!("{name:?} {one}")).collect(),
-            Place::Nodes(nodes) => all(nodes),
-            Place::Store(_) => vec![],
+            Location::Tcp { host, port, .. } => vec![format!("tcp {host} {port}")],
+            Location::Unix(path) => vec![format!("unix {}", path.display())],
+            Location::Memory(name) => vec![format!("memory {name}")],
+            Location::Primary { name, sentinels } => {
+                all(sentinels).iter().map(|one| format!("{name:?} {one}")).collect()
+            }
+            Location::Nodes(nodes) => all(nodes),
+            Location::Store(_) => vec![],
         }
     }
 }
 
-impl Place {
+impl Location {
     /// The hosts that the URL names.
-    pub(crate) fn hosts(&self) -> Vec<&Place> {
+    pub(crate) fn hosts(&self) -> Vec<&Location> {
         match self {
-            Place::Primary { sentinels: hosts, .. } | Place::Nodes(hosts) => {
+            Location::Primary { sentinels: hosts, .. } | Location::Nodes(hosts) => {
                 hosts.iter().map(|host| &host.place).collect()
             }
             host => vec![host],
@@ -83,33 +85,35 @@ impl Place {
     }
 
     /// Where a node of a cluster is, as the server here names it: without a host it is its own.
-    pub(crate) fn named(&self, host: &str, port: u16) -> Place {
+    pub(crate) fn named(&self, host: &str, port: u16) -> Location {
         let (own, tls) = match self {
-            Place::Tcp { host, tls, .. } => (host.as_str(), *tls),
+            Location::Tcp { host, tls, .. } => (host.as_str(), *tls),
             // Only before any of them was reached.
-            Place::Nodes(nodes) => return nodes[0].place.named(host, port),
-            Place::Unix(_) | Place::Memory(_) | Place::Primary { .. } | Place::Store(_) => ("localhost", false),
+            Location::Nodes(nodes) => return nodes[0].place.named(host, port),
+            Location::Unix(_) | Location::Memory(_) | Location::Primary { .. } | Location::Store(_) => {
+                ("localhost", false)
+            }
         };
-        Place::Tcp { host: if host.is_empty() { own } else { host }.to_owned(), port, tls }
+        Location::Tcp { host: if host.is_empty() { own } else { host }.to_owned(), port, tls }
     }
 }
 
-impl fmt::Debug for Place {
+impl fmt::Debug for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Place::Tcp { host, port, .. } if host.contains(':') => write!(f, "[{host}]:{port}"),
-            Place::Tcp { host, port, .. } => write!(f, "{host}:{port}"),
-            Place::Memory(name) => write!(f, "memory://{name}"),
-            Place::Unix(path) => write!(f, "{}", path.display()),
-            Place::Primary { name, sentinels } => write!(f, "{name} ({})", shown(sentinels)),
-            Place::Store(store) => write!(f, "{}://{}", store.kind.scheme(), shown(&store.nodes)),
-            Place::Nodes(nodes) => f.write_str(&shown(nodes)),
+            Location::Tcp { host, port, .. } if host.contains(':') => write!(f, "[{host}]:{port}"),
+            Location::Tcp { host, port, .. } => write!(f, "{host}:{port}"),
+            Location::Memory(name) => write!(f, "memory://{name}"),
+            Location::Unix(path) => write!(f, "{}", path.display()),
+            Location::Primary { name, sentinels } => write!(f, "{name} ({})", shown(sentinels)),
+            Location::Store(store) => write!(f, "{}://{}", store.kind.scheme(), shown(&store.nodes)),
+            Location::Nodes(nodes) => f.write_str(&shown(nodes)),
         }
     }
 }
@@ -131,17 +135,17 @@ const NOT_UTF8: &str = "has an invalid percent-encoding in its user or password:
 
 impl Address {
     /// An address without credentials.
-    fn at(place: Place) -> Address {
+    fn at(place: Location) -> Address {
         Address { place, username: None, password: None, db: 0, tls_verify: true }
     }
 
     /// Whether it is reached through TLS.
     pub(crate) fn tls(&self) -> bool {
         match &self.place {
-            Place::Tcp { tls, .. } => *tls,
-            Place::Unix(_) | Place::Memory(_) => false,
-            Place::Primary { sentinels: servers, .. } | Place::Nodes(servers) => servers.iter().any(Address::tls),
-            Place::Store(store) => store.nodes.iter().any(Address::tls),
+            Location::Tcp { tls, .. } => *tls,
+            Location::Unix(_) | Location::Memory(_) => false,
+            Location::Primary { sentinels: servers, .. } | Location::Nodes(servers) => servers.iter().any(Address::tls),
+            Location::Store(store) => store.nodes.iter().any(Address::tls),
         }
     }
 
@@ -178,8 +182,8 @@ impl Address {
     fn override_login(&mut self, username: Option<&str>, password: Option<&str>) {
         match &mut self.place {
             // Tests replace only the URL, and this server has no users.
-            Place::Memory(_) => return,
-            Place::Primary { sentinels: hosts, .. } | Place::Nodes(hosts) => hosts
+            Location::Memory(_) => return,
+            Location::Primary { sentinels: hosts, .. } | Location::Nodes(hosts) => hosts
                 .iter_mut()
                 .filter(|host| host.username == self.username && host.password == self.password)
                 .for_each(|host| host.override_login(username, password)),
@@ -249,7 +253,7 @@ fn read(text: &str, overrides: Overrides<'_>) -> Result<Address, Why> {
                 Err(NO_UNIX.into())
             }
         }
-        "memory" if cfg!(feature = "memory") => Ok(Address::at(Place::Memory(memory_name(rest)?))),
+        "memory" if cfg!(feature = "memory") => Ok(Address::at(Location::Memory(memory_name(rest)?))),
         "memory" => Err("needs the crate feature `memory`, which is not enabled in this build".into()),
         other => Err(dialects::scheme(other).into()),
     }
@@ -289,7 +293,7 @@ fn tcp(rest: &str, tls: bool, sentinels: bool) -> Result<Address, Why> {
     for node in &mut nodes {
         (node.username, node.password) = (username.clone(), password.clone());
     }
-    let place = if let [server] = &nodes[..] { server.place.clone() } else { Place::Nodes(nodes) };
+    let place = if let [server] = &nodes[..] { server.place.clone() } else { Location::Nodes(nodes) };
     Ok(Address { place, username, password, db, tls_verify: !query.skips_verification })
 }
 
@@ -325,7 +329,7 @@ fn primary(
     for sentinel in &mut sentinels {
         (sentinel.username, sentinel.password) = of_sentinels.clone();
     }
-    let place = Place::Primary { name, sentinels };
+    let place = Location::Primary { name, sentinels };
     let db = database(query.db.or(some(db.to_owned())).as_deref())?;
     Ok(Address { place, username, password, db, tls_verify: !query.skips_verification })
 }
@@ -355,7 +359,7 @@ fn server(authority: &str, port: u16, tls: bool) -> Result<Address, Why> {
     Ok(Address {
         username: some(decode(url.username())?),
         password: url.password().map(decode).transpose()?,
-        ..Address::at(Place::Tcp { host, port: url.port().unwrap_or(port), tls })
+        ..Address::at(Location::Tcp { host, port: url.port().unwrap_or(port), tls })
     })
 }
 
@@ -379,7 +383,7 @@ fn unix(rest: &str) -> Result<Address, Why> {
         username: query.username.or(some(decode(username)?)),
         password: query.password.or(password.map(decode).transpose()?),
         db: database(query.db.as_deref())?,
-        ..Address::at(Place::Unix(path.into()))
+        ..Address::at(Location::Unix(path.into()))
     })
 }
 
@@ -487,7 +491,7 @@ mod tests {
     fn a_primary_that_sentinels_name() {
         /// Users and passwords of the primary and of each sentinel.
         fn credentials(a: &Address) -> Vec<(&str, &str)> {
-            let Place::Primary { sentinels, .. } = &a.place else { panic!("{}", a.place) };
+            let Location::Primary { sentinels, .. } = &a.place else { panic!("{}", a.place) };
             let all = std::iter::once(a).chain(sentinels);
             all.map(|a| (a.username.as_deref().unwrap_or(""), a.password.as_deref().unwrap_or(""))).collect()
         }
@@ -529,14 +533,14 @@ mod tests {
             "redis://me:ge%40heim@a?addr=b:7001",
         ] {
             let a = parse(text);
-            let Place::Nodes(nodes) = &a.place else { panic!("{text}") };
+            let Location::Nodes(nodes) = &a.place else { panic!("{text}") };
             assert_eq!(a.place.to_string(), "a:6379, b:7001", "{text}");
             for one in std::iter::once(&a).chain(nodes) {
                 assert_eq!((one.username.as_deref(), one.password.as_deref()), (Some("me"), Some("ge@heim")), "{text}");
             }
         }
         assert!(parse("rediss+cluster://a,b").tls());
-        assert!(matches!(parse("redis+cluster://a/3").place, Place::Tcp { .. }));
+        assert!(matches!(parse("redis+cluster://a/3").place, Location::Tcp { .. }));
         assert!(same("redis://a,b", "redis://c,b") && same("redis://b", "redis://a,b"));
         assert!(!same("redis://c", "redis://a,b"));
     }

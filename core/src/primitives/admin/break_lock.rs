@@ -16,7 +16,7 @@ use crate::backend::keys::{self, Keys};
 use crate::backend::mode::Mode;
 use crate::client::Client;
 use crate::error::{Outcome, Result};
-use crate::lease::client_state::Shared;
+use crate::lease::client_state::ClientState;
 use crate::primitives::lock_delay;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::{self, Verdict};
@@ -61,7 +61,7 @@ impl Client {
 }
 
 /// Frees what has these keys, with one fence for all.
-async fn break_all(shared: &Arc<Shared>, keys: &[Keys]) -> Result<u64> {
+async fn break_all(shared: &Arc<ClientState>, keys: &[Keys]) -> Result<u64> {
     let given = try_join_all(keys.iter().map(|keys| outdate(shared, keys))).await?;
     let fence = given.iter().map(|given| given.fence).max().unwrap_or_default();
     try_join_all(keys.iter().zip(&given).map(|(keys, given)| take_away(shared, keys, given, fence))).await?;
@@ -77,7 +77,7 @@ struct Outdated {
 }
 
 /// The first step.
-async fn outdate(shared: &Arc<Shared>, keys: &Keys) -> Result<Outdated> {
+async fn outdate(shared: &Arc<ClientState>, keys: &Keys) -> Result<Outdated> {
     let began = shared.clock.now();
     // As for an acquire: one server's own clock decides.
     let proposal = if shared.links.len() == 1 { 0 } else { shared.clock.wall_us() };
@@ -103,13 +103,13 @@ async fn outdate(shared: &Arc<Shared>, keys: &Keys) -> Result<Outdated> {
 }
 
 /// The second step.
-async fn take_away(shared: &Arc<Shared>, keys: &Keys, given: &Outdated, fence: u64) -> Result<()> {
+async fn take_away(shared: &Arc<ClientState>, keys: &Keys, given: &Outdated, fence: u64) -> Result<()> {
     if given.fence == 0 {
         return Ok(());
     }
     let began = shared.clock.now();
     let settings = &shared.settings;
-    let delay = (keys.mode == Mode::Alone).then(|| lock_delay::key(keys));
+    let delay = (keys.mode == Mode::Exclusive).then(|| lock_delay::key(keys));
     let placeholder = lock_delay::placeholder(fence);
     let call = |i: usize| {
         // A server that is far ahead keeps its own.

@@ -9,7 +9,7 @@ use crate::backend::redis::script::{Call, INSPECT, WHO};
 use crate::backend::registration::{self, Holder};
 use crate::client::Client;
 use crate::error::Result;
-use crate::lease::client_state::Shared;
+use crate::lease::client_state::ClientState;
 use crate::options::MAX_DURATION;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::majority;
@@ -54,12 +54,12 @@ impl Client {
     }
 }
 
-pub(crate) async fn inspect(shared: &Shared, keys: &Keys) -> Result<LockInfo> {
+pub(crate) async fn inspect(shared: &ClientState, keys: &Keys) -> Result<LockInfo> {
     Ok(with_owner(shared, keys).await?.0)
 }
 
 /// As [`inspect`], and also returns the client part of the holder's token.
-pub(crate) async fn with_owner(shared: &Shared, keys: &Keys) -> Result<(LockInfo, Option<String>)> {
+pub(crate) async fn with_owner(shared: &ClientState, keys: &Keys) -> Result<(LockInfo, Option<String>)> {
     let began = shared.clock.now();
     let need = majority(shared.links.len());
     let call = keys.call(&INSPECT, keys.all(), []);
@@ -79,13 +79,13 @@ pub(crate) async fn with_owner(shared: &Shared, keys: &Keys) -> Result<(LockInfo
 }
 
 /// Who holds what several can, by the reply of `shared/inspect.lua`.
-pub(crate) async fn sharers(shared: &Shared, reply: &Reply) -> Vec<Holder> {
+pub(crate) async fn sharers(shared: &ClientState, reply: &Reply) -> Vec<Holder> {
     let holders = (1..).step_by(3).map_while(|place| Some((reply.text(place)?, reply.text(place + 2))));
     describe(shared, holders.collect()).await
 }
 
 /// These clients, each with a label. Each one's registration is asked for once.
-pub(crate) async fn describe(shared: &Shared, labelled: Vec<(String, Option<String>)>) -> Vec<Holder> {
+pub(crate) async fn describe(shared: &ClientState, labelled: Vec<(String, Option<String>)>) -> Vec<Holder> {
     let clients: BTreeSet<_> = labelled.iter().map(|(client, _)| client).collect();
     let described = join_all(clients.iter().map(|client| who(shared, client))).await;
     let known: BTreeMap<_, _> = clients.into_iter().zip(described).collect();
@@ -93,7 +93,7 @@ pub(crate) async fn describe(shared: &Shared, labelled: Vec<(String, Option<Stri
 }
 
 /// A client's registration, from the first server that has it.
-async fn who(shared: &Shared, client: &str) -> Holder {
+async fn who(shared: &ClientState, client: &str) -> Holder {
     let call = Call::new(&WHO, [registration::key(&shared.settings, client)], []);
     let mut ballot = Ballot::open(shared, call, |reply| reply.text(0).is_some());
     while ballot.tally.yes == 0 && ballot.next().await {}

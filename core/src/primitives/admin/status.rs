@@ -7,7 +7,7 @@ use crate::backend::redis::script::{Call, SHARED_INSPECT, WAITERS};
 use crate::backend::registration::Holder;
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result, ServerReport};
-use crate::lease::client_state::Shared;
+use crate::lease::client_state::ClientState;
 use crate::primitives::admin::inspect::{LockInfo, describe, inspect, sharers};
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::{Verdict, majority};
@@ -74,7 +74,7 @@ impl Client {
     }
 }
 
-async fn status(shared: &Shared, keys: &[Keys; 3]) -> Result<Status> {
+async fn status(shared: &ClientState, keys: &[Keys; 3]) -> Result<Status> {
     let holders = |keys: &Keys| fullest(shared, Call::new(&SHARED_INSPECT, keys.all(), []));
     let queue = |keys: &Keys| fullest(shared, keys.call(&WAITERS, [keys.queue.as_str()], []).with(NAMED - 1));
     let queues = try_join_all(keys.each_ref().map(queue));
@@ -95,7 +95,7 @@ async fn status(shared: &Shared, keys: &[Keys; 3]) -> Result<Status> {
 }
 
 /// Of a majority's replies, which begin with a count, the one with the largest.
-async fn fullest(shared: &Shared, call: Call) -> Result<Reply> {
+async fn fullest(shared: &ClientState, call: Call) -> Result<Reply> {
     let began = shared.clock.now();
     let mut ballot = Ballot::open(shared, call, |reply| reply.code() >= 0);
     let enough = ballot.decide().await == Verdict::Yes;
@@ -103,12 +103,12 @@ async fn fullest(shared: &Shared, call: Call) -> Result<Reply> {
     reply.filter(|_| enough).cloned().ok_or_else(|| ballot.failed(shared, "read the status of", began))
 }
 
-async fn names(shared: &Shared, beginning: &str) -> Result<Names> {
+async fn names(shared: &ClientState, beginning: &str) -> Result<Names> {
     let (began, links, settings) = (shared.clock.now(), &shared.links, &shared.settings);
     let scans = join_all(links.iter().map(|link| link.scan(settings.prefix.clone()))).await;
     if scans.iter().flatten().count() < majority(links.len()) {
         let failures = || links.iter().zip(&scans).filter_map(|(link, scan)| Some((link, scan.as_ref().err()?)));
-        let refused = failures().all(|(_, failure)| failure.for_good);
+        let refused = failures().all(|(_, failure)| failure.permanent);
         let kind = if refused { ErrorKind::Refused } else { ErrorKind::Unavailable };
         let reports = failures()
             .map(|(link, failure)| ServerReport { address: link.address().to_owned(), cause: failure.cause.clone() });

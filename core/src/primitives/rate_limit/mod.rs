@@ -12,7 +12,7 @@ mod wait;
 use crate::backend::keys;
 use crate::client::Client;
 use crate::error::{Error, Result};
-use crate::lease::client_state::Shared;
+use crate::lease::client_state::ClientState;
 use crate::options::{MAX_DURATION, Wait, check_duration};
 use crate::primitives::rate_limit::accounts::Account;
 use crate::quorum::ballot;
@@ -238,7 +238,7 @@ impl RateLimit {
         if let Wait::For(limit) = wait {
             check_duration("wait", limit)?;
         }
-        let wait = |me: RateLimit, shared: Arc<Shared>| {
+        let wait = |me: RateLimit, shared: Arc<ClientState>| {
             let since = me.client.since(&shared);
             async move { shared.unless_ended(&since, me.wait(&shared, n, wait)).await }
         };
@@ -286,7 +286,7 @@ impl RateLimit {
     /// # Errors
     /// As for [`RateLimit::take`].
     pub async fn peek(&self) -> Result<Decision> {
-        let look = |me: RateLimit, shared: Arc<Shared>| async move {
+        let look = |me: RateLimit, shared: Arc<ClientState>| async move {
             let said = me.ask(&shared, 1, 0, Duration::ZERO).await?.said;
             let left = match &me.parts[..] {
                 [Part { key, rate: Rate { batch: Some(_), .. }, .. }] => shared.batches.left(key),
@@ -306,7 +306,7 @@ impl RateLimit {
     /// # Errors
     /// As for [`RateLimit::take`]. Unavailable is also returned if no majority of the servers confirmed it.
     pub async fn reset(&self) -> Result<()> {
-        let fill = |me: RateLimit, shared: Arc<Shared>| async move {
+        let fill = |me: RateLimit, shared: Arc<ClientState>| async move {
             for part in &me.parts {
                 shared.batches.clear(&part.key);
                 for key in [&part.key, &part.notes_key()] {
@@ -324,7 +324,7 @@ impl RateLimit {
     }
 
     /// Returns up to `n` tokens of a single strict limit, if they are certain to be in its window.
-    async fn give_back_strictly(&self, shared: &Shared, n: u64) -> Result<()> {
+    async fn give_back_strictly(&self, shared: &ClientState, n: u64) -> Result<()> {
         let Part { key, rate, taken, .. } = &self.parts[0];
         let of_client = shared.taken.remove(key, rate.per, n);
         match taken.remove(n).or(of_client) {
@@ -348,7 +348,7 @@ impl RateLimit {
     }
 
     /// Runs `work` on the runtime, and names the limit in its error.
-    async fn run<T, F>(&self, work: impl FnOnce(RateLimit, Arc<Shared>) -> F) -> Result<T>
+    async fn run<T, F>(&self, work: impl FnOnce(RateLimit, Arc<ClientState>) -> F) -> Result<T>
     where
         T: Send + 'static,
         F: Future<Output = Result<T>> + Send + 'static,
@@ -356,7 +356,7 @@ impl RateLimit {
         self.client.run(&self.name, |shared| work(self.clone(), shared)).await
     }
 
-    async fn decide(&self, shared: &Arc<Shared>, n: u64) -> Result<Decision> {
+    async fn decide(&self, shared: &Arc<ClientState>, n: u64) -> Result<Decision> {
         if let Some(decision) = self.take_local(n) {
             return Ok(decision);
         }
@@ -378,7 +378,7 @@ impl RateLimit {
     }
 
     /// Takes a batch, and `n` of it and of what was `left` before.
-    async fn fetch(&self, shared: &Shared, n: u64, left: u64, batch: u64) -> Result<Decision> {
+    async fn fetch(&self, shared: &ClientState, n: u64, left: u64, batch: u64) -> Result<Decision> {
         let (began, need) = (shared.clock.now(), n - left);
         let asked = self.ask(shared, need, need.max(batch), Duration::ZERO).await;
         let (left, full) = match &asked {

@@ -3,7 +3,7 @@
 use super::{Decision, Part, RateLimit, burst};
 use crate::backend::redis::script::{Call, RATE, RATE_SEVERAL};
 use crate::error::Result;
-use crate::lease::client_state::Shared;
+use crate::lease::client_state::ClientState;
 use crate::primitives::rate_limit::accounts::TakenAt;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::{Verdict, majority};
@@ -24,7 +24,7 @@ pub(super) struct Asked {
 impl RateLimit {
     /// Takes as many tokens from the servers as there are, from `n` to `most`, or none if they are fewer; only looks, with
     /// a `most` of 0. With `patience` they may be there only later, when `retry_after` says.
-    pub(super) async fn ask(&self, shared: &Shared, n: u64, most: u64, patience: Duration) -> Result<Asked> {
+    pub(super) async fn ask(&self, shared: &ClientState, n: u64, most: u64, patience: Duration) -> Result<Asked> {
         if let Some(none) = self.parts.iter().find(|part| part.rate.limit == 0 && part.each > 0) {
             let said = Decision {
                 allowed: n == 0,
@@ -43,8 +43,8 @@ impl RateLimit {
             Verdict::Yes => true,
             Verdict::No => false,
             // Some failed, and the others differ: no majority has the tokens.
-            Verdict::Short | Verdict::Open if ballot.tally.yes + ballot.tally.no >= need => false,
-            Verdict::Short | Verdict::Open => return Err(ballot.failed(shared, "take tokens of", began)),
+            Verdict::NoQuorum | Verdict::Undecided if ballot.tally.yes + ballot.tally.no >= need => false,
+            Verdict::NoQuorum | Verdict::Undecided => return Err(ballot.failed(shared, "take tokens of", began)),
         };
         let answers = ballot.answers.iter().flatten().flatten();
         let which =
@@ -79,7 +79,12 @@ impl RateLimit {
 
     /// Returns `n` tokens. For each server `place` says where they were reserved, or is `None` if it does not have them. If they were
     /// taken it is 0, or for a strict limit the negated time of the take.
-    pub(super) async fn put_back(&self, shared: &Shared, n: u64, place: impl Fn(usize) -> Option<i64>) -> Result<()> {
+    pub(super) async fn put_back(
+        &self,
+        shared: &ClientState,
+        n: u64,
+        place: impl Fn(usize) -> Option<i64>,
+    ) -> Result<()> {
         let began = shared.clock.now();
         if n == 0 || self.parts.is_empty() || self.parts.iter().any(|part| part.rate.limit == 0) {
             return Ok(());

@@ -5,10 +5,10 @@
 use super::request::Asked;
 use super::{Decision, RateLimit};
 use crate::error::{Error, ErrorKind, Outcome, Result};
-use crate::lease::client_state::{Acquiring, Shared};
+use crate::lease::client_state::{Acquiring, ClientState};
 use crate::options::Wait;
 use crate::primitives::rate_limit::reservations::{Place, Spot};
-use crate::quorum::retry::Persistence;
+use crate::quorum::retry::Retry;
 use crate::runtime;
 use crate::runtime::events;
 use std::sync::{Arc, OnceLock};
@@ -16,9 +16,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 impl RateLimit {
-    pub(super) async fn wait(&self, shared: &Arc<Shared>, n: u64, wait: Wait) -> Result<Decision> {
+    pub(super) async fn wait(&self, shared: &Arc<ClientState>, n: u64, wait: Wait) -> Result<Decision> {
         let began = shared.clock.now();
-        let patience = Persistence::new(shared, wait, shared.settings.ttl());
+        let patience = Retry::new(shared, wait, shared.settings.ttl());
         let busy = || {
             let message = match wait {
                 Wait::For(limit) => {
@@ -57,7 +57,12 @@ impl RateLimit {
     }
 
     /// Takes `n` tokens that are there, or will be there within `patience`: then `retry_after` says when.
-    async fn reserve(&self, shared: &Arc<Shared>, n: u64, patience: Duration) -> Result<(Option<Reserved>, Decision)> {
+    async fn reserve(
+        &self,
+        shared: &Arc<ClientState>,
+        n: u64,
+        patience: Duration,
+    ) -> Result<(Option<Reserved>, Decision)> {
         if self.batch().is_some() {
             let said = self.decide(shared, n).await?;
             if said.allowed {
@@ -91,13 +96,13 @@ impl RateLimit {
 /// Tokens that were taken, perhaps ahead of their time. Dropping it returns them.
 struct Reserved {
     limit: RateLimit,
-    shared: Arc<Shared>,
+    shared: Arc<ClientState>,
     n: u64,
     places: Arc<[OnceLock<i64>]>,
     spot: Arc<Spot>,
     unused: bool,
     /// Makes `close` wait until the tokens are returned.
-    counted: Option<Acquiring<Arc<Shared>>>,
+    counted: Option<Acquiring<Arc<ClientState>>>,
 }
 
 impl Reserved {

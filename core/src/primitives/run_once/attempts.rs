@@ -5,7 +5,7 @@
 use super::RunOnce;
 use crate::backend::redis::script::{ATTEMPT, Call};
 use crate::error::{Error, ErrorKind, Result};
-use crate::lease::held_lock::Hold;
+use crate::lease::held_lock::HeldLock;
 use crate::primitives::side_key;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::Verdict;
@@ -13,12 +13,12 @@ use std::sync::Arc;
 
 impl RunOnce {
     /// Counts an attempt under this lease, or fails as Refused if `most` attempts have failed.
-    pub(super) async fn count_attempt(&self, hold: &Arc<Hold>, most: u32) -> Result<()> {
+    pub(super) async fn count_attempt(&self, hold: &Arc<HeldLock>, most: u32) -> Result<()> {
         let (shared, began) = (&hold.shared, hold.shared.clock.now());
         let (key, keep, retry_after) = (self.keys.attempts.clone(), self.keep, self.lock.linger());
         let quorum = shared.links.len() > 1;
         let known = if quorum { self.keys.attempts_before(shared, hold.fence()).await? } else { 0 };
-        let call = move |hold: &Hold, refresh: bool| {
+        let call = move |hold: &HeldLock, refresh: bool| {
             let ttl = side_key::lifetime(hold) + retry_after + keep;
             let numbers = [hold.fence().into(), most.into(), keep.as_millis(), ttl.as_millis(), refresh.into()];
             let args = [hold.token().to_owned()].into_iter().chain(numbers.map(|number| number.to_string()));

@@ -15,13 +15,13 @@ use crate::backend::keys;
 use crate::backend::redis::script::{Call, KEEP_RESULT};
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
-use crate::lease::client_state::Shared;
+use crate::lease::client_state::ClientState;
 use crate::lease::handle::Lease;
-use crate::lease::held_lock::Hold;
+use crate::lease::held_lock::HeldLock;
 use crate::options::{self, LockOptions, Wait};
 use crate::primitives::lock::Lock;
 use crate::quorum::ballot::Ballot;
-use crate::quorum::retry::Persistence;
+use crate::quorum::retry::Retry;
 use crate::quorum::votes::Verdict;
 use crate::runtime;
 use crate::runtime::events;
@@ -166,7 +166,7 @@ impl RunOnce {
 
     /// Like [`RunOnce::begin`], but also returns the result's encoding.
     pub async fn begin_given(&self) -> Result<Begun<Given>> {
-        let start = |job: RunOnce, shared: Arc<Shared>| {
+        let start = |job: RunOnce, shared: Arc<ClientState>| {
             // From here on: one that comes during the first look ends the wait as well.
             let since = job.lock.client().since(&shared);
             async move { shared.unless_ended(&since, job.start(&shared, since.clone())).await }
@@ -181,9 +181,9 @@ impl RunOnce {
         Ok(begun)
     }
 
-    async fn start(&self, shared: &Arc<Shared>, since: Since) -> Result<Begun<Given>> {
+    async fn start(&self, shared: &Arc<ClientState>, since: Since) -> Result<Begun<Given>> {
         let (_, settings) = self.lock.check()?;
-        let patience = Persistence::new(shared, settings.wait, settings.ttl);
+        let patience = Retry::new(shared, settings.wait, settings.ttl);
         if let Some(given) = patience.persist(|| self.look(shared, Search::Majority)).await? {
             return Ok(Begun::Done(given));
         }
@@ -257,11 +257,11 @@ impl RunOnce {
     }
 
     /// Tells the servers of the end for as long as the lease has `left`, and gives the lock up.
-    async fn tell(&self, hold: &Arc<Hold>, value: Vec<u8>, left: Duration) -> Result<()> {
+    async fn tell(&self, hold: &Arc<HeldLock>, value: Vec<u8>, left: Duration) -> Result<()> {
         hold.ended.notify_waiters();
         let kept = !self.keep.is_zero();
         if kept {
-            let patience = Persistence::new(&hold.shared, Wait::For(left), left);
+            let patience = Retry::new(&hold.shared, Wait::For(left), left);
             if let Err(error) = patience.persist(|| self.keep(hold, &value)).await {
                 hold.rest(self.lock.linger());
                 hold.settle_release();
@@ -288,7 +288,7 @@ impl RunOnce {
     }
 
     /// Keeps the result once.
-    async fn keep(&self, hold: &Arc<Hold>, value: &[u8]) -> Result<()> {
+    async fn keep(&self, hold: &Arc<HeldLock>, value: &[u8]) -> Result<()> {
         let (shared, began) = (&hold.shared, hold.shared.clock.now());
         let args = vec![hold.token().into(), self.keep.as_millis().to_string().into_bytes(), value.to_vec()];
         let mut call = Call::once(&KEEP_RESULT, &[hold.key(), &self.keys.result, &self.keys.attempts], args);
@@ -301,7 +301,7 @@ impl RunOnce {
                 Ok(())
             }
             Verdict::No => Err(Error::new(ErrorKind::Lost, "the lease was lost before the result was stored")),
-            Verdict::Short | Verdict::Open => Err(ballot.short(shared, "store the result of", began)),
+            Verdict::NoQuorum | Verdict::Undecided => Err(ballot.short(shared, "store the result of", began)),
         }
     }
 
@@ -352,7 +352,7 @@ impl RunOnce {
 
     /// Returns the result as soon as there is one, if the lock stays taken for longer than the result is kept. Otherwise it never returns:
     /// waiters find the result when they get the lock.
-    async fn poll_result(&self, shared: &Arc<Shared>) -> Given {
+    async fn poll_result(&self, shared: &Arc<ClientState>) -> Given {
         if self.keep.is_zero() || self.at_least_for <= self.keep {
             return std::future::pending().await;
         }
@@ -364,7 +364,7 @@ impl RunOnce {
         }
     }
 
-    async fn look(&self, shared: &Arc<Shared>, search: Search) -> Result<Option<Given>> {
+    async fn look(&self, shared: &Arc<ClientState>, search: Search) -> Result<Option<Given>> {
         if self.keep.is_zero() {
             return Ok(None);
         }
@@ -379,7 +379,7 @@ impl RunOnce {
         self.work(|job, shared| async move { job.keys.forget(&shared, job.keep).await }).await
     }
 
-    async fn work<T, F>(&self, work: impl FnOnce(RunOnce, Arc<Shared>) -> F) -> Result<T>
+    async fn work<T, F>(&self, work: impl FnOnce(RunOnce, Arc<ClientState>) -> F) -> Result<T>
     where
         T: Send + 'static,
         F: Future<Output = Result<T>> + Send + 'static,

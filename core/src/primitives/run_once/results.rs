@@ -8,7 +8,7 @@ use super::Given;
 use crate::backend::redis::reply::Reply;
 use crate::backend::redis::script::{Call, READ_JOB, SYNC_JOB};
 use crate::error::Result;
-use crate::lease::client_state::Shared;
+use crate::lease::client_state::ClientState;
 use crate::options::MAX_DURATION;
 use crate::quorum::ballot::{self, Ballot};
 use crate::quorum::votes::{Verdict, majority};
@@ -61,7 +61,7 @@ impl JobKeys {
     }
 
     /// Returns the latest result, unless it was forgotten.
-    pub(super) async fn look(&self, shared: &Arc<Shared>, search: Search) -> Result<Option<Given>> {
+    pub(super) async fn look(&self, shared: &Arc<ClientState>, search: Search) -> Result<Option<Given>> {
         let (began, need) = (shared.clock.now(), majority(shared.links.len()));
         if shared.links.len() == 1 {
             return self.look_on_one(shared).await;
@@ -88,7 +88,7 @@ impl JobKeys {
         Ok(given)
     }
 
-    async fn look_on_one(&self, shared: &Shared) -> Result<Option<Given>> {
+    async fn look_on_one(&self, shared: &ClientState) -> Result<Option<Given>> {
         let began = shared.clock.now();
         let mut get = Call::command("GET", &[&self.result], vec![]);
         get.once = false;
@@ -101,7 +101,7 @@ impl JobKeys {
     }
 
     /// After `kept` has written a result to a majority, copies it in the background to the servers that did not have the lock.
-    pub(super) fn spread(&self, shared: &Arc<Shared>, mut kept: Ballot) {
+    pub(super) fn spread(&self, shared: &Arc<ClientState>, mut kept: Ballot) {
         let (keys, shared) = (self.clone(), shared.clone());
         shared.process.spawn(async move {
             while kept.next().await {}
@@ -113,7 +113,7 @@ impl JobKeys {
     }
 
     /// The highest count of attempts before the one with this fence, among a majority. Every attempt was counted by a majority.
-    pub(super) async fn attempts_before(&self, shared: &Shared, fence: u64) -> Result<u64> {
+    pub(super) async fn attempts_before(&self, shared: &ClientState, fence: u64) -> Result<u64> {
         let (began, mut ballot) = (shared.clock.now(), self.read(shared));
         if ballot.decide().await != Verdict::Yes {
             return Err(ballot.failed(shared, "record an attempt of", began));
@@ -125,7 +125,7 @@ impl JobKeys {
     }
 
     /// Forgets the result and the attempts.
-    pub(super) async fn forget(&self, shared: &Shared, keep: Duration) -> Result<()> {
+    pub(super) async fn forget(&self, shared: &ClientState, keep: Duration) -> Result<()> {
         const WHAT: &str = "forget the result of";
         if shared.links.len() == 1 {
             ballot::delete(shared, &self.attempts, WHAT).await?;
@@ -156,12 +156,12 @@ impl JobKeys {
         [&self.result, &self.attempts, &self.tombstone]
     }
 
-    fn read(&self, shared: &Shared) -> Ballot {
+    fn read(&self, shared: &ClientState) -> Ballot {
         Ballot::open(shared, Call::new(&READ_JOB, self.all(), []), |reply| View::of(reply).is_some())
     }
 
     /// Waits for the remaining answers, and updates the servers that differ from the others. A failure is left to the next reader.
-    async fn repair(self, shared: Arc<Shared>, mut ballot: Ballot, began: Moment) {
+    async fn repair(self, shared: Arc<ClientState>, mut ballot: Ballot, began: Moment) {
         while ballot.next().await {}
         let mut all = merge(&ballot);
         // The answers took time to come, and the copy takes about as long to arrive.

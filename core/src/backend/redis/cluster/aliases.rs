@@ -9,7 +9,7 @@ use crate::backend::redis::connection::dial::Route;
 use crate::backend::redis::info;
 use crate::backend::redis::reply::{answer, text};
 use crate::net::adaptive_timeout::FIRST_CONTACT;
-use crate::net::url::{Address, Place};
+use crate::net::url::{Address, Location};
 use futures_util::future::{join, join_all};
 use redis::Value;
 use redis::aio::MultiplexedConnection;
@@ -19,7 +19,7 @@ use tokio::time::timeout;
 /// A node as the cluster announces it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Announced {
-    pub place: Place,
+    pub place: Location,
     /// Empty if the cluster does not report IDs.
     pub id: String,
 }
@@ -31,7 +31,7 @@ pub(crate) struct Aliases(Mutex<Known>);
 #[derive(Default)]
 struct Known {
     /// Hosts of the URL that the cluster does not announce, and the ID of the node behind each.
-    hosts: Vec<(Place, String)>,
+    hosts: Vec<(Location, String)>,
     /// The nodes in the last table.
     announced: Vec<Announced>,
     /// Those of them whose announced address is proven.
@@ -39,17 +39,17 @@ struct Known {
 }
 
 impl Known {
-    fn alias(&self, node: &Announced) -> Option<&Place> {
+    fn alias(&self, node: &Announced) -> Option<&Location> {
         let host = self.hosts.iter().find(|(_, id)| *id == node.id);
         host.map(|(host, _)| host).filter(|_| !self.proven.contains(node))
     }
 
-    fn is_announced(&self, place: &Place) -> bool {
+    fn is_announced(&self, place: &Location) -> bool {
         self.announced.iter().any(|node| node.place == *place)
     }
 
     /// Returns whether this is news.
-    fn set_id(&mut self, host: &Place, id: String) -> bool {
+    fn set_id(&mut self, host: &Location, id: String) -> bool {
         let entry = (host.clone(), id);
         if self.hosts.contains(&entry) {
             return false;
@@ -66,7 +66,7 @@ impl Aliases {
     }
 
     /// Records the node behind a host of the URL.
-    pub(crate) fn set_id(&self, host: &Place, id: String) {
+    pub(crate) fn set_id(&self, host: &Location, id: String) {
         self.known().set_id(host, id);
     }
 
@@ -83,7 +83,7 @@ impl Aliases {
     }
 
     /// Returns where to follow a redirect to `announced` that came from the node at `from`.
-    pub(crate) fn redirect(&self, announced: Place, from: &Place) -> Place {
+    pub(crate) fn redirect(&self, announced: Location, from: &Location) -> Location {
         let mut known = self.known();
         let node = known.announced.iter().find(|node| node.place == announced);
         match node.and_then(|node| known.alias(node)).cloned() {
@@ -147,7 +147,7 @@ async fn slots(connection: MultiplexedConnection) -> Option<Value> {
 }
 
 /// Asks one question on a temporary connection to `place`.
-async fn visit<T, F>(url: &Route, place: &Place, ask: impl FnOnce(MultiplexedConnection) -> F) -> Option<T>
+async fn visit<T, F>(url: &Route, place: &Location, ask: impl FnOnce(MultiplexedConnection) -> F) -> Option<T>
 where
     F: Future<Output = Option<T>>,
 {

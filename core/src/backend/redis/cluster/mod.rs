@@ -17,25 +17,25 @@ mod refresh;
 mod table;
 
 use crate::backend::hash_tag::hash_slot;
-use crate::backend::redis::connection::dedicated::Exclusive;
+use crate::backend::redis::connection::dedicated::DedicatedConnection;
 use crate::backend::redis::connection::dial::Route;
 use crate::backend::redis::link::{Link, Pong};
 use crate::backend::redis::reply::Reply;
-use crate::backend::redis::restart_guard::{Guard, Members};
+use crate::backend::redis::restart_guard::{Members, RestartGuard};
 use crate::backend::redis::scan::Scanned;
 use crate::backend::redis::script::Call;
 use crate::backend::redis::server::{MAX_SETTLING, Server};
 use crate::backend::registration::Registration;
-use crate::backend::subscriptions::Listening;
+use crate::backend::subscriptions::Subscription;
 use crate::backend::vote::Vote;
-use crate::error::backend::{Failure, Redirect};
+use crate::error::backend::{BackendError, Redirect};
 use crate::net::adaptive_timeout::FIRST_CONTACT;
-use crate::net::url::{Address, Place};
+use crate::net::url::{Address, Location};
 use crate::options::ClientSettings;
 use crate::runtime::Process;
 use crate::runtime::clock::Moment;
 use crate::runtime::executor::Task;
-use crate::runtime::wait_group::Pending;
+use crate::runtime::wait_group::WaitGroup;
 use crate::stats::{Counter, ServerStats};
 use aliases::Aliases;
 use futures_util::future::{BoxFuture, join_all};
@@ -79,14 +79,14 @@ struct Inner {
     /// How often the table was read: each time another node is asked first.
     readings: AtomicUsize,
     closed: AtomicBool,
-    settling: Pending,
+    settling: WaitGroup,
     calls: Counter,
     failures: Counter,
 }
 
 /// One server, as the cluster names it; or whichever the URL leads to.
 struct Node {
-    place: Place,
+    place: Location,
     server: Server,
 }
 
@@ -119,7 +119,7 @@ impl Cluster {
                 reader: Mutex::default(),
                 readings: AtomicUsize::new(0),
                 closed: AtomicBool::new(false),
-                settling: Pending::default(),
+                settling: WaitGroup::default(),
                 calls: Counter::default(),
                 failures: Counter::default(),
             };
@@ -145,7 +145,7 @@ impl Link for Cluster {
         self.0.nodes().iter().map(|node| node.server.limit()).max().unwrap_or_default()
     }
 
-    fn run(&self, call: Arc<Call>) -> BoxFuture<'static, Result<Reply, Failure>> {
+    fn run(&self, call: Arc<Call>) -> BoxFuture<'static, Result<Reply, BackendError>> {
         let inner = self.0.clone();
         inner.calls.add(1);
         let node = inner.owner(call.key());
@@ -166,7 +166,7 @@ impl Link for Cluster {
 
     fn vote(&self, _asked: Moment) -> Vote {
         // It is alone.
-        Vote::Whole
+        Vote::Full
     }
 
     fn settle(&self, call: Arc<Call>, keep: Duration) {
@@ -187,7 +187,12 @@ impl Link for Cluster {
         Box::pin(async move { inner.settling.over().await })
     }
 
-    fn exclusive(&self, key: &str, anew: bool, patience: Duration) -> BoxFuture<'static, Result<Exclusive, Failure>> {
+    fn exclusive(
+        &self,
+        key: &str,
+        anew: bool,
+        patience: Duration,
+    ) -> BoxFuture<'static, Result<DedicatedConnection, BackendError>> {
         let (inner, node) = (self.0.clone(), self.0.owner(Some(key)));
         let made = node.server.exclusive(key, anew, patience);
         Box::pin(async move {
@@ -196,7 +201,7 @@ impl Link for Cluster {
         })
     }
 
-    fn sent_elsewhere(&self, failure: &Failure) -> bool {
+    fn sent_elsewhere(&self, failure: &BackendError) -> bool {
         if let Some(redirect) = failure.redirect.as_deref().filter(|redirect| !redirect.once) {
             let asked = self.0.table().asked(redirect.slot).cloned().expect("there is always a seed");
             self.0.note(redirect, &asked);
@@ -204,20 +209,20 @@ impl Link for Cluster {
         failure.redirect.is_some() || is_moving(failure)
     }
 
-    fn ping(&self, limit: Duration) -> BoxFuture<'static, Result<Pong, Failure>> {
+    fn ping(&self, limit: Duration) -> BoxFuture<'static, Result<Pong, BackendError>> {
         let inner = self.0.clone();
         Box::pin(async move { inner.ping(limit).await })
     }
 
-    fn listen(&self, channel: &str, key: &str) -> Listening {
+    fn listen(&self, channel: &str, key: &str) -> Subscription {
         self.0.owner(Some(key)).server.listen(channel, key)
     }
 
-    fn join(&self, channel: &str, key: &str) -> Option<Listening> {
+    fn join(&self, channel: &str, key: &str) -> Option<Subscription> {
         self.0.owner(Some(key)).server.join(channel, key)
     }
 
-    fn follow(&self, listening: &Listening, key: &str) -> Option<Listening> {
+    fn follow(&self, listening: &Subscription, key: &str) -> Option<Subscription> {
         if self.0.table().is_unknown() {
             return None;
         }
@@ -229,7 +234,7 @@ impl Link for Cluster {
         self.0.table().is_unknown() || keys.iter().map(hash_slot).collect::<HashSet<_>>().len() < 2
     }
 
-    fn scan(&self, prefix: String) -> BoxFuture<'static, Result<Scanned, Failure>> {
+    fn scan(&self, prefix: String) -> BoxFuture<'static, Result<Scanned, BackendError>> {
         let (inner, limit) = (self.0.clone(), self.limit().max(FIRST_CONTACT));
         Box::pin(async move {
             // By which all nodes are known.
@@ -266,7 +271,7 @@ impl Link for Cluster {
 }
 
 /// Whether a cluster cannot answer for the moment, as its slots have no owner or are on their way to another.
-fn is_moving(failure: &Failure) -> bool {
+fn is_moving(failure: &BackendError) -> bool {
     matches!(&*failure.code, "TRYAGAIN" | "CLUSTERDOWN")
         || failure.cause.contains("attempted to access a non local key")
 }
@@ -286,8 +291,9 @@ impl Inner {
     }
 
     /// A link to the server at this place. `succeeds`: it has just taken the place of another, perhaps without the last of its locks.
-    fn node(&self, place: Place, succeeds: bool) -> Arc<Node> {
-        let guard = Guard::new(&self.settings, 0, Arc::new(Members::new(&self.settings, 1)), self.on_change.clone());
+    fn node(&self, place: Location, succeeds: bool) -> Arc<Node> {
+        let guard =
+            RestartGuard::new(&self.settings, 0, Arc::new(Members::new(&self.settings, 1)), self.on_change.clone());
         let guard = if succeeds { guard.of_successor() } else { guard };
         let mut route = self.route.to(Address { place: place.clone(), ..self.route.address.clone() });
         let node = Arc::new_cyclic(|node: &Weak<Node>| {
@@ -335,7 +341,7 @@ impl Inner {
     }
 
     /// After a failure: sends the call again where it has surely not run, and another node has the key.
-    async fn go_on(&self, call: &Call, mut node: Arc<Node>, mut failure: Failure) -> Result<Reply, Failure> {
+    async fn go_on(&self, call: &Call, mut node: Arc<Node>, mut failure: BackendError) -> Result<Reply, BackendError> {
         let (mut rest, mut sendings) = (REST.0, 1);
         while sendings < MOST_SENDINGS {
             let mut asking = false;
@@ -367,7 +373,7 @@ impl Inner {
     }
 
     /// What to tell of a failure, which may be the end of a node.
-    fn missed(&self, node: &Node, failure: Failure) -> Failure {
+    fn missed(&self, node: &Node, failure: BackendError) -> BackendError {
         if failure.code.is_empty() && !self.table().is_unknown() {
             self.look();
         }
@@ -377,7 +383,7 @@ impl Inner {
             None if node.place == self.route.address.place || !failure.code.is_empty() => return failure,
             None => format!("node {}: {}", node.place, failure.cause),
         };
-        Failure { cause, for_good: failure.for_good && failure.redirect.is_none(), ..failure }
+        BackendError { cause, permanent: failure.permanent && failure.redirect.is_none(), ..failure }
     }
 
     /// Takes a node at its word, `from` which a call was sent elsewhere; gives the one that has the key.
@@ -399,7 +405,7 @@ impl Inner {
     }
 
     /// Wakes those who wait for a slot that has another owner: waiters on these nodes, and releases on their way. `anew`: see
-    /// [`Channels::stir`](crate::backend::subscriptions::Channels::stir).
+    /// [`Subscriptions::stir`](crate::backend::subscriptions::Subscriptions::stir).
     fn tell<'a>(&self, nodes: impl Iterator<Item = &'a Arc<Node>>, anew: bool) {
         nodes.for_each(|node| node.server.channels().stir(anew));
         self.changes.send_replace(());
@@ -410,7 +416,7 @@ impl Inner {
         &self,
         call: Arc<Call>,
         mut node: Arc<Node>,
-        mut delivery: BoxFuture<'static, Option<Failure>>,
+        mut delivery: BoxFuture<'static, Option<BackendError>>,
         keep: Duration,
     ) {
         let end = Instant::now() + keep;
@@ -455,7 +461,7 @@ impl Inner {
     }
 
     /// The slowest of all nodes, or one that does not answer.
-    async fn ping(&self, limit: Duration) -> Result<Pong, Failure> {
+    async fn ping(&self, limit: Duration) -> Result<Pong, BackendError> {
         let end = Instant::now() + limit;
         let nodes = self.nodes();
         // As long as nothing is known, that is whichever the URL leads to.
@@ -478,13 +484,13 @@ impl Inner {
                 let state =
                     node.server.call(info).await.ok().and_then(|said| table::field(&said.value, "cluster_state"));
                 if state.is_some_and(|state| state == "fail") {
-                    return Err(Failure::not_sent(format!("node {}: the cluster is down", node.place)));
+                    return Err(BackendError::not_sent(format!("node {}: the cluster is down", node.place)));
                 }
                 Ok(pong)
             }
         });
         let pongs = join_all(pings).await.into_iter().collect::<Result<Vec<_>, _>>()?;
         let slowest = pongs.into_iter().max_by_key(|pong| pong.round_trip);
-        slowest.ok_or_else(|| Failure::not_sent("the cluster reports no nodes"))
+        slowest.ok_or_else(|| BackendError::not_sent("the cluster reports no nodes"))
     }
 }

@@ -7,7 +7,7 @@ use super::table::{self, Shard};
 use super::{Inner, Node, READ_AGAIN, aliases};
 use crate::backend::redis::reply::text;
 use crate::backend::redis::script::Call;
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use crate::net::tcp::first_of;
 use redis::Value;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -100,8 +100,8 @@ impl Inner {
             if let Some(me) = self.me.upgrade() {
                 self.process.spawn(async move { done.send(me.read_from(&node).await).is_ok() });
             }
-            let snapshot = snapshot.await.unwrap_or_else(|_| Err(Failure::not_sent("the client is closed")));
-            snapshot.inspect_err(|failure| _ = refused.fetch_or(failure.for_good, Ordering::Relaxed))
+            let snapshot = snapshot.await.unwrap_or_else(|_| Err(BackendError::not_sent("the client is closed")));
+            snapshot.inspect_err(|failure| _ = refused.fetch_or(failure.permanent, Ordering::Relaxed))
         });
         match first_of(attempts).await {
             Ok((mut shards, epoch)) => {
@@ -117,7 +117,7 @@ impl Inner {
         }
     }
 
-    async fn read_from(&self, node: &Arc<Node>) -> Result<Snapshot, Failure> {
+    async fn read_from(&self, node: &Arc<Node>) -> Result<Snapshot, BackendError> {
         let ask = async |command, word| node.server.call(&Call::query(command, word)).await.map(|reply| reply.value);
         let slots = ask("CLUSTER", "SLOTS").await?;
         let place = node.server.reached();
@@ -126,7 +126,7 @@ impl Inner {
             if node.place.hosts().len() > 1 && slots == Value::Array(Vec::new()) {
                 node.server.reconnect();
             }
-            return Err(Failure::not_sent("the node has no slot map"));
+            return Err(BackendError::not_sent("the node has no slot map"));
         };
         let is_announced = shards.iter().flat_map(Shard::nodes).any(|announced| announced.place == place);
         if !is_announced && self.route.address.place.hosts().contains(&&place) {

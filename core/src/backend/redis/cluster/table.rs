@@ -3,7 +3,7 @@
 use super::Node;
 use super::aliases::Announced;
 use crate::backend::redis::reply::text;
-use crate::net::url::Place;
+use crate::net::url::Location;
 use redis::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub(crate) struct Table {
     pub guests: BTreeMap<String, Arc<Node>>,
     primaries: Vec<Announced>,
     /// Each replica, and its primary.
-    replicas: Vec<(Place, Place)>,
+    replicas: Vec<(Location, Location)>,
     /// Rises whenever a slot goes to another node.
     pub epoch: Option<u64>,
 }
@@ -50,14 +50,14 @@ impl Shard {
     }
 
     /// Reads what CLUSTER SLOTS has given, asked `by` a node at this place; `None` if that names no slot.
-    pub(crate) fn read(said: &Value, by: &Place) -> Option<Vec<Shard>> {
+    pub(crate) fn read(said: &Value, by: &Location) -> Option<Vec<Shard>> {
         let Value::Array(ranges) = said else { return None };
         let shards: Vec<_> = ranges.iter().filter_map(|range| Shard::read_one(range, by)).collect();
         (!shards.is_empty()).then_some(shards)
     }
 
     /// {first, last, {host, port, …} of the primary, the same of each replica}.
-    fn read_one(range: &Value, by: &Place) -> Option<Shard> {
+    fn read_one(range: &Value, by: &Location) -> Option<Shard> {
         let Value::Array(parts) = range else { return None };
         let [Value::Int(first), Value::Int(last), nodes @ ..] = &parts[..] else { return None };
         let mut nodes = nodes.iter().map(|node| announced(node, by));
@@ -66,7 +66,7 @@ impl Shard {
     }
 }
 
-fn announced(node: &Value, by: &Place) -> Option<Announced> {
+fn announced(node: &Value, by: &Location) -> Option<Announced> {
     let Value::Array(parts) = node else { return None };
     let [host, Value::Int(port), ..] = &parts[..] else { return None };
     let host = match host {
@@ -108,7 +108,7 @@ impl Table {
     }
 
     /// The node at this place, which has the slot now; or whether it succeeds one that is gone, or whose replica it was.
-    pub(crate) fn find(&self, place: &Place, slot: u16) -> Result<Arc<Node>, bool> {
+    pub(crate) fn find(&self, place: &Location, slot: u16) -> Result<Arc<Node>, bool> {
         let is = |node: &&Arc<Node>| node.place == *place;
         let ranges = self.ranges.values().map(|(_, node)| node);
         if let Some(node) = ranges.chain(self.moved.values()).chain(self.guests.values()).find(is) {
@@ -129,7 +129,7 @@ impl Table {
     pub(crate) fn next(
         &self,
         shards: Vec<Shard>,
-        make: impl Fn(Place, bool) -> Arc<Node>,
+        make: impl Fn(Location, bool) -> Arc<Node>,
         seed: impl Fn() -> Arc<Node>,
     ) -> Table {
         let mut next =
@@ -173,8 +173,8 @@ impl Table {
 mod tests {
     use super::*;
 
-    fn at(host: &str, port: u16) -> Place {
-        Place::Tcp { host: host.to_owned(), port, tls: true }
+    fn at(host: &str, port: u16) -> Location {
+        Location::Tcp { host: host.to_owned(), port, tls: true }
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! Sentinels and cluster nodes announce servers by IP address, while certificates are mostly issued for the host names that clients have
 //! in their URL. So a server that is addressed by number may present a certificate for that address or for one of those names.
 
-use crate::net::url::Place;
+use crate::net::url::Location;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -18,9 +18,9 @@ pub(crate) struct Certified {
 
 impl Certified {
     /// Returns the names for a server that was found through the route to `from`.
-    pub(crate) fn inherit(&self, from: &Place) -> Certified {
+    pub(crate) fn inherit(&self, from: &Location) -> Certified {
         let hosts = from.hosts().into_iter().filter_map(|place| match place {
-            Place::Tcp { host, tls: true, .. } if host.parse::<IpAddr>().is_err() => Some(host),
+            Location::Tcp { host, tls: true, .. } if host.parse::<IpAddr>().is_err() => Some(host),
             _ => None,
         });
         let mut url_names = self.url_names.clone();

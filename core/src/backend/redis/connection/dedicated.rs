@@ -2,8 +2,8 @@
 //! EXEC would end it.
 
 use crate::backend::redis::reply::classify;
-use crate::error::backend::Failure;
-use crate::net::adaptive_timeout::{Patience, REST};
+use crate::error::backend::BackendError;
+use crate::net::adaptive_timeout::{AdaptiveTimeout, REST};
 use crate::runtime::Process;
 use crate::runtime::executor::Task;
 use crate::runtime::timeout::travel;
@@ -45,8 +45,8 @@ struct Socket {
     opened: Instant,
 }
 
-/// One connection for one caller. Dropping it closes it, which also ends its WATCH; see [`Exclusive::give_back`].
-pub(crate) struct Exclusive {
+/// One connection for one caller. Dropping it closes it, which also ends its WATCH; see [`DedicatedConnection::give_back`].
+pub(crate) struct DedicatedConnection {
     socket: Socket,
     pool: Arc<Pool>,
     process: &'static Process,
@@ -103,14 +103,14 @@ impl Pool {
     pub(crate) async fn take(
         self: &Arc<Pool>,
         process: &'static Process,
-        timeouts: &Patience,
+        timeouts: &AdaptiveTimeout,
         patience: Duration,
         anew: bool,
-        dial: impl Future<Output = Result<(MultiplexedConnection, BoxFuture<'static, ()>), Failure>>,
-    ) -> Result<Exclusive, Failure> {
+        dial: impl Future<Output = Result<(MultiplexedConnection, BoxFuture<'static, ()>), BackendError>>,
+    ) -> Result<DedicatedConnection, BackendError> {
         let permit = tokio::time::timeout(patience, self.permits.clone().acquire_owned()).await;
-        let permit = permit.map_err(|_| Failure::not_sent(ALL_IN_USE))?;
-        let permit = permit.map_err(|_| Failure::not_sent("the client is closed"))?;
+        let permit = permit.map_err(|_| BackendError::not_sent(ALL_IN_USE))?;
+        let permit = permit.map_err(|_| BackendError::not_sent("the client is closed"))?;
         let used = {
             let mut idle = self.idle();
             if anew {
@@ -123,10 +123,10 @@ impl Pool {
         };
         let make = async {
             let (connection, driver) = dial.await?;
-            Ok::<_, Failure>(Socket { connection, driving: process.tasks.start(driver), opened: Instant::now() })
+            Ok::<_, BackendError>(Socket { connection, driving: process.tasks.start(driver), opened: Instant::now() })
         };
         let limit = timeouts.call();
-        let exclusive = |socket| Exclusive { socket, pool: self.clone(), process, limit, _permit: permit };
+        let exclusive = |socket| DedicatedConnection { socket, pool: self.clone(), process, limit, _permit: permit };
         let mut made = match used {
             Some((socket, since)) => {
                 let mut known = exclusive(socket);
@@ -149,18 +149,18 @@ impl Pool {
     }
 }
 
-impl Exclusive {
-    /// Runs one command within the limit of a call. After a failure that [`Failure::maybe_applied`] the connection is of
+impl DedicatedConnection {
+    /// Runs one command within the limit of a call. After a failure that [`BackendError::maybe_applied`] the connection is of
     /// no more use.
-    pub(crate) async fn run(&mut self, command: &Cmd) -> Result<Value, Failure> {
+    pub(crate) async fn run(&mut self, command: &Cmd) -> Result<Value, BackendError> {
         self.alive()?;
         let answer = self.socket.connection.send_packed_command(command);
         match self.process.until(Instant::now() + self.limit, answer).await {
-            None => Err(Failure::silent(self.limit)),
+            None => Err(BackendError::timed_out(self.limit)),
             Some(Ok(Value::ServerError(error))) => {
                 // These are reads, for which Redis has more errors than are known here. After them the connection is still good.
                 let failure = classify(&error.into());
-                Err(Failure { maybe_applied: failure.maybe_applied && failure.code.is_empty(), ..failure })
+                Err(BackendError { maybe_applied: failure.maybe_applied && failure.code.is_empty(), ..failure })
             }
             Some(Ok(value)) => Ok(value),
             Some(Err(error)) => Err(broken(&error)),
@@ -168,14 +168,14 @@ impl Exclusive {
     }
 
     /// Sends these commands in one write, and gives their replies, errors of single ones among them.
-    pub(crate) async fn run_all(&mut self, commands: &Pipeline) -> Result<Vec<Value>, Failure> {
+    pub(crate) async fn run_all(&mut self, commands: &Pipeline) -> Result<Vec<Value>, BackendError> {
         self.alive()?;
         let words = commands.cmd_iter().flat_map(Cmd::args_iter);
         let bytes = words.map(|word| if let Arg::Simple(bytes) = word { bytes.len() } else { 0 }).sum();
         let limit = self.limit + travel(bytes);
         let answer = self.socket.connection.send_packed_commands(commands, 0, commands.len());
         match self.process.until(Instant::now() + limit, answer).await {
-            None => Err(Failure::silent(limit)),
+            None => Err(BackendError::timed_out(limit)),
             Some(Ok(values)) => {
                 if values.iter().any(|value| matches!(value, Value::ServerError(e) if e.code() == "READONLY")) {
                     self.pool.astray.notify_one();
@@ -188,7 +188,7 @@ impl Exclusive {
 
     /// Makes sure that a transaction can begin here: MULTI goes out together with what it covers, which would run all the
     /// same, piece by piece, where MULTI is forbidden.
-    async fn prove(&mut self) -> Result<(), Failure> {
+    async fn prove(&mut self) -> Result<(), BackendError> {
         let mut empty = Pipeline::with_capacity(2);
         empty.add_command(redis::cmd("MULTI")).add_command(redis::cmd("DISCARD"));
         for reply in self.run_all(&empty).await? {
@@ -200,7 +200,7 @@ impl Exclusive {
     }
 
     /// Whether the server says of this command that it only reads. One that it does not tell is taken to.
-    pub(crate) async fn only_reads(&mut self, name: &[u8], sub: &[u8]) -> Result<bool, Failure> {
+    pub(crate) async fn only_reads(&mut self, name: &[u8], sub: &[u8]) -> Result<bool, BackendError> {
         let name = name.to_ascii_lowercase();
         match self.flags(name.clone()).await? {
             // Of XGROUP CREATE and the like only both words say it.
@@ -212,7 +212,7 @@ impl Exclusive {
         }
     }
 
-    async fn flags(&mut self, name: Vec<u8>) -> Result<Flags, Failure> {
+    async fn flags(&mut self, name: Vec<u8>) -> Result<Flags, BackendError> {
         let known = self.pool.flags().get(&name).copied();
         if let Some(flags) = known {
             return Ok(flags);
@@ -233,7 +233,7 @@ impl Exclusive {
 
     /// Keeps the connection, which is in no transaction and watches nothing, for the next caller.
     pub(crate) fn give_back(self) {
-        let Exclusive { socket, pool, process, .. } = self;
+        let DedicatedConnection { socket, pool, process, .. } = self;
         if pool.permits.is_closed() || socket.driving.is_finished() {
             return;
         }
@@ -248,15 +248,15 @@ impl Exclusive {
         self.socket.driving.is_finished()
     }
 
-    fn alive(&self) -> Result<(), Failure> {
-        if self.is_broken() { Err(Failure::not_sent("connection lost")) } else { Ok(()) }
+    fn alive(&self) -> Result<(), BackendError> {
+        if self.is_broken() { Err(BackendError::not_sent("connection lost")) } else { Ok(()) }
     }
 }
 
-fn broken(error: &redis::RedisError) -> Failure {
+fn broken(error: &redis::RedisError) -> BackendError {
     match error.code() {
         Some(_) => classify(error),
-        None => Failure::unanswered("connection lost before the reply arrived"),
+        None => BackendError::outcome_unknown("connection lost before the reply arrived"),
     }
 }
 

@@ -9,13 +9,13 @@ use crate::backend::redis::info::{self, Info};
 use crate::backend::redis::reply::{classify, full, refuses};
 use crate::backend::redis::sentinel::Sentinels;
 use crate::backend::registration::VERSION;
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use crate::net::credentials::Login;
-use crate::net::dns::Name;
+use crate::net::dns::HostResolver;
 use crate::net::endpoint::Endpoint;
 use crate::net::tcp;
 use crate::net::tls_probe;
-use crate::net::url::{Address, Place};
+use crate::net::url::{Address, Location};
 use crate::runtime::sys;
 use futures_util::future::BoxFuture;
 use redis::aio::MultiplexedConnection;
@@ -51,10 +51,10 @@ pub(crate) struct Dialled {
 
 impl Dialled {
     /// What the server is, as far as it says so soon.
-    pub(crate) async fn kind(&mut self) -> Result<Info, Failure> {
+    pub(crate) async fn kind(&mut self) -> Result<Info, BackendError> {
         tokio::select! {
             kind = timeout(ENTRY, info::kind(&self.connection)) => Ok(kind.unwrap_or_default()),
-            () = &mut self.driver => Err(Failure::not_sent("the server closed the connection")),
+            () = &mut self.driver => Err(BackendError::not_sent("the server closed the connection")),
         }
     }
 }
@@ -65,7 +65,7 @@ pub(crate) type OnMessage = Arc<dyn Fn(&[u8], &[u8]) + Send + Sync>;
 /// How to reach one server.
 pub(crate) struct Route {
     endpoint: Endpoint,
-    pub name: Name,
+    pub name: HostResolver,
     /// For a URL with several hosts.
     pub hosts: Hosts,
     /// For a name that sentinels know.
@@ -86,16 +86,16 @@ impl std::ops::Deref for Route {
 /// Why a server did not let us in, by what may help.
 enum Refusal {
     /// Nothing, at least for the moment.
-    Failed(Failure),
+    Failed(BackendError),
     /// It hung up without a word.
     HungUp,
     /// Another protocol, perhaps.
-    Protocol(Failure),
+    Protocol(BackendError),
     /// To come without the password: it has none, and minds being given one.
-    Password(Failure),
+    Password(BackendError),
     /// Its certificate is not for the name that was asked for.
     #[cfg_attr(not(feature = "_tls"), expect(dead_code))]
-    OtherName(Failure),
+    OtherName(BackendError),
 }
 
 /// What is sent first on a new connection.
@@ -109,20 +109,20 @@ enum Greeting {
     Minimal,
 }
 
-impl From<Failure> for Refusal {
-    fn from(failure: Failure) -> Refusal {
+impl From<BackendError> for Refusal {
+    fn from(failure: BackendError) -> Refusal {
         Refusal::Failed(failure)
     }
 }
 
 impl Refusal {
-    fn failure(self) -> Failure {
+    fn failure(self) -> BackendError {
         match self {
             Refusal::Failed(failure)
             | Refusal::Protocol(failure)
             | Refusal::Password(failure)
             | Refusal::OtherName(failure) => failure,
-            Refusal::HungUp => Failure::not_sent("the server closed the connection"),
+            Refusal::HungUp => BackendError::not_sent("the server closed the connection"),
         }
     }
 }
@@ -146,24 +146,24 @@ impl Route {
 
     /// A new connection. Each begins with RESP3, on which wake-ups depend: an accident at one of them must not settle it
     /// for ever.
-    pub(crate) async fn dial(&self) -> Result<Dialled, Failure> {
+    pub(crate) async fn dial(&self) -> Result<Dialled, BackendError> {
         match &self.address.place {
             // Boxed, so that a link to a plain server is no larger for it.
-            Place::Primary { name, sentinels } => Box::pin(self.dial_primary(name, sentinels)).await,
-            Place::Nodes(nodes) => Box::pin(self.dial_node(nodes)).await,
+            Location::Primary { name, sentinels } => Box::pin(self.dial_primary(name, sentinels)).await,
+            Location::Nodes(nodes) => Box::pin(self.dial_node(nodes)).await,
             _ => self.dial_server().await,
         }
     }
 
     /// A connection for one caller alone, to where the others go.
-    pub(crate) async fn dial_apart(&self) -> Result<Connection, Failure> {
+    pub(crate) async fn dial_apart(&self) -> Result<Connection, BackendError> {
         match &self.address.place {
-            Place::Primary { .. } | Place::Nodes(_) => Box::pin(self.dial_current_apart()).await,
+            Location::Primary { .. } | Location::Nodes(_) => Box::pin(self.dial_current_apart()).await,
             _ => self.dial_server_apart().await,
         }
     }
 
-    pub(crate) async fn dial_server(&self) -> Result<Dialled, Failure> {
+    pub(crate) async fn dial_server(&self) -> Result<Dialled, BackendError> {
         self.log_in(|login| async move {
             let mut at = None;
             let made = self.negotiate(&login, &mut at).await;
@@ -175,7 +175,7 @@ impl Route {
         .await
     }
 
-    pub(crate) async fn dial_server_apart(&self) -> Result<Connection, Failure> {
+    pub(crate) async fn dial_server_apart(&self) -> Result<Connection, BackendError> {
         let connect = |login| async move {
             self.connect_plainly(&login, &mut self.name.last_good()).await.map_err(Refusal::failure)
         };
@@ -184,7 +184,7 @@ impl Route {
     }
 
     /// Connects to a sentinel. Most have no password and reject the servers' credentials, which says nothing about those.
-    pub(crate) async fn dial_sentinel(&self) -> Result<Connection, Failure> {
+    pub(crate) async fn dial_sentinel(&self) -> Result<Connection, BackendError> {
         let mut credentials = match &self.credentials {
             Some(cache) => Some(cache.get().await?),
             None => None,
@@ -194,7 +194,7 @@ impl Route {
             let login = &self.login(credentials.as_ref());
             match self.connect(Greeting::Resp2, login, &mut at).await {
                 Err(Refusal::Password(_)) => {}
-                Err(Refusal::Failed(Failure { for_good: true, .. })) => {
+                Err(Refusal::Failed(BackendError { permanent: true, .. })) => {
                     if let (Some(cache), Some(used)) = (cache.take(), &mut credentials)
                         && let Ok(newer) = cache.after_refusal(used).await
                         && std::mem::replace(used, newer) != *used
@@ -211,7 +211,7 @@ impl Route {
     }
 
     /// `at`: see [`Route::connect`].
-    async fn negotiate(&self, login: &Login, at: &mut Option<SocketAddr>) -> Result<Dialled, Failure> {
+    async fn negotiate(&self, login: &Login, at: &mut Option<SocketAddr>) -> Result<Dialled, BackendError> {
         let mut refusal = match self.connect(Greeting::Resp3, login, at).await {
             // Old servers and some proxies hang up at HELLO: always, and not only once.
             Err(Refusal::HungUp) => match self.connect(Greeting::Resp3, login, at).await {
@@ -243,7 +243,7 @@ impl Route {
             return match self.connect_plainly(login, at).await {
                 Ok(plain) => Ok(self.connect(Greeting::Resp3, login, at).await.unwrap_or(plain)),
                 Err(Refusal::HungUp) if self.answers_ping(login, at).await => {
-                    Err(Failure::refused(proxy::CLOSES_AT_HANDSHAKE))
+                    Err(BackendError::refused(proxy::CLOSES_AT_HANDSHAKE))
                 }
                 Err(refusal) => Err(refusal.failure()),
             };
@@ -275,26 +275,26 @@ impl Route {
     ) -> Result<Dialled, Refusal> {
         let sockets = &self.process.listener.sockets;
         let (host, port) = match &self.address.place {
-            Place::Unix(path) => {
+            Location::Unix(path) => {
                 let stream = sys::connect(path).await.and_then(|stream| sockets.unix(stream));
                 let stream = stream.map_err(|error| tcp::unreached(&error))?;
                 return within_limit(self.enter(greeting, login, stream)).await;
             }
             #[cfg(feature = "memory")]
-            Place::Memory(name) => {
+            Location::Memory(name) => {
                 let memory = crate::backend::redis::memory::Memory::of(self.process)
-                    .map_err(|e| Failure::not_sent(e.message()))?;
+                    .map_err(|e| BackendError::not_sent(e.message()))?;
                 return within_limit(self.enter(greeting, login, memory.connect(name.clone()))).await;
             }
             #[cfg(quorlock_sim)]
-            Place::Tcp { host, tls: false, .. } => {
+            Location::Tcp { host, tls: false, .. } => {
                 let dialling = sys::machine().dial(host);
                 let stream = dialling.await.map_err(|error| tcp::unreached(&error))?;
                 return within_limit(self.enter(greeting, login, stream)).await;
             }
-            Place::Tcp { host, port, .. } => (host, *port),
+            Location::Tcp { host, port, .. } => (host, *port),
             _ => {
-                return Err(Failure::not_sent("the server's address is not known yet").into());
+                return Err(BackendError::not_sent("the server's address is not known yet").into());
             }
         };
         let mut mismatch = None;
@@ -389,13 +389,13 @@ impl Route {
                 _ if error.is_connection_dropped() => Refusal::HungUp,
                 redis::ErrorKind::Parse => {
                     let cause = format!("the server is not Redis or Valkey: it sent {:?}", words.line());
-                    Refusal::Failed(Failure::not_sent(cause))
+                    Refusal::Failed(BackendError::not_sent(cause))
                 }
                 _ => Refusal::Failed(self.broken(error)),
             };
         };
         // What the server said is no answer to a call.
-        let mut failure = Failure { code: String::new(), maybe_applied: false, ..classify(&said) };
+        let mut failure = BackendError { code: String::new(), maybe_applied: false, ..classify(&said) };
         let code = said.code().unwrap_or_default();
         let db = self.address.db;
         let is_rejected_url = self.credentials.is_none() && matches!(code, "WRONGPASS" | "NOAUTH");
@@ -411,23 +411,23 @@ impl Route {
                 true => format!("database {db}: a cluster has only database 0"),
                 false => format!("database {db}: {}", failure.cause),
             };
-            failure.for_good |= code == "ERR";
+            failure.permanent |= code == "ERR";
             return Refusal::Failed(failure);
         }
         if resp3 {
-            return Refusal::Protocol(Failure { for_good: false, ..failure });
+            return Refusal::Protocol(BackendError { permanent: false, ..failure });
         }
         if ["no password is set", "without any password"].iter().any(|none| failure.cause.contains(none)) {
             return Refusal::Password(failure);
         }
-        failure.for_good |= matches!(error.kind(), redis::ErrorKind::AuthenticationFailed);
+        failure.permanent |= matches!(error.kind(), redis::ErrorKind::AuthenticationFailed);
         Refusal::Failed(failure)
     }
 
     /// Why a connection broke that the server did not just close.
-    fn broken(&self, error: &RedisError) -> Failure {
+    fn broken(&self, error: &RedisError) -> BackendError {
         #[cfg(feature = "_tls")]
-        if let Place::Tcp { host, tls: true, .. } = &self.address.place
+        if let Location::Tcp { host, tls: true, .. } = &self.address.place
             && let Some(error) = std::error::Error::source(error)
             && let Some(error) = error.downcast_ref::<Arc<dyn std::error::Error + Send + Sync>>()
             && let Some(error) = error.downcast_ref()
@@ -447,7 +447,7 @@ async fn within_limit(entry: impl Future<Output = Result<Dialled, Refusal>>) -> 
                 "the server accepted the connection, but did not complete the handshake within {} ms",
                 ENTRY.as_millis()
             );
-            Err(Refusal::Failed(Failure::not_sent(cause)))
+            Err(Refusal::Failed(BackendError::not_sent(cause)))
         }
     }
 }
@@ -461,7 +461,7 @@ async fn encrypt(
     at: Option<SocketAddr>,
 ) -> Result<tokio_rustls::client::TlsStream<sys::Socket>, Refusal> {
     let name = rustls::pki_types::ServerName::try_from(host.to_owned());
-    let name = name.map_err(|error| Failure::not_sent(error.to_string()))?;
+    let name = name.map_err(|error| BackendError::not_sent(error.to_string()))?;
     let speaks_plainly = async {
         tokio::time::sleep(SILENCE).await;
         match at {
@@ -480,24 +480,24 @@ async fn encrypt(
 
 /// Why there is no TLS with this host.
 #[cfg(feature = "_tls")]
-fn no_tls(host: &str, error: &std::io::Error) -> Failure {
+fn no_tls(host: &str, error: &std::io::Error) -> BackendError {
     use rustls::{Error, InvalidMessage};
     if let Some(why) = crate::net::tls::refusal(error, host) {
-        return Failure::refused(why);
+        return BackendError::refused(why);
     }
     match error.get_ref().and_then(|error| error.downcast_ref()) {
         Some(Error::InvalidMessage(InvalidMessage::InvalidContentType)) => expects_no_tls(),
-        _ => Failure::not_sent(format!("the TLS handshake with {host:?} failed: {error}")),
+        _ => BackendError::not_sent(format!("the TLS handshake with {host:?} failed: {error}")),
     }
 }
 
-fn expects_tls() -> Failure {
-    Failure::refused("the server expects TLS: write rediss:// instead of redis://")
+fn expects_tls() -> BackendError {
+    BackendError::refused("the server expects TLS: write rediss:// instead of redis://")
 }
 
 #[cfg(feature = "_tls")]
-fn expects_no_tls() -> Failure {
-    Failure::refused("the server does not use TLS on this port: write redis:// instead of rediss://")
+fn expects_no_tls() -> BackendError {
+    BackendError::refused("the server does not use TLS on this port: write redis:// instead of rediss://")
 }
 
 #[cfg(test)]
@@ -529,7 +529,7 @@ mod tests {
         address
     }
 
-    fn route(name: Name) -> Route {
+    fn route(name: HostResolver) -> Route {
         let address = Address::parse("redis://server").unwrap();
         let endpoint = Endpoint {
             address,
@@ -542,7 +542,7 @@ mod tests {
     }
 
     /// What a dial comes to, however slow the machine looks a name up.
-    async fn dial(route: &Route) -> Result<Dialled, Failure> {
+    async fn dial(route: &Route) -> Result<Dialled, BackendError> {
         loop {
             match route.dial().await {
                 Err(failure) if failure.cause.contains("without an answer") => {}
@@ -558,9 +558,9 @@ mod tests {
         let good = agreeable(Duration::ZERO).await;
         ADDRESSES.set(vec![closing.local_addr().unwrap(), good]).unwrap();
         tokio::spawn(async move { while closing.accept().await.is_ok() {} });
-        let route = route(Name::new(|_, _| Ok(ADDRESSES.get().unwrap().clone())));
+        let route = route(HostResolver::new(|_, _| Ok(ADDRESSES.get().unwrap().clone())));
         let failure = dial(&route).await.err().unwrap();
-        assert_eq!((&*failure.cause, failure.for_good), ("the server closed the connection", false));
+        assert_eq!((&*failure.cause, failure.permanent), ("the server closed the connection", false));
         assert!(dial(&route).await.is_ok());
         // One apart goes to the same server, though the name leads to the other one first.
         assert_eq!(route.name.last_good(), Some(good));
@@ -573,7 +573,7 @@ mod tests {
         let (delay, look_up) = (Duration::from_millis(200), Duration::from_millis(500));
         ADDRESS.set(agreeable(delay).await).unwrap();
         let began = Instant::now();
-        let route = route(Name::new(|_, _| {
+        let route = route(HostResolver::new(|_, _| {
             std::thread::sleep(Duration::from_millis(500));
             Ok(vec![*ADDRESS.get().unwrap()])
         }));

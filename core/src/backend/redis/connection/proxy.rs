@@ -2,7 +2,7 @@
 //!
 //! When Redis rejects a command, the command has not run. When a proxy reports a failure, it may have forwarded the command before.
 
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 
 /// Why twemproxy cannot be used. Without INFO, a restart or another server behind the proxy would go unnoticed.
 pub(crate) const CLOSES_AT_HANDSHAKE: &str = "it answers PING but closes the connection at HELLO and CLIENT SETINFO, as the proxy \
@@ -93,7 +93,7 @@ pub(crate) fn is_rejected_request(detail: &str) -> bool {
 
 /// Whether this reply to a CLUSTER command shows that the server is no node of a cluster. `claims_to_be`: its INFO says that it is
 /// one, so a missing command may only have been renamed.
-pub(crate) fn denies_cluster(failure: &Failure, claims_to_be: bool) -> bool {
+pub(crate) fn denies_cluster(failure: &BackendError, claims_to_be: bool) -> bool {
     failure.cause.contains("cluster support disabled")
         || failure.cause.contains("unsupported command")
         || (!claims_to_be && failure.cause.starts_with("unknown command"))

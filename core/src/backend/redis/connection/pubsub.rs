@@ -2,7 +2,7 @@
 
 use crate::backend::redis::connection::pushes::{Delivery, PROBE, Pushes, SENDS_ARRAYS};
 use crate::backend::redis::reply::classify;
-use crate::backend::subscriptions::{Channels, Subscription};
+use crate::backend::subscriptions::{SubscriptionState, Subscriptions};
 use futures_util::future::{join, try_join_all};
 use redis::aio::MultiplexedConnection;
 use redis::{ProtocolVersion, RedisError, Value};
@@ -12,7 +12,7 @@ use tokio::time::{sleep_until, timeout};
 /// How long after it is published the probe message may arrive.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-impl Channels {
+impl Subscriptions {
     /// Subscribes and unsubscribes on one connection, until it breaks or this is dropped.
     pub(crate) async fn serve(
         &self,
@@ -25,7 +25,9 @@ impl Channels {
             let (wanted, idle, next) = self.plan();
             let subscriptions = wanted.iter().map(|name| async move {
                 let state = match protocol {
-                    ProtocolVersion::RESP2 => Subscription::Refused("the server does not support RESP3".to_owned()),
+                    ProtocolVersion::RESP2 => {
+                        SubscriptionState::Refused("the server does not support RESP3".to_owned())
+                    }
                     _ => self.subscribe(connection, name, generation, pushes).await?,
                 };
                 self.set(name, state);
@@ -51,9 +53,9 @@ impl Channels {
         name: &str,
         generation: u64,
         pushes: &Pushes,
-    ) -> Result<Subscription, RedisError> {
+    ) -> Result<SubscriptionState, RedisError> {
         let is_untested = match pushes.delivery() {
-            Delivery::Arrays => return Ok(Subscription::Refused(SENDS_ARRAYS.to_owned())),
+            Delivery::Arrays => return Ok(SubscriptionState::Refused(SENDS_ARRAYS.to_owned())),
             delivery => delivery == Delivery::Untested,
         };
         pushes.watch_channel(name);
@@ -65,13 +67,13 @@ impl Channels {
             publisher.send_packed_command(redis::cmd("PUBLISH").arg(name).arg(PROBE)).await
         };
         match join(subscriber.subscribe(name), probe).await {
-            (Err(error), _) if error.code().is_some() => return Ok(Subscription::Refused(classify(&error).cause)),
+            (Err(error), _) if error.code().is_some() => return Ok(SubscriptionState::Refused(classify(&error).cause)),
             (Err(error), _) | (_, Err(error)) => return Err(error),
             (Ok(()), Ok(Value::Int(_))) => {
                 if timeout(PROBE_TIMEOUT, pushes.proven()).await.is_err() {
                     self.set(
                         name,
-                        Subscription::Refused(
+                        SubscriptionState::Refused(
                             "the server accepts the subscription but delivers no messages".to_owned(),
                         ),
                     );
@@ -81,6 +83,6 @@ impl Channels {
             // There was no probe, or this user may not publish. Other users' scripts may still wake it.
             (Ok(()), Ok(_)) => {}
         }
-        Ok(Subscription::On(generation))
+        Ok(SubscriptionState::On(generation))
     }
 }

@@ -248,17 +248,17 @@ impl Members {
         all[place].known.as_ref()?.roster.as_ref()?.with(entries)
     }
 
-    /// See [`Guard::vote`](super::Guard::vote).
+    /// See [`RestartGuard::vote`](super::RestartGuard::vote).
     pub(crate) fn vote(&self, place: usize, asked: Moment) -> Vote {
         if !self.keeps_rosters() {
-            return Vote::Whole;
+            return Vote::Full;
         }
         let all = self.all();
-        let Some(known) = &all[place].known else { return Vote::Whole };
+        let Some(known) = &all[place].known else { return Vote::Full };
         let young = |age: Age| age.at(asked) < self.youth;
         let replaced = all[place].replaced.filter(|replaced| young(replaced.age));
         if replaced.is_none() && !young(known.whole) {
-            return Vote::Whole;
+            return Vote::Full;
         }
         if self.is_strict() {
             return Vote::None;
@@ -272,7 +272,7 @@ impl Members {
         } else if certain || replaced.is_some() {
             Vote::Suspect
         } else if behind < TOGETHER && all.iter().all(|member| member.contacted) {
-            Vote::Whole
+            Vote::Full
         } else {
             Vote::Unverified
         }
@@ -331,15 +331,15 @@ mod tests {
         meet(&members, 1, ("b", 0, ""));
         assert_eq!(votes(&members)[..2], [Vote::Unverified; 2]);
         members.disconnected(2);
-        assert_eq!(votes(&members)[..2], [Vote::Whole; 2]);
+        assert_eq!(votes(&members)[..2], [Vote::Full; 2]);
         meet(&members, 2, ("c", 900, ""));
-        assert_eq!(votes(&members), [Vote::Restarted, Vote::Restarted, Vote::Whole]);
+        assert_eq!(votes(&members), [Vote::Restarted, Vote::Restarted, Vote::Full]);
     }
 
     #[test]
     fn a_server_that_started_later_still_counts_when_the_first_is_old() {
         let members = client([Some(("a", 70, "a b")), Some(("b", 50, "a b")), None]);
-        assert_eq!(votes(&members)[..2], [Vote::Whole, Vote::Unverified]);
+        assert_eq!(votes(&members)[..2], [Vote::Full, Vote::Unverified]);
     }
 
     #[test]
@@ -355,7 +355,7 @@ mod tests {
         let members = client([Some(("a", 9, "a b c")), Some(("b", 9, "a b c")), Some(("c", 9, "a b c"))]);
         assert!(members.next_roster(0).is_none());
         meet(&members, 1, ("d", 0, ""));
-        assert_eq!(votes(&members), [Vote::Whole, Vote::Restarted, Vote::Whole]);
+        assert_eq!(votes(&members), [Vote::Full, Vote::Restarted, Vote::Full]);
         let next = members.next_roster(0).unwrap();
         let entries: Vec<_> = next.entries.iter().map(|it| (it.run.as_str(), it.replaced.is_some())).collect();
         assert_eq!(entries, [("a", false), ("c", false), ("d", true)]);
@@ -367,7 +367,7 @@ mod tests {
     fn a_server_that_others_have_replaced_is_young_and_dialled_again() {
         let members = client([Some(("a", 900, "a b c")), Some(("b", 900, "a b c")), Some(("c", 900, "a b c"))]);
         members.read(0, Roster::parse("a 0 a b d", 0));
-        assert_eq!(votes(&members), [Vote::Whole, Vote::Whole, Vote::Suspect]);
+        assert_eq!(votes(&members), [Vote::Full, Vote::Full, Vote::Suspect]);
         assert!(members.take_superseded(2) && !members.take_superseded(2) && !members.take_superseded(1));
     }
 

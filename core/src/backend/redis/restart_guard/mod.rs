@@ -17,7 +17,7 @@ use crate::backend::vote::Vote;
 use crate::backend::redis::connection::dial::Route;
 use crate::backend::redis::info::{self, Info, Run};
 use crate::backend::redis::reply::NODES;
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use crate::net::url::Address;
 use crate::options::ClientSettings;
 use crate::runtime::clock::{Clock, Moment, SystemClock};
@@ -38,7 +38,7 @@ const HOLDERS_FIRST: &str = "grace period after a restart or failover: previous 
 const BOOKKEEPING: Duration = Duration::from_secs(1);
 
 /// What one client knows of one server's past.
-pub(crate) struct Guard {
+pub(crate) struct RestartGuard {
     /// The server's index among those of the client.
     place: usize,
     members: Arc<Members>,
@@ -60,27 +60,27 @@ pub(crate) struct Guard {
 
 enum Grace {
     /// It has not begun, because the server has accepted no write yet. Attempts fail with this.
-    Pending(Failure),
+    Pending(BackendError),
     Since(Moment),
 }
 
-/// What a server has said about itself on a new connection. It takes effect with [`Guard::adopt`].
+/// What a server has said about itself on a new connection. It takes effect with [`RestartGuard::adopt`].
 pub(crate) struct Standing {
     pub run: Option<Run>,
     introduction: Option<Introduction>,
     /// Why it cannot accept writes yet, if that has shown.
-    unwritable: Option<Failure>,
+    unwritable: Option<BackendError>,
 }
 
-impl Guard {
+impl RestartGuard {
     /// `on_change` is called when holders should restore their locks.
     pub(crate) fn new(
         settings: &ClientSettings,
         place: usize,
         members: Arc<Members>,
         on_change: Arc<dyn Fn() + Send + Sync>,
-    ) -> Guard {
-        Guard {
+    ) -> RestartGuard {
+        RestartGuard {
             place,
             members,
             confirmed: settings.confirm_replicas > 0,
@@ -97,8 +97,8 @@ impl Guard {
     }
 
     /// The same for a server that has just taken the place of another, perhaps without the last of its locks.
-    pub(crate) fn of_successor(self) -> Guard {
-        self.note_change(Failure::not_sent(HOLDERS_FIRST));
+    pub(crate) fn of_successor(self) -> RestartGuard {
+        self.note_change(BackendError::not_sent(HOLDERS_FIRST));
         self
     }
 
@@ -106,7 +106,7 @@ impl Guard {
         self.grace.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn note_change(&self, why: Failure) {
+    fn note_change(&self, why: BackendError) {
         *self.grace() = Grace::Pending(why);
         self.changed.store(SystemClock.now().0, Ordering::Release);
         self.told.store(false, Ordering::Release);
@@ -114,12 +114,12 @@ impl Guard {
     }
 
     /// A server that is loading has restarted, and a replica may be promoted without the latest locks. Both get a grace period.
-    pub(crate) fn note_failure(&self, failure: &Failure) {
+    pub(crate) fn note_failure(&self, failure: &BackendError) {
         if failure.read_only() {
             self.members.distrust(self.place);
         }
         if (failure.read_only() || failure.code == "LOADING") && matches!(*self.grace(), Grace::Since(_)) {
-            self.note_change(Failure { maybe_applied: false, broke_off: false, ..failure.clone() });
+            self.note_change(BackendError { maybe_applied: false, script_aborted: false, ..failure.clone() });
         }
     }
 
@@ -140,8 +140,8 @@ impl Guard {
     }
 
     /// The server has rejected a write for now.
-    pub(crate) fn rejects_writes(&self, failure: Failure) {
-        *self.grace() = Grace::Pending(Failure { maybe_applied: false, ..failure });
+    pub(crate) fn rejects_writes(&self, failure: BackendError) {
+        *self.grace() = Grace::Pending(BackendError { maybe_applied: false, ..failure });
     }
 
     /// Whether the server must introduce itself again, now that it accepts writes. `late`: it did not at the first probe.
@@ -184,7 +184,7 @@ impl Guard {
         connection: &MultiplexedConnection,
         route: &Route,
         server: &str,
-    ) -> Result<Standing, Failure> {
+    ) -> Result<Standing, BackendError> {
         let roster =
             async { if self.members.keeps_rosters() { Some(self.read_roster(connection).await) } else { None } };
         let (info, roster) = tokio::join!(biased; info::ask(connection), roster);
@@ -192,7 +192,7 @@ impl Guard {
             Ok(info) if !info.run.is_empty() => info,
             Ok(_) => return self.unknown("the server does not report its uptime", server),
             Err(failure) if failure.code.is_empty() || failure.is_temporary() => return Err(failure),
-            Err(Failure { cause, .. }) => return self.unknown(&cause, server),
+            Err(BackendError { cause, .. }) => return self.unknown(&cause, server),
         };
         self.check(&info, server)?;
         let uptime = Age::now(info.up);
@@ -206,7 +206,7 @@ impl Guard {
                         "cannot record when the server was promoted: the restart guard starts again on each connection",
                         server,
                     );
-                    unwritable = Some(failure).filter(Failure::is_temporary);
+                    unwritable = Some(failure).filter(BackendError::is_temporary);
                     Age::now(Duration::ZERO)
                 }
                 Err(_) => Age::now(Duration::ZERO),
@@ -217,7 +217,7 @@ impl Guard {
             Some(Err(failure)) if failure.code.is_empty() => return Err(failure),
             Some(Err(failure)) => {
                 self.note_gap(&failure, roster::UNAVAILABLE, server);
-                unwritable = unwritable.or(Some(failure).filter(Failure::is_temporary));
+                unwritable = unwritable.or(Some(failure).filter(BackendError::is_temporary));
                 None
             }
             None => None,
@@ -231,10 +231,10 @@ impl Guard {
         info: &Info,
         connection: &MultiplexedConnection,
         route: &Route,
-    ) -> Result<Duration, Failure> {
+    ) -> Result<Duration, BackendError> {
         match info.since_promotion(connection, &self.prefix).await {
             // In a cluster, another node may keep the note.
-            Err(Failure { redirect: Some(to), .. }) => {
+            Err(BackendError { redirect: Some(to), .. }) => {
                 let place = route.address.place.named(&to.host, to.port);
                 let (keeper, driver) = route.to(Address { place, ..route.address.clone() }).dial_apart().await?;
                 // It ends when the connection is dropped.
@@ -246,7 +246,7 @@ impl Guard {
     }
 
     /// Refuses a server that cannot be one of this client's.
-    fn check(&self, info: &Info, server: &str) -> Result<(), Failure> {
+    fn check(&self, info: &Info, server: &str) -> Result<(), BackendError> {
         if let Some(policy) = &info.evicts
             && !self.warned_of_eviction.swap(true, Ordering::Relaxed)
         {
@@ -257,11 +257,11 @@ impl Guard {
             );
         }
         if info.cluster && self.members.is_quorum() {
-            return Err(Failure::refused(NODES));
+            return Err(BackendError::refused(NODES));
         }
         self.note_kind(info);
         if !self.members.reserve(self.place, &info.run) {
-            return Err(Failure::refused(
+            return Err(BackendError::refused(
                 "another URL of this client leads to the same server: a quorum needs independent servers, and the sentinels of one \
                  primary belong in one URL",
             ));
@@ -269,18 +269,18 @@ impl Guard {
         Ok(())
     }
 
-    fn unknown(&self, cause: &str, server: &str) -> Result<Standing, Failure> {
+    fn unknown(&self, cause: &str, server: &str) -> Result<Standing, BackendError> {
         if self.members.is_strict() {
-            return Err(Failure::refused(format!("restart_guard needs INFO (ACL permission +info), but {cause}")));
+            return Err(BackendError::refused(format!("restart_guard needs INFO (ACL permission +info), but {cause}")));
         }
         let message = "cannot detect restarts of the server: if it restarts without its data, two clients may hold the same lock; allow INFO";
-        self.note_gap(&Failure::refused(cause), message, server);
+        self.note_gap(&BackendError::refused(cause), message, server);
         Ok(Standing { run: None, introduction: None, unwritable: None })
     }
 
     /// Warns once per client and server of a permanent failure that weakens the guard.
-    fn note_gap(&self, failure: &Failure, message: &'static str, server: &str) {
-        if failure.for_good && self.members.is_guarded() && !self.warned_of_gap.swap(true, Ordering::Relaxed) {
+    fn note_gap(&self, failure: &BackendError, message: &'static str, server: &str) {
+        if failure.permanent && self.members.is_guarded() && !self.warned_of_gap.swap(true, Ordering::Relaxed) {
             events::warn!(server, cause = %failure.cause, "{message}");
         }
     }
@@ -289,7 +289,7 @@ impl Guard {
     pub(crate) fn adopt(&self, standing: Standing, server: &str) {
         if self.members.adopt(self.place, standing.introduction) {
             events::info!(server, "the server restarted or was replaced");
-            self.note_change(Failure::not_sent(HOLDERS_FIRST));
+            self.note_change(BackendError::not_sent(HOLDERS_FIRST));
         }
         if let Some(failure) = standing.unwritable {
             self.note_change(failure);
@@ -301,7 +301,7 @@ impl Guard {
         self.members.disconnected(self.place);
     }
 
-    async fn read_roster(&self, connection: &MultiplexedConnection) -> Result<Roster, Failure> {
+    async fn read_roster(&self, connection: &MultiplexedConnection) -> Result<Roster, BackendError> {
         Roster::read(connection, &roster::key(&self.prefix, self.members.count())).await
     }
 
@@ -319,7 +319,7 @@ impl Guard {
             }
             match self.update_roster(connection, is_due).await {
                 Ok(()) => drop(timeout_at(due, changes.changed()).await),
-                Err(failure) if failure.for_good => {
+                Err(failure) if failure.permanent => {
                     self.note_gap(&failure, roster::UNAVAILABLE, server);
                     break;
                 }
@@ -329,7 +329,7 @@ impl Guard {
         std::future::pending().await
     }
 
-    async fn update_roster(&self, connection: &MultiplexedConnection, is_due: bool) -> Result<(), Failure> {
+    async fn update_roster(&self, connection: &MultiplexedConnection, is_due: bool) -> Result<(), BackendError> {
         if !is_due && self.members.next_roster(self.place).is_none() {
             return Ok(());
         }
@@ -355,13 +355,13 @@ impl Guard {
     }
 
     /// Fails if a call that `takes` a free lock with this TTL must not be sent yet.
-    pub(crate) fn admit(&self, takes: Option<Duration>) -> Result<(), Failure> {
+    pub(crate) fn admit(&self, takes: Option<Duration>) -> Result<(), BackendError> {
         let Some(ttl) = takes else { return Ok(()) };
         if self.members.is_strict()
             && !self.members.is_quorum()
             && let Some(left) = self.left()
         {
-            return Err(Failure::not_sent(format!(
+            return Err(BackendError::not_sent(format!(
                 "restarted recently, perhaps without its locks: it grants locks again in {} s (restart_guard)",
                 left.as_secs_f64().ceil()
             )));
@@ -372,7 +372,7 @@ impl Guard {
         match &*self.grace() {
             Grace::Pending(why) => Err(why.clone()),
             Grace::Since(began) if SystemClock.now().since(*began) < GRACE_PERIOD.min(ttl / 2) => {
-                Err(Failure::not_sent(HOLDERS_FIRST))
+                Err(BackendError::not_sent(HOLDERS_FIRST))
             }
             Grace::Since(_) => Ok(()),
         }

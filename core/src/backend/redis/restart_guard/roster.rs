@@ -7,7 +7,7 @@
 use super::members::{Age, Replacement};
 use crate::backend::redis::info;
 use crate::backend::redis::reply::answer;
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use crate::runtime::clock::{Clock, SystemClock};
 use redis::aio::MultiplexedConnection;
 use std::time::Duration;
@@ -43,7 +43,7 @@ pub(crate) struct Roster {
 }
 
 impl Roster {
-    pub(crate) async fn read(connection: &MultiplexedConnection, key: &str) -> Result<Roster, Failure> {
+    pub(crate) async fn read(connection: &MultiplexedConnection, key: &str) -> Result<Roster, BackendError> {
         let mut get = redis::cmd("GET");
         let (value, clock) = tokio::join!(biased; answer(connection.clone(), get.arg(key)), info::clock(connection));
         Ok(Roster::parse(&info::text(value?), u64::try_from(clock?.as_millis()).unwrap_or(u64::MAX)))
@@ -93,7 +93,7 @@ impl Roster {
         format!("{} {}{}", self.owner, ms(self.written), entries.collect::<String>())
     }
 
-    pub(crate) async fn write(&self, connection: &MultiplexedConnection, key: &str) -> Result<(), Failure> {
+    pub(crate) async fn write(&self, connection: &MultiplexedConnection, key: &str) -> Result<(), BackendError> {
         let mut set = redis::cmd("SET");
         set.arg(key).arg(self.text()).arg("EX").arg(TTL.as_secs());
         answer(connection.clone(), &set).await.map(drop)

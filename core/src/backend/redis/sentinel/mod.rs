@@ -9,8 +9,8 @@ mod tally;
 
 use crate::backend::redis::connection::dial::{Dialled, Route};
 use crate::backend::redis::reply::{Answer, read, text};
-use crate::error::backend::Failure;
-use crate::net::url::{Address, Place};
+use crate::error::backend::BackendError;
+use crate::net::url::{Address, Location};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -38,7 +38,7 @@ impl Sentinels {
 
 impl Route {
     /// Connects to the primary that these sentinels know by `name`. The connection ends when they name another one.
-    pub(crate) async fn dial_primary(&self, name: &str, sentinels: &[Address]) -> Result<Dialled, Failure> {
+    pub(crate) async fn dial_primary(&self, name: &str, sentinels: &[Address]) -> Result<Dialled, BackendError> {
         self.sentinels.roster().restart(self.host_routes(sentinels));
         let mut watch = Watch::new(name, self.sentinels.clone());
         let place = watch.primary().await?;
@@ -51,9 +51,9 @@ impl Route {
         let made = tokio::select! {
             made = route.dial_writable() => made,
             // A frozen primary keeps the dial waiting.
-            () = &mut moved => Err(Failure::not_sent("the primary changed while connecting")),
+            () = &mut moved => Err(BackendError::not_sent("the primary changed while connecting")),
         };
-        let Dialled { connection, driver, protocol, round_trip } = made.map_err(|failure| Failure {
+        let Dialled { connection, driver, protocol, round_trip } = made.map_err(|failure| BackendError {
             cause: format!("the sentinels report the primary at {place}: {}", failure.cause),
             ..failure
         })?;
@@ -67,15 +67,19 @@ impl Route {
     }
 
     /// Connects to a server unless it is a replica, which a new primary still is until the failover ends.
-    async fn dial_writable(&self) -> Result<Dialled, Failure> {
+    async fn dial_writable(&self) -> Result<Dialled, BackendError> {
         let mut made = self.dial_server().await?;
         // A user who may not run INFO finds out at the first write.
-        if made.kind().await?.role == "slave" { Err(Failure::not_sent("the server is a replica")) } else { Ok(made) }
+        if made.kind().await?.role == "slave" {
+            Err(BackendError::not_sent("the server is a replica"))
+        } else {
+            Ok(made)
+        }
     }
 }
 
 /// Improves the failure of a call that was sent to a sentinel as if it were a server. Boxed, because calls rarely need it.
-pub(crate) fn recognised(connection: &mut MultiplexedConnection, failure: Failure) -> BoxFuture<'_, Failure> {
+pub(crate) fn recognised(connection: &mut MultiplexedConnection, failure: BackendError) -> BoxFuture<'_, BackendError> {
     Box::pin(async {
         if failure.cause.starts_with("unknown command")
             && let Ok(answer) = timeout(TIMEOUT, connection.send_packed_command(&redis::cmd("ROLE"))).await
@@ -89,8 +93,8 @@ pub(crate) fn recognised(connection: &mut MultiplexedConnection, failure: Failur
 }
 
 /// The failure for a URL that leads to a sentinel instead of a server.
-pub(crate) fn unasked() -> Failure {
-    Failure::refused("the server is a sentinel: write redis+sentinel://…/NAME")
+pub(crate) fn unasked() -> BackendError {
+    BackendError::refused("the server is a sentinel: write redis+sentinel://…/NAME")
 }
 
 /// Polls every known sentinel, each at its own pace, so that a slow one delays no other.
@@ -100,7 +104,7 @@ struct Watch {
     sentinels: Sentinels,
     /// The sentinels that have a question in `questions`.
     polled: Vec<Arc<Route>>,
-    questions: FuturesUnordered<BoxFuture<'static, (Session, Result<Report, Failure>)>>,
+    questions: FuturesUnordered<BoxFuture<'static, (Session, Result<Report, BackendError>)>>,
 }
 
 impl Watch {
@@ -109,7 +113,7 @@ impl Watch {
     }
 
     /// Waits until the sentinels agree on a primary, or all have answered or timed out.
-    async fn primary(&mut self) -> Result<Place, Failure> {
+    async fn primary(&mut self) -> Result<Location, BackendError> {
         loop {
             if let Some(place) = self.next_decision().await {
                 return Ok(place);
@@ -121,12 +125,12 @@ impl Watch {
     }
 
     /// Waits until the sentinels agree on a primary other than `place`.
-    async fn until_moved_from(mut self, place: Place) {
+    async fn until_moved_from(mut self, place: Location) {
         while !self.next_decision().await.is_some_and(|named| named != place) {}
     }
 
     /// Waits for one more answer, and returns the primary if the answers settle it.
-    async fn next_decision(&mut self) -> Option<Place> {
+    async fn next_decision(&mut self) -> Option<Location> {
         let known: Vec<_> = self.sentinels.roster().routes().cloned().collect();
         for route in known {
             if !self.polled.iter().any(|polled| Arc::ptr_eq(polled, &route)) {

@@ -3,8 +3,8 @@
 use super::session::{Peer, Report};
 use super::tally::{self, Named, Opinion};
 use crate::backend::redis::connection::dial::Route;
-use crate::error::backend::Failure;
-use crate::net::url::{Address, Place};
+use crate::error::backend::BackendError;
+use crate::net::url::{Address, Location};
 use crate::net::{dns, tcp};
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +33,7 @@ struct Member {
     awaited: bool,
     last_heard: Instant,
     /// `None` until it answers or times out.
-    answer: Option<Result<Option<Named>, Failure>>,
+    answer: Option<Result<Option<Named>, BackendError>>,
     peers: Vec<Peer>,
 }
 
@@ -51,7 +51,7 @@ impl Member {
         }
     }
 
-    fn place(&self) -> &Place {
+    fn place(&self) -> &Location {
         &self.route.address.place
     }
 
@@ -65,7 +65,7 @@ impl Member {
             Some(Ok(None)) => Opinion::Abstains,
             _ if !self.awaited => Opinion::Abstains,
             None => Opinion::Pending,
-            Some(Err(failure)) if failure.for_good || tcp::is_refused(failure) || dns::is_unknown(failure) => {
+            Some(Err(failure)) if failure.permanent || tcp::is_refused(failure) || dns::is_unknown(failure) => {
                 Opinion::Abstains
             }
             Some(Err(_)) => Opinion::Silent,
@@ -93,12 +93,12 @@ impl Roster {
     }
 
     /// Records a sentinel's answer.
-    pub(crate) fn record(&mut self, route: &Arc<Route>, answer: Result<Report, Failure>) {
+    pub(crate) fn record(&mut self, route: &Arc<Route>, answer: Result<Report, BackendError>) {
         let Some(member) = self.members.iter_mut().find(|member| Arc::ptr_eq(&member.route, route)) else { return };
         member.answer = Some(answer.and_then(|Report { primary, id, peers }| {
             // An announced address may lead to another deployment, whose primary has the same name.
             if !member.in_url && id != member.id {
-                return Err(Failure::refused("it is not the sentinel that the others announce at this address"));
+                return Err(BackendError::refused("it is not the sentinel that the others announce at this address"));
             }
             (member.id, member.awaited, member.last_heard) = (id, true, Instant::now());
             if let Some(peers) = peers {
@@ -109,7 +109,7 @@ impl Roster {
     }
 
     /// Returns the primary, if the latest answers settle it.
-    pub(crate) fn decide(&mut self) -> Option<Place> {
+    pub(crate) fn decide(&mut self) -> Option<Location> {
         let mut members: Vec<_> = self.members.iter().filter(|member| member.in_url || member.awaited).collect();
         // A sentinel that is known by two addresses has one vote: that of the address which answers.
         members.sort_by_key(|member| member.named().is_none());
@@ -129,7 +129,7 @@ impl Roster {
     }
 
     /// Updates the learned sentinels from the peers of those that name this primary.
-    fn learn(&mut self, primary: &Place) {
+    fn learn(&mut self, primary: &Location) {
         let agrees = |member: &Member| member.named().is_some_and(|named| named.place == *primary);
         let mut peers: Vec<Peer> =
             self.members.iter().filter(|member| agrees(member)).flat_map(|member| member.peers.clone()).collect();
@@ -157,16 +157,16 @@ impl Roster {
     }
 
     /// Explains why there is no decision. Returns `None` while an answer is still expected.
-    pub(crate) fn failure(&self, name: &str) -> Option<Failure> {
+    pub(crate) fn failure(&self, name: &str) -> Option<BackendError> {
         let answers: Vec<_> = self.members.iter().map(|member| member.answer.as_ref()).collect::<Option<_>>()?;
         let is_null = |answer: &&Result<_, _>| matches!(answer, Ok(None));
-        let is_refusal = |answer: &&Result<_, Failure>| answer.as_ref().is_err_and(|failure| failure.for_good);
+        let is_refusal = |answer: &&Result<_, BackendError>| answer.as_ref().is_err_and(|failure| failure.permanent);
         // If they knew the primary before, the name is right, and they are being set up again.
         if self.chosen.is_none()
             && answers.iter().any(is_null)
             && answers.iter().all(|answer| is_null(answer) || is_refusal(answer))
         {
-            return Some(Failure::refused(format!("the sentinels know no primary called {name:?}")));
+            return Some(BackendError::refused(format!("the sentinels know no primary called {name:?}")));
         }
         let each = self.members.iter().zip(&answers).map(|(member, answer)| match answer {
             Ok(Some(named)) => format!("{} reports {}", member.place(), named.place),
@@ -174,6 +174,6 @@ impl Roster {
             Err(failure) => format!("{}: {}", member.place(), failure.cause),
         });
         let cause = format!("the sentinels report no primary: {}", each.collect::<Vec<_>>().join("; "));
-        Some(Failure { for_good: answers.iter().all(is_refusal), ..Failure::not_sent(cause) })
+        Some(BackendError { permanent: answers.iter().all(is_refusal), ..BackendError::not_sent(cause) })
     }
 }

@@ -3,8 +3,8 @@
 use super::tally::Named;
 use crate::backend::redis::connection::dial::Route;
 use crate::backend::redis::reply::{Answer, read, text};
-use crate::error::backend::Failure;
-use crate::net::url::Place;
+use crate::error::backend::BackendError;
+use crate::net::url::Location;
 use crate::runtime::executor::Task;
 use redis::aio::MultiplexedConnection;
 use redis::{Pipeline, Value};
@@ -30,7 +30,7 @@ pub(crate) struct Report {
 /// A sentinel, as another one announces it.
 #[derive(Clone)]
 pub(crate) struct Peer {
-    pub place: Place,
+    pub place: Location,
     pub id: String,
 }
 
@@ -59,7 +59,7 @@ impl Session {
     }
 
     /// Asks for the primary. A connection that does not answer in time is closed, so the next question opens a new one.
-    pub(crate) async fn ask(&mut self) -> Result<Report, Failure> {
+    pub(crate) async fn ask(&mut self) -> Result<Report, BackendError> {
         let asked = async {
             if let Some(mut open) = self.open.take()
                 && let Ok(report) = self.ask_on(&mut open).await
@@ -72,13 +72,13 @@ impl Session {
             let report = self.ask_on(&mut open).await?;
             Ok((open, report))
         };
-        let timed_out = |_| Err(Failure::not_sent(format!("no answer within {} ms", TIMEOUT.as_millis())));
+        let timed_out = |_| Err(BackendError::not_sent(format!("no answer within {} ms", TIMEOUT.as_millis())));
         let (open, report) = timeout(TIMEOUT, asked).await.unwrap_or_else(timed_out)?;
         self.open = Some(open);
         Ok(report)
     }
 
-    async fn ask_on(&self, open: &mut Open) -> Result<Report, Failure> {
+    async fn ask_on(&self, open: &mut Open) -> Result<Report, BackendError> {
         let mut questions = Pipeline::with_capacity(3);
         questions.cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(&self.name);
         if !open.denies_details {
@@ -109,7 +109,7 @@ impl Session {
         Ok(Report { primary: place.map(|place| Named { place, epoch }), id: open.id.clone(), peers })
     }
 
-    async fn list_peers(&self, open: &mut Open) -> Result<Vec<Peer>, Failure> {
+    async fn list_peers(&self, open: &mut Open) -> Result<Vec<Peer>, BackendError> {
         let mut question = Pipeline::with_capacity(1);
         question.cmd("SENTINEL").arg("SENTINELS").arg(&self.name);
         let Some(Value::Array(peers)) = open.send(&question).await?.pop() else { return Ok(Vec::new()) };
@@ -119,8 +119,8 @@ impl Session {
         Ok(peers.iter().filter_map(peer).collect())
     }
 
-    fn read_address(&self, reply: Value) -> Result<Option<Place>, Failure> {
-        let malformed = || Failure::not_sent("the sentinel's reply is not an address");
+    fn read_address(&self, reply: Value) -> Result<Option<Location>, BackendError> {
+        let malformed = || BackendError::not_sent("the sentinel's reply is not an address");
         match read(Ok(reply)) {
             Answer::Value(Value::Nil) => Ok(None),
             Answer::Value(Value::Array(address)) => {
@@ -128,26 +128,26 @@ impl Session {
                 let place = text(host).zip(text(port)).and_then(|(host, port)| self.place(host, &port));
                 place.map(Some).ok_or_else(malformed)
             }
-            Answer::Failed(failure) if failure.code == "NOAUTH" => Err(Failure::refused(
+            Answer::Failed(failure) if failure.code == "NOAUTH" => Err(BackendError::refused(
                 "a password is needed: set sentinel_user and sentinel_pass in the URL's query to log in to the sentinels",
             )),
             Answer::Failed(failure) if failure.cause.starts_with("unknown command") => {
-                Err(Failure::refused("the server is not a sentinel"))
+                Err(BackendError::refused("the server is not a sentinel"))
             }
             Answer::Failed(failure) => Err(failure),
             _ => Err(malformed()),
         }
     }
 
-    fn place(&self, host: String, port: &str) -> Option<Place> {
-        Some(Place::Tcp { host, port: port.parse().ok()?, tls: self.route.address.tls() })
+    fn place(&self, host: String, port: &str) -> Option<Location> {
+        Some(Location::Tcp { host, port: port.parse().ok()?, tls: self.route.address.tls() })
     }
 }
 
 impl Open {
-    async fn send(&mut self, questions: &Pipeline) -> Result<Vec<Value>, Failure> {
+    async fn send(&mut self, questions: &Pipeline) -> Result<Vec<Value>, BackendError> {
         let replies = self.connection.send_packed_commands(questions, 0, questions.len()).await;
-        replies.map_err(|_| Failure::not_sent("connection lost"))
+        replies.map_err(|_| BackendError::not_sent("connection lost"))
     }
 }
 

@@ -3,12 +3,12 @@
 //! A sentinel that was cut off during a failover still names the old primary, so the first answer is not enough. A sentinel that does not
 //! answer may know better, and counts against every candidate. One that is known to have no opinion does not count at all.
 
-use crate::net::url::Place;
+use crate::net::url::Location;
 
 /// A primary, as a sentinel names it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Named {
-    pub place: Place,
+    pub place: Location,
     /// The configuration epoch, which rises with each failover. `None` if the sentinel does not report it.
     pub epoch: Option<u64>,
 }
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     fn named(port: u16, epoch: Option<u64>) -> Named {
-        Named { place: Place::Tcp { host: "h".to_owned(), port, tls: false }, epoch }
+        Named { place: Location::Tcp { host: "h".to_owned(), port, tls: false }, epoch }
     }
 
     #[test]

@@ -6,7 +6,7 @@ use super::{Inner, State, Up};
 use crate::backend::redis::reply::Answer;
 use crate::backend::redis::reply_shape::Shape;
 use crate::backend::redis::script::Call;
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
 use std::sync::Arc;
@@ -30,7 +30,11 @@ impl Inner {
     }
 
     /// As [`Inner::deliver`]. When this returns, the call is in the queue of the connection that is up: before what its caller sends next.
-    pub(crate) fn begin(self: &Arc<Inner>, call: Arc<Call>, keep: Duration) -> BoxFuture<'static, Option<Failure>> {
+    pub(crate) fn begin(
+        self: &Arc<Inner>,
+        call: Arc<Call>,
+        keep: Duration,
+    ) -> BoxFuture<'static, Option<BackendError>> {
         self.start();
         let (inner, first) = (self.clone(), self.up());
         let mut delivery: BoxFuture<'static, _> = Box::pin(async move { inner.deliver(&call, first, keep).await });
@@ -43,7 +47,7 @@ impl Inner {
 
     /// Sends `call` until a reply proves that the server has run it. It goes out at once on a connection that is up,
     /// even a silent one: behind the write that it undoes. Gives the failure that says which other node of a cluster has the key.
-    pub(crate) async fn deliver(&self, call: &Call, mut first: Option<Up>, keep: Duration) -> Option<Failure> {
+    pub(crate) async fn deliver(&self, call: &Call, mut first: Option<Up>, keep: Duration) -> Option<BackendError> {
         let command = call.full();
         let give_up = Instant::now() + keep;
         let mut changes = self.state.subscribe();
@@ -67,7 +71,7 @@ impl Inner {
                     }
                     Answer::Failed(failure) if failure.redirect.is_some() => return Some(failure),
                     // Loading, busy with a script, read-only for the moment: it has not run.
-                    Answer::Failed(failure) if !failure.for_good => {
+                    Answer::Failed(failure) if !failure.permanent => {
                         self.note(&failure);
                         give_up.min(Instant::now() + REDIAL.1)
                     }

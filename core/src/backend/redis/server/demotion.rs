@@ -8,7 +8,7 @@ use super::Inner;
 use crate::backend::redis::connection::dial::OnMessage;
 use crate::backend::redis::reply::{answer, text};
 use crate::backend::redis::scan::pattern;
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use crate::runtime::events;
 use redis::aio::MultiplexedConnection;
 use redis::{Pipeline, Value};
@@ -87,7 +87,7 @@ impl Demotion {
 
 impl Inner {
     /// Has the primary looked for if this failure comes from a replica.
-    pub(crate) fn note(&self, failure: &Failure) {
+    pub(crate) fn note(&self, failure: &BackendError) {
         self.guard.note_failure(failure);
         if failure.read_only() {
             if !self.demotion.warned.swap(true, Ordering::Relaxed) {

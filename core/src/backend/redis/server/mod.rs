@@ -18,29 +18,29 @@ mod recovery;
 
 pub(crate) use delivery::MAX_SETTLING;
 
-use crate::backend::redis::connection::dedicated::{Exclusive, Pool};
+use crate::backend::redis::connection::dedicated::{DedicatedConnection, Pool};
 use crate::backend::redis::connection::dial::Route;
 use crate::backend::redis::info::{self, Run};
 use crate::backend::redis::link::{Link, Pong};
 use crate::backend::redis::reply::{Answer, Reply, classify, read};
 use crate::backend::redis::reply_shape::{self, Shape};
-use crate::backend::redis::restart_guard::Guard;
+use crate::backend::redis::restart_guard::RestartGuard;
 use crate::backend::redis::scan::{Scanned, scan};
 use crate::backend::redis::script::Call;
 use crate::backend::redis::sentinel;
 use crate::backend::registration::Registration;
-use crate::backend::subscriptions::{Channels, Listening};
+use crate::backend::subscriptions::{Subscription, Subscriptions};
 use crate::backend::vote::Vote;
-use crate::error::backend::Failure;
-use crate::net::adaptive_timeout::{FIRST_CONTACT, Patience};
+use crate::error::backend::BackendError;
+use crate::net::adaptive_timeout::{AdaptiveTimeout, FIRST_CONTACT};
 use crate::net::credentials::REFRESH_EVERY;
-use crate::net::url::Place;
+use crate::net::url::Location;
 use crate::options::ClientSettings;
 use crate::runtime::Process;
 use crate::runtime::clock::{Clock, Moment, SystemClock};
 use crate::runtime::events;
 use crate::runtime::timeout::travel;
-use crate::runtime::wait_group::Pending;
+use crate::runtime::wait_group::WaitGroup;
 use crate::stats::{Counter, ServerStats};
 use demotion::Demotion;
 use futures_util::future::BoxFuture;
@@ -64,8 +64,8 @@ pub(crate) struct Server(Arc<Inner>);
 struct Inner {
     shown: String,
     route: Route,
-    patience: Patience,
-    guard: Guard,
+    patience: AdaptiveTimeout,
+    guard: RestartGuard,
     /// It runs scripts, but takes none by its hash.
     whole_scripts: AtomicBool,
     process: &'static Process,
@@ -75,11 +75,11 @@ struct Inner {
     /// See [`Server::observe`].
     observer: OnceLock<Box<dyn Fn(bool) + Send + Sync>>,
     started: AtomicBool,
-    settling: Pending,
+    settling: WaitGroup,
     /// Calls that may be under way at once. The rest wait here, where no limit runs: otherwise a burst of calls would
     /// make a healthy server look silent, and then fail, and come again, all together.
     gate: Semaphore,
-    channels: Arc<Channels>,
+    channels: Arc<Subscriptions>,
     registration: Arc<Registration>,
     exclusive: Arc<Pool>,
     calls: Counter,
@@ -91,7 +91,7 @@ enum State {
     /// Being dialled for the first time, or again right after a break: a call may wait for it within its limit.
     Connecting,
     Up(Up),
-    Down(Failure),
+    Down(BackendError),
     Closed,
 }
 
@@ -134,7 +134,7 @@ impl Up {
 
     /// Whether it has rested so long that it may be dead, and nobody has been told: this process or machine may have been frozen, and a
     /// gateway have forgotten the connection.
-    fn rested(&self, patience: &Patience) -> bool {
+    fn rested(&self, patience: &AdaptiveTimeout) -> bool {
         SystemClock.now().since(Moment(self.life.heard.load(Ordering::Relaxed))) > patience.rest()
     }
 
@@ -152,7 +152,7 @@ impl Server {
         settings: &ClientSettings,
         process: &'static Process,
         registration: Arc<Registration>,
-        guard: Guard,
+        guard: RestartGuard,
     ) -> Server {
         let demotion = Arc::new(Demotion::new(&settings.prefix));
         route.on_message = demotion.intercept(route.on_message);
@@ -161,7 +161,7 @@ impl Server {
         Server(Arc::new(Inner {
             shown: route.address.place.to_string(),
             route,
-            patience: Patience::new(settings),
+            patience: AdaptiveTimeout::new(settings),
             guard,
             whole_scripts: AtomicBool::new(false),
             process,
@@ -170,7 +170,7 @@ impl Server {
             demotion: demotion.clone(),
             observer: OnceLock::new(),
             started: AtomicBool::new(false),
-            settling: Pending::default(),
+            settling: WaitGroup::default(),
             gate: Semaphore::new(GATE),
             channels: Arc::default(),
             registration,
@@ -184,20 +184,20 @@ impl Server {
 /// What a cluster needs of one of its nodes.
 impl Server {
     /// Runs a call within its limit.
-    pub(crate) async fn call(&self, call: &Call) -> Result<Reply, Failure> {
+    pub(crate) async fn call(&self, call: &Call) -> Result<Reply, BackendError> {
         self.0.start();
         self.0.run(call).await
     }
 
     /// Runs a call about a key that is just being moved there: once, and only as the server was told to expect it.
-    pub(crate) async fn call_asking(&self, call: &Call) -> Result<Reply, Failure> {
+    pub(crate) async fn call_asking(&self, call: &Call) -> Result<Reply, BackendError> {
         self.0.start();
         self.0.run_asking(call).await
     }
 
     /// Sends a call until it has run, for about `keep`: first on the connection of this moment, behind what was sent there. Gives the
     /// failure that says which other node has the key.
-    pub(crate) fn deliver(&self, call: Arc<Call>, keep: Duration) -> BoxFuture<'static, Option<Failure>> {
+    pub(crate) fn deliver(&self, call: Arc<Call>, keep: Duration) -> BoxFuture<'static, Option<BackendError>> {
         self.0.begin(call, keep)
     }
 
@@ -221,7 +221,7 @@ impl Server {
     }
 
     /// The address of the server that was last dialled, which is one host of the URL if that has several.
-    pub(crate) fn reached(&self) -> Place {
+    pub(crate) fn reached(&self) -> Location {
         self.0.route.reached()
     }
 
@@ -238,7 +238,7 @@ impl Server {
         let _ = self.0.observer.set(Box::new(observer));
     }
 
-    pub(crate) fn channels(&self) -> &Arc<Channels> {
+    pub(crate) fn channels(&self) -> &Arc<Subscriptions> {
         &self.0.channels
     }
 }
@@ -258,7 +258,7 @@ impl Link for Server {
         self.0.patience.healthy()
     }
 
-    fn run(&self, call: Arc<Call>) -> BoxFuture<'static, Result<Reply, Failure>> {
+    fn run(&self, call: Arc<Call>) -> BoxFuture<'static, Result<Reply, BackendError>> {
         let inner = self.0.clone();
         inner.start();
         inner.calls.add(1);
@@ -292,32 +292,37 @@ impl Link for Server {
         Box::pin(async move { inner.settling.over().await })
     }
 
-    fn exclusive(&self, _key: &str, anew: bool, patience: Duration) -> BoxFuture<'static, Result<Exclusive, Failure>> {
+    fn exclusive(
+        &self,
+        _key: &str,
+        anew: bool,
+        patience: Duration,
+    ) -> BoxFuture<'static, Result<DedicatedConnection, BackendError>> {
         let inner = self.0.clone();
         inner.start();
         Box::pin(async move { inner.exclusive(anew, patience).await })
     }
 
-    fn sent_elsewhere(&self, _failure: &Failure) -> bool {
+    fn sent_elsewhere(&self, _failure: &BackendError) -> bool {
         false
     }
 
-    fn ping(&self, limit: Duration) -> BoxFuture<'static, Result<Pong, Failure>> {
+    fn ping(&self, limit: Duration) -> BoxFuture<'static, Result<Pong, BackendError>> {
         let inner = self.0.clone();
         inner.start();
         Box::pin(async move { inner.ping(limit).await })
     }
 
-    fn listen(&self, channel: &str, _key: &str) -> Listening {
+    fn listen(&self, channel: &str, _key: &str) -> Subscription {
         self.0.start();
         self.0.channels.listen(channel)
     }
 
-    fn join(&self, channel: &str, _key: &str) -> Option<Listening> {
+    fn join(&self, channel: &str, _key: &str) -> Option<Subscription> {
         self.0.channels.join(channel)
     }
 
-    fn follow(&self, _listening: &Listening, _key: &str) -> Option<Listening> {
+    fn follow(&self, _listening: &Subscription, _key: &str) -> Option<Subscription> {
         None
     }
 
@@ -325,7 +330,7 @@ impl Link for Server {
         true
     }
 
-    fn scan(&self, prefix: String) -> BoxFuture<'static, Result<Scanned, Failure>> {
+    fn scan(&self, prefix: String) -> BoxFuture<'static, Result<Scanned, BackendError>> {
         let inner = self.0.clone();
         inner.start();
         Box::pin(async move {
@@ -424,7 +429,7 @@ impl Inner {
                 let reply = reply_shape::describe(&value);
                 events::warn!(server = %self.shown, reply, "a reply does not match its request: closing the connection");
                 self.abandon(up);
-                Answer::Failed(Failure::unanswered(format!(
+                Answer::Failed(BackendError::outcome_unknown(format!(
                     "unexpected reply ({reply}), which may belong to another request"
                 )))
             }
@@ -449,18 +454,18 @@ impl Inner {
     }
 
     /// The connection for a call, or why there is none; `None` while one is being made.
-    fn ready(&self) -> Option<Result<Up, Failure>> {
+    fn ready(&self) -> Option<Result<Up, BackendError>> {
         match &*self.state.borrow() {
-            State::Up(up) if up.silent() => Some(Err(Failure::not_sent("no answer to the last two requests"))),
+            State::Up(up) if up.silent() => Some(Err(BackendError::not_sent("no answer to the last two requests"))),
             State::Up(up) => Some(Ok(up.clone())),
             State::Down(failure) => Some(Err(failure.clone())),
-            State::Closed => Some(Err(Failure::not_sent("the client is closed"))),
+            State::Closed => Some(Err(BackendError::not_sent("the client is closed"))),
             State::Connecting => None,
         }
     }
 
     /// As [`Inner::ready`], once that is known, or when `limit` is over that began to run then.
-    async fn connection(&self, began: Instant, limit: Duration) -> Result<Up, Failure> {
+    async fn connection(&self, began: Instant, limit: Duration) -> Result<Up, BackendError> {
         let mut changes = self.state.subscribe();
         loop {
             if let Some(ready) = self.ready() {
@@ -473,7 +478,7 @@ impl Inner {
     }
 
     /// Why there is no connection after `limit`.
-    fn unconnected(&self, limit: Duration) -> Failure {
+    fn unconnected(&self, limit: Duration) -> BackendError {
         let delay = self.route.credentials.as_ref().and_then(|cache| cache.delay());
         delay.unwrap_or_else(|| self.patience.unconnected(limit))
     }
@@ -488,7 +493,7 @@ impl Inner {
         }
     }
 
-    async fn run(&self, call: &Call) -> Result<Reply, Failure> {
+    async fn run(&self, call: &Call) -> Result<Reply, BackendError> {
         self.await_credentials().await;
         let refused = match &*self.state.borrow() {
             State::Up(up) => up.silent(),
@@ -513,8 +518,8 @@ impl Inner {
                 }
             };
             let mut up =
-                ready.map_err(|failure| Failure { maybe_applied: failure.maybe_applied || sent, ..failure })?;
-            self.guard.admit(call.takes).map_err(|failure| Failure { maybe_applied: sent, ..failure })?;
+                ready.map_err(|failure| BackendError { maybe_applied: failure.maybe_applied || sent, ..failure })?;
+            self.guard.admit(call.takes).map_err(|failure| BackendError { maybe_applied: sent, ..failure })?;
             let answers = up.life.answers.load(Ordering::Relaxed);
             let proof = !proven && up.rested(&self.patience);
             let asked = if proof { &redis::cmd("PING") } else { full.as_ref().unwrap_or(call.short()) };
@@ -522,12 +527,12 @@ impl Inner {
                 None => {
                     self.unanswered(&up, began, answers);
                     let silent = self.patience.silent(limit + travel);
-                    return Err(Failure { maybe_applied: silent.maybe_applied && !proof, ..silent });
+                    return Err(BackendError { maybe_applied: silent.maybe_applied && !proof, ..silent });
                 }
                 Some(answer) if proof => match self.read(&up, Shape::of_command("PING"), answer) {
                     Answer::Broken => self.broken(&up),
                     Answer::Failed(failure) if failure.code.is_empty() => {
-                        return Err(Failure { maybe_applied: false, ..failure });
+                        return Err(BackendError { maybe_applied: false, ..failure });
                     }
                     _ => {
                         up.answered();
@@ -543,7 +548,7 @@ impl Inner {
                         return Ok(Reply { value, resent: sent, run: up.run });
                     }
                     Answer::NoScript(_) if full.is_some() => {
-                        return Err(Failure::unanswered("the server does not run Lua scripts"));
+                        return Err(BackendError::outcome_unknown("the server does not run Lua scripts"));
                     }
                     Answer::NoScript(of_any) => {
                         up.answered();
@@ -553,19 +558,19 @@ impl Inner {
                     // The token has expired, and the server has kept the connection open: log in on a new one.
                     Answer::Failed(failure) if failure.code == "NOAUTH" && self.route.credentials.is_some() => {
                         self.abandon(&up);
-                        return Err(Failure { for_good: false, maybe_applied: sent, ..failure });
+                        return Err(BackendError { permanent: false, maybe_applied: sent, ..failure });
                     }
                     Answer::Failed(failure) => {
                         up.answered();
                         self.note(&failure);
                         let failure = sentinel::recognised(&mut up.connection, failure).await;
-                        return Err(Failure { maybe_applied: failure.maybe_applied || sent, ..failure });
+                        return Err(BackendError { maybe_applied: failure.maybe_applied || sent, ..failure });
                     }
                     Answer::Broken => {
                         sent = true;
                         self.broken(&up);
                         if call.once {
-                            return Err(Failure::unanswered("connection lost before the reply arrived"));
+                            return Err(BackendError::outcome_unknown("connection lost before the reply arrived"));
                         }
                         deadline = deadline.max(Instant::now() + self.patience.after_connection(began.elapsed()));
                     }
@@ -574,7 +579,7 @@ impl Inner {
         }
     }
 
-    async fn run_asking(&self, call: &Call) -> Result<Reply, Failure> {
+    async fn run_asking(&self, call: &Call) -> Result<Reply, BackendError> {
         let mut up = self.connection(Instant::now(), self.patience.connection()).await?;
         self.guard.admit(call.takes)?;
         let limit = self.patience.call() + travel(call.bytes());
@@ -591,8 +596,8 @@ impl Inner {
                 Ok(Reply { value, resent: false, run: up.run })
             }
             Answer::Failed(failure) => Err(failure),
-            Answer::NoScript(_) => Err(Failure::unanswered("the server does not run Lua scripts")),
-            Answer::Broken => Err(Failure::unanswered("connection lost before the reply arrived")),
+            Answer::NoScript(_) => Err(BackendError::outcome_unknown("the server does not run Lua scripts")),
+            Answer::Broken => Err(BackendError::outcome_unknown("connection lost before the reply arrived")),
         }
     }
 
@@ -632,19 +637,21 @@ impl Inner {
         }
     }
 
-    async fn exclusive(&self, anew: bool, patience: Duration) -> Result<Exclusive, Failure> {
+    async fn exclusive(&self, anew: bool, patience: Duration) -> Result<DedicatedConnection, BackendError> {
         self.await_credentials().await;
         // Whether the server can be reached is known already.
         self.connection(Instant::now(), self.patience.connection()).await?;
         let limit = self.patience.connection().max(FIRST_CONTACT);
         let dial = async {
             let made = timeout(limit, self.route.dial_apart()).await;
-            made.unwrap_or_else(|_| Err(Failure::not_sent(format!("no connection within {} ms", limit.as_millis()))))
+            made.unwrap_or_else(|_| {
+                Err(BackendError::not_sent(format!("no connection within {} ms", limit.as_millis())))
+            })
         };
         self.exclusive.take(self.process, &self.patience, patience, anew, dial).await
     }
 
-    async fn ping(&self, limit: Duration) -> Result<Pong, Failure> {
+    async fn ping(&self, limit: Duration) -> Result<Pong, BackendError> {
         let began = Instant::now();
         let deadline = began + limit;
         loop {
@@ -660,7 +667,7 @@ impl Inner {
                     if limit >= self.patience.healthy() {
                         self.unanswered(&up, sent, answers);
                     }
-                    return Err(Failure::silent(limit));
+                    return Err(BackendError::timed_out(limit));
                 }
                 Some(Ok(Value::ServerError(e))) => return Err(classify(&RedisError::from(e))),
                 Some(Ok(_)) => {

@@ -5,7 +5,7 @@ use crate::backend::redis::connection::dial::{Dialled, ENTRY};
 use crate::backend::redis::reply::answer;
 use crate::backend::redis::restart_guard::Standing;
 use crate::backend::subscriptions::generation;
-use crate::error::backend::Failure;
+use crate::error::backend::BackendError;
 use crate::net::adaptive_timeout::FIRST_CONTACT;
 use crate::runtime::events;
 use crate::runtime::executor::Task;
@@ -54,7 +54,7 @@ impl Inner {
                     sleep(pause).await;
                 }
                 Err(failure) => {
-                    let rest = if failure.for_good { PROBE_EVERY } else { pause };
+                    let rest = if failure.permanent { PROBE_EVERY } else { pause };
                     self.tell_down(&mut down, failure);
                     tokio::select! {
                         _ = sleep(rest) => {}
@@ -68,7 +68,7 @@ impl Inner {
     }
 
     /// Makes a connection. One that takes long may yet come, but nobody waits for it.
-    async fn dial(&self, down: &mut Option<Instant>) -> Result<Reached, Failure> {
+    async fn dial(&self, down: &mut Option<Instant>) -> Result<Reached, BackendError> {
         if let Some(cache) = &self.route.credentials {
             // The provider has a timeout of its own.
             cache.get().await?;
@@ -84,7 +84,7 @@ impl Inner {
     }
 
     /// A connection to a server that has said who it is, if that matters.
-    async fn reach(&self) -> Result<Reached, Failure> {
+    async fn reach(&self) -> Result<Reached, BackendError> {
         let mut broken = 0;
         loop {
             let mut made = self.route.dial().await?;
@@ -94,27 +94,27 @@ impl Inner {
             let met = tokio::select! {
                 biased;
                 met = self.guard.meet(&made.connection, &self.route, &self.shown) => met,
-                () = &mut made.driver => Err(Failure::not_sent("the server closed the connection")),
-                () = sleep(ENTRY) => return Err(Failure::not_sent("the server does not answer INFO")),
+                () = &mut made.driver => Err(BackendError::not_sent("the server closed the connection")),
+                () = sleep(ENTRY) => return Err(BackendError::not_sent("the server does not answer INFO")),
             };
             match met {
                 Ok(standing) => return Ok((made, Some(standing))),
                 // As if it had broken a moment later: calls go on waiting for the next one.
-                Err(failure) if !failure.for_good && broken < 3 => broken += 1,
+                Err(failure) if !failure.permanent && broken < 3 => broken += 1,
                 Err(failure) => return Err(failure),
             }
         }
     }
 
     /// Lets calls fail at once; warns if this is new. `down`: since when.
-    fn tell_down(&self, down: &mut Option<Instant>, failure: Failure) {
+    fn tell_down(&self, down: &mut Option<Instant>, failure: BackendError) {
         if down.is_none() {
             *down = Some(Instant::now());
             let message = crate::error::summary::connect_failure(&self.shown, &failure.cause);
             events::warn!(server = %self.shown, cause = %failure.cause, "{message}");
         }
         self.guard.disconnected();
-        self.set(State::Down(Failure { maybe_applied: false, ..failure }));
+        self.set(State::Down(BackendError { maybe_applied: false, ..failure }));
     }
 
     /// Serves on one connection after the other until one breaks (true) or the link is closed (false).

@@ -5,7 +5,7 @@ mod parameters;
 #[cfg(test)]
 mod tests;
 
-use super::{Address, NO_UNIX, Overrides, Place, UNESCAPED, Why, decode, server};
+use super::{Address, Location, NO_UNIX, Overrides, UNESCAPED, Why, decode, server};
 use crate::options::{ClientSettings, Pem};
 use crate::runtime::sys::UNIX_SOCKETS;
 use parameters::{Key, Parameters};
@@ -244,7 +244,7 @@ fn resolve(kind: Kind, mut given: Parameters, environment: Environment<'_>) -> R
     Ok(Address {
         username: owned(Key::User),
         password: owned(Key::Password),
-        ..Address::at(Place::Store(Box::new(url)))
+        ..Address::at(Location::Store(Box::new(url)))
     })
 }
 
@@ -270,7 +270,7 @@ fn node(kind: Kind, host: &str, port: u16, tls: bool) -> Result<Address, Why> {
         // libpq takes the socket's directory.
         let is_directory = kind == Kind::PostgreSql && !host.contains("/.s.PGSQL.");
         let path = if is_directory { format!("{}/.s.PGSQL.{port}", host.trim_end_matches('/')) } else { host.into() };
-        let address = Address::at(Place::Unix(path.into()));
+        let address = Address::at(Location::Unix(path.into()));
         return if UNIX_SOCKETS { Ok(address) } else { Err(NO_UNIX.into()) };
     }
     if host.contains(['@', '/']) {

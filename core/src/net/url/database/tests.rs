@@ -18,7 +18,7 @@ fn summary(text: &str, variables: &[(&str, &str)]) -> String {
         Ok(address) => address,
         Err(why) => return why.into_owned(),
     };
-    let Place::Store(url) = &address.place else { unreachable!() };
+    let Location::Store(url) = &address.place else { unreachable!() };
     let password = address.password.as_ref().or(url.nodes[0].password.as_ref()).cloned().unwrap_or_default();
     format!("{}:{password} {} {} {:?}", address.username.unwrap_or_default(), address.place, url.database, url.tls)
 }
