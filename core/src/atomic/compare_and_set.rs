@@ -84,7 +84,8 @@ impl Atomic {
 
 /// Runs the first of these calls that the server knows, and remembers which that is.
 async fn first_known(base: &ClientContext, deletes: bool, calls: &[Arc<Call>]) -> Result<Reply, BackendError> {
-    let lacking = if deletes { &base.lacking.delete } else { &base.lacking.set };
+    let state = base.atomic_state.get::<super::local_state::LocalState>();
+    let lacking = if deletes { &state.delete } else { &state.set };
     let mut at = lacking.load(Ordering::Relaxed).min(calls.len() - 1);
     loop {
         let answer = link(base).run(calls[at].clone()).await;

@@ -8,6 +8,7 @@ mod compare_and_set;
 mod counter;
 mod fence_gate;
 mod fenced;
+mod local_state;
 mod replace;
 pub(crate) mod transaction;
 mod transfer;
@@ -94,7 +95,7 @@ impl Atomic {
 }
 
 fn link(base: &ClientContext) -> &Arc<dyn Link> {
-    &base.links[0]
+    base.links[0].atomic_updates().expect("the client uses Redis").link()
 }
 
 /// The error of a verb on these keys.

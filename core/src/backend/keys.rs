@@ -2,11 +2,10 @@
 
 use crate::backend::hash_tag::{hash_slot, hash_tag, tag_in_slot};
 use crate::backend::mode::Mode;
-use crate::backend::redis::script::{Call, Script};
 use crate::error::{Error, Result};
 use crate::options::{ClientSettings, MAX_NAME_BYTES};
 use std::ops::Deref;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 /// The keys of one name. All of them share one hash slot. Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -122,6 +121,10 @@ pub(crate) fn name_in<'a>(key: &'a str, settings: &ClientSettings) -> Option<&'a
 }
 
 impl Keys {
+    pub(crate) fn all(&self) -> [&str; 4] {
+        [&self.lock, &self.fence, &self.label, &self.queue]
+    }
+
     fn new(base: &str, exact: Option<&str>, mode: Mode) -> Keys {
         let named = |lock: &str, base: &str| Named {
             lock: lock.to_owned(),
@@ -138,37 +141,6 @@ impl Keys {
         let is_only_a_tag = hash_tag(name).is_some_and(|tag| tag.len() + 2 == name.len());
         let queue = if is_only_a_tag { own.queue.clone() } else { usual.queue };
         Keys(Arc::new(Named { default_keys: Some([usual.fence, usual.lock, queue]), ..own }))
-    }
-
-    /// The call of a script that gives out a fence or uses the queue, with `keys` from these.
-    pub(crate) fn call<'a>(
-        &'a self,
-        script: &'static LazyLock<Script>,
-        keys: impl IntoIterator<Item = &'a str, IntoIter: Clone>,
-        args: impl IntoIterator<Item = String>,
-    ) -> Call {
-        match &self.default_keys {
-            None => Call::new(script, keys.into_iter(), args),
-            Some(default_keys) => {
-                Call::with_exact_keys(script, keys.into_iter().chain(default_keys.iter().map(String::as_str)), args)
-            }
-        }
-    }
-
-    /// Those that a holder's scripts take. Without a label a lock needs none for it: a cluster that is just moving the slot serves a script
-    /// only if all its keys exist.
-    pub(crate) fn of_holder(&self, label: &str) -> impl Iterator<Item = &str> + Clone {
-        self.first(if self.mode == Mode::Exclusive && label.is_empty() { 2 } else { 3 })
-    }
-
-    /// The first of lock, fence and label.
-    pub(crate) fn first(&self, count: usize) -> impl Iterator<Item = &str> + Clone {
-        [&self.lock, &self.fence, &self.label].into_iter().take(count).map(String::as_str)
-    }
-
-    /// Those that most scripts take, in their order.
-    pub(crate) fn all(&self) -> [&str; 4] {
-        [&self.lock, &self.fence, &self.label, &self.queue]
     }
 }
 

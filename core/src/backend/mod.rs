@@ -1,19 +1,26 @@
 //! The servers that store locks, behind one typed interface.
 
+pub(crate) mod atomic;
 pub(crate) mod binary_key;
+pub(crate) mod connect;
 #[cfg(feature = "_stores")]
 pub(crate) mod database;
 #[cfg(feature = "etcd")]
 pub(crate) mod etcd;
 pub(crate) mod hash_tag;
+pub(crate) mod interface;
 pub(crate) mod keys;
 pub(crate) mod mode;
 #[cfg(feature = "mysql")]
 pub(crate) mod mysql;
 #[cfg(feature = "postgresql")]
 pub(crate) mod postgres;
+pub(crate) mod rate_limiter;
 pub(crate) mod redis;
 pub(crate) mod registration;
+pub(crate) mod reply;
+pub(crate) mod request;
+pub(crate) mod setup;
 pub(crate) mod subscriptions;
 pub(crate) mod token;
 pub(crate) mod value;

@@ -15,9 +15,6 @@
 //! claim, if there is room. A waiter whose program knows of fewer permits than others is passed by those: so a deploy that raises the number is
 //! not held up.
 
-use crate::backend::redis::script::{self, Script};
-use std::sync::LazyLock;
-
 /// How a lease shares its name with others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
@@ -31,59 +28,12 @@ pub(crate) enum Mode {
     Write,
 }
 
-/// The scripts by which servers keep one kind of lock.
-pub(crate) struct Scripts {
-    pub take: &'static LazyLock<Script>,
-    pub claim: &'static LazyLock<Script>,
-    pub give_back: &'static LazyLock<Script>,
-    pub raise: &'static LazyLock<Script>,
-    pub extend: &'static LazyLock<Script>,
-    pub repair: &'static LazyLock<Script>,
-    pub check: &'static LazyLock<Script>,
-    pub release: &'static LazyLock<Script>,
-    pub adopt: &'static LazyLock<Script>,
-    pub outdate: &'static LazyLock<Script>,
-    pub take_away: &'static LazyLock<Script>,
-}
-
-static LOCK: Scripts = Scripts {
-    take: &script::TRY,
-    claim: &script::CLAIM,
-    give_back: &script::YIELD,
-    raise: &script::RAISE,
-    extend: &script::EXTEND,
-    repair: &script::REPAIR,
-    check: &script::CHECK,
-    release: &script::RELEASE,
-    adopt: &script::ADOPT,
-    outdate: &script::OUTDATE,
-    take_away: &script::BREAK,
-};
-
-static SHARED: Scripts = Scripts {
-    take: &script::SHARED_TRY,
-    claim: &script::SHARED_CLAIM,
-    give_back: &script::SHARED_YIELD,
-    raise: &script::SHARED_RAISE,
-    extend: &script::SHARED_EXTEND,
-    repair: &script::SHARED_REPAIR,
-    check: &script::SHARED_CHECK,
-    release: &script::SHARED_RELEASE,
-    adopt: &script::SHARED_ADOPT,
-    outdate: &script::SHARED_OUTDATE,
-    take_away: &script::SHARED_BREAK,
-};
-
 /// The length of a token without what stands behind it.
 const PLAIN: usize = 73;
 
 impl Mode {
     /// One for each set of keys that a name has. The lock itself comes first.
     pub(crate) const KINDS: [Mode; 3] = [Mode::Exclusive, Mode::Write, Mode::Permits { take: 1, of: 1 }];
-
-    pub(crate) fn scripts(self) -> &'static Scripts {
-        if self == Mode::Exclusive { &LOCK } else { &SHARED }
-    }
 
     /// What the keys of a name end with; nothing for those of a lock.
     pub(crate) fn side(self) -> Option<&'static str> {

@@ -4,7 +4,6 @@
 //! Each new connection writes it before any call, and again every hour; closing the client deletes it. Nobody waits for it. The text is for
 //! people too: `redis-cli GET lock:client:…` shows it, one `key=value` a line.
 
-use crate::backend::redis::script::Call;
 use crate::error::backend::BackendError;
 use crate::options::ClientSettings;
 use crate::runtime::events;
@@ -17,7 +16,7 @@ use tokio::time::sleep;
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// How long it outlives a client that dies.
-const TTL: Duration = Duration::from_secs(25 * 3600);
+pub(crate) const TTL: Duration = Duration::from_secs(25 * 3600);
 /// How often it is written again.
 const RENEW_EVERY: Duration = Duration::from_secs(3600);
 /// How soon after a server could not take it: loading, read-only, out of memory.
@@ -46,7 +45,7 @@ pub struct Holder {
 /// What one client in one process writes about itself.
 pub(crate) struct Registration {
     key: String,
-    text: String,
+    pub text: String,
     ended: AtomicBool,
 }
 
@@ -79,11 +78,10 @@ impl Registration {
     pub(crate) async fn keep<T, F: Future<Output = Result<T, BackendError>>>(
         &self,
         server: &str,
-        send: impl Fn(Call) -> F,
+        write: impl Fn() -> F,
     ) {
         while !self.ended.load(Ordering::Acquire) {
-            let set = Call::command("SET", &[&self.key], vec![]).with((&self.text, "PX", TTL.as_millis()));
-            let rest = match send(set).await {
+            let rest = match write().await {
                 Ok(_) => RENEW_EVERY,
                 Err(failure) => {
                     events::debug!(server, cause = %failure.cause,
@@ -96,10 +94,9 @@ impl Registration {
         std::future::pending().await
     }
 
-    /// Writes it no more; gives what deletes it.
-    pub(crate) fn end(&self) -> Call {
+    /// Writes it no more.
+    pub(crate) fn end(&self) {
         self.ended.store(true, Ordering::Release);
-        Call::command("DEL", &[&self.key], Vec::new())
     }
 }
 

@@ -3,28 +3,22 @@
 //! A [`Client`] outlives a fork, its connections and leases do not: what belongs to one process is in [`ClientState`],
 //! made at the first use in each process.
 
-use crate::atomic::transaction::key_queues::KeyQueues;
-use crate::backend::redis::cluster::Cluster;
-use crate::backend::redis::connection::dial::Route;
-use crate::backend::redis::link::{Link, Pong};
-use crate::backend::redis::replicas::Replicated;
-use crate::backend::redis::restart_guard::{Members, RestartGuard};
-use crate::backend::redis::server::Server;
+use crate::backend::connect;
 use crate::backend::registration::Registration;
+use crate::backend::reply::Pong;
+use crate::backend::setup::Setup;
 use crate::error::backend::BackendError;
 use crate::error::{Error, ErrorKind, Result};
 use crate::lease::client_state::ClientState;
 use crate::lease::wakeups::Wakeups;
 use crate::limits::{MAX_URL_BYTES, MAX_URLS, check_count};
 use crate::net::credentials::CredentialCache;
+use crate::net::endpoint::Endpoint;
 #[cfg(feature = "_tls")]
 use crate::net::tls::{Tls, TlsConfig};
 use crate::net::url::{Address, Kind, Location, TlsMode};
 use crate::options::{self, ClientOptions, ClientSettings};
-use crate::primitives::rate_limit::accounts::Accounts;
-use crate::primitives::rate_limit::batch::Batches;
-use crate::primitives::rate_limit::reservations::Reservations;
-use crate::quorum::context::{ClientContext, Lacking, Stage, closed};
+use crate::quorum::context::{ClientContext, Slot, Stage, closed};
 use crate::runtime::clock::{Clock, SystemClock};
 use crate::runtime::events;
 use crate::runtime::interrupt::{Interrupts, Since};
@@ -440,49 +434,21 @@ impl Config {
         let process = runtime::process()?;
         let uuid = SystemRng.uuid();
         let registration = Arc::new(Registration::new(&self.settings, &uuid, SystemClock.wall_us()));
-        let wakeups = Arc::new(Wakeups::new(&self.settings, &uuid));
-        let members = Arc::new(Members::new(&self.settings, self.addresses.len()));
+        let wakeups = Arc::new(Wakeups::default());
         let credentials = self.settings.provider.clone().map(|provider| CredentialCache::new(provider, process));
         self.warn_of_unverified_tls();
-        let links = self.addresses.iter().enumerate().map(|(i, address)| {
-            #[cfg(feature = "_stores")]
-            let channel = wakeups.channel.clone();
-            let (wakeups, holders, leases) = (wakeups.clone(), wakeups.clone(), wakeups.clone());
-            let on_change = Arc::new(move || holders.server_changed());
-            let endpoint = crate::net::endpoint::Endpoint {
-                address: address.clone(),
-                process,
-                credentials: credentials.clone().filter(|_| !matches!(address.place, Location::Memory(_))),
-                #[cfg(feature = "_tls")]
-                tls: self.tls[i].clone().map(|config| Tls::new(config, process)),
-            };
-            let route = Route::new(endpoint, Arc::new(move |channel, text| wakeups.deliver(i, channel, text)));
-            let registration = registration.clone();
-            #[cfg(feature = "_stores")]
-            if let Location::Store(url) = &address.place {
-                return crate::backend::database::link(
-                    (**url).clone(),
-                    route,
-                    self.settings.clone(),
-                    registration,
-                    channel,
-                );
-            }
-            if self.addresses.len() > 1 {
-                let guard = RestartGuard::new(&self.settings, i, members.clone(), on_change);
-                return Arc::new(Server::new(route, &self.settings, process, registration, guard)) as Arc<dyn Link>;
-            }
-            let holds_leases = Box::new(move || leases.holds_leases());
-            let alone =
-                Arc::new(Cluster::new(route, self.settings.clone(), process, registration, on_change, holds_leases));
-            match self.settings.confirm_replicas {
-                0 => alone,
-                _ => Arc::new(Replicated::new(alone, &self.settings)),
-            }
+        let endpoints = (0..self.addresses.len()).map(|i| Endpoint {
+            address: self.addresses[i].clone(),
+            process,
+            credentials: credentials.clone().filter(|_| !matches!(self.addresses[i].place, Location::Memory(_))),
+            #[cfg(feature = "_tls")]
+            tls: self.tls[i].clone().map(|config| Tls::new(config, process)),
         });
+        let channel = format!("{}wake:{}", self.settings.prefix, uuid.simple());
+        let setup = Setup { settings: self.settings.clone(), registration, observer: wakeups.clone(), channel };
         let base = ClientContext {
             settings: self.settings.clone(),
-            links: links.collect(),
+            links: connect::backends(endpoints.collect(), &setup),
             clock: Arc::new(SystemClock),
             rng: Arc::new(SystemRng),
             counters: Counters::default(),
@@ -490,11 +456,8 @@ impl Config {
             process,
             interrupts: Arc::new(Interrupts::new()?),
             stage: watch::Sender::new(Stage::Open),
-            lacking: Lacking::default(),
-            batches: Batches::default(),
-            taken: Accounts::default(),
-            reserved: Reservations::default(),
-            key_queues: KeyQueues::default(),
+            rate_limit_state: Slot::default(),
+            atomic_state: Slot::default(),
         };
         let config = self.clone();
         let shared = ClientState::new(base, wakeups, Box::new(move || config.connect()));

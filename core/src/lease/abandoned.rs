@@ -3,8 +3,9 @@
 //! Only what the release needs is kept, so a client that is dropped too closes its connections. The exit then connects again.
 
 use crate::backend::keys::Keys;
+use crate::backend::request;
 use crate::error::Result;
-use crate::lease::acquire::release_call;
+
 use crate::lease::client_state::ClientState;
 use crate::lease::held_lock::HeldLock;
 use crate::quorum::ballot::Ballot;
@@ -47,8 +48,9 @@ impl Release {
             End::Exit => Duration::ZERO,
             End::Signal { dead_by } => dead_by.since(client.clock.now()),
         };
-        let mut ballot =
-            Ballot::open(client, release_call(client, &self.keys, &self.token, self.rest + until_dead), |_| true);
+        let release =
+            request::Release { keys: &self.keys, token: self.token.as_bytes(), delay: self.rest + until_dead };
+        let mut ballot = Ballot::open(client, |backend| backend.release(release, None), |_| true);
         while ballot.next().await {}
     }
 }

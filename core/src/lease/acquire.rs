@@ -4,10 +4,10 @@
 //! lock is handed over. Where messages cannot reach us (no right to the channel, no RESP3), rounds again, with pauses in between: at least twice
 //! a second, and without a place in the queue.
 
+use crate::backend::interface::Backend;
 use crate::backend::keys::Keys;
 use crate::backend::mode::Mode;
-use crate::backend::redis::link::Link;
-use crate::backend::redis::script::Call;
+use crate::backend::request::{IfBusy, Release};
 use crate::backend::subscriptions::Subscription;
 use crate::backend::token;
 use crate::error::{self, Error, ErrorKind, Result, ServerReport, summary};
@@ -336,13 +336,12 @@ impl Acquire<'_> {
 
     /// Listens to each server's wake-ups, if others wait or the client does so already.
     fn join(&self, others: bool) -> Option<Vec<Subscription>> {
-        let (channel, key) = (&self.shared.wakeups.channel, &self.keys.lock);
+        let key = &self.keys.lock;
         let links = &self.shared.links;
-        let joined: Vec<_> = links.iter().map(|link| link.join(channel, key)).collect();
+        let joined: Vec<_> = links.iter().map(|link| link.join_subscription(key)).collect();
         let known = joined.iter().flatten().count() >= votes::majority(links.len());
-        let listen = |(joined, link): (Option<Subscription>, &Arc<dyn Link>)| {
-            joined.unwrap_or_else(|| link.listen(channel, key))
-        };
+        let listen =
+            |(joined, link): (Option<Subscription>, &Arc<dyn Backend>)| joined.unwrap_or_else(|| link.subscribe(key));
         (others || known).then(|| joined.into_iter().zip(links).map(listen).collect())
     }
 
@@ -391,7 +390,8 @@ impl Acquire<'_> {
     /// Whether an outage that began then is to be told: without a limit of the wait, one TTL is enough.
     pub(crate) fn outage(&self, silent_since: Option<Moment>) -> bool {
         // One that has come back meanwhile lets its holders come first.
-        let back = self.shared.links.iter().map(|link| link.changed()).max().filter(|_| self.shared.links.len() == 1);
+        let back =
+            self.shared.links.iter().map(|link| link.restarted_at()).max().filter(|_| self.shared.links.len() == 1);
         let over = |since: Moment| {
             self.shared.clock.now().since(back.map_or(since, |back| since.max(back))) > self.settings.ttl
         };
@@ -516,47 +516,6 @@ impl LockSettings {
     }
 }
 
-/// What to do if others have the lock, or wait for it.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum IfBusy {
-    Return,
-    /// Stand in the queue with this ticket; 0: behind all others.
-    Queue(i64),
-    /// Nothing now: no message reaches us, so we ask now and again.
-    Poll,
-}
-
-/// The call that takes the lock for `ttl` if it is free and nobody waits, with this fence or a larger one (0: the server's
-/// clock decides). Anybody but a holder must mark it with [`Call::taking`].
-pub(crate) fn try_call(
-    shared: &ClientState,
-    keys: &Keys,
-    token: &str,
-    ttl: Duration,
-    proposal_us: u64,
-    label: &str,
-    otherwise: IfBusy,
-) -> Call {
-    let settings = &shared.settings;
-    let (enqueue, ticket) = match otherwise {
-        IfBusy::Return => (0, 0),
-        IfBusy::Queue(ticket) => (1, ticket),
-        IfBusy::Poll => (2, 0),
-    };
-    // Only on several servers may the lock have been given to a later ticket than one that comes.
-    let inquire = shared.links.len() > 1;
-    keys.call(keys.mode.scripts().take, keys.all(), [])
-        .with((token, ttl.as_millis(), proposal_us, label, enqueue, ticket))
-        .with((settings.claim_window.as_millis(), &settings.prefix, inquire, (ttl + settings.keep_fence).as_millis()))
-}
-
-/// The call that gives up whatever `token` holds, and its place in the queue. For as long as `rest` the lock stays taken.
-pub(crate) fn release_call(shared: &ClientState, keys: &Keys, token: impl AsRef<[u8]>, rest: Duration) -> Call {
-    let settings = &shared.settings;
-    let args = (token.as_ref(), settings.claim_window.as_millis(), &settings.prefix, rest.as_millis());
-    keys.call(keys.mode.scripts().release, keys.all(), []).with(args)
-}
-
 /// Gives up, in the background, whatever `token` has on the servers to which that is `owed`.
 pub(crate) fn settle_release(
     shared: &ClientState,
@@ -565,7 +524,7 @@ pub(crate) fn settle_release(
     keep: Duration,
     owed: impl Fn(usize) -> bool,
 ) {
-    settle(shared, keep, || release_call(shared, keys, token, Duration::ZERO), owed);
+    settle(shared, Release { keys, token: token.as_bytes(), delay: Duration::ZERO }, keep, owed);
 }
 
 /// A fresh token that may be granted a lock. Dropping it gives up what it may have got.
@@ -604,15 +563,7 @@ impl Drop for Tentative {
 }
 
 /// Sees to it that a release reaches the servers to which it is `owed`, for about `keep`.
-pub(crate) fn settle(
-    shared: &ClientState,
-    keep: Duration,
-    release: impl FnOnce() -> Call,
-    owed: impl Fn(usize) -> bool,
-) {
-    let mut owed = shared.links.iter().enumerate().filter(|(server, _)| owed(*server)).peekable();
-    if owed.peek().is_some() {
-        let release = Arc::new(release());
-        owed.for_each(|(_, link)| link.settle(release.clone(), keep));
-    }
+pub(crate) fn settle(shared: &ClientState, release: Release<'_>, keep: Duration, owed: impl Fn(usize) -> bool) {
+    let owed = shared.links.iter().enumerate().filter(|(server, _)| owed(*server));
+    owed.for_each(|(_, backend)| backend.release_in_background(release, keep));
 }

@@ -186,12 +186,12 @@ impl ClientState {
         // What is being released or undone now is given the time that one call to a server may take.
         let undone = async {
             self.quiet(staying).await;
-            join_all(self.links.iter().map(|link| link.settled())).await;
+            join_all(self.links.iter().map(|link| link.flushed())).await;
         };
         // A lease that stays held still needs its connection, and the registration that names its holder.
         let unused = || self.links.iter().filter(|_| !ending || staying == 0);
         let unregistered = join_all(unused().map(|link| link.unregister()));
-        let longest = self.links.iter().map(|link| link.limit()).max().unwrap_or_default();
+        let longest = self.links.iter().map(|link| link.timeout()).max().unwrap_or_default();
         let _ = tokio::time::timeout(longest, join(undone, unregistered)).await;
         unused().for_each(|link| link.close());
     }

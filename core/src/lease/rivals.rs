@@ -1,14 +1,11 @@
 //! Who has the lock on the servers that did not grant it. On a quorum that tells a held lock from a split vote.
 
-use crate::backend::redis::reply::Reply;
+use crate::backend::reply::{Busy, Fingerprint};
 use crate::quorum::votes::majority;
-
-/// Where a busy reply of `try.lua` has the fingerprint of the holder's token.
-const FINGERPRINT: usize = 5;
 
 /// The fingerprint that each server reported last. Empty for a single server.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Rivals(Vec<Option<String>>);
+pub(crate) struct Rivals(Vec<Option<Fingerprint>>);
 
 impl Rivals {
     pub(crate) fn new(servers: usize) -> Rivals {
@@ -16,15 +13,15 @@ impl Rivals {
     }
 
     /// Reads a busy reply.
-    pub(crate) fn note(&mut self, server: usize, reply: &Reply) {
+    pub(crate) fn note(&mut self, server: usize, busy: &Busy) {
         if let Some(rival) = self.0.get_mut(server) {
-            *rival = reply.text(FINGERPRINT);
+            rival.clone_from(&busy.holder);
         }
     }
 
     /// Whether other libraries have every server. One that locks each server with another token holds the lock so.
     pub(crate) fn are_all_foreign(&self) -> bool {
-        self.0.iter().all(|rival| rival.as_ref().is_some_and(|rival| rival.starts_with("foreign ")))
+        self.0.iter().all(|rival| rival.as_ref().is_some_and(|rival| rival.is_foreign))
     }
 
     /// Whether one rival has a majority. A single server that is busy always has one.

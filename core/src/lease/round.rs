@@ -8,11 +8,11 @@
 //! is [`Round`]'s drop, so that a dropped future, a lost vote and an error all take the same way.
 
 use crate::backend::keys::Keys;
-use crate::backend::redis::reply::Reply;
-use crate::backend::redis::script::Call;
+use crate::backend::reply::{AcquireReply, Expiry, Ownership};
+use crate::backend::request::{Acquire, Grant, IfBusy};
 use crate::backend::token;
 use crate::error::backend::BackendError;
-use crate::lease::acquire::{AttemptFailure, Granted, IfBusy, presence, settle_release, try_call};
+use crate::lease::acquire::{AttemptFailure, Granted, presence, settle_release};
 use crate::lease::client_state::ClientState;
 use crate::lease::rivals::Rivals;
 use crate::options::LockSettings;
@@ -33,18 +33,13 @@ pub(crate) struct Missed {
     pub round: Round,
 }
 
-/// The call that lifts the fence of what `token` holds.
-pub(crate) fn raise_call(keys: &Keys, token: &str, fence: u64) -> Call {
-    keys.call(keys.mode.scripts().raise, keys.first(2), [token.to_owned(), fence.to_string()])
-}
-
 /// Why a server's yes does not count.
 pub(crate) const LATELY: &str =
     "restarted recently, perhaps without its locks: its vote does not count yet (restart_guard)";
 
 enum Said {
-    Acquire(Result<Reply, BackendError>),
-    Raise(u64, Result<Reply, BackendError>),
+    Acquire(Result<AcquireReply, BackendError>),
+    Raise(u64, Result<Ownership, BackendError>),
 }
 
 /// One attempt on all servers, with a token of its own.
@@ -63,7 +58,8 @@ pub(crate) struct Round {
     pub rivals: Rivals,
     /// When a busy server was asked, by its clock, in µs; 0 if none has said so.
     pub asked_at: i64,
-    asked: InFlight<(usize, Said)>,
+    acquires: InFlight<Result<AcquireReply, BackendError>>,
+    raises: InFlight<Said>,
     /// Whether dropping it gives up what it may have been granted.
     undo: bool,
 }
@@ -77,11 +73,19 @@ impl Round {
         let proposal = if n == 1 { 0 } else { shared.clock.wall_us() };
         let label = settings.label.as_deref().unwrap_or_default();
         let kept = settings.kept(shared.settings.drift);
-        let call = Arc::new(try_call(shared, keys, &token, kept, proposal, label, otherwise).taking(settings.ttl));
-        let mut asked = InFlight::new();
-        for (i, link) in shared.links.iter().enumerate() {
-            let answer = link.run(call.clone());
-            asked.push(async move { (i, Said::Acquire(answer.await)) });
+        let request = Acquire {
+            keys,
+            token: &token,
+            ttl: kept,
+            proposal_us: proposal,
+            label,
+            if_busy: otherwise,
+            new_lease_ttl: Some(settings.ttl),
+            background: false,
+        };
+        let mut acquires = InFlight::new();
+        for (i, backend) in shared.links.iter().enumerate() {
+            acquires.push(i, backend.acquire(&request));
         }
         Round {
             shared: shared.clone(),
@@ -95,7 +99,8 @@ impl Round {
             said: vec![None; n],
             rivals: Rivals::new(n),
             asked_at: 0,
-            asked,
+            acquires,
+            raises: InFlight::new(),
             undo: true,
         }
     }
@@ -117,7 +122,7 @@ impl Round {
                     let (token, began) = (self.token.clone(), self.began);
                     let may_hold = (0..self.said.len()).map(|i| self.may_hold(i)).collect();
                     let present = presence(self.said.len(), |i| self.votes.confirms(i));
-                    let late = (!self.asked.is_empty())
+                    let late = (!self.acquires.is_empty() || !self.raises.is_empty())
                         .then(|| Box::pin(self.finish(present.clone())) as BoxFuture<'static, ()>);
                     return Ok(Granted { late, token, fence, began, deadline, may_hold, present });
                 }
@@ -125,13 +130,23 @@ impl Round {
                 Step::Short => break AttemptFailure::NoQuorum,
                 Step::Refused => break AttemptFailure::Refused,
             }
-            match until(end, self.asked.next()).await {
+            match until(end, self.next()).await {
                 Some(Some((i, said))) => self.hear(i, said),
                 Some(None) => break AttemptFailure::NoQuorum,
                 None => break AttemptFailure::WaitExpired,
             }
         };
         Err(Missed { why, round: self })
+    }
+
+    /// Returns the next reply with its server, or `None` if no request is left.
+    async fn next(&mut self) -> Option<(usize, Said)> {
+        tokio::select! {
+            biased;
+            Some((server, reply)) = self.acquires.next() => Some((server, Said::Acquire(reply))),
+            Some(raised) = self.raises.next() => Some(raised),
+            else => None,
+        }
     }
 
     fn is_past_max_hold(&self) -> bool {
@@ -141,7 +156,7 @@ impl Round {
     /// Servers that answer after the completion are still raised to the fence of the round.
     async fn finish(mut self, present: Arc<[AtomicBool]>) {
         let fence = self.votes.fence();
-        while let Some((i, said)) = self.asked.next().await {
+        while let Some((i, said)) = self.next().await {
             self.hear(i, said);
             present[i].store(self.votes.confirms(i) && self.votes.fence() == fence, Ordering::Release);
             self.raise();
@@ -150,7 +165,7 @@ impl Round {
 
     /// When the outcome is known: what the others say, within their limits, may help whoever reads the error.
     pub(crate) async fn hear_all(&mut self, end: Option<Instant>) {
-        while let Some(Some((i, said))) = until(end, self.asked.next()).await {
+        while let Some(Some((i, said))) = until(end, self.next()).await {
             self.hear(i, said);
         }
     }
@@ -158,7 +173,7 @@ impl Round {
     /// Whether one rival has a majority. Waits for as many answers as it takes to know.
     pub(crate) async fn finds_holder(&mut self) -> bool {
         while !self.rivals.has_holder()
-            && let Some((i, said)) = self.asked.next().await
+            && let Some((i, said)) = self.next().await
         {
             self.hear(i, said);
         }
@@ -171,22 +186,19 @@ impl Round {
             self.votes.votes_with(server, link.vote(self.began));
         }
         match said {
-            Said::Acquire(Ok(reply)) => match (reply.code(), reply.number(1)) {
-                (1, Some(fence)) if fence > 0 => {
-                    self.said[i] = Some(Ok(()));
-                    self.votes.granted(i, fence as u64);
-                }
-                (0, Some(pttl)) => {
-                    self.said[i] = Some(Ok(()));
-                    self.rivals.note(i, &reply);
-                    self.asked_at = reply.number(4).unwrap_or_default();
-                    self.votes.busy(i, u64::try_from(pttl).ok().map(Duration::from_millis));
-                }
-                _ => self.failed(i, BackendError::unexpected(&reply)),
-            },
-            Said::Raise(fence, Ok(reply)) => match reply.code() {
-                1 => self.votes.granted(i, fence),
-                -1 => {
+            Said::Acquire(Ok(AcquireReply::Granted { fence })) => {
+                self.said[i] = Some(Ok(()));
+                self.votes.granted(i, fence);
+            }
+            Said::Acquire(Ok(AcquireReply::Busy(busy))) => {
+                self.said[i] = Some(Ok(()));
+                self.rivals.note(i, &busy);
+                self.asked_at = busy.server_time_us.unwrap_or_default();
+                self.votes.busy(i, if let Expiry::In(left) = busy.expiry { Some(left) } else { None });
+            }
+            Said::Raise(fence, Ok(reply)) => match reply {
+                Ownership::Confirmed => self.votes.granted(i, fence),
+                Ownership::FenceTooHigh => {
                     events::warn!(
                         fence,
                         server = self.shared.links[i].address(),
@@ -209,9 +221,9 @@ impl Round {
 
     fn raise(&mut self) {
         for (i, fence) in self.votes.raises() {
-            let call = raise_call(&self.keys, &self.token, fence);
-            let answer = self.shared.links[i].run(Arc::new(call));
-            self.asked.push(async move { (i, Said::Raise(fence, answer.await)) });
+            let answer = self.shared.links[i]
+                .raise_fence(Grant { keys: &self.keys, token: &self.token, fence, label: "" }, false);
+            self.raises.push(i, Box::pin(async move { Said::Raise(fence, answer.await) }));
         }
     }
 

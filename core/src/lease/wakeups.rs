@@ -3,12 +3,15 @@
 //! Each waiter has a place in the servers' queues under its owner token. All waiters of a client share one channel,
 //! `PREFIXwake:UUID`: so a script finds a waiter's channel from its token.
 
-use crate::backend::binary_key;
+use crate::backend::interface::Observer;
+use crate::backend::reply::Notification;
+use crate::backend::request::Release;
+
 use crate::backend::keys::{self, Keys};
 use crate::backend::mode::Mode;
-use crate::lease::acquire::release_call;
+
 use crate::lease::client_state::ClientState;
-use crate::options::ClientSettings;
+
 use crate::runtime::clock::Moment;
 use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;
@@ -31,9 +34,8 @@ pub(crate) enum Message {
 type Mailbox = mpsc::UnboundedSender<(usize, Message)>;
 
 /// All waiters of one client in one process.
+#[derive(Default)]
 pub(crate) struct Wakeups {
-    /// The client's channel.
-    pub channel: String,
     /// By owner token.
     waiters: Mutex<HashMap<String, (Keys, Mailbox)>>,
     shared: OnceLock<Weak<ClientState>>,
@@ -42,30 +44,9 @@ pub(crate) struct Wakeups {
 }
 
 impl Wakeups {
-    pub(crate) fn new(settings: &ClientSettings, uuid: &uuid::Uuid) -> Wakeups {
-        Wakeups {
-            channel: format!("{}wake:{}", settings.prefix, uuid.simple()),
-            waiters: Mutex::default(),
-            shared: OnceLock::new(),
-            warned: AtomicBool::new(false),
-        }
-    }
-
     /// Whom to act for when a grant comes for a wait that has ended.
     pub(crate) fn serve(&self, shared: &Arc<ClientState>) {
         let _ = self.shared.set(Arc::downgrade(shared));
-    }
-
-    /// Another server answers, or the same one after another start: the keepers of all leases ask it at once.
-    pub(crate) fn server_changed(&self) {
-        if let Some(shared) = self.shared.get().and_then(Weak::upgrade) {
-            shared.doubt.server_changed(shared.clock.now());
-        }
-    }
-
-    /// Whether the client holds a lease.
-    pub(crate) fn holds_leases(&self) -> bool {
-        self.shared.get().and_then(Weak::upgrade).is_some_and(|shared| shared.lease(|lease| lease.held()).is_some())
     }
 
     /// Makes `token` known until the result is dropped.
@@ -78,35 +59,35 @@ impl Wakeups {
     fn lock(&self) -> MutexGuard<'_, HashMap<String, (Keys, Mailbox)>> {
         self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
 
-    /// Takes a message that has come from a server. Quick: it runs where the connection is read.
-    pub(crate) fn deliver(&self, server: usize, channel: &[u8], text: &[u8]) {
-        if channel != self.channel.as_bytes() {
-            return;
+impl Observer for Wakeups {
+    /// Another server answers, or the same one after another start: the keepers of all leases ask it at once.
+    fn server_changed(&self) {
+        if let Some(shared) = self.shared.get().and_then(Weak::upgrade) {
+            shared.doubt.server_changed(shared.clock.now());
         }
-        // KIND TOKEN NUMBER,... KEY: only the key may have spaces.
-        let mut words = text.splitn(4, |byte| *byte == b' ').map(binary_key::encode);
-        let (Some(kind), Some(token), Some(numbers), Some(key)) =
-            (words.next(), words.next(), words.next(), words.next())
-        else {
-            return;
-        };
-        let (kind, token, key) = (&*kind, &*token, &*key);
-        let Ok(numbers) = numbers.split(',').map(str::parse).collect::<Result<Vec<u64>, _>>() else { return };
+    }
+
+    /// Whether the client holds a lease.
+    fn holds_leases(&self) -> bool {
+        self.shared.get().and_then(Weak::upgrade).is_some_and(|shared| shared.lease(|lease| lease.held()).is_some())
+    }
+
+    fn notify(&self, server: usize, token: &str, key: Option<&str>, notification: Notification) {
         let mailbox = self.lock().get(token).cloned();
         let Some(shared) = self.shared.get().and_then(Weak::upgrade) else { return };
-        let message = match (kind, &numbers[..]) {
-            ("granted", &[fence, at_us, ms]) => Message::Granted { fence, at_us, window: Duration::from_millis(ms) },
-            ("look", &[ms]) => Message::Look { at: shared.clock.now() + Duration::from_millis(ms) },
-            ("inquire", &[ticket]) => Message::Inquire { ticket: i64::try_from(ticket).unwrap_or(i64::MAX) },
-            _ => return,
+        let message = match notification {
+            Notification::Granted { fence, at_us, window } => Message::Granted { fence, at_us, window },
+            Notification::CheckIn(time) => Message::Look { at: shared.clock.now() + time },
+            Notification::Inquire { ticket } => Message::Inquire { ticket },
         };
         if let Some((keys, mailbox)) = mailbox {
             // The same name with and without `exact_keys` are two locks, whose waiters can meet in one queue. It has lost its place there.
-            let message = if keys.lock == key { message } else { Message::Look { at: shared.clock.now() } };
+            let message = if key == Some(&keys.lock) { message } else { Message::Look { at: shared.clock.now() } };
             // It fails only if the wait ends in this moment, and then gives up its place.
             let _ = mailbox.send((server, message));
-        } else if kind == "granted" {
+        } else if let (Message::Granted { .. }, Some(key)) = (message, key) {
             match shared.lease(|lease| lease.token() == token) {
                 // It is complete without this server, and better off with it.
                 Some(lease) if lease.key() == key => lease.claim_more(server),
@@ -116,8 +97,8 @@ impl Wakeups {
                     let Some(keys) = Mode::of(token).and_then(|mode| keys::at(key, &shared.settings, mode)) else {
                         return;
                     };
-                    let release = release_call(&shared, &keys, token, Duration::ZERO);
-                    shared.links[server].settle(Arc::new(release), shared.settings.claim_window);
+                    let release = Release { keys: &keys, token: token.as_bytes(), delay: Duration::ZERO };
+                    shared.links[server].release_in_background(release, shared.settings.claim_window);
                 }
             }
         }

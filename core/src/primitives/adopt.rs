@@ -7,6 +7,7 @@
 
 use crate::backend::keys::{self, Keys};
 use crate::backend::mode::Mode;
+use crate::backend::request::{Adopt, Grant};
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
 use crate::lease::acquire::{Granted, Tentative, presence};
@@ -67,20 +68,9 @@ pub(crate) async fn adopt(shared: &Arc<ClientState>, export: &Export, keys: Keys
     let _counted = shared.acquiring();
     let adoption = Tentative::new(shared, &keys, kept);
     let began = shared.clock.now();
-    let call = keys.call(
-        keys.mode.scripts().adopt,
-        keys.all(),
-        [
-            export.token.clone(),
-            export.fence.to_string(),
-            adoption.token.clone(),
-            kept.as_millis().to_string(),
-            export.label.clone(),
-            shared.settings.claim_window.as_millis().to_string(),
-            shared.settings.prefix.clone(),
-        ],
-    );
-    let mut ballot = Ballot::guarded(shared, call, |reply| reply.code() == 1);
+    let grant = Grant { keys: &keys, token: &export.token, fence: export.fence, label: &export.label };
+    let request = Adopt { grant, new_token: &adoption.token, ttl: kept };
+    let mut ballot = Ballot::guarded(shared, |backend| backend.adopt(&request), |adopted| *adopted);
     match ballot.decide().await {
         Verdict::Yes => {}
         Verdict::No => return Err(gone("it expired, or another client holds the lock")),
@@ -95,8 +85,7 @@ pub(crate) async fn adopt(shared: &Arc<ClientState>, export: &Export, keys: Keys
         return Err(closed());
     }
     // Those that have not answered may have it yet; only a no is known to have nothing.
-    let has = |answer: &Option<std::result::Result<crate::backend::redis::reply::Reply, _>>| !matches!(answer, Some(Ok(reply)) if reply.code() != 1);
-    let may_hold = ballot.answers.iter().map(has).collect();
+    let may_hold = ballot.answers.iter().map(|answer| *answer != Some(Ok(false))).collect();
     let present = presence(shared.links.len(), |server| ballot.in_favour().any(|it| it == server));
     // A minority may have the giver in its queue, or with another fence. That is given up when all have answered.
     let giver = (shared.links.len() > 1).then(|| Tentative::of(shared, &keys, export.token.clone(), kept));

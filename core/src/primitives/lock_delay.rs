@@ -3,8 +3,9 @@
 //! Whoever breaks a lock does not know the holder's options, so the holder records the delay beside the lock. The break then puts a
 //! placeholder token in the holder's place for that long.
 
+use crate::backend::interface::Backend;
 use crate::backend::keys::Keys;
-use crate::backend::redis::script::{Call, KEEP_DELAY};
+use crate::backend::request::LockDelay;
 use crate::backend::token::NO_CLIENT;
 use crate::error::{Error, ErrorKind, Result};
 use crate::lease::held_lock::HeldLock;
@@ -29,14 +30,14 @@ pub(crate) fn placeholder(fence: u64) -> String {
 /// Records `delay` on a majority of the servers, and keeps it there while the lease is held. Fails as Lost if the lease ends first.
 pub(crate) async fn record(hold: &Arc<HeldLock>, delay: Duration) -> Result<()> {
     let (shared, began) = (&hold.shared, hold.shared.clock.now());
-    let call = move |hold: &HeldLock| {
+    let call = move |hold: &HeldLock, backend: &dyn Backend| {
         // The delay begins when the holder learns of the break: at its next renewal, or else at its deadline.
         let unaware = if hold.renews() { hold.ttl() / 3 } else { side_key::lifetime(hold) };
-        let times = [side_key::lifetime(hold) + delay, unaware + delay].map(|time| time.as_millis().to_string());
-        Call::new(&KEEP_DELAY, [hold.key(), &key(hold.keys())], [hold.token().to_owned()].into_iter().chain(times))
+        let (key, ttl) = (&key(hold.keys()), side_key::lifetime(hold) + delay);
+        backend.record_lock_delay(&LockDelay { grant: hold.grant(), key, ttl, delay: unaware + delay })
     };
     let write = || async {
-        let mut ballot = Ballot::open(shared, call(hold), |reply| reply.code() == 1);
+        let mut ballot = Ballot::open(shared, |backend| call(hold, backend), |held| *held);
         match ballot.decide().await {
             Verdict::Yes => {
                 ballot.go_on(shared);

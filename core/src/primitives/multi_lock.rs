@@ -6,8 +6,10 @@
 //!
 //! The TTL and `max_hold` start at the last grant. Until then the earlier locks are renewed, whatever the options say.
 
+use crate::backend::interface::using;
 use crate::backend::keys::Keys;
-use crate::backend::redis::script::{Call, TAKE_ALL};
+use crate::backend::reply::AcquireAllReply;
+use crate::backend::request::AcquireAll;
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
 use crate::lease::acquire::{self, Granted, Tentative};
@@ -17,7 +19,7 @@ use crate::lease::held_lock::HeldLock;
 use crate::limits::{MAX_NAMES, collect_texts};
 use crate::options::{LockOptions, LockSettings, Wait};
 use crate::primitives::lock::Lock;
-use crate::quorum::ballot::Ballot;
+
 use crate::quorum::votes;
 use crate::runtime::executor;
 use crate::runtime::interrupt::Since;
@@ -63,9 +65,8 @@ pub(crate) async fn acquire(
     };
     let keys: Vec<_> = locks.iter().map(|(_, keys)| keys.lock.as_str()).collect();
     if let [link] = &shared.links[..]
-        && link.together(&keys)
-        && !shared.settings.exact_keys
-        && let Some(lease) = take_free(shared, &locks, settings).await?
+        && link.multi_lock(&keys).is_some()
+        && let Some(lease) = take_free(shared, &locks, &keys, settings).await?
     {
         return Ok(lease);
     }
@@ -82,7 +83,7 @@ pub(crate) async fn acquire(
                 acquire::acquire(shared, name.clone(), keys.clone(), LockSettings { wait, ..waiting.clone() }, since)
             };
             let left = end.map(|end| end.saturating_duration_since(Instant::now()));
-            let scant = |left: Duration| !left.is_zero() && shared.links.iter().any(|link| left < link.limit());
+            let scant = |left: Duration| !left.is_zero() && shared.links.iter().any(|link| left < link.timeout());
             let one = match take(left.map_or(Wait::Forever, Wait::For)).await {
                 // The locks before it have used up the wait: that says nothing of the servers.
                 Err(error) if error.kind() == ErrorKind::Unavailable && i != order[0] && left.is_some_and(scant) => {
@@ -135,52 +136,44 @@ async fn start(shared: &ClientState, lease: &Lease, settings: &LockSettings) -> 
 async fn take_free(
     shared: &Arc<ClientState>,
     locks: &[(String, Keys)],
+    keys: &[&str],
     settings: &LockSettings,
 ) -> Result<Option<Lease>> {
     let kept = settings.kept(shared.settings.drift);
     let mut taking: Vec<_> = locks.iter().map(|(_, keys)| Tentative::new(shared, keys, kept)).collect();
     let _counted = shared.acquiring();
     let began = shared.clock.now();
-    let keys = locks.iter().flat_map(|(_, keys)| keys.all());
-    let label = settings.label.clone().unwrap_or_default();
-    let args =
-        [kept.as_millis().to_string(), label].into_iter().chain(taking.iter().map(|taking| taking.token.clone()));
-    let args = args.chain([shared.settings.keep_fence.as_millis().to_string()]);
+    let tokens: Vec<_> = locks.iter().zip(&taking).map(|((_, keys), it)| (keys, &*it.token)).collect();
+    let label = settings.label.as_deref().unwrap_or_default();
+    let request = AcquireAll { locks: &tokens, ttl: kept, label, new_lease_ttl: settings.ttl };
     shared.counters.attempts.add(1);
-    let mut ballot =
-        Ballot::open(shared, Call::new(&TAKE_ALL, keys, args).taking(settings.ttl), |reply| reply.code() == 1);
-    ballot.next().await;
-    let Some(Some(Ok(reply))) = ballot.answers.pop() else {
-        // What may have been taken is given up before it is asked for again, which must not meet it.
-        drop(taking);
-        executor::yield_now().await;
-        return Ok(None);
-    };
-    // Whatever else was said, nothing was taken; the first sending may have taken all, and the second found it so.
-    if reply.code() != 1 && !reply.resent {
-        taking.drain(..).for_each(|nothing| drop(nothing.settled()));
-    }
-    if reply.code() == 0 {
-        let busy = reply.number(2).is_some_and(|left| left != -2);
-        let which = reply.number(1).and_then(|i| locks.get(usize::try_from(i).ok()?));
-        return match which {
-            Some((name, _)) if busy && settings.wait == Wait::For(Duration::ZERO) => {
-                let effort = shared.clock.now().since(began);
-                Err(Error::cannot(ErrorKind::Busy, "acquire", acquire::HELD)
-                    .with_effort(1, effort)
-                    .with_name(name)
-                    .with_label(settings.label.as_deref()))
+    let fence = match using(shared.links[0].multi_lock(keys), |it| it.acquire_all(&request)).await {
+        Ok(AcquireAllReply::Granted { fence }) => fence,
+        Ok(AcquireAllReply::Busy { index, is_held, resent }) => {
+            if !resent {
+                taking.drain(..).for_each(|nothing| drop(nothing.settled()));
             }
-            _ => Ok(None),
-        };
-    }
-    let Some(fence) = reply.number(1).and_then(|fence| u64::try_from(fence).ok()) else { return Ok(None) };
+            return match locks.get(index) {
+                Some((name, _)) if is_held && settings.wait == Wait::For(Duration::ZERO) => {
+                    let effort = shared.clock.now().since(began);
+                    Err(Error::cannot(ErrorKind::Busy, "acquire", acquire::HELD)
+                        .with_effort(1, effort)
+                        .with_name(name)
+                        .with_label(settings.label.as_deref()))
+                }
+                _ => Ok(None),
+            };
+        }
+        Err(_) => {
+            // What may have been taken is given up before it is asked for again, which must not meet it.
+            drop(taking);
+            executor::yield_now().await;
+            return Ok(None);
+        }
+    };
     let deadline = began + votes::validity(settings.ttl, shared.settings.drift);
     // This reading of the clock is the completion.
-    if reply.code() != 1
-        || shared.clock.now() >= deadline.min(began + settings.confirm_within())
-        || shared.refuses(&settings.caller)
-    {
+    if shared.clock.now() >= deadline.min(began + settings.confirm_within()) || shared.refuses(&settings.caller) {
         return Ok(None);
     }
     let mut leases = locks.iter().zip(taking).map(|((name, keys), taken)| {

@@ -4,12 +4,13 @@
 //! outlives its process, and it may have any token and TTL: no deadline of ours counts on them.
 
 use crate::backend::binary_key;
+use crate::backend::interface::{Backend, using};
 use crate::backend::keys::{self, Keys};
-use crate::backend::redis::script::{Call, PLAIN};
+use crate::backend::request::Release;
 use crate::backend::token;
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
-use crate::lease::acquire::{release_call, settle};
+use crate::lease::acquire::settle;
 use crate::lease::client_state::ClientState;
 use crate::lease::handle::Lease;
 use crate::limits::MAX_NAMES;
@@ -181,8 +182,8 @@ impl Drop for Grant {
         }
         // The lease gives back what has its own token still.
         for hold in self.lease.holds().filter(|hold| hold.shared.lasts()) {
-            let release = || release_call(&hold.shared, hold.keys(), &self.token, Duration::ZERO);
-            settle(&hold.shared, owed_for(&hold.shared, &self.token, hold.ttl()), release, |_| true);
+            let release = Release { keys: hold.keys(), token: &self.token, delay: Duration::ZERO };
+            settle(&hold.shared, release, owed_for(&hold.shared, &self.token, hold.ttl()), |_| true);
         }
     }
 }
@@ -201,27 +202,26 @@ fn owed_for(shared: &ClientState, token: &[u8], ttl: Duration) -> Duration {
 }
 
 async fn rewrite(shared: &ClientState, keys: &Keys, old: &[u8], new: &[u8], ttl: Option<Duration>) -> Result<()> {
-    let call = Call::new(&PLAIN, [&keys.lock], []).with((old, new, ttl.unwrap_or_default().as_millis()));
-    confirmed(shared, Ballot::guarded(shared, call, |reply| reply.code() == 1), "set the TTL of").await
+    let call = |backend: &dyn Backend| using(backend.exact_keys(), |it| it.rewrite(keys, old, new, ttl));
+    confirmed(shared, Ballot::guarded(shared, call, |held| *held), "set the TTL of").await
 }
 
 async fn release(shared: &ClientState, keys: &Keys, token: &[u8], settings: &LockSettings) -> Result<()> {
-    let everywhere: Vec<_> = shared.links.iter().map(|_| AtomicBool::new(true)).collect();
     let (keep, mut sendings) = (owed_for(shared, token, settings.ttl), 0);
     let send = || {
         sendings += 1;
-        let call = release_call(shared, keys, token, Duration::ZERO);
+        let release = Release { keys, token, delay: Duration::ZERO };
         let ballot = match sendings {
-            1 => Ballot::insist(shared, call, |reply| reply.code() == 1 || reply.resent, &everywhere, keep),
+            1 => Ballot::open(shared, |backend| backend.release(release, Some(keep)), |released| *released),
             // One that finds nothing has met the first one's work.
-            _ => Ballot::open(shared, call, |_| true),
+            _ => Ballot::open(shared, |backend| backend.release(release, None), |_| true),
         };
         confirmed(shared, ballot, "release")
     };
     Retry::new(shared, settings.wait, settings.ttl).persist(send).await
 }
 
-async fn confirmed(shared: &ClientState, mut ballot: Ballot, what: &str) -> Result<()> {
+async fn confirmed(shared: &ClientState, mut ballot: Ballot<bool>, what: &str) -> Result<()> {
     let began = shared.clock.now();
     let outcome = match ballot.decide().await {
         Verdict::Yes => Ok(()),

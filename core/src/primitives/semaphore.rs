@@ -2,14 +2,13 @@
 
 use crate::backend::keys;
 use crate::backend::mode::Mode;
-use crate::backend::redis::reply::Reply;
-use crate::backend::redis::script::{Call, SHARED_INSPECT};
 use crate::backend::registration::Holder;
+use crate::backend::reply::Holders;
 use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::lease::client_state::ClientState;
 use crate::options::LockOptions;
-use crate::primitives::admin::inspect::sharers;
+use crate::primitives::admin::inspect::describe;
 use crate::primitives::lock::Lock;
 use crate::quorum::ballot::Ballot;
 use std::sync::Arc;
@@ -91,7 +90,7 @@ impl Semaphore {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn available(&self) -> Result<u32> {
-        let taken = self.look(|_, reply| async move { reply.code() }).await?;
+        let taken = self.look(|_, reply| async move { reply.permits_taken }).await?;
         Ok(self.permits.saturating_sub(u32::try_from(taken).unwrap_or(u32::MAX)))
     }
 
@@ -103,22 +102,21 @@ impl Semaphore {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn holders(&self) -> Result<Vec<Holder>> {
-        self.look(|shared, reply| async move { sharers(&shared, &reply).await }).await
+        self.look(|shared, reply| async move { describe(&shared, reply.holders).await }).await
     }
 
     /// What `read` makes of what the server knows.
     async fn look<T: Send + 'static, F: Future<Output = T> + Send>(
         &self,
-        read: impl FnOnce(Arc<ClientState>, Reply) -> F + Send + 'static,
+        read: impl FnOnce(Arc<ClientState>, Holders) -> F + Send + 'static,
     ) -> Result<T> {
         let (client, name) = (self.lock.client(), self.lock.name());
         let keys = keys::in_mode(name, client.settings(), Mode::Permits { take: 1, of: self.permits })?;
         let look = |shared: Arc<ClientState>| async move {
             let began = shared.clock.now();
-            let mut ballot =
-                Ballot::open(&shared, Call::new(&SHARED_INSPECT, keys.all(), []), |reply| reply.code() >= 0);
+            let mut ballot = Ballot::open(&shared, |backend| backend.holders(&keys), |_| true);
             ballot.next().await;
-            let Some(Some(Ok(reply))) = ballot.answers.first().cloned() else {
+            let Some(Ok(reply)) = ballot.answers[0].take_if(|answer| answer.is_ok()) else {
                 return Err(ballot.failed(&shared, "list the holders of", began));
             };
             Ok(read(shared, reply).await)

@@ -1,6 +1,7 @@
 //! Keeps a key beside a lock alive while a lease holds that lock.
 
-use crate::backend::redis::script::Call;
+use crate::backend::interface::Backend;
+use crate::backend::reply::Response;
 use crate::lease::held_lock::HeldLock;
 use crate::quorum::ballot::Ballot;
 use std::sync::Arc;
@@ -12,7 +13,10 @@ pub(super) fn lifetime(hold: &HeldLock) -> Duration {
 }
 
 /// Sends `call` to all servers at every third of the TTL, until the lease ends.
-pub(super) fn while_held(hold: &Arc<HeldLock>, call: impl Fn(&HeldLock) -> Call + Send + 'static) {
+pub(super) fn while_held<R: Send + 'static>(
+    hold: &Arc<HeldLock>,
+    call: impl Fn(&HeldLock, &dyn Backend) -> Response<R> + Send + 'static,
+) {
     let hold = hold.clone();
     hold.shared.process.spawn(async move {
         loop {
@@ -21,7 +25,7 @@ pub(super) fn while_held(hold: &Arc<HeldLock>, call: impl Fn(&HeldLock) -> Call 
                 _ = hold.ended() => return,
                 () = tokio::time::sleep(hold.ttl() / 3) => {}
             }
-            Ballot::open(&hold.shared, call(&hold), |_| true).go_on(&hold.shared);
+            Ballot::open(&hold.shared, |backend| call(&hold, backend), |_| true).go_on(&hold.shared);
         }
     });
 }

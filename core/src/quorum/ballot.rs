@@ -1,8 +1,7 @@
 //! One question to every server, and the answers so far.
 
-use crate::backend::redis::link::Link;
-use crate::backend::redis::reply::Reply;
-use crate::backend::redis::script::Call;
+use crate::backend::interface::Backend;
+use crate::backend::reply::Response;
 use crate::error::backend::BackendError;
 use crate::error::{self, Error, ErrorKind, Outcome, ServerReport, summary};
 use crate::quorum::context::ClientContext;
@@ -11,40 +10,45 @@ use crate::quorum::votes::{Others, Tally, Verdict, elected, majority};
 use crate::runtime::clock::Moment;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
-/// A script that runs on all servers at once. Dropping it stops waiting for the answers.
-pub(crate) struct Ballot {
+/// A request that runs on all servers at once. Dropping it stops waiting for the answers.
+pub(crate) struct Ballot<R> {
     pub tally: Tally,
-    pub answers: Vec<Option<Result<Reply, BackendError>>>,
-    asked: InFlight<(usize, Result<Reply, BackendError>)>,
-    count: fn(&Reply) -> bool,
+    pub answers: Vec<Option<Result<R, BackendError>>>,
+    asked: InFlight<Result<R, BackendError>>,
+    count: fn(&R) -> bool,
     guarded: Option<Guarded>,
 }
 
 /// What a ballot needs that asks who holds a lock: a young server may not know.
 struct Guarded {
-    links: Vec<Arc<dyn Link>>,
+    links: Vec<Arc<dyn Backend>>,
     asked: Moment,
     /// The servers whose yes shows only that they do not object.
     provisional: Vec<bool>,
 }
 
-impl Ballot {
-    /// Asks every server; `count` says which answers mean yes.
-    pub(crate) fn open(base: &ClientContext, call: Call, count: fn(&Reply) -> bool) -> Ballot {
-        let call = Arc::new(call);
-        Ballot::ask(base, |_| call.clone(), count, |_| None)
+impl<R: Send + 'static> Ballot<R> {
+    /// Sends a request to every server. `count` decides which replies mean yes.
+    pub(crate) fn open(
+        base: &ClientContext,
+        send: impl Fn(&dyn Backend) -> Response<R>,
+        count: fn(&R) -> bool,
+    ) -> Ballot<R> {
+        Ballot::each(base, |_, backend| send(backend), count)
     }
 
-    /// As [`Ballot::open`], about who holds a lock: of that a server may know too little that has come back lately.
-    pub(crate) fn guarded(base: &ClientContext, call: Call, count: fn(&Reply) -> bool) -> Ballot {
-        Ballot::guard(base, Vec::new(), || Ballot::open(base, call, count))
+    /// Like [`Ballot::open`], for a request about who holds a lock, which a restarted server may have forgotten.
+    pub(crate) fn guarded(
+        base: &ClientContext,
+        send: impl Fn(&dyn Backend) -> Response<R>,
+        count: fn(&R) -> bool,
+    ) -> Ballot<R> {
+        Ballot::guard(base, Vec::new(), || Ballot::open(base, send, count))
     }
 
     /// Applies the restart guard to the ballot that `open` makes. The `provisional` servers have no vote, but can agree with the others.
-    pub(crate) fn guard(base: &ClientContext, provisional: Vec<bool>, open: impl FnOnce() -> Ballot) -> Ballot {
+    pub(crate) fn guard(base: &ClientContext, provisional: Vec<bool>, open: impl FnOnce() -> Ballot<R>) -> Ballot<R> {
         let guarded = (base.links.len() > 1).then(|| Guarded {
             links: base.links.to_vec(),
             asked: base.clock.now(),
@@ -53,45 +57,22 @@ impl Ballot {
         Ballot { guarded, ..open() }
     }
 
-    /// As [`Ballot::open`], with a call of its own for each server.
-    pub(crate) fn each(base: &ClientContext, call: impl Fn(usize) -> Call, count: fn(&Reply) -> bool) -> Ballot {
-        Ballot::ask(base, |i| Arc::new(call(i)), count, |_| None)
-    }
-
-    /// As [`Ballot::open`], and sees to it that the call reaches those of the `holders` that fail now, for about `keep`.
-    pub(crate) fn insist(
+    /// Like [`Ballot::open`], but `send` also gets the server's index.
+    pub(crate) fn each(
         base: &ClientContext,
-        call: Call,
-        count: fn(&Reply) -> bool,
-        holders: &[AtomicBool],
-        keep: Duration,
-    ) -> Ballot {
-        let call = Arc::new(call);
-        Ballot::ask(base, |_| call.clone(), count, |i| holders[i].load(Ordering::Acquire).then_some(keep))
-    }
-
-    fn ask(
-        base: &ClientContext,
-        call: impl Fn(usize) -> Arc<Call>,
-        count: fn(&Reply) -> bool,
-        keep: impl Fn(usize) -> Option<Duration>,
-    ) -> Ballot {
-        let n = base.links.len();
-        let mut ballot =
-            Ballot { tally: Tally::new(n), answers: vec![None; n], asked: InFlight::new(), count, guarded: None };
-        for (i, link) in base.links.iter().enumerate() {
-            let call = call(i);
-            let answer = link.run(call.clone());
-            let (link, keep) = (link.clone(), keep(i));
-            ballot.asked.push(async move {
-                let answer = answer.await;
-                if let (Err(_), Some(keep)) = (&answer, keep) {
-                    link.settle(call, keep);
-                }
-                (i, answer)
-            });
+        send: impl Fn(usize, &dyn Backend) -> Response<R>,
+        count: fn(&R) -> bool,
+    ) -> Ballot<R> {
+        let (n, mut asked) = (base.links.len(), InFlight::new());
+        for (i, backend) in base.links.iter().enumerate() {
+            asked.push(i, send(i, &**backend));
         }
-        ballot
+        Ballot { tally: Tally::new(n), answers: (0..n).map(|_| None).collect(), asked, count, guarded: None }
+    }
+
+    /// The replies so far.
+    pub(crate) fn replies(&self) -> impl Iterator<Item = &R> + Clone {
+        self.answers.iter().flatten().flatten()
     }
 
     /// Whether every server has answered or failed.
@@ -159,7 +140,7 @@ impl Ballot {
     }
 
     fn error(&self, kind: ErrorKind, what: &str, base: &ClientContext, began: Moment) -> Error {
-        let report = |(answer, link): (&Option<Result<Reply, BackendError>>, &Arc<dyn Link>)| ServerReport {
+        let report = |(answer, link): (&Option<Result<R, BackendError>>, &Arc<dyn Backend>)| ServerReport {
             address: link.address().to_owned(),
             cause: match answer {
                 None => "not answered yet".to_owned(),
@@ -179,7 +160,7 @@ impl Ballot {
 /// Deletes a key on a majority of the servers at least. `what` says what that is for.
 pub(crate) async fn delete(base: &ClientContext, key: &str, what: &str) -> error::Result<()> {
     let began = base.clock.now();
-    let mut ballot = Ballot::open(base, Call::command("DEL", &[key], vec![]), |_| true);
+    let mut ballot = Ballot::open(base, |backend| backend.delete(key), |_| true);
     match ballot.decide().await {
         Verdict::Yes => {
             ballot.go_on(base);

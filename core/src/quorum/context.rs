@@ -1,25 +1,22 @@
 //! What a client has in one process for whatever it asks its servers: the servers, and what time, chance and the process give.
 
-use crate::atomic::transaction::key_queues::KeyQueues;
-use crate::backend::redis::link::Link;
+use crate::backend::interface::Backend;
 use crate::error::{Error, ErrorKind, Result};
 use crate::options::ClientSettings;
-use crate::primitives::rate_limit::accounts::Accounts;
-use crate::primitives::rate_limit::batch::Batches;
-use crate::primitives::rate_limit::reservations::Reservations;
 use crate::runtime::clock::Clock;
 use crate::runtime::interrupt::{Interrupts, Since};
 use crate::runtime::rng::Rng;
 use crate::runtime::{self, Lasting, Process};
 use crate::stats::Counters;
-use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
+use std::any::Any;
+use std::sync::{Arc, OnceLock};
+
 use tokio::sync::watch;
 
 /// See the module.
 pub(crate) struct ClientContext {
     pub settings: Arc<ClientSettings>,
-    pub links: Vec<Arc<dyn Link>>,
+    pub links: Vec<Arc<dyn Backend>>,
     pub clock: Arc<dyn Clock>,
     pub rng: Arc<dyn Rng>,
     pub counters: Counters,
@@ -28,16 +25,8 @@ pub(crate) struct ClientContext {
     pub process: &'static Process,
     pub interrupts: Arc<Interrupts>,
     pub stage: watch::Sender<Stage>,
-    /// Which commands of some servers this one does not have.
-    pub lacking: Lacking,
-    /// What is left of the tokens of rate limits.
-    pub batches: Batches,
-    /// The tokens of strict limits that this client may still return.
-    pub taken: Accounts,
-    /// Who waits for tokens of theirs that are reserved.
-    pub reserved: Reservations,
-    /// The transactions that use each key, or wait for it.
-    pub key_queues: KeyQueues,
+    pub rate_limit_state: Slot,
+    pub atomic_state: Slot,
 }
 
 /// How far closing has come.
@@ -49,13 +38,15 @@ pub(crate) enum Stage {
     Closed,
 }
 
-/// Of the commands that only some servers have, how many this one is known to lack.
+/// Holds the per-process state of a higher layer, whose type this layer cannot name.
 #[derive(Default)]
-pub(crate) struct Lacking {
-    /// To set a value that is the expected one.
-    pub set: AtomicUsize,
-    /// To delete it.
-    pub delete: AtomicUsize,
+pub(crate) struct Slot(OnceLock<Box<dyn Any + Send + Sync>>);
+
+impl Slot {
+    /// Returns the state, and creates it on first use.
+    pub(crate) fn get<T: Any + Default + Send + Sync>(&self) -> &T {
+        self.0.get_or_init(|| Box::<T>::default()).downcast_ref().expect("a slot has one type")
+    }
 }
 
 impl Lasting for ClientContext {

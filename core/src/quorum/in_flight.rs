@@ -1,34 +1,33 @@
-//! Calls to several servers that are under way.
+//! Requests in flight to several servers.
 
 use futures_util::future::BoxFuture;
-use std::future::{Future, poll_fn};
+use std::future::poll_fn;
 use std::task::Poll;
 
-/// What each call gives, as it comes. There are as many as servers, so all are looked at each time: `FuturesUnordered` is
-/// made for thousands, and wakes its task once more than there is news.
-pub(crate) struct InFlight<T>(Vec<BoxFuture<'static, T>>);
+/// The requests, each with its server's index. There are few, so all are polled each time: `FuturesUnordered` is made for thousands, and
+/// costs its task one more wake-up.
+pub(crate) struct InFlight<T>(Vec<(usize, BoxFuture<'static, T>)>);
 
 impl<T> InFlight<T> {
     pub(crate) fn new() -> InFlight<T> {
         InFlight(Vec::new())
     }
 
-    /// Begins a call when [`InFlight::next`] is awaited.
-    pub(crate) fn push(&mut self, call: impl Future<Output = T> + Send + 'static) {
-        self.0.push(Box::pin(call));
+    /// Adds a request. It starts when [`InFlight::next`] is awaited.
+    pub(crate) fn push(&mut self, server: usize, request: BoxFuture<'static, T>) {
+        self.0.push((server, request));
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// What the next call gives; `None` if none is left.
-    pub(crate) async fn next(&mut self) -> Option<T> {
+    /// Returns the next result with its server, or `None` if no request is left.
+    pub(crate) async fn next(&mut self) -> Option<(usize, T)> {
         poll_fn(|cx| {
             for i in 0..self.0.len() {
-                if let Poll::Ready(given) = self.0[i].as_mut().poll(cx) {
-                    drop(self.0.remove(i));
-                    return Poll::Ready(Some(given));
+                if let Poll::Ready(result) = self.0[i].1.as_mut().poll(cx) {
+                    return Poll::Ready(Some((self.0.remove(i).0, result)));
                 }
             }
             if self.0.is_empty() { Poll::Ready(None) } else { Poll::Pending }
@@ -38,7 +37,7 @@ impl<T> InFlight<T> {
 }
 
 impl<T: Send + 'static> InFlight<T> {
-    /// What lets them go on although nobody waits for what they give; `None` if none is left.
+    /// Returns a future that completes the remaining requests and discards their results, or `None` if none is left.
     pub(crate) fn rest(mut self) -> Option<BoxFuture<'static, ()>> {
         (!self.is_empty()).then(|| Box::pin(async move { while self.next().await.is_some() {} }) as _)
     }

@@ -72,7 +72,7 @@ impl<'a> Retry<'a> {
         let Some(end) = self.end.filter(|_| self.cuts_attempts) else { return attempt.await };
         let (link, began) = (&self.base.links[0], Instant::now());
         // One call's time for a new connection, and one for the answer.
-        let end = end.max(began + link.limit() * 2);
+        let end = end.max(began + link.timeout() * 2);
         self.base.process.until(end, attempt).await.unwrap_or_else(|| {
             let cause = format!("no answer within {} ms", end.duration_since(began).as_millis());
             let report = ServerReport { address: link.address().to_owned(), cause };

@@ -330,7 +330,7 @@ impl Inner {
         if self.progress().turns.is_none() {
             let left = self.wait.saturating_sub(self.base.clock.now().since(began));
             tokio::select! {
-                turns = self.base.key_queues.wait(&self.keys, left) => self.progress().turns = Some(turns),
+                turns = self.base.atomic_state.get::<super::local_state::LocalState>().key_queues.wait(&self.keys, left) => self.progress().turns = Some(turns),
                 () = self.base.closing() => return Err(Error::new(ErrorKind::Closed, "the client is closed")),
             }
         }

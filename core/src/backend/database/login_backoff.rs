@@ -3,7 +3,7 @@
 //! Servers lock an account, or ban an address, after some failed logins. So logins to a host run one at a time, and after a failure
 //! callers get that failure again until a backoff has passed.
 
-use crate::backend::database::adapter::lock;
+use crate::backend::database::executor::lock;
 use crate::backend::database::store::Answer;
 use crate::error::backend::BackendError;
 use futures_util::FutureExt;

@@ -2,12 +2,14 @@
 
 use crate::backend::database::login_backoff::Logins;
 use crate::backend::database::store::Answer;
-use crate::backend::redis::connection::dial::Route;
+use crate::backend::reply::Notification;
+use crate::backend::setup::Setup;
 use crate::error::backend::BackendError;
 use crate::net::dns::HostResolver;
+use crate::net::endpoint::Endpoint;
 use crate::net::tcp;
 use crate::net::url::{Location, StoreUrl, TlsMode};
-use crate::options::ClientSettings;
+
 use crate::runtime::executor::Task;
 use crate::runtime::sys;
 use std::io;
@@ -28,16 +30,19 @@ pub(crate) struct Database {
     pub names: Vec<HostResolver>,
     /// One for each node. Every connection that authenticates goes through it.
     pub logins: Vec<Logins>,
-    pub route: Route,
-    pub settings: std::sync::Arc<ClientSettings>,
-    /// That of the client's waiters. It ends in the client's part of a token.
-    pub channel: String,
+    pub route: Endpoint,
+    pub setup: Setup,
 }
 
 impl Database {
+    pub(crate) fn new(url: StoreUrl, route: Endpoint, setup: Setup) -> Database {
+        let (names, logins) = url.nodes.iter().map(|_| Default::default()).unzip();
+        Database { url, names, logins, route, setup }
+    }
+
     /// The client's part of a token.
     pub(crate) fn client(&self) -> &str {
-        self.channel.rsplit(':').next().unwrap_or_default()
+        self.setup.channel.rsplit(':').next().unwrap_or_default()
     }
 
     /// The user that the client logs in as at present.
@@ -47,7 +52,7 @@ impl Database {
 
     /// How long a caller waits for an answer.
     pub(crate) fn call_timeout(&self) -> Duration {
-        if self.settings.patient { CALL_TIMEOUT } else { self.settings.server_timeout }
+        if self.setup.settings.patient { CALL_TIMEOUT } else { self.setup.settings.server_timeout }
     }
 
     /// How long a call may run before its connection is given up.
@@ -62,7 +67,7 @@ impl Database {
 
     /// Tells a waiter to ask again in so many ms.
     pub(crate) fn wake(&self, token: &str, in_ms: u64) {
-        (self.route.on_message)(self.channel.as_bytes(), format!("look {token} {in_ms} -").as_bytes());
+        self.setup.observer.notify(0, token, None, Notification::CheckIn(Duration::from_millis(in_ms)));
     }
 
     /// Runs `work` for as long as the result lives.

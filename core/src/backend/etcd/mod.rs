@@ -12,7 +12,7 @@ mod protobuf;
 mod transport;
 mod watches;
 
-use crate::backend::database::adapter::lock;
+use crate::backend::database::executor::lock;
 use crate::backend::database::nodes::{CALL_TIMEOUT, Database, TRY_OTHER_TRANSPORT};
 use crate::backend::database::store::{Answer, Driver, Inside, Place, Seen, Store, Taken, share};
 use crate::backend::mode::Mode;
@@ -124,7 +124,7 @@ fn reads(token: &str) -> bool {
 impl Etcd {
     /// Behind the prefix a key has no slash of its own, or one name's places would be among another's.
     fn path(&self, key: &str, last: &str) -> String {
-        let prefix = &self.site.settings.prefix;
+        let prefix = &self.site.setup.settings.prefix;
         format!("{prefix}{}/{last}", key.strip_prefix(prefix).unwrap_or(key).replace('%', "%25").replace('/', "%2F"))
     }
 
@@ -164,7 +164,7 @@ impl Etcd {
 
     async fn read_room(&self, key: &str) -> Answer<Room> {
         let (epoch, ends) =
-            (Entry { key: format!("{}epoch", self.site.settings.prefix), ..Entry::default() }, self.ends(key));
+            (Entry { key: format!("{}epoch", self.site.setup.settings.prefix), ..Entry::default() }, self.ends(key));
         let txn = Txn::default().read(&only(&epoch.key)).read(&behind(&self.path(key, ""))).read(&behind(&ends));
         let done = self.grpc.run(txn).await?;
         let mut room = Room { revision: done.revision, term: done.term, epoch, ..Room::default() };
@@ -264,7 +264,7 @@ impl Store for Etcd {
             let (grpc, driver) = Grpc::connect(site, node).await?;
             let etcd = Etcd { site: site.clone(), grpc, watches: Mutex::default() };
             // Only a member that has a majority answers that.
-            etcd.get(&site.channel).await?;
+            etcd.get(&site.setup.channel).await?;
             Answer::Ok((etcd, driver))
         };
         match connected.await {

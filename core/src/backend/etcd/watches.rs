@@ -2,7 +2,7 @@
 
 use super::protobuf::Message;
 use super::transport::{Transport, broken};
-use crate::backend::database::adapter::lock;
+use crate::backend::database::executor::lock;
 use crate::backend::database::nodes::Database;
 use crate::backend::database::store::Answer;
 use crate::runtime::executor::Task;

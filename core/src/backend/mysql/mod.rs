@@ -137,7 +137,7 @@ impl Store for MySql {
     }
 
     async fn take(&self, place: Place<'_>, ttl: Duration, label: &[u8], stay: Option<u64>) -> Answer<Taken> {
-        let (window, mut inserted) = (self.site.settings.claim_window, false);
+        let (window, mut inserted) = (self.site.setup.settings.claim_window, false);
         // One in 16.
         if place.token.ends_with('0') {
             self.sweep().await?;

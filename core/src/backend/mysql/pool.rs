@@ -2,7 +2,7 @@
 
 use super::connection::Connection;
 use super::wire::Row;
-use crate::backend::database::adapter::lock;
+use crate::backend::database::executor::lock;
 use crate::backend::database::nodes::Database;
 use crate::backend::database::store::Answer;
 use crate::error::backend::BackendError;

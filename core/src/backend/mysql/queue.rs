@@ -8,7 +8,7 @@
 use super::connection::{Connection, hex};
 use super::pool::Pool;
 use super::{NOW, QUEUE_LOCK};
-use crate::backend::database::adapter::lock;
+use crate::backend::database::executor::lock;
 use crate::backend::database::nodes::Database;
 use crate::backend::database::store::{Answer, Place};
 use crate::error::backend::BackendError;
@@ -121,7 +121,9 @@ impl Queue {
 
 impl ClientState {
     fn idle_timeout(&self) -> Duration {
-        Duration::from_secs((self.site.settings.claim_window.as_millis().div_ceil(1000) as u64).max(MIN_IDLE_SECONDS))
+        Duration::from_secs(
+            (self.site.setup.settings.claim_window.as_millis().div_ceil(1000) as u64).max(MIN_IDLE_SECONDS),
+        )
     }
 
     async fn connection(&self) -> Answer<Connection> {

@@ -63,7 +63,7 @@ impl PostgreSql {
     }
 
     fn claim(&self) -> Given<'_> {
-        time(self.site.settings.claim_window)
+        time(self.site.setup.settings.claim_window)
     }
 }
 

@@ -2,8 +2,9 @@
 
 use crate::backend::redis::connection::dedicated::DedicatedConnection;
 use crate::backend::redis::reply::Reply;
-use crate::backend::redis::scan::Scanned;
 use crate::backend::redis::script::Call;
+use crate::backend::reply::Pong;
+use crate::backend::reply::Scanned;
 use crate::backend::subscriptions::Subscription;
 use crate::backend::vote::Vote;
 use crate::error::backend::BackendError;
@@ -12,15 +13,6 @@ use crate::stats::ServerStats;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// A sign of life.
-pub(crate) struct Pong {
-    pub round_trip: Duration,
-    /// What the server says it is: `master`, `slave`; empty if it does not.
-    pub role: String,
-    /// For how long it will not count as others do.
-    pub guarded: Option<Duration>,
-}
 
 /// The seam for I/O: the simulation puts its own servers here.
 pub(crate) trait Link: Send + Sync {

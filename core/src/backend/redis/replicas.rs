@@ -7,19 +7,13 @@
 //! it would stop every call behind it for as long as a replica is slow. After a failover the other connection may lead to the new primary, whose
 //! replicas say nothing of what the old one grants: so it is asked who it is.
 
-use crate::backend::redis::connection::dedicated::DedicatedConnection;
 use crate::backend::redis::info::Run;
-use crate::backend::redis::link::{Link, Pong};
+use crate::backend::redis::link::Link;
 use crate::backend::redis::reply::{Reply, classify};
-use crate::backend::redis::scan::Scanned;
 use crate::backend::redis::script::{Call, REWRITE};
-use crate::backend::subscriptions::Subscription;
-use crate::backend::vote::Vote;
 use crate::error::backend::BackendError;
 use crate::net::adaptive_timeout::STALL;
 use crate::options::ClientSettings;
-use crate::runtime::clock::Moment;
-use crate::stats::ServerStats;
 use futures_util::future::BoxFuture;
 use redis::{Pipeline, Value};
 use std::convert::Infallible;
@@ -31,22 +25,24 @@ const SHARE: f64 = 0.8;
 /// So many limits a confirmation may wait for a connection, where very many are under way at once.
 const CROWD: u32 = 10;
 
-/// A primary whose locks count when so many of its replicas have them.
-pub(crate) struct Replicated {
-    primary: Arc<dyn Link>,
+/// The replicas that must have a lock before it counts.
+pub(super) struct Confirmation {
     wanted: u32,
     waits_out_stalls: bool,
 }
 
-impl Replicated {
-    pub(crate) fn new(primary: Arc<dyn Link>, settings: &ClientSettings) -> Replicated {
-        Replicated { primary, wanted: settings.confirm_replicas, waits_out_stalls: settings.waits_out_stalls() }
+impl Confirmation {
+    pub(super) fn of(settings: &ClientSettings) -> Option<Confirmation> {
+        let wanted = settings.confirm_replicas;
+        (wanted > 0).then(|| Confirmation { wanted, waits_out_stalls: settings.waits_out_stalls() })
     }
-}
 
-impl Link for Replicated {
-    fn run(&self, call: Arc<Call>) -> BoxFuture<'static, Result<Reply, BackendError>> {
-        let (primary, wanted, is_default) = (self.primary.clone(), self.wanted, self.waits_out_stalls);
+    pub(super) fn run(
+        self,
+        primary: Arc<dyn Link>,
+        call: Arc<Call>,
+    ) -> BoxFuture<'static, Result<Reply, BackendError>> {
+        let Confirmation { wanted, waits_out_stalls: is_default } = self;
         Box::pin(async move {
             let reply = primary.run(call.clone()).await?;
             if let Some(key) = call.grants().filter(|_| reply.code() == 1) {
@@ -69,79 +65,6 @@ impl Link for Replicated {
             Ok(reply)
         })
     }
-
-    fn address(&self) -> &str {
-        self.primary.address()
-    }
-
-    fn limit(&self) -> Duration {
-        self.primary.limit()
-    }
-
-    fn changed(&self) -> Moment {
-        self.primary.changed()
-    }
-
-    fn vote(&self, asked: Moment) -> Vote {
-        self.primary.vote(asked)
-    }
-
-    fn settle(&self, call: Arc<Call>, keep: Duration) {
-        self.primary.settle(call, keep);
-    }
-
-    fn settled(&self) -> BoxFuture<'static, ()> {
-        self.primary.settled()
-    }
-
-    fn exclusive(
-        &self,
-        key: &str,
-        anew: bool,
-        patience: Duration,
-    ) -> BoxFuture<'static, Result<DedicatedConnection, BackendError>> {
-        self.primary.exclusive(key, anew, patience)
-    }
-
-    fn sent_elsewhere(&self, failure: &BackendError) -> bool {
-        self.primary.sent_elsewhere(failure)
-    }
-
-    fn ping(&self, limit: Duration) -> BoxFuture<'static, Result<Pong, BackendError>> {
-        self.primary.ping(limit)
-    }
-
-    fn listen(&self, channel: &str, key: &str) -> Subscription {
-        self.primary.listen(channel, key)
-    }
-
-    fn join(&self, channel: &str, key: &str) -> Option<Subscription> {
-        self.primary.join(channel, key)
-    }
-
-    fn follow(&self, listening: &Subscription, key: &str) -> Option<Subscription> {
-        self.primary.follow(listening, key)
-    }
-
-    fn together(&self, keys: &[&str]) -> bool {
-        self.primary.together(keys)
-    }
-
-    fn scan(&self, prefix: String) -> BoxFuture<'static, Result<Scanned, BackendError>> {
-        self.primary.scan(prefix)
-    }
-
-    fn stats(&self) -> ServerStats {
-        self.primary.stats()
-    }
-
-    fn unregister(&self) -> BoxFuture<'static, ()> {
-        self.primary.unregister()
-    }
-
-    fn close(&self) {
-        self.primary.close();
-    }
 }
 
 /// Waits until so many replicas have what the primary has written so far. `key` is one that it has just written, in this `run`.
@@ -154,7 +77,7 @@ async fn confirm(
 ) -> Result<(), BackendError> {
     let patience = limit.mul_f64(SHARE).max(Duration::from_millis(1));
     let mut commands = Pipeline::with_capacity(3);
-    commands.add_command(Call::new(&REWRITE, [key], []).full());
+    commands.add_command(Call::new(&REWRITE, [key]).full());
     commands.cmd("WAIT").arg(wanted).arg(patience.as_millis() as u64);
     if run.is_some() {
         commands.cmd("INFO").arg("server");

@@ -39,6 +39,10 @@ impl Reply {
         }
     }
 
+    pub(crate) fn unsigned(&self, index: usize) -> Option<u64> {
+        self.number(index)?.try_into().ok()
+    }
+
     /// The text at this place; what is not UTF-8 in it is replaced.
     pub(crate) fn text(&self, place: usize) -> Option<String> {
         match self.at(place) {

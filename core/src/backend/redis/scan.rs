@@ -2,17 +2,11 @@
 
 use crate::backend::redis::reply::Reply;
 use crate::backend::redis::script::Call;
+use crate::backend::reply::Scanned;
 use crate::error::backend::BackendError;
 
 /// About so many keys are looked at by one command.
 const STEP: usize = 500;
-
-/// The keys that were found, some perhaps twice, and how many commands that took.
-#[derive(Default)]
-pub(crate) struct Scanned {
-    pub keys: Vec<String>,
-    pub commands: u64,
-}
 
 /// Returns the glob pattern for names that begin with `prefix`.
 pub(crate) fn pattern(prefix: &str) -> String {

@@ -196,29 +196,22 @@ impl Call {
     pub(crate) fn new(
         script: &'static LazyLock<Script>,
         keys: impl IntoIterator<Item = impl AsRef<str>> + Clone,
-        args: impl IntoIterator<Item = String>,
     ) -> Call {
-        Call { once: false, ..Call::make(What::Script(script), keys, args) }
+        Call { once: false, ..Call::make(What::Script(script), keys, Vec::new()) }
     }
 
     /// As [`Call::new`], for a lock with `exact_keys`: `keys` end with those that `exact.lua` takes.
     pub(crate) fn with_exact_keys(
         script: &'static LazyLock<Script>,
         keys: impl IntoIterator<Item = impl AsRef<str>> + Clone,
-        args: impl IntoIterator<Item = String>,
     ) -> Call {
-        Call { once: false, ..Call::make(What::Script(script.with_exact_keys()), keys, args) }
+        Call { once: false, ..Call::make(What::Script(script.with_exact_keys()), keys, Vec::new()) }
     }
 
     /// The same call with more arguments: one, or a tuple of them.
     pub(crate) fn with(mut self, args: impl ToRedisArgs) -> Call {
         self.command.arg(args);
         self
-    }
-
-    /// The same call, which takes a lock for so long if it is free: after a restart those come first who held it.
-    pub(crate) fn taking(self, ttl: Duration) -> Call {
-        Call { takes: Some(ttl), ..self }
     }
 
     /// The same call, whose caller waits anyhow.
@@ -246,11 +239,7 @@ impl Call {
         Call { once: false, ..Call::command(name, &[], Vec::new()).with(argument) }
     }
 
-    fn make(
-        what: What,
-        keys: impl IntoIterator<Item = impl AsRef<str>> + Clone,
-        args: impl IntoIterator<Item = impl ToRedisArgs>,
-    ) -> Call {
+    fn make(what: What, keys: impl IntoIterator<Item = impl AsRef<str>> + Clone, args: Vec<Vec<u8>>) -> Call {
         // Room for a try.
         let (mut command, count) = (Cmd::with_capacity(17, 384), keys.clone().into_iter().count());
         match what.script() {
@@ -279,13 +268,6 @@ impl Call {
         let mut encoded = self.binary_keys.iter().map(String::as_str);
         let keys = self.words().take(self.keys.end).skip(self.keys.start);
         keys.filter_map(move |key| str::from_utf8(key).ok().or_else(|| encoded.next()))
-    }
-
-    /// What it is, by the file of its script or the name of its command; its keys; its arguments.
-    #[cfg(feature = "_stores")]
-    pub(crate) fn parts(&self) -> (&'static str, Vec<&str>, Vec<&[u8]>) {
-        let name = self.what.script().map_or_else(Some, |script| file_of(script.sha.as_bytes()));
-        (name.unwrap_or_default(), self.keys().collect(), self.words().skip(self.keys.end).collect())
     }
 
     /// The first of its keys.

@@ -7,8 +7,9 @@ mod requests;
 mod restore;
 
 use crate::backend::keys::Keys;
+use crate::backend::request::Grant;
 use crate::error::{Error, ErrorKind, LostReason, Result};
-use crate::lease::acquire::{self, Granted};
+use crate::lease::acquire::Granted;
 use crate::lease::client_state::ClientState;
 use crate::lease::loss_callback::{Callback, RunOn};
 use crate::lease::renewal;
@@ -156,6 +157,10 @@ impl HeldLock {
 
     pub(crate) fn fence(&self) -> u64 {
         self.fence.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn grant(&self) -> Grant<'_> {
+        Grant { keys: &self.keys, token: &self.token, fence: self.fence(), label: &self.label }
     }
 
     /// What the servers have of it.
@@ -308,7 +313,9 @@ impl HeldLock {
             if self.unsettled.load(Ordering::Acquire) {
                 // It is to run out by its TTL, and not before.
                 let keep = self.shared.settings.claim_window;
-                acquire::settle(&self.shared, keep, || self.claim_call(), |server| self.holds(server));
+                for (_, backend) in self.shared.links.iter().enumerate().filter(|(server, _)| self.holds(*server)) {
+                    backend.claim_in_background(self.grant(), self.kept(), keep);
+                }
             }
             self.ended.notify_waiters();
             self.leave_taken();

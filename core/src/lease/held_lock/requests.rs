@@ -3,13 +3,12 @@
 //! An extension counts only if a majority confirms it before the deadline in force. Servers that lack the lock get it back (`restore.rs`).
 
 use super::{EXPORTED, HeldLock, earlier};
-use crate::backend::redis::reply::Reply;
-use crate::backend::redis::script::Call;
+use crate::backend::interface::Backend;
+use crate::backend::reply::Ownership;
+use crate::backend::request::{Grant, Release};
 use crate::error::{ErrorKind, Result};
-use crate::lease::acquire::{release_call, settle};
+use crate::lease::acquire::settle;
 use crate::lease::export::Export;
-use crate::lease::round::raise_call;
-use crate::lease::wait_queue::claim_call;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::{self, Verdict};
 use crate::runtime::events;
@@ -34,13 +33,9 @@ impl HeldLock {
         self.until_ended(work).await.unwrap_or(Ok(()))
     }
 
-    async fn check(&self) -> Result<Ballot> {
+    async fn check(&self) -> Result<Ballot<Ownership>> {
         let began = self.shared.clock.now();
-        let call = |fence: u64| {
-            let args = [self.token.clone(), fence.to_string()];
-            Call::new(self.keys.mode.scripts().check, [&self.keys.lock, &self.keys.fence], args)
-        };
-        let ballot = self.ask(&call).await;
+        let ballot = self.ask(&|backend, grant| backend.check(grant)).await;
         match ballot.tally.verdict() {
             Verdict::Yes => _ = self.confirmed.fetch_max(began.0, Ordering::AcqRel),
             Verdict::No => self.gone(began),
@@ -54,7 +49,7 @@ impl HeldLock {
     /// [`Lease::extend`](crate::Lease::extend), on the runtime.
     pub(crate) async fn extend_now(self: &Arc<Self>, ttl: Option<Duration>) -> Result<Duration> {
         let sending = self.sending.clone().lock_owned().await;
-        let (mut ballot, kept) = self.extend(ttl, |call| call).await?;
+        let (mut ballot, kept) = self.extend(ttl, false).await?;
         self.changed.notify_one();
         // Servers that have lost the lock get it back behind the caller's back, unless the lease ends first. A slow one must not hold
         // up the next renewal.
@@ -70,7 +65,7 @@ impl HeldLock {
     pub(crate) async fn renew_now(&self) -> Result<()> {
         let renewal = async {
             let _sending = self.sending.lock().await;
-            let (mut ballot, kept) = self.extend(None, Call::unhurried).await?;
+            let (mut ballot, kept) = self.extend(None, true).await?;
             self.restore(&mut ballot, kept).await;
             Ok(())
         };
@@ -79,17 +74,17 @@ impl HeldLock {
 
     /// Claims a server that hands the lock to us when we have it already. It counts from the next extension on.
     pub(crate) fn claim_more(self: Arc<Self>, server: usize) {
-        let answer = self.shared.links[server].run(Arc::new(self.claim_call()));
+        let answer = self.shared.links[server].claim(self.grant(), self.kept(), None);
         self.shared.process.spawn(async move {
             if let Some(Ok(reply)) = self.until_ended(answer).await {
-                self.note_handoff(server, &reply);
+                self.note_handoff(server, reply);
             }
         });
     }
 
     /// One round of extension (ARCHITECTURE.md, "The protocol"). Returns the answers, and how long the servers keep the lock.
-    /// The caller holds `sending`, and says in `send` whether it is in a hurry.
-    async fn extend(&self, ttl: Option<Duration>, send: fn(Call) -> Call) -> Result<(Ballot, Duration)> {
+    /// The caller holds `sending`.
+    async fn extend(&self, ttl: Option<Duration>, background: bool) -> Result<(Ballot<Ownership>, Duration)> {
         self.ensure_held()?;
         let began = self.shared.clock.now();
         let old = self.deadline();
@@ -100,24 +95,10 @@ impl HeldLock {
             self.deadline.store(new.0, Ordering::Release);
             self.changed.notify_one();
         }
-        let single = self.shared.links.len() == 1;
+
         let kept = self.kept_for(ttl);
-        let call = |fence: u64| {
-            send(Call::new(
-                self.keys.mode.scripts().extend,
-                // A cluster that is migrating the slot runs a script only if all its keys exist, and the label's may not.
-                self.keys.first(if self.label.is_empty() { 2 } else { 3 }),
-                [
-                    self.token.clone(),
-                    kept.as_millis().to_string(),
-                    fence.to_string(),
-                    u8::from(single).to_string(),
-                    self.label.clone(),
-                ],
-            ))
-        };
         self.unsettled.store(true, Ordering::Release);
-        let ballot = self.ask(&call).await;
+        let ballot = self.ask(&|backend, grant| backend.extend(grant, kept, background)).await;
         match ballot.tally.verdict() {
             Verdict::Yes => {}
             Verdict::No => {
@@ -145,8 +126,8 @@ impl HeldLock {
         let _alone = self.alone().await;
         let began = self.shared.clock.now();
         // A majority has confirmed this fence for another lock, so it counts however far it is ahead of the clock.
-        let raise = raise_call(&self.keys, &self.token, fence).with(1);
-        let mut ballot = Ballot::guarded(&self.shared, raise, |reply| reply.code() == 1);
+        let raise = |backend: &dyn Backend| backend.raise_fence(Grant { fence, ..self.grant() }, true);
+        let mut ballot = Ballot::guarded(&self.shared, raise, Ownership::is_confirmed);
         if ballot.decide().await != Verdict::Yes {
             return Err(self.named(ballot.short(&self.shared, "set the common fencing token on", began)));
         }
@@ -161,7 +142,7 @@ impl HeldLock {
     pub(crate) async fn export(&self) -> Result<Export> {
         let _alone = self.alone().await;
         // What is left to mend would be sent behind the back of whoever goes on.
-        drop(self.extend(None, |call| call).await?);
+        drop(self.extend(None, false).await?);
         let now = self.shared.clock.now();
         if !self.held() || !self.change(EXPORTED) {
             self.ensure_held()?;
@@ -188,9 +169,9 @@ impl HeldLock {
         self.ended.notify_waiters();
         let _alone = self.alone().await;
         let majority = votes::majority(self.shared.links.len());
-        // A second sending that finds nothing has met the first one's work.
-        let freed = |reply: &Reply| reply.code() == 1 || reply.resent;
-        let mut ballot = Ballot::insist(&self.shared, self.release_call(), freed, &self.holders, self.kept());
+        let release =
+            |server, backend: &dyn Backend| backend.release(self.release(), self.holds(server).then(|| self.kept()));
+        let mut ballot = Ballot::each(&self.shared, release, |released| *released);
         while ballot.tally.yes < majority && ballot.next().await {}
         self.shared.turns.freed(&self.keys.lock);
         let outcome = match ballot.tally.verdict() {
@@ -222,7 +203,7 @@ impl HeldLock {
             let _begun = begun;
             hold.ended.notify_waiters();
             let _alone = hold.alone().await;
-            settle(&hold.shared, hold.kept(), || hold.release_call(), |server| hold.holds(server));
+            settle(&hold.shared, hold.release(), hold.kept(), |server| hold.holds(server));
             hold.shared.forget(hold.id);
             hold.shared.turns.freed(&hold.keys.lock);
         });
@@ -234,11 +215,7 @@ impl HeldLock {
         (self.sending.lock().await, self.late.lock().await)
     }
 
-    fn release_call(&self) -> Call {
-        release_call(&self.shared, &self.keys, &self.token, self.resting())
-    }
-
-    pub(super) fn claim_call(&self) -> Call {
-        claim_call(&self.keys, &self.token, self.kept(), self.fence(), &self.label)
+    fn release(&self) -> Release<'_> {
+        Release { keys: &self.keys, token: self.token.as_bytes(), delay: self.resting() }
     }
 }

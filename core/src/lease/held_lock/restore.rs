@@ -8,13 +8,11 @@
 //! began later is confirmed without it, which proves that the larger fence belongs to no other lease and no break. No fence is ever lowered.
 
 use super::HeldLock;
-use crate::backend::redis::link::Link;
-use crate::backend::redis::reply::Reply;
-use crate::backend::redis::script::Call;
+use crate::backend::interface::{Backend, using};
+use crate::backend::reply::{AcquireReply, Ownership, Response};
+use crate::backend::request::{Acquire, Grant, IfBusy};
 use crate::backend::subscriptions::{Subscription, SubscriptionState};
 use crate::backend::vote::Vote;
-use crate::lease::acquire::{IfBusy, try_call};
-use crate::lease::round::raise_call;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::{self, Verdict};
 use crate::runtime::events;
@@ -59,11 +57,14 @@ impl Restoring {
 
 impl HeldLock {
     /// Asks whether the lock is still ours. `call` gets the fence that a server is expected to have.
-    pub(super) async fn ask(&self, call: &impl Fn(u64) -> Call) -> Ballot {
+    pub(super) async fn ask(
+        &self,
+        call: &impl Fn(&dyn Backend, Grant<'_>) -> Response<Ownership>,
+    ) -> Ballot<Ownership> {
         let mut ballot = self.ask_once(call).await;
         let restorable = match &self.shared.links[..] {
             // Without a restart, a lock that is gone was taken away.
-            [single] => single.changed().0 > self.confirmed.load(Ordering::Acquire),
+            [single] => single.restarted_at().0 > self.confirmed.load(Ordering::Acquire),
             // A majority has it, of which some are too young to count without the others.
             quorum => ballot.in_favour().count() >= votes::majority(quorum.len()),
         };
@@ -76,7 +77,7 @@ impl HeldLock {
         ballot
     }
 
-    async fn ask_once(&self, call: &impl Fn(u64) -> Call) -> Ballot {
+    async fn ask_once(&self, call: &impl Fn(&dyn Backend, Grant<'_>) -> Response<Ownership>) -> Ballot<Ownership> {
         let own = self.fence();
         let (fences, provisional): (Vec<_>, _) = self
             .restoring
@@ -84,9 +85,11 @@ impl HeldLock {
             .iter()
             .map(|it| (own.max(it.reported), it.reported > own && it.reported != it.accepted))
             .unzip();
-        let each = |server: usize| call(fences.get(server).copied().unwrap_or(own));
+        let each = |server: usize, backend: &dyn Backend| {
+            call(backend, Grant { fence: fences.get(server).copied().unwrap_or(own), ..self.grant() })
+        };
         let mut ballot =
-            Ballot::guard(&self.shared, provisional, || Ballot::each(&self.shared, each, |reply| reply.code() == 1));
+            Ballot::guard(&self.shared, provisional, || Ballot::each(&self.shared, each, Ownership::is_confirmed));
         if ballot.decide().await == Verdict::Yes {
             self.restoring.servers().iter_mut().zip(fences).for_each(|(server, fence)| server.accepted = fence);
         }
@@ -100,15 +103,15 @@ impl HeldLock {
     }
 
     /// Restores the lock for `kept` on each server that answers no to this ballot. Returns whether there was one.
-    pub(super) async fn restore(&self, ballot: &mut Ballot, kept: Duration) -> bool {
+    pub(super) async fn restore(&self, ballot: &mut Ballot<Ownership>, kept: Duration) -> bool {
         while ballot.next().await {}
         for (server, present) in self.restoring.present.iter().enumerate() {
-            present.store(matches!(&ballot.answers[server], Some(Ok(reply)) if reply.code() == 1), Ordering::Release);
+            present.store(matches!(&ballot.answers[server], Some(Ok(Ownership::Confirmed))), Ordering::Release);
         }
         let mut restores = Vec::new();
         for (server, answer) in ballot.answers.iter().enumerate() {
             match answer {
-                Some(Ok(reply)) if reply.code() != 1 => restores.push(self.restore_on(server, reply, kept)),
+                Some(Ok(reply)) if !reply.is_confirmed() => restores.push(self.restore_on(server, *reply, kept)),
                 Some(Ok(_)) => self.restoring.servers().get_mut(server).into_iter().for_each(|it| it.listening = None),
                 _ => {}
             }
@@ -117,10 +120,10 @@ impl HeldLock {
     }
 
     /// On a quorum, a majority has just said that it has the lock, so no rival can have one.
-    async fn restore_on(&self, server: usize, reply: &Reply, kept: Duration) {
+    async fn restore_on(&self, server: usize, reply: Ownership, kept: Duration) {
         let (link, single) = (&self.shared.links[server], self.shared.links.len() == 1);
-        if let (2, Some(fence), false) = (reply.code(), reply.number(1), single) {
-            return self.note_fence(server, fence as u64).await;
+        if let (Ownership::OtherFence(fence), false) = (reply, single) {
+            return self.note_fence(server, fence).await;
         }
         self.holders[server].store(true, Ordering::Release);
         let queued = self.restoring.servers().get_mut(server).is_some_and(|it| {
@@ -130,9 +133,9 @@ impl HeldLock {
         if !queued {
             // Nobody relies on what a young server had before its restart.
             let young = single || link.vote(self.shared.clock.now()) != Vote::Full;
-            let restarted = young && link.changed() > self.since;
-            let answer = link.run(Arc::new(self.repair_call(kept, restarted))).await;
-            let put_back = answer.as_ref().is_ok_and(|reply| reply.code() == 1);
+            let restarted = young && link.restarted_at() > self.since;
+            let answer = using(link.reconciliation(), |it| it.restore(self.grant(), kept, restarted)).await;
+            let put_back = answer == Ok(true);
             if restarted {
                 events::info!(name = %self.name, label = self.label(), fence = self.fence(), server = link.address(), put_back, "a server no longer had a held lock");
             }
@@ -146,29 +149,28 @@ impl HeldLock {
         }
     }
 
-    fn repair_call(&self, kept: Duration, restarted: bool) -> Call {
-        // The label of a replaced holder is deleted, too.
-        let keys = self.keys.first(if restarted { 3 } else { self.keys.of_holder(&self.label).count() });
-        Call::new(self.keys.mode.scripts().repair, keys, [])
-            .with((&self.token, kept.as_millis(), self.fence(), &self.label, restarted))
-            .unhurried()
-    }
-
     /// Takes the server's lock if it is free, and else joins its queue at the front.
     async fn take_from_rivals(&self, server: usize, kept: Duration) {
         let link = &self.shared.links[server];
-        let mut listening = link.listen(&self.shared.wakeups.channel, &self.keys.lock);
+        let mut listening = link.subscribe(&self.keys.lock);
         if listening.now() == SubscriptionState::Pending {
-            let _ = tokio::time::timeout(link.limit(), listening.changed()).await;
+            let _ = tokio::time::timeout(link.timeout(), listening.changed()).await;
         }
         let subscribed = matches!(listening.peek(), SubscriptionState::On(_));
         self.restoring.servers()[server].listening = Some(listening);
         let otherwise = if subscribed { IfBusy::Queue(FIRST_TICKET) } else { IfBusy::Return };
-        let call = try_call(&self.shared, &self.keys, &self.token, kept, 0, &self.label, otherwise);
-        if let Ok(reply) = link.run(Arc::new(call.unhurried())).await
-            && let (1, Some(fence)) = (reply.code(), reply.number(1))
-        {
-            self.note_fence(server, fence as u64).await;
+        let request = Acquire {
+            keys: &self.keys,
+            token: &self.token,
+            ttl: kept,
+            proposal_us: 0,
+            label: &self.label,
+            if_busy: otherwise,
+            new_lease_ttl: None,
+            background: true,
+        };
+        if let Ok(AcquireReply::Granted { fence }) = link.acquire(&request).await {
+            self.note_fence(server, fence).await;
         }
     }
 
@@ -176,18 +178,21 @@ impl HeldLock {
     async fn note_fence(&self, server: usize, fence: u64) {
         if fence < self.fence() {
             self.restoring.servers()[server].reported = 0;
-            let _ = self.shared.links[server].run(Arc::new(raise_call(&self.keys, &self.token, self.fence()))).await;
+            let _ = self.shared.links[server].raise_fence(self.grant(), false).await;
         } else {
             self.report(server, fence);
         }
     }
 
     /// Reads the reply to the claim of a server that has handed the lock to this lease.
-    pub(super) fn note_handoff(&self, server: usize, reply: &Reply) {
+    pub(super) fn note_handoff(&self, server: usize, reply: Ownership) {
         let queued = self.restoring.servers().get(server).is_some_and(|it| it.listening.is_some());
-        self.restoring.present.get(server).inspect(|present| _ = present.fetch_or(reply.code() == 1, Ordering::AcqRel));
-        if let (true, 2, Some(fence)) = (queued, reply.code(), reply.number(1)) {
-            self.report(server, fence as u64);
+        self.restoring
+            .present
+            .get(server)
+            .inspect(|present| _ = present.fetch_or(reply.is_confirmed(), Ordering::AcqRel));
+        if let (true, Ownership::OtherFence(fence)) = (queued, reply) {
+            self.report(server, fence);
         }
     }
 
@@ -199,7 +204,7 @@ impl HeldLock {
     }
 
     /// The servers of a quorum that lack the lock. Until they have it, one restart may leave the lease without a majority.
-    pub(crate) fn missing(&self) -> impl Iterator<Item = &Arc<dyn Link>> {
+    pub(crate) fn missing(&self) -> impl Iterator<Item = &Arc<dyn Backend>> {
         let servers = self.shared.links.iter().zip(self.restoring.present.iter());
         servers.filter(|(_, present)| !present.load(Ordering::Acquire)).map(|(link, _)| link)
     }

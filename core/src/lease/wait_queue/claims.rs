@@ -6,18 +6,19 @@
 //! Maekawa's algorithm. An owner that is complete ignores the question. A yield names the fence that it gives back, so that one that comes late
 //! cannot give back a later grant; and if it is not known to have run, the waiter goes on under a fresh token, with the same ticket.
 
-use super::QueuedWaiter;
 use super::entry::{Asked, QueueEntry, State};
-use crate::backend::keys::Keys;
+use super::{QueuedWaiter, Reply};
+use crate::backend::interface::{Backend, using};
+use crate::backend::reply::Ownership;
+use crate::backend::request::Grant;
+use futures_util::TryFutureExt;
+
 use crate::backend::mode::Mode;
-use crate::backend::redis::link::Link;
-use crate::backend::redis::reply::Reply;
-use crate::backend::redis::script::Call;
 use crate::quorum::votes::{self, Others};
 use crate::runtime::clock::Moment;
 use crate::runtime::events;
 use std::sync::Arc;
-use std::time::Duration;
+
 use tokio::time::Instant;
 
 /// A proposed fence is no further above those that servers gave.
@@ -82,7 +83,7 @@ impl QueuedWaiter {
 
     /// Whether these servers make a majority for a claim that is sent after `asked`.
     fn elected(&self, asked: Moment, are: impl Fn(&QueueEntry) -> bool) -> bool {
-        let absent = |(seat, link): (&QueueEntry, &Arc<dyn Link>)| match seat.said {
+        let absent = |(seat, link): (&QueueEntry, &Arc<dyn Backend>)| match seat.said {
             Some(Err(_)) => true,
             Some(Ok(())) => seat.state == State::Ahead || seat.deaf(),
             None => seat.deaf() || !link.is_reachable(),
@@ -151,16 +152,21 @@ impl QueuedWaiter {
     }
 
     fn send_claim(&mut self, server: usize, fence: u64) {
-        let call = claim_call(&self.keys, &self.token, self.kept, fence, &self.label);
-        let call = if self.claim_is_guarded() { call.taking(self.ttl) } else { call };
-        self.call(server, Asked::Claim { fence }, call);
+        let answer =
+            self.shared.links[server].claim(self.grant(fence), self.kept, self.claim_is_guarded().then_some(self.ttl));
+        self.call(server, Asked::Claim { fence }, answer.map_ok(move |ownership| Reply::Claim(fence, ownership)));
+    }
+
+    fn grant(&self, fence: u64) -> Grant<'_> {
+        Grant { keys: &self.keys, token: &self.token, fence, label: &self.label }
     }
 
     /// Whether the restart guard must admit a handoff as it does a try. A single server that has lost its data can hand over a shared lock
     /// when one holder releases it, although it has forgotten another.
     pub(super) fn claim_is_guarded(&self) -> bool {
         let [link] = &self.shared.links[..] else { return false };
-        self.shared.settings.restart_guard == Some(true) || (self.keys.mode != Mode::Exclusive && link.changed().0 != 0)
+        self.shared.settings.restart_guard == Some(true)
+            || (self.keys.mode != Mode::Exclusive && link.restarted_at().0 != 0)
     }
 
     /// Gives back what an earlier ticket waits for.
@@ -171,28 +177,18 @@ impl QueuedWaiter {
             if !seat.inquired || seat.calling.is_some() {
                 continue;
             }
-            let settings = &self.shared.settings;
-            let call = self.keys.call(
-                self.keys.mode.scripts().give_back,
-                self.keys.all(),
-                [
-                    self.token.clone(),
-                    fence.to_string(),
-                    self.ticket.to_string(),
-                    settings.claim_window.as_millis().to_string(),
-                    settings.prefix.clone(),
-                ],
-            );
-            self.call(server, Asked::Yield, call);
+            let answer =
+                using(self.shared.links[server].reconciliation(), |it| it.yield_grant(self.grant(fence), self.ticket));
+            self.call(server, Asked::Yield, answer.map_ok(|(reply, resent)| Reply::Position(reply, resent)));
         }
     }
 
-    pub(super) fn hear_claim(&mut self, server: usize, fence: u64, reply: &Reply) {
-        match (reply.code(), reply.number(1)) {
-            (1, _) if fence < self.limit => self.seats[server].state = State::Claimed { fence },
-            (1, _) => self.seats[server].state = State::Ahead,
-            (2, Some(larger)) => self.given(server, larger as u64),
-            (3, _) => {
+    pub(super) fn hear_claim(&mut self, server: usize, fence: u64, ownership: Ownership) {
+        match ownership {
+            Ownership::Confirmed if fence < self.limit => self.seats[server].state = State::Claimed { fence },
+            Ownership::Confirmed => self.seats[server].state = State::Ahead,
+            Ownership::OtherFence(larger) => self.given(server, larger),
+            Ownership::FenceTooHigh => {
                 events::warn!(
                     fence,
                     server = self.shared.links[server].address(),
@@ -206,7 +202,7 @@ impl QueuedWaiter {
                     }
                 }
             }
-            _ => {
+            Ownership::NotHeld => {
                 self.seats[server].state = State::Out;
                 self.seats[server].due = Instant::now();
             }
@@ -219,13 +215,4 @@ impl QueuedWaiter {
         seat.state = if fence < self.limit { State::Granted { fence } } else { State::Ahead };
         seat.due = Instant::now() + self.shared.settings.claim_window;
     }
-}
-
-/// The call that makes what was handed to `token` its own for the whole TTL.
-pub(crate) fn claim_call(keys: &Keys, token: &str, ttl: Duration, fence: u64, label: &str) -> Call {
-    keys.call(
-        keys.mode.scripts().claim,
-        keys.of_holder(label),
-        [token.to_owned(), ttl.as_millis().to_string(), fence.to_string(), label.to_owned()],
-    )
 }

@@ -23,12 +23,12 @@ mod entry;
 
 use crate::backend::keys::Keys;
 use crate::backend::mode::Mode;
-use crate::backend::redis::reply::Reply;
-use crate::backend::redis::script::{Call, REQUEUE};
+use crate::backend::reply::{AcquireReply, Busy, Expiry, Ownership};
+use crate::backend::request::{self, IfBusy};
 use crate::backend::subscriptions::{Subscription, SubscriptionState};
 use crate::backend::token;
 use crate::error::backend::BackendError;
-use crate::lease::acquire::{Acquire, AttemptFailure, Granted, IfBusy, presence, settle_release, try_call};
+use crate::lease::acquire::{Acquire, AttemptFailure, Granted, presence, settle_release};
 use crate::lease::client_state::ClientState;
 use crate::lease::handle::Lease;
 use crate::lease::held_lock::HeldLock;
@@ -39,13 +39,13 @@ use crate::quorum::retry::{FIRST_PAUSE, LONGEST_RETRY, over};
 use crate::quorum::votes;
 use crate::runtime::clock::{Moment, Reading};
 use crate::runtime::events;
+use futures_util::TryFutureExt;
 use futures_util::future::select_all;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
-pub(crate) use claims::claim_call;
 use claims::{Claim, Step};
 use entry::{Asked, QueueEntry, State};
 
@@ -57,6 +57,13 @@ const LONGEST_SLEEP: Duration = Duration::from_secs(5);
 const STAGGER: (Duration, u32) = (Duration::from_millis(50), 20);
 /// How long a restored queue is kept at least. The next try that reaches the server prolongs it.
 const REQUEUED_FOR: Duration = Duration::from_secs(5);
+
+/// A server's reply to a waiter.
+enum Reply {
+    /// To an acquire or a yield, with whether a yield was resent.
+    Position(AcquireReply, bool),
+    Claim(u64, Ownership),
+}
 
 /// How a wait ended.
 pub(crate) enum Outcome {
@@ -97,7 +104,7 @@ pub(crate) async fn wait(acquire: &mut Acquire<'_>, listening: Vec<Subscription>
         tokio::select! {
             biased;
             () = over(end) => return Outcome::Missed(place.tell(acquire, place.why(acquire.before))),
-            Some((server, asked, answer)) = place.calls.next() => place.hear(server, asked, answer),
+            Some((server, (asked, answer))) = place.calls.next() => place.hear(server, asked, answer),
             (server, message) = place.waiter.message() => place.read(server, message),
             () = subscriptions_changed(&place.seats) => {}
             () = sleep_until(due) => {}
@@ -109,9 +116,6 @@ pub(crate) async fn wait(acquire: &mut Acquire<'_>, listening: Vec<Subscription>
 async fn subscriptions_changed(seats: &[QueueEntry]) {
     select_all(seats.iter().map(|seat| Box::pin(seat.listening.changed()))).await;
 }
-
-/// Which server answered what to which question.
-type Answered = (usize, Asked, Result<Reply, BackendError>);
 
 /// A place in the queues, with an owner token of its own. Dropping it gives up the place, and the lock where it has it.
 struct QueuedWaiter {
@@ -131,7 +135,7 @@ struct QueuedWaiter {
     /// Kept when asking again: an entry that was served is gone from the queue.
     ticket: i64,
     seats: Vec<QueueEntry>,
-    calls: InFlight<Answered>,
+    calls: InFlight<(Asked, Result<Reply, BackendError>)>,
     claim: Option<Claim>,
     rivals: Rivals,
     /// The smallest fence that a server refused as too high: none from there on can be confirmed.
@@ -154,7 +158,7 @@ impl QueuedWaiter {
             asked_on: None,
             requeued_on: None,
             // A subscription that is not confirmed by then may never be.
-            due: now + link.limit(),
+            due: now + link.timeout(),
             pause: FIRST_PAUSE,
             calling: None,
             messages: Vec::new(),
@@ -196,17 +200,20 @@ impl QueuedWaiter {
 
     /// The same place in the queue under a fresh token; the old one is given up.
     fn renew(self, acquire: &Acquire<'_>) -> QueuedWaiter {
-        let channel = &self.shared.wakeups.channel;
-        let listening = self.shared.links.iter().map(|link| link.listen(channel, &self.keys.lock)).collect();
+        let listening = self.shared.links.iter().map(|link| link.subscribe(&self.keys.lock)).collect();
         let mut renewed = QueuedWaiter::new(acquire, listening, self.ticket);
         renewed.silent_since = self.silent_since;
         renewed
     }
 
-    fn call(&mut self, server: usize, asked: Asked, call: Call) {
+    fn call(
+        &mut self,
+        server: usize,
+        asked: Asked,
+        answer: impl Future<Output = Result<Reply, BackendError>> + Send + 'static,
+    ) {
         self.seats[server].calling = Some(asked);
-        let answer = self.shared.links[server].run(Arc::new(call));
-        self.calls.push(async move { (server, asked, answer.await) });
+        self.calls.push(server, Box::pin(async move { (asked, answer.await) }));
     }
 
     /// Asks the servers where it is time to, or where the connection is another; whether it asked one.
@@ -217,7 +224,7 @@ impl QueuedWaiter {
         let mut any = false;
         for server in 0..self.seats.len() {
             let seat = &mut self.seats[server];
-            if let Some(elsewhere) = self.shared.links[server].follow(&seat.listening, &self.keys.lock) {
+            if let Some(elsewhere) = self.shared.links[server].move_subscription(&seat.listening, &self.keys.lock) {
                 seat.listening = elsewhere;
             }
             let on = match seat.listening.now() {
@@ -235,8 +242,17 @@ impl QueuedWaiter {
             // Of several servers, each is only ours to claim: another may have the others.
             let ttl = if single { self.kept } else { window };
             let otherwise = on.map_or(IfBusy::Return, |_| IfBusy::Queue(self.ticket));
-            let call = try_call(&self.shared, &self.keys, &self.token, ttl, 0, &self.label, otherwise);
-            self.call(server, Asked::Try, call.taking(self.ttl).unhurried());
+            let answer = self.shared.links[server].acquire(&request::Acquire {
+                keys: &self.keys,
+                token: &self.token,
+                ttl,
+                proposal_us: 0,
+                label: &self.label,
+                if_busy: otherwise,
+                new_lease_ttl: Some(self.ttl),
+                background: true,
+            });
+            self.call(server, Asked::Try, answer.map_ok(|reply| Reply::Position(reply, false)));
         }
         any
     }
@@ -247,14 +263,13 @@ impl QueuedWaiter {
             Ok(reply) => {
                 self.seats[server].said = Some(Ok(()));
                 self.seats[server].pause = FIRST_PAUSE;
-                // The first sending may yet be run, when we have been given the lock again.
-                self.spent |= asked == Asked::Yield && reply.resent;
-                match asked {
-                    Asked::Claim { fence } => self.hear_claim(server, fence, &reply),
-                    Asked::Try => self.hear_place(server, &reply),
-                    Asked::Yield => {
-                        self.seats[server].inquired &= reply.code() == 0;
-                        self.hear_place(server, &reply);
+                match reply {
+                    Reply::Claim(fence, ownership) => self.hear_claim(server, fence, ownership),
+                    Reply::Position(reply, resent) => {
+                        // The first copy of a yield may yet run, after the lock has been granted to us again.
+                        self.spent |= resent;
+                        self.seats[server].inquired &= asked != Asked::Yield || matches!(reply, AcquireReply::Busy(_));
+                        self.hear_place(server, reply);
                     }
                 }
             }
@@ -279,15 +294,10 @@ impl QueuedWaiter {
             return;
         }
         let (link, seat) = (&self.shared.links[server], &mut self.seats[server]);
-        let was_replaced = self.shared.links.len() == 1 && link.changed().0 != 0;
+        let was_replaced = self.shared.links.len() == 1 && link.restarted_at().0 != 0;
         if was_replaced && self.ticket != 0 && seat.asked_on.is_some() && seat.asked_on != seat.requeued_on {
             seat.requeued_on = seat.asked_on;
-            let call = self.keys.call(&REQUEUE, self.keys.all(), []).with((
-                &self.token,
-                self.ticket,
-                REQUEUED_FOR.as_millis(),
-            ));
-            link.settle(Arc::new(call), Duration::ZERO);
+            link.reconciliation().inspect(|it| it.requeue(&self.keys, &self.token, self.ticket, REQUEUED_FOR));
         }
     }
 
@@ -299,46 +309,43 @@ impl QueuedWaiter {
         seat.said = Some(Err(failure));
     }
 
-    /// The answer of try.lua or yield.lua.
-    fn hear_place(&mut self, server: usize, reply: &Reply) {
-        let now = Instant::now();
-        match [0, 1, 2, 3].map(|place| reply.number(place)) {
-            // A single server gives it to who asks for the whole TTL, and there is no other to confirm it.
-            [Some(1), Some(fence), ..] if fence > 0 && self.seats.len() == 1 => {
-                self.seats[server].state = State::Claimed { fence: fence as u64 };
-                self.claim = Some(self.claim(fence as u64, self.seats[server].tried));
+    /// Handles the reply to an acquire or a yield.
+    fn hear_place(&mut self, server: usize, reply: AcquireReply) {
+        let (now, single) = (Instant::now(), self.seats.len() == 1);
+        match reply {
+            // A single server grants the whole TTL, and no other has to confirm it.
+            AcquireReply::Granted { fence } if single => {
+                self.seats[server].state = State::Claimed { fence };
+                self.claim = Some(self.claim(fence, self.seats[server].tried));
             }
-            [Some(1), Some(fence), ..] if fence > 0 => self.given(server, fence as u64),
-            [Some(0), Some(left), Some(rank), Some(ticket)] => {
-                self.rivals.note(server, reply);
-                let single = self.seats.len() == 1;
+            AcquireReply::Granted { fence } => self.given(server, fence),
+            AcquireReply::Busy(ref busy @ Busy { expiry, rank, ticket, server_time_us, .. }) => {
+                self.rivals.note(server, busy);
                 let seat = &mut self.seats[server];
                 // What we could not give back, as it was another grant, may be asked for still.
-                seat.inquired &= rank < 0;
-                seat.state = if rank >= 0 { State::Queued } else { State::Out };
+                seat.inquired &= rank.is_none();
+                seat.state = if rank.is_some() { State::Queued } else { State::Out };
                 seat.was_busy = true;
-                if rank >= 0 && single {
+                if rank.is_some() && single {
                     self.ticket = ticket;
                 }
-                seat.clock =
-                    reply.number(4).map(|showed_us| Reading { after: seat.tried, showed_us: showed_us as u64 });
-                let look_in = match left {
+                seat.clock = server_time_us.map(|showed_us| Reading { after: seat.tried, showed_us: showed_us as u64 });
+                let look_in = match expiry {
                     // Messages do not reach us (yet): ask now and again.
-                    _ if rank < 0 && seat.asked_on.is_none() => LONGEST_RETRY,
+                    _ if rank.is_none() && seat.asked_on.is_none() => LONGEST_RETRY,
                     // It was not ours any more.
-                    _ if rank < 0 => Duration::ZERO,
+                    _ if rank.is_none() => Duration::ZERO,
                     // Free, but it could not be handed over.
-                    -2 => LONGEST_RETRY,
-                    -1 => LONGEST_SLEEP,
+                    Expiry::Free => LONGEST_RETRY,
+                    Expiry::Never => LONGEST_SLEEP,
                     // A key may outlive its TTL, which is rounded, by a millisecond.
-                    _ => Duration::from_millis(u64::try_from(left).unwrap_or_default()) + FIRST_PAUSE,
+                    Expiry::In(left) => left + FIRST_PAUSE,
                 };
-                let rank = u32::try_from(rank).unwrap_or_default();
+                let rank = rank.unwrap_or_default();
                 let longest = FIRST_LOOKS_EVERY.saturating_mul(rank.saturating_add(1)).min(LONGEST_SLEEP);
                 let look_in = look_in.min(if rank == 0 { self.look_every } else { longest });
                 seat.due = now + look_in + STAGGER.0 * rank.min(STAGGER.1);
             }
-            _ => self.failed(server, BackendError::unexpected(reply)),
         }
     }
 
@@ -426,8 +433,8 @@ impl QueuedWaiter {
         let (mut calls, confirmed) = (std::mem::replace(&mut self.calls, InFlight::new()), present.clone());
         let late = (!calls.is_empty()).then(|| {
             Box::pin(async move {
-                while let Some((server, asked, answer)) = calls.next().await {
-                    if asked == (Asked::Claim { fence }) && answer.is_ok_and(|reply| reply.code() == 1) {
+                while let Some((server, (_, answer))) = calls.next().await {
+                    if matches!(answer, Ok(Reply::Claim(claimed, Ownership::Confirmed)) if claimed == fence) {
                         confirmed[server].store(true, Ordering::Release);
                     }
                 }

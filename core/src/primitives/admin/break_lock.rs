@@ -12,8 +12,10 @@
 //!
 //! What several can hold has a fence of its own, so F is the largest of all.
 
+use crate::backend::interface::Backend;
 use crate::backend::keys::{self, Keys};
 use crate::backend::mode::Mode;
+use crate::backend::request::ForceRelease;
 use crate::client::Client;
 use crate::error::{Outcome, Result};
 use crate::lease::client_state::ClientState;
@@ -81,14 +83,11 @@ async fn outdate(shared: &Arc<ClientState>, keys: &Keys) -> Result<Outdated> {
     let began = shared.clock.now();
     // As for an acquire: one server's own clock decides.
     let proposal = if shared.links.len() == 1 { 0 } else { shared.clock.wall_us() };
-    let call = keys.call(keys.mode.scripts().outdate, keys.first(3), [proposal.to_string()]);
-    let mut ballot = Ballot::open(shared, call, |reply| reply.code() >= 0);
+    let mut ballot = Ballot::open(shared, |backend| backend.next_fence(keys, proposal), |_| true);
     // All of them, if they answer in time: a fence that we do not know of may be larger.
     while ballot.next().await {}
-    let given = ballot.answers.iter().map(|answer| {
-        let reply = answer.as_ref()?.as_ref().ok()?;
-        Some((u64::try_from(reply.number(0)?).ok()?, reply.number(1).map_or(u64::MAX, i64::unsigned_abs)))
-    });
+    let given =
+        ballot.answers.iter().map(|answer| answer.as_ref()?.as_ref().ok().map(|new| (new.fence, new.max_accepted)));
     let given: Vec<_> = given.collect();
     let Some(fence) = votes::break_fence(&given) else {
         return Err(ballot.failed(shared, "break", began));
@@ -108,17 +107,15 @@ async fn take_away(shared: &Arc<ClientState>, keys: &Keys, given: &Outdated, fen
         return Ok(());
     }
     let began = shared.clock.now();
-    let settings = &shared.settings;
+
     let delay = (keys.mode == Mode::Exclusive).then(|| lock_delay::key(keys));
     let placeholder = lock_delay::placeholder(fence);
-    let call = |i: usize| {
+    let call = |i: usize, backend: &dyn Backend| {
         // A server that is far ahead keeps its own.
         let fence = given.own[i].map_or(fence, |own| own.max(fence));
-        let args = [fence.to_string(), settings.claim_window.as_millis().to_string(), settings.prefix.clone()];
-        let all = keys.all().into_iter().chain(delay.as_deref());
-        keys.call(keys.mode.scripts().take_away, all, args).with(&placeholder)
+        backend.force_release(&ForceRelease { keys, fence, delay_key: delay.as_deref(), placeholder: &placeholder })
     };
-    let mut ballot = Ballot::each(shared, call, |reply| reply.code() == 1);
+    let mut ballot = Ballot::each(shared, call, |released| *released);
     let verdict = ballot.decide().await;
     // Those of this process who ask now and again need not wait for it.
     shared.turns.freed(&keys.lock);

@@ -4,13 +4,12 @@
 //! with the part that names the client, by which the holder's registration is found.
 
 use crate::backend::keys::{self, Keys};
-use crate::backend::redis::reply::Reply;
-use crate::backend::redis::script::{Call, INSPECT, WHO};
 use crate::backend::registration::{self, Holder};
+use crate::backend::reply::LockState;
 use crate::client::Client;
 use crate::error::Result;
 use crate::lease::client_state::ClientState;
-use crate::options::MAX_DURATION;
+
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::majority;
 use futures_util::future::join_all;
@@ -25,7 +24,7 @@ pub struct LockInfo {
     /// Whether the lock is held. On a quorum, one owner must have it on a majority of the servers.
     pub held: bool,
     /// The time until the lock expires on a majority of the servers, unless it is renewed. Zero if it is not held, and
-    /// [`MAX_DURATION`] if another program created it without a TTL.
+    /// [`MAX_DURATION`](crate::MAX_DURATION) if another program created it without a TTL.
     pub remaining: Duration,
     /// The holder, or `None` if the lock is free.
     pub holder: Option<Holder>,
@@ -62,11 +61,10 @@ pub(crate) async fn inspect(shared: &ClientState, keys: &Keys) -> Result<LockInf
 pub(crate) async fn with_owner(shared: &ClientState, keys: &Keys) -> Result<(LockInfo, Option<String>)> {
     let began = shared.clock.now();
     let need = majority(shared.links.len());
-    let call = keys.call(&INSPECT, keys.all(), []);
-    let mut ballot = Ballot::open(shared, call, |reply| reply.number(0).is_some());
+    let mut ballot = Ballot::open(shared, |backend| backend.inspect(keys), |_| true);
     let mut views = Vec::new();
     while !clear(&views, need) && ballot.next().await {
-        views = ballot.answers.iter().flatten().flatten().filter_map(View::read).collect();
+        views = ballot.replies().cloned().collect();
     }
     if views.len() < need {
         return Err(ballot.failed(shared, "inspect", began));
@@ -76,12 +74,6 @@ pub(crate) async fn with_owner(shared: &ClientState, keys: &Keys) -> Result<(Loc
         *holder = Holder { label: holder.label.take(), ..who(shared, client).await };
     }
     Ok((info, client))
-}
-
-/// Who holds what several can, by the reply of `shared/inspect.lua`.
-pub(crate) async fn sharers(shared: &ClientState, reply: &Reply) -> Vec<Holder> {
-    let holders = (1..).step_by(3).map_while(|place| Some((reply.text(place)?, reply.text(place + 2))));
-    describe(shared, holders.collect()).await
 }
 
 /// These clients, each with a label. Each one's registration is asked for once.
@@ -94,67 +86,31 @@ pub(crate) async fn describe(shared: &ClientState, labelled: Vec<(String, Option
 
 /// A client's registration, from the first server that has it.
 async fn who(shared: &ClientState, client: &str) -> Holder {
-    let call = Call::new(&WHO, [registration::key(&shared.settings, client)], []);
-    let mut ballot = Ballot::open(shared, call, |reply| reply.text(0).is_some());
+    let key = registration::key(&shared.settings, client);
+    let mut ballot = Ballot::open(shared, |backend| backend.read_registration(&key), Option::is_some);
     while ballot.tally.yes == 0 && ballot.next().await {}
-    let text = ballot.answers.iter().flatten().flatten().find_map(|reply| reply.text(0));
-    registration::read(&text.unwrap_or_default())
+    registration::read(ballot.replies().flatten().next().map_or("", String::as_str))
 }
 
-/// What one server says.
-#[derive(Debug, Clone)]
-struct View {
-    owner: Option<Owner>,
-    fence: Option<u64>,
-    waiters: u64,
-}
-
-#[derive(Debug, Clone)]
-struct Owner {
-    /// Of its token.
-    fingerprint: String,
-    /// The client that made the token, if it is one of ours.
-    client: Option<String>,
-    remaining: Duration,
-    label: Option<String>,
-}
-
-impl View {
-    fn read(reply: &Reply) -> Option<View> {
-        let remaining = match reply.number(0)? {
-            -1 => MAX_DURATION,
-            left => Duration::from_millis(u64::try_from(left).unwrap_or_default()).min(MAX_DURATION),
-        };
-        let owner = reply.text(2).map(|fingerprint| Owner {
-            fingerprint,
-            client: reply.text(1),
-            remaining,
-            label: reply.text(4),
-        });
-        let positive = |place| reply.number(place).and_then(|n| u64::try_from(n).ok());
-        Some(View { owner, fence: positive(3), waiters: positive(5).unwrap_or_default() })
-    }
-
-    fn fingerprint(&self) -> Option<&str> {
-        self.owner.as_ref().map(|owner| owner.fingerprint.as_str())
-    }
+fn fingerprint(view: &LockState) -> Option<&str> {
+    view.owner.as_ref().map(|owner| owner.fingerprint.as_str())
 }
 
 /// The owner that so many servers name, or that so many say there is none.
-fn agreed(views: &[View], need: usize) -> Option<Option<&str>> {
-    let count = |owner| views.iter().filter(|view| view.fingerprint() == owner).count();
-    views.iter().map(View::fingerprint).find(|owner| count(*owner) >= need)
+fn agreed(views: &[LockState], need: usize) -> Option<Option<&str>> {
+    let count = |owner| views.iter().filter(|view| fingerprint(view) == owner).count();
+    views.iter().map(fingerprint).find(|owner| count(*owner) >= need)
 }
 
 /// The fence of who holds it, which so many servers have: one that gave it late may have a larger one.
-fn held_with(views: &[View], need: usize) -> Option<u64> {
+fn held_with(views: &[LockState], need: usize) -> Option<u64> {
     let owner = agreed(views, need)??;
-    let fences = || views.iter().filter(|view| view.fingerprint() == Some(owner)).filter_map(|view| view.fence);
+    let fences = || views.iter().filter(|view| fingerprint(view) == Some(owner)).filter_map(|view| view.fence);
     fences().find(|fence| fences().filter(|other| other == fence).count() >= need)
 }
 
 /// Whether more answers would change nothing.
-fn clear(views: &[View], need: usize) -> bool {
+fn clear(views: &[LockState], need: usize) -> bool {
     match agreed(views, need) {
         None => false,
         Some(None) => true,
@@ -163,7 +119,7 @@ fn clear(views: &[View], need: usize) -> bool {
 }
 
 /// What the servers say together, and which client holds the lock.
-fn together(views: &[View], need: usize) -> (LockInfo, Option<String>) {
+fn together(views: &[LockState], need: usize) -> (LockInfo, Option<String>) {
     let agreed = agreed(views, need).flatten();
     let mut owners: Vec<_> = views
         .iter()
@@ -186,16 +142,17 @@ fn together(views: &[View], need: usize) -> (LockInfo, Option<String>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::backend::reply::Owner;
 
     /// A server where this owner has so many ms left; `-` is nobody.
-    fn view(owner: &str, left: u64) -> View {
+    fn view(owner: &str, left: u64) -> LockState {
         let owner = (owner != "-").then(|| Owner {
             fingerprint: owner.to_owned(),
             client: Some(format!("client of {owner}")),
             remaining: Duration::from_millis(left),
             label: (left % 2 == 1).then(|| "odd".to_owned()),
         });
-        View { owner, fence: Some(left), waiters: left / 10 }
+        LockState { owner, fence: Some(left), waiters: left / 10 }
     }
 
     #[test]

@@ -1,14 +1,14 @@
 //! For whoever runs it: which names are in use, and all who hold one or wait for it.
 
+use crate::backend::interface::Backend;
 use crate::backend::keys::{self, Keys};
 use crate::backend::mode::Mode;
-use crate::backend::redis::reply::Reply;
-use crate::backend::redis::script::{Call, SHARED_INSPECT, WAITERS};
 use crate::backend::registration::Holder;
+use crate::backend::reply::Response;
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result, ServerReport};
 use crate::lease::client_state::ClientState;
-use crate::primitives::admin::inspect::{LockInfo, describe, inspect, sharers};
+use crate::primitives::admin::inspect::{LockInfo, describe, inspect};
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::{Verdict, majority};
 use crate::runtime;
@@ -75,32 +75,37 @@ impl Client {
 }
 
 async fn status(shared: &ClientState, keys: &[Keys; 3]) -> Result<Status> {
-    let holders = |keys: &Keys| fullest(shared, Call::new(&SHARED_INSPECT, keys.all(), []));
-    let queue = |keys: &Keys| fullest(shared, keys.call(&WAITERS, [keys.queue.as_str()], []).with(NAMED - 1));
+    let holders = async |keys| fullest(shared, |backend| backend.holders(keys), |it| it.permits_taken).await;
+    let queue = async |keys| fullest(shared, |backend| backend.waiters(keys, NAMED), |it| it.count).await;
     let queues = try_join_all(keys.each_ref().map(queue));
     let (lock, rw, permits, queues) =
         try_join4(inspect(shared, &keys[0]), holders(&keys[1]), holders(&keys[2]), queues).await?;
     let waiting: Vec<_> =
-        queues.iter().flat_map(|reply| (1..).map_while(|place| Some((reply.text(place)?, None)))).collect();
+        queues.iter().flat_map(|queue| queue.clients.iter().map(|client| (client.clone(), None))).collect();
     // Another library takes no fence.
     let fenced = lock.holder.as_ref().is_some_and(|holder| holder.version.is_some());
     Ok(Status {
         since: lock.fence.filter(|_| fenced).map(|fence| UNIX_EPOCH + Duration::from_micros(fence)),
         lock,
-        permits: sharers(shared, &permits).await,
-        rw: sharers(shared, &rw).await,
-        waiters: queues.iter().map(|reply| reply.code().unsigned_abs()).fold(0, u64::saturating_add),
+        permits: describe(shared, permits.holders).await,
+        rw: describe(shared, rw.holders).await,
+        waiters: queues.iter().map(|queue| queue.count).fold(0, u64::saturating_add),
         queue: describe(shared, waiting).await,
     })
 }
 
-/// Of a majority's replies, which begin with a count, the one with the largest.
-async fn fullest(shared: &ClientState, call: Call) -> Result<Reply> {
+/// Of a majority's replies, returns the one with the largest `count`.
+async fn fullest<R: Send + 'static>(
+    shared: &ClientState,
+    send: impl Fn(&dyn Backend) -> Response<R>,
+    count: fn(&R) -> u64,
+) -> Result<R> {
     let began = shared.clock.now();
-    let mut ballot = Ballot::open(shared, call, |reply| reply.code() >= 0);
-    let enough = ballot.decide().await == Verdict::Yes;
-    let reply = ballot.answers.iter().flatten().flatten().max_by_key(|reply| reply.code());
-    reply.filter(|_| enough).cloned().ok_or_else(|| ballot.failed(shared, "read the status of", began))
+    let mut ballot = Ballot::open(shared, send, |_| true);
+    if ballot.decide().await != Verdict::Yes {
+        return Err(ballot.failed(shared, "read the status of", began));
+    }
+    Ok(ballot.answers.into_iter().flatten().flatten().max_by_key(count).expect("a majority has replied"))
 }
 
 async fn names(shared: &ClientState, beginning: &str) -> Result<Names> {

@@ -3,10 +3,11 @@
 //! Each decision is one script, by the server's clock. `bucket.lua` is the generic cell rate algorithm (ITU-T I.371), and `window.lua` is
 //! the log of a strict limit. Both count the tokens of clients that give different limits for one name. A full limit has no keys.
 
-pub(crate) mod accounts;
-pub(crate) mod batch;
+mod accounts;
+mod batch;
+mod local_state;
 mod request;
-pub(crate) mod reservations;
+mod reservations;
 mod wait;
 
 use crate::backend::keys;
@@ -15,6 +16,7 @@ use crate::error::{Error, Result};
 use crate::lease::client_state::ClientState;
 use crate::options::{MAX_DURATION, Wait, check_duration};
 use crate::primitives::rate_limit::accounts::Account;
+use crate::primitives::rate_limit::local_state::LocalState;
 use crate::quorum::ballot;
 use crate::runtime;
 use request::Asked;
@@ -212,7 +214,7 @@ impl RateLimit {
         let [Part { key, rate, .. }] = &self.parts[..] else { return None };
         rate.batch.filter(|_| n > 0)?;
         let shared = self.client.shared().ok()?;
-        let batch = shared.batches.take(key, n)?;
+        let batch = shared.rate_limit_state.get::<LocalState>().batches.take(key, n)?;
         let full_after = batch.full.since(shared.clock.now());
         let remaining = (batch.left + there(rate, full_after)).min(burst(rate));
         Some(Decision { allowed: true, remaining, retry_after: Duration::ZERO, full_after, limit: rate.limit })
@@ -267,7 +269,7 @@ impl RateLimit {
             let buckets = RateLimit { parts, ..me };
             buckets.put_back(&shared, n, |_| Some(0)).await?;
             for part in &buckets.parts {
-                shared.reserved.move_all_up(&part.key, part.time(n));
+                shared.rate_limit_state.get::<LocalState>().reserved.move_all_up(&part.key, part.time(n));
             }
             // A strict limit's waiters wait for particular tokens, which need not be these, so they do not move up.
             for part in strict {
@@ -289,7 +291,9 @@ impl RateLimit {
         let look = |me: RateLimit, shared: Arc<ClientState>| async move {
             let said = me.ask(&shared, 1, 0, Duration::ZERO).await?.said;
             let left = match &me.parts[..] {
-                [Part { key, rate: Rate { batch: Some(_), .. }, .. }] => shared.batches.left(key),
+                [Part { key, rate: Rate { batch: Some(_), .. }, .. }] => {
+                    shared.rate_limit_state.get::<LocalState>().batches.left(key)
+                }
                 _ => 0,
             };
             Ok(match left {
@@ -308,7 +312,7 @@ impl RateLimit {
     pub async fn reset(&self) -> Result<()> {
         let fill = |me: RateLimit, shared: Arc<ClientState>| async move {
             for part in &me.parts {
-                shared.batches.clear(&part.key);
+                shared.rate_limit_state.get::<LocalState>().batches.clear(&part.key);
                 for key in [&part.key, &part.notes_key()] {
                     ballot::delete(&shared, key, "reset").await?;
                 }
@@ -326,7 +330,7 @@ impl RateLimit {
     /// Returns up to `n` tokens of a single strict limit, if they are certain to be in its window.
     async fn give_back_strictly(&self, shared: &ClientState, n: u64) -> Result<()> {
         let Part { key, rate, taken, .. } = &self.parts[0];
-        let of_client = shared.taken.remove(key, rate.per, n);
+        let of_client = shared.rate_limit_state.get::<LocalState>().taken.remove(key, rate.per, n);
         match taken.remove(n).or(of_client) {
             // The servers check the age too, because the call may be delayed.
             Some((n, oldest)) if shared.clock.now().since(oldest.moment) < rate.per => {
@@ -361,7 +365,8 @@ impl RateLimit {
             return Ok(decision);
         }
         if let Some(batch) = self.batch().filter(|_| n > 0)
-            && let Some(left) = shared.batches.next(&self.parts[0].key, n, shared.clock.now())
+            && let Some(left) =
+                shared.rate_limit_state.get::<LocalState>().batches.next(&self.parts[0].key, n, shared.clock.now())
         {
             // To the end, even if the caller goes away: the others are to have the rest.
             let (me, shared) = (self.clone(), shared.clone());
@@ -388,7 +393,7 @@ impl RateLimit {
             Ok(Asked { said, .. }) => (left, Some(began + said.full_after)),
             Err(_) => (left, None),
         };
-        shared.batches.put(&self.parts[0].key, left, full);
+        shared.rate_limit_state.get::<LocalState>().batches.put(&self.parts[0].key, left, full);
         asked.map(|Asked { said, .. }| self.with_batch(said, left))
     }
 

@@ -1,10 +1,13 @@
 //! The calls of a rate limit to its servers, and what their replies add up to.
 
 use super::{Decision, Part, RateLimit, burst};
+use crate::backend::interface::{Backend, using};
+use crate::backend::redis::reply::Reply;
 use crate::backend::redis::script::{Call, RATE, RATE_SEVERAL};
 use crate::error::Result;
 use crate::lease::client_state::ClientState;
 use crate::primitives::rate_limit::accounts::TakenAt;
+use crate::primitives::rate_limit::local_state::LocalState;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::{Verdict, majority};
 use std::cmp::Ordering;
@@ -36,7 +39,9 @@ impl RateLimit {
             return Ok(Asked { taken: 0, said, disagreement: Duration::ZERO, places: Arc::default() });
         }
         let began = shared.clock.now();
-        let call = self.call(n as i64, most, patience.as_micros() as i64);
+        let call = |backend: &dyn Backend| {
+            using(backend.rate_limiter(), |it| it.run(self.call(n as i64, most, patience.as_micros() as i64)))
+        };
         let mut ballot = Ballot::open(shared, call, |reply| reply.code() == 1);
         let need = majority(shared.links.len());
         let allowed = match ballot.decide().await {
@@ -63,7 +68,7 @@ impl RateLimit {
         for part in self.parts.iter().filter(|part| part.strict && allowed && taken > 0) {
             let tokens = taken.saturating_mul(part.each);
             part.taken.add(tokens, &at);
-            shared.taken.add(&part.key, part.rate.per, tokens, &at);
+            shared.rate_limit_state.get::<LocalState>().taken.add(&part.key, part.rate.per, tokens, &at);
         }
         if !ballot.complete() {
             // The other servers have to count the tokens too.
@@ -90,7 +95,11 @@ impl RateLimit {
             return Ok(());
         }
         let call = |server| place(server).map_or_else(|| self.call(0, 0, 0), |place| self.call(-(n as i64), 0, place));
-        let mut ballot = Ballot::each(shared, call, |reply| reply.code() == 1);
+        let mut ballot = Ballot::each(
+            shared,
+            |server, backend| using(backend.rate_limiter(), |it| it.run(call(server))),
+            |reply| reply.code() == 1,
+        );
         match ballot.decide().await {
             Verdict::Yes => {
                 ballot.go_on(shared);
@@ -120,7 +129,7 @@ impl RateLimit {
     }
 }
 
-fn note_places(ballot: &Ballot, places: &[OnceLock<i64>], times: &[OnceLock<i64>]) {
+fn note_places(ballot: &Ballot<Reply>, places: &[OnceLock<i64>], times: &[OnceLock<i64>]) {
     for (server, answer) in ballot.answers.iter().enumerate() {
         if let Some(Ok(reply)) = answer
             && let (1, Some(place)) = (reply.code(), reply.number(6))

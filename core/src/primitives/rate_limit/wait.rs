@@ -7,6 +7,7 @@ use super::{Decision, RateLimit};
 use crate::error::{Error, ErrorKind, Outcome, Result};
 use crate::lease::client_state::{Acquiring, ClientState};
 use crate::options::Wait;
+use crate::primitives::rate_limit::local_state::LocalState;
 use crate::primitives::rate_limit::reservations::{Place, Spot};
 use crate::quorum::retry::Retry;
 use crate::runtime;
@@ -82,7 +83,12 @@ impl RateLimit {
                 let (at, part) = (Instant::now() + said.retry_after, &limit.parts[0]);
                 let end = if let [only] = &places[..] { only.get().copied() } else { None };
                 let place = Place { at, end: end.unwrap_or_default() };
-                let spot = shared.reserved.enter(&part.key, part.time(1), part.time(n), place);
+                let spot = shared.rate_limit_state.get::<LocalState>().reserved.enter(
+                    &part.key,
+                    part.time(1),
+                    part.time(n),
+                    place,
+                );
                 Reserved { limit, shared, n, places, spot, unused: true, counted }
             };
             let reserved = (said.allowed && n > 0).then(reserve);
@@ -115,7 +121,7 @@ impl Reserved {
 impl Drop for Reserved {
     fn drop(&mut self) {
         let part = &self.limit.parts[0];
-        self.shared.reserved.leave(&part.key, &self.spot);
+        self.shared.rate_limit_state.get::<LocalState>().reserved.leave(&part.key, &self.spot);
         if !self.unused {
             return;
         }
@@ -124,7 +130,7 @@ impl Drop for Reserved {
         if let [Some(place @ 1..)] = &mut places[..]
             && !part.strict
         {
-            *place = shared.reserved.move_up(&part.key, &self.spot);
+            *place = shared.rate_limit_state.get::<LocalState>().reserved.move_up(&part.key, &self.spot);
         }
         let counted = self.counted.take();
         self.shared.process.spawn(async move {

@@ -12,7 +12,7 @@ mod attempts;
 mod results;
 
 use crate::backend::keys;
-use crate::backend::redis::script::{Call, KEEP_RESULT};
+use crate::backend::request::{JobKeys, StoreResult};
 use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
 use crate::lease::client_state::ClientState;
@@ -26,7 +26,7 @@ use crate::quorum::votes::Verdict;
 use crate::runtime;
 use crate::runtime::events;
 use crate::runtime::interrupt::Since;
-use results::{JobKeys, Search};
+use results::Search;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -290,11 +290,8 @@ impl RunOnce {
     /// Keeps the result once.
     async fn keep(&self, hold: &Arc<HeldLock>, value: &[u8]) -> Result<()> {
         let (shared, began) = (&hold.shared, hold.shared.clock.now());
-        let args = vec![hold.token().into(), self.keep.as_millis().to_string().into_bytes(), value.to_vec()];
-        let mut call = Call::once(&KEEP_RESULT, &[hold.key(), &self.keys.result, &self.keys.attempts], args);
-        // The same again does no harm.
-        call.once = false;
-        let mut ballot = Ballot::open(shared, call, |reply| reply.code() == 1);
+        let request = StoreResult { grant: hold.grant(), job: &self.keys, value, ttl: self.keep };
+        let mut ballot = Ballot::open(shared, |backend| backend.store_result(&request), |stored| *stored);
         match ballot.decide().await {
             Verdict::Yes => {
                 self.keys.spread(shared, ballot);

@@ -5,16 +5,16 @@
 //! Whoever reads copies the latest result and the tombstone to the servers that lack them.
 
 use super::Given;
-use crate::backend::redis::reply::Reply;
-use crate::backend::redis::script::{Call, READ_JOB, SYNC_JOB};
+use crate::backend::interface::{Backend, using};
+use crate::backend::reply::{JobState, Response};
+use crate::backend::request::JobKeys;
 use crate::error::Result;
 use crate::lease::client_state::ClientState;
-use crate::options::MAX_DURATION;
+
 use crate::quorum::ballot::{self, Ballot};
 use crate::quorum::votes::{Verdict, majority};
 use crate::runtime::clock::Moment;
 use futures_util::future::join_all;
-use redis::Value;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,14 +22,6 @@ use std::time::Duration;
 const TOMBSTONE_MARGIN: Duration = Duration::from_secs(60);
 /// A copy expires this much earlier than its original. Otherwise copies of copies could keep a result alive.
 const COPY_MARGIN: Duration = Duration::from_millis(20);
-
-/// The keys of a job.
-#[derive(Debug, Clone)]
-pub(super) struct JobKeys {
-    pub result: String,
-    pub attempts: String,
-    tombstone: String,
-}
 
 /// How many servers have to deny that there is a result.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -40,19 +32,7 @@ pub(super) enum Search {
     All,
 }
 
-/// What one server has. Fences are 0 for what it lacks.
-#[derive(Default, Clone, Copy)]
-struct View<'a> {
-    fence: u64,
-    result: &'a [u8],
-    result_left: Duration,
-    attempts: u64,
-    attempts_fence: u64,
-    attempts_left: Duration,
-    /// The fences up to which results and attempt counts are forgotten.
-    forgotten: (u64, u64),
-    tombstone_left: Duration,
-}
+type StateBallot = Ballot<Option<JobState>>;
 
 impl JobKeys {
     pub(super) fn of(result: String) -> JobKeys {
@@ -67,16 +47,16 @@ impl JobKeys {
             return self.look_on_one(shared).await;
         }
         let mut ballot = self.read(shared);
-        let decided = |ballot: &Ballot| {
-            let fence = merge(ballot).fence;
+        let decided = |ballot: &StateBallot| {
+            let fence = fence_of(&merge(ballot));
             (fence > 0 || search == Search::Majority)
-                && views(ballot).filter(|(_, view)| view.fence == fence).count() >= need
+                && views(ballot).filter(|(_, view)| fence_of(view) == fence).count() >= need
         };
         while !decided(&ballot) && ballot.next().await {}
         if ballot.tally.yes < need {
             return Err(ballot.failed(shared, "read the result of", began));
         }
-        let given = parse(merge(&ballot).result).map(|(_, given)| given);
+        let given = parse(&merge(&ballot).result).map(|(_, given)| given);
         let in_background = decided(&ballot);
         let repair = self.clone().repair(shared.clone(), ballot, began);
         if in_background {
@@ -90,18 +70,16 @@ impl JobKeys {
 
     async fn look_on_one(&self, shared: &ClientState) -> Result<Option<Given>> {
         let began = shared.clock.now();
-        let mut get = Call::command("GET", &[&self.result], vec![]);
-        get.once = false;
-        let mut ballot = Ballot::open(shared, get, |_| true);
+        let mut ballot = Ballot::open(shared, |backend| backend.read_result(self), |_| true);
         if ballot.decide().await != Verdict::Yes {
             return Err(ballot.failed(shared, "read the result of", began));
         }
-        let kept = ballot.answers.iter().flatten().flatten().find_map(|reply| parse(bytes(&reply.value)));
+        let kept = ballot.replies().flatten().find_map(|result| parse(result));
         Ok(kept.map(|(_, given)| given))
     }
 
     /// After `kept` has written a result to a majority, copies it in the background to the servers that did not have the lock.
-    pub(super) fn spread(&self, shared: &Arc<ClientState>, mut kept: Ballot) {
+    pub(super) fn spread(&self, shared: &Arc<ClientState>, mut kept: Ballot<bool>) {
         let (keys, shared) = (self.clone(), shared.clone());
         shared.process.spawn(async move {
             while kept.next().await {}
@@ -137,14 +115,14 @@ impl JobKeys {
             return Err(found.failed(shared, WHAT, began));
         }
         let all = merge(&found);
-        let result = all.forgotten.0.max(all.fence);
+        let result = all.forgotten.0.max(fence_of(&all));
         let left = views(&found).map(|(_, view)| view.result_left.max(view.attempts_left)).fold(keep, Duration::max);
-        let tombstone = View {
+        let tombstone = JobState {
             forgotten: (result, all.forgotten.1.max(all.attempts_fence).max(result)),
             tombstone_left: all.tombstone_left.max(left + TOMBSTONE_MARGIN),
-            ..View::default()
+            ..JobState::default()
         };
-        let mut ballot = Ballot::open(shared, self.sync_call(&tombstone), |reply| reply.code() == 1);
+        let mut ballot = Ballot::open(shared, |backend| self.sync(backend, &tombstone), |synced| *synced);
         if ballot.decide().await != Verdict::Yes {
             return Err(ballot.failed(shared, WHAT, began));
         }
@@ -152,16 +130,12 @@ impl JobKeys {
         Ok(())
     }
 
-    fn all(&self) -> [&str; 3] {
-        [&self.result, &self.attempts, &self.tombstone]
-    }
-
-    fn read(&self, shared: &ClientState) -> Ballot {
-        Ballot::open(shared, Call::new(&READ_JOB, self.all(), []), |reply| View::of(reply).is_some())
+    fn read(&self, shared: &ClientState) -> StateBallot {
+        Ballot::open(shared, |backend| using(backend.reconciliation(), |it| it.read_job(self)), Option::is_some)
     }
 
     /// Waits for the remaining answers, and updates the servers that differ from the others. A failure is left to the next reader.
-    async fn repair(self, shared: Arc<ClientState>, mut ballot: Ballot, began: Moment) {
+    async fn repair(self, shared: Arc<ClientState>, mut ballot: StateBallot, began: Moment) {
         while ballot.next().await {}
         let mut all = merge(&ballot);
         // The answers took time to come, and the copy takes about as long to arrive.
@@ -169,68 +143,42 @@ impl JobKeys {
         all.result_left = all.result_left.saturating_sub(age);
         all.tombstone_left = all.tombstone_left.saturating_sub(age);
         let outdated = views(&ballot).filter(|(_, view)| {
-            let lacks_result = view.fence < all.fence && all.result_left >= COPY_MARGIN;
+            let lacks_result = fence_of(view) < fence_of(&all) && all.result_left >= COPY_MARGIN;
             let lacks_tombstone = view.forgotten != all.forgotten && all.tombstone_left >= COPY_MARGIN;
             lacks_result || lacks_tombstone || (1..=all.forgotten.1).contains(&view.attempts_fence)
         });
-        let calls: Vec<_> = outdated.map(|(i, _)| shared.links[i].run(Arc::new(self.sync_call(&all)))).collect();
+        let calls: Vec<_> = outdated.map(|(i, _)| self.sync(&*shared.links[i], &all)).collect();
         join_all(calls).await;
     }
 
-    fn sync_call(&self, view: &View) -> Call {
-        let ms = |left: Duration| left.as_millis().max(1).to_string();
-        let args = [view.forgotten.0.to_string(), view.forgotten.1.to_string(), ms(view.tombstone_left)];
-        let call = Call::new(&SYNC_JOB, self.all(), args);
-        if view.result_left.is_zero() { call } else { call.with((view.result, ms(view.result_left))) }
+    fn sync(&self, backend: &dyn Backend, state: &JobState) -> Response<bool> {
+        using(backend.reconciliation(), |it| it.sync_job(self, state))
     }
 }
 
-impl<'a> View<'a> {
-    /// Reads a reply of `read_job.lua`.
-    fn of(reply: &'a Reply) -> Option<View<'a>> {
-        let Value::Array(items) = &reply.value else { return None };
-        let left = |place| Some(Duration::from_millis(reply.number(place)?.try_into().unwrap_or(0)).min(MAX_DURATION));
-        let pair = |place| {
-            let text = reply.text(place)?;
-            let (first, second) = text.split_once(' ')?;
-            Some((first.parse().ok()?, second.parse().ok()?))
-        };
-        let result = bytes(items.first()?);
-        Some(View {
-            fence: split(result).map_or(0, |(fence, _)| fence),
-            result,
-            result_left: left(1)?,
-            attempts: pair(2).map_or(0, |(count, _)| count),
-            attempts_fence: pair(2).map_or(0, |(_, fence)| fence),
-            attempts_left: left(3)?,
-            forgotten: pair(4).unwrap_or_default(),
-            tombstone_left: left(5)?,
-        })
-    }
+/// The fence of the run whose result a server has; 0 if it has none.
+fn fence_of(state: &JobState) -> u64 {
+    split(&state.result).map_or(0, |(fence, _)| fence)
 }
 
 /// The servers that have answered, each with its number.
-fn views(ballot: &Ballot) -> impl Iterator<Item = (usize, View<'_>)> {
-    ballot.answers.iter().enumerate().filter_map(|(i, answer)| Some((i, View::of(answer.as_ref()?.as_ref().ok()?)?)))
+fn views(ballot: &StateBallot) -> impl Iterator<Item = (usize, &JobState)> {
+    ballot.answers.iter().enumerate().filter_map(|(i, answer)| Some((i, answer.as_ref()?.as_ref().ok()?.as_ref()?)))
 }
 
 /// What all servers should have: the latest tombstone, and the latest result that it does not cover.
-fn merge(ballot: &Ballot) -> View<'_> {
-    let mut all = View::default();
+fn merge(ballot: &StateBallot) -> JobState {
+    let mut all = JobState::default();
     for (_, view) in views(ballot) {
         all.forgotten = (all.forgotten.0.max(view.forgotten.0), all.forgotten.1.max(view.forgotten.1));
         all.tombstone_left = all.tombstone_left.max(view.tombstone_left);
         all.attempts_fence = all.attempts_fence.max(view.attempts_fence);
     }
-    let kept = views(ballot).map(|(_, view)| view).filter(|view| view.fence > all.forgotten.0);
-    match kept.max_by_key(|view| (view.fence, view.result_left)) {
-        Some(View { fence, result, result_left, .. }) => View { fence, result, result_left, ..all },
+    let kept = views(ballot).map(|(_, view)| view).filter(|view| fence_of(view) > all.forgotten.0);
+    match kept.max_by_key(|view| (fence_of(view), view.result_left)) {
+        Some(latest) => JobState { result: latest.result.clone(), result_left: latest.result_left, ..all },
         None => all,
     }
-}
-
-fn bytes(value: &Value) -> &[u8] {
-    if let Value::BulkString(bytes) = value { bytes } else { &[] }
 }
 
 /// Splits a stored result into its fence and the rest, which is not empty.

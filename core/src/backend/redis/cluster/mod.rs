@@ -19,13 +19,15 @@ mod table;
 use crate::backend::hash_tag::hash_slot;
 use crate::backend::redis::connection::dedicated::DedicatedConnection;
 use crate::backend::redis::connection::dial::Route;
-use crate::backend::redis::link::{Link, Pong};
+use crate::backend::redis::link::Link;
 use crate::backend::redis::reply::Reply;
 use crate::backend::redis::restart_guard::{Members, RestartGuard};
-use crate::backend::redis::scan::Scanned;
 use crate::backend::redis::script::Call;
-use crate::backend::redis::server::{MAX_SETTLING, Server};
+use crate::backend::redis::server::Server;
 use crate::backend::registration::Registration;
+use crate::backend::reply::Pong;
+use crate::backend::reply::Scanned;
+use crate::backend::request::MAX_BACKGROUND_REQUESTS;
 use crate::backend::subscriptions::Subscription;
 use crate::backend::vote::Vote;
 use crate::error::backend::{BackendError, Redirect};
@@ -171,7 +173,7 @@ impl Link for Cluster {
 
     fn settle(&self, call: Arc<Call>, keep: Duration) {
         let node = self.0.owner(call.key());
-        if self.0.settling.count() >= MAX_SETTLING && node.server.is_lost() {
+        if self.0.settling.count() >= MAX_BACKGROUND_REQUESTS && node.server.is_lost() {
             return;
         }
         let delivery = node.server.deliver(call.clone(), keep);

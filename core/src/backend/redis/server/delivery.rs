@@ -6,6 +6,7 @@ use super::{Inner, State, Up};
 use crate::backend::redis::reply::Answer;
 use crate::backend::redis::reply_shape::Shape;
 use crate::backend::redis::script::Call;
+use crate::backend::request::MAX_BACKGROUND_REQUESTS;
 use crate::error::backend::BackendError;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, ready};
@@ -13,13 +14,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// Undelivered releases kept for a server that is down; past that its keys run out by their TTL.
-pub(crate) const MAX_SETTLING: usize = 10_000;
-
 impl Inner {
     /// See [`Link::settle`](crate::backend::redis::link::Link::settle).
     pub(crate) fn settle(self: &Arc<Inner>, call: Arc<Call>, keep: Duration) {
-        if self.settling.count() >= MAX_SETTLING && self.up().is_none() {
+        if self.settling.count() >= MAX_BACKGROUND_REQUESTS && self.up().is_none() {
             return;
         }
         let (delivery, begun) = (self.begin(call, keep), (self.settling.begin(), self.process.pending.begin()));

@@ -16,19 +16,19 @@ mod reauth;
 mod reconnect;
 mod recovery;
 
-pub(crate) use delivery::MAX_SETTLING;
-
 use crate::backend::redis::connection::dedicated::{DedicatedConnection, Pool};
 use crate::backend::redis::connection::dial::Route;
 use crate::backend::redis::info::{self, Run};
-use crate::backend::redis::link::{Link, Pong};
+use crate::backend::redis::link::Link;
 use crate::backend::redis::reply::{Answer, Reply, classify, read};
 use crate::backend::redis::reply_shape::{self, Shape};
 use crate::backend::redis::restart_guard::RestartGuard;
-use crate::backend::redis::scan::{Scanned, scan};
+use crate::backend::redis::scan::scan;
 use crate::backend::redis::script::Call;
 use crate::backend::redis::sentinel;
 use crate::backend::registration::Registration;
+use crate::backend::reply::Pong;
+use crate::backend::reply::Scanned;
 use crate::backend::subscriptions::{Subscription, Subscriptions};
 use crate::backend::vote::Vote;
 use crate::error::backend::BackendError;
@@ -347,7 +347,8 @@ impl Link for Server {
     fn unregister(&self) -> BoxFuture<'static, ()> {
         let (inner, first) = (self.0.clone(), self.0.up());
         Box::pin(async move {
-            let end = inner.registration.end();
+            inner.registration.end();
+            let end = Call::command("DEL", &[inner.registration.key()], Vec::new());
             let mut changes = inner.state.subscribe();
             if inner.started.load(Ordering::Relaxed) {
                 tokio::select! {

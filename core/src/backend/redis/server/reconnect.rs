@@ -4,6 +4,8 @@ use super::{Inner, State, Up};
 use crate::backend::redis::connection::dial::{Dialled, ENTRY};
 use crate::backend::redis::reply::answer;
 use crate::backend::redis::restart_guard::Standing;
+use crate::backend::redis::script::Call;
+use crate::backend::registration;
 use crate::backend::subscriptions::generation;
 use crate::error::backend::BackendError;
 use crate::net::adaptive_timeout::FIRST_CONTACT;
@@ -252,10 +254,13 @@ impl Inner {
         let (inner, connection, generation) = (self.clone(), up.connection.clone(), up.generation);
         let mut registering = Box::pin(async move {
             let connection = &connection;
-            inner
-                .registration
-                .keep(&inner.shown, |set| async move { answer(connection.clone(), set.short()).await })
-                .await
+            let registration = &inner.registration;
+            let set = Call::command("SET", &[registration.key()], vec![]).with((
+                &registration.text,
+                "PX",
+                registration::TTL.as_millis(),
+            ));
+            registration.keep(&inner.shown, || answer(connection.clone(), set.short())).await
         });
         // Sent before any call, so that nobody holds a lock unregistered.
         if (&mut registering).now_or_never().is_none() {

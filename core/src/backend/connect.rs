@@ -1,0 +1,31 @@
+//! Maps URLs to backends.
+
+use crate::backend::interface::Backend;
+use crate::backend::redis;
+use crate::backend::setup::Setup;
+use crate::net::endpoint::Endpoint;
+#[cfg(feature = "_stores")]
+use crate::{
+    backend::database::adapter::Adapter,
+    net::url::{Kind, Location},
+};
+use std::sync::Arc;
+
+/// Creates one backend for each endpoint. They connect on first use.
+pub(crate) fn backends(endpoints: Vec<Endpoint>, setup: &Setup) -> Vec<Arc<dyn Backend>> {
+    #[cfg(feature = "_stores")]
+    if let Location::Store(url) = &endpoints[0].address.place {
+        let create = match url.kind {
+            #[cfg(feature = "postgresql")]
+            Kind::PostgreSql => Adapter::<super::postgres::PostgreSql>::create,
+            #[cfg(feature = "etcd")]
+            Kind::Etcd => Adapter::<super::etcd::Etcd>::create,
+            #[cfg(feature = "mysql")]
+            Kind::MySql => Adapter::<super::mysql::MySql>::create,
+            #[allow(unreachable_patterns, reason = "unreachable with all features")]
+            _ => unreachable!("the URL of a disabled backend is refused"),
+        };
+        return vec![create((**url).clone(), endpoints[0].clone(), setup)];
+    }
+    redis::backends(endpoints, setup)
+}

@@ -1,0 +1,163 @@
+//! The [`Backend`] trait, and the capabilities that only some backends have.
+
+use crate::backend::atomic::AtomicUpdates;
+use crate::backend::keys::Keys;
+use crate::backend::rate_limiter::RateLimiter;
+use crate::backend::reply::{
+    AcquireAllReply, AcquireReply, AttemptReply, Holders, JobState, LockState, NewFence, Notification, Ownership, Pong,
+    Response, Scanned, Waiters,
+};
+use crate::backend::request::{
+    Acquire, AcquireAll, Adopt, CountAttempt, ForceRelease, Grant, JobKeys, LockDelay, Release, StoreResult,
+};
+use crate::backend::subscriptions::Subscription;
+use crate::backend::vote::Vote;
+use crate::error::backend::BackendError;
+use crate::runtime::clock::Moment;
+use crate::stats::ServerStats;
+use futures_util::future::BoxFuture;
+use std::time::Duration;
+
+/// What is behind one URL: a Redis server or cluster, or a database.
+///
+/// Requests with the same owner token take effect in the order in which they are first polled, so a release stays behind the acquire that
+/// it undoes. Every request may arrive twice, and must be idempotent. Every request has a timeout.
+pub(crate) trait Backend: Send + Sync {
+    /// Takes the lock if it is free and no live waiter is ahead.
+    fn acquire(&self, request: &Acquire<'_>) -> Response<AcquireReply>;
+    /// Keeps a lock that was handed off for `ttl`. `as_acquire` is the lock's TTL if the restart guard must treat this like an acquire.
+    fn claim(&self, grant: Grant<'_>, ttl: Duration, as_acquire: Option<Duration>) -> Response<Ownership>;
+    /// Sends a claim, and retries it for about `retry_for`.
+    fn claim_in_background(&self, grant: Grant<'_>, ttl: Duration, retry_for: Duration);
+    /// Keeps the lock for at least `ttl`. A `background` request tolerates a late reply.
+    fn extend(&self, grant: Grant<'_>, ttl: Duration, background: bool) -> Response<Ownership>;
+    /// Checks that the lock is still held with this token and fence.
+    fn check(&self, grant: Grant<'_>) -> Response<Ownership>;
+    /// Raises the lock's fence to that of `grant`. One that a majority has `confirmed` is never too high.
+    fn raise_fence(&self, grant: Grant<'_>, confirmed: bool) -> Response<Ownership>;
+    /// Releases the lock and hands it off, or leaves its queue. Replies false if the token is known not to have held it. After a failure,
+    /// the request is retried in the background for about `retry_for`.
+    fn release(&self, request: Release<'_>, retry_for: Option<Duration>) -> Response<bool>;
+    /// Sends a release, and retries it for about `retry_for`.
+    fn release_in_background(&self, request: Release<'_>, retry_for: Duration);
+    /// Replaces the holder's token. Replies whether the old token held the lock.
+    fn adopt(&self, request: &Adopt<'_>) -> Response<bool>;
+
+    /// Issues a new fence, which makes the holder's stale. With a `proposal_us` of 0, the server's clock decides.
+    fn next_fence(&self, keys: &Keys, proposal_us: u64) -> Response<NewFence>;
+    /// Removes the holders whose fence is below the request's, and hands the lock off.
+    fn force_release(&self, request: &ForceRelease<'_>) -> Response<bool>;
+    /// Records a holder's lock delay for [`Backend::force_release`]. Replies whether the token holds the lock.
+    fn record_lock_delay(&self, request: &LockDelay<'_>) -> Response<bool>;
+    /// Reads the state of an exclusive lock.
+    fn inspect(&self, keys: &Keys) -> Response<LockState>;
+    /// Lists the holders of a semaphore or read-write lock.
+    fn holders(&self, keys: &Keys) -> Response<Holders>;
+    /// Counts the waiters, and lists the first `limit`.
+    fn waiters(&self, keys: &Keys, limit: usize) -> Response<Waiters>;
+    /// Lists the keys that start with `prefix`.
+    fn scan(&self, prefix: String) -> Response<Scanned>;
+    /// Reads a client's registration.
+    fn read_registration(&self, key: &str) -> Response<Option<String>>;
+
+    /// Counts that a job has started.
+    fn count_attempt(&self, request: &CountAttempt<'_>) -> Response<AttemptReply>;
+    /// Stores a job's result and deletes its attempt count. Replies whether the token holds the lock.
+    fn store_result(&self, request: &StoreResult<'_>) -> Response<bool>;
+    /// Reads a job's result.
+    fn read_result(&self, keys: &JobKeys) -> Response<Option<Vec<u8>>>;
+    /// Deletes a key that is not a lock.
+    fn delete(&self, key: &str) -> Response<()>;
+
+    /// Subscribes to notifications about the lock at `key`, until the result is dropped. They go to the client's [`Observer`].
+    fn subscribe(&self, key: &str) -> Subscription;
+    /// Like [`Backend::subscribe`], but only if the server has already confirmed the client's subscription.
+    fn join_subscription(&self, key: &str) -> Option<Subscription>;
+    /// Returns a replacement for `subscription`, if another node now serves `key`.
+    fn move_subscription(&self, _subscription: &Subscription, _key: &str) -> Option<Subscription> {
+        None
+    }
+
+    /// The address for messages, without credentials.
+    fn address(&self) -> &str;
+    /// How long a request takes at most while the server is healthy. A client's only server may be allowed longer.
+    fn timeout(&self) -> Duration;
+    /// Checks the server's health, connecting if necessary.
+    fn ping(&self, timeout: Duration) -> Response<Pong>;
+    fn stats(&self) -> ServerStats;
+    /// Completes when no background request is left.
+    fn flushed(&self) -> BoxFuture<'static, ()>;
+    /// Deletes the client's registration permanently. On an unreachable server, it expires instead.
+    fn unregister(&self) -> BoxFuture<'static, ()>;
+    /// Closes the connection once everything that was sent has been answered.
+    fn close(&self);
+
+    /// When a restart or failover that may have lost locks was last noticed; 0 for never.
+    fn restarted_at(&self) -> Moment {
+        Moment(0)
+    }
+    /// How much its reply counts in a quorum, for a request that was sent after `sent`.
+    fn vote(&self, _sent: Moment) -> Vote {
+        Vote::Full
+    }
+    /// Whether a request would be sent now. Only a member of a quorum is ever skipped.
+    fn is_reachable(&self) -> bool {
+        true
+    }
+
+    fn reconciliation(&self) -> Option<&dyn Reconciliation> {
+        None
+    }
+    /// Offered if one request can cover all of `keys`.
+    fn multi_lock(&self, _keys: &[&str]) -> Option<&dyn MultiLock> {
+        None
+    }
+    fn exact_keys(&self) -> Option<&dyn ExactKeys> {
+        None
+    }
+    fn rate_limiter(&self) -> Option<&dyn RateLimiter> {
+        None
+    }
+    fn atomic_updates(&self) -> Option<&dyn AtomicUpdates> {
+        None
+    }
+}
+
+/// Repairs a server that has lost data, or that disagrees with the rest of its quorum.
+pub(crate) trait Reconciliation {
+    /// Passes a grant on to a waiter with an earlier ticket. Also replies whether the request was resent, and so may run again later.
+    fn yield_grant(&self, grant: Grant<'_>, ticket: i64) -> Response<(AcquireReply, bool)>;
+    /// Restores a lost lock, unless there is a larger fence or another holder. After a restart, a holder with a smaller fence is replaced.
+    fn restore(&self, grant: Grant<'_>, ttl: Duration, restarted: bool) -> Response<bool>;
+    /// Restores a waiter's queue entry in the background.
+    fn requeue(&self, keys: &Keys, token: &str, ticket: i64, keep: Duration);
+    /// Replies `None` if the job's state is malformed.
+    fn read_job(&self, keys: &JobKeys) -> Response<Option<JobState>>;
+    /// Merges the tombstone of `state`, and its result if that has time left.
+    fn sync_job(&self, keys: &JobKeys, state: &JobState) -> Response<bool>;
+}
+
+/// Acquires several locks atomically.
+pub(crate) trait MultiLock {
+    fn acquire_all(&self, request: &AcquireAll<'_>) -> Response<AcquireAllReply>;
+}
+
+/// Holds locks in the format of other libraries, with any token and TTL.
+pub(crate) trait ExactKeys {
+    /// Replaces the token and the TTL; `None` means no expiry. Replies whether `old` held the lock.
+    fn rewrite(&self, keys: &Keys, old: &[u8], new: &[u8], ttl: Option<Duration>) -> Response<bool>;
+}
+
+/// Sends a request through a capability, or refuses it if the backend has none.
+pub(crate) fn using<C, T: Send + 'static>(capability: Option<C>, send: impl FnOnce(C) -> Response<T>) -> Response<T> {
+    capability.map_or_else(|| Box::pin(async { Err(BackendError::refused("this operation needs Redis")) }) as _, send)
+}
+
+/// The client, as its backends see it. The methods run where a connection is read, so they must be quick.
+pub(crate) trait Observer: Send + Sync {
+    /// Delivers a notification from the backend at index `server`. `key` is the lock, if the backend names it.
+    fn notify(&self, server: usize, token: &str, key: Option<&str>, notification: Notification);
+    /// A server has restarted or was replaced, and may have lost locks.
+    fn server_changed(&self);
+    fn holds_leases(&self) -> bool;
+}

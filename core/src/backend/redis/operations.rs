@@ -1,0 +1,351 @@
+//! Implements [`Backend`] for Redis: each request is one call of a script.
+
+use crate::backend::atomic::AtomicUpdates;
+use crate::backend::interface::{Backend, ExactKeys, MultiLock, Reconciliation};
+use crate::backend::keys::Keys;
+use crate::backend::mode::Mode;
+use crate::backend::rate_limiter::RateLimiter;
+use crate::backend::redis::decode;
+use crate::backend::redis::script::{self as lua, Call, Script};
+use crate::backend::redis::sender::Redis;
+use crate::backend::reply::{
+    AcquireAllReply, AcquireReply, AttemptReply, Holders, JobState, LockState, NewFence, Ownership, Pong, Response,
+    Scanned, Waiters,
+};
+use crate::backend::request::{
+    Acquire, AcquireAll, Adopt, CountAttempt, ForceRelease, Grant, IfBusy, JobKeys, LockDelay, Release, StoreResult,
+};
+use crate::backend::subscriptions::Subscription;
+use crate::backend::vote::Vote;
+use crate::runtime::clock::Moment;
+use crate::stats::ServerStats;
+use futures_util::TryFutureExt;
+use futures_util::future::BoxFuture;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+type StaticScript = &'static LazyLock<Script>;
+
+/// Picks the script for an exclusive lock or for a shared one. Both take the same arguments.
+fn by_mode(keys: &Keys, exclusive: StaticScript, shared: StaticScript) -> StaticScript {
+    if keys.mode == Mode::Exclusive { exclusive } else { shared }
+}
+
+/// Calls a script that issues a fence or uses the queue. With `exact_keys`, it runs inside `exact.lua`.
+fn fenced<'a>(script: StaticScript, lock: &'a Keys, keys: impl IntoIterator<Item = &'a str, IntoIter: Clone>) -> Call {
+    match &lock.default_keys {
+        None => Call::new(script, keys.into_iter()),
+        Some(default) => Call::with_exact_keys(script, keys.into_iter().chain(default.iter().map(String::as_str))),
+    }
+}
+
+/// The first `count` of the lock, fence and label keys.
+///
+/// A cluster that is migrating the slot runs a script only if all its keys exist, so the label key is omitted where it may not.
+fn first(keys: &Keys, count: usize) -> impl Iterator<Item = &str> + Clone {
+    [&keys.lock, &keys.fence, &keys.label].into_iter().take(count).map(String::as_str)
+}
+
+/// The keys that a claim or a restore writes.
+fn of_holder<'a>(Grant { keys, label, .. }: Grant<'a>) -> impl Iterator<Item = &'a str> + Clone {
+    first(keys, if keys.mode == Mode::Exclusive && label.is_empty() { 2 } else { 3 })
+}
+
+fn claim(grant @ Grant { keys, token, fence, label }: Grant<'_>, ttl: Duration) -> Call {
+    fenced(by_mode(keys, &lua::CLAIM, &lua::SHARED_CLAIM), keys, of_holder(grant)).with((
+        token,
+        ttl.as_millis(),
+        fence,
+        label,
+    ))
+}
+
+impl Redis {
+    /// The arguments of every script that may hand the lock off.
+    fn handoff(&self) -> (u128, &str) {
+        (self.setup.settings.claim_window.as_millis(), &self.setup.settings.prefix)
+    }
+
+    fn release_call(&self, Release { keys, token, delay }: Release<'_>) -> Arc<Call> {
+        let call = fenced(by_mode(keys, &lua::RELEASE, &lua::SHARED_RELEASE), keys, keys.all());
+        Arc::new(call.with((token, self.handoff(), delay.as_millis())))
+    }
+}
+
+impl Backend for Redis {
+    fn acquire(&self, request: &Acquire<'_>) -> Response<AcquireReply> {
+        let &Acquire { keys, token, ttl, proposal_us, label, if_busy, new_lease_ttl, background } = request;
+        let enqueue = match if_busy {
+            IfBusy::Return => (0, 0),
+            IfBusy::Queue(ticket) => (1, ticket),
+            IfBusy::Poll => (2, 0),
+        };
+        // Only on a quorum can the lock have gone to a later ticket than the one that arrives.
+        let inquire = self.in_quorum;
+        let mut call = fenced(by_mode(keys, &lua::TRY, &lua::SHARED_TRY), keys, keys.all())
+            .with((token, ttl.as_millis(), proposal_us, label, enqueue))
+            .with((self.handoff(), inquire, (ttl + self.setup.settings.keep_fence).as_millis()));
+        (call.takes, call.unhurried) = (new_lease_ttl, background);
+        self.send(call, decode::acquire)
+    }
+
+    fn claim(&self, grant: Grant<'_>, ttl: Duration, as_acquire: Option<Duration>) -> Response<Ownership> {
+        let mut call = claim(grant, ttl);
+        call.takes = as_acquire;
+        self.send(call, decode::ownership)
+    }
+
+    fn claim_in_background(&self, grant: Grant<'_>, ttl: Duration, retry_for: Duration) {
+        self.link.settle(Arc::new(claim(grant, ttl)), retry_for);
+    }
+
+    fn extend(
+        &self,
+        Grant { keys, token, fence, label }: Grant<'_>,
+        ttl: Duration,
+        background: bool,
+    ) -> Response<Ownership> {
+        let script = by_mode(keys, &lua::EXTEND, &lua::SHARED_EXTEND);
+        let mut call = Call::new(script, first(keys, if label.is_empty() { 2 } else { 3 })).with((
+            token,
+            ttl.as_millis(),
+            fence,
+            !self.in_quorum,
+            label,
+        ));
+        call.unhurried = background;
+        self.send(call, decode::ownership)
+    }
+
+    fn check(&self, Grant { keys, token, fence, .. }: Grant<'_>) -> Response<Ownership> {
+        let call = Call::new(by_mode(keys, &lua::CHECK, &lua::SHARED_CHECK), first(keys, 2));
+        self.send(call.with((token, fence)), decode::ownership)
+    }
+
+    fn raise_fence(&self, Grant { keys, token, fence, .. }: Grant<'_>, confirmed: bool) -> Response<Ownership> {
+        let call = fenced(by_mode(keys, &lua::RAISE, &lua::SHARED_RAISE), keys, first(keys, 2));
+        self.send(call.with((token, fence, confirmed.then_some(1))), decode::raised)
+    }
+
+    fn release(&self, request: Release<'_>, retry_for: Option<Duration>) -> Response<bool> {
+        let (call, link) = (self.release_call(request), self.link.clone());
+        let reply = link
+            .run(call.clone())
+            .inspect_err(move |_| retry_for.into_iter().for_each(|time| link.settle(call.clone(), time)));
+        Box::pin(async move { decode::released(reply.await?) })
+    }
+
+    fn release_in_background(&self, request: Release<'_>, retry_for: Duration) {
+        self.link.settle(self.release_call(request), retry_for);
+    }
+
+    fn adopt(&self, &Adopt { grant, new_token, ttl }: &Adopt<'_>) -> Response<bool> {
+        let Grant { keys, token, fence, label } = grant;
+        let call = fenced(by_mode(keys, &lua::ADOPT, &lua::SHARED_ADOPT), keys, keys.all());
+        self.send(call.with((token, fence, new_token, ttl.as_millis(), label, self.handoff())), decode::succeeded)
+    }
+
+    fn next_fence(&self, keys: &Keys, proposal_us: u64) -> Response<NewFence> {
+        let call = fenced(by_mode(keys, &lua::OUTDATE, &lua::SHARED_OUTDATE), keys, first(keys, 3));
+        self.send(call.with(proposal_us), decode::new_fence)
+    }
+
+    fn force_release(
+        &self,
+        &ForceRelease { keys, fence, delay_key, placeholder }: &ForceRelease<'_>,
+    ) -> Response<bool> {
+        let call =
+            fenced(by_mode(keys, &lua::BREAK, &lua::SHARED_BREAK), keys, keys.all().into_iter().chain(delay_key));
+        self.send(call.with((fence, self.handoff(), placeholder)), decode::succeeded)
+    }
+
+    fn record_lock_delay(&self, &LockDelay { grant, key, ttl, delay }: &LockDelay<'_>) -> Response<bool> {
+        let call = Call::new(&lua::KEEP_DELAY, [&grant.keys.lock, key]);
+        self.send(call.with((grant.token, ttl.as_millis(), delay.as_millis())), decode::succeeded)
+    }
+
+    fn inspect(&self, keys: &Keys) -> Response<LockState> {
+        self.send(fenced(&lua::INSPECT, keys, keys.all()), decode::lock_state)
+    }
+
+    fn holders(&self, keys: &Keys) -> Response<Holders> {
+        self.send(Call::new(&lua::SHARED_INSPECT, keys.all()), decode::holders)
+    }
+
+    fn waiters(&self, keys: &Keys, limit: usize) -> Response<Waiters> {
+        self.send(fenced(&lua::WAITERS, keys, [&*keys.queue]).with(limit - 1), decode::waiters)
+    }
+
+    fn scan(&self, prefix: String) -> Response<Scanned> {
+        self.link.scan(prefix)
+    }
+
+    fn read_registration(&self, key: &str) -> Response<Option<String>> {
+        self.send(Call::new(&lua::WHO, [key]), |reply| Ok(reply.text(0)))
+    }
+
+    fn count_attempt(&self, request: &CountAttempt<'_>) -> Response<AttemptReply> {
+        let &CountAttempt { grant, job, max_attempts, keep, ttl, refresh, known } = request;
+        let call = Call::new(&lua::ATTEMPT, [&grant.keys.lock, &job.attempts]).with((
+            grant.token,
+            grant.fence,
+            max_attempts,
+            keep.as_millis(),
+            ttl.as_millis(),
+            refresh,
+            self.in_quorum,
+            known,
+        ));
+        self.send(call, decode::attempt)
+    }
+
+    fn store_result(&self, &StoreResult { grant, job, value, ttl }: &StoreResult<'_>) -> Response<bool> {
+        let call = Call::new(&lua::KEEP_RESULT, [&grant.keys.lock, &job.result, &job.attempts]);
+        self.send(call.with((grant.token, ttl.as_millis(), value)), decode::succeeded)
+    }
+
+    fn read_result(&self, keys: &JobKeys) -> Response<Option<Vec<u8>>> {
+        let mut call = Call::command("GET", &[&keys.result], vec![]);
+        call.once = false;
+        self.send(call, |reply| Ok(decode::bytes(&reply.value)))
+    }
+
+    fn delete(&self, key: &str) -> Response<()> {
+        self.send(Call::command("DEL", &[key], vec![]), |_| Ok(()))
+    }
+
+    fn subscribe(&self, key: &str) -> Subscription {
+        self.link.listen(&self.setup.channel, key)
+    }
+
+    fn join_subscription(&self, key: &str) -> Option<Subscription> {
+        self.link.join(&self.setup.channel, key)
+    }
+
+    fn move_subscription(&self, subscription: &Subscription, key: &str) -> Option<Subscription> {
+        self.link.follow(subscription, key)
+    }
+
+    fn address(&self) -> &str {
+        self.link.address()
+    }
+
+    fn timeout(&self) -> Duration {
+        self.link.limit()
+    }
+
+    fn ping(&self, timeout: Duration) -> Response<Pong> {
+        self.link.ping(timeout)
+    }
+
+    fn stats(&self) -> ServerStats {
+        self.link.stats()
+    }
+
+    fn flushed(&self) -> BoxFuture<'static, ()> {
+        self.link.settled()
+    }
+
+    fn unregister(&self) -> BoxFuture<'static, ()> {
+        self.link.unregister()
+    }
+
+    fn close(&self) {
+        self.link.close();
+    }
+
+    fn restarted_at(&self) -> Moment {
+        self.link.changed()
+    }
+
+    fn vote(&self, sent: Moment) -> Vote {
+        self.link.vote(sent)
+    }
+
+    fn is_reachable(&self) -> bool {
+        self.link.is_reachable()
+    }
+
+    fn reconciliation(&self) -> Option<&dyn Reconciliation> {
+        Some(self)
+    }
+
+    fn multi_lock(&self, keys: &[&str]) -> Option<&dyn MultiLock> {
+        (self.link.together(keys) && !self.setup.settings.exact_keys).then_some(self)
+    }
+
+    fn exact_keys(&self) -> Option<&dyn ExactKeys> {
+        Some(self)
+    }
+
+    fn rate_limiter(&self) -> Option<&dyn RateLimiter> {
+        Some(self)
+    }
+
+    fn atomic_updates(&self) -> Option<&dyn AtomicUpdates> {
+        Some(self)
+    }
+}
+
+impl Reconciliation for Redis {
+    fn yield_grant(&self, Grant { keys, token, fence, .. }: Grant<'_>, ticket: i64) -> Response<(AcquireReply, bool)> {
+        let call = fenced(by_mode(keys, &lua::YIELD, &lua::SHARED_YIELD), keys, keys.all());
+        self.send(call.with((token, fence, ticket, self.handoff())), |reply| {
+            let resent = reply.resent;
+            Ok((decode::acquire(reply)?, resent))
+        })
+    }
+
+    fn restore(
+        &self,
+        grant @ Grant { keys, token, fence, label }: Grant<'_>,
+        ttl: Duration,
+        restarted: bool,
+    ) -> Response<bool> {
+        // The label of a replaced holder is deleted too.
+        let count = if restarted { 3 } else { of_holder(grant).count() };
+        let call = Call::new(by_mode(keys, &lua::REPAIR, &lua::SHARED_REPAIR), first(keys, count));
+        self.send(call.with((token, ttl.as_millis(), fence, label, restarted)).unhurried(), decode::succeeded)
+    }
+
+    fn requeue(&self, keys: &Keys, token: &str, ticket: i64, keep: Duration) {
+        let call = fenced(&lua::REQUEUE, keys, keys.all()).with((token, ticket, keep.as_millis()));
+        self.link.settle(Arc::new(call), Duration::ZERO);
+    }
+
+    fn read_job(&self, keys: &JobKeys) -> Response<Option<JobState>> {
+        let call = Call::new(&lua::READ_JOB, [&keys.result, &keys.attempts, &keys.tombstone]);
+        self.send(call, |reply| Ok(decode::job_state(&reply)))
+    }
+
+    fn sync_job(&self, keys: &JobKeys, state: &JobState) -> Response<bool> {
+        let ms = |left: Duration| left.as_millis().max(1);
+        let result = (!state.result_left.is_zero()).then(|| (&state.result[..], ms(state.result_left)));
+        let call = Call::new(&lua::SYNC_JOB, [&keys.result, &keys.attempts, &keys.tombstone]);
+        self.send(call.with((state.forgotten, ms(state.tombstone_left), result)), decode::succeeded)
+    }
+}
+
+impl MultiLock for Redis {
+    fn acquire_all(
+        &self,
+        &AcquireAll { locks, ttl, label, new_lease_ttl }: &AcquireAll<'_>,
+    ) -> Response<AcquireAllReply> {
+        let tokens: Vec<_> = locks.iter().map(|(_, token)| *token).collect();
+        let mut call = Call::new(&lua::TAKE_ALL, locks.iter().flat_map(|(keys, _)| keys.all())).with((
+            ttl.as_millis(),
+            label,
+            tokens,
+            self.setup.settings.keep_fence.as_millis(),
+        ));
+        call.takes = Some(new_lease_ttl);
+        self.send(call, decode::acquire_all)
+    }
+}
+
+impl ExactKeys for Redis {
+    fn rewrite(&self, keys: &Keys, old: &[u8], new: &[u8], ttl: Option<Duration>) -> Response<bool> {
+        let call = Call::new(&lua::PLAIN, [&keys.lock]).with((old, new, ttl.unwrap_or_default().as_millis()));
+        self.send(call, decode::succeeded)
+    }
+}

@@ -1,0 +1,33 @@
+//! The state of the Redis backend, and the path by which it sends a call and decodes the reply.
+
+use crate::backend::redis::link::Link;
+use crate::backend::redis::replicas::Confirmation;
+use crate::backend::redis::reply::Reply;
+use crate::backend::redis::script::Call;
+use crate::backend::reply::Response;
+use crate::backend::setup::Setup;
+use crate::error::backend::BackendError;
+use std::sync::Arc;
+
+/// One Redis server, Sentinel deployment or cluster.
+pub(super) struct Redis {
+    pub link: Arc<dyn Link>,
+    pub setup: Setup,
+    /// Whether it is one of several servers.
+    pub in_quorum: bool,
+}
+
+impl Redis {
+    /// Sends `call`. With `confirm_replicas`, a grant is reported only once the replicas have it.
+    pub(super) fn send<T: 'static>(
+        &self,
+        call: impl Into<Arc<Call>>,
+        decode: fn(Reply) -> Result<T, BackendError>,
+    ) -> Response<T> {
+        let reply = match Confirmation::of(&self.setup.settings) {
+            None => self.link.run(call.into()),
+            Some(confirmation) => confirmation.run(self.link.clone(), call.into()),
+        };
+        Box::pin(async move { decode(reply.await?) })
+    }
+}

@@ -1,0 +1,106 @@
+//! The arguments of requests to a backend. A `ttl` here is how long the server keeps the key.
+
+use crate::backend::keys::Keys;
+use std::time::Duration;
+
+/// Undelivered releases kept for a server that is down; past that its keys run out by their TTL.
+pub(crate) const MAX_BACKGROUND_REQUESTS: usize = 10_000;
+
+pub(crate) struct Acquire<'a> {
+    pub keys: &'a Keys,
+    pub token: &'a str,
+    pub ttl: Duration,
+    /// The fence that a quorum should agree on. With 0, the server's clock decides.
+    pub proposal_us: u64,
+    pub label: &'a str,
+    pub if_busy: IfBusy,
+    /// The lock's TTL, which scales the grace period after a restart. `None` for a holder that restores its lock, and so goes first.
+    pub new_lease_ttl: Option<Duration>,
+    /// The caller waits anyway, so a late reply is better than a retry.
+    pub background: bool,
+}
+
+/// What an acquire does if others hold the lock or wait for it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum IfBusy {
+    Return,
+    /// Joins the queue with this ticket, or with 0 at its end.
+    Queue(i64),
+    /// Returns. The caller cannot receive notifications, and will ask again.
+    Poll,
+}
+
+/// A lock as its holder knows it.
+#[derive(Clone, Copy)]
+pub(crate) struct Grant<'a> {
+    pub keys: &'a Keys,
+    pub token: &'a str,
+    pub fence: u64,
+    pub label: &'a str,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Release<'a> {
+    pub keys: &'a Keys,
+    pub token: &'a [u8],
+    /// How long the lock stays taken afterwards.
+    pub delay: Duration,
+}
+
+pub(crate) struct Adopt<'a> {
+    /// The exported lease. The mode of its keys is that of the new token.
+    pub grant: Grant<'a>,
+    pub new_token: &'a str,
+    pub ttl: Duration,
+}
+
+pub(crate) struct AcquireAll<'a> {
+    /// Each lock with its token.
+    pub locks: &'a [(&'a Keys, &'a str)],
+    pub ttl: Duration,
+    pub label: &'a str,
+    pub new_lease_ttl: Duration,
+}
+
+pub(crate) struct ForceRelease<'a> {
+    pub keys: &'a Keys,
+    pub fence: u64,
+    /// Where the holder may have recorded a lock delay, during which `placeholder` holds the lock.
+    pub delay_key: Option<&'a str>,
+    pub placeholder: &'a str,
+}
+
+pub(crate) struct LockDelay<'a> {
+    pub grant: Grant<'a>,
+    pub key: &'a str,
+    pub ttl: Duration,
+    pub delay: Duration,
+}
+
+/// The keys of a run-once job, apart from its lock.
+#[derive(Debug, Clone)]
+pub(crate) struct JobKeys {
+    pub result: String,
+    pub attempts: String,
+    pub tombstone: String,
+}
+
+pub(crate) struct CountAttempt<'a> {
+    pub grant: Grant<'a>,
+    pub job: &'a JobKeys,
+    pub max_attempts: u32,
+    /// How long the count is kept once it has reached the maximum.
+    pub keep: Duration,
+    pub ttl: Duration,
+    /// Only renews the TTL of an attempt that was counted before.
+    pub refresh: bool,
+    /// The count on the other servers of a quorum, in case this one missed an attempt.
+    pub known: u64,
+}
+
+pub(crate) struct StoreResult<'a> {
+    pub grant: Grant<'a>,
+    pub job: &'a JobKeys,
+    pub value: &'a [u8],
+    pub ttl: Duration,
+}
