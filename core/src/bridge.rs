@@ -5,13 +5,14 @@ use crate::error::{LostReason, Result};
 use crate::lease::handle::Lease;
 use crate::lease::loss_callback::RunOn;
 use crate::runtime::shutdown::within;
+use crate::runtime::sync::Locked;
 use crate::runtime::sys::signals;
 use crate::runtime::{self, Process};
 use crate::runtime::{callback_threads, event_loop, executor, owner_thread};
 use futures_util::future::join_all;
 use std::future::Future;
 use std::mem::ManuallyDrop;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::Duration;
 
 pub use crate::options::SOME_BLOCK;
@@ -58,7 +59,7 @@ impl Task {
     }
 
     fn take(&self, lasts: fn(&Process) -> bool) -> Option<executor::Task<()>> {
-        let (process, task) = self.0.lock().unwrap_or_else(PoisonError::into_inner).take()?;
+        let (process, task) = self.0.locked().take()?;
         let task = ManuallyDrop::new(task);
         lasts(process).then(|| ManuallyDrop::into_inner(task))
     }
@@ -119,7 +120,7 @@ pub fn close_clients(clients: &[Client], budget: Duration) {
     owner_thread::end_this_thread();
     let clients = clients.to_vec();
     within(budget, async move {
-        let shut = clients.iter().filter_map(Client::shut);
+        let shut = clients.iter().filter_map(|client| client.handle.shut());
         join_all(shut.map(|shared| async move { shared.close(Duration::ZERO, true).await })).await;
     });
 }

@@ -1,9 +1,10 @@
 //! Checking a fencing token where the data lives, in memory. In Redis: [`crate::Atomic::fenced_set`].
 
 use crate::error::{Error, Result};
+use crate::runtime::sync::Locked;
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 /// The largest fencing token: every language, JSON and SQL hold it exactly.
 pub(crate) const MAX_FENCE: u64 = (1 << 53) - 1;
@@ -52,7 +53,7 @@ impl FenceGate {
     /// - [`Invalid`](crate::ErrorKind::Invalid): `fence` is not from 1 to 2^53 - 1.
     pub fn admit(&self, resource: &str, fence: u64) -> Result<()> {
         check(fence)?;
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.seen.locked();
         let current = seen.fences.get(resource).copied();
         let least = current.unwrap_or(seen.floor);
         if fence < least {

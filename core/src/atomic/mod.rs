@@ -22,9 +22,9 @@ use crate::backend::hash_tag::{hash_slot, hash_tag};
 use crate::backend::redis::link::Link;
 use crate::backend::redis::reply::Reply;
 use crate::backend::redis::script::Call;
-use crate::client::{Client, Open};
 use crate::error::backend::BackendError;
 use crate::error::{Error, ErrorKind, Outcome, Result, ServerReport, abridge};
+use crate::lease::client_handle::{ClientHandle, Open};
 use crate::limits::{MAX_KEY_BYTES, MAX_KEYS, check_count};
 use crate::options::check_duration;
 use crate::quorum::context::ClientContext;
@@ -35,7 +35,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Atomic updates of values on a single server. Created by [`Client::atomic`]; cheap to clone.
+/// Atomic updates of values on a single server. Created by [`Client::atomic`](crate::Client::atomic); cheap to clone.
 ///
 /// Keys are used as given, without the client's prefix. Values are bytes. See [`limits`](crate::limits) for the size
 /// limits.
@@ -53,12 +53,11 @@ use std::time::Duration;
 /// If a future is dropped, the update may or may not have been applied, unless the method documents otherwise.
 #[derive(Clone)]
 pub struct Atomic {
-    client: Client,
+    client: ClientHandle,
 }
 
-impl Client {
-    /// Returns a handle for atomic updates, which need a single-server client.
-    pub fn atomic(&self) -> Atomic {
+impl ClientHandle {
+    pub(crate) fn atomic(&self) -> Atomic {
         Atomic { client: self.clone() }
     }
 }

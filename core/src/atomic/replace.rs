@@ -5,9 +5,9 @@
 use super::{Atomic, beside, check_key, failed, link, ttl_ms};
 use crate::backend::redis::reply::Reply;
 use crate::backend::redis::script::{Call, SHADOW_FILL, SHADOW_SWAP};
-use crate::client::Open;
 use crate::error::backend::BackendError;
 use crate::error::{Error, ErrorKind, Outcome, Result};
+use crate::lease::client_handle::Open;
 use crate::runtime::{self, Lasting};
 use std::fmt;
 use std::sync::Arc;

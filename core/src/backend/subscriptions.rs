@@ -1,10 +1,11 @@
 //! The channels of one server that somebody in this process listens to: subscribed on every connection anew, on the
 //! same connection as the commands, so that messages and replies keep their order.
 
+use crate::runtime::sync::Locked;
 use std::collections::HashMap;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -49,7 +50,7 @@ struct State {
 
 impl State {
     fn lock(&self) -> MutexGuard<'_, (u64, SubscriptionState)> {
-        self.now.lock().unwrap_or_else(PoisonError::into_inner)
+        self.now.locked()
     }
 
     fn set(&self, next: SubscriptionState) {
@@ -78,7 +79,7 @@ pub(crate) struct Subscription {
 
 impl Subscriptions {
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Channel>> {
-        self.channels.lock().unwrap_or_else(PoisonError::into_inner)
+        self.channels.locked()
     }
 
     /// Subscribes to a channel, unless it is subscribed already.

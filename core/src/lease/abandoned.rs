@@ -5,6 +5,7 @@
 use crate::backend::keys::Keys;
 use crate::backend::request;
 use crate::error::Result;
+use crate::runtime::sync::Locked;
 
 use crate::lease::client_state::ClientState;
 use crate::lease::held_lock::HeldLock;
@@ -14,7 +15,7 @@ use crate::runtime::owner_thread::Owner;
 use crate::runtime::shutdown::{End, ShutdownHook};
 use futures_util::future::{BoxFuture, join_all};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
@@ -67,7 +68,7 @@ impl Abandoned {
     }
 
     fn leases(&self) -> MutexGuard<'_, BTreeMap<u64, Release>> {
-        self.leases.lock().unwrap_or_else(PoisonError::into_inner)
+        self.leases.locked()
     }
 
     pub(crate) fn is_empty(&self) -> bool {

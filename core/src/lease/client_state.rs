@@ -10,13 +10,14 @@ use crate::options::Caller;
 use crate::quorum::context::{ClientContext, Stage};
 use crate::runtime::events;
 use crate::runtime::shutdown::{End, ShutdownHook};
+use crate::runtime::sync::Locked;
 use crate::runtime::{Lasting, Process};
 use futures_util::future::{BoxFuture, join, join_all};
 use std::collections::BTreeMap;
 use std::mem::ManuallyDrop;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 use tokio::sync::Notify;
 
@@ -110,7 +111,7 @@ impl ClientState {
     }
 
     fn leases(&self) -> MutexGuard<'_, BTreeMap<u64, Weak<HeldLock>>> {
-        self.leases.lock().unwrap_or_else(PoisonError::into_inner)
+        self.leases.locked()
     }
 
     pub(crate) fn register(&self, make: impl FnOnce(u64) -> Arc<HeldLock>) -> Arc<HeldLock> {

@@ -1,8 +1,9 @@
 //! Who of this client wants a lock. Where waiting has to poll, one contender per name asks and the others queue here.
 
 use crate::runtime::clock::Moment;
+use crate::runtime::sync::Locked;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::{Mutex as Queue, Notify, OwnedMutexGuard, OwnedRwLockWriteGuard, RwLock};
 
 /// Who tries to take which lock now.
@@ -34,7 +35,7 @@ enum Last {
 
 impl ContenderQueue {
     fn last(&self) -> MutexGuard<'_, Last> {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner)
+        self.last.locked()
     }
 
     /// Notes a round that enough servers answered.
@@ -67,7 +68,7 @@ pub(crate) struct Turn<'a> {
 
 impl Turns {
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Arc<ContenderQueue>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.locked()
     }
 
     /// Stands in the queue. What is returned is the turn once [`Turn::come`] has ended; dropping it leaves the queue.

@@ -6,12 +6,13 @@ use crate::lease::loss_callback::{Function, RunOn, with_callers_signal_mask};
 use crate::lease::reentrancy::{Exit, Level};
 use crate::runtime::events;
 use crate::runtime::executor;
+use crate::runtime::sync::Locked;
 use crate::runtime::{self, Lasting};
 use futures_util::future::{join_all, select, select_all, try_join_all};
 use std::fmt;
 use std::mem::ManuallyDrop;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 /// A held lock. It stays held until it is released, dropped or lost.
@@ -409,7 +410,7 @@ impl Lease {
         for hold in self.holds() {
             let once = once.clone();
             let callback = move |reason| {
-                let callback = once.lock().unwrap_or_else(PoisonError::into_inner).take();
+                let callback = once.locked().take();
                 if let Some(callback) = callback {
                     callback(reason);
                 }

@@ -2,6 +2,7 @@
 
 use crate::error::LostReason;
 use crate::runtime::events;
+use crate::runtime::sync::Locked;
 use crate::runtime::sys::SignalMask;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::ThreadId;
@@ -49,7 +50,7 @@ pub(crate) fn with_callers_signal_mask(function: Function) -> Function {
 impl Callback {
     /// The slot, once no other thread is inside the function.
     fn idle_slot(&self) -> MutexGuard<'_, Slot> {
-        let slot = self.slot.lock().unwrap_or_else(PoisonError::into_inner);
+        let slot = self.slot.locked();
         let elsewhere = |slot: &mut Slot| slot.running.is_some_and(|thread| thread != std::thread::current().id());
         self.done.wait_while(slot, elsewhere).unwrap_or_else(PoisonError::into_inner)
     }
@@ -63,7 +64,7 @@ impl Callback {
 
     /// Where the function is to run, if there is one. Does not wait for a running one.
     pub(crate) fn runs_on(&self) -> Option<RunOn> {
-        self.slot.lock().unwrap_or_else(PoisonError::into_inner).function.as_ref().map(|(_, on)| *on)
+        self.slot.locked().function.as_ref().map(|(_, on)| *on)
     }
 
     /// Runs the function, if there is one left; without a reason, only drops it.
@@ -76,7 +77,7 @@ impl Callback {
             function
         };
         let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| function(reason)));
-        self.slot.lock().unwrap_or_else(PoisonError::into_inner).running = None;
+        self.slot.locked().running = None;
         self.done.notify_all();
         if result.is_err() {
             events::error!("a lost-lease callback panicked");

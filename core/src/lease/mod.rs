@@ -2,6 +2,7 @@
 
 pub(crate) mod abandoned;
 pub(crate) mod acquire;
+pub(crate) mod client_handle;
 pub(crate) mod client_state;
 pub(crate) mod contenders;
 pub(crate) mod export;

@@ -3,8 +3,9 @@
 use crate::error::LostReason;
 use crate::lease::held_lock::HeldLock;
 use crate::lease::loss_callback::{Callback, Function};
+use crate::runtime::sync::Locked;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use tokio::sync::Notify;
 
 /// One entry into a reentrant lock.
@@ -50,7 +51,7 @@ pub(crate) enum Exit {
 
 impl Group {
     fn members(&self) -> MutexGuard<'_, Members> {
-        self.members.lock().unwrap_or_else(PoisonError::into_inner)
+        self.members.locked()
     }
 
     fn add(self: &Arc<Self>, members: &mut Members, names: Vec<String>) -> Arc<Level> {

@@ -6,6 +6,7 @@
 use crate::backend::interface::Observer;
 use crate::backend::reply::Notification;
 use crate::backend::request::Release;
+use crate::runtime::sync::Locked;
 
 use crate::backend::keys::{self, Keys};
 use crate::backend::mode::Mode;
@@ -15,7 +16,7 @@ use crate::lease::client_state::ClientState;
 use crate::runtime::clock::Moment;
 use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
@@ -57,7 +58,7 @@ impl Wakeups {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<String, (Keys, Mailbox)>> {
-        self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiters.locked()
     }
 }
 

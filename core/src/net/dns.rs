@@ -4,10 +4,11 @@
 //! server has one under way at a time, and who dials again waits for the same one.
 
 use crate::error::backend::BackendError;
+use crate::runtime::sync::Locked;
 use crate::runtime::{lacking, thread};
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
@@ -61,7 +62,7 @@ impl HostResolver {
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.locked()
     }
 
     /// The addresses in the order in which to try them: families in turn, and last those that were no good.

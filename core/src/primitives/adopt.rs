@@ -8,9 +8,9 @@
 use crate::backend::keys::{self, Keys};
 use crate::backend::mode::Mode;
 use crate::backend::request::{Adopt, Grant};
-use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
 use crate::lease::acquire::{Granted, Tentative, presence};
+use crate::lease::client_handle::ClientHandle;
 use crate::lease::client_state::ClientState;
 use crate::lease::export::Export;
 use crate::lease::handle::Lease;
@@ -24,24 +24,8 @@ use crate::runtime::events;
 use futures_util::FutureExt;
 use std::sync::Arc;
 
-impl Client {
-    /// Takes over a lease exported by [`Lease::export`], with its fencing token, TTL, renewal setting and label.
-    ///
-    /// The client must use the same servers and prefix as the exporting one. The remainder of `max_hold` counts from
-    /// this call.
-    ///
-    /// # Errors
-    /// - [`Lost`](crate::ErrorKind::Lost): the lease expired or was already adopted, or the lock was taken away.
-    /// - [`Unavailable`](crate::ErrorKind::Unavailable): the server or the quorum did not respond. Whatever was taken
-    ///   over is released.
-    /// - [`Refused`](crate::ErrorKind::Refused): the servers rejected the request permanently.
-    /// - [`Invalid`](crate::ErrorKind::Invalid): `export` is not an exported lease, or its TTL is too short for this
-    ///   client's options.
-    /// - [`Closed`](crate::ErrorKind::Closed): the client is closed.
-    ///
-    /// # Cancel safety
-    /// Dropping the future releases the lock in the background, on the servers where it had been taken over.
-    pub async fn adopt(&self, export: &str) -> Result<Lease> {
+impl ClientHandle {
+    pub(crate) async fn adopt(&self, export: &str) -> Result<Lease> {
         let Some(export) = Export::from_text(export) else {
             // The value is a secret, or may be part of one.
             return Err(Error::invalid("export", "(not shown)", "is not an exported lease"));

@@ -4,8 +4,8 @@
 
 use crate::backend::keys;
 use crate::backend::token::NO_CLIENT;
-use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
+use crate::lease::client_handle::ClientHandle;
 use crate::lease::handle::Lease;
 use crate::options::{self, LockOptions, Wait};
 use crate::primitives::admin::inspect::{self, LockInfo};
@@ -33,7 +33,7 @@ pub struct ElectionOptions {
     pub lock_delay: Option<Duration>,
 }
 
-/// A leader election, which keeps one instance active while the others stand by. Created by [`Client::election`]; cheap
+/// A leader election, which keeps one instance active while the others stand by. Created by [`Client::election`](crate::Client::election); cheap
 /// to clone.
 ///
 /// The leader holds a [`Lease`], whose fencing token is the term number and increases with each term. A
@@ -47,15 +47,8 @@ pub struct Election {
 /// No faster than this does a watch look.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-impl Client {
-    /// Creates a handle for the election `name`, without a network call.
-    ///
-    /// The election uses the [lock](Client::lock) of the same name, so `inspect` shows its leader and `break_lock`
-    /// deposes it.
-    ///
-    /// # Errors
-    /// - [`Invalid`](crate::ErrorKind::Invalid): the name or an option is invalid.
-    pub fn election(&self, name: impl Into<String>, options: ElectionOptions) -> Result<Election> {
+impl ClientHandle {
+    pub(crate) fn election(&self, name: impl Into<String>, options: ElectionOptions) -> Result<Election> {
         let lock_delay = options.lock_delay.unwrap_or_default();
         options::check_duration("lock_delay", lock_delay)?;
         Ok(Election { lock: self.lock_with(name, options.lock)?.lingering(lock_delay) })
@@ -141,7 +134,7 @@ impl Election {
     /// delay.
     ///
     /// # Errors
-    /// As for [`Client::inspect`].
+    /// As for [`Client::inspect`](crate::Client::inspect).
     ///
     /// # Cancel safety
     /// This method is cancel safe.

@@ -2,9 +2,9 @@
 
 use crate::backend::keys::{self, Keys};
 use crate::backend::mode::Mode;
-use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
 use crate::lease::acquire;
+use crate::lease::client_handle::ClientHandle;
 use crate::lease::handle::Lease;
 use crate::options::{Caller, LockOptions, LockSettings, Wait};
 use crate::primitives::multi_lock;
@@ -21,12 +21,12 @@ use tracing::Instrument;
 /// It is not reentrant: a holder that acquires it again waits like any other caller. The blocking API has
 /// [reentrant locks](crate::blocking::Lock::reentrant).
 ///
-/// Get one from [`Client::lock`] or [`Client::lock_all`], or from a [semaphore](crate::Semaphore) or a [read-write lock](crate::RwLock).
+/// Get one from [`Client::lock`](crate::Client::lock) or [`Client::lock_all`](crate::Client::lock_all), or from a [semaphore](crate::Semaphore) or a [read-write lock](crate::RwLock).
 /// The methods that set an option accept any value. [`Lock::acquire`] reports an invalid one before anything is sent.
 #[derive(Clone, Debug)]
 #[must_use = "a lock holds nothing until it is acquired"]
 pub struct Lock {
-    client: Client,
+    client: ClientHandle,
     /// One, or several that are taken together.
     names: Arc<[String]>,
     options: LockOptions,
@@ -37,23 +37,18 @@ pub struct Lock {
     blocks: Vec<u64>,
 }
 
-impl Client {
-    /// Creates a lock without a network call. An invalid name or option is reported when you acquire it.
-    pub fn lock(&self, name: impl Into<String>) -> Lock {
+impl ClientHandle {
+    pub(crate) fn lock(&self, name: impl Into<String>) -> Lock {
         Lock::new(self.clone(), [name.into()], LockOptions::default())
     }
 
-    /// Creates a lock, and checks its name and options immediately.
-    ///
-    /// # Errors
-    /// Invalid, with the name and value of the offending argument.
-    pub fn lock_with(&self, name: impl Into<String>, options: LockOptions) -> Result<Lock> {
+    pub(crate) fn lock_with(&self, name: impl Into<String>, options: LockOptions) -> Result<Lock> {
         Lock::new(self.clone(), [name.into()], options).checked()
     }
 }
 
 impl Lock {
-    pub(crate) fn new(client: Client, names: impl Into<Arc<[String]>>, options: LockOptions) -> Lock {
+    pub(crate) fn new(client: ClientHandle, names: impl Into<Arc<[String]>>, options: LockOptions) -> Lock {
         Lock { client, names: names.into(), options, mode: Mode::Exclusive, linger: Duration::ZERO, blocks: vec![] }
     }
 
@@ -125,7 +120,7 @@ impl Lock {
         self.names.iter().map(String::as_str)
     }
 
-    pub(crate) fn client(&self) -> &Client {
+    pub(crate) fn client(&self) -> &ClientHandle {
         &self.client
     }
 
@@ -150,7 +145,7 @@ impl Lock {
     /// - Refused: the server rejected the credentials, permissions or key type.
     /// - Invalid: the name or an option is invalid. Nothing was sent.
     /// - Closed: the client is closed, or was closed during the wait.
-    /// - Cancelled: [`Client::interrupt`] was called.
+    /// - Cancelled: [`Client::interrupt`](crate::Client::interrupt) was called.
     ///
     /// # Cancel safety
     /// Dropping the future cancels the attempt immediately and undoes it in the background, so nothing stays locked.

@@ -10,9 +10,9 @@ use crate::backend::interface::using;
 use crate::backend::keys::Keys;
 use crate::backend::reply::AcquireAllReply;
 use crate::backend::request::AcquireAll;
-use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
 use crate::lease::acquire::{self, Granted, Tentative};
+use crate::lease::client_handle::ClientHandle;
 use crate::lease::client_state::ClientState;
 use crate::lease::handle::Lease;
 use crate::lease::held_lock::HeldLock;
@@ -28,16 +28,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-impl Client {
-    /// Creates a multi-lock, which acquires all of `names` or none of them.
-    ///
-    /// Callers that list the names in different orders cannot deadlock each other. The [`Lease`] has one fencing token
-    /// for all the locks, and is lost as soon as any of them is lost.
-    ///
-    /// # Errors
-    /// - [`Invalid`](crate::ErrorKind::Invalid): `names` is empty, has over 1000 entries or names a lock twice, or a
-    ///   name or option is invalid.
-    pub fn lock_all(&self, names: impl IntoIterator<Item = impl Into<String>>, options: LockOptions) -> Result<Lock> {
+impl ClientHandle {
+    pub(crate) fn lock_all(
+        &self,
+        names: impl IntoIterator<Item = impl Into<String>>,
+        options: LockOptions,
+    ) -> Result<Lock> {
         let names = collect_texts("names", names, MAX_NAMES)?;
         if names.is_empty() {
             return Err(Error::invalid("names", "[]", "must contain from 1 to 1000 names"));

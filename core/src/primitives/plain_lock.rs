@@ -8,9 +8,9 @@ use crate::backend::interface::{Backend, using};
 use crate::backend::keys::{self, Keys};
 use crate::backend::request::Release;
 use crate::backend::token;
-use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
 use crate::lease::acquire::settle;
+use crate::lease::client_handle::ClientHandle;
 use crate::lease::client_state::ClientState;
 use crate::lease::handle::Lease;
 use crate::limits::MAX_NAMES;
@@ -51,15 +51,8 @@ pub struct Grant {
 }
 
 impl PlainLock {
-    /// Creates a handle for `names`, with `wait` as the timeout of each call. With `exact_keys`, a name can be any
-    /// bytes. A name that is passed twice counts once.
-    ///
-    /// The first waiter polls every `look_every`, because a release by the other library notifies nobody.
-    ///
-    /// # Errors
-    /// - [`Invalid`](crate::ErrorKind::Invalid): a name or duration is invalid.
-    pub fn new(
-        client: &Client,
+    pub(crate) fn of(
+        client: &ClientHandle,
         names: Vec<impl AsRef<[u8]>>,
         wait: Option<Wait>,
         look_every: Duration,

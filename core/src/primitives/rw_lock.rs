@@ -2,29 +2,24 @@
 
 use crate::backend::keys;
 use crate::backend::mode::Mode;
-use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::lease::acquire::settle_release;
+use crate::lease::client_handle::ClientHandle;
 use crate::lease::handle::Lease;
 use crate::options::LockOptions;
 use crate::primitives::adopt::adopt;
 use crate::primitives::lock::Lock;
 use crate::runtime;
 
-/// A fair read-write lock, held by many readers or one writer. Created by [`Client::rw_lock`]; cheap to clone.
+/// A fair read-write lock, held by many readers or one writer. Created by [`Client::rw_lock`](crate::Client::rw_lock); cheap to clone.
 ///
 /// Readers and writers wait in one FIFO queue, so neither starves. The fencing token increases with each writer.
 /// Readers get the last writer's token; on a quorum, at least that.
 #[derive(Debug, Clone)]
 pub struct RwLock(Lock);
 
-impl Client {
-    /// Creates a handle for the read-write lock `name`, without a network call. It is independent of the
-    /// [lock](Client::lock) of the same name.
-    ///
-    /// # Errors
-    /// - [`Invalid`](crate::ErrorKind::Invalid): `name` is invalid.
-    pub fn rw_lock(&self, name: impl Into<String>) -> Result<RwLock> {
+impl ClientHandle {
+    pub(crate) fn rw_lock(&self, name: impl Into<String>) -> Result<RwLock> {
         self.needs_sharing("a read-write lock")?;
         let lock = Lock::new(self.clone(), vec![name.into()], LockOptions::default()).in_mode(Mode::Read);
         lock.check()?;

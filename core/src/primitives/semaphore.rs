@@ -4,8 +4,8 @@ use crate::backend::keys;
 use crate::backend::mode::Mode;
 use crate::backend::registration::Holder;
 use crate::backend::reply::Holders;
-use crate::client::Client;
 use crate::error::{Error, Result};
+use crate::lease::client_handle::ClientHandle;
 use crate::lease::client_state::ClientState;
 use crate::options::LockOptions;
 use crate::primitives::admin::inspect::describe;
@@ -13,7 +13,7 @@ use crate::primitives::lock::Lock;
 use crate::quorum::ballot::Ballot;
 use std::sync::Arc;
 
-/// A fair distributed semaphore, which limits the number of concurrent holders. Created by [`Client::semaphore`]; cheap
+/// A fair distributed semaphore, which limits the number of concurrent holders. Created by [`Client::semaphore`](crate::Client::semaphore); cheap
 /// to clone.
 ///
 /// Each permit is a [`Lease`](crate::Lease): it is renewed automatically, and expires with its TTL if its holder
@@ -27,16 +27,8 @@ pub struct Semaphore {
 /// The most that one lease takes: each permit is an entry on the server.
 const MOST_AT_ONCE: u32 = 1000;
 
-impl Client {
-    /// Creates a handle for the semaphore `name` with `permits` permits, without a network call.
-    ///
-    /// The number may change between deploys. Each caller is admitted when fewer permits are held than its own number
-    /// allows. Callers with a larger number do not wait behind those with a smaller one.
-    ///
-    /// # Errors
-    /// - [`Invalid`](crate::ErrorKind::Invalid): `name` is invalid, `permits` is 0, or the client is a quorum. Three
-    ///   servers with two permits each could admit three holders.
-    pub fn semaphore(&self, name: impl Into<String>, permits: u32) -> Result<Semaphore> {
+impl ClientHandle {
+    pub(crate) fn semaphore(&self, name: impl Into<String>, permits: u32) -> Result<Semaphore> {
         let name = name.into();
         self.needs_sharing("a semaphore")?;
         if permits == 0 {
@@ -85,7 +77,7 @@ impl Semaphore {
     /// Returns the number of free permits. Existing waiters get them before a new caller does.
     ///
     /// # Errors
-    /// Unavailable, Refused or Closed, as for [`Client::inspect`].
+    /// Unavailable, Refused or Closed, as for [`Client::inspect`](crate::Client::inspect).
     ///
     /// # Cancel safety
     /// This method is cancel safe.
@@ -97,7 +89,7 @@ impl Semaphore {
     /// Returns the current holders with their permits' labels. A holder appears once, however many permits it has.
     ///
     /// # Errors
-    /// Unavailable, Refused or Closed, as for [`Client::inspect`].
+    /// Unavailable, Refused or Closed, as for [`Client::inspect`](crate::Client::inspect).
     ///
     /// # Cancel safety
     /// This method is cancel safe.

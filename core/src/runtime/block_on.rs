@@ -1,12 +1,13 @@
 //! A thread that blocks in a call: it listens for the answer itself, unless another such thread does.
 
 use crate::runtime::executor;
+use crate::runtime::sync::Locked;
 use crate::runtime::sys::{Bell, Sleeper, Slept};
 use crate::runtime::{self, Process};
 use std::cell::Cell;
 use std::convert::Infallible;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
@@ -82,7 +83,7 @@ enum State {
 
 impl Caller {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.locked()
     }
 
     /// Notes what it does next, unless it was woken; whether it was.

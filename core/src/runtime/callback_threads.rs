@@ -4,6 +4,7 @@
 //! threads end when the queue is empty.
 
 use crate::runtime;
+use crate::runtime::sync::Locked;
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -47,7 +48,7 @@ struct State {
 
 impl Callbacks {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.locked()
     }
 
     /// Starts the first thread ahead of time: when a lease is lost, the system may have none to spare.

@@ -2,12 +2,13 @@
 
 use crate::runtime::executor::Task;
 use crate::runtime::reactor::Ear;
+use crate::runtime::sync::Locked;
 use crate::runtime::{self, Process};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind, set_hook, take_hook};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use tokio::runtime::{Handle, Id};
 
 /// Of the calls that a loop begins in one of its turns the first is sent at once, and then so many together: one write costs as much as several
@@ -114,7 +115,7 @@ impl Runtimes {
     }
 
     fn find(&self, runtime: &Handle) -> Weak<EventLoop> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.locked();
         all.retain(|_, on| on.strong_count() > 0);
         all.entry(runtime.id()).or_insert_with(|| listen(runtime).unwrap_or_default()).clone()
     }

@@ -5,6 +5,7 @@
 //! The core logs through these macros only; `clippy.toml` refuses those of `tracing`.
 
 use crate::runtime::callback_threads;
+use crate::runtime::sync::Locked;
 use crate::runtime::{self, Lasting, PerProcess};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
@@ -144,7 +145,7 @@ impl Lasting for Queue {
 
 impl Queue {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.locked()
     }
 
     /// The log thread.

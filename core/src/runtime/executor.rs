@@ -5,6 +5,7 @@
 //! caller when it begins a call or hears an answer, and the runtime's own thread whatever is left. No task ever waits for a caller to come back.
 //! tokio keeps the timers.
 
+use crate::runtime::sync::Locked;
 use crate::runtime::sys;
 use async_task::Runnable;
 use futures_util::FutureExt;
@@ -12,7 +13,7 @@ use std::cell::Cell;
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use std::task::Poll;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::Notify;
@@ -72,7 +73,7 @@ impl Tasks {
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.locked()
     }
 
     /// Makes `work` a task, from any thread.

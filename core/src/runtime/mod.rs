@@ -14,6 +14,7 @@ pub(crate) mod process;
 pub(crate) mod reactor;
 pub(crate) mod rng;
 pub(crate) mod shutdown;
+pub(crate) mod sync;
 pub(crate) mod sys;
 pub(crate) mod timeout;
 pub(crate) mod wait_group;

@@ -20,12 +20,13 @@ use crate::runtime::owner_thread;
 use crate::runtime::precise_sleep::Punctual;
 use crate::runtime::reactor::Listener;
 use crate::runtime::shutdown::{self, ShutdownHook};
+use crate::runtime::sync::Locked;
 use crate::runtime::sys::{self, SignalMask, signals};
 use crate::runtime::timeout::Limits;
 use crate::runtime::wait_group::WaitGroup;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Notify;
@@ -155,12 +156,12 @@ impl Process {
     /// The clients that are in use.
     #[cfg(feature = "memory")]
     pub(crate) fn clients(&self) -> Vec<Arc<dyn ShutdownHook>> {
-        self.clients.lock().unwrap_or_else(PoisonError::into_inner).iter().flatten().filter_map(Weak::upgrade).collect()
+        self.clients.locked().iter().flatten().filter_map(Weak::upgrade).collect()
     }
 
     /// Notes a client that has come into use; false if the interpreter has ended.
     pub(crate) fn register(&self, client: Arc<dyn ShutdownHook>) -> bool {
-        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.clients.locked();
         if let Some(clients) = &mut *clients {
             clients.retain(|c| c.strong_count() > 0);
             clients.push(Arc::downgrade(&client));
@@ -170,7 +171,7 @@ impl Process {
 
     /// Takes all clients, and lets no other come into use.
     pub(crate) fn end(&self) -> Vec<Arc<dyn ShutdownHook>> {
-        let clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let clients = self.clients.locked().take();
         clients.unwrap_or_default().iter().filter_map(Weak::upgrade).collect()
     }
 
@@ -220,7 +221,7 @@ impl Process {
     /// This, once its thread runs.
     fn started(&'static self) -> Result<&'static Process> {
         if !self.running.load(Ordering::Acquire) {
-            let _one = self.starting.lock().unwrap_or_else(PoisonError::into_inner);
+            let _one = self.starting.locked();
             if !self.running.load(Ordering::Acquire) {
                 if shutdown::wants_release_on_signal()? {
                     signals::install(self)?;

@@ -8,11 +8,12 @@
 //! lets news lie: for that an answer is late by one tick, twice at most.
 
 use crate::runtime::Process;
+use crate::runtime::sync::Locked;
 use crate::runtime::sys::{Bell, Sockets};
 use futures_util::future::OptionFuture;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 /// Ticks after its last call for which an event loop listens.
 const TICKS: u32 = 20;
@@ -61,7 +62,7 @@ impl Listener {
     }
 
     fn who(&self) -> MutexGuard<'_, Who> {
-        self.who.lock().unwrap_or_else(PoisonError::into_inner)
+        self.who.locked()
     }
 
     fn pass(&self, now: &mut Who, next: Who) {

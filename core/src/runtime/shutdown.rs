@@ -7,13 +7,14 @@
 use crate::error::{Error, Result};
 use crate::runtime::block_on::block_on;
 use crate::runtime::clock::{Clock, Moment, SystemClock};
+use crate::runtime::sync::Locked;
 use crate::runtime::sys::{self, signals};
 use crate::runtime::{self, Process};
 use crate::runtime::{callback_threads, events, executor, owner_thread};
 use futures_util::future::{BoxFuture, join_all};
 use std::any::Any;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
 /// The maximum time that a process exit waits for its releases.
@@ -101,11 +102,11 @@ pub extern "C" fn at_end() {
     let close = move || {
         events::flush(LOG_BUDGET.min(budget));
         close_all(budget);
-        *told.0.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        *told.0.locked() = true;
         told.1.notify_one();
     };
     if runtime::thread(close).is_ok() {
-        let ended = done.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let ended = done.0.locked();
         drop(done.1.wait_timeout_while(ended, budget + GRACE, |ended| !*ended));
     }
 }

@@ -3,9 +3,10 @@
 //! WATCH alone keeps transactions correct, so a turn is never waited for at any cost: its holder may be waiting for the caller, as when
 //! transactions are nested.
 
+use crate::runtime::sync::Locked;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 use tokio::time::{Instant, timeout_at};
@@ -32,7 +33,7 @@ pub(crate) struct KeyTurns {
 
 impl KeyQueues {
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Arc<Queue>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.locked()
     }
 
     /// Waits for the turn on all `keys`, for `timeout` at most. Keys are taken in sorted order, so two callers never wait for each other.

@@ -13,19 +13,20 @@ use crate::backend::hash_tag::hash_slot;
 use crate::backend::redis::connection::dedicated::DedicatedConnection;
 use crate::backend::redis::reply::{ACROSS_SLOTS, classify};
 use crate::backend::value::Value;
-use crate::client::Open;
 use crate::error::backend::{BackendError, Redirect};
 use crate::error::{Error, ErrorKind, Outcome, Result};
+use crate::lease::client_handle::Open;
 use crate::limits::{MAX_QUEUED_COMMANDS, MAX_WATCHED_KEYS, check_count, collect_texts};
 use crate::options::check_duration;
 use crate::runtime::clock::Moment;
+use crate::runtime::sync::Locked;
 use crate::runtime::{self, Lasting};
 use commands::{checked, keys_read};
 use redis::{Cmd, Pipeline, Value as Raw};
 use std::collections::HashSet;
 use std::fmt;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 /// The retry limits of a [transaction](Atomic::transaction).
@@ -295,7 +296,7 @@ impl fmt::Debug for Transaction {
 
 impl Inner {
     fn progress(&self) -> MutexGuard<'_, Progress> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+        self.progress.locked()
     }
 
     fn end_turns(&self) {

@@ -13,12 +13,13 @@ use crate::backend::request::MAX_BACKGROUND_REQUESTS;
 use crate::backend::subscriptions::Subscription;
 use crate::error::backend::BackendError;
 use crate::runtime::executor::Task;
+use crate::runtime::sync::Locked;
 use crate::runtime::wait_group::WaitGroup;
 use crate::stats::{Counter, ServerStats};
 use futures_util::future::BoxFuture;
 use std::any::Any;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout};
@@ -119,7 +120,7 @@ struct Inner<S> {
 }
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.locked()
 }
 
 impl<S: Store> Executor<S> {

@@ -16,9 +16,10 @@ use crate::backend::vote::Vote;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::{self, Verdict};
 use crate::runtime::events;
+use crate::runtime::sync::Locked;
 use futures_util::future::join_all;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 /// Earlier than the ticket of any waiter.
@@ -51,7 +52,7 @@ impl Restoring {
     }
 
     fn servers(&self) -> MutexGuard<'_, Vec<OnServer>> {
-        self.servers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.servers.locked()
     }
 }
 

@@ -5,8 +5,9 @@
 
 use super::TlsConfig;
 use crate::runtime::events;
+use crate::runtime::sync::Locked;
 use crate::runtime::{self, Process};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -34,7 +35,7 @@ impl Tls {
         if !self.config.contents.is_empty() {
             let _ = timeout(TIMEOUT, self.reload()).await;
         }
-        self.connector.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.connector.locked().clone()
     }
 
     async fn reload(self: &Arc<Self>) {
@@ -56,7 +57,7 @@ impl Tls {
     fn rebuild(&self) {
         match self.config.sources.connector() {
             Ok(connector) => {
-                *self.connector.lock().unwrap_or_else(PoisonError::into_inner) = connector;
+                *self.connector.locked() = connector;
                 events::info!("reloaded the TLS certificate files");
             }
             Err(error) => {

@@ -16,8 +16,8 @@ use crate::backend::interface::Backend;
 use crate::backend::keys::{self, Keys};
 use crate::backend::mode::Mode;
 use crate::backend::request::ForceRelease;
-use crate::client::Client;
 use crate::error::{Outcome, Result};
+use crate::lease::client_handle::ClientHandle;
 use crate::lease::client_state::ClientState;
 use crate::primitives::lock_delay;
 use crate::quorum::ballot::Ballot;
@@ -27,30 +27,8 @@ use crate::runtime::events;
 use futures_util::future::try_join_all;
 use std::sync::Arc;
 
-impl Client {
-    /// Force-releases everything held under `name`, and returns a new fencing token.
-    ///
-    /// This is an operator's tool for a holder that is gone or must be removed. It frees the lock, all permits of the
-    /// semaphore and the read-write lock, and hands them to their waiters. It also succeeds if nothing is held.
-    ///
-    /// The token is larger than that of every earlier lease and smaller than that of every later one. Once a protected
-    /// resource has seen it, the old holder's writes are rejected there. The old lease is lost, with the reason
-    /// `taken`, at its next renewal, or when it ends if it is not renewed.
-    ///
-    /// If the holder leads an election with a `lock_delay`, the lock stays taken until its next renewal is due and the
-    /// delay has passed.
-    ///
-    /// # Errors
-    /// - [`Unavailable`](crate::ErrorKind::Unavailable): the server or the quorum did not confirm it. The error's
-    ///   outcome shows whether it may have been applied.
-    /// - [`Refused`](crate::ErrorKind::Refused): permissions are missing, the key is not a lock, or the fencing tokens
-    ///   are exhausted.
-    /// - [`Invalid`](crate::ErrorKind::Invalid): `name` is invalid. Nothing was sent.
-    /// - [`Closed`](crate::ErrorKind::Closed): the client is closed.
-    ///
-    /// # Cancel safety
-    /// Dropping the future does not stop the operation.
-    pub async fn break_lock(&self, name: &str) -> Result<u64> {
+impl ClientHandle {
+    pub(crate) async fn break_lock(&self, name: &str) -> Result<u64> {
         // The lock itself comes first: what is wrong is told of it.
         let keys = Mode::KINDS.map(|mode| keys::in_mode(name, self.settings(), mode));
         let keys = keys.into_iter().collect::<Result<Vec<_>>>()?;

@@ -6,8 +6,8 @@
 use crate::backend::keys::{self, Keys};
 use crate::backend::registration::{self, Holder};
 use crate::backend::reply::LockState;
-use crate::client::Client;
 use crate::error::Result;
+use crate::lease::client_handle::ClientHandle;
 use crate::lease::client_state::ClientState;
 
 use crate::quorum::ballot::Ballot;
@@ -36,18 +36,8 @@ pub struct LockInfo {
     pub fence: Option<u64>,
 }
 
-impl Client {
-    /// Returns a lock's holder, remaining time and number of waiters, without changing anything.
-    ///
-    /// # Errors
-    /// - [`Unavailable`](crate::ErrorKind::Unavailable): the server or the quorum did not respond.
-    /// - [`Refused`](crate::ErrorKind::Refused): permissions are missing, or the key is not a lock.
-    /// - [`Invalid`](crate::ErrorKind::Invalid): `name` is invalid. Nothing was sent.
-    /// - [`Closed`](crate::ErrorKind::Closed): the client is closed.
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe.
-    pub async fn inspect(&self, name: &str) -> Result<LockInfo> {
+impl ClientHandle {
+    pub(crate) async fn inspect(&self, name: &str) -> Result<LockInfo> {
         let keys = keys::of(name, self.settings())?;
         self.run(name, |shared| async move { inspect(&shared, &keys).await }).await
     }

@@ -5,8 +5,8 @@ use crate::backend::keys::{self, Keys};
 use crate::backend::mode::Mode;
 use crate::backend::registration::Holder;
 use crate::backend::reply::Response;
-use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result, ServerReport};
+use crate::lease::client_handle::ClientHandle;
 use crate::lease::client_state::ClientState;
 use crate::primitives::admin::inspect::{LockInfo, describe, inspect};
 use crate::quorum::ballot::Ballot;
@@ -38,7 +38,7 @@ pub struct Status {
     pub queue: Vec<Holder>,
 }
 
-/// The result of [`Client::names`].
+/// The result of [`Client::names`](crate::Client::names).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Names {
@@ -48,27 +48,14 @@ pub struct Names {
     pub commands: u64,
 }
 
-impl Client {
-    /// Returns the holders and waiters of the lock, semaphore and read-write lock called `name`.
-    ///
-    /// Errors and cancel safety are as for [`Client::inspect`].
-    pub async fn status(&self, name: &str) -> Result<Status> {
+impl ClientHandle {
+    pub(crate) async fn status(&self, name: &str) -> Result<Status> {
         let [lock, rw, permits] = Mode::KINDS.map(|mode| keys::in_mode(name, self.settings(), mode));
         let keys = [lock?, rw?, permits?];
         self.run(name, |shared| async move { status(&shared, &keys).await }).await
     }
 
-    /// Lists the names that start with `beginning` and are held or waited for on any server.
-    ///
-    /// With `exact_keys`, recently held names are included. This scans all keys of each server, about 500 per command,
-    /// and needs permission to run SCAN.
-    ///
-    /// # Errors
-    /// Unavailable, Refused or Closed, as for [`Client::inspect`].
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe.
-    pub async fn names(&self, beginning: &str) -> Result<Names> {
+    pub(crate) async fn names(&self, beginning: &str) -> Result<Names> {
         let (shared, beginning) = (self.shared()?.clone(), beginning.to_owned());
         runtime::run(Box::pin(async move { names(&shared, &beginning).await })).await
     }

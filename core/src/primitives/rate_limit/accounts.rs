@@ -4,8 +4,9 @@
 //! because the log would lose tokens that somebody has used.
 
 use crate::runtime::clock::Moment;
+use crate::runtime::sync::Locked;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 /// The most limits that one client keeps an account for. An account is never dropped, because a new one would not know the old takes.
@@ -69,5 +70,5 @@ impl Accounts {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.locked()
 }

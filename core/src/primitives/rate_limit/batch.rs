@@ -4,8 +4,9 @@
 //! process: a forked child has none.
 
 use crate::runtime::clock::Moment;
+use crate::runtime::sync::Locked;
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 
 /// The batches of a client, by the key of their limit.
 #[derive(Default)]
@@ -23,7 +24,7 @@ pub(crate) struct Batch {
 
 impl Batches {
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Batch>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.locked()
     }
 
     /// Takes `n` tokens, if so many are left; what is left then.

@@ -11,8 +11,8 @@ mod reservations;
 mod wait;
 
 use crate::backend::keys;
-use crate::client::Client;
 use crate::error::{Error, Result};
+use crate::lease::client_handle::ClientHandle;
 use crate::lease::client_state::ClientState;
 use crate::options::{MAX_DURATION, Wait, check_duration};
 use crate::primitives::rate_limit::accounts::Account;
@@ -66,14 +66,14 @@ pub struct Decision {
     pub limit: u64,
 }
 
-/// A distributed rate limiter. Created by [`Client::rate_limit`]; cheap to clone.
+/// A distributed rate limiter. Created by [`Client::rate_limit`](crate::Client::rate_limit); cheap to clone.
 ///
 /// Clients may use different [`Rate`]s for one name, as happens during a deploy. Each applies its own rate to the
 /// tokens taken by all, so together they get at most the highest rate and the largest burst. Reservations made under
 /// another rate keep their times.
 #[derive(Clone)]
 pub struct RateLimit {
-    client: Client,
+    client: ClientHandle,
     name: String,
     /// One, or several that are asked together.
     parts: Vec<Part>,
@@ -91,13 +91,8 @@ struct Part {
     taken: Arc<Account>,
 }
 
-impl Client {
-    /// Creates a handle for the token bucket `name`, without a network call.
-    ///
-    /// # Errors
-    /// - [`Invalid`](crate::ErrorKind::Invalid): `name` is invalid; `limit` is over 2^32; `burst` is 0, over 2^32, or
-    ///   takes over a year to refill; `per` is below 1 ms or over a year; or `batch` is 0 or exceeds the burst.
-    pub fn rate_limit(&self, name: impl Into<String>, rate: Rate) -> Result<RateLimit> {
+impl ClientHandle {
+    pub(crate) fn rate_limit(&self, name: impl Into<String>, rate: Rate) -> Result<RateLimit> {
         self.needs_redis("a rate limit")?;
         let name = name.into();
         let key = keys::side(&name, self.settings(), "rate")?;

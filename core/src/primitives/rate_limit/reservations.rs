@@ -4,8 +4,9 @@
 //! the waits of this client that stand right behind it move up, and the last of their places is returned to the server.
 
 use crate::runtime::Process;
+use crate::runtime::sync::Locked;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -33,7 +34,7 @@ pub(crate) struct Place {
 
 impl Reservations {
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Vec<Arc<Spot>>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.locked()
     }
 
     /// Notes tokens of the limit with this key.

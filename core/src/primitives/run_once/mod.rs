@@ -13,8 +13,8 @@ mod results;
 
 use crate::backend::keys;
 use crate::backend::request::{JobKeys, StoreResult};
-use crate::client::Client;
 use crate::error::{Error, ErrorKind, Result};
+use crate::lease::client_handle::ClientHandle;
 use crate::lease::client_state::ClientState;
 use crate::lease::handle::Lease;
 use crate::lease::held_lock::HeldLock;
@@ -43,7 +43,7 @@ pub struct RunOnceOptions {
     pub at_least_for: Option<Duration>,
 }
 
-/// A job that runs once across all workers, and stores its result. Created by [`Client::run_once`]; cheap to clone.
+/// A job that runs once across all workers, and stores its result. Created by [`Client::run_once`](crate::Client::run_once); cheap to clone.
 #[derive(Debug, Clone)]
 pub struct RunOnce {
     lock: Lock,
@@ -97,15 +97,8 @@ pub enum Begun<R = JobResult> {
 /// The maximum size of a stored result, in bytes.
 pub const MAX_RESULT_BYTES: usize = 64 * 1024;
 
-impl Client {
-    /// Creates a handle for the run-once job `name`, without a network call.
-    ///
-    /// The job counts as done while its result is stored, which is for `keep`. With a `keep` of zero, it runs on every
-    /// call, but never concurrently. A running job holds the [lock](Client::lock) of the same name.
-    ///
-    /// # Errors
-    /// - [`Invalid`](crate::ErrorKind::Invalid): the name, `keep` or an option is invalid.
-    pub fn run_once(&self, name: impl Into<String>, keep: Duration, options: RunOnceOptions) -> Result<RunOnce> {
+impl ClientHandle {
+    pub(crate) fn run_once(&self, name: impl Into<String>, keep: Duration, options: RunOnceOptions) -> Result<RunOnce> {
         let name = name.into();
         let retry_after = options.retry_after.unwrap_or_default();
         let at_least_for = options.at_least_for.unwrap_or_default();
@@ -334,7 +327,7 @@ impl RunOnce {
     /// Returns the stored result, or `None` if the job has not run or its result has expired.
     ///
     /// # Errors
-    /// Unavailable, Refused or Closed, as for [`Client::inspect`].
+    /// Unavailable, Refused or Closed, as for [`Client::inspect`](crate::Client::inspect).
     ///
     /// # Cancel safety
     /// This method is cancel safe.
@@ -371,7 +364,7 @@ impl RunOnce {
     /// Deletes the job's result and attempt count, so that it can run again. A run in progress continues.
     ///
     /// # Errors
-    /// Unavailable, Refused or Closed, as for [`Client::inspect`].
+    /// Unavailable, Refused or Closed, as for [`Client::inspect`](crate::Client::inspect).
     pub async fn forget(&self) -> Result<()> {
         self.work(|job, shared| async move { job.keys.forget(&shared, job.keep).await }).await
     }

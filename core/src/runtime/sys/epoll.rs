@@ -5,6 +5,7 @@
 #![allow(unsafe_code)]
 
 use super::Slept;
+use crate::runtime::sync::Locked;
 use futures_util::task::AtomicWaker;
 use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
 use rustix::event::{EventfdFlags, Timespec, eventfd};
@@ -15,7 +16,7 @@ use std::io;
 use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -47,7 +48,7 @@ impl Sockets {
     }
 
     fn all(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Readiness>>> {
-        self.all.lock().unwrap_or_else(PoisonError::into_inner)
+        self.all.locked()
     }
 
     /// Makes a connection one of them.
@@ -199,14 +200,14 @@ impl Bell {
 
     /// It rings until it is [hushed](Bell::hush).
     pub(crate) fn ring(&self) {
-        let mut rung = self.rung.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rung = self.rung.locked();
         if !std::mem::replace(&mut *rung, true) {
             let _ = rustix::io::write(&self.cord, &1u64.to_ne_bytes());
         }
     }
 
     pub(crate) fn hush(&self) {
-        let mut rung = self.rung.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rung = self.rung.locked();
         if std::mem::take(&mut *rung) {
             let _ = rustix::io::read(&self.cord, &mut [0; 8]);
         }

@@ -10,10 +10,11 @@ use crate::backend::redis::info;
 use crate::backend::redis::reply::{answer, text};
 use crate::net::adaptive_timeout::FIRST_CONTACT;
 use crate::net::url::{Address, Location};
+use crate::runtime::sync::Locked;
 use futures_util::future::{join, join_all};
 use redis::Value;
 use redis::aio::MultiplexedConnection;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
 /// A node as the cluster announces it.
@@ -62,7 +63,7 @@ impl Known {
 
 impl Aliases {
     fn known(&self) -> MutexGuard<'_, Known> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.locked()
     }
 
     /// Records the node behind a host of the URL.

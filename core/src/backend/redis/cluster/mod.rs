@@ -37,6 +37,7 @@ use crate::options::ClientSettings;
 use crate::runtime::Process;
 use crate::runtime::clock::Moment;
 use crate::runtime::executor::Task;
+use crate::runtime::sync::Locked;
 use crate::runtime::wait_group::WaitGroup;
 use crate::stats::{Counter, ServerStats};
 use aliases::Aliases;
@@ -284,7 +285,7 @@ impl Inner {
     }
 
     fn reader(&self) -> std::sync::MutexGuard<'_, Option<Task<()>>> {
-        self.reader.lock().unwrap_or_else(PoisonError::into_inner)
+        self.reader.locked()
     }
 
     /// Whichever server the URL leads to.

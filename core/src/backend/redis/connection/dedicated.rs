@@ -6,13 +6,14 @@ use crate::error::backend::BackendError;
 use crate::net::adaptive_timeout::{AdaptiveTimeout, REST};
 use crate::runtime::Process;
 use crate::runtime::executor::Task;
+use crate::runtime::sync::Locked;
 use crate::runtime::timeout::travel;
 use futures_util::future::BoxFuture;
 use redis::aio::MultiplexedConnection;
 use redis::{Arg, Cmd, Pipeline, Value};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
@@ -67,11 +68,11 @@ impl Pool {
     }
 
     fn idle(&self) -> MutexGuard<'_, Vec<(Socket, Instant)>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+        self.idle.locked()
     }
 
     fn flags(&self) -> MutexGuard<'_, HashMap<Vec<u8>, Flags>> {
-        self.flags.lock().unwrap_or_else(PoisonError::into_inner)
+        self.flags.locked()
     }
 
     /// Closes those that are not in use now: they lead to where the server was before.

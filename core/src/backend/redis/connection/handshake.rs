@@ -2,10 +2,11 @@
 //! drops, and whether it speaks TLS, which no server says by itself.
 
 use crate::net::tls_probe::is_tls;
+use crate::runtime::sync::Locked;
 use redis::{Parser, RedisError, Value};
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -21,7 +22,7 @@ struct Heard {
 
 impl Words {
     fn lock(&self) -> MutexGuard<'_, Heard> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.locked()
     }
 
     /// This stream, whose first words are kept as long as `self` lives.

@@ -6,8 +6,9 @@ use crate::backend::redis::reply::answer;
 use crate::error::backend::BackendError;
 use crate::net::tcp::first_of;
 use crate::net::url::{Address, Location};
+use crate::runtime::sync::Locked;
 use redis::Value;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -49,12 +50,12 @@ impl Route {
         let attempts = self.host_routes(nodes).iter().map(|route| async move {
             let made = route.dial_member().await.inspect_err(|failure| {
                 let cause = format!("{}: {}", route.address.place, failure.cause);
-                failures.lock().unwrap_or_else(PoisonError::into_inner).push((cause, failure.permanent));
+                failures.locked().push((cause, failure.permanent));
             })?;
             Ok((made, route.clone()))
         });
         let (made, route) = first_of(attempts).await.map_err(|_| {
-            let failures = failures.lock().unwrap_or_else(PoisonError::into_inner);
+            let failures = failures.locked();
             let causes: Vec<_> = failures.iter().map(|(cause, _)| cause.as_str()).collect();
             // A host that is only down may be usable in a moment, whatever the others say.
             BackendError {

@@ -16,11 +16,12 @@ pub mod parts {
 
 use crate::error::Result;
 use crate::runtime::clock::{Clock, SystemClock};
+use crate::runtime::sync::Locked;
 use crate::runtime::{Lasting, PerProcess, Process};
 use parts::{Bytes, Engine, Interpreter, Said, Space};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Mutex, MutexGuard};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
@@ -59,7 +60,7 @@ impl Memory {
     }
 
     fn all(&self) -> MutexGuard<'_, (Interpreter, BTreeMap<String, Server>)> {
-        self.all.lock().unwrap_or_else(PoisonError::into_inner)
+        self.all.locked()
     }
 
     /// Does something to the server of this name, which then runs what it can.

@@ -8,7 +8,8 @@ use super::roster::{Entry, Roster};
 use crate::backend::vote::Vote;
 use crate::options::ClientSettings;
 use crate::runtime::clock::{Clock, Moment, SystemClock};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use crate::runtime::sync::Locked;
+use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -89,7 +90,7 @@ impl Members {
     }
 
     fn all(&self) -> MutexGuard<'_, Vec<Member>> {
-        self.all.lock().unwrap_or_else(PoisonError::into_inner)
+        self.all.locked()
     }
 
     pub(crate) fn count(&self) -> usize {

@@ -13,6 +13,7 @@ mod roster;
 pub(crate) use members::Members;
 
 use crate::backend::vote::Vote;
+use crate::runtime::sync::Locked;
 
 use crate::backend::redis::connection::dial::Route;
 use crate::backend::redis::info::{self, Info, Run};
@@ -26,7 +27,7 @@ use members::{Age, Introduction};
 use redis::aio::MultiplexedConnection;
 use roster::Roster;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -103,7 +104,7 @@ impl RestartGuard {
     }
 
     fn grace(&self) -> MutexGuard<'_, Grace> {
-        self.grace.lock().unwrap_or_else(PoisonError::into_inner)
+        self.grace.locked()
     }
 
     fn note_change(&self, why: BackendError) {

@@ -11,6 +11,7 @@ use crate::backend::redis::connection::dial::{Dialled, Route};
 use crate::backend::redis::reply::{Answer, read, text};
 use crate::error::backend::BackendError;
 use crate::net::url::{Address, Location};
+use crate::runtime::sync::Locked;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -18,7 +19,7 @@ use redis::Value;
 use redis::aio::MultiplexedConnection;
 use roster::Roster;
 use session::{Report, Session, TIMEOUT};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -32,7 +33,7 @@ pub(crate) struct Sentinels(Arc<Mutex<Roster>>);
 
 impl Sentinels {
     fn roster(&self) -> MutexGuard<'_, Roster> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.locked()
     }
 }
 

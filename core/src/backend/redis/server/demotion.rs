@@ -10,10 +10,11 @@ use crate::backend::redis::reply::{answer, text};
 use crate::backend::redis::scan::pattern;
 use crate::error::backend::BackendError;
 use crate::runtime::events;
+use crate::runtime::sync::Locked;
 use redis::aio::MultiplexedConnection;
 use redis::{Pipeline, Value};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
@@ -56,7 +57,7 @@ impl Demotion {
 
     /// Returns false if there has been a notice lately.
     fn begin_quiet(&self) -> bool {
-        let mut last_notice = self.last_notice.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_notice = self.last_notice.locked();
         let is_new = last_notice.is_none_or(|at| at.elapsed() >= QUIET_FOR);
         if is_new {
             *last_notice = Some(Instant::now());
