@@ -240,7 +240,7 @@ together = env --default-signal $(1) & failed=0; { $(2); } || failed=1; wait $$!
 .PHONY: check
 check: setup-redis ## run a quick check: core lint, unit tests and the conformance scenarios in Rust
 	cargo fmt --all --check
-	$(PYTHON) tools/wings.py
+	$(PYTHON) tools/layers.py
 	cargo clippy --quiet --profile ci -p quorlock --all-targets --no-default-features --features tls-ring -- -D warnings
 	cargo test --quiet --profile ci -p quorlock --lib --no-default-features --features tls-ring
 	cargo test --quiet --profile ci -p quorlock-tests conformance:: -- --skip stored_in
@@ -258,7 +258,7 @@ test-lint: setup-sqlite lint-python lint-node
 	cargo fmt --all --check
 	cargo clippy --quiet --profile ci --workspace --lib --bins --tests --examples $(RING) -- -D warnings
 	$(PYTHON) tests/lint.py
-	$(PYTHON) tools/wings.py
+	$(PYTHON) tools/layers.py
 	$(PYTHON) tools/circles.py
 	$(PYTHON) tests/sim/mutants.py --check
 	cargo tree -p quorlock -e normal --prefix none | awk '/^ring /{ ring = 1 } /^aws-lc-rs /{ aws = 1 } END { exit ring || !aws }'
