@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// The longest user name or password. Entra ID tokens have a few kilobytes.
-pub(super) const MAX_SECRET_BYTES: usize = 64 * 1024;
+const MAX_SECRET_BYTES: usize = 64 * 1024;
 
 /// A password or token, and optionally the user that it belongs to. `Debug` shows neither.
 #[derive(Clone, PartialEq, Eq)]
@@ -35,8 +35,25 @@ impl fmt::Debug for Credentials {
     }
 }
 
+/// A string that `Debug` does not show.
+#[derive(Clone)]
+pub(crate) struct Secret(pub String);
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("(not shown)")
+    }
+}
+
+pub(super) fn secret(parameter: &str, given: Option<&str>) -> Result<Option<Secret>> {
+    if given.is_some_and(|given| given.len() > MAX_SECRET_BYTES) {
+        return Err(Error::invalid(parameter, "(not shown)", "must be at most 64 KiB"));
+    }
+    Ok(given.and_then(non_empty).map(Secret))
+}
+
 /// Removes the newline that files and commands leave at the end of a secret. An empty value counts as none.
-pub(super) fn non_empty(text: &str) -> Option<String> {
+fn non_empty(text: &str) -> Option<String> {
     Some(text.trim_end_matches(['\r', '\n'])).filter(|text| !text.is_empty()).map(str::to_owned)
 }
 

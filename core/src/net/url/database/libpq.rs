@@ -1,10 +1,12 @@
 //! libpq's conventions: keyword strings, `PG*` variables, the service file and the password file.
 
 use super::parameters::{Key, Parameters};
-use super::{Environment, TlsMode};
-use crate::net::url::Why;
+use crate::net::url::{TlsMode, common::Why};
 use crate::runtime::sys::UNIX_SOCKETS;
 use std::path::Path;
+
+/// Looks up an environment variable.
+pub(super) type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// Each variable, and the parameter that it stands for. The others only tune a session.
 const VARIABLES: [(&str, &str); 22] = [

@@ -5,52 +5,11 @@ mod parameters;
 #[cfg(test)]
 mod tests;
 
-use super::{Address, Location, NO_UNIX, Overrides, UNESCAPED, Why, decode, server};
-use crate::options::{ClientSettings, Pem};
+use super::address::{Address, Kind, Location, StoreUrl, TlsMode};
+use super::common::{NO_UNIX, Overrides, UNESCAPED, Why, decode, server};
 use crate::runtime::sys::UNIX_SOCKETS;
+use libpq::Environment;
 use parameters::{Key, Parameters};
-
-/// What keeps the locks, if not Redis.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
-    PostgreSql,
-    Etcd,
-    MySql,
-}
-
-/// libpq's `sslmode`, from the weakest to the strongest.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum TlsMode {
-    Disable,
-    /// Plain text, or unverified TLS if the server demands TLS.
-    Allow,
-    /// Unverified TLS, or plain text if TLS does not work.
-    Prefer,
-    /// Verified TLS. MySQL's auto-generated certificate, which names no host, is accepted if `ca_file` signed it.
-    Require,
-    /// Verified TLS without that exception.
-    VerifyFull,
-}
-
-/// To a lock it is one server, however many nodes it has.
-#[derive(Clone, PartialEq, Eq)]
-pub(crate) struct StoreUrl {
-    pub kind: Kind,
-    /// A node has a password of its own if it came from libpq's password file.
-    pub nodes: Vec<Address>,
-    pub database: String,
-    pub tls: TlsMode,
-    /// For each node, the name that its certificate must have. Empty unless `hostaddr` was given.
-    pub server_names: Vec<String>,
-    /// PostgreSQL's startup options.
-    pub options: Option<String>,
-    ca_file: Option<String>,
-    /// The certificate and its key.
-    identity: Option<(String, String)>,
-}
-
-/// Looks up an environment variable.
-type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 impl Kind {
     /// Also with the driver that SQLAlchemy and JDBC name.
@@ -60,15 +19,6 @@ impl Kind {
             "etcd" | "etcds" if !scheme.contains('+') => Some(Kind::Etcd),
             "mysql" | "mysql2" | "mariadb" | "trilogy" => Some(Kind::MySql),
             _ => None,
-        }
-    }
-
-    /// Which is the name of the crate's feature, too.
-    pub(super) fn scheme(self) -> &'static str {
-        match self {
-            Kind::PostgreSql => "postgresql",
-            Kind::Etcd => "etcd",
-            Kind::MySql => "mysql",
         }
     }
 
@@ -85,25 +35,6 @@ impl Kind {
             Kind::PostgreSql => cfg!(feature = "postgresql"),
             Kind::Etcd => cfg!(feature = "etcd"),
             Kind::MySql => cfg!(feature = "mysql"),
-        }
-    }
-}
-
-impl StoreUrl {
-    /// Combines the URL's TLS settings with the client's. A certificate option wins over the URL's. It makes optional TLS required, and so
-    /// does an explicit `tls_verify = true`.
-    pub(crate) fn merge_certificates(&mut self, settings: &mut ClientSettings) {
-        if self.tls == TlsMode::Disable {
-            return;
-        }
-        if settings.ca_file.is_some() || settings.client_cert.is_some() || settings.tls_verify == Some(true) {
-            self.tls = self.tls.max(TlsMode::Require);
-        }
-        if settings.ca_file.is_none() && self.tls >= TlsMode::Require {
-            settings.ca_file = self.ca_file.clone().map(Pem);
-        }
-        if let (None, Some((certificate, key))) = (&settings.client_cert, self.identity.clone()) {
-            (settings.client_cert, settings.client_key) = (Some(Pem(certificate)), Some(Pem(key)));
         }
     }
 }

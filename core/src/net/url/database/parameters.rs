@@ -2,8 +2,8 @@
 //!
 //! Each parameter is honoured, or known to be harmless, or refused by name. Names are compared in lower case, without `_` and `-`.
 
-use super::TlsMode;
-use crate::net::url::{Overrides, Why};
+use crate::net::url::TlsMode;
+use crate::net::url::common::{Overrides, Why};
 use std::collections::BTreeMap;
 
 /// Parameters that only tune another client: its pool, timeouts, caches, encodings and types.

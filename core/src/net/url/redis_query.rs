@@ -1,8 +1,11 @@
 //! What other libraries write into a URL, or in the place of one. What means the same here is taken, what has no meaning
 //! here is passed over, and what asks for less safety, or for something that quorlock does not have, is refused by name.
 
-use super::{SENTINELS, UNESCAPED, Why};
+use super::common::{UNESCAPED, Why};
 use url::form_urlencoded;
+
+pub(super) const SENTINELS: &str =
+    "must name the sentinels and their primary in one URL: write redis+sentinel://s1,s2/NAME";
 
 /// What a URL's query says here.
 #[derive(Default)]
@@ -125,52 +128,4 @@ pub(super) fn query(query: &str, tls: bool) -> Result<Query, Why> {
 fn skips_verification(query: &str) -> bool {
     let query = query.to_ascii_lowercase().replace(['_', '-'], "");
     query.split('&').any(|pair| ["sslcertreqs=none", "sslcertreqs=certnone"].contains(&pair))
-}
-
-/// The URL to write for `host:port,password=…,ssl=True`, as StackExchange.Redis has it and Azure's portal gives it.
-pub(super) fn connection_string(text: &str) -> Option<String> {
-    let text = text.split_once("://").map_or(text, |(_, rest)| rest);
-    let (host, options) = text.split_once(',')?;
-    let is_host = |c: char| c.is_ascii_alphanumeric() || ".-:".contains(c);
-    if host.is_empty() || !host.chars().all(is_host) {
-        return None;
-    }
-    // One without a value is another host: who of them is meant?
-    let options = options.split(',').filter(|option| !option.trim().is_empty());
-    let options: Vec<_> = options.map(|option| option.split_once('=')).collect::<Option<_>>()?;
-    let option = |name: &str| {
-        let given = options.iter().find(|(key, _)| key.trim().eq_ignore_ascii_case(name));
-        given.map(|(_, value)| value.trim())
-    };
-    option("password").or(option("ssl")).or(option("abortConnect"))?;
-    // Azure's port for TLS speaks for itself.
-    let tls = option("ssl").map_or(host.ends_with(":6380"), |ssl| ssl.eq_ignore_ascii_case("true"));
-    let scheme = if tls { "rediss" } else { "redis" };
-    let user = option("user").map_or("", |_| "USER");
-    let credentials = option("password").map_or(String::new(), |_| format!("{user}:PASSWORD@"));
-    let db =
-        option("defaultDatabase").filter(|db| db.parse::<u16>().is_ok()).map_or(String::new(), |db| format!("/{db}"));
-    let escapes = if credentials.is_empty() { "" } else { ", with %2F for a / in the password" };
-    Some(format!("{scheme}://{credentials}{host}{db}{escapes}"))
-}
-
-/// Whether another URL follows in the text behind the first one's scheme.
-pub(super) fn are_several(rest: &str) -> bool {
-    let mut others = rest.split([',', ';', ' ', '\n']).skip(1).filter_map(|part| part.split_once("://"));
-    others.any(|(scheme, _)| ["redis", "valkey", "sentinel", "unix"].iter().any(|known| scheme.starts_with(known)))
-}
-
-/// What to write in the place of a scheme that is none of ours.
-pub(super) fn scheme(scheme: &str) -> &'static str {
-    match scheme {
-        "http" | "https" => {
-            "begins with http. For etcd write etcds://a,b,c instead of https://, or etcd://a,b,c instead of http://. For Redis this is \
-             a REST endpoint: use the URL for Redis clients, with rediss://, or redis:// without TLS"
-        }
-        "tcp" => "must begin with redis:// instead of tcp://",
-        "tls" | "ssl" => "must begin with rediss:// instead of tls://",
-        _ => {
-            "must begin with redis://, rediss:// (TLS), valkey://, valkeys:// or unix://; or with postgresql://, etcd:// or mysql://"
-        }
-    }
 }

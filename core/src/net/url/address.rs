@@ -1,0 +1,200 @@
+//! The parsed form of a URL: where a server is, and how to log in to it.
+
+use crate::options::{ClientSettings, Pem};
+use std::fmt;
+use std::path::PathBuf;
+
+/// One server's endpoint and credentials. Shown without user and password.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Address {
+    pub place: Location,
+    pub username: Option<String>,
+    pub password: Option<String>,
+    pub db: i64,
+    /// False if the URL has `ssl_cert_reqs=none`.
+    pub tls_verify: bool,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) enum Location {
+    Tcp {
+        host: String,
+        port: u16,
+        tls: bool,
+    },
+    Unix(PathBuf),
+    /// In this process, by its name.
+    Memory(String),
+    /// Wherever the primary is that these sentinels know by this name.
+    Primary {
+        name: String,
+        sentinels: Vec<Address>,
+    },
+    /// The cluster that has these nodes.
+    Nodes(Vec<Address>),
+    /// PostgreSQL, etcd or MySQL.
+    Store(Box<StoreUrl>),
+}
+
+impl Location {
+    /// An identifier for each server that this names. Two places lead to one server, with TLS or without, if they share one.
+    pub(crate) fn servers(&self) -> Vec<String> {
+        let all = |addresses: &[Address]| addresses.iter().flat_map(|one| one.place.servers()).collect::<Vec<_>>();
+        match self {
+            Location::Tcp { host, port, .. } => vec![format!("tcp {host} {port}")],
+            Location::Unix(path) => vec![format!("unix {}", path.display())],
+            Location::Memory(name) => vec![format!("memory {name}")],
+            Location::Primary { name, sentinels } => {
+                all(sentinels).iter().map(|one| format!("{name:?} {one}")).collect()
+            }
+            Location::Nodes(nodes) => all(nodes),
+            Location::Store(_) => vec![],
+        }
+    }
+}
+
+impl Location {
+    /// The hosts that the URL names.
+    pub(crate) fn hosts(&self) -> Vec<&Location> {
+        match self {
+            Location::Primary { sentinels: hosts, .. } | Location::Nodes(hosts) => {
+                hosts.iter().map(|host| &host.place).collect()
+            }
+            host => vec![host],
+        }
+    }
+
+    /// Where a node of a cluster is, as the server here names it: without a host it is its own.
+    pub(crate) fn named(&self, host: &str, port: u16) -> Location {
+        let (own, tls) = match self {
+            Location::Tcp { host, tls, .. } => (host.as_str(), *tls),
+            // Only before any of them was reached.
+            Location::Nodes(nodes) => return nodes[0].place.named(host, port),
+            Location::Unix(_) | Location::Memory(_) | Location::Primary { .. } | Location::Store(_) => {
+                ("localhost", false)
+            }
+        };
+        Location::Tcp { host: if host.is_empty() { own } else { host }.to_owned(), port, tls }
+    }
+}
+
+impl fmt::Debug for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Location::Tcp { host, port, .. } if host.contains(':') => write!(f, "[{host}]:{port}"),
+            Location::Tcp { host, port, .. } => write!(f, "{host}:{port}"),
+            Location::Memory(name) => write!(f, "memory://{name}"),
+            Location::Unix(path) => write!(f, "{}", path.display()),
+            Location::Primary { name, sentinels } => write!(f, "{name} ({})", shown(sentinels)),
+            Location::Store(store) => write!(f, "{}://{}", store.kind.scheme(), shown(&store.nodes)),
+            Location::Nodes(nodes) => f.write_str(&shown(nodes)),
+        }
+    }
+}
+
+fn shown(addresses: &[Address]) -> String {
+    addresses.iter().map(|address| address.place.to_string()).collect::<Vec<_>>().join(", ")
+}
+
+impl Address {
+    /// An address without credentials.
+    pub(super) fn at(place: Location) -> Address {
+        Address { place, username: None, password: None, db: 0, tls_verify: true }
+    }
+
+    /// Whether it is reached through TLS.
+    pub(crate) fn tls(&self) -> bool {
+        match &self.place {
+            Location::Tcp { tls, .. } => *tls,
+            Location::Unix(_) | Location::Memory(_) => false,
+            Location::Primary { sentinels: servers, .. } | Location::Nodes(servers) => servers.iter().any(Address::tls),
+            Location::Store(store) => store.nodes.iter().any(Address::tls),
+        }
+    }
+
+    /// Whether both have the same user and password.
+    pub(crate) fn has_login_of(&self, other: &Address) -> bool {
+        self.username == other.username && self.password == other.password
+    }
+
+    /// The hint for a rejected login with `redis://NAME@host`, which many write when they mean a password.
+    pub(crate) fn lacks_password(&self) -> Option<&'static str> {
+        let lacks = self.username.is_some() && self.password.as_ref().is_none_or(String::is_empty);
+        lacks.then_some("the URL has a user but no password: for a password alone, write redis://:PASSWORD@host")
+    }
+}
+
+/// What keeps the locks, if not Redis.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    PostgreSql,
+    Etcd,
+    MySql,
+}
+
+/// libpq's `sslmode`, from the weakest to the strongest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum TlsMode {
+    Disable,
+    /// Plain text, or unverified TLS if the server demands TLS.
+    Allow,
+    /// Unverified TLS, or plain text if TLS does not work.
+    Prefer,
+    /// Verified TLS. MySQL's auto-generated certificate, which names no host, is accepted if `ca_file` signed it.
+    Require,
+    /// Verified TLS without that exception.
+    VerifyFull,
+}
+
+/// To a lock it is one server, however many nodes it has.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct StoreUrl {
+    pub kind: Kind,
+    /// A node has a password of its own if it came from libpq's password file.
+    pub nodes: Vec<Address>,
+    pub database: String,
+    pub tls: TlsMode,
+    /// For each node, the name that its certificate must have. Empty unless `hostaddr` was given.
+    pub server_names: Vec<String>,
+    /// PostgreSQL's startup options.
+    pub options: Option<String>,
+    pub(super) ca_file: Option<String>,
+    /// The certificate and its key.
+    pub(super) identity: Option<(String, String)>,
+}
+
+impl Kind {
+    /// Which is the name of the crate's feature, too.
+    pub(super) fn scheme(self) -> &'static str {
+        match self {
+            Kind::PostgreSql => "postgresql",
+            Kind::Etcd => "etcd",
+            Kind::MySql => "mysql",
+        }
+    }
+}
+
+impl StoreUrl {
+    /// Combines the URL's TLS settings with the client's. A certificate option wins over the URL's. It makes optional TLS required, and so
+    /// does an explicit `tls_verify = true`.
+    pub(crate) fn merge_certificates(&mut self, settings: &mut ClientSettings) {
+        if self.tls == TlsMode::Disable {
+            return;
+        }
+        if settings.ca_file.is_some() || settings.client_cert.is_some() || settings.tls_verify == Some(true) {
+            self.tls = self.tls.max(TlsMode::Require);
+        }
+        if settings.ca_file.is_none() && self.tls >= TlsMode::Require {
+            settings.ca_file = self.ca_file.clone().map(Pem);
+        }
+        if let (None, Some((certificate, key))) = (&settings.client_cert, self.identity.clone()) {
+            (settings.client_cert, settings.client_key) = (Some(Pem(certificate)), Some(Pem(key)));
+        }
+    }
+}

@@ -1,0 +1,49 @@
+//! Helpers that the Redis and database URL parsers share.
+
+use super::address::{Address, Location};
+use percent_encoding::percent_decode_str;
+use std::borrow::Cow;
+use url::Url;
+
+/// Why a text is no address, without any of it.
+pub(super) type Why = Cow<'static, str>;
+
+pub(super) const UNESCAPED: &str = "has an unescaped /, ? or # in its user or password: write %2F for /, %3F for ?, %23 for # and %25 for %, or use the option password";
+pub(super) const NO_UNIX: &str = "names a Unix socket, which is not supported on this system: write redis://host:port";
+const NOT_UTF8: &str = "has an invalid percent-encoding in its user or password: write %25 for %";
+
+/// What the client's options add to a URL while it is parsed.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Overrides<'a> {
+    pub username: Option<&'a str>,
+    /// A provider may return the user later.
+    pub has_provider: bool,
+}
+
+/// Reads `[user][:password@]host[:port]`.
+pub(super) fn server(authority: &str, port: u16, tls: bool) -> Result<Address, Why> {
+    // The scheme makes no difference to how it is read.
+    let url = Url::parse(&format!("redis://{authority}"));
+    let url = url.map_err(|e| format!("is not a URL such as redis://host:6379/0: {e}"))?;
+    let Some(host) = url.host_str().filter(|host| !host.is_empty()) else {
+        return Err("has no host".into());
+    };
+    if url.port() == Some(0) {
+        return Err("has port 0".into());
+    }
+    let host = host.trim_start_matches('[').trim_end_matches(']').to_ascii_lowercase();
+    Ok(Address {
+        username: some(decode(url.username())?),
+        password: url.password().map(decode).transpose()?,
+        ..Address::at(Location::Tcp { host, port: url.port().unwrap_or(port), tls })
+    })
+}
+
+/// The text without its escapes.
+pub(super) fn decode(text: &str) -> Result<String, Why> {
+    Ok(percent_decode_str(text).decode_utf8().map_err(|_| NOT_UTF8)?.into_owned())
+}
+
+pub(super) fn some(text: String) -> Option<String> {
+    Some(text).filter(|text| !text.is_empty())
+}

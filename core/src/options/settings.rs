@@ -1,0 +1,336 @@
+//! Fills in the defaults of client and lock options, and validates them.
+
+use super::credentials::{CredentialsProvider, Secret, secret};
+use super::{ClientOptions, LockOptions, MAX_DURATION, MAX_LABEL_BYTES, MAX_NAME_BYTES, Pem, Wait, pem};
+use crate::error::{Error, Result};
+use std::time::Duration;
+
+const DEFAULT_TTL: Duration = Duration::from_secs(30);
+const DEFAULT_SERVER_TIMEOUT: Duration = Duration::from_millis(50);
+const DEFAULT_MAX_TTL: Duration = Duration::from_secs(60);
+const DEFAULT_KEEP_FENCE: Duration = Duration::from_secs(3600);
+/// The shortest outlasts what a proposed fence may be ahead of a server's clock, and the next one behind it. The longest is what scripts
+/// give a fence where they are not told.
+const KEEP_FENCE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(24 * 3600));
+const DEFAULT_DRIFT: f64 = 0.01;
+const DEFAULT_PREFIX: &str = "lock:";
+const DEFAULT_CLAIM_WINDOW: Duration = Duration::from_secs(1);
+/// More replicas are a mistake.
+const MAX_REPLICAS: u32 = 100;
+/// With less, a claim could hardly ever be in time.
+const MIN_CLAIM_WINDOW: Duration = Duration::from_millis(10);
+
+/// A client's options, filled and checked.
+#[derive(Debug, Clone)]
+pub(crate) struct ClientSettings {
+    pub lock: LockOptions,
+    pub server_timeout: Duration,
+    /// The caller has not set `server_timeout`: a server that needs more gets it.
+    pub patient: bool,
+    /// The client has one URL, and so no other server to turn to.
+    pub one_url: bool,
+    pub drift: f64,
+    pub prefix: String,
+    pub exact_keys: bool,
+    pub claim_window: Duration,
+    pub max_ttl: Duration,
+    /// Whether no TTL may be longer: the caller has named `max_ttl`, or counts on the guard.
+    pub bounded: bool,
+    pub restart_guard: Option<bool>,
+    pub confirm_replicas: u32,
+    pub keep_fence: Duration,
+    pub ca_file: Option<Pem>,
+    pub client_cert: Option<Pem>,
+    pub client_key: Option<Pem>,
+    pub tls_verify: Option<bool>,
+    pub username: Option<Secret>,
+    pub password: Option<Secret>,
+    /// From `credentials` or `password_file`.
+    pub provider: Option<CredentialsProvider>,
+    pub language: &'static str,
+}
+
+/// A lock's options, filled and checked.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct LockSettings {
+    pub ttl: Duration,
+    pub wait: Wait,
+    pub renew: bool,
+    pub max_hold: Option<Duration>,
+    pub label: Option<String>,
+    /// How long the servers keep the lock beyond its TTL when it is lost: nobody has it then.
+    pub linger: Duration,
+    /// How often the first waiter looks, if more often than usual.
+    pub look_every: Option<Duration>,
+    pub caller: Caller,
+}
+
+/// See [`Lock::inside`](crate::Lock::inside).
+pub const SOME_BLOCK: u64 = u64::MAX;
+
+/// What is known of who takes a lock.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct Caller {
+    /// The blocks of code that it is in.
+    pub blocks: Vec<u64>,
+    /// The request that it works for, as a number; 0 if it does not say.
+    pub request: usize,
+}
+
+impl ClientOptions {
+    pub(crate) fn resolve(self) -> Result<ClientSettings> {
+        let server_timeout = self.server_timeout.unwrap_or(DEFAULT_SERVER_TIMEOUT);
+        check_duration("server_timeout", server_timeout)?;
+        if server_timeout < Duration::from_millis(1) {
+            return Err(Error::invalid("server_timeout", ms(server_timeout), "must be at least 1 ms"));
+        }
+        let drift = self.drift.unwrap_or(DEFAULT_DRIFT);
+        if !(0.0..=0.5).contains(&drift) {
+            return Err(Error::invalid("drift", drift, "must be a fraction of the TTL, from 0 to 0.5"));
+        }
+        let prefix = self.prefix.unwrap_or_else(|| DEFAULT_PREFIX.to_owned());
+        if prefix.contains(['{', '}']) || prefix.len() > MAX_NAME_BYTES {
+            return Err(Error::invalid(
+                "prefix",
+                format_args!("{prefix:?}"),
+                "must be at most 1024 bytes, with no braces",
+            ));
+        }
+        let claim_window = self.claim_window.unwrap_or(DEFAULT_CLAIM_WINDOW);
+        check_duration("claim_window", claim_window)?;
+        if claim_window < MIN_CLAIM_WINDOW {
+            return Err(Error::invalid("claim_window", ms(claim_window), "must be at least 10 ms"));
+        }
+        let max_ttl = self.max_ttl.unwrap_or(DEFAULT_MAX_TTL);
+        check_duration("max_ttl", max_ttl)?;
+        let confirm_replicas = self.confirm_replicas.unwrap_or(0);
+        if confirm_replicas > MAX_REPLICAS {
+            return Err(Error::invalid("confirm_replicas", confirm_replicas, "must be from 0 to 100"));
+        }
+        // A holder must not put its lock back on a server that has forgotten a later one.
+        let shortest = max_ttl.clamp(KEEP_FENCE.0, KEEP_FENCE.1);
+        let keep_fence = self.keep_fence.unwrap_or(DEFAULT_KEEP_FENCE.max(shortest));
+        if !(shortest..=KEEP_FENCE.1).contains(&keep_fence) {
+            let why = format!("must be from {} to 24 h with this max_ttl", ms(shortest));
+            return Err(Error::invalid("keep_fence", ms(keep_fence), why));
+        }
+        let client_cert = pem(&self.client_cert);
+        let client_key = pem(&self.client_key).or_else(|| client_cert.clone().filter(Pem::has_key));
+        match (&client_cert, &client_key) {
+            (Some(cert), None) => {
+                let why = "needs client_key too, which can be the same file if it contains both";
+                return Err(Error::invalid("client_cert", cert, why));
+            }
+            (None, Some(key)) => return Err(Error::invalid("client_key", key, "needs client_cert too")),
+            _ => {}
+        }
+        let password = secret("password", self.password.as_deref())?;
+        let sources = [
+            ("password", password.is_some()),
+            ("password_file", self.password_file.is_some()),
+            ("credentials", self.credentials.is_some()),
+        ];
+        let mut sources = sources.into_iter().filter_map(|(name, is_set)| is_set.then_some(name));
+        if let (Some(first), Some(second)) = (sources.next(), sources.next()) {
+            return Err(Error::invalid(second, "(not shown)", format_args!("cannot be combined with {first}")));
+        }
+        let from_file = self.password_file.as_deref().map(CredentialsProvider::from_file).transpose()?;
+        let settings = ClientSettings {
+            lock: LockOptions { ttl: self.ttl, wait: self.wait, label: self.label, ..LockOptions::default() },
+            server_timeout,
+            patient: self.server_timeout.is_none(),
+            one_url: false,
+            drift,
+            prefix,
+            exact_keys: self.exact_keys.unwrap_or(false),
+            claim_window: whole_ms(claim_window),
+            max_ttl,
+            bounded: self.max_ttl.is_some() || self.restart_guard == Some(true),
+            restart_guard: self.restart_guard,
+            confirm_replicas,
+            keep_fence,
+            ca_file: pem(&self.ca_file),
+            client_cert,
+            client_key,
+            tls_verify: self.tls_verify,
+            username: secret("username", self.username.as_deref())?,
+            password,
+            provider: self.credentials.or(from_file),
+            language: self.language.unwrap_or("rust"),
+        };
+        if settings.bounded {
+            settings.check_ttl("max_ttl", max_ttl)?;
+        }
+        // A wrong default should show when the client is made, not at its first lock.
+        settings.lock_settings(&LockOptions::default())?;
+        Ok(settings)
+    }
+}
+
+impl ClientSettings {
+    /// Whether calls wait for a server that stalls, instead of timing out after the 50 ms that suit a quorum.
+    pub(crate) fn waits_out_stalls(&self) -> bool {
+        self.patient && self.one_url
+    }
+
+    /// Fills `options` from the client's defaults and checks them.
+    pub(crate) fn lock_settings(&self, options: &LockOptions) -> Result<LockSettings> {
+        let ttl = options.ttl.unwrap_or(self.ttl());
+        self.check_ttl("ttl", ttl)?;
+        let wait = options.wait.or(self.lock.wait).unwrap_or_default();
+        if let Wait::For(limit) = wait {
+            check_duration("wait", limit)?;
+        }
+        if let Some(max_hold) = options.max_hold {
+            check_duration("max_hold", max_hold)?;
+            if max_hold < self.min_ttl() {
+                return Err(Error::invalid(
+                    "max_hold",
+                    ms(max_hold),
+                    format_args!("must be at least {} with this server_timeout and drift", ms(self.min_ttl())),
+                ));
+            }
+        }
+        let label = options.label.clone().or_else(|| self.lock.label.clone());
+        if let Some(label) = &label
+            && label.len() > MAX_LABEL_BYTES
+        {
+            return Err(Error::invalid("label", format_args!("{label:?}"), "must be at most 256 bytes"));
+        }
+        Ok(LockSettings {
+            ttl: whole_ms(ttl),
+            wait,
+            renew: options.renew.unwrap_or(true),
+            max_hold: options.max_hold,
+            label,
+            linger: Duration::ZERO,
+            look_every: None,
+            caller: Caller::default(),
+        })
+    }
+
+    /// The TTL of locks that are given none.
+    pub(crate) fn ttl(&self) -> Duration {
+        let default = if self.bounded { DEFAULT_TTL.min(self.max_ttl) } else { DEFAULT_TTL };
+        self.lock.ttl.unwrap_or(default)
+    }
+
+    /// Checks a TTL that was given as `parameter`.
+    pub(crate) fn check_ttl(&self, parameter: &str, ttl: Duration) -> Result<()> {
+        check_duration(parameter, ttl)?;
+        if ttl < self.min_ttl() {
+            return Err(Error::invalid(
+                parameter,
+                ms(ttl),
+                format_args!("must be at least {} with this server_timeout and drift", ms(self.min_ttl())),
+            ));
+        }
+        if self.bounded && ttl > self.max_ttl {
+            return Err(Error::invalid(
+                parameter,
+                ms(ttl),
+                format_args!("must not exceed max_ttl ({})", ms(self.max_ttl)),
+            ));
+        }
+        Ok(())
+    }
+
+    /// Twice the limit of a call; and what is left after the drift must outlast one call, or no round is in time.
+    fn min_ttl(&self) -> Duration {
+        let drift = Duration::from_millis(2);
+        let outlasts = (self.server_timeout + drift).div_f64(1.0 - self.drift);
+        (self.server_timeout * 2).max(Duration::from_millis((outlasts.as_secs_f64() * 1000.0).ceil() as u64))
+    }
+}
+
+pub(crate) fn check_duration(parameter: &str, value: Duration) -> Result<()> {
+    if value > MAX_DURATION {
+        return Err(Error::invalid(parameter, ms(value), "is longer than a year; check the unit"));
+    }
+    Ok(())
+}
+
+fn whole_ms(d: Duration) -> Duration {
+    Duration::from_millis(d.as_millis() as u64)
+}
+
+fn ms(d: Duration) -> String {
+    format!("{} ms", d.as_secs_f64() * 1000.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{ErrorKind, Unit, duration};
+
+    fn settings() -> ClientSettings {
+        ClientOptions::default().resolve().unwrap()
+    }
+
+    #[test]
+    fn durations_name_their_unit() {
+        assert_eq!(duration("ttl", 123.45, Unit::Milliseconds).unwrap(), Duration::from_millis(123));
+        assert_eq!(duration("ttl", 0.3, Unit::Seconds).unwrap(), Duration::from_millis(300));
+        assert_eq!(duration("ttl", 0.5, Unit::Seconds).unwrap(), Duration::from_millis(500));
+        for bad in [-1.0, f64::NAN, f64::INFINITY, f64::NEG_INFINITY, 9.1e15] {
+            let e = duration("ttl", bad, Unit::Milliseconds).unwrap_err();
+            assert!(e.message().starts_with("ttl = ") && e.message().contains(" ms"), "{e}");
+        }
+    }
+
+    #[test]
+    fn o02_ttl_below_the_smallest_usable_one_is_invalid() {
+        for ttl in [0, 1, 2, 99] {
+            let o = LockOptions { ttl: Some(Duration::from_millis(ttl)), ..Default::default() };
+            let e = settings().lock_settings(&o).unwrap_err();
+            assert_eq!(e.kind(), ErrorKind::Invalid);
+            assert!(e.message().contains("at least 100 ms"), "{e}");
+        }
+        let o = LockOptions { ttl: Some(Duration::from_millis(100)), ..Default::default() };
+        assert!(settings().lock_settings(&o).is_ok());
+        // However small the limit of a call: something must be left after the drift.
+        let quick = ClientOptions { server_timeout: Some(Duration::from_millis(1)), ..Default::default() };
+        let quick = quick.resolve().unwrap();
+        for (ttl, fine) in [(2, false), (3, false), (4, true)] {
+            let o = LockOptions { ttl: Some(Duration::from_millis(ttl)), ..Default::default() };
+            assert_eq!(quick.lock_settings(&o).is_ok(), fine, "{ttl} ms");
+        }
+    }
+
+    #[test]
+    fn client_options_are_checked_when_the_client_is_made() {
+        let bad = [
+            ClientOptions { ttl: Some(Duration::from_millis(1)), ..Default::default() },
+            ClientOptions { server_timeout: Some(Duration::ZERO), ..Default::default() },
+            ClientOptions { drift: Some(f64::NAN), ..Default::default() },
+            ClientOptions { claim_window: Some(Duration::from_millis(9)), ..Default::default() },
+            ClientOptions { prefix: Some("a{b".into()), ..Default::default() },
+            ClientOptions { client_cert: Some("c.pem".into()), ..Default::default() },
+            ClientOptions { confirm_replicas: Some(101), ..Default::default() },
+            ClientOptions { label: Some("x".repeat(257)), ..Default::default() },
+        ];
+        for o in bad {
+            assert_eq!(o.clone().resolve().unwrap_err().kind(), ErrorKind::Invalid, "{o:?}");
+        }
+    }
+
+    #[test]
+    fn a_max_ttl_that_nobody_gave_limits_no_server_timeout() {
+        let [ttl, server_timeout] = [120, 40].map(|s| Some(Duration::from_secs(s)));
+        assert!(ClientOptions { ttl, server_timeout, ..Default::default() }.resolve().is_ok());
+    }
+
+    #[test]
+    fn certificates_and_keys_are_never_shown() {
+        let text = || Some("-----BEGIN PRIVATE KEY-----\nGEHEIM\n-----END PRIVATE KEY-----".to_owned());
+        let options = ClientOptions { ca_file: text(), client_cert: text(), client_key: text(), ..Default::default() };
+        assert!(!format!("{options:?} {:#?}", options.clone().resolve().unwrap()).contains("GEHEIM"));
+        let alone = ClientOptions { client_cert: None, ..options.clone() }.resolve().unwrap_err();
+        assert!(alone.message().starts_with("client_key = (not shown): needs client_cert"), "{alone}");
+        // One text with both is given in whichever way comes to mind.
+        let both = ClientOptions { client_key: None, ..options }.resolve().unwrap();
+        assert!(both.client_key.is_some());
+        let path = ClientOptions { client_cert: Some("me.pem".into()), ..Default::default() }.resolve().unwrap_err();
+        assert!(path.message().starts_with("client_cert = \"me.pem\": needs client_key"), "{path}");
+    }
+}
