@@ -4,7 +4,7 @@ use crate::options::{ClientSettings, Pem};
 use std::fmt;
 use std::path::PathBuf;
 
-/// One server's endpoint and credentials. Shown without user and password.
+/// A server's location and credentials. It has no `Debug` or `Display`; messages show only the location.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Address {
     pub place: Location,
@@ -23,37 +23,33 @@ pub(crate) enum Location {
         tls: bool,
     },
     Unix(PathBuf),
-    /// In this process, by its name.
+    /// A `memory://` server in this process, by name.
     Memory(String),
-    /// Wherever the primary is that these sentinels know by this name.
+    /// The primary that these sentinels monitor under `name`.
     Primary {
         name: String,
         sentinels: Vec<Address>,
     },
-    /// The cluster that has these nodes.
+    /// A Redis Cluster, by its seed nodes.
     Nodes(Vec<Address>),
     /// PostgreSQL, etcd or MySQL.
     Store(Box<StoreUrl>),
 }
 
 impl Location {
-    /// An identifier for each server that this names. Two places lead to one server, with TLS or without, if they share one.
+    /// Returns an ID for each server named here. Two locations that share an ID lead to the same server, with or without TLS.
     pub(crate) fn servers(&self) -> Vec<String> {
-        let all = |addresses: &[Address]| addresses.iter().flat_map(|one| one.place.servers()).collect::<Vec<_>>();
+        let all = |addresses: &[Address]| addresses.iter().flat_map(|it| it.place.servers()).collect::<Vec<_>>();
         match self {
             Location::Tcp { host, port, .. } => vec![format!("tcp {host} {port}")],
             Location::Unix(path) => vec![format!("unix {}", path.display())],
             Location::Memory(name) => vec![format!("memory {name}")],
-            Location::Primary { name, sentinels } => {
-                all(sentinels).iter().map(|one| format!("{name:?} {one}")).collect()
-            }
+            Location::Primary { name, sentinels } => all(sentinels).iter().map(|id| format!("{name:?} {id}")).collect(),
             Location::Nodes(nodes) => all(nodes),
             Location::Store(_) => vec![],
         }
     }
-}
 
-impl Location {
     /// The hosts that the URL names.
     pub(crate) fn hosts(&self) -> Vec<&Location> {
         match self {
@@ -64,17 +60,15 @@ impl Location {
         }
     }
 
-    /// Where a node of a cluster is, as the server here names it: without a host it is its own.
+    /// Returns the location of a cluster node that this server announces. An empty `host` means the server's own host.
     pub(crate) fn named(&self, host: &str, port: u16) -> Location {
-        let (own, tls) = match self {
+        let (own_host, tls) = match self {
             Location::Tcp { host, tls, .. } => (host.as_str(), *tls),
-            // Only before any of them was reached.
+            // This only happens before any seed node has been reached.
             Location::Nodes(nodes) => return nodes[0].place.named(host, port),
-            Location::Unix(_) | Location::Memory(_) | Location::Primary { .. } | Location::Store(_) => {
-                ("localhost", false)
-            }
+            _ => ("localhost", false),
         };
-        Location::Tcp { host: if host.is_empty() { own } else { host }.to_owned(), port, tls }
+        Location::Tcp { host: if host.is_empty() { own_host } else { host }.to_owned(), port, tls }
     }
 }
 
@@ -91,30 +85,30 @@ impl fmt::Display for Location {
             Location::Tcp { host, port, .. } => write!(f, "{host}:{port}"),
             Location::Memory(name) => write!(f, "memory://{name}"),
             Location::Unix(path) => write!(f, "{}", path.display()),
-            Location::Primary { name, sentinels } => write!(f, "{name} ({})", shown(sentinels)),
-            Location::Store(store) => write!(f, "{}://{}", store.kind.scheme(), shown(&store.nodes)),
-            Location::Nodes(nodes) => f.write_str(&shown(nodes)),
+            Location::Primary { name, sentinels } => write!(f, "{name} ({})", join_locations(sentinels)),
+            Location::Store(url) => write!(f, "{}://{}", url.kind.scheme(), join_locations(&url.nodes)),
+            Location::Nodes(nodes) => f.write_str(&join_locations(nodes)),
         }
     }
 }
 
-fn shown(addresses: &[Address]) -> String {
+fn join_locations(addresses: &[Address]) -> String {
     addresses.iter().map(|address| address.place.to_string()).collect::<Vec<_>>().join(", ")
 }
 
 impl Address {
-    /// An address without credentials.
-    pub(super) fn at(place: Location) -> Address {
-        Address { place, username: None, password: None, db: 0, tls_verify: true }
+    /// Creates an address without credentials.
+    pub(super) fn new(location: Location) -> Address {
+        Address { place: location, username: None, password: None, db: 0, tls_verify: true }
     }
 
-    /// Whether it is reached through TLS.
+    /// Whether connections to it use TLS.
     pub(crate) fn tls(&self) -> bool {
         match &self.place {
             Location::Tcp { tls, .. } => *tls,
             Location::Unix(_) | Location::Memory(_) => false,
             Location::Primary { sentinels: servers, .. } | Location::Nodes(servers) => servers.iter().any(Address::tls),
-            Location::Store(store) => store.nodes.iter().any(Address::tls),
+            Location::Store(url) => url.nodes.iter().any(Address::tls),
         }
     }
 
@@ -125,12 +119,12 @@ impl Address {
 
     /// The hint for a rejected login with `redis://NAME@host`, which many write when they mean a password.
     pub(crate) fn lacks_password(&self) -> Option<&'static str> {
-        let lacks = self.username.is_some() && self.password.as_ref().is_none_or(String::is_empty);
-        lacks.then_some("the URL has a user but no password: for a password alone, write redis://:PASSWORD@host")
+        let is_missing = self.username.is_some() && self.password.as_ref().is_none_or(String::is_empty);
+        is_missing.then_some("the URL has a user but no password: for a password alone, write redis://:PASSWORD@host")
     }
 }
 
-/// What keeps the locks, if not Redis.
+/// A backend other than Redis.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     PostgreSql,
@@ -152,7 +146,7 @@ pub(crate) enum TlsMode {
     VerifyFull,
 }
 
-/// To a lock it is one server, however many nodes it has.
+/// A parsed PostgreSQL, etcd or MySQL URL. It counts as one server, however many nodes it has.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct StoreUrl {
     pub kind: Kind,
@@ -165,12 +159,12 @@ pub(crate) struct StoreUrl {
     /// PostgreSQL's startup options.
     pub options: Option<String>,
     pub(super) ca_file: Option<String>,
-    /// The certificate and its key.
+    /// The client certificate and its key.
     pub(super) identity: Option<(String, String)>,
 }
 
 impl Kind {
-    /// Which is the name of the crate's feature, too.
+    /// The URL scheme, which is also the name of the Cargo feature.
     pub(super) fn scheme(self) -> &'static str {
         match self {
             Kind::PostgreSql => "postgresql",

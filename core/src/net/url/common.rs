@@ -5,8 +5,8 @@ use percent_encoding::percent_decode_str;
 use std::borrow::Cow;
 use url::Url;
 
-/// Why a text is no address, without any of it.
-pub(super) type Why = Cow<'static, str>;
+/// Why a URL is invalid, in words that follow its name. It never contains a secret.
+pub(super) type Reason = Cow<'static, str>;
 
 pub(super) const UNESCAPED: &str = "has an unescaped /, ? or # in its user or password: write %2F for /, %3F for ?, %23 for # and %25 for %, or use the option password";
 pub(super) const NO_UNIX: &str = "names a Unix socket, which is not supported on this system: write redis://host:port";
@@ -20,9 +20,9 @@ pub(super) struct Overrides<'a> {
     pub has_provider: bool,
 }
 
-/// Reads `[user][:password@]host[:port]`.
-pub(super) fn server(authority: &str, port: u16, tls: bool) -> Result<Address, Why> {
-    // The scheme makes no difference to how it is read.
+/// Parses `[user][:password@]host[:port]`.
+pub(super) fn parse_server(authority: &str, default_port: u16, tls: bool) -> Result<Address, Reason> {
+    // The scheme does not affect how the authority is parsed.
     let url = Url::parse(&format!("redis://{authority}"));
     let url = url.map_err(|e| format!("is not a URL such as redis://host:6379/0: {e}"))?;
     let Some(host) = url.host_str().filter(|host| !host.is_empty()) else {
@@ -33,17 +33,17 @@ pub(super) fn server(authority: &str, port: u16, tls: bool) -> Result<Address, W
     }
     let host = host.trim_start_matches('[').trim_end_matches(']').to_ascii_lowercase();
     Ok(Address {
-        username: some(decode(url.username())?),
+        username: non_empty(decode(url.username())?),
         password: url.password().map(decode).transpose()?,
-        ..Address::at(Location::Tcp { host, port: url.port().unwrap_or(port), tls })
+        ..Address::new(Location::Tcp { host, port: url.port().unwrap_or(default_port), tls })
     })
 }
 
-/// The text without its escapes.
-pub(super) fn decode(text: &str) -> Result<String, Why> {
+/// Decodes percent-escapes.
+pub(super) fn decode(text: &str) -> Result<String, Reason> {
     Ok(percent_decode_str(text).decode_utf8().map_err(|_| NOT_UTF8)?.into_owned())
 }
 
-pub(super) fn some(text: String) -> Option<String> {
+pub(super) fn non_empty(text: String) -> Option<String> {
     Some(text).filter(|text| !text.is_empty())
 }

@@ -1,6 +1,6 @@
-//! Where a server is and how to enter it: a checked URL.
+//! Parses and validates the URLs of all backends into an [`Address`].
 //!
-//! A URL holds a password, and one that cannot be read may hold it anywhere. So no message repeats any of it.
+//! A URL may contain a password, and a malformed one may have it anywhere. Error messages therefore never quote the URL.
 
 mod address;
 mod common;

@@ -1,19 +1,23 @@
-//! What other libraries write into a URL, or in the place of one. What means the same here is taken, what has no meaning
-//! here is passed over, and what asks for less safety, or for something that quorlock does not have, is refused by name.
+//! The query parameters of a Redis URL, as other client libraries spell them.
+//!
+//! A parameter is honoured if it means the same here, and ignored if it only tunes another client. One that weakens security or needs a
+//! missing feature is refused by name.
 
-use super::common::{UNESCAPED, Why};
+use super::common::{Reason, UNESCAPED};
 use url::form_urlencoded;
 
-pub(super) const SENTINELS: &str =
+pub(super) const SENTINEL_SYNTAX: &str =
     "must name the sentinels and their primary in one URL: write redis+sentinel://s1,s2/NAME";
+const NO_VERIFY_HINT: &str =
+    "pass your own certificate as ca_file, or turn verification off with the option tls_verify";
 
-/// What a URL's query says here.
+/// The parameters that quorlock uses.
 #[derive(Default)]
 pub(super) struct Query {
     pub username: Option<String>,
     pub password: Option<String>,
     pub db: Option<String>,
-    /// The name by which sentinels know the primary.
+    /// The name under which the sentinels monitor the primary.
     pub primary: Option<String>,
     pub sentinel_username: Option<String>,
     pub sentinel_password: Option<String>,
@@ -23,106 +27,71 @@ pub(super) struct Query {
     pub skips_verification: bool,
 }
 
+/// Fragments of the names of parameters that only set another client's connections, timeouts, pool or name. They are in lower case and
+/// without `_`, because libraries spell them differently.
+const IGNORED_FRAGMENTS: &str = "timeout retr backoff pool conn idle keepalive interval clientname clientinfo library libname \
+    libversion decoderesponses encoding readycheck buffersize";
+
 impl Query {
-    /// As it is, if nothing in it is about sentinels.
-    pub(super) fn of_no_sentinels(self) -> Result<Query, Why> {
+    /// Parses a query string. `tls` says whether the scheme is `rediss`.
+    pub(super) fn parse(query: &str, tls: bool) -> Result<Query, Reason> {
+        let query = query.split('#').next().unwrap_or_default();
+        let mut parsed = Query { skips_verification: skips_verification(query), ..Query::default() };
+        for (name, value) in form_urlencoded::parse(query.as_bytes()) {
+            let key = name.to_ascii_lowercase().replace(['_', '-'], "");
+            let value = value.into_owned();
+            let word = value.to_ascii_lowercase();
+            let is_off = ["0", "f", "false", "n", "no", "none"].contains(&word.as_str());
+            let refuse = |advice: &str| Err(format!("has the parameter {name}, {advice}").into());
+            let unsupported = |advice: &str| refuse(&format!("which is not supported: {advice}"));
+            match key.as_str() {
+                "user" | "username" => parsed.username = Some(value),
+                "pass" | "password" => parsed.password = Some(value),
+                "sentineluser" | "sentinelusername" => parsed.sentinel_username = Some(value),
+                "sentinelpass" | "sentinelpassword" => parsed.sentinel_password = Some(value),
+                // No other parameter contains an @, so this one is the end of unescaped credentials.
+                _ if name.contains('@') || value.contains('@') => return Err(UNESCAPED.into()),
+                "db" | "database" | "virtualhost" => parsed.db = Some(value),
+                "mastername" | "sentinelmasterid" => parsed.primary = Some(value),
+                "addr" | "node" => parsed.nodes.push(value),
+                "family" | "protocol" => {}
+                "sslcertreqs" if word.trim_start_matches("cert_") == "required" => {}
+                "sslcertreqs" if parsed.skips_verification && word.ends_with("none") => {}
+                // redis-py users write this beside ssl_cert_reqs=none, in either order.
+                "sslcheckhostname" if parsed.skips_verification && is_off => {}
+                "sslcheckhostname" | "rejectunauthorized" if !is_off => {}
+                "verifypeer" if ["full", "true"].contains(&word.as_str()) => {}
+                "skipverify" if is_off => {}
+                "sslcertreqs" | "sslcheckhostname" | "rejectunauthorized" | "verifypeer" | "skipverify" => {
+                    return unsupported(NO_VERIFY_HINT);
+                }
+                "sslcacerts" | "sslcadata" | "sslcafile" => return unsupported("use the option ca_file"),
+                "sslcertfile" => return unsupported("use the option client_cert"),
+                "sslkeyfile" => return unsupported("use the option client_key"),
+                "tls" | "ssl" if is_off != tls => {}
+                "tls" | "ssl" if tls => {
+                    return refuse("which contradicts rediss://: to connect without TLS, write redis://");
+                }
+                "tls" | "ssl" => return refuse("which contradicts redis://: to connect with TLS, write rediss://"),
+                "keyprefix" | "globalkeyprefix" | "prefix" => return unsupported("use the option prefix"),
+                _ if IGNORED_FRAGMENTS.split(' ').any(|part| key.contains(part)) => {}
+                // The name may be the rest of a password that contains an &, so it must not be shown.
+                _ if parsed.password.is_some() || parsed.sentinel_password.is_some() => {
+                    return Err("has an unknown parameter after its password: write %26 for an & in a password".into());
+                }
+                _ => return Err(format!("has the parameter {name:?}, which is not known").into()),
+            }
+        }
+        Ok(parsed)
+    }
+
+    /// Fails if any parameter is about Sentinel.
+    pub(super) fn without_sentinel(self) -> Result<Query, Reason> {
         if self.primary.is_some() || self.sentinel_username.is_some() || self.sentinel_password.is_some() {
-            return Err(SENTINELS.into());
+            return Err(SENTINEL_SYNTAX.into());
         }
         Ok(self)
     }
-}
-
-/// How other clients connect, wait, keep their pools and name themselves. Parts of parameters' names, in small letters and
-/// without `_`: libraries spell them differently.
-const WITHOUT_MEANING: [&str; 17] = [
-    "timeout",
-    "retr",
-    "backoff",
-    "pool",
-    "conn",
-    "idle",
-    "keepalive",
-    "interval",
-    "clientname",
-    "clientinfo",
-    "library",
-    "libname",
-    "libversion",
-    "decoderesponses",
-    "encoding",
-    "readycheck",
-    "buffersize",
-];
-
-/// Reads the parameters of a URL that begins with `rediss` or not.
-pub(super) fn query(query: &str, tls: bool) -> Result<Query, Why> {
-    let query = query.split('#').next().unwrap_or_default();
-    let mut read = Query { skips_verification: skips_verification(query), ..Query::default() };
-    for (name, value) in form_urlencoded::parse(query.as_bytes()) {
-        let plain = name.to_ascii_lowercase().replace(['_', '-'], "");
-        let value = value.into_owned();
-        let word = value.to_ascii_lowercase();
-        let no = ["0", "f", "false", "n", "no", "none"].contains(&word.as_str());
-        let instead = match plain.as_str() {
-            "user" | "username" => {
-                read.username = Some(value);
-                continue;
-            }
-            "pass" | "password" => {
-                read.password = Some(value);
-                continue;
-            }
-            "sentineluser" | "sentinelusername" => {
-                read.sentinel_username = Some(value);
-                continue;
-            }
-            "sentinelpass" | "sentinelpassword" => {
-                read.sentinel_password = Some(value);
-                continue;
-            }
-            // No other has an @ in it: this is the end of the credentials.
-            _ if name.contains('@') || value.contains('@') => return Err(UNESCAPED.into()),
-            "db" | "database" | "virtualhost" => {
-                read.db = Some(value);
-                continue;
-            }
-            "mastername" | "sentinelmasterid" => {
-                read.primary = Some(value);
-                continue;
-            }
-            "addr" | "node" => {
-                read.nodes.push(value);
-                continue;
-            }
-            "family" | "protocol" => continue,
-            "sslcertreqs" if word.trim_start_matches("cert_") == "required" => continue,
-            "sslcertreqs" if read.skips_verification && word.ends_with("none") => continue,
-            // redis-py users write this beside ssl_cert_reqs=none, in either order.
-            "sslcheckhostname" if read.skips_verification && no => continue,
-            "sslcheckhostname" | "rejectunauthorized" if !no => continue,
-            "verifypeer" if ["full", "true"].contains(&word.as_str()) => continue,
-            "skipverify" if no => continue,
-            "sslcertreqs" | "sslcheckhostname" | "rejectunauthorized" | "verifypeer" | "skipverify" => {
-                "which is not supported: pass your own certificate as ca_file, or turn verification off with the option tls_verify"
-            }
-            "sslcacerts" | "sslcadata" | "sslcafile" => "which is not supported: use the option ca_file",
-            "sslcertfile" => "which is not supported: use the option client_cert",
-            "sslkeyfile" => "which is not supported: use the option client_key",
-            "tls" | "ssl" if no != tls => continue,
-            "tls" | "ssl" if tls => "which contradicts rediss://: to connect without TLS, write redis://",
-            "tls" | "ssl" => "which contradicts redis://: to connect with TLS, write rediss://",
-            "keyprefix" | "globalkeyprefix" | "prefix" => "which is not supported: use the option prefix",
-            _ if WITHOUT_MEANING.iter().any(|part| plain.contains(part)) => continue,
-            // It may be the rest of a password with an & in it.
-            _ if read.password.is_some() || read.sentinel_password.is_some() => {
-                return Err("has an unknown parameter after its password: write %26 for an & in a password".into());
-            }
-            _ => return Err(format!("has the parameter {name:?}, which is not known").into()),
-        };
-        return Err(format!("has the parameter {name}, {instead}").into());
-    }
-    Ok(read)
 }
 
 fn skips_verification(query: &str) -> bool {

@@ -5,9 +5,9 @@ fn parse(text: &str) -> Address {
     Address::parse(text).unwrap_or_else(|e| panic!("{text}: {e}"))
 }
 
-/// The message for a URL that is refused, which holds none of its secret.
-fn refused(text: &str) -> String {
-    let e = Address::parse(text).err().unwrap_or_else(|| panic!("{text} was taken"));
+/// Returns the error message for an invalid URL, and checks that it does not leak the secret `geheim`.
+fn error_message(text: &str) -> String {
+    let e = Address::parse(text).err().unwrap_or_else(|| panic!("{text} was accepted"));
     assert_eq!(e.kind(), ErrorKind::Invalid);
     let shown = format!("{e} {e:?}").to_lowercase();
     assert!(!shown.contains("gehe") && !shown.contains("heim"), "{e}");
@@ -15,7 +15,7 @@ fn refused(text: &str) -> String {
 }
 
 #[test]
-fn urls_of_every_scheme() {
+fn every_scheme_is_parsed() {
     let a = parse("redis://user:p%40ss@example.org:7000/5");
     assert_eq!(a.place.to_string(), "example.org:7000");
     assert_eq!((a.username.as_deref(), a.password.as_deref(), a.db), (Some("user"), Some("p@ss"), 5));
@@ -31,7 +31,7 @@ fn urls_of_every_scheme() {
 }
 
 #[test]
-fn a_url_may_be_typed_as_people_do() {
+fn whitespace_quotes_and_case_are_tolerated() {
     for text in ["  redis://Host:7000/5\n", "REDIS://host:7000/5", "\"redis://host:7000/5\"", "redis://HOST:7000/5/"] {
         let a = parse(text);
         assert_eq!((a.place.to_string().as_str(), a.db), ("host:7000", 5), "{text:?}");
@@ -69,7 +69,7 @@ fn urls_of_other_libraries_mean_the_same_here() {
 }
 
 #[test]
-fn a_primary_that_sentinels_name() {
+fn sentinel_urls_are_parsed() {
     /// Users and passwords of the primary and of each sentinel.
     fn credentials(a: &Address) -> Vec<(&str, &str)> {
         let Location::Primary { sentinels, .. } = &a.place else { panic!("{}", a.place) };
@@ -95,7 +95,7 @@ fn a_primary_that_sentinels_name() {
         let a = parse(&format!("{scheme}://[::1]/my%20master"));
         assert_eq!((a.place.to_string().as_str(), a.tls()), ("my master ([::1]:26379)", true));
     }
-    // As go-redis has it, what stands before the @ is for the sentinels.
+    // As in go-redis, the login before the @ is for the sentinels.
     for text in [
         "redis+sentinel://me:a@s1/x?sentinel_user=you&sentinel_pass=b",
         "redis://you:b@s1:26379?master_name=x&username=me&password=a",
@@ -122,24 +122,24 @@ fn several_hosts_are_one_cluster() {
     }
     assert!(parse("rediss+cluster://a,b").tls());
     assert!(matches!(parse("redis+cluster://a/3").place, Location::Tcp { .. }));
-    assert!(same("redis://a,b", "redis://c,b") && same("redis://b", "redis://a,b"));
-    assert!(!same("redis://c", "redis://a,b"));
+    assert!(share_a_server("redis://a,b", "redis://c,b") && share_a_server("redis://b", "redis://a,b"));
+    assert!(!share_a_server("redis://c", "redis://a,b"));
 }
 
-fn same(one: &str, other: &str) -> bool {
+fn share_a_server(one: &str, other: &str) -> bool {
     parse(one).place.servers().iter().any(|server| parse(other).place.servers().contains(server))
 }
 
 #[test]
 fn one_primary_is_one_server() {
-    assert!(same("redis+sentinel://s1,s2/x", "redis+sentinel://s2,s3/x/1"));
-    assert!(!same("redis+sentinel://s1,s2/x", "redis+sentinel://s1,s2/y"));
-    assert!(!same("redis+sentinel://s1/x", "redis+sentinel://s2/x"));
+    assert!(share_a_server("redis+sentinel://s1,s2/x", "redis+sentinel://s2,s3/x/1"));
+    assert!(!share_a_server("redis+sentinel://s1,s2/x", "redis+sentinel://s1,s2/y"));
+    assert!(!share_a_server("redis+sentinel://s1/x", "redis+sentinel://s2/x"));
 }
 
 #[test]
-fn parameters_that_ask_for_something_else_are_named() {
-    for (query, named, to_do) in [
+fn unsupported_parameters_are_refused_by_name() {
+    for (query, parameter, advice) in [
         ("ssl_cert_reqs=CERT_OPTIONAL", "ssl_cert_reqs", "ca_file"),
         ("ssl_check_hostname=False", "ssl_check_hostname", "ca_file"),
         ("skip_verify=true", "skip_verify", "ca_file"),
@@ -152,16 +152,16 @@ fn parameters_that_ask_for_something_else_are_named() {
         ("sentinel_pass=geheim", "sentinels", "redis+sentinel://s1,s2/NAME"),
         ("tsl=1", "\"tsl\"", "not known"),
     ] {
-        let message = refused(&format!("rediss://:geheim@h?{query}"));
-        assert!(message.contains(named) && message.contains(to_do), "{query}: {message}");
+        let message = error_message(&format!("rediss://:geheim@h?{query}"));
+        assert!(message.contains(parameter) && message.contains(advice), "{query}: {message}");
     }
-    assert!(refused("redis://h?tls=1").contains("rediss://"));
-    // What follows a password may be a part of it.
-    assert!(!refused("redis://h?password=x&geheim").contains("geheim"));
+    assert!(error_message("redis://h?tls=1").contains("rediss://"));
+    // What follows a password may be part of it.
+    assert!(!error_message("redis://h?password=x&geheim").contains("geheim"));
 }
 
 #[test]
-fn a_password_that_was_not_escaped_is_never_taken_for_a_host() {
+fn an_unescaped_password_is_never_parsed_as_a_host() {
     for text in [
         "redis://default:57#GEHEIM@127.0.0.1:6379/0",
         "redis://:GE#HEIM@127.0.0.1:6379/0",
@@ -173,16 +173,16 @@ fn a_password_that_was_not_escaped_is_never_taken_for_a_host() {
         "redis://:57?a#gehe@h",
         "redis://h?password=57#geheim",
     ] {
-        let message = refused(text);
+        let message = error_message(text);
         assert!(["%23", "%2F", "%3F", "%25"].iter().all(|escape| message.contains(escape)), "{text}: {message}");
     }
-    assert!(refused("redis://:geheim%ff@h").contains("%25"));
+    assert!(error_message("redis://:geheim%ff@h").contains("%25"));
     assert_eq!(parse("redis://:50%off@h").password.as_deref(), Some("50%off"));
     assert_eq!(parse("redis://:p@ss@h").password.as_deref(), Some("p@ss"));
 }
 
 #[test]
-fn a_lone_name_may_be_a_password() {
+fn a_user_without_a_password_gets_a_hint() {
     assert!(parse("redis://geheim@h").lacks_password().unwrap().contains("redis://:PASSWORD@host"));
     for text in ["redis://h", "redis://:geheim@h", "redis://me:geheim@h", "redis://me@h?password=geheim"] {
         assert!(parse(text).lacks_password().is_none());
@@ -198,15 +198,15 @@ fn azures_connection_string_becomes_a_url() {
         "cache.example:6380, ssl=true, password=GEHEIM",
         "cache.example:6380,password=GE@HEIM",
     ] {
-        assert!(refused(text).contains(url), "{text}: {}", refused(text));
+        assert!(error_message(text).contains(url), "{text}: {}", error_message(text));
     }
-    let more = refused("cache.example,user=geheim,password=GEHEIM,ssl=False,defaultDatabase=3");
+    let more = error_message("cache.example,user=geheim,password=GEHEIM,ssl=False,defaultDatabase=3");
     assert!(more.contains("write redis://USER:PASSWORD@cache.example/3"), "{more}");
 }
 
 #[test]
-fn what_is_no_url_is_told_without_it() {
-    for (text, told) in [
+fn errors_name_the_cause_without_quoting_the_url() {
+    for (text, expected) in [
         ("", "is empty"),
         (" \n", "is empty"),
         ("localhost:6379", "redis://"),
@@ -245,15 +245,10 @@ fn what_is_no_url_is_told_without_it() {
         ("unix://run/redis.sock", "absolute path"),
         ("unix:///?pass=geheim", "absolute path"),
     ] {
-        let message = refused(text);
-        assert!(message.starts_with("url = (not shown): ") && message.contains(told), "{text}: {message}");
+        let message = error_message(text);
+        assert!(message.starts_with("url = (not shown): ") && message.contains(expected), "{text}: {message}");
     }
     let urls = ["redis://h", "geheim"].map(str::to_owned);
-    assert!(
-        Address::parse_all(&urls, &crate::ClientOptions::default().resolve().unwrap())
-            .err()
-            .unwrap()
-            .message()
-            .starts_with("urls[1] = (not shown)")
-    );
+    let error = Address::parse_all(&urls, &crate::ClientOptions::default().resolve().unwrap()).err().unwrap();
+    assert!(error.message().starts_with("urls[1] = (not shown)"));
 }

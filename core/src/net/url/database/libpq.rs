@@ -1,14 +1,14 @@
 //! libpq's conventions: keyword strings, `PG*` variables, the service file and the password file.
 
 use super::parameters::{Key, Parameters};
-use crate::net::url::{TlsMode, common::Why};
+use crate::net::url::{TlsMode, common::Reason};
 use crate::runtime::sys::UNIX_SOCKETS;
 use std::path::Path;
 
 /// Looks up an environment variable.
 pub(super) type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// Each variable, and the parameter that it stands for. The others only tune a session.
+/// Environment variables and the parameters that they set. libpq's other variables only tune a session.
 const VARIABLES: [(&str, &str); 22] = [
     ("PGHOST", "host"),
     ("PGHOSTADDR", "hostaddr"),
@@ -36,8 +36,8 @@ const VARIABLES: [(&str, &str); 22] = [
 /// Where Linux distributions put the server's socket. Other builds use `/tmp`.
 const SOCKET_DIRECTORY: &str = "/var/run/postgresql";
 
-/// Reads `host=db dbname=shop password='a b'`. Returns `None` if the text does not begin with one of libpq's keywords.
-pub(super) fn keywords(text: &str) -> Option<Result<Parameters, Why>> {
+/// Parses `host=db dbname=shop password='a b'`. Returns `None` if `text` does not begin with one of libpq's keywords.
+pub(super) fn parse_keywords(text: &str) -> Option<Result<Parameters, Reason>> {
     let (first, value) = text.split_once('=')?;
     let first = first.trim().to_ascii_lowercase();
     if ["host", "server", "data source"].contains(&&*first) && value.split(' ').next()?.contains(';') {
@@ -57,10 +57,10 @@ pub(super) fn keywords(text: &str) -> Option<Result<Parameters, Why>> {
 fn pairs(mut rest: &str) -> Option<Vec<(&str, String)>> {
     let mut pairs = Vec::new();
     while !rest.trim().is_empty() {
-        let (name, behind) = rest.split_once('=')?;
-        let behind = behind.trim_start();
-        let quoted = behind.starts_with('\'');
-        let (mut characters, mut value) = (behind[usize::from(quoted)..].chars(), String::new());
+        let (name, tail) = rest.split_once('=')?;
+        let tail = tail.trim_start();
+        let quoted = tail.starts_with('\'');
+        let (mut characters, mut value) = (tail[usize::from(quoted)..].chars(), String::new());
         loop {
             match characters.next() {
                 Some('\\') => value.extend(characters.next()),
@@ -77,40 +77,40 @@ fn pairs(mut rest: &str) -> Option<Vec<(&str, String)>> {
     Some(pairs)
 }
 
-/// Fills in what `given` leaves out: from the service file, then from the environment, then with libpq's defaults.
-pub(super) fn with_defaults(mut given: Parameters, environment: Environment<'_>) -> Result<Parameters, Why> {
-    if let Some(name) = given.get(Key::Service).map(str::to_owned).or_else(|| environment("PGSERVICE")) {
-        given = given.or(service(name.trim(), environment)?);
+/// Fills in missing parameters: from the service file, then from the environment, then with libpq's defaults.
+pub(super) fn with_defaults(mut params: Parameters, env: Environment<'_>) -> Result<Parameters, Reason> {
+    if let Some(name) = params.get(Key::Service).map(str::to_owned).or_else(|| env("PGSERVICE")) {
+        params = params.or(service(name.trim(), env)?);
     }
-    let (mut variables, mut about_certificates) = (Parameters::default(), None);
+    let (mut variables, mut certificate_error) = (Parameters::default(), None);
     for (variable, name) in VARIABLES {
-        let Some(value) = environment(variable) else { continue };
+        let Some(value) = env(variable) else { continue };
         // libpq ignores a client certificate that does not exist.
         if name == "sslcert" && !Path::new(value.trim()).exists() {
             continue;
         }
-        let Err(problem) = variables.add(name, &value) else { continue };
-        let why = format!("is combined with the environment variable {}", problem.describe(variable, &value));
+        let Err(error) = variables.add(name, &value) else { continue };
+        let reason = format!("is combined with the environment variable {}", error.describe(variable, &value));
         if name == "sslmode" || !name.starts_with("ssl") {
-            return Err(why.into());
+            return Err(reason.into());
         }
-        about_certificates = Some(why);
+        certificate_error = Some(reason);
     }
-    given = given.or(variables);
-    // Optional TLS verifies nothing, so there such a variable has no effect to lose.
-    if let Some(why) = about_certificates.filter(|_| given.tls() >= Some(TlsMode::Require)) {
-        return Err(why.into());
+    params = params.or(variables);
+    // Optional TLS verifies nothing, so ignoring an unsupported certificate variable is harmless there.
+    if let Some(reason) = certificate_error.filter(|_| params.tls() >= Some(TlsMode::Require)) {
+        return Err(reason.into());
     }
 
     let mut defaults = Parameters::default();
-    let user = given.get(Key::User).map(str::to_owned);
-    let user = user.or_else(|| ["USER", "LOGNAME", "USERNAME"].into_iter().find_map(environment)).unwrap_or_default();
+    let user = params.get(Key::User).map(str::to_owned);
+    let user = user.or_else(|| ["USER", "LOGNAME", "USERNAME"].into_iter().find_map(env)).unwrap_or_default();
     defaults.set(Key::Database, user.clone());
     defaults.set(Key::User, user);
-    if given.get(Key::HostAddress).is_none() {
+    if params.get(Key::HostAddress).is_none() {
         defaults.set(Key::Host, default_host().to_owned());
     }
-    Ok(given.or(defaults))
+    Ok(params.or(defaults))
 }
 
 fn default_host() -> &'static str {
@@ -121,38 +121,32 @@ fn default_host() -> &'static str {
     }
 }
 
-/// The section of this name in the user's service file, or else in the system's.
-fn service(name: &str, environment: Environment<'_>) -> Result<Parameters, Why> {
-    let own = environment("PGSERVICEFILE").or_else(|| Some(environment("HOME")? + "/.pg_service.conf"));
-    let system =
-        environment("PGSYSCONFDIR").unwrap_or_else(|| "/etc/postgresql-common".to_owned()) + "/pg_service.conf";
+/// Reads the section `name` from the user's service file, or else from the system's.
+fn service(name: &str, env: Environment<'_>) -> Result<Parameters, Reason> {
+    let user_file = env("PGSERVICEFILE").or_else(|| Some(env("HOME")? + "/.pg_service.conf"));
+    let system_file = env("PGSYSCONFDIR").unwrap_or_else(|| "/etc/postgresql-common".to_owned()) + "/pg_service.conf";
     let heading = format!("[{name}]");
-    for text in own.into_iter().chain([system]).flat_map(std::fs::read_to_string) {
+    for text in user_file.into_iter().chain([system_file]).flat_map(std::fs::read_to_string) {
         let mut lines = text.lines().map(str::trim).skip_while(|line| *line != heading);
         if lines.next().is_some() {
             let section = lines.take_while(|line| !line.starts_with('[')).filter(|line| !line.starts_with('#'));
             let mut parameters = Parameters::default();
             for (key, value) in section.filter_map(|line| line.split_once('=')) {
-                parameters.add(key, value).map_err(|problem| {
-                    format!("uses the service {name:?}, which has the parameter {}", problem.describe(key, value))
+                parameters.add(key, value).map_err(|error| {
+                    format!("uses the service {name:?}, which has the parameter {}", error.describe(key, value))
                 })?;
             }
-            return Ok(parameters.verifying());
+            return Ok(parameters.with_implied_tls());
         }
     }
     Err(format!("uses the service {name:?}, which is neither in PGSERVICEFILE nor in ~/.pg_service.conf").into())
 }
 
-/// The password of the first matching line `host:port:database:user:password` in the password file.
-pub(super) fn stored_password(
-    given: &Parameters,
-    host: &str,
-    port: u16,
-    environment: Environment<'_>,
-) -> Option<String> {
-    let file = given.get(Key::PasswordFile).map(str::to_owned).or_else(|| Some(environment("HOME")? + "/.pgpass"))?;
+/// Returns the password of the first matching line `host:port:database:user:password` in the password file.
+pub(super) fn stored_password(params: &Parameters, host: &str, port: u16, env: Environment<'_>) -> Option<String> {
+    let file = params.get(Key::PasswordFile).map(str::to_owned).or_else(|| Some(env("HOME")? + "/.pgpass"))?;
     let host = if host == default_host() { "localhost" } else { host.trim_matches(['[', ']']) };
-    let wanted = [host, &port.to_string(), given.get(Key::Database)?, given.get(Key::User)?];
+    let wanted = [host, &port.to_string(), params.get(Key::Database)?, params.get(Key::User)?];
     let text = std::fs::read_to_string(file).ok()?;
     let matches = |line: &Vec<String>| line.iter().zip(wanted).all(|(field, wanted)| field == "*" || field == wanted);
     text.lines().map(fields).filter(|line| line.len() > 4).find(matches).map(|mut line| line.swap_remove(4))

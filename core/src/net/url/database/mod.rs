@@ -6,14 +6,14 @@ mod parameters;
 mod tests;
 
 use super::address::{Address, Kind, Location, StoreUrl, TlsMode};
-use super::common::{NO_UNIX, Overrides, UNESCAPED, Why, decode, server};
+use super::common::{NO_UNIX, Overrides, Reason, UNESCAPED, decode, parse_server};
 use crate::runtime::sys::UNIX_SOCKETS;
 use libpq::Environment;
 use parameters::{Key, Parameters};
 
 impl Kind {
-    /// Also with the driver that SQLAlchemy and JDBC name.
-    pub(super) fn of(scheme: &str) -> Option<Kind> {
+    /// Also accepts schemes that name a driver, as SQLAlchemy's and JDBC's do.
+    pub(super) fn from_scheme(scheme: &str) -> Option<Kind> {
         match scheme.trim_start_matches("jdbc:").split('+').next()? {
             "postgresql" | "postgres" | "postgis" | "pgsql" | "psql" | "pgx" | "pgx5" => Some(Kind::PostgreSql),
             "etcd" | "etcds" if !scheme.contains('+') => Some(Kind::Etcd),
@@ -30,7 +30,7 @@ impl Kind {
         }
     }
 
-    fn is_built(self) -> bool {
+    fn is_enabled(self) -> bool {
         match self {
             Kind::PostgreSql => cfg!(feature = "postgresql"),
             Kind::Etcd => cfg!(feature = "etcd"),
@@ -43,28 +43,28 @@ fn environment(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.trim().is_empty())
 }
 
-/// Reads a URL from behind its scheme: `[user[:password]@]host[:port],…[/database][?…]`.
-pub(super) fn read(kind: Kind, rest: &str, tls: bool, overrides: Overrides<'_>) -> Result<Address, Why> {
-    let mut parameters = url(rest)?;
+/// Parses the part after the scheme: `[user[:password]@]host[:port],…[/database][?…]`.
+pub(super) fn parse_url(kind: Kind, rest: &str, tls: bool, overrides: Overrides<'_>) -> Result<Address, Reason> {
+    let mut parameters = url_parameters(rest)?;
     if tls {
         parameters.require_tls(TlsMode::Require);
     }
-    resolve(kind, parameters.overridden(overrides), &environment)
+    resolve(kind, parameters.with_overrides(overrides), &environment)
 }
 
-/// Reads a libpq keyword string or a Go MySQL DSN. Returns `None` if the text is neither.
-pub(super) fn read_dsn(text: &str, overrides: Overrides<'_>) -> Option<Result<Address, Why>> {
-    let (kind, parameters) = match libpq::keywords(text) {
+/// Parses a libpq keyword string or a Go MySQL DSN. Returns `None` if `text` is neither.
+pub(super) fn parse_dsn(text: &str, overrides: Overrides<'_>) -> Option<Result<Address, Reason>> {
+    let (kind, parameters) = match libpq::parse_keywords(text) {
         Some(parameters) => (Kind::PostgreSql, parameters),
         None => (Kind::MySql, go_dsn(text)?),
     };
-    Some(parameters.and_then(|parameters| resolve(kind, parameters.overridden(overrides), &environment)))
+    Some(parameters.and_then(|parameters| resolve(kind, parameters.with_overrides(overrides), &environment)))
 }
 
-fn url(rest: &str) -> Result<Parameters, Why> {
-    let (authority, behind) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
-    let (path, query) = behind.split_once('?').unwrap_or((behind, ""));
-    if path.contains('@') || behind.contains('#') {
+fn url_parameters(rest: &str) -> Result<Parameters, Reason> {
+    let (authority, tail) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
+    let (path, query) = tail.split_once('?').unwrap_or((tail, ""));
+    if path.contains('@') || tail.contains('#') {
         return Err(UNESCAPED.into());
     }
     let (login, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
@@ -75,18 +75,18 @@ fn url(rest: &str) -> Result<Parameters, Why> {
     parameters.set(Key::Database, decode(path.trim_matches('/'))?);
     set_hosts(&mut parameters, &decode(hosts)?);
     // An @ is valid in a value, as in Azure's user=app@server. If the query is invalid, the ? was probably part of a password.
-    let overrides = from_query(query).map_err(|why| if query.contains('@') { UNESCAPED.into() } else { why })?;
+    let overrides = from_query(query).map_err(|reason| if query.contains('@') { UNESCAPED.into() } else { reason })?;
     Ok(overrides.or(parameters))
 }
 
-fn from_query(query: &str) -> Result<Parameters, Why> {
+fn from_query(query: &str) -> Result<Parameters, Reason> {
     let pairs = query.split('&').filter(|pair| !pair.is_empty()).map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-    let pairs = pairs.map(|(name, value)| Ok((name, decode(value)?))).collect::<Result<Vec<_>, Why>>()?;
+    let pairs = pairs.map(|(name, value)| Ok((name, decode(value)?))).collect::<Result<Vec<_>, Reason>>()?;
     Parameters::from_pairs(pairs, "write %26 for an & in a password")
 }
 
-/// Reads `[mysql://][user[:password]@]tcp(host:port)/database[?…]`, or the same with `unix(/path)`.
-fn go_dsn(text: &str) -> Option<Result<Parameters, Why>> {
+/// Parses `[mysql://][user[:password]@]tcp(host:port)/database[?…]`, or the same with `unix(/path)`.
+fn go_dsn(text: &str) -> Option<Result<Parameters, Reason>> {
     let (text, escaped) = text.strip_prefix("mysql://").map_or((text, false), |rest| (rest, true));
     let (login, rest) = ["tcp(", "unix("].iter().find_map(|network| {
         text.rsplit_once(&format!("@{network}")).or_else(|| Some(("", text.strip_prefix(network)?)))
@@ -122,26 +122,26 @@ fn set_hosts(parameters: &mut Parameters, hosts: &str) {
 }
 
 /// Fills in the defaults and checks the result.
-fn resolve(kind: Kind, mut given: Parameters, environment: Environment<'_>) -> Result<Address, Why> {
-    if !kind.is_built() {
+fn resolve(kind: Kind, mut params: Parameters, environment: Environment<'_>) -> Result<Address, Reason> {
+    if !kind.is_enabled() {
         return Err(format!("needs the crate feature `{}`, which is not enabled in this build", kind.scheme()).into());
     }
     if kind == Kind::PostgreSql {
-        given = libpq::with_defaults(given, environment)?;
+        params = libpq::with_defaults(params, environment)?;
     }
-    let tls = tls_mode(kind, &given)?;
-    let (username, database) = (given.get(Key::User), given.get(Key::Database));
+    let tls = tls_mode(kind, &params)?;
+    let (username, database) = (params.get(Key::User), params.get(Key::Database));
     match kind {
         Kind::Etcd if database.is_some() => {
             return Err("has a path, which etcd does not support: use the option prefix".into());
         }
-        Kind::PostgreSql | Kind::MySql if (username.is_none() && !given.has_provider) || database.is_none() => {
+        Kind::PostgreSql | Kind::MySql if (username.is_none() && !params.has_provider) || database.is_none() => {
             let scheme = kind.scheme();
             return Err(format!("must name a user and a database: {scheme}://USER:PASSWORD@host/DATABASE").into());
         }
         _ => {}
     }
-    let (names, addresses, ports) = (given.list(Key::Host), given.list(Key::HostAddress), given.list(Key::Port));
+    let (names, addresses, ports) = (params.list(Key::Host), params.list(Key::HostAddress), params.list(Key::Port));
     let hosts = if addresses.is_empty() { &names } else { &addresses };
     if hosts.is_empty() {
         return Err("has no host".into());
@@ -155,13 +155,13 @@ fn resolve(kind: Kind, mut given: Parameters, environment: Environment<'_>) -> R
             None | Some(&"") => kind.default_port(),
             Some(port) => port.parse().ok().filter(|port| *port > 0).ok_or("has a port that is not from 1 to 65535")?,
         };
-        let mut node = node(kind, host, port, tls != TlsMode::Disable)?;
-        if kind == Kind::PostgreSql && given.get(Key::Password).is_none() {
-            node.password = libpq::stored_password(&given, names.get(index).unwrap_or(host), port, environment);
+        let mut node = parse_node(kind, host, port, tls != TlsMode::Disable)?;
+        if kind == Kind::PostgreSql && params.get(Key::Password).is_none() {
+            node.password = libpq::stored_password(&params, names.get(index).unwrap_or(host), port, environment);
         }
         nodes.push(node);
     }
-    let owned = |key| given.get(key).map(str::to_owned);
+    let owned = |key| params.get(key).map(str::to_owned);
     let url = StoreUrl {
         kind,
         nodes,
@@ -170,18 +170,15 @@ fn resolve(kind: Kind, mut given: Parameters, environment: Environment<'_>) -> R
         server_names: names.iter().filter(|_| !addresses.is_empty()).map(|name| (*name).to_owned()).collect(),
         options: owned(Key::Options),
         ca_file: owned(Key::CaFile),
-        identity: owned(Key::Certificate).map(|file| (file.clone(), owned(Key::CertificateSecret).unwrap_or(file))),
+        identity: owned(Key::Certificate).map(|file| (file.clone(), owned(Key::PrivateKey).unwrap_or(file))),
     };
-    Ok(Address {
-        username: owned(Key::User),
-        password: owned(Key::Password),
-        ..Address::at(Location::Store(Box::new(url)))
-    })
+    let location = Location::Store(Box::new(url));
+    Ok(Address { username: owned(Key::User), password: owned(Key::Password), ..Address::new(location) })
 }
 
-/// The default is that of each backend's own client.
-fn tls_mode(kind: Kind, given: &Parameters) -> Result<TlsMode, Why> {
-    match (kind, given.tls()) {
+/// Selects the TLS mode. The default is the same as in each database's own client.
+fn tls_mode(kind: Kind, params: &Parameters) -> Result<TlsMode, Reason> {
+    match (kind, params.tls()) {
         (_, Some(TlsMode::Require | TlsMode::VerifyFull)) if !cfg!(feature = "_tls") => {
             Err("needs TLS, which is not enabled in this build".into())
         }
@@ -196,12 +193,12 @@ fn tls_mode(kind: Kind, given: &Parameters) -> Result<TlsMode, Why> {
     }
 }
 
-fn node(kind: Kind, host: &str, port: u16, tls: bool) -> Result<Address, Why> {
+fn parse_node(kind: Kind, host: &str, port: u16, tls: bool) -> Result<Address, Reason> {
     if host.starts_with('/') {
         // libpq takes the socket's directory.
         let is_directory = kind == Kind::PostgreSql && !host.contains("/.s.PGSQL.");
         let path = if is_directory { format!("{}/.s.PGSQL.{port}", host.trim_end_matches('/')) } else { host.into() };
-        let address = Address::at(Location::Unix(path.into()));
+        let address = Address::new(Location::Unix(path.into()));
         return if UNIX_SOCKETS { Ok(address) } else { Err(NO_UNIX.into()) };
     }
     if host.contains(['@', '/']) {
@@ -210,8 +207,6 @@ fn node(kind: Kind, host: &str, port: u16, tls: bool) -> Result<Address, Why> {
     if !host.is_empty() && host.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err("has a port without a host: write host:port for each host".into());
     }
-    match host.parse::<std::net::Ipv6Addr>() {
-        Ok(_) => server(&format!("[{host}]"), port, tls),
-        Err(_) => server(host, port, tls),
-    }
+    let is_ipv6 = host.parse::<std::net::Ipv6Addr>().is_ok();
+    if is_ipv6 { parse_server(&format!("[{host}]"), port, tls) } else { parse_server(host, port, tls) }
 }

@@ -3,7 +3,7 @@
 //! Each parameter is honoured, or known to be harmless, or refused by name. Names are compared in lower case, without `_` and `-`.
 
 use crate::net::url::TlsMode;
-use crate::net::url::common::{Overrides, Why};
+use crate::net::url::common::{Overrides, Reason};
 use std::collections::BTreeMap;
 
 /// Parameters that only tune another client: its pool, timeouts, caches, encodings and types.
@@ -23,7 +23,7 @@ const IGNORED: &str = "adapter advisorylocks allowallfiles allowcleartextpasswor
     supportbignumbers targetservertype targetsessionattrs tcpkeepalive tcpnodelay tcpusertimeout timeout timezone tinyint1isbit \
     uselegacydatetimecode uselibpqcompat uselocalsessionstate useserverprepstmts useunicode waitforconnections waittimeout workaround \
     writetimeout zerodatetimebehavior";
-/// The same for whole families of parameters, by how their names begin.
+/// Prefixes of further such parameters.
 const IGNORED_PREFIXES: [&str; 7] =
     ["cache", "keepalives", "pool", "prepare", "prepstmt", "statementcache", "xmigrations"];
 
@@ -44,28 +44,27 @@ pub(super) enum Key {
     Service,
     CaFile,
     Certificate,
-    /// The private key of that certificate.
-    CertificateSecret,
+    PrivateKey,
 }
 
 /// Why a parameter is refused.
-pub(super) enum Problem {
+pub(super) enum Rejection {
     Unknown,
-    /// What to do about its value, which is shown if it is one word.
+    /// The value is not supported; the string is advice. The value is shown if it is one word.
     Value(&'static str),
-    /// The same for a value that must not be shown.
+    /// Like `Value`, but the value is never shown.
     Secret(&'static str),
 }
 
-impl Problem {
+impl Rejection {
     /// Describes the problem, beginning with the parameter's name.
     pub(super) fn describe(&self, name: &str, value: &str) -> String {
         // After a wrong separator, a value contains the parameters that follow it, perhaps the password.
         let is_word = value.trim().chars().all(|c| c.is_alphanumeric() || "-_.".contains(c));
         match self {
-            Problem::Unknown => format!("{name:?}, which is not known"),
-            Problem::Value(advice) if is_word => format!("{name}={value:?}: {advice}"),
-            Problem::Value(advice) | Problem::Secret(advice) => format!("{name}: {advice}"),
+            Rejection::Unknown => format!("{name:?}, which is not known"),
+            Rejection::Value(advice) if is_word => format!("{name}={value:?}: {advice}"),
+            Rejection::Value(advice) | Rejection::Secret(advice) => format!("{name}: {advice}"),
         }
     }
 }
@@ -86,63 +85,60 @@ fn normalized(word: &str) -> String {
     word.trim().to_ascii_lowercase().replace(['_', '-'], "")
 }
 
-fn boolean(value: &str) -> Result<bool, Problem> {
+fn boolean(value: &str) -> Result<bool, Rejection> {
     match value {
         "true" | "1" | "yes" | "on" => Ok(true),
         "false" | "0" | "no" | "off" => Ok(false),
-        _ => Err(Problem::Value("write true or false")),
+        _ => Err(Rejection::Value("write true or false")),
     }
 }
 
-fn tls_mode(value: &str) -> Result<TlsMode, Problem> {
+fn tls_mode(value: &str) -> Result<TlsMode, Rejection> {
     match &*value.replace(['"', '\'', ' '], "") {
         "disable" | "disabled" | "false" | "0" => Ok(TlsMode::Disable),
         "allow" => Ok(TlsMode::Allow),
         "prefer" | "preferred" => Ok(TlsMode::Prefer),
         "require" | "required" | "verifyca" | "true" | "1" => Ok(TlsMode::Require),
         "verifyfull" | "verifyidentity" | "{rejectunauthorized:true}" => Ok(TlsMode::VerifyFull),
-        "noverify" | "skipverify" | "trust" | "{rejectunauthorized:false}" => Err(Problem::Value(ALWAYS_VERIFIES)),
-        _ => Err(Problem::Value("write disable, allow, prefer, require, verify-ca or verify-full")),
+        "noverify" | "skipverify" | "trust" | "{rejectunauthorized:false}" => Err(Rejection::Value(ALWAYS_VERIFIES)),
+        _ => Err(Rejection::Value("write disable, allow, prefer, require, verify-ca or verify-full")),
     }
 }
 
 impl Parameters {
-    /// Reads what the user wrote. `escaping` says how to write a password that contains the separator.
-    pub(super) fn from_pairs(pairs: Vec<(&str, String)>, escaping: &str) -> Result<Parameters, Why> {
+    /// Parses name-value pairs. `escaping` is advice on how to write a password that contains the separator.
+    pub(super) fn from_pairs(pairs: Vec<(&str, String)>, escaping: &str) -> Result<Parameters, Reason> {
         let mut parameters = Parameters::default();
         for (name, value) in pairs {
+            // What follows a password may be part of it.
+            let may_be_secret = parameters.get(Key::Password).is_some() || normalized(name).contains("password");
             match parameters.add(name, &value) {
                 Ok(()) => {}
-                // What follows a password may be a part of it.
-                Err(Problem::Unknown)
-                    if parameters.get(Key::Password).is_some() || normalized(name).contains("password") =>
-                {
-                    return Err(format!(
-                        "has a parameter that is not known and may be part of the password; {escaping}"
-                    )
-                    .into());
+                Err(Rejection::Unknown) if may_be_secret => {
+                    let reason = "has a parameter that is not known and may be part of the password";
+                    return Err(format!("{reason}; {escaping}").into());
                 }
-                Err(problem) => return Err(format!("has the parameter {}", problem.describe(name, &value)).into()),
+                Err(error) => return Err(format!("has the parameter {}", error.describe(name, &value)).into()),
             }
         }
-        Ok(parameters.verifying())
+        Ok(parameters.with_implied_tls())
     }
 
     /// Applies the client's options. The default database and libpq's password file depend on the user.
-    pub(super) fn overridden(mut self, overrides: Overrides<'_>) -> Parameters {
+    pub(super) fn with_overrides(mut self, overrides: Overrides<'_>) -> Parameters {
         self.set(Key::User, overrides.username.unwrap_or_default().to_owned());
         Parameters { has_provider: overrides.has_provider, ..self }
     }
 
     /// Requires TLS if a certificate is named, unless TLS is turned off.
-    pub(super) fn verifying(mut self) -> Parameters {
+    pub(super) fn with_implied_tls(mut self) -> Parameters {
         if self.get(Key::CaFile).or(self.get(Key::Certificate)).is_some() && self.mode != Some(TlsMode::Disable) {
             self.require_tls(TlsMode::Require);
         }
         self
     }
 
-    pub(super) fn add(&mut self, name: &str, value: &str) -> Result<(), Problem> {
+    pub(super) fn add(&mut self, name: &str, value: &str) -> Result<(), Rejection> {
         let key = match &*normalized(name) {
             "user" | "username" => Key::User,
             "password" => Key::Password,
@@ -164,7 +160,7 @@ impl Parameters {
             }
             "sslrootcert" | "sslca" => Key::CaFile,
             "sslcert" => Key::Certificate,
-            "sslkey" => Key::CertificateSecret,
+            "sslkey" => Key::PrivateKey,
             name => return self.add_option(name, &normalized(value)),
         };
         let value = match (key, self.get(key)) {
@@ -177,10 +173,10 @@ impl Parameters {
         Ok(())
     }
 
-    /// A parameter that says something about TLS, or nothing of interest.
-    fn add_option(&mut self, name: &str, value: &str) -> Result<(), Problem> {
+    /// Handles the parameters that are about TLS, and those that are ignored.
+    fn add_option(&mut self, name: &str, value: &str) -> Result<(), Rejection> {
         match (name, value) {
-            // If they contradict each other, the strongest counts.
+            // If these contradict each other, the strongest mode wins.
             ("sslmode" | "ssl" | "tls" | "usessl", mode) => self.mode = self.mode.max(Some(tls_mode(mode)?)),
             ("ssldisabled", disabled) => self.mode = self.mode.max(boolean(disabled)?.then_some(TlsMode::Disable)),
             ("requiressl" | "verifyservercertificate" | "sslverifycert", on) => {
@@ -196,30 +192,21 @@ impl Parameters {
             | ("sslnegotiation", "postgres")
             | ("sslcertmode", "allow")
             | ("sslminprotocolversion", "tlsv1" | "tlsv1.1" | "tlsv1.2") => {}
-            ("channelbinding", _) => return Err(Problem::Value("write require, prefer or disable")),
-            ("sslaccept", _) => return Err(Problem::Value(ALWAYS_VERIFIES)),
-            (
-                "gssencmode"
-                | "sslnegotiation"
-                | "sslcertmode"
-                | "sslminprotocolversion"
-                | "sslcrl"
-                | "sslcrldir"
-                | "requireauth"
-                | "requirepeer",
-                _,
-            ) => return Err(Problem::Value(UNSUPPORTED)),
+            ("channelbinding", _) => return Err(Rejection::Value("write require, prefer or disable")),
+            ("sslaccept", _) => return Err(Rejection::Value(ALWAYS_VERIFIES)),
+            ("gssencmode" | "sslnegotiation" | "sslcertmode" | "sslminprotocolversion", _)
+            | ("sslcrl" | "sslcrldir" | "requireauth" | "requirepeer", _) => return Err(Rejection::Value(UNSUPPORTED)),
             ("sslpassword" | "sslidentity", _) => {
-                return Err(Problem::Secret("pass client_cert and client_key in PEM form, without a passphrase"));
+                return Err(Rejection::Secret("pass client_cert and client_key in PEM form, without a passphrase"));
             }
             _ if IGNORED.split(' ').any(|ignored| ignored == name) => {}
             _ if IGNORED_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) => {}
-            _ => return Err(Problem::Unknown),
+            _ => return Err(Rejection::Unknown),
         }
         Ok(())
     }
 
-    /// An empty value counts as none.
+    /// Ignores an empty value.
     pub(super) fn set(&mut self, key: Key, value: String) {
         if !value.is_empty() {
             self.values.insert(key, value);
@@ -230,7 +217,7 @@ impl Parameters {
         self.values.get(&key).map(String::as_str)
     }
 
-    /// A comma-separated value.
+    /// Splits a comma-separated value.
     pub(super) fn list(&self, key: Key) -> Vec<&str> {
         self.get(key).into_iter().flat_map(|list| list.split(',')).map(str::trim).collect()
     }
@@ -244,7 +231,7 @@ impl Parameters {
         self.mode.max(self.minimum)
     }
 
-    /// Takes what is missing here from `defaults`.
+    /// Fills in missing parameters from `defaults`.
     pub(super) fn or(self, mut defaults: Parameters) -> Parameters {
         defaults.values.extend(self.values);
         Parameters {

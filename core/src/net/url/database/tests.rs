@@ -2,12 +2,12 @@
 
 use super::*;
 
-/// Reads an address with these environment variables and no others.
-fn parse(text: &str, variables: &[(&str, &str)]) -> Result<Address, Why> {
-    let (kind, parameters) = match (libpq::keywords(text), go_dsn(text), text.split_once("://")) {
+/// Parses an address with these environment variables and no others.
+fn parse(text: &str, variables: &[(&str, &str)]) -> Result<Address, Reason> {
+    let (kind, parameters) = match (libpq::parse_keywords(text), go_dsn(text), text.split_once("://")) {
         (Some(parameters), ..) => (Kind::PostgreSql, parameters),
         (_, Some(parameters), _) => (Kind::MySql, parameters),
-        (.., parts) => (Kind::of(parts.unwrap().0).unwrap(), url(parts.unwrap().1)),
+        (.., parts) => (Kind::from_scheme(parts.unwrap().0).unwrap(), url_parameters(parts.unwrap().1)),
     };
     resolve(kind, parameters?, &|name| variables.iter().find(|pair| pair.0 == name).map(|pair| pair.1.to_owned()))
 }
@@ -16,7 +16,7 @@ fn parse(text: &str, variables: &[(&str, &str)]) -> Result<Address, Why> {
 fn summary(text: &str, variables: &[(&str, &str)]) -> String {
     let address = match parse(text, variables) {
         Ok(address) => address,
-        Err(why) => return why.into_owned(),
+        Err(reason) => return reason.into_owned(),
     };
     let Location::Store(url) = &address.place else { unreachable!() };
     let password = address.password.as_ref().or(url.nodes[0].password.as_ref()).cloned().unwrap_or_default();
