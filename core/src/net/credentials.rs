@@ -1,23 +1,22 @@
-//! Logging in with credentials that change: when the provider is called, and which of its results a connection uses.
+//! Caches the results of a credentials provider, and decides when to call it and which result a connection uses.
 //!
-//! The provider is user code, so each call has a thread of its own and only new connections wait for it. All connections of a client
-//! share one call. While the provider is slow or fails, they use its previous result, unless a server has rejected that.
+//! The provider is user code, so each call has a thread of its own and only new connections wait for it. All connections of a client share
+//! one call. While the provider is slow or fails, they use its previous result, unless a server has rejected that.
 
 use crate::error::backend::BackendError;
-use crate::options::{Credentials, CredentialsProvider, CredentialsRequest, Provided};
-use crate::runtime::events;
-use crate::runtime::{self, Process};
+use crate::options::{Credentials, CredentialsProvider, CredentialsRequest, ProviderResult};
+use crate::runtime::{self, Process, events};
 use std::mem::ManuallyDrop;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-/// How long a result serves further connections. This limits the calls during an outage, when a client redials often.
+/// How long a result is reused for new connections. This limits the calls during an outage, when a client reconnects often.
 const REUSE_FOR: Duration = Duration::from_secs(1);
 /// How long a connection waits for a call if it could use the previous result.
 const FALLBACK_AFTER: Duration = Duration::from_millis(250);
-/// How long it waits otherwise. The call goes on, and its result serves the next connection.
+/// How long a connection waits if there is no usable result. The call continues, and its result serves the next connection.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// When a call counts as hung, so that another may start. A call cannot be stopped, so this doubles with each one that is still running.
 const HUNG_AFTER: Duration = Duration::from_secs(10);
@@ -45,7 +44,7 @@ pub(crate) struct CredentialCache {
 struct State {
     latest: Option<Latest>,
     /// When the last call began.
-    called: Option<Instant>,
+    called_at: Option<Instant>,
     /// Whether that call is still running.
     is_calling: bool,
     /// Calls that have not returned, including hung ones.
@@ -60,7 +59,7 @@ struct Latest {
     credentials: Credentials,
     reuse_until: Instant,
     is_rejected: bool,
-    /// The call before returned the same, so the provider does not sign a new token each time.
+    /// The previous call returned the same credentials, so the provider does not sign a new token each time.
     #[cfg_attr(not(feature = "_stores"), expect(dead_code))]
     is_stable: bool,
 }
@@ -80,9 +79,14 @@ impl State {
         self.latest.as_ref().filter(|latest| !latest.is_rejected)
     }
 
+    /// When a connection stops waiting for the current call.
+    fn deadline(&self) -> Instant {
+        self.called_at.unwrap_or_else(Instant::now) + if self.fallback().is_some() { FALLBACK_AFTER } else { TIMEOUT }
+    }
+
     fn may_call(&self, now: Instant) -> bool {
-        match self.called.filter(|_| self.is_calling) {
-            Some(called) => now >= called + HUNG_AFTER * (1 << self.running.saturating_sub(1).min(16)),
+        match self.called_at.filter(|_| self.is_calling) {
+            Some(called_at) => now >= called_at + HUNG_AFTER * (1 << self.running.saturating_sub(1).min(16)),
             None => self.failed.as_ref().is_none_or(|failed| now >= failed.retry_at),
         }
     }
@@ -99,29 +103,25 @@ impl CredentialCache {
             return Ok(latest.credentials.clone());
         }
         self.call();
-        let deadline = {
-            let state = self.state.borrow();
-            state.called.unwrap_or_else(Instant::now)
-                + if state.fallback().is_some() { FALLBACK_AFTER } else { TIMEOUT }
-        };
+        let deadline = self.state.borrow().deadline();
         let mut changes = self.state.subscribe();
         let _ = timeout_at(deadline, async { drop(changes.wait_for(|state| !state.is_calling).await) }).await;
         let state = self.state.borrow();
         match (state.fresh().or(state.fallback()), &state.failed) {
             (Some(latest), _) => Ok(latest.credentials.clone()),
             (None, Some(failed)) if !state.is_calling => Err(BackendError::not_sent(failed.cause.clone())),
-            (None, _) => Err(self.unanswered(&state)),
+            (None, _) => Err(self.no_result_error(&state)),
         }
     }
 
-    /// Why there is no connection yet, if it is waiting for the provider.
+    /// Returns the error to report for a missing connection, if it is waiting for the provider.
     pub(crate) fn delay(&self) -> Option<BackendError> {
         let state = self.state.borrow();
-        (state.is_calling && state.fallback().is_none()).then(|| self.unanswered(&state))
+        (state.is_calling && state.fallback().is_none()).then(|| self.no_result_error(&state))
     }
 
-    fn unanswered(&self, state: &State) -> BackendError {
-        let seconds = state.called.map_or(0.0, |called| called.elapsed().as_secs_f64());
+    fn no_result_error(&self, state: &State) -> BackendError {
+        let seconds = state.called_at.map_or(0.0, |called_at| called_at.elapsed().as_secs_f64());
         BackendError::not_sent(format!("no result from {} after {seconds:.1} s", self.provider.name))
     }
 
@@ -135,7 +135,7 @@ impl CredentialCache {
         let may_call = self.state.send_if_modified(|state| {
             let may_call = state.may_call(now);
             if may_call {
-                (state.called, state.is_calling, state.running) = (Some(now), true, state.running + 1);
+                (state.called_at, state.is_calling, state.running) = (Some(now), true, state.running + 1);
             }
             may_call
         });
@@ -144,11 +144,11 @@ impl CredentialCache {
         }
         let (cache, provider) = (self.clone(), self.provider.clone());
         let started = runtime::thread(move || {
-            (provider.call)(CredentialsRequest::new(move |provided| {
+            (provider.call)(CredentialsRequest::new(move |result| {
                 // A forked child may inherit the request, and must not touch its parent's state.
                 let cache = ManuallyDrop::new(cache);
                 if cache.process.lasts() {
-                    ManuallyDrop::into_inner(cache).record(now, provided);
+                    ManuallyDrop::into_inner(cache).record(now, result);
                 }
             }));
         });
@@ -157,13 +157,13 @@ impl CredentialCache {
         }
     }
 
-    /// Records the result of the call that began at `called`.
-    fn record(&self, called: Instant, provided: Provided) {
+    /// Records the result of the call that began at `called_at`.
+    fn record(&self, called_at: Instant, result: ProviderResult) {
         let (now, mut first_failure) = (Instant::now(), None);
         self.state.send_modify(|state| {
             state.running -= 1;
-            let is_last = state.called == Some(called);
-            match provided {
+            let is_last = state.called_at == Some(called_at);
+            match result {
                 // A hung call's result may be older than the one in use.
                 Ok(credentials) if is_last || state.fallback().is_none() => {
                     let same = state.latest.take().filter(|latest| latest.credentials == credentials);
@@ -175,8 +175,8 @@ impl CredentialCache {
                     let cause = format!("{} {reason}", self.provider.name);
                     first_failure = state.failed.is_none().then(|| cause.clone());
                     let backoff = state.failed.as_ref().map_or(BACKOFF.0, |last| (last.backoff * 2).min(BACKOFF.1));
-                    (state.failed, state.is_calling) =
-                        (Some(Failed { cause, backoff, retry_at: now + backoff }), false);
+                    state.failed = Some(Failed { cause, backoff, retry_at: now + backoff });
+                    state.is_calling = false;
                 }
                 _ => {}
             }
@@ -215,9 +215,9 @@ impl CredentialCache {
         let due = Instant::now() + REFRESH_EVERY;
         let call_regularly = async {
             // The connections of a client share this call too.
-            let called = self.state.borrow().called;
-            sleep_until(called.map_or(due, |called| called + REFRESH_EVERY)).await;
-            if self.state.borrow().called == called {
+            let called_at = self.state.borrow().called_at;
+            sleep_until(called_at.map_or(due, |called_at| called_at + REFRESH_EVERY)).await;
+            if self.state.borrow().called_at == called_at {
                 self.call();
             }
             sleep_until(due).await;
@@ -235,9 +235,9 @@ impl CredentialCache {
         let stale = |latest: &&Latest| latest.is_rejected && latest.is_stable;
         let rejected = self.state.borrow().latest.as_ref().filter(stale).map(|latest| latest.credentials.clone());
         let Some(rejected) = rejected else { return std::future::pending().await };
-        let began = Instant::now();
+        let started = Instant::now();
         loop {
-            tokio::time::sleep(REUSE_FOR.max(began.elapsed() / 10)).await;
+            tokio::time::sleep(REUSE_FOR.max(started.elapsed() / 10)).await;
             if self.get().await.is_ok_and(|credentials| credentials != rejected) {
                 return;
             }

@@ -1,52 +1,52 @@
-//! Where a server's name leads.
+//! Resolves a server's host name, and orders its addresses for connecting.
 //!
-//! A look-up can take many seconds where the first name server is dead, and cannot be broken off: each has a thread. So a
-//! server has one under way at a time, and who dials again waits for the same one.
+//! A lookup can take many seconds if the first name server is down, and cannot be cancelled, so it runs on its own thread. Each server has
+//! one lookup in flight at a time, which later connection attempts share.
 
 use crate::error::backend::BackendError;
 use crate::runtime::sync::Locked;
 use crate::runtime::{lacking, thread};
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::Mutex;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-/// How long one dial waits for a look-up, which goes on after that.
-const PATIENCE: Duration = Duration::from_secs(1);
-/// How long after its beginning a look-up is of use: name servers that are well by now would answer a new one.
-const LIMIT: Duration = Duration::from_secs(30);
+/// How long one connection attempt waits for a lookup. The lookup continues after that.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(1);
+/// An older lookup is abandoned, because name servers that have recovered in the meantime would answer a new one.
+const MAX_LOOKUP_AGE: Duration = Duration::from_secs(30);
 
 const NO_ADDRESS: &str = "cannot resolve host";
 
-/// Whether a dial failed because the name has no address.
-pub(crate) fn is_unknown(failure: &BackendError) -> bool {
-    failure.cause.starts_with(NO_ADDRESS)
+/// Whether a connection attempt failed because the host name could not be resolved.
+pub(crate) fn is_unknown(error: &BackendError) -> bool {
+    error.cause.starts_with(NO_ADDRESS)
 }
 
-/// Asks for the addresses of a name and port; blocks.
-pub(crate) type Resolver = fn(&str, u16) -> io::Result<Vec<SocketAddr>>;
+/// A blocking lookup of a host and port.
+pub(crate) type ResolveFn = fn(&str, u16) -> io::Result<Vec<SocketAddr>>;
 
-/// What is known of the place that one server's name leads to.
+/// The resolver for one server's host name. It remembers which addresses worked.
 pub(crate) struct HostResolver {
-    resolver: Resolver,
-    known: Mutex<Known>,
+    resolve: ResolveFn,
+    state: Mutex<State>,
 }
 
 #[derive(Default)]
-struct Known {
-    look_up: Option<LookUp>,
-    /// The address of the last good connection.
-    good: Option<SocketAddr>,
-    /// Addresses that were connected to in vain since then, the latest last.
-    poor: Vec<SocketAddr>,
+struct State {
+    lookup: Option<Lookup>,
+    /// The address of the last successful connection.
+    last_good: Option<SocketAddr>,
+    /// Addresses that have accepted a connection since then but had no usable server, oldest first.
+    unusable: Vec<SocketAddr>,
 }
 
-/// One that is under way, or whose answer nobody has taken.
+/// A lookup that is in flight, or whose answer has not been used yet.
 #[derive(Clone)]
-struct LookUp {
-    began: Instant,
+struct Lookup {
+    started: Instant,
     answer: watch::Receiver<Option<Result<Vec<SocketAddr>, String>>>,
 }
 
@@ -57,81 +57,72 @@ impl Default for HostResolver {
 }
 
 impl HostResolver {
-    pub(crate) fn new(resolver: Resolver) -> HostResolver {
-        HostResolver { resolver, known: Mutex::default() }
+    pub(crate) fn new(resolve: ResolveFn) -> HostResolver {
+        HostResolver { resolve, state: Mutex::default() }
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.locked()
-    }
-
-    /// The addresses in the order in which to try them: families in turn, and last those that were no good.
+    /// Returns the addresses in the order in which to try them: IPv6 and IPv4 alternate, and unusable addresses come last.
     pub(crate) async fn addresses(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, BackendError> {
         if let Ok(ip) = host.parse::<IpAddr>() {
             return Ok(vec![(ip, port).into()]);
         }
-        let LookUp { began, mut answer } = self.look_up(host, port);
-        let answer = match timeout(PATIENCE, answer.wait_for(Option::is_some)).await {
-            Ok(Ok(answer)) => answer.clone().unwrap_or_else(|| Ok(Vec::new())),
+        let Lookup { started, mut answer } = self.shared_lookup(host, port);
+        let answer = match timeout(WAIT_TIMEOUT, answer.wait_for(Option::is_some)).await {
+            Ok(Ok(answer)) => answer.clone().unwrap_or(Ok(Vec::new())),
             Ok(Err(_)) => Err("the DNS lookup failed".to_owned()),
             Err(_) => {
-                let seconds = began.elapsed().as_secs();
-                return Err(BackendError::not_sent(format!(
-                    "the DNS lookup of {host:?} has run for {seconds} s without an answer"
-                )));
+                let seconds = started.elapsed().as_secs();
+                let cause = format!("the DNS lookup of {host:?} has run for {seconds} s without an answer");
+                return Err(BackendError::not_sent(cause));
             }
         };
-        self.known().look_up.take_if(|look_up| look_up.began == began);
-        let mut addresses = match answer {
-            Ok(addresses) if addresses.is_empty() => Err("it has no addresses".to_owned()),
-            other => other,
+        self.state.locked().lookup.take_if(|lookup| lookup.started == started);
+        let unresolved = |reason: &str| BackendError::not_sent(format!("{NO_ADDRESS} {host:?}: {reason}"));
+        let mut addresses = interleave_families(answer.map_err(|reason| unresolved(&reason))?);
+        if addresses.is_empty() {
+            return Err(unresolved("it has no addresses"));
         }
-        .map(in_turn)
-        .map_err(|why| BackendError::not_sent(format!("{NO_ADDRESS} {host:?}: {why}")))?;
-        let known = self.known();
-        addresses
-            .sort_by_key(|address| known.poor.iter().position(|poor| poor == address).map_or(0, |place| place + 1));
+        let state = self.state.locked();
+        // `None` sorts first, and the sort is stable.
+        addresses.sort_by_key(|address| state.unusable.iter().position(|unusable| unusable == address));
         Ok(addresses)
     }
 
-    /// The look-up that is under way, or a new one.
-    fn look_up(&self, host: &str, port: u16) -> LookUp {
-        let mut known = self.known();
-        if let Some(look_up) = known.look_up.as_ref().filter(|look_up| look_up.began.elapsed() < LIMIT) {
-            return look_up.clone();
+    /// Returns the lookup in flight, or starts one.
+    fn shared_lookup(&self, host: &str, port: u16) -> Lookup {
+        let mut state = self.state.locked();
+        if let Some(lookup) = state.lookup.as_ref().filter(|lookup| lookup.started.elapsed() < MAX_LOOKUP_AGE) {
+            return lookup.clone();
         }
-        let (tell, answer) = watch::channel(None);
-        let (resolver, host) = (self.resolver, host.to_owned());
-        let no_thread = tell.clone();
-        let asked = thread(move || {
-            tell.send_replace(Some(resolver(&host, port).map_err(|error| error.to_string())));
-        });
-        if let Err(error) = asked {
-            no_thread.send_replace(Some(Err(lacking(&error).to_string())));
+        let (sender, answer) = watch::channel(None);
+        let (resolve, host) = (self.resolve, host.to_owned());
+        let on_spawn_error = sender.clone();
+        let spawned = thread(move || _ = sender.send_replace(Some(resolve(&host, port).map_err(|e| e.to_string()))));
+        if let Err(error) = spawned {
+            on_spawn_error.send_replace(Some(Err(lacking(&error).to_string())));
         }
-        known.look_up.insert(LookUp { began: Instant::now(), answer }).clone()
+        state.lookup.insert(Lookup { started: Instant::now(), answer }).clone()
     }
 
-    /// Where the server was when it was last reached.
     pub(crate) fn last_good(&self) -> Option<SocketAddr> {
-        self.known().good
+        self.state.locked().last_good
     }
 
-    /// Notes whether a server that may be used was at an address that could be connected to.
-    pub(crate) fn judge(&self, address: SocketAddr, good: bool) {
-        let mut known = self.known();
-        known.poor.retain(|poor| *poor != address);
-        if good {
-            known.good = Some(address);
-            known.poor.clear();
+    /// Records whether an address that accepted a connection had a usable server.
+    pub(crate) fn judge(&self, address: SocketAddr, is_usable: bool) {
+        let mut state = self.state.locked();
+        state.unusable.retain(|unusable| *unusable != address);
+        if is_usable {
+            state.last_good = Some(address);
+            state.unusable.clear();
         } else {
-            known.poor.push(address);
+            state.unusable.push(address);
         }
     }
 }
 
-/// IPv6 and IPv4 in turn, beginning with the family that the system prefers (RFC 8305).
-fn in_turn(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
+/// Alternates IPv6 and IPv4, starting with the family that the system prefers (RFC 8305).
+fn interleave_families(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let preferred = addresses.first().is_some_and(SocketAddr::is_ipv6);
     let (first, second): (Vec<_>, Vec<_>) = addresses.into_iter().partition(|address| address.is_ipv6() == preferred);
     let longest = first.len().max(second.len());
@@ -148,66 +139,66 @@ mod tests {
         texts.iter().map(|text| text.parse().unwrap()).collect()
     }
 
-    /// The answer, however slow the machine is.
-    async fn answer(name: &HostResolver) -> Result<Vec<SocketAddr>, BackendError> {
+    /// Waits for the answer, however slow the machine is.
+    async fn answer(resolver: &HostResolver) -> Result<Vec<SocketAddr>, BackendError> {
         loop {
-            match name.addresses("server", 7).await {
-                Err(failure) if failure.cause.contains("without an answer") => {}
+            match resolver.addresses("server", 7).await {
+                Err(error) if error.cause.contains("without an answer") => {}
                 answer => return answer,
             }
         }
     }
 
     #[tokio::test]
-    async fn a_slow_look_up_is_under_way_once_and_the_next_dial_takes_its_answer() {
-        static ASKED: AtomicUsize = AtomicUsize::new(0);
+    async fn a_slow_lookup_is_shared_and_serves_the_next_attempt() {
+        static LOOKUPS: AtomicUsize = AtomicUsize::new(0);
         static ANSWER: Barrier = Barrier::new(2);
-        let name = HostResolver::new(|_, port| {
-            ASKED.fetch_add(1, Ordering::SeqCst);
+        let resolver = HostResolver::new(|_, port| {
+            LOOKUPS.fetch_add(1, Ordering::SeqCst);
             ANSWER.wait();
             Ok(vec![([127, 0, 0, 1], port).into()])
         });
-        let both = tokio::join!(name.addresses("server", 7), name.addresses("server", 7));
-        for failure in [both.0.unwrap_err(), both.1.unwrap_err()] {
-            assert!(failure.cause.contains("\"server\" has run for "), "{failure:?}");
-            assert!(!failure.permanent && !failure.maybe_applied);
+        let both = tokio::join!(resolver.addresses("server", 7), resolver.addresses("server", 7));
+        for error in [both.0.unwrap_err(), both.1.unwrap_err()] {
+            assert!(error.cause.contains("\"server\" has run for "), "{error:?}");
+            assert!(!error.permanent && !error.maybe_applied);
         }
-        // A thread of its own: the answer comes while nobody waits for it.
+        // The lookup has its own thread, so it completes while nobody waits for it.
         ANSWER.wait();
-        assert_eq!(answer(&name).await.unwrap(), addresses(&["127.0.0.1:7"]));
-        assert_eq!(ASKED.load(Ordering::SeqCst), 1);
-        // It may have moved since.
+        assert_eq!(answer(&resolver).await.unwrap(), addresses(&["127.0.0.1:7"]));
+        assert_eq!(LOOKUPS.load(Ordering::SeqCst), 1);
+        // The answer is not cached, because the server may have moved.
         let answered = tokio::task::spawn_blocking(|| ANSWER.wait());
-        answer(&name).await.unwrap();
+        answer(&resolver).await.unwrap();
         answered.await.unwrap();
-        assert_eq!(ASKED.load(Ordering::SeqCst), 2);
+        assert_eq!(LOOKUPS.load(Ordering::SeqCst), 2);
     }
 
     #[tokio::test]
-    async fn families_take_turns_and_what_was_no_good_comes_last() {
-        let name = HostResolver::new(|_, _| Ok(addresses(&["[::1]:1", "[::2]:1", "[::3]:1", "1.0.0.1:1"])));
+    async fn families_alternate_and_unusable_addresses_come_last() {
+        let resolver = HostResolver::new(|_, _| Ok(addresses(&["[::1]:1", "[::2]:1", "[::3]:1", "1.0.0.1:1"])));
         let all = addresses(&["[::1]:1", "1.0.0.1:1", "[::2]:1", "[::3]:1"]);
-        assert_eq!(answer(&name).await.unwrap(), all);
-        name.judge(all[0], false);
-        name.judge(all[2], false);
-        assert_eq!(answer(&name).await.unwrap(), [all[1], all[3], all[0], all[2]]);
-        name.judge(all[0], false);
-        assert_eq!(answer(&name).await.unwrap(), [all[1], all[3], all[2], all[0]]);
-        name.judge(all[1], true);
-        assert_eq!(answer(&name).await.unwrap(), all);
-        assert_eq!(name.last_good(), Some(all[1]));
+        assert_eq!(answer(&resolver).await.unwrap(), all);
+        resolver.judge(all[0], false);
+        resolver.judge(all[2], false);
+        assert_eq!(answer(&resolver).await.unwrap(), [all[1], all[3], all[0], all[2]]);
+        resolver.judge(all[0], false);
+        assert_eq!(answer(&resolver).await.unwrap(), [all[1], all[3], all[2], all[0]]);
+        resolver.judge(all[1], true);
+        assert_eq!(answer(&resolver).await.unwrap(), all);
+        assert_eq!(resolver.last_good(), Some(all[1]));
     }
 
     #[tokio::test]
-    async fn a_name_without_an_address_is_named() {
-        for (resolver, why) in [
-            ((|_, _| Ok(vec![])) as Resolver, "it has no addresses"),
+    async fn a_failed_lookup_names_the_host() {
+        for (resolve, reason) in [
+            ((|_, _| Ok(vec![])) as ResolveFn, "it has no addresses"),
             (|_, _| Err(io::Error::other("Temporary failure in name resolution")), "Temporary failure"),
             (|_, _| panic!("a resolver's own bug"), "the DNS lookup failed"),
         ] {
-            let failure = answer(&HostResolver::new(resolver)).await.unwrap_err();
-            assert!(failure.cause.starts_with("cannot resolve host \"server\": "), "{failure:?}");
-            assert!(failure.cause.contains(why), "{failure:?}");
+            let error = answer(&HostResolver::new(resolve)).await.unwrap_err();
+            assert!(error.cause.starts_with("cannot resolve host \"server\": "), "{error:?}");
+            assert!(error.cause.contains(reason), "{error:?}");
         }
     }
 }

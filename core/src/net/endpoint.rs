@@ -11,17 +11,17 @@ use std::sync::Arc;
 pub(crate) struct Endpoint {
     pub address: Address,
     pub process: &'static Process,
-    /// Replaces the address's password.
+    /// The provider's credentials, which replace the address's password.
     pub credentials: Option<Arc<CredentialCache>>,
     #[cfg(feature = "_tls")]
     pub tls: Option<Arc<crate::net::tls::Tls>>,
 }
 
 impl Endpoint {
-    /// The login with these credentials, or with the client's fixed ones.
+    /// Returns the login for `credentials`. What they lack is taken from the address.
     pub(crate) fn login(&self, credentials: Option<&Credentials>) -> Login {
-        let username = credentials.and_then(|given| given.username.as_ref()).or(self.address.username.as_ref());
-        let password = credentials.map(|given| &given.password).or(self.address.password.as_ref());
+        let username = credentials.and_then(|it| it.username.as_ref()).or(self.address.username.as_ref());
+        let password = credentials.map(|it| &it.password).or(self.address.password.as_ref());
         Login { username: username.cloned(), password: password.cloned() }
     }
 
@@ -33,19 +33,19 @@ impl Endpoint {
         let Some(cache) = &self.credentials else { return attempt(self.login(None)).await };
         let (mut credentials, mut may_retry) = (cache.get().await?, true);
         loop {
-            let refusal = match attempt(self.login(Some(&credentials))).await {
-                Err(failure) if failure.permanent => failure,
-                outcome => return outcome.inspect(|_| cache.judge(&credentials, true)),
+            let rejection = match attempt(self.login(Some(&credentials))).await {
+                Err(error) if error.permanent => error,
+                result => return result.inspect(|_| cache.judge(&credentials, true)),
             };
             cache.judge(&credentials, false);
             if !std::mem::take(&mut may_retry) {
-                return Err(refusal);
+                return Err(rejection);
             }
             match cache.after_refusal(&credentials).await {
                 Ok(newer) if newer != credentials => credentials = newer,
-                Ok(_) => return Err(refusal),
+                Ok(_) => return Err(rejection),
                 // The provider may still recover, and return what the server accepts.
-                Err(failure) => return Err(BackendError::not_sent(format!("{}; {}", refusal.cause, failure.cause))),
+                Err(error) => return Err(BackendError::not_sent(format!("{}; {}", rejection.cause, error.cause))),
             }
         }
     }

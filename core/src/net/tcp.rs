@@ -1,4 +1,4 @@
-//! A connection to the first of several addresses that answers (RFC 8305, "Happy Eyeballs").
+//! Connects over TCP to the first of several addresses that answers (RFC 8305, "Happy Eyeballs").
 
 use crate::error::backend::BackendError;
 use crate::runtime::sys;
@@ -10,64 +10,64 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-/// Limit for each address.
-const LIMIT: Duration = Duration::from_secs(1);
-/// How long an address has for itself before the next is tried as well.
-const HEAD_START: Duration = Duration::from_millis(250);
+/// The timeout for each address.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long an attempt runs alone before the next one starts too.
+const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 const REFUSED: &str = "connection refused";
 
-/// Connects to one of these addresses, of which there is at least one.
+/// Connects to one of `addresses`, which must not be empty.
 pub(crate) async fn connect(addresses: &[SocketAddr]) -> Result<TcpStream, BackendError> {
     first_of(addresses.iter().map(|&address| connect_to(address))).await
 }
 
-/// What the first of these attempts gives that succeeds; or the last failure. What the others do is dropped.
+/// Starts `attempts` at intervals, and returns the first success or else the last error. The other attempts are dropped.
 pub(crate) async fn first_of<T, F: Future<Output = Result<T, BackendError>>>(
-    mut rest: impl ExactSizeIterator<Item = F>,
+    mut attempts: impl ExactSizeIterator<Item = F>,
 ) -> Result<T, BackendError> {
-    let mut under_way = FuturesUnordered::new();
-    let mut last = BackendError::not_sent("no address");
+    let mut in_flight = FuturesUnordered::new();
+    let mut last_error = BackendError::not_sent("no address");
     loop {
-        under_way.extend(rest.next());
+        in_flight.extend(attempts.next());
         tokio::select! {
-            made = under_way.next() => match made {
-                Some(Ok(made)) => return Ok(made),
-                Some(Err(failure)) => last = failure,
-                None => return Err(last),
+            result = in_flight.next() => match result {
+                Some(Ok(connection)) => return Ok(connection),
+                Some(Err(error)) => last_error = error,
+                None => return Err(last_error),
             },
-            () = sleep(HEAD_START), if rest.len() > 0 => {}
+            () = sleep(ATTEMPT_DELAY), if attempts.len() > 0 => {}
         }
     }
 }
 
 async fn connect_to(address: SocketAddr) -> Result<TcpStream, BackendError> {
-    let made = async {
+    let connect = async {
         let stream = TcpStream::connect(address).await?;
-        prepare(&stream)?;
+        configure(&stream)?;
         Ok(stream)
     };
-    match timeout(LIMIT, made).await {
-        Ok(made) => made.map_err(|error| unreached(&error)),
-        Err(_) => Err(BackendError::not_sent(format!("no connection within {} ms", LIMIT.as_millis()))),
+    match timeout(CONNECT_TIMEOUT, connect).await {
+        Ok(result) => result.map_err(|error| unreached(&error)),
+        Err(_) => Err(BackendError::not_sent(format!("no connection within {} ms", CONNECT_TIMEOUT.as_millis()))),
     }
 }
 
-/// Why there is no connection to a socket.
+/// Converts the I/O error of a connection attempt.
 pub(crate) fn unreached(error: &io::Error) -> BackendError {
     BackendError::not_sent(match error.kind() {
-        // Of a unix socket: nobody has made it yet.
+        // `NotFound` means that no server has created the Unix socket yet.
         io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound => REFUSED.to_owned(),
         _ => error.to_string(),
     })
 }
 
-/// Whether a dial failed because nothing listens at the address.
-pub(crate) fn is_refused(failure: &BackendError) -> bool {
-    failure.cause == REFUSED
+/// Whether a connection attempt failed because nothing listens at the address.
+pub(crate) fn is_refused(error: &BackendError) -> bool {
+    error.cause == REFUSED
 }
 
-/// No delay for small writes; a peer whose host is gone is noticed.
-fn prepare(stream: &TcpStream) -> io::Result<()> {
+/// Disables Nagle's algorithm, and enables keepalive to detect a peer whose host is gone.
+fn configure(stream: &TcpStream) -> io::Result<()> {
     let socket = socket2::SockRef::from(stream);
     socket.set_tcp_nodelay(true)?;
     let keepalive =
@@ -77,45 +77,45 @@ fn prepare(stream: &TcpStream) -> io::Result<()> {
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
+mod tests {
     use super::*;
     use tokio::net::{TcpListener, TcpSocket};
     use tokio::time::Instant;
 
-    /// An address that says nothing to a client that connects, as long as the result lives.
-    pub(crate) async fn silent() -> (SocketAddr, impl Sized) {
+    /// Returns an address that ignores connection attempts until the second value is dropped.
+    async fn silent() -> (SocketAddr, impl Sized) {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind("127.0.0.2:0".parse().unwrap()).unwrap();
         let listener = socket.listen(0).unwrap();
         let address = listener.local_addr().unwrap();
-        let mut waiting = Vec::new();
-        // Whom nobody accepts stands in a queue, and once that is full the kernel answers no more.
-        while let Ok(made) = timeout(Duration::from_millis(300), TcpStream::connect(address)).await {
-            waiting.push(made.unwrap());
+        let mut backlog = Vec::new();
+        // Connections that are not accepted fill the backlog, and then the kernel stops answering.
+        while let Ok(stream) = timeout(Duration::from_millis(300), TcpStream::connect(address)).await {
+            backlog.push(stream.unwrap());
         }
-        (address, (listener, waiting))
+        (address, (listener, backlog))
     }
 
     #[tokio::test]
     async fn the_first_address_that_answers_wins() {
-        let (silent, _kept) = silent().await;
+        let (silent, _guard) = silent().await;
         let refusing = TcpSocket::new_v4().unwrap();
         refusing.bind("127.0.0.3:0".parse().unwrap()).unwrap();
         let refusing = (refusing.local_addr().unwrap(), refusing).0;
         let listener = TcpListener::bind("127.0.0.4:0").await.unwrap();
         let good = listener.local_addr().unwrap();
 
-        // One after the other would take 4 s.
-        let began = Instant::now();
+        // Sequential attempts would take 4 s.
+        let started = Instant::now();
         let stream = connect(&[silent, silent, refusing, silent, silent, good]).await.unwrap();
         assert_eq!(stream.peer_addr().unwrap(), good);
-        assert!(began.elapsed() >= 4 * HEAD_START && began.elapsed() < 3 * LIMIT, "{:?}", began.elapsed());
-        // The one that the system prefers is not passed over.
+        assert!((4 * ATTEMPT_DELAY..3 * CONNECT_TIMEOUT).contains(&started.elapsed()), "{:?}", started.elapsed());
+        // The first address, which the system prefers, is not skipped.
         assert_eq!(connect(&[good, silent]).await.unwrap().peer_addr().unwrap(), good);
 
         assert_eq!(connect(&[refusing]).await.unwrap_err().cause, "connection refused");
-        let began = Instant::now();
+        let started = Instant::now();
         assert_eq!(connect(&[refusing, silent]).await.unwrap_err().cause, "no connection within 1000 ms");
-        assert!(began.elapsed() >= LIMIT);
+        assert!(started.elapsed() >= CONNECT_TIMEOUT);
     }
 }

@@ -1,47 +1,45 @@
-//! Finds out whether a server speaks TLS, which no server announces.
+//! Probes whether a server speaks TLS, to explain a connection that failed because the URL has the wrong scheme.
 
 use std::net::SocketAddr;
 use std::time::Duration;
-#[cfg(feature = "etcd")]
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// Limit for finding out what a server speaks.
-const LIMIT: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What a TLS client begins with (1.2, one cipher). Whoever speaks TLS answers, if only with an alert.
+/// A minimal TLS 1.2 ClientHello. Every TLS server replies to it, if only with an alert.
 const CLIENT_HELLO: &[u8] = b"\x16\x03\x01\x00\x2f\x01\x00\x00\x2b\x03\x03\
     quorlock asks if you speak TLS..\x00\x00\x04\xc0\x2f\xc0\x30\x01\x00";
 
-/// Whether a server there answers those who speak TLS.
 pub(crate) async fn speaks_tls(address: SocketAddr) -> bool {
-    first_byte(address, CLIENT_HELLO).await.is_some_and(is_tls)
+    probe(address, CLIENT_HELLO).await.is_some_and(is_tls)
 }
 
-/// The same on a new connection, without a timeout.
+/// Like [`speaks_tls`], but on an unused connection that the caller has opened, and without a timeout.
 #[cfg(feature = "etcd")]
 pub(crate) async fn answers_tls(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> bool {
-    stream.write_all(CLIENT_HELLO).await.is_ok() && stream.read_u8().await.is_ok_and(is_tls)
+    exchange(stream, CLIENT_HELLO).await.is_some_and(is_tls)
 }
 
-/// Whether a server there answers those who do not speak TLS.
+/// Whether the server replies to a Redis PING without TLS.
 #[cfg(feature = "_tls")]
 pub(crate) async fn speaks_plainly(address: SocketAddr) -> bool {
-    first_byte(address, b"PING\r\n").await.is_some_and(|byte| matches!(byte, b'+' | b'-'))
+    probe(address, b"PING\r\n").await.is_some_and(|first_byte| matches!(first_byte, b'+' | b'-'))
 }
 
-/// Whether a message that begins so is one of TLS: a handshake or an alert.
-pub(crate) fn is_tls(byte: u8) -> bool {
-    matches!(byte, 0x15 | 0x16)
+/// Whether `first_byte` starts a TLS handshake or alert record.
+pub(crate) fn is_tls(first_byte: u8) -> bool {
+    matches!(first_byte, 0x15 | 0x16)
 }
 
-async fn first_byte(address: SocketAddr, words: &[u8]) -> Option<u8> {
-    let asked = async {
-        let mut stream = TcpStream::connect(address).await.ok()?;
-        stream.write_all(words).await.ok()?;
-        stream.read_u8().await.ok()
-    };
-    timeout(LIMIT, asked).await.ok().flatten()
+/// Runs [`exchange`] on a new connection, within [`TIMEOUT`].
+async fn probe(address: SocketAddr, request: &[u8]) -> Option<u8> {
+    timeout(TIMEOUT, async { exchange(&mut TcpStream::connect(address).await.ok()?, request).await }).await.ok()?
+}
+
+/// Sends `request`, and returns the first byte of the reply.
+async fn exchange(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), request: &[u8]) -> Option<u8> {
+    stream.write_all(request).await.ok()?;
+    stream.read_u8().await.ok()
 }

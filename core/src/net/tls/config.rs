@@ -1,21 +1,23 @@
 //! The TLS configuration: which CAs to trust, and the client's own certificate.
 
-use super::verify::Trust;
+use super::verify::Verifier;
 use crate::error::{Error, ErrorKind, Result};
 use crate::net::url::{Kind, Location, TlsMode};
 use crate::options::{ClientSettings, Pem};
+use rustls::Error::InconsistentKeys;
 #[cfg(not(feature = "tls-ring"))]
 use rustls::crypto::aws_lc_rs as crypto;
 #[cfg(feature = "tls-ring")]
 use rustls::crypto::ring as crypto;
-use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::sync::Arc;
+use tokio_rustls::TlsConnector;
 
 /// The TLS configuration as it was when the client was created.
 pub(crate) struct TlsConfig {
     pub(super) sources: Sources,
-    pub(super) connector: tokio_rustls::TlsConnector,
+    pub(super) connector: TlsConnector,
     /// See [`Sources::read_files`].
     pub(super) contents: Vec<Option<String>>,
 }
@@ -25,7 +27,7 @@ pub(super) struct Sources {
     ca_file: Option<Pem>,
     /// The client's certificate and key.
     identity: Option<(Pem, Pem)>,
-    /// Those of the three that are files.
+    /// The CA, certificate and key that are files, and so can change.
     files: Vec<Pem>,
     is_mysql: bool,
     mode: TlsMode,
@@ -33,32 +35,29 @@ pub(super) struct Sources {
 }
 
 impl TlsConfig {
-    /// Trusts the system's CAs, or only those in `ca_file`. Verifies nothing if `verifies` is false, or TLS to `place` is optional.
+    /// Trusts the system's CAs, or only those in `ca_file`. Verifies nothing if `verifies` is false, or TLS to `location` is optional.
     ///
     /// # Errors
     /// Invalid, naming the option that cannot be read or used.
-    pub(crate) fn new(settings: &ClientSettings, place: &Location, verifies: bool) -> Result<TlsConfig> {
-        let (is_mysql, mode) = match place {
+    pub(crate) fn new(settings: &ClientSettings, location: &Location, verifies: bool) -> Result<TlsConfig> {
+        let (is_mysql, mode) = match location {
             Location::Store(url) => (url.kind == Kind::MySql, url.tls),
             _ => (false, TlsMode::VerifyFull),
         };
-        let given = [
-            settings.ca_file.as_ref().filter(|_| verifies),
-            settings.client_cert.as_ref(),
-            settings.client_key.as_ref(),
-        ];
+        let ca_file = settings.ca_file.as_ref().filter(|_| verifies);
+        let options = [ca_file, settings.client_cert.as_ref(), settings.client_key.as_ref()];
         let sources = |[ca_file, certificate, key]: [Option<Pem>; 3]| Sources {
             ca_file,
             identity: certificate.zip(key),
-            files: given.iter().flatten().filter_map(|pem| pem.file()).collect(),
+            files: options.iter().flatten().filter_map(|pem| pem.file()).collect(),
             is_mysql,
             mode,
             verifies,
         };
         // Errors show the paths as they were given. Reloads use absolute ones, because a daemon changes its directory.
-        let as_given = sources(given.map(Option::<&Pem>::cloned));
+        let as_given = sources(options.map(Option::<&Pem>::cloned));
         let (contents, connector) = (as_given.read_files(), as_given.connector()?);
-        let sources = sources(given.map(|pem| pem.map(|pem| pem.file().unwrap_or_else(|| pem.clone()))));
+        let sources = sources(options.map(|pem| pem.map(|pem| pem.file().unwrap_or_else(|| pem.clone()))));
         Ok(TlsConfig { sources, connector, contents })
     }
 }
@@ -69,32 +68,32 @@ impl Sources {
         self.files.iter().map(|file| file.read().ok()).collect()
     }
 
-    pub(super) fn connector(&self) -> Result<tokio_rustls::TlsConnector> {
+    pub(super) fn connector(&self) -> Result<TlsConnector> {
         let provider = Arc::new(crypto::default_provider());
         let algorithms = provider.signature_verification_algorithms;
-        let trust = match &self.ca_file {
+        let verifier = match &self.ca_file {
             Some(file) => {
-                let given = certificates("ca_file", file)?;
-                let trust = Trust::these(given, algorithms).map_err(|e| invalid("ca_file", file, e))?;
-                if self.is_mysql && self.mode == TlsMode::Require { trust.with_auto_generated() } else { trust }
+                let trusted = certificates("ca_file", file)?;
+                let verifier =
+                    Verifier::from_ca_file(trusted, algorithms).map_err(|e| Error::invalid("ca_file", file, e))?;
+                if self.is_mysql && self.mode == TlsMode::Require { verifier.with_auto_generated() } else { verifier }
             }
-            None if !self.verifies || self.mode < TlsMode::Require => Trust::anyone(algorithms),
+            None if !self.verifies || self.mode < TlsMode::Require => Verifier::accept_any(algorithms),
             #[cfg(feature = "mysql")]
-            None if self.is_mysql => Trust::system(algorithms).with_mozilla_roots(),
-            None => Trust::system(algorithms),
+            None if self.is_mysql => Verifier::system(algorithms).with_mozilla_roots(),
+            None => Verifier::system(algorithms),
         };
         let config = rustls::ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(|e| Error::new(ErrorKind::Internal, format!("TLS: {e}")))?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(trust));
+            .with_custom_certificate_verifier(Arc::new(verifier));
         let config = match &self.identity {
             Some((cert, key)) => {
                 let chain = certificates("client_cert", cert)?;
-                let key = private_key("client_key", key)?;
-                config.with_client_auth_cert(chain, key).map_err(|e| match e {
-                    rustls::Error::InconsistentKeys(_) => invalid("client_cert", cert, "does not match client_key"),
-                    e => invalid("client_cert", cert, e),
+                config.with_client_auth_cert(chain, private_key(key)?).map_err(|e| match e {
+                    InconsistentKeys(_) => Error::invalid("client_cert", cert, "does not match client_key"),
+                    e => Error::invalid("client_cert", cert, e),
                 })?
             }
             None => config.with_no_client_auth(),
@@ -103,31 +102,24 @@ impl Sources {
     }
 }
 
-fn certificates(parameter: &str, given: &Pem) -> Result<Vec<CertificateDer<'static>>> {
-    let pem = given.read().map_err(|why| invalid(parameter, given, why))?;
-    let certs = CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<std::result::Result<Vec<_>, _>>();
-    let certs = certs.map_err(|e| invalid(parameter, given, format!("cannot be read: {e}")))?;
-    if certs.is_empty() {
-        return Err(invalid(parameter, given, "contains no PEM certificate (-----BEGIN CERTIFICATE-----)"));
+fn certificates(parameter: &str, pem: &Pem) -> Result<Vec<CertificateDer<'static>>> {
+    let invalid = |reason: &str| Error::invalid(parameter, pem, reason);
+    let content = pem.read().map_err(|reason| invalid(&reason))?;
+    match CertificateDer::pem_slice_iter(content.as_bytes()).collect::<Result<Vec<_>, _>>() {
+        Ok(all) if all.is_empty() => Err(invalid("contains no PEM certificate (-----BEGIN CERTIFICATE-----)")),
+        result => result.map_err(|e| invalid(&format!("cannot be read: {e}"))),
     }
-    Ok(certs)
 }
 
-fn private_key(parameter: &str, given: &Pem) -> Result<PrivateKeyDer<'static>> {
-    let pem = given.read().map_err(|why| invalid(parameter, given, why))?;
-    if pem.contains("ENCRYPTED") {
-        let why =
-            "is protected by a passphrase, which is not supported; decrypt it with: openssl pkey -in KEY -out PLAIN";
-        return Err(invalid(parameter, given, why));
+fn private_key(pem: &Pem) -> Result<PrivateKeyDer<'static>> {
+    let invalid = |reason: &str| Error::invalid("client_key", pem, reason);
+    let content = pem.read().map_err(|reason| invalid(&reason))?;
+    if content.contains("ENCRYPTED") {
+        let advice = "decrypt it with: openssl pkey -in KEY -out PLAIN";
+        return Err(invalid(&format!("is protected by a passphrase, which is not supported; {advice}")));
     }
-    PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|e| match e {
-        rustls::pki_types::pem::Error::NoItemsFound => {
-            invalid(parameter, given, "contains no PEM private key (-----BEGIN PRIVATE KEY-----)")
-        }
-        e => invalid(parameter, given, format!("cannot be read: {e}")),
+    PrivateKeyDer::from_pem_slice(content.as_bytes()).map_err(|e| match e {
+        pem::Error::NoItemsFound => invalid("contains no PEM private key (-----BEGIN PRIVATE KEY-----)"),
+        e => invalid(&format!("cannot be read: {e}")),
     })
-}
-
-fn invalid(parameter: &str, given: &Pem, why: impl std::fmt::Display) -> Error {
-    Error::invalid(parameter, given, why)
 }

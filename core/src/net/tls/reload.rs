@@ -3,10 +3,9 @@
 //! A file system can block, so the files are read on a thread of their own. While they are missing, half written or do not match each
 //! other, the previous certificates stay in use.
 
-use super::TlsConfig;
-use crate::runtime::events;
+use super::config::TlsConfig;
 use crate::runtime::sync::Locked;
-use crate::runtime::{self, Process};
+use crate::runtime::{self, Process, events};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::timeout;
@@ -39,16 +38,16 @@ impl Tls {
     }
 
     async fn reload(self: &Arc<Self>) {
-        let (tls, mut known) = (self.clone(), self.contents.clone().lock_owned().await);
+        let (tls, mut last_read) = (self.clone(), self.contents.clone().lock_owned().await);
         let _ = runtime::thread(move || {
             let contents = tls.config.sources.read_files();
-            if contents != *known && !contents.contains(&None) {
-                *known = contents;
+            if contents != *last_read && !contents.contains(&None) {
+                *last_read = contents;
                 tls.rebuild();
             }
             if !tls.process.lasts() {
                 // Unlocking would wake a task of a runtime whose descriptors are closed.
-                std::mem::forget(known);
+                std::mem::forget(last_read);
             }
         });
         drop(self.contents.lock().await);

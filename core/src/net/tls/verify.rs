@@ -1,24 +1,21 @@
-//! Which server certificates are trusted, and what is said of those that are not.
+//! Verifies a server's TLS certificate, and explains why one is rejected.
 //!
-//! webpki's rules are those of the web. The certificates that people make for their own servers seldom keep them: the one
-//! line of openssl that everybody knows makes an authority of a server's certificate, and Redis's own script puts the
-//! name into the subject alone. What `ca_file` names is trusted as OpenSSL, and so redis-cli, does it; but a certificate
-//! is always signed by one of these, or one of these itself.
+//! webpki enforces the rules of the public web, which certificates for private servers rarely follow: the usual `openssl req -x509` command
+//! marks the server's certificate as a CA, and Redis's own script puts the host name only in the subject. So `ca_file` is trusted the way
+//! OpenSSL and redis-cli trust it. A certificate must still be in `ca_file`, or be signed by one that is.
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{
-    WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature, verify_tls13_signature_with_raw_key,
-};
-use rustls::pki_types::{
-    CertificateDer, ServerName, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer, UnixTime,
-};
+use rustls::crypto::WebPkiSupportedAlgorithms as Algorithms;
+use rustls::crypto::{verify_tls12_signature, verify_tls13_signature, verify_tls13_signature_with_raw_key};
+use rustls::pki_types::{CertificateDer, ServerName, SignatureVerificationAlgorithm, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{
     AlertDescription, CertificateError, DigitallySignedStruct, Error, OtherError, RootCertStore, SignatureScheme,
 };
-use std::fmt;
+use std::net::IpAddr;
 use std::sync::Arc;
+use std::{fmt, io};
 use x509_cert::der::asn1::ObjectIdentifier;
 use x509_cert::der::oid::AssociatedOid;
 use x509_cert::der::{DateTime, Decode, Encode, Reader, SliceReader};
@@ -27,16 +24,16 @@ use x509_cert::ext::pkix::{BasicConstraints, ExtendedKeyUsage, NameConstraints, 
 use x509_cert::spki::{AlgorithmIdentifierOwned, SubjectPublicKeyInfoOwned};
 use x509_cert::{Certificate, TbsCertificate, Version};
 
-/// Uses of a key that TLS servers may have: theirs, and any.
-const FOR_SERVERS: [ObjectIdentifier; 2] =
+/// The extended key usages that allow a TLS server: `serverAuth` and `anyExtendedKeyUsage`.
+const SERVER_KEY_USAGES: [ObjectIdentifier; 2] =
     [ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.1"), ObjectIdentifier::new_unwrap("2.5.29.37.0")];
 
 #[derive(Debug)]
-pub(super) struct Trust {
+pub(super) struct Verifier {
     roots: RootCertStore,
-    /// What `ca_file` holds; none: the system's authorities are trusted.
-    own: Option<Vec<CertificateDer<'static>>>,
-    algorithms: WebPkiSupportedAlgorithms,
+    /// The certificates in `ca_file`. If `None`, the system's CAs are trusted.
+    ca_file: Option<Vec<CertificateDer<'static>>>,
+    algorithms: Algorithms,
     exception: Option<Exception>,
 }
 
@@ -49,24 +46,33 @@ enum Exception {
     Any,
 }
 
-/// Why a certificate is refused, in words that follow "the certificate of HOST".
+/// Why a certificate is rejected, in words that follow "the certificate of HOST".
 #[derive(Debug)]
-struct Refusal(String);
+struct Rejection(String);
 
-impl fmt::Display for Refusal {
+impl Rejection {
+    fn of(error: &io::Error) -> Option<&Rejection> {
+        match error.get_ref()?.downcast_ref()? {
+            Error::InvalidCertificate(CertificateError::Other(OtherError(other))) => other.downcast_ref(),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "the certificate {}", self.0)
     }
 }
 
-impl std::error::Error for Refusal {}
+impl std::error::Error for Rejection {}
 
-/// What to say of an error that came of a certificate, which no retry mends; none if it is of another kind.
-pub(crate) fn refusal(error: &std::io::Error, host: &str) -> Option<String> {
+/// Describes a handshake error that a certificate caused, which is not retryable. Returns `None` for any other error.
+pub(crate) fn refusal(error: &io::Error, host: &str) -> Option<String> {
+    if let Some(Rejection(reason)) = Rejection::of(error) {
+        return Some(format!("the certificate of {host} {reason}"));
+    }
     match error.get_ref()?.downcast_ref()? {
-        Error::InvalidCertificate(CertificateError::Other(OtherError(other))) if other.is::<Refusal>() => {
-            other.downcast_ref().map(|Refusal(why)| format!("the certificate of {host} {why}"))
-        }
         Error::InvalidCertificate(e) => Some(format!("the certificate of {host} cannot be used: {e}")),
         Error::AlertReceived(AlertDescription::CertificateRequired) => {
             Some(format!("{host} requires a client certificate: set client_cert and client_key"))
@@ -83,113 +89,98 @@ pub(crate) fn refusal(error: &std::io::Error, host: &str) -> Option<String> {
     }
 }
 
-/// How the refusal of a certificate for another name begins.
-const IS_FOR: &str = "is for";
+/// The start of the [`Rejection`] of a certificate for another host name.
+const NAME_MISMATCH: &str = "is for";
 
-/// Whether a handshake failed because the certificate is not for the name that was asked for.
-pub(crate) fn is_for_another_name(error: &std::io::Error) -> bool {
-    match error.get_ref().and_then(|error| error.downcast_ref()) {
-        Some(Error::InvalidCertificate(CertificateError::Other(OtherError(other)))) => {
-            other.downcast_ref().is_some_and(|Refusal(why)| why.starts_with(IS_FOR))
-        }
-        _ => false,
-    }
+/// Whether a handshake failed because the certificate is for another host name.
+pub(crate) fn is_for_another_name(error: &io::Error) -> bool {
+    Rejection::of(error).is_some_and(|Rejection(reason)| reason.starts_with(NAME_MISMATCH))
 }
 
-impl Trust {
-    pub(super) fn system(algorithms: WebPkiSupportedAlgorithms) -> Trust {
+impl Verifier {
+    pub(super) fn system(algorithms: Algorithms) -> Verifier {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        Trust { roots, own: None, algorithms, exception: None }
+        Verifier { roots, ca_file: None, algorithms, exception: None }
     }
 
     /// For optional TLS and `tls_verify = false`, which only protect against eavesdropping.
-    pub(super) fn anyone(algorithms: WebPkiSupportedAlgorithms) -> Trust {
-        Trust { roots: RootCertStore::empty(), own: None, algorithms, exception: Some(Exception::Any) }
+    pub(super) fn accept_any(algorithms: Algorithms) -> Verifier {
+        Verifier { roots: RootCertStore::empty(), ca_file: None, algorithms, exception: Some(Exception::Any) }
     }
 
-    pub(super) fn with_auto_generated(self) -> Trust {
-        Trust { exception: Some(Exception::AutoGenerated), ..self }
+    pub(super) fn with_auto_generated(self) -> Verifier {
+        Verifier { exception: Some(Exception::AutoGenerated), ..self }
     }
 
     /// Connections to MySQL also work on a machine that has no CA list of its own.
     #[cfg(feature = "mysql")]
-    pub(super) fn with_mozilla_roots(mut self) -> Trust {
+    pub(super) fn with_mozilla_roots(mut self) -> Verifier {
         self.roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
         self
     }
 
-    pub(super) fn these(
-        own: Vec<CertificateDer<'static>>,
-        algorithms: WebPkiSupportedAlgorithms,
-    ) -> Result<Trust, Error> {
+    pub(super) fn from_ca_file(certs: Vec<CertificateDer<'static>>, algorithms: Algorithms) -> Result<Self, Error> {
         let mut roots = RootCertStore::empty();
-        own.iter().try_for_each(|certificate| roots.add(certificate.clone()))?;
-        Ok(Trust { roots, own: Some(own), algorithms, exception: None })
+        certs.iter().try_for_each(|certificate| roots.add(certificate.clone()))?;
+        Ok(Verifier { roots, ca_file: Some(certs), algorithms, exception: None })
     }
 
-    /// By the rules of the web.
-    fn strictly(
+    fn verify_webpki(
         &self,
-        server: &CertificateDer<'_>,
-        others: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
+        server: &CertificateDer,
+        intermediates: &[CertificateDer],
+        name: &ServerName,
         now: UnixTime,
     ) -> Result<(), Error> {
         let parsed = ParsedCertificate::try_from(server)?;
-        verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, others, now, self.algorithms.all)?;
+        verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, intermediates, now, self.algorithms.all)?;
         verify_server_name(&parsed, name)
     }
 
-    /// As OpenSSL does, for a certificate that the rules of the web refuse with `error`.
-    fn by_hand(
+    /// Applies OpenSSL's more lenient rules to a certificate that webpki has rejected with `error`.
+    fn verify_like_openssl(
         &self,
-        own: &[CertificateDer<'_>],
-        server: &CertificateDer<'_>,
-        name: &ServerName<'_>,
+        ca_file: &[CertificateDer],
+        server: &CertificateDer,
+        name: &ServerName,
         now: UnixTime,
         error: Error,
     ) -> Result<(), Error> {
         let Ok(certificate) = Certificate::from_der(server) else { return Err(error) };
         let tbs = certificate.tbs_certificate();
-        in_time(tbs, now)?;
-        if own.contains(server) {
+        check_validity(tbs, now)?;
+        if ca_file.contains(server) {
             return Ok(());
         }
-        let signed = match &error {
+        let is_signed = match &error {
             Error::InvalidCertificate(
                 CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
             ) => true,
-            // webpki ends at these two before it looks at the signature.
-            _ if is_old(tbs) || (is_authority(tbs) && ParsedCertificate::try_from(server).is_ok()) => {
-                serves(tbs) && own.iter().any(|issuer| self.has_signed(issuer, server, &certificate))
+            // webpki rejects these two kinds before it checks the signature.
+            _ if is_v1(tbs) || (is_ca(tbs) && ParsedCertificate::try_from(server).is_ok()) => {
+                allows_server_auth(tbs) && ca_file.iter().any(|issuer| self.has_signed(issuer, server, &certificate))
             }
             _ => return Err(error),
         };
-        if !signed {
+        if !is_signed {
             return Err(CertificateError::UnknownIssuer.into());
         }
-        if has::<SubjectAltName>(tbs) {
+        if has_extension::<SubjectAltName>(tbs) {
             return verify_server_name(&ParsedCertificate::try_from(server)?, name);
         }
-        match common_name(tbs) {
-            Some(common_name) if covers(&common_name, &name.to_str()) => Ok(()),
-            Some(common_name)
-                if self.exception == Some(Exception::AutoGenerated) && is_auto_generated(&common_name) =>
-            {
-                Ok(())
-            }
-            _ => Err(CertificateError::NotValidForName.into()),
-        }
+        let allows_auto = self.exception == Some(Exception::AutoGenerated);
+        let is_match = |cn: String| matches_host(&cn, &name.to_str()) || (allows_auto && is_auto_generated(&cn));
+        if common_name(tbs).is_some_and(is_match) { Ok(()) } else { Err(CertificateError::NotValidForName.into()) }
     }
 
-    /// Whether the one certificate has signed the other.
-    fn has_signed(&self, issuer: &[u8], signed: &[u8], certificate: &Certificate) -> bool {
+    /// Whether `issuer` has signed `certificate`, whose DER encoding is `raw`.
+    fn has_signed(&self, issuer: &[u8], raw: &[u8], certificate: &Certificate) -> bool {
         let Ok(issuer) = Certificate::from_der(issuer) else { return false };
         let issuer = issuer.tbs_certificate();
-        let may = (is_old(issuer) || is_authority(issuer)) && !has::<NameConstraints>(issuer);
-        // Its bytes as they came: what is written again may differ.
-        let signed = SliceReader::new(signed).and_then(|mut der| {
+        let may_sign = (is_v1(issuer) || is_ca(issuer)) && !has_extension::<NameConstraints>(issuer);
+        // The signature covers the original bytes, and encoding the parsed certificate again may produce different ones.
+        let tbs_bytes = SliceReader::new(raw).and_then(|mut der| {
             der.sequence(|parts| {
                 let first = parts.tlv_bytes()?;
                 parts.tlv_bytes()?;
@@ -197,50 +188,46 @@ impl Trust {
                 Ok::<_, x509_cert::der::Error>(first)
             })
         });
-        let Ok(signed) = signed else { return false };
-        may && issuer.subject() == certificate.tbs_certificate().issuer()
+        let Ok(tbs_bytes) = tbs_bytes else { return false };
+        let (key, signature) = (issuer.subject_public_key_info(), certificate.signature().raw_bytes());
+        may_sign
+            && issuer.subject() == certificate.tbs_certificate().issuer()
             && self.algorithms.all.iter().any(|algorithm| {
-                is(certificate.signature_algorithm(), &algorithm.signature_alg_id())
-                    && verifies(
-                        *algorithm,
-                        issuer.subject_public_key_info(),
-                        signed,
-                        certificate.signature().raw_bytes(),
-                    )
+                is_algorithm(certificate.signature_algorithm(), &algorithm.signature_alg_id())
+                    && is_valid_signature(*algorithm, key, tbs_bytes, signature)
             })
     }
 
-    /// What to tell people of an error.
-    fn explain(&self, error: &CertificateError, server: &CertificateDer<'_>) -> String {
+    /// Explains a verification error, with advice on how to fix it.
+    fn explain(&self, error: &CertificateError, server: &CertificateDer) -> String {
         let certificate = Certificate::from_der(server).ok();
         let tbs = certificate.as_ref().map(Certificate::tbs_certificate);
         match error {
             CertificateError::ExpiredContext { not_after, .. } => {
-                format!("has expired: it was valid until {}", date(*not_after))
+                format!("has expired: it was valid until {}", format_date(*not_after))
             }
             CertificateError::NotValidYetContext { not_before, .. } => {
-                format!("is not valid until {}: check this machine's clock", date(*not_before))
+                format!("is not valid until {}: check this machine's clock", format_date(*not_before))
             }
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-                let names = tbs.map(names).unwrap_or_default();
+                let names = tbs.map(host_names).unwrap_or_default();
                 let names = if names.is_empty() { "no host".to_owned() } else { names.join(", ") };
-                format!("{IS_FOR} {names}: use one of its names in the URL, or pass this certificate as ca_file")
+                format!("{NAME_MISMATCH} {names}: use one of its names in the URL, or pass this certificate as ca_file")
             }
             CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
                 "is not a server certificate: its extendedKeyUsage lacks serverAuth".to_owned()
             }
-            // The last two: by somebody who has the name of one that is trusted.
+            // The last two mean that the signer has the name of a trusted CA, but not its key.
             CertificateError::Other(_)
             | CertificateError::UnknownIssuer
             | CertificateError::BadSignature
             | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
-                let itself = tbs.is_some_and(|tbs| tbs.issuer() == tbs.subject());
-                let issuer =
-                    tbs.map_or_else(|| "an unknown CA".to_owned(), |tbs| format!("{:?}", tbs.issuer().to_string()));
-                let signed = if itself { "self-signed".to_owned() } else { format!("signed by {issuer}") };
-                let advice = match &self.own {
+                let is_self_signed = tbs.is_some_and(|tbs| tbs.issuer() == tbs.subject());
+                let issuer = tbs.map_or("an unknown CA".to_owned(), |tbs| format!("{:?}", tbs.issuer().to_string()));
+                let signed = if is_self_signed { "self-signed".to_owned() } else { format!("signed by {issuer}") };
+                let advice = match &self.ca_file {
                     Some(_) => ", and ca_file contains neither it nor its CA",
-                    None if itself => ": if you trust it, pass it as ca_file",
+                    None if is_self_signed => ": if you trust it, pass it as ca_file",
                     None if self.roots.is_empty() => {
                         ", and this machine has no CA certificates: install them (ca-certificates), or set ca_file"
                     }
@@ -253,44 +240,42 @@ impl Trust {
     }
 }
 
-impl ServerCertVerifier for Trust {
+impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
-        server: &CertificateDer<'_>,
-        others: &[CertificateDer<'_>],
-        name: &ServerName<'_>,
+        server: &CertificateDer,
+        intermediates: &[CertificateDer],
+        name: &ServerName,
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         if self.exception == Some(Exception::Any) {
             return Ok(ServerCertVerified::assertion());
         }
-        let checked = self.strictly(server, others, name, now).or_else(|error| match &self.own {
-            Some(own) => self.by_hand(own, server, name, now, error),
+        let result = self.verify_webpki(server, intermediates, name, now).or_else(|error| match &self.ca_file {
+            Some(ca_file) => self.verify_like_openssl(ca_file, server, name, now, error),
             None => Err(error),
         });
-        match checked {
-            Ok(()) => Ok(ServerCertVerified::assertion()),
-            Err(Error::InvalidCertificate(e)) => {
-                let refusal = Refusal(self.explain(&e, server));
-                Err(CertificateError::Other(OtherError(Arc::new(refusal))).into())
+        result.map(|()| ServerCertVerified::assertion()).map_err(|error| match error {
+            Error::InvalidCertificate(e) => {
+                CertificateError::Other(OtherError(Arc::new(Rejection(self.explain(&e, server))))).into()
             }
-            Err(e) => Err(e),
-        }
+            error => error,
+        })
     }
 
     fn verify_tls12_signature(
         &self,
         message: &[u8],
-        server: &CertificateDer<'_>,
+        server: &CertificateDer,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let Some(key) = key_of_old(server) else {
+        let Some(key) = v1_public_key(server) else {
             return verify_tls12_signature(message, server, signed, &self.algorithms);
         };
         let mut candidates =
             self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme).flat_map(|(_, all)| *all);
-        if candidates.any(|algorithm| verifies(*algorithm, &key, message, signed.signature())) {
+        if candidates.any(|algorithm| is_valid_signature(*algorithm, &key, message, signed.signature())) {
             return Ok(HandshakeSignatureValid::assertion());
         }
         Err(CertificateError::BadSignature.into())
@@ -299,16 +284,11 @@ impl ServerCertVerifier for Trust {
     fn verify_tls13_signature(
         &self,
         message: &[u8],
-        server: &CertificateDer<'_>,
+        server: &CertificateDer,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        match key_of_old(server).and_then(|key| key.to_der().ok()) {
-            Some(key) => verify_tls13_signature_with_raw_key(
-                message,
-                &SubjectPublicKeyInfoDer::from(key),
-                signed,
-                &self.algorithms,
-            ),
+        match v1_public_key(server).and_then(|key| key.to_der().ok()) {
+            Some(key) => verify_tls13_signature_with_raw_key(message, &key.into(), signed, &self.algorithms),
             None => verify_tls13_signature(message, server, signed, &self.algorithms),
         }
     }
@@ -318,38 +298,33 @@ impl ServerCertVerifier for Trust {
     }
 }
 
-/// Whether it is of the first version, which knows no extensions. `openssl x509 -req` makes these, and webpki reads none.
-fn is_old(tbs: &TbsCertificate) -> bool {
+/// Whether this is an X.509 v1 certificate, which has no extensions. `openssl x509 -req` creates these, and webpki cannot parse them.
+fn is_v1(tbs: &TbsCertificate) -> bool {
     tbs.version() == Version::V1 && tbs.extensions().is_none()
 }
 
-/// The key of such a certificate.
-fn key_of_old(certificate: &CertificateDer<'_>) -> Option<SubjectPublicKeyInfoOwned> {
+fn v1_public_key(certificate: &CertificateDer) -> Option<SubjectPublicKeyInfoOwned> {
     let certificate = Certificate::from_der(certificate).ok()?;
     let tbs = certificate.tbs_certificate();
-    is_old(tbs).then(|| tbs.subject_public_key_info().clone())
+    is_v1(tbs).then(|| tbs.subject_public_key_info().clone())
 }
 
-fn is_authority(tbs: &TbsCertificate) -> bool {
+fn is_ca(tbs: &TbsCertificate) -> bool {
     matches!(tbs.get_extension::<BasicConstraints>(), Ok(Some((_, constraints))) if constraints.ca)
 }
 
-/// Whether its key may be used by a server.
-fn serves(tbs: &TbsCertificate) -> bool {
-    match tbs.get_extension::<ExtendedKeyUsage>() {
-        Ok(None) => true,
-        Ok(Some((_, uses))) => uses.0.iter().any(|used| FOR_SERVERS.contains(used)),
-        Err(_) => false,
-    }
+fn allows_server_auth(tbs: &TbsCertificate) -> bool {
+    let Ok(extension) = tbs.get_extension::<ExtendedKeyUsage>() else { return false };
+    extension.is_none_or(|(_, usages)| usages.0.iter().any(|usage| SERVER_KEY_USAGES.contains(usage)))
 }
 
-fn has<E: AssociatedOid>(tbs: &TbsCertificate) -> bool {
+fn has_extension<E: AssociatedOid>(tbs: &TbsCertificate) -> bool {
     tbs.extensions().is_some_and(|all| all.iter().any(|extension| extension.extn_id == E::OID))
 }
 
-fn in_time(tbs: &TbsCertificate, now: UnixTime) -> Result<(), CertificateError> {
-    let moment = |time: x509_cert::time::Time| UnixTime::since_unix_epoch(time.to_unix_duration());
-    let (not_before, not_after) = (moment(tbs.validity().not_before), moment(tbs.validity().not_after));
+fn check_validity(tbs: &TbsCertificate, now: UnixTime) -> Result<(), CertificateError> {
+    let unix_time = |time: x509_cert::time::Time| UnixTime::since_unix_epoch(time.to_unix_duration());
+    let (not_before, not_after) = (unix_time(tbs.validity().not_before), unix_time(tbs.validity().not_after));
     if now < not_before {
         return Err(CertificateError::NotValidYetContext { time: now, not_before });
     }
@@ -359,7 +334,7 @@ fn in_time(tbs: &TbsCertificate, now: UnixTime) -> Result<(), CertificateError> 
     Ok(())
 }
 
-fn date(time: UnixTime) -> String {
+fn format_date(time: UnixTime) -> String {
     let date = DateTime::from_unix_duration(std::time::Duration::from_secs(time.as_secs()));
     date.map_or_else(|_| "a date that is out of range".to_owned(), |date| date.to_string())
 }
@@ -372,73 +347,68 @@ fn is_auto_generated(common_name: &str) -> bool {
     common_name.starts_with("MySQL_Server_") && common_name.ends_with("_Auto_Generated_Server_Certificate")
 }
 
-/// Whether a name, which may begin with `*.`, is that of the host.
-fn covers(name: &str, host: &str) -> bool {
-    let host = match name.starts_with("*.") {
-        true => host.split_once('.').map_or("", |(_, domain)| domain),
-        false => host,
-    };
+/// Whether `name`, which may begin with the wildcard `*.`, matches `host`.
+fn matches_host(name: &str, host: &str) -> bool {
+    let host = if name.starts_with("*.") { host.split_once('.').map_or("", |(_, domain)| domain) } else { host };
     !host.is_empty() && name.trim_start_matches("*.").eq_ignore_ascii_case(host)
 }
 
-/// The hosts that it is for, as text that shows whatever stands in it.
-fn names(tbs: &TbsCertificate) -> Vec<String> {
-    if !has::<SubjectAltName>(tbs) {
+/// Returns the hosts that the certificate is for, with unprintable characters escaped.
+fn host_names(tbs: &TbsCertificate) -> Vec<String> {
+    if !has_extension::<SubjectAltName>(tbs) {
         return common_name(tbs).map(|name| name.escape_debug().to_string()).into_iter().collect();
     }
     let Ok(Some((_, names))) = tbs.get_extension::<SubjectAltName>() else { return Vec::new() };
     let text = |name: &GeneralName| match name {
         GeneralName::DnsName(name) => Some(name.as_str().escape_debug().to_string()),
         GeneralName::IpAddress(ip) => match ip.as_bytes().len() {
-            4 => <[u8; 4]>::try_from(ip.as_bytes()).ok().map(|ip| std::net::IpAddr::from(ip).to_string()),
-            _ => <[u8; 16]>::try_from(ip.as_bytes()).ok().map(|ip| std::net::IpAddr::from(ip).to_string()),
+            4 => <[u8; 4]>::try_from(ip.as_bytes()).ok().map(|ip| IpAddr::from(ip).to_string()),
+            _ => <[u8; 16]>::try_from(ip.as_bytes()).ok().map(|ip| IpAddr::from(ip).to_string()),
         },
         _ => None,
     };
     names.0.iter().filter_map(text).collect()
 }
 
-/// Whether the two name one algorithm. An identifier of rustls is what a certificate's sequence holds.
-fn is(algorithm: &AlgorithmIdentifierOwned, known: &[u8]) -> bool {
+/// Compares algorithm identifiers. rustls stores only the content of the DER sequence, without its two-byte header.
+fn is_algorithm(algorithm: &AlgorithmIdentifierOwned, known: &[u8]) -> bool {
     algorithm.to_der().is_ok_and(|der| der.get(2..) == Some(known))
 }
 
-fn verifies(
+fn is_valid_signature(
     algorithm: &dyn SignatureVerificationAlgorithm,
     key: &SubjectPublicKeyInfoOwned,
     message: &[u8],
     signature: &[u8],
 ) -> bool {
-    is(&key.algorithm, &algorithm.public_key_alg_id())
+    is_algorithm(&key.algorithm, &algorithm.public_key_alg_id())
         && algorithm.verify_signature(key.subject_public_key.raw_bytes(), message, signature).is_ok()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::io;
 
     #[test]
-    fn only_what_came_of_a_certificate_is_a_refusal() {
-        let told = |error: Error| refusal(&io::Error::new(io::ErrorKind::InvalidData, error), "h");
-        let why = Refusal("has expired".to_owned());
-        let ours = CertificateError::Other(OtherError(Arc::new(why)));
-        assert_eq!(told(ours.into()).unwrap(), "the certificate of h has expired");
-        assert!(told(CertificateError::Revoked.into()).unwrap().starts_with("the certificate of h cannot be used"));
-        assert!(told(Error::AlertReceived(AlertDescription::CertificateRequired)).unwrap().contains("client_cert"));
-        assert!(told(Error::AlertReceived(AlertDescription::UnknownCA)).unwrap().contains("client_cert"));
-        // Plain text in place of TLS, a server that is ending, no connection.
-        assert!(told(Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType)).is_none());
-        assert!(told(Error::AlertReceived(AlertDescription::InternalError)).is_none());
+    fn only_certificate_errors_are_described() {
+        let describe = |error: Error| refusal(&io::Error::new(io::ErrorKind::InvalidData, error), "h");
+        let ours = CertificateError::Other(OtherError(Arc::new(Rejection("has expired".to_owned()))));
+        assert_eq!(describe(ours.into()).unwrap(), "the certificate of h has expired");
+        assert!(describe(CertificateError::Revoked.into()).unwrap().starts_with("the certificate of h cannot be used"));
+        assert!(describe(Error::AlertReceived(AlertDescription::CertificateRequired)).unwrap().contains("client_cert"));
+        assert!(describe(Error::AlertReceived(AlertDescription::UnknownCA)).unwrap().contains("client_cert"));
+        // These are not certificate errors: plain text instead of TLS, a server that is shutting down, and no connection.
+        assert!(describe(Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType)).is_none());
+        assert!(describe(Error::AlertReceived(AlertDescription::InternalError)).is_none());
         assert!(refusal(&io::ErrorKind::ConnectionRefused.into(), "h").is_none());
     }
 
     #[test]
-    fn a_common_name_covers_its_host() {
+    fn a_common_name_matches_its_host() {
         for (name, host) in
             [("h", "h"), ("Cache.Example", "cache.example"), ("*.example", "a.example"), ("10.0.0.1", "10.0.0.1")]
         {
-            assert!(covers(name, host), "{name} {host}");
+            assert!(matches_host(name, host), "{name} {host}");
         }
         for (name, host) in [
             ("", ""),
@@ -448,7 +418,7 @@ mod tests {
             ("*", "h"),
             ("h", "h.example"),
         ] {
-            assert!(!covers(name, host), "{name} {host}");
+            assert!(!matches_host(name, host), "{name} {host}");
         }
     }
 }
