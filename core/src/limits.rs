@@ -27,22 +27,18 @@ pub const MAX_QUEUED_COMMANDS: usize = 1_000_000;
 /// - [`Invalid`](crate::ErrorKind::Invalid): `count` exceeds `most`.
 pub fn check_count(parameter: &str, count: usize, most: usize) -> Result<()> {
     if count > most {
-        return Err(Error::invalid(
-            parameter,
-            format_args!("more than {most} items"),
-            format_args!("the limit is {most}"),
-        ));
+        let value = format!("more than {most} items");
+        return Err(Error::invalid(parameter, value, format_args!("the limit is {most}")));
     }
     Ok(())
 }
 
-/// Collects up to `most` strings. It stops reading at the first one beyond that, so the iterator may be endless.
+/// Collects up to `max` strings. It stops reading at the first one beyond that, so the iterator may be endless.
 pub(crate) fn collect_texts(
     parameter: &str,
-    texts: impl IntoIterator<Item = impl Into<String>>,
-    most: usize,
+    items: impl IntoIterator<Item = impl Into<String>>,
+    max: usize,
 ) -> Result<Vec<String>> {
-    let texts: Vec<String> = texts.into_iter().take(most + 1).map(Into::into).collect();
-    check_count(parameter, texts.len(), most)?;
-    Ok(texts)
+    let strings: Vec<String> = items.into_iter().take(max + 1).map(Into::into).collect();
+    check_count(parameter, strings.len(), max).map(|()| strings)
 }

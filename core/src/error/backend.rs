@@ -2,58 +2,49 @@
 
 use std::time::Duration;
 
-/// Why a server gave no usable answer.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// Why a request got no usable reply.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct BackendError {
-    /// In words, without secrets.
+    /// A description for messages, without secrets.
     pub cause: String,
-    /// It said no for good: rights, password, type.
+    /// Retrying cannot help: for example missing permissions, a wrong password or a wrong key type.
     pub permanent: bool,
-    /// The request was sent and no answer came: it may have happened, or may yet.
+    /// The request was sent but no reply arrived, so it may have taken effect, or still may.
     pub maybe_applied: bool,
-    /// The server's own word for it, such as `ERR` or `OOM`; empty if it said nothing.
+    /// The server's error code, such as `ERR` or `OOM`. Empty if the server did not reply.
     pub code: String,
-    /// A script was broken off by it, and had perhaps done something before.
+    /// The error aborted a script, which may already have made changes.
     pub script_aborted: bool,
-    /// A node of a cluster says who has the key. Nothing has run.
+    /// A cluster node replied that another node serves the key. Nothing was executed.
     pub redirect: Option<Box<Redirect>>,
 }
 
-/// Where a cluster has the keys of a slot.
+/// A Redis Cluster `MOVED` or `ASK` redirect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Redirect {
     pub slot: u16,
-    /// Empty for the host that says so.
+    /// Empty for the host that sent the redirect.
     pub host: String,
     pub port: u16,
-    /// Only this call, as the slot is being moved there.
+    /// An `ASK` redirect applies only to this request, because the slot is still migrating.
     pub once: bool,
 }
 
 impl BackendError {
     pub(crate) fn not_sent(cause: impl Into<String>) -> BackendError {
-        let (code, redirect) = (String::new(), None);
-        BackendError {
-            cause: cause.into(),
-            permanent: false,
-            maybe_applied: false,
-            code,
-            script_aborted: false,
-            redirect,
-        }
+        BackendError { cause: cause.into(), ..BackendError::default() }
     }
 
     pub(crate) fn outcome_unknown(cause: impl Into<String>) -> BackendError {
         BackendError { maybe_applied: true, ..BackendError::not_sent(cause) }
     }
 
-    /// It was not sent, as the server cannot be used until somebody mends it or the URL.
+    /// A permanent error: the request was not sent, and the server or the URL must be fixed first.
     pub(crate) fn refused(cause: impl Into<String>) -> BackendError {
         BackendError { permanent: true, ..BackendError::not_sent(cause) }
     }
 
-    /// No answer came within this limit.
-    pub(crate) fn timed_out(limit: Duration) -> BackendError {
-        BackendError::outcome_unknown(format!("no answer within {} ms", limit.as_millis()))
+    pub(crate) fn timed_out(timeout: Duration) -> BackendError {
+        BackendError::outcome_unknown(format!("no answer within {} ms", timeout.as_millis()))
     }
 }

@@ -1,8 +1,7 @@
 //! Errors, categorized by how the caller should handle them.
 //!
-//! [`ErrorKind`] is the one table that every binding maps from, without a wildcard arm: a new kind does not
-//! compile until each language has a name for it. A kind exists only where a caller would act differently;
-//! the text says the rest, and never contains a password or an owner token.
+//! Every binding matches on [`ErrorKind`] without a wildcard arm, so a new kind does not compile until each language maps it. A kind exists
+//! only where a caller would act differently. The message has the details, and never contains a password or an owner token.
 
 pub(crate) mod backend;
 pub(crate) mod summary;
@@ -42,18 +41,10 @@ pub enum ErrorKind {
 
 impl ErrorKind {
     /// All kinds, in numeric order.
-    pub const ALL: [ErrorKind; 10] = [
-        ErrorKind::Busy,
-        ErrorKind::Lost,
-        ErrorKind::Unavailable,
-        ErrorKind::Stale,
-        ErrorKind::Conflict,
-        ErrorKind::Refused,
-        ErrorKind::Invalid,
-        ErrorKind::Closed,
-        ErrorKind::Internal,
-        ErrorKind::Cancelled,
-    ];
+    pub const ALL: [ErrorKind; 10] = {
+        use ErrorKind::*;
+        [Busy, Lost, Unavailable, Stale, Conflict, Refused, Invalid, Closed, Internal, Cancelled]
+    };
 
     /// Returns the kind's stable name, such as `busy` or `lost`.
     pub const fn name(self) -> &'static str {
@@ -290,10 +281,10 @@ impl Error {
     }
 }
 
-/// The most characters of an input that a message quotes.
+/// The maximum number of characters that a message quotes from an input.
 const MAX_QUOTED: usize = 200;
 
-/// The first line of `input`, cut to [`MAX_QUOTED`] characters. An ellipsis marks the cut.
+/// Returns the first line of `input`, truncated to [`MAX_QUOTED`] characters. An ellipsis marks the cut.
 pub(crate) fn excerpt(input: impl fmt::Display) -> String {
     let text = input.to_string();
     match text.char_indices().enumerate().find(|(count, (_, c))| *count == MAX_QUOTED || matches!(c, '\n' | '\r')) {
@@ -302,7 +293,7 @@ pub(crate) fn excerpt(input: impl fmt::Display) -> String {
     }
 }
 
-/// The first and the last [`MAX_QUOTED`] characters of a server's message. The reason may stand before or after what it quotes.
+/// Keeps the first and the last [`MAX_QUOTED`] characters of a server's message, because the reason may precede or follow a long quote.
 pub(crate) fn abridge(text: String) -> String {
     let mut starts = text.char_indices().map(|(start, _)| start);
     match (starts.nth(MAX_QUOTED), starts.nth_back(MAX_QUOTED - 1)) {

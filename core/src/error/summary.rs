@@ -61,8 +61,8 @@ fn of_quorum(servers: &[ServerReport]) -> String {
     }
     let failures = || causes().filter(|cause| !ANSWERED.contains(cause) && *cause != PENDING);
     // A call returns as soon as too many servers have failed. Those that it did not wait for are not to blame.
-    let left = total - failures().count();
-    let working = if left > total / 2 { answered } else { left };
+    let not_failed = total - failures().count();
+    let working = if not_failed > total / 2 { answered } else { not_failed };
     let is_network = failures().all(|cause| mentions(cause, &NOT_CONNECTED) || cause.starts_with("no answer"));
     format!("no quorum: {working} of {total} servers {}", if is_network { "reachable" } else { "usable" })
 }

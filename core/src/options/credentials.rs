@@ -1,4 +1,4 @@
-//! Where a client gets credentials that change: from a function of the program, or from a file.
+//! Passwords and tokens, and the providers that return them when they change: a function of the program, or a file.
 
 use crate::error::{Error, Result};
 use std::fmt;
@@ -45,11 +45,11 @@ impl fmt::Debug for Secret {
     }
 }
 
-pub(super) fn secret(parameter: &str, given: Option<&str>) -> Result<Option<Secret>> {
-    if given.is_some_and(|given| given.len() > MAX_SECRET_BYTES) {
+pub(super) fn parse_secret(parameter: &str, value: Option<&str>) -> Result<Option<Secret>> {
+    if value.is_some_and(|value| value.len() > MAX_SECRET_BYTES) {
         return Err(Error::invalid(parameter, "(not shown)", "must be at most 64 KiB"));
     }
-    Ok(given.and_then(non_empty).map(Secret))
+    Ok(value.and_then(non_empty).map(Secret))
 }
 
 /// Removes the newline that files and commands leave at the end of a secret. An empty value counts as none.
@@ -63,7 +63,7 @@ fn non_empty(text: &str) -> Option<String> {
 /// thread of its own, so the function may block without delaying renewals. If it fails or is slow, the client uses its previous result.
 #[derive(Clone)]
 pub struct CredentialsProvider {
-    /// What messages call it.
+    /// The provider's name in messages.
     pub(crate) name: &'static str,
     pub(crate) call: Arc<dyn Fn(CredentialsRequest) + Send + Sync>,
 }
@@ -81,9 +81,7 @@ impl CredentialsProvider {
     /// let client = Client::with_options("redis://app@localhost", options)?;
     /// # Ok::<(), quorlock::Error>(())
     /// ```
-    pub fn new<E>(
-        function: impl Fn() -> std::result::Result<Credentials, E> + Send + Sync + 'static,
-    ) -> CredentialsProvider {
+    pub fn new<E>(function: impl Fn() -> Result<Credentials, E> + Send + Sync + 'static) -> CredentialsProvider {
         CredentialsProvider::with_request(move |request| match function() {
             Ok(credentials) => request.resolve(credentials),
             Err(_) => request.reject(format_args!("failed with {}", std::any::type_name::<E>())),
@@ -97,7 +95,8 @@ impl CredentialsProvider {
 
     /// The provider behind `password_file`. The path is made absolute, because a daemon changes its directory.
     pub(super) fn from_file(path: &Path) -> Result<CredentialsProvider> {
-        let invalid = |error| Error::invalid("password_file", shown(path), format_args!("cannot be read: {error}"));
+        let invalid =
+            |error| Error::invalid("password_file", redact_path(path), format_args!("cannot be read: {error}"));
         // Opening a pipe could block, or consume its only content.
         match path.metadata().map_err(invalid)? {
             metadata if metadata.is_dir() => return Err(invalid(io::ErrorKind::IsADirectory.into())),
@@ -105,7 +104,7 @@ impl CredentialsProvider {
             _ => {}
         }
         let path = std::path::absolute(path).map_err(invalid)?;
-        let call = move |request: CredentialsRequest| match read(&path).map(Credentials::password) {
+        let call = move |request: CredentialsRequest| match read_secret(&path).map(Credentials::password) {
             Ok(credentials) if credentials.password.is_empty() => request.reject(format_args!("{path:?} is empty")),
             Ok(credentials) => request.resolve(credentials),
             Err(error) => request.reject(format_args!("{path:?} cannot be read: {error}")),
@@ -120,26 +119,26 @@ impl fmt::Debug for CredentialsProvider {
     }
 }
 
-fn read(path: &Path) -> io::Result<String> {
+fn read_secret(path: &Path) -> io::Result<String> {
     let mut text = String::new();
     File::open(path)?.take(2 * MAX_SECRET_BYTES as u64).read_to_string(&mut text)?;
     Ok(text.trim_start_matches('\u{feff}').to_owned())
 }
 
-/// Shows `path` only if it surely is one: a password may have been passed by mistake.
-pub(super) fn shown(path: &Path) -> String {
+/// Formats `path` only if it is certainly a path, because a password may have been passed by mistake.
+pub(super) fn redact_path(path: &Path) -> String {
     let in_a_directory = path.parent().is_some_and(|directory| directory.file_name().is_some() && directory.is_dir());
     if in_a_directory || path.exists() { format!("{path:?}") } else { "(not shown)".to_owned() }
 }
 
 /// The credentials, or why there are none, in words that follow the provider's name.
-pub(crate) type Provided = std::result::Result<Credentials, String>;
+pub(crate) type ProviderResult = Result<Credentials, String>;
 
 /// One call of a [`CredentialsProvider`]. Dropping it unanswered fails the call.
-pub struct CredentialsRequest(Option<Box<dyn FnOnce(Provided) + Send>>);
+pub struct CredentialsRequest(Option<Box<dyn FnOnce(ProviderResult) + Send>>);
 
 impl CredentialsRequest {
-    pub(crate) fn new(answer: impl FnOnce(Provided) + Send + 'static) -> CredentialsRequest {
+    pub(crate) fn new(answer: impl FnOnce(ProviderResult) + Send + 'static) -> CredentialsRequest {
         CredentialsRequest(Some(Box::new(answer)))
     }
 
@@ -154,9 +153,9 @@ impl CredentialsRequest {
         self.answer(Err(reason.to_string()));
     }
 
-    fn answer(&mut self, provided: Provided) {
+    fn answer(&mut self, result: ProviderResult) {
         if let Some(answer) = self.0.take() {
-            answer(provided);
+            answer(result);
         }
     }
 }

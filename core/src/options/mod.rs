@@ -1,6 +1,6 @@
 //! Every option, with its default and its validation, for all languages.
 //!
-//! Bindings pass the caller's options as optionals, and this module fills in and checks them before anything is sent. A bad value is an
+//! Bindings pass the caller's options as optionals, and [`settings`] fills in and checks them before anything is sent. A bad value is an
 //! [`Invalid`](crate::ErrorKind::Invalid) error that names the parameter, the value in the caller's unit, and what is accepted.
 
 mod credentials;
@@ -13,7 +13,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-pub(crate) use credentials::Provided;
+pub(crate) use credentials::ProviderResult;
 pub use credentials::{Credentials, CredentialsProvider, CredentialsRequest};
 pub(crate) use pem::Pem;
 pub use settings::SOME_BLOCK;
@@ -30,8 +30,8 @@ pub enum Wait {
 }
 
 impl From<Duration> for Wait {
-    fn from(limit: Duration) -> Wait {
-        Wait::For(limit)
+    fn from(timeout: Duration) -> Wait {
+        Wait::For(timeout)
     }
 }
 
@@ -91,48 +91,34 @@ pub struct ClientOptions {
 
 impl fmt::Debug for ClientOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // By name, so that a new option does not compile until it is shown or hidden here.
-        let ClientOptions { ttl, wait, label, server_timeout, drift, prefix, exact_keys, claim_window, .. } = self;
-        let ClientOptions {
-            max_ttl,
-            restart_guard,
-            confirm_replicas,
-            keep_fence,
-            ca_file,
-            client_cert,
-            client_key,
-            language,
-            ..
-        } = self;
-        let ClientOptions { tls_verify, username, password, password_file, credentials, .. } = self;
         f.debug_struct("ClientOptions")
-            .field("ttl", ttl)
-            .field("wait", wait)
-            .field("label", label)
-            .field("server_timeout", server_timeout)
-            .field("drift", drift)
-            .field("prefix", prefix)
-            .field("exact_keys", exact_keys)
-            .field("claim_window", claim_window)
-            .field("max_ttl", max_ttl)
-            .field("restart_guard", restart_guard)
-            .field("confirm_replicas", confirm_replicas)
-            .field("keep_fence", keep_fence)
-            .field("ca_file", &pem(ca_file))
-            .field("client_cert", &pem(client_cert))
-            .field("client_key", &pem(client_key))
-            .field("tls_verify", tls_verify)
-            .field("username", &username.clone().map(Secret))
-            .field("password", &password.clone().map(Secret))
-            .field("password_file", &password_file.as_deref().map(credentials::shown))
-            .field("credentials", credentials)
-            .field("language", language)
+            .field("ttl", &self.ttl)
+            .field("wait", &self.wait)
+            .field("label", &self.label)
+            .field("server_timeout", &self.server_timeout)
+            .field("drift", &self.drift)
+            .field("prefix", &self.prefix)
+            .field("exact_keys", &self.exact_keys)
+            .field("claim_window", &self.claim_window)
+            .field("max_ttl", &self.max_ttl)
+            .field("restart_guard", &self.restart_guard)
+            .field("confirm_replicas", &self.confirm_replicas)
+            .field("keep_fence", &self.keep_fence)
+            .field("ca_file", &pem(&self.ca_file))
+            .field("client_cert", &pem(&self.client_cert))
+            .field("client_key", &pem(&self.client_key))
+            .field("tls_verify", &self.tls_verify)
+            .field("username", &self.username.clone().map(Secret))
+            .field("password", &self.password.clone().map(Secret))
+            .field("password_file", &self.password_file.as_deref().map(credentials::redact_path))
+            .field("credentials", &self.credentials)
+            .field("language", &self.language)
             .finish()
     }
 }
 
-fn pem(given: &Option<String>) -> Option<Pem> {
-    given.clone().map(Pem)
+fn pem(option: &Option<String>) -> Option<Pem> {
+    option.clone().map(Pem)
 }
 
 /// Options of one lock. `None` selects the client's setting, or else the default.
@@ -184,6 +170,6 @@ pub fn duration(parameter: &str, value: f64, unit: Unit) -> Result<Duration> {
     if ms > MAX_DURATION.as_millis() as f64 {
         return Err(Error::invalid(parameter, format_args!("{value} {name}"), "is longer than a year; check the unit"));
     }
-    // Seconds such as 0.3 are a hair below or above the whole millisecond they mean.
+    // In floating point, 0.3 s is slightly more or less than the 300 ms that it means.
     Ok(Duration::from_millis((ms + 1e-6).floor() as u64))
 }

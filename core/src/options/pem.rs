@@ -1,36 +1,32 @@
-//! A certificate or a key as its owner gives it: a PEM text, or the path of a file that holds one.
+//! A certificate or key option: PEM content, or the path of a PEM file.
 //!
-//! Hosting panels and environment variables bend such texts: line ends become spaces or the two characters `\n`, or the
-//! whole is base64 once more. What is meant stays certain.
+//! Hosting dashboards and environment variables mangle PEM content: newlines become spaces or the two characters `\n`, or the whole value
+//! is base64-encoded again. The meaning stays unambiguous, so all of these are accepted.
 
 use std::fmt;
 use std::path::Path;
 
-/// Shown, in messages and by Debug, only if it is surely a path.
+/// `Display` and `Debug` show the value only if it is certainly a path.
 #[derive(Clone)]
 pub(crate) struct Pem(pub String);
 
 const BEGIN: &str = "-----BEGIN ";
-/// What base64 makes of [`BEGIN`].
+/// The start of [`BEGIN`] in base64.
 #[cfg(feature = "_tls")]
 const BEGIN_IN_BASE64: &str = "LS0tLS1CRUdJTi";
-/// What files of certificates and keys are called.
-const ENDINGS: [&str; 7] = ["pem", "crt", "cer", "key", "der", "p12", "pfx"];
+/// The usual file extensions of certificates and keys.
+const EXTENSIONS: [&str; 7] = ["pem", "crt", "cer", "key", "der", "p12", "pfx"];
 
 impl fmt::Display for Pem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let given = self.0.trim();
-        let path = Path::new(given);
-        let ending = path.extension().and_then(|ending| ending.to_str()).unwrap_or_default().to_ascii_lowercase();
-        // Base64 has no dots.
-        if !given.contains(['\n', '\r'])
-            && !given.contains(BEGIN)
-            && (ENDINGS.contains(&ending.as_str()) || path.exists())
-        {
-            write!(f, "{given:?}")
-        } else {
-            f.write_str("(not shown)")
-        }
+        let value = self.0.trim();
+        let path = Path::new(value);
+        let extension =
+            path.extension().and_then(|extension| extension.to_str()).unwrap_or_default().to_ascii_lowercase();
+        // Base64 has no dots, so a value with a file extension is not a key.
+        let is_content = value.contains(['\n', '\r']) || value.contains(BEGIN);
+        let is_path = !is_content && (EXTENSIONS.contains(&extension.as_str()) || path.exists());
+        if is_path { write!(f, "{value:?}") } else { f.write_str("(not shown)") }
     }
 }
 
@@ -41,7 +37,7 @@ impl fmt::Debug for Pem {
 }
 
 impl Pem {
-    /// Whether it is a text with a private key in it.
+    /// Whether this is PEM content that includes a private key.
     pub(crate) fn has_key(&self) -> bool {
         self.0.contains(BEGIN) && self.0.contains("PRIVATE KEY-----")
     }
@@ -53,31 +49,28 @@ impl Pem {
         path.into_os_string().into_string().ok().map(Pem)
     }
 
-    /// The PEM text, in good order.
-    ///
-    /// # Errors
-    /// Why there is none, in words that follow the value.
+    /// Returns the normalized PEM content, or the reason for a failure, in words that follow the value in a message.
     #[cfg(feature = "_tls")]
     pub(crate) fn read(&self) -> Result<String, String> {
-        let given = self.0.trim();
-        if given.contains(BEGIN) {
-            return Ok(in_order(given));
+        let value = self.0.trim();
+        if value.contains(BEGIN) {
+            return Ok(normalize(value));
         }
-        if given.starts_with(BEGIN_IN_BASE64) {
+        if value.starts_with(BEGIN_IN_BASE64) {
             use base64::prelude::{BASE64_STANDARD, Engine};
-            let text: String = given.split_whitespace().collect();
+            let text: String = value.split_whitespace().collect();
             let text =
                 BASE64_STANDARD.decode(text).map_err(|_| "looks like base64-encoded PEM, but cannot be decoded")?;
-            return Ok(in_order(&String::from_utf8_lossy(&text)));
+            return Ok(normalize(&String::from_utf8_lossy(&text)));
         }
-        let file = std::fs::read(given).map_err(|e| format!("is neither PEM content nor a readable file: {e}"))?;
-        Ok(in_order(&String::from_utf8_lossy(&file)))
+        let file = std::fs::read(value).map_err(|e| format!("is neither PEM content nor a readable file: {e}"))?;
+        Ok(normalize(&String::from_utf8_lossy(&file)))
     }
 }
 
-/// Each section of the text on lines of its own, whatever stands between, and in place of, its line ends.
+/// Rewrites each PEM section with proper newlines, whatever has replaced them, and drops the text between sections.
 #[cfg(feature = "_tls")]
-fn in_order(text: &str) -> String {
+fn normalize(text: &str) -> String {
     let text = text.replace("\\r", "").replace("\\n", "\n");
     let mut sections = String::new();
     for section in text.split(BEGIN).skip(1) {
@@ -96,11 +89,11 @@ mod tests {
 
     const TEXT: &str =
         "-----BEGIN A KEY-----\nGEHE\nIM==\n-----END A KEY-----\n-----BEGIN B-----\nAAAA\n-----END B-----\n";
-    const IN_ORDER: &str =
+    const NORMALIZED: &str =
         "-----BEGIN A KEY-----\nGEHEIM==\n-----END A KEY-----\n-----BEGIN B-----\nAAAA\n-----END B-----\n";
 
     #[test]
-    fn a_text_is_read_however_it_was_bent() {
+    fn mangled_content_is_normalized() {
         for text in [
             TEXT.to_owned(),
             format!("  {TEXT}\n\n"),
@@ -113,18 +106,18 @@ mod tests {
             format!("subject=/CN=localhost\n{TEXT}"),
             BASE64_STANDARD.encode(TEXT),
         ] {
-            assert_eq!(Pem(text.clone()).read().unwrap(), IN_ORDER, "{text:?}");
+            assert_eq!(Pem(text.clone()).read().unwrap(), NORMALIZED, "{text:?}");
             assert_eq!(format!("{0} {0:?}", Pem(text)), "(not shown) (not shown)");
         }
     }
 
     #[test]
-    fn only_what_is_surely_a_path_is_shown() {
+    fn only_paths_are_shown() {
         for secret in
             ["GEHEIM", "/GE/HEIM+==", "MIIEvQIBADANBgkqhkiG9w0BAQEFAASC\nGEHEIM.pem", "-----BEGIN KEY----- x.pem", ""]
         {
             assert_eq!(Pem(secret.to_owned()).to_string(), "(not shown)");
-            assert!(!Pem(secret.to_owned()).read().unwrap_or_else(|why| why).contains("GEHEIM"));
+            assert!(!Pem(secret.to_owned()).read().unwrap_or_else(|reason| reason).contains("GEHEIM"));
         }
         assert_eq!(Pem("/no/ca.pem\n".to_owned()).to_string(), "\"/no/ca.pem\"");
         assert_eq!(Pem("/dev/null".to_owned()).to_string(), "\"/dev/null\"");

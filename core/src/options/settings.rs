@@ -1,6 +1,6 @@
 //! Fills in the defaults of client and lock options, and validates them.
 
-use super::credentials::{CredentialsProvider, Secret, secret};
+use super::credentials::{CredentialsProvider, Secret, parse_secret};
 use super::{ClientOptions, LockOptions, MAX_DURATION, MAX_LABEL_BYTES, MAX_NAME_BYTES, Pem, Wait, pem};
 use crate::error::{Error, Result};
 use std::time::Duration;
@@ -9,33 +9,33 @@ const DEFAULT_TTL: Duration = Duration::from_secs(30);
 const DEFAULT_SERVER_TIMEOUT: Duration = Duration::from_millis(50);
 const DEFAULT_MAX_TTL: Duration = Duration::from_secs(60);
 const DEFAULT_KEEP_FENCE: Duration = Duration::from_secs(3600);
-/// The shortest outlasts what a proposed fence may be ahead of a server's clock, and the next one behind it. The longest is what scripts
-/// give a fence where they are not told.
-const KEEP_FENCE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(24 * 3600));
+/// The minimum exceeds how far a proposed fence may be ahead of a server's clock, plus how far the next may be behind it. The maximum is
+/// how long the scripts keep a fence if the request has no `keep_fence`.
+const KEEP_FENCE_RANGE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(24 * 3600));
 const DEFAULT_DRIFT: f64 = 0.01;
 const DEFAULT_PREFIX: &str = "lock:";
 const DEFAULT_CLAIM_WINDOW: Duration = Duration::from_secs(1);
-/// More replicas are a mistake.
+/// A larger `confirm_replicas` is surely a mistake.
 const MAX_REPLICAS: u32 = 100;
-/// With less, a claim could hardly ever be in time.
+/// With a shorter window, a claim would almost never arrive in time.
 const MIN_CLAIM_WINDOW: Duration = Duration::from_millis(10);
 
-/// A client's options, filled and checked.
+/// A client's validated options, with the defaults filled in.
 #[derive(Debug, Clone)]
 pub(crate) struct ClientSettings {
     pub lock: LockOptions,
     pub server_timeout: Duration,
-    /// The caller has not set `server_timeout`: a server that needs more gets it.
+    /// `server_timeout` is not set, so the timeout grows for a server that needs longer.
     pub patient: bool,
-    /// The client has one URL, and so no other server to turn to.
+    /// The client has one URL, so no other server can answer in place of a slow one.
     pub one_url: bool,
     pub drift: f64,
     pub prefix: String,
     pub exact_keys: bool,
     pub claim_window: Duration,
     pub max_ttl: Duration,
-    /// Whether no TTL may be longer: the caller has named `max_ttl`, or counts on the guard.
-    pub bounded: bool,
+    /// Whether TTLs above `max_ttl` are rejected: the caller has set `max_ttl`, or relies on the restart guard.
+    pub enforces_max_ttl: bool,
     pub restart_guard: Option<bool>,
     pub confirm_replicas: u32,
     pub keep_fence: Duration,
@@ -50,7 +50,7 @@ pub(crate) struct ClientSettings {
     pub language: &'static str,
 }
 
-/// A lock's options, filled and checked.
+/// A lock's validated options, with the defaults filled in.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct LockSettings {
     pub ttl: Duration,
@@ -58,9 +58,9 @@ pub(crate) struct LockSettings {
     pub renew: bool,
     pub max_hold: Option<Duration>,
     pub label: Option<String>,
-    /// How long the servers keep the lock beyond its TTL when it is lost: nobody has it then.
+    /// How long the servers keep a lost lock beyond its TTL. Nobody can acquire it during that time.
     pub linger: Duration,
-    /// How often the first waiter looks, if more often than usual.
+    /// How often the first waiter polls, if more often than the default.
     pub look_every: Option<Duration>,
     pub caller: Caller,
 }
@@ -68,63 +68,53 @@ pub(crate) struct LockSettings {
 /// See [`Lock::inside`](crate::Lock::inside).
 pub const SOME_BLOCK: u64 = u64::MAX;
 
-/// What is known of who takes a lock.
+/// Identifies the code that acquires a lock, for deadlock detection and draining.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Caller {
-    /// The blocks of code that it is in.
+    /// The IDs of the lock-holding blocks that the caller is inside. See [`Lock::inside`](crate::Lock::inside).
     pub blocks: Vec<u64>,
-    /// The request that it works for, as a number; 0 if it does not say.
+    /// The ID of the per-request client that the caller uses, or 0 for none.
     pub request: usize,
 }
 
 impl ClientOptions {
     pub(crate) fn resolve(self) -> Result<ClientSettings> {
         let server_timeout = self.server_timeout.unwrap_or(DEFAULT_SERVER_TIMEOUT);
-        check_duration("server_timeout", server_timeout)?;
-        if server_timeout < Duration::from_millis(1) {
-            return Err(Error::invalid("server_timeout", ms(server_timeout), "must be at least 1 ms"));
-        }
+        check_at_least("server_timeout", server_timeout, Duration::from_millis(1))?;
         let drift = self.drift.unwrap_or(DEFAULT_DRIFT);
         if !(0.0..=0.5).contains(&drift) {
             return Err(Error::invalid("drift", drift, "must be a fraction of the TTL, from 0 to 0.5"));
         }
         let prefix = self.prefix.unwrap_or_else(|| DEFAULT_PREFIX.to_owned());
         if prefix.contains(['{', '}']) || prefix.len() > MAX_NAME_BYTES {
-            return Err(Error::invalid(
-                "prefix",
-                format_args!("{prefix:?}"),
-                "must be at most 1024 bytes, with no braces",
-            ));
+            return Err(Error::invalid("prefix", format!("{prefix:?}"), "must be at most 1024 bytes, with no braces"));
         }
         let claim_window = self.claim_window.unwrap_or(DEFAULT_CLAIM_WINDOW);
-        check_duration("claim_window", claim_window)?;
-        if claim_window < MIN_CLAIM_WINDOW {
-            return Err(Error::invalid("claim_window", ms(claim_window), "must be at least 10 ms"));
-        }
+        check_at_least("claim_window", claim_window, MIN_CLAIM_WINDOW)?;
         let max_ttl = self.max_ttl.unwrap_or(DEFAULT_MAX_TTL);
         check_duration("max_ttl", max_ttl)?;
         let confirm_replicas = self.confirm_replicas.unwrap_or(0);
         if confirm_replicas > MAX_REPLICAS {
             return Err(Error::invalid("confirm_replicas", confirm_replicas, "must be from 0 to 100"));
         }
-        // A holder must not put its lock back on a server that has forgotten a later one.
-        let shortest = max_ttl.clamp(KEEP_FENCE.0, KEEP_FENCE.1);
+        // A holder must not restore its lock on a server that has forgotten a later holder's fence.
+        let shortest = max_ttl.clamp(KEEP_FENCE_RANGE.0, KEEP_FENCE_RANGE.1);
         let keep_fence = self.keep_fence.unwrap_or(DEFAULT_KEEP_FENCE.max(shortest));
-        if !(shortest..=KEEP_FENCE.1).contains(&keep_fence) {
-            let why = format!("must be from {} to 24 h with this max_ttl", ms(shortest));
-            return Err(Error::invalid("keep_fence", ms(keep_fence), why));
+        if !(shortest..=KEEP_FENCE_RANGE.1).contains(&keep_fence) {
+            let reason = format!("must be from {} to 24 h with this max_ttl", ms(shortest));
+            return Err(Error::invalid("keep_fence", ms(keep_fence), reason));
         }
         let client_cert = pem(&self.client_cert);
         let client_key = pem(&self.client_key).or_else(|| client_cert.clone().filter(Pem::has_key));
         match (&client_cert, &client_key) {
             (Some(cert), None) => {
-                let why = "needs client_key too, which can be the same file if it contains both";
-                return Err(Error::invalid("client_cert", cert, why));
+                let reason = "needs client_key too, which can be the same file if it contains both";
+                return Err(Error::invalid("client_cert", cert, reason));
             }
             (None, Some(key)) => return Err(Error::invalid("client_key", key, "needs client_cert too")),
             _ => {}
         }
-        let password = secret("password", self.password.as_deref())?;
+        let password = parse_secret("password", self.password.as_deref())?;
         let sources = [
             ("password", password.is_some()),
             ("password_file", self.password_file.is_some()),
@@ -145,7 +135,7 @@ impl ClientOptions {
             exact_keys: self.exact_keys.unwrap_or(false),
             claim_window: whole_ms(claim_window),
             max_ttl,
-            bounded: self.max_ttl.is_some() || self.restart_guard == Some(true),
+            enforces_max_ttl: self.max_ttl.is_some() || self.restart_guard == Some(true),
             restart_guard: self.restart_guard,
             confirm_replicas,
             keep_fence,
@@ -153,22 +143,22 @@ impl ClientOptions {
             client_cert,
             client_key,
             tls_verify: self.tls_verify,
-            username: secret("username", self.username.as_deref())?,
+            username: parse_secret("username", self.username.as_deref())?,
             password,
             provider: self.credentials.or(from_file),
             language: self.language.unwrap_or("rust"),
         };
-        if settings.bounded {
+        if settings.enforces_max_ttl {
             settings.check_ttl("max_ttl", max_ttl)?;
         }
-        // A wrong default should show when the client is made, not at its first lock.
+        // An invalid default must fail when the client is created, not at its first lock.
         settings.lock_settings(&LockOptions::default())?;
         Ok(settings)
     }
 }
 
 impl ClientSettings {
-    /// Whether calls wait for a server that stalls, instead of timing out after the 50 ms that suit a quorum.
+    /// Whether requests wait for a server that stalls, instead of timing out after the 50 ms that suit a quorum.
     pub(crate) fn waits_out_stalls(&self) -> bool {
         self.patient && self.one_url
     }
@@ -178,23 +168,14 @@ impl ClientSettings {
         let ttl = options.ttl.unwrap_or(self.ttl());
         self.check_ttl("ttl", ttl)?;
         let wait = options.wait.or(self.lock.wait).unwrap_or_default();
-        if let Wait::For(limit) = wait {
-            check_duration("wait", limit)?;
+        if let Wait::For(timeout) = wait {
+            check_duration("wait", timeout)?;
         }
         if let Some(max_hold) = options.max_hold {
-            check_duration("max_hold", max_hold)?;
-            if max_hold < self.min_ttl() {
-                return Err(Error::invalid(
-                    "max_hold",
-                    ms(max_hold),
-                    format_args!("must be at least {} with this server_timeout and drift", ms(self.min_ttl())),
-                ));
-            }
+            self.check_lease_time("max_hold", max_hold)?;
         }
         let label = options.label.clone().or_else(|| self.lock.label.clone());
-        if let Some(label) = &label
-            && label.len() > MAX_LABEL_BYTES
-        {
+        if let Some(label) = label.as_ref().filter(|label| label.len() > MAX_LABEL_BYTES) {
             return Err(Error::invalid("label", format_args!("{label:?}"), "must be at most 256 bytes"));
         }
         Ok(LockSettings {
@@ -209,37 +190,35 @@ impl ClientSettings {
         })
     }
 
-    /// The TTL of locks that are given none.
+    /// The default TTL of this client's locks.
     pub(crate) fn ttl(&self) -> Duration {
-        let default = if self.bounded { DEFAULT_TTL.min(self.max_ttl) } else { DEFAULT_TTL };
+        let default = if self.enforces_max_ttl { DEFAULT_TTL.min(self.max_ttl) } else { DEFAULT_TTL };
         self.lock.ttl.unwrap_or(default)
     }
 
-    /// Checks a TTL that was given as `parameter`.
+    /// Validates a TTL. Errors call it `parameter`.
     pub(crate) fn check_ttl(&self, parameter: &str, ttl: Duration) -> Result<()> {
-        check_duration(parameter, ttl)?;
-        if ttl < self.min_ttl() {
-            return Err(Error::invalid(
-                parameter,
-                ms(ttl),
-                format_args!("must be at least {} with this server_timeout and drift", ms(self.min_ttl())),
-            ));
-        }
-        if self.bounded && ttl > self.max_ttl {
-            return Err(Error::invalid(
-                parameter,
-                ms(ttl),
-                format_args!("must not exceed max_ttl ({})", ms(self.max_ttl)),
-            ));
+        self.check_lease_time(parameter, ttl)?;
+        if self.enforces_max_ttl && ttl > self.max_ttl {
+            return Err(Error::invalid(parameter, ms(ttl), format!("must not exceed max_ttl ({})", ms(self.max_ttl))));
         }
         Ok(())
     }
 
-    /// Twice the limit of a call; and what is left after the drift must outlast one call, or no round is in time.
+    fn check_lease_time(&self, parameter: &str, value: Duration) -> Result<()> {
+        check_duration(parameter, value)?;
+        if value < self.min_ttl() {
+            let reason = format!("must be at least {} with this server_timeout and drift", ms(self.min_ttl()));
+            return Err(Error::invalid(parameter, ms(value), reason));
+        }
+        Ok(())
+    }
+
+    /// Twice the request timeout. The TTL minus the drift must also outlast one request, or no acquire could be confirmed in time.
     fn min_ttl(&self) -> Duration {
-        let drift = Duration::from_millis(2);
-        let outlasts = (self.server_timeout + drift).div_f64(1.0 - self.drift);
-        (self.server_timeout * 2).max(Duration::from_millis((outlasts.as_secs_f64() * 1000.0).ceil() as u64))
+        let fixed_drift = Duration::from_millis(2);
+        let after_drift = (self.server_timeout + fixed_drift).div_f64(1.0 - self.drift);
+        (self.server_timeout * 2).max(Duration::from_millis((after_drift.as_secs_f64() * 1000.0).ceil() as u64))
     }
 }
 
@@ -248,6 +227,13 @@ pub(crate) fn check_duration(parameter: &str, value: Duration) -> Result<()> {
         return Err(Error::invalid(parameter, ms(value), "is longer than a year; check the unit"));
     }
     Ok(())
+}
+
+fn check_at_least(parameter: &str, value: Duration, min: Duration) -> Result<()> {
+    if value < min {
+        return Err(Error::invalid(parameter, ms(value), format!("must be at least {} ms", min.as_millis())));
+    }
+    check_duration(parameter, value)
 }
 
 fn whole_ms(d: Duration) -> Duration {
@@ -288,17 +274,17 @@ mod tests {
         }
         let o = LockOptions { ttl: Some(Duration::from_millis(100)), ..Default::default() };
         assert!(settings().lock_settings(&o).is_ok());
-        // However small the limit of a call: something must be left after the drift.
+        // However short the timeout is, some time must remain after the drift.
         let quick = ClientOptions { server_timeout: Some(Duration::from_millis(1)), ..Default::default() };
         let quick = quick.resolve().unwrap();
-        for (ttl, fine) in [(2, false), (3, false), (4, true)] {
+        for (ttl, is_valid) in [(2, false), (3, false), (4, true)] {
             let o = LockOptions { ttl: Some(Duration::from_millis(ttl)), ..Default::default() };
-            assert_eq!(quick.lock_settings(&o).is_ok(), fine, "{ttl} ms");
+            assert_eq!(quick.lock_settings(&o).is_ok(), is_valid, "{ttl} ms");
         }
     }
 
     #[test]
-    fn client_options_are_checked_when_the_client_is_made() {
+    fn client_options_are_validated_up_front() {
         let bad = [
             ClientOptions { ttl: Some(Duration::from_millis(1)), ..Default::default() },
             ClientOptions { server_timeout: Some(Duration::ZERO), ..Default::default() },
@@ -315,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_max_ttl_that_nobody_gave_limits_no_server_timeout() {
+    fn the_default_max_ttl_does_not_limit_server_timeout() {
         let [ttl, server_timeout] = [120, 40].map(|s| Some(Duration::from_secs(s)));
         assert!(ClientOptions { ttl, server_timeout, ..Default::default() }.resolve().is_ok());
     }
@@ -327,7 +313,7 @@ mod tests {
         assert!(!format!("{options:?} {:#?}", options.clone().resolve().unwrap()).contains("GEHEIM"));
         let alone = ClientOptions { client_cert: None, ..options.clone() }.resolve().unwrap_err();
         assert!(alone.message().starts_with("client_key = (not shown): needs client_cert"), "{alone}");
-        // One text with both is given in whichever way comes to mind.
+        // PEM content with both the certificate and the key needs no `client_key`.
         let both = ClientOptions { client_key: None, ..options }.resolve().unwrap();
         assert!(both.client_key.is_some());
         let path = ClientOptions { client_cert: Some("me.pem".into()), ..Default::default() }.resolve().unwrap_err();

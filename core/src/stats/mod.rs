@@ -1,7 +1,6 @@
-//! Counters and histograms of a client: what contention costs, told without asking a server.
+//! A client's metrics: counters and histograms that show the cost of contention without asking a server.
 //!
-//! They are counted for each client and process, and carry no names of locks: so there are as many of them however many
-//! locks there are.
+//! They are kept per client and process. They have no lock names, so their cardinality does not grow with the number of locks.
 
 mod prometheus;
 
@@ -95,7 +94,7 @@ pub struct ServerStats {
     pub failures: u64,
 }
 
-/// A number that is changed from many threads, and never in step with another.
+/// A thread-safe counter. Its updates are not ordered with those of other counters.
 #[derive(Default)]
 pub(crate) struct Counter(AtomicU64);
 
@@ -109,11 +108,11 @@ impl Counter {
     }
 }
 
-/// What [`Stats`] is made from.
+/// The live counters behind [`Stats`].
 #[derive(Default)]
 pub(crate) struct Counters {
     pub attempts: Counter,
-    begun: Counter,
+    started: Counter,
     acquired: Counter,
     busy: Counter,
     unavailable: Counter,
@@ -122,7 +121,7 @@ pub(crate) struct Counters {
     granted: Counter,
     pub released: Counter,
     pub abandoned: Counter,
-    /// By the numbers of [`LostReason`], from 1.
+    /// Indexed by the number of the [`LostReason`], minus 1.
     lost: [Counter; 4],
     wait: Buckets,
     hold: Buckets,
@@ -135,8 +134,8 @@ struct Buckets {
 }
 
 impl Buckets {
-    fn add(&self, took: Duration) {
-        let us = took.as_micros() as u64;
+    fn add(&self, elapsed: Duration) {
+        let us = elapsed.as_micros() as u64;
         self.counts[Histogram::BOUNDS_MS.partition_point(|bound| bound * 1000 < us)].add(1);
         self.sum_us.add(us);
     }
@@ -148,34 +147,32 @@ impl Buckets {
 }
 
 impl Counters {
-    /// Counts an acquire. `took`: how long it has taken so far.
-    pub(crate) fn waiting<F: Fn() -> Duration>(&self, took: F) -> Waiting<'_, F> {
-        self.begun.add(1);
-        Waiting { counters: self, took, end: &self.cancelled }
+    /// Counts the start of an acquire. `elapsed` returns how long it has taken so far.
+    pub(crate) fn waiting<F: Fn() -> Duration>(&self, elapsed: F) -> AcquireGuard<'_, F> {
+        self.started.add(1);
+        AcquireGuard { counters: self, elapsed, outcome: &self.cancelled }
     }
 
-    /// Counts a lease.
     pub(crate) fn holding(&self) {
         self.granted.add(1);
     }
 
-    /// Counts the end of a lease that was held for so long. `end`: `released`, `abandoned`, or what [`Counters::lost`] gives.
-    pub(crate) fn held(&self, held: Duration, end: &Counter) {
-        self.hold.add(held);
-        end.add(1);
+    /// Counts the end of a lease. `outcome` is `released`, `abandoned` or the result of [`Counters::lost`].
+    pub(crate) fn held(&self, duration: Duration, outcome: &Counter) {
+        self.hold.add(duration);
+        outcome.add(1);
     }
 
     pub(crate) fn lost(&self, reason: LostReason) -> &Counter {
         &self.lost[reason as usize - 1]
     }
 
-    /// What they say, with what each server's link says.
     pub(crate) fn snapshot(&self, servers: Vec<ServerStats>) -> Stats {
         let [expired, taken, max_hold, closed] = self.lost.each_ref().map(Counter::get);
         let (wait, hold) = (self.wait.snapshot(), self.hold.snapshot());
         Stats {
-            // What has ended was read before; begun is begun first.
-            waiting: self.begun.get().saturating_sub(wait.count),
+            // The ends were read above, before the starts, so every counted end has its start counted too.
+            waiting: self.started.get().saturating_sub(wait.count),
             holding: self.granted.get().saturating_sub(hold.count),
             attempts: self.attempts.get(),
             acquired: self.acquired.get(),
@@ -193,17 +190,17 @@ impl Counters {
     }
 }
 
-/// An acquire that is under way. Dropping it counts its end: as cancelled, unless [`Waiting::ends`] has said how.
-pub(crate) struct Waiting<'a, F: Fn() -> Duration> {
+/// An acquire in progress. Dropping it counts the outcome, which is `cancelled` unless [`AcquireGuard::finish`] was called.
+pub(crate) struct AcquireGuard<'a, F: Fn() -> Duration> {
     counters: &'a Counters,
-    took: F,
-    end: &'a Counter,
+    elapsed: F,
+    outcome: &'a Counter,
 }
 
-impl<F: Fn() -> Duration> Waiting<'_, F> {
-    /// How it ends: `None` with a lease.
+impl<F: Fn() -> Duration> AcquireGuard<'_, F> {
+    /// Counts the outcome. `None` means that the acquire returned a lease.
     pub(crate) fn ends(mut self, error: Option<ErrorKind>) {
-        self.end = match error {
+        self.outcome = match error {
             None => &self.counters.acquired,
             Some(ErrorKind::Busy) => &self.counters.busy,
             Some(ErrorKind::Unavailable) => &self.counters.unavailable,
@@ -213,10 +210,10 @@ impl<F: Fn() -> Duration> Waiting<'_, F> {
     }
 }
 
-impl<F: Fn() -> Duration> Drop for Waiting<'_, F> {
+impl<F: Fn() -> Duration> Drop for AcquireGuard<'_, F> {
     fn drop(&mut self) {
-        self.counters.wait.add((self.took)());
-        self.end.add(1);
+        self.counters.wait.add((self.elapsed)());
+        self.outcome.add(1);
     }
 }
 
@@ -225,14 +222,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_is_counted_up_to_its_bound() {
+    fn bucket_bounds_are_inclusive() {
         let buckets = Buckets::default();
-        for (us, place) in [(0, 0), (1000, 0), (1001, 1), (2000, 1), (9_999, 3), (60_000_000, 14), (60_000_001, 15)] {
+        for (us, bucket) in [(0, 0), (1000, 0), (1001, 1), (2000, 1), (9_999, 3), (60_000_000, 14), (60_000_001, 15)] {
             let before = buckets.snapshot();
             buckets.add(Duration::from_micros(us));
             let after = buckets.snapshot();
             let changed: Vec<_> = (0..16).filter(|i| after.counts[*i] != before.counts[*i]).collect();
-            assert_eq!(changed, [place], "{us} us");
+            assert_eq!(changed, [bucket], "{us} us");
         }
         let all = buckets.snapshot();
         assert_eq!((all.count, all.counts.iter().sum::<u64>()), (7, 7));
@@ -241,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn each_end_is_counted_once_and_a_dropped_acquire_as_cancelled() {
+    fn each_outcome_is_counted_once_and_a_dropped_acquire_as_cancelled() {
         let counters = Counters::default();
         let begin = || counters.waiting(|| Duration::ZERO);
         for kind in ErrorKind::ALL {
@@ -252,16 +249,15 @@ mod tests {
         let counts =
             [&counters.acquired, &counters.busy, &counters.unavailable, &counters.refused, &counters.cancelled];
         assert_eq!(counts.map(Counter::get), [1, 1, 1, 1, ErrorKind::ALL.len() as u64 - 3 + 1]);
-        assert_eq!(counters.wait.snapshot().count, counters.begun.get());
+        assert_eq!(counters.wait.snapshot().count, counters.started.get());
     }
 
     #[test]
-    fn losses_are_told_by_reason() {
+    fn losses_are_counted_by_reason() {
         let counters = Counters::default();
-        for (n, reason) in
-            [LostReason::Expired, LostReason::Taken, LostReason::MaxHold, LostReason::Closed].into_iter().enumerate()
-        {
-            counters.lost(reason).add(n as u64 + 1);
+        let reasons = [LostReason::Expired, LostReason::Taken, LostReason::MaxHold, LostReason::Closed];
+        for (reason, n) in reasons.into_iter().zip(1..) {
+            counters.lost(reason).add(n);
         }
         assert_eq!(counters.lost.each_ref().map(Counter::get), [1, 2, 3, 4]);
     }

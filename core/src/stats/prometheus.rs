@@ -1,10 +1,10 @@
-//! [`Stats`] in the text format that Prometheus scrapes.
+//! Formats [`Stats`] in the Prometheus text format.
 
 use super::{Histogram, Stats};
 use crate::error::{Error, Result};
 
-/// The labels that metrics have of their own.
-const OURS: [&str; 4] = ["le", "outcome", "reason", "server"];
+/// The labels that the metrics themselves use.
+const RESERVED_LABELS: [&str; 4] = ["le", "outcome", "reason", "server"];
 
 impl Stats {
     /// Formats the metrics in the Prometheus text format, for a `/metrics` endpoint.
@@ -15,11 +15,11 @@ impl Stats {
     /// - [`Invalid`](crate::ErrorKind::Invalid): a label name is malformed, repeated, or one of `le`, `outcome`,
     ///   `reason` and `server`.
     pub fn prometheus(&self, labels: &[(&str, &str)]) -> Result<String> {
-        check(labels)?;
+        check_labels(labels)?;
         let mut page = Page { text: String::new(), labels };
-        page.one("waiting", "gauge", "Acquires in progress.", self.waiting);
-        page.one("holding", "gauge", "Leases held.", self.holding);
-        page.one("attempts_total", "counter", "Attempts to acquire a lock.", self.attempts);
+        page.scalar("waiting", "gauge", "Acquires in progress.", self.waiting);
+        page.scalar("holding", "gauge", "Leases held.", self.holding);
+        page.scalar("attempts_total", "counter", "Attempts to acquire a lock.", self.attempts);
         let outcomes = [
             ("acquired", self.acquired),
             ("busy", self.busy),
@@ -28,8 +28,9 @@ impl Stats {
             ("cancelled", self.cancelled),
         ];
         page.counters("acquires_total", "Completed acquires.", "outcome", outcomes);
-        page.one("released_total", "counter", "Leases released.", self.released);
-        page.one("abandoned_total", "counter", "Leases that were garbage-collected without a release.", self.abandoned);
+        page.scalar("released_total", "counter", "Leases released.", self.released);
+        let help = "Leases that were garbage-collected without a release.";
+        page.scalar("abandoned_total", "counter", help, self.abandoned);
         let lost = &self.lost;
         let reasons =
             [("expired", lost.expired), ("taken", lost.taken), ("max_hold", lost.max_hold), ("closed", lost.closed)];
@@ -44,15 +45,14 @@ impl Stats {
     }
 }
 
-fn check(labels: &[(&str, &str)]) -> Result<()> {
+fn check_labels(labels: &[(&str, &str)]) -> Result<()> {
     for (i, (name, _)) in labels.iter().enumerate() {
-        let refuse = |why| Err(Error::invalid("labels", format_args!("{name:?}"), why));
-        if !name.starts_with(|c: char| c.is_ascii_alphabetic())
-            || !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
-        {
+        let refuse = |reason| Err(Error::invalid("labels", format_args!("{name:?}"), reason));
+        let is_word = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+        if !is_word || !name.starts_with(|c: char| c.is_ascii_alphabetic()) {
             return refuse("a label name must be a letter followed by letters, digits or _");
         }
-        if OURS.contains(name) || labels[..i].iter().any(|(other, _)| other == name) {
+        if RESERVED_LABELS.contains(name) || labels[..i].iter().any(|(other, _)| other == name) {
             return refuse("this label name is already in use");
         }
     }
@@ -65,38 +65,42 @@ struct Page<'a> {
 }
 
 impl Page<'_> {
-    fn head(&mut self, name: &str, kind: &str, help: &str) {
+    fn header(&mut self, name: &str, kind: &str, help: &str) {
         self.text += &format!("# HELP quorlock_{name} {help}\n# TYPE quorlock_{name} {kind}\n");
     }
 
-    fn sample(&mut self, name: &str, own: Option<(&str, &str)>, value: impl std::fmt::Display) {
+    fn sample(&mut self, name: &str, extra_label: Option<(&str, &str)>, value: impl std::fmt::Display) {
         let escaped = |text: &str| text.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
-        let labels: Vec<_> =
-            self.labels.iter().chain(&own).map(|(name, text)| format!("{name}=\"{}\"", escaped(text))).collect();
+        let labels: Vec<_> = self
+            .labels
+            .iter()
+            .chain(&extra_label)
+            .map(|(name, text)| format!("{name}=\"{}\"", escaped(text)))
+            .collect();
         let labels = if labels.is_empty() { String::new() } else { format!("{{{}}}", labels.join(",")) };
         self.text += &format!("quorlock_{name}{labels} {value}\n");
     }
 
-    fn one(&mut self, name: &str, kind: &str, help: &str, value: u64) {
-        self.head(name, kind, help);
+    fn scalar(&mut self, name: &str, kind: &str, help: &str, value: u64) {
+        self.header(name, kind, help);
         self.sample(name, None, value);
     }
 
-    fn counters<'a>(&mut self, name: &str, help: &str, label: &str, each: impl IntoIterator<Item = (&'a str, u64)>) {
-        self.head(name, "counter", help);
-        each.into_iter().for_each(|(text, value)| self.sample(name, Some((label, text)), value));
+    fn counters<'a>(&mut self, name: &str, help: &str, label: &str, samples: impl IntoIterator<Item = (&'a str, u64)>) {
+        self.header(name, "counter", help);
+        samples.into_iter().for_each(|(text, value)| self.sample(name, Some((label, text)), value));
     }
 
     fn histogram(&mut self, name: &str, help: &str, histogram: &Histogram) {
-        self.head(name, "histogram", help);
+        self.header(name, "histogram", help);
         let seconds = |ms: u64| (ms as f64 / 1000.0).to_string();
-        let mut below = 0;
-        for (bound, count) in Histogram::BOUNDS_MS.into_iter().map(seconds).chain(["+Inf".into()]).zip(histogram.counts)
-        {
-            below += count;
-            self.sample(&format!("{name}_bucket"), Some(("le", &bound)), below);
+        let mut cumulative = 0;
+        let bounds = Histogram::BOUNDS_MS.into_iter().map(seconds).chain(["+Inf".into()]);
+        for (bound, count) in bounds.zip(histogram.counts) {
+            cumulative += count;
+            self.sample(&format!("{name}_bucket"), Some(("le", &bound)), cumulative);
         }
         self.sample(&format!("{name}_sum"), None, seconds(histogram.sum_ms));
-        self.sample(&format!("{name}_count"), None, below);
+        self.sample(&format!("{name}_count"), None, cumulative);
     }
 }
