@@ -3,7 +3,7 @@
 use crate::backend::database::connector::Up;
 use crate::backend::database::executor::{Executor, Priority, Target};
 use crate::backend::database::nodes::Database;
-use crate::backend::database::store::{Answer, Place, Seen, Store, Taken, share};
+use crate::backend::database::session::{Answer, Place, Seen, Store, Taken, share};
 use crate::backend::interface::Backend;
 use crate::backend::keys::Keys;
 use crate::backend::reply::{

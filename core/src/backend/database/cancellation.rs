@@ -5,7 +5,7 @@
 //! client that logs in stops its own earlier statements, and those of other clients that have outlived their timeout.
 
 use crate::backend::database::nodes::Database;
-use crate::backend::database::store::{Answer, Later};
+use crate::backend::database::session::{Answer, Later};
 use crate::error::backend::BackendError;
 use std::time::Duration;
 use tokio::time::sleep;

@@ -2,7 +2,7 @@
 
 use crate::backend::database::login_backoff::{AFTER_FAILURE, Failed, LOGIN_TIMEOUT, not_connected};
 use crate::backend::database::nodes::{CALL_TIMEOUT, Database};
-use crate::backend::database::store::{Answer, Driver, Store};
+use crate::backend::database::session::{Answer, Driver, Store};
 use crate::backend::subscriptions::{SubscriptionState, Subscriptions, generation};
 use crate::error::backend::BackendError;
 use crate::net::tcp::first_of;

@@ -6,7 +6,7 @@
 use crate::backend::database::connector::{Connector, Up};
 use crate::backend::database::login_backoff::AFTER_FAILURE;
 use crate::backend::database::nodes::Database;
-use crate::backend::database::store::{Answer, Place, Store};
+use crate::backend::database::session::{Answer, Place, Store};
 use crate::backend::registration;
 use crate::backend::reply::{Pong, Response};
 use crate::backend::request::MAX_BACKGROUND_REQUESTS;

@@ -4,7 +4,7 @@
 //! callers get that failure again until a backoff has passed.
 
 use crate::backend::database::executor::lock;
-use crate::backend::database::store::Answer;
+use crate::backend::database::session::Answer;
 use crate::error::backend::BackendError;
 use futures_util::FutureExt;
 use std::panic::AssertUnwindSafe;

@@ -10,4 +10,4 @@ pub(crate) mod connector;
 pub(crate) mod executor;
 pub(crate) mod login_backoff;
 pub(crate) mod nodes;
-pub(crate) mod store;
+pub(crate) mod session;

@@ -1,7 +1,7 @@
 //! Where a store is: the way to its nodes, and the way back to who waits.
 
 use crate::backend::database::login_backoff::Logins;
-use crate::backend::database::store::Answer;
+use crate::backend::database::session::Answer;
 use crate::backend::reply::Notification;
 use crate::backend::setup::Setup;
 use crate::error::backend::BackendError;

@@ -4,7 +4,7 @@ use super::protobuf::Message;
 use super::transport::Transport;
 use super::watches::{Watch, Watches};
 use crate::backend::database::nodes::Database;
-use crate::backend::database::store::{Answer, Driver};
+use crate::backend::database::session::{Answer, Driver};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,7 +2,7 @@
 
 use super::protobuf::Message;
 use crate::backend::database::nodes::{CALL_TIMEOUT, Database};
-use crate::backend::database::store::{Answer, Driver};
+use crate::backend::database::session::{Answer, Driver};
 use crate::error::backend::BackendError;
 use crate::net::credentials::Login;
 use crate::net::url::TlsMode;

@@ -4,7 +4,7 @@ use super::protobuf::Message;
 use super::transport::{Transport, broken};
 use crate::backend::database::executor::lock;
 use crate::backend::database::nodes::Database;
-use crate::backend::database::store::Answer;
+use crate::backend::database::session::Answer;
 use crate::runtime::executor::Task;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Mutex;

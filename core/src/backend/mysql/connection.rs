@@ -4,7 +4,7 @@ use super::login::login;
 use super::wire::{Outcome, Row, Wire};
 use crate::backend::database::cancellation::{self, Running, Sessions, TAG};
 use crate::backend::database::nodes::Database;
-use crate::backend::database::store::Answer;
+use crate::backend::database::session::Answer;
 use crate::error::backend::BackendError;
 
 /// `read_only` does not stop a user with all privileges, so each statement checks it. Newer MariaDB has words for its values.

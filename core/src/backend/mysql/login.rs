@@ -2,7 +2,7 @@
 
 use super::wire::{Error, MAX_PACKET, Wire, malformed};
 use crate::backend::database::nodes::{Database, TRY_OTHER_TRANSPORT, no_tls_on_server};
-use crate::backend::database::store::Answer;
+use crate::backend::database::session::Answer;
 use crate::error::backend::BackendError;
 use crate::net::credentials::Login;
 use crate::net::url::{Location, TlsMode};

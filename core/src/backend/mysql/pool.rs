@@ -4,7 +4,7 @@ use super::connection::Connection;
 use super::wire::Row;
 use crate::backend::database::executor::lock;
 use crate::backend::database::nodes::Database;
-use crate::backend::database::store::Answer;
+use crate::backend::database::session::Answer;
 use crate::error::backend::BackendError;
 use crate::runtime::executor::Task;
 use std::pin::pin;

@@ -6,11 +6,11 @@
 //! queue lock by raising the column `bell`.
 
 use super::connection::{Connection, hex};
+use super::operations::{NOW, QUEUE_LOCK};
 use super::pool::Pool;
-use super::{NOW, QUEUE_LOCK};
 use crate::backend::database::executor::lock;
 use crate::backend::database::nodes::Database;
-use crate::backend::database::store::{Answer, Place};
+use crate::backend::database::session::{Answer, Place};
 use crate::error::backend::BackendError;
 use futures_util::future::join;
 use std::collections::HashMap;

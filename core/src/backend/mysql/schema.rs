@@ -4,7 +4,7 @@
 //! privilege beyond a client's own, and no ALTER TABLE, which would block every lock while a backup runs.
 
 use super::connection::Connection;
-use crate::backend::database::store::Answer;
+use crate::backend::database::session::Answer;
 use crate::error::backend::BackendError;
 
 /// The version that this client writes. It works with every version.

@@ -3,7 +3,7 @@
 use crate::backend::database::cancellation::{self, Running, Sessions, TAG};
 use crate::backend::database::login_backoff::LOGIN_TIMEOUT;
 use crate::backend::database::nodes::{Database, Stream, TRY_OTHER_TRANSPORT, no_tls_on_server};
-use crate::backend::database::store::{Answer, Driver};
+use crate::backend::database::session::{Answer, Driver};
 use crate::error::backend::BackendError;
 use crate::net::credentials::Login;
 use crate::net::tcp::unreached;

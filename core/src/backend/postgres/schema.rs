@@ -2,7 +2,7 @@
 
 use super::connection::{Connection, count};
 use crate::backend::database::nodes::Database;
-use crate::backend::database::store::Answer;
+use crate::backend::database::session::Answer;
 use crate::error::backend::BackendError;
 use crate::runtime::events;
 
