@@ -6,7 +6,7 @@ use crate::backend::setup::Setup;
 use crate::net::endpoint::Endpoint;
 #[cfg(feature = "_stores")]
 use crate::{
-    backend::database::adapter::Adapter,
+    backend::database::Adapter,
     net::url::{Kind, Location},
 };
 use std::sync::Arc;

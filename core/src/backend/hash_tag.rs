@@ -1,4 +1,4 @@
-//! Where a cluster keeps a key.
+//! Hash tags and hash slots of Redis Cluster.
 
 /// The part of a key that Redis Cluster hashes instead of the whole: between its first `{` and the next `}`.
 pub(crate) fn hash_tag(key: &str) -> Option<&str> {
@@ -6,7 +6,7 @@ pub(crate) fn hash_tag(key: &str) -> Option<&str> {
     Some(tag).filter(|tag| !tag.is_empty())
 }
 
-/// A cluster's slot for this key.
+/// Returns the key's slot in a cluster.
 pub(crate) fn hash_slot(key: impl AsRef<[u8]>) -> u16 {
     let key = key.as_ref();
     let after_brace = key.iter().position(|byte| *byte == b'{').map(|at| &key[at + 1..]);
@@ -25,9 +25,9 @@ fn crc16(bytes: &[u8]) -> u16 {
 pub(crate) fn tag_in_slot(slot: u16) -> String {
     // Running the CRC backwards gives the two bytes that lead from any start to the slot. Try starts until both are alphanumeric.
     let unshift = |crc: u16, _| if crc & 1 == 0 { crc >> 1 } else { ((crc ^ POLYNOMIAL) >> 1) | 0x8000 };
-    let wanted = (0..16).fold(slot, unshift);
+    let target = (0..16).fold(slot, unshift);
     let complete = |start: String| {
-        let end = (crc16(start.as_bytes()) ^ wanted).to_be_bytes();
+        let end = (crc16(start.as_bytes()) ^ target).to_be_bytes();
         end.iter().all(u8::is_ascii_alphanumeric).then(|| start.chars().chain(end.map(char::from)).collect())
     };
     (0..u32::MAX).map(|start| start.to_string()).find_map(complete).expect("every slot has a tag")
@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slots_are_those_of_a_cluster() {
+    fn slots_match_redis_cluster() {
         // From the specification of Redis Cluster, and from CLUSTER KEYSLOT.
         assert_eq!(hash_slot("123456789"), 0x31C3);
         assert_eq!(hash_slot("foo"), 12182);

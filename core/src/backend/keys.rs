@@ -1,4 +1,4 @@
-//! Names, and the keys that servers keep for them.
+//! Validates lock names, and maps them to the keys on a server.
 
 use crate::backend::hash_tag::{hash_slot, hash_tag, tag_in_slot};
 use crate::backend::mode::Mode;
@@ -9,114 +9,108 @@ use std::sync::Arc;
 
 /// The keys of one name. All of them share one hash slot. Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Keys(Arc<Named>);
+pub(crate) struct Keys(Arc<KeyNames>);
 
 impl Deref for Keys {
-    type Target = Named;
+    type Target = KeyNames;
 
-    fn deref(&self) -> &Named {
+    fn deref(&self) -> &KeyNames {
         &self.0
     }
 }
 
-/// See [`Keys`].
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Named {
+pub(crate) struct KeyNames {
     pub lock: String,
     pub fence: String,
     pub label: String,
-    /// Who waits, in order.
     pub queue: String,
     pub mode: Mode,
-    /// With `exact_keys`: the fence, the lock and the queue that this name has without the option (`exact.lua`).
+    /// With `exact_keys`, the fence, lock and queue keys that this name has without the option.
     pub default_keys: Option<[String; 3]>,
 }
 
-/// What the keys beside a lock's own end with.
-const SIDE_KEYS: [&str; 7] = [":fence", ":queue", ":label", ":rate", ":semaphore", ":rw", ":result"];
+/// The suffixes of the side keys, which are stored next to a lock's own key.
+const RESERVED_SUFFIXES: [&str; 7] = [":fence", ":queue", ":label", ":rate", ":semaphore", ":rw", ":result"];
 
-/// The key of this name for something other than a lock.
-pub(crate) fn side(name: &str, settings: &ClientSettings, what: &str) -> Result<String> {
+/// Validates `name` and returns its key for something other than an exclusive lock, such as a rate limit.
+pub(crate) fn side(name: &str, settings: &ClientSettings, suffix: &str) -> Result<String> {
     check(name, settings)?;
-    Ok(format!("{}:{what}", base(name, settings)))
+    Ok(format!("{}:{suffix}", base(name, settings)))
 }
 
-/// Checks `name` and gives its keys (ARCHITECTURE.md, "The protocol").
+/// Validates `name` and returns the keys of its exclusive lock.
 pub(crate) fn of(name: &str, settings: &ClientSettings) -> Result<Keys> {
     check(name, settings)?;
-    Ok(Keys::new(&base(name, settings), settings.exact_keys.then_some(name), Mode::Exclusive))
+    Ok(Keys::exclusive(name, settings))
 }
 
-/// Like [`of`], but accepts any name if the client has `exact_keys`, as the libraries that the drop-ins replace do.
+/// Like [`for_lock`], but with `exact_keys` it accepts any name, as do the libraries that the drop-ins replace.
 pub(crate) fn of_drop_in(name: &str, settings: &ClientSettings) -> Result<Keys> {
-    if settings.exact_keys {
-        Ok(Keys::new(&base(name, settings), Some(name), Mode::Exclusive))
-    } else {
-        of(name, settings)
-    }
+    if settings.exact_keys { Ok(Keys::exclusive(name, settings)) } else { of(name, settings) }
 }
 
 pub(crate) fn check(name: &str, settings: &ClientSettings) -> Result<()> {
-    let Some(why) = unusable_in_keys(name, settings) else { return Ok(()) };
+    let Some(reason) = unusable_in_keys(name, settings) else { return Ok(()) };
     // With `exact_keys` such a name is hashed. It must still not be a key that belongs to another lock.
     let could_be_side_key = name.starts_with(&settings.prefix) && has_reserved_suffix(name);
     if settings.exact_keys && (1..=MAX_NAME_BYTES).contains(&name.len()) && !could_be_side_key {
         return Ok(());
     }
-    Err(Error::invalid("name", format_args!("{:?}", shorten(name)), &why))
+    Err(Error::invalid("name", format_args!("{:?}", shorten(name)), &reason))
 }
 
-/// Returns why the keys beside a lock cannot contain this name, if they cannot.
+/// Returns the reason why this name cannot be part of a side key, if there is one.
 fn unusable_in_keys(name: &str, settings: &ClientSettings) -> Option<String> {
+    const WOULD_CROSS_SLOTS: &str = "because the lock's keys would be in different cluster slots";
     if name.is_empty() {
         Some("must not be empty".into())
     } else if name.len() > MAX_NAME_BYTES {
         Some(format!("must be at most {MAX_NAME_BYTES} bytes long, but has {}", name.len()))
     } else if has_reserved_suffix(name) {
-        Some(format!("a name with a hash tag must not end in a reserved suffix: {}", SIDE_KEYS.join(", ")))
+        Some(format!("a name with a hash tag must not end in a reserved suffix: {}", RESERVED_SUFFIXES.join(", ")))
     } else if name.starts_with('}') {
-        Some("must not start with }, because the lock's keys would be in different cluster slots".into())
+        Some(format!("must not start with }}, {WOULD_CROSS_SLOTS}"))
     } else if settings.exact_keys && name.contains('}') && hash_tag(name).is_none() {
-        Some(
-            "must not contain } outside a hash tag, because the lock's keys would be in different cluster slots".into(),
-        )
+        Some(format!("must not contain }} outside a hash tag, {WOULD_CROSS_SLOTS}"))
     } else {
         None
     }
 }
 
 fn has_reserved_suffix(name: &str) -> bool {
-    hash_tag(name).is_some() && SIDE_KEYS.iter().any(|end| name.ends_with(end))
+    hash_tag(name).is_some() && RESERVED_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
 }
 
-/// Checks `name` and gives the keys of what is held in this mode.
+/// Validates `name` and returns its keys in this mode.
 pub(crate) fn in_mode(name: &str, settings: &ClientSettings, mode: Mode) -> Result<Keys> {
-    match mode.side() {
+    match mode.key_suffix() {
         None => of(name, settings),
-        Some(what) => Ok(Keys::new(&side(name, settings, what)?, None, mode)),
+        Some(suffix) => Ok(Keys::new(&side(name, settings, suffix)?, None, mode)),
     }
 }
 
-/// The keys of what is at this key, and held in this mode; `None` if it cannot be one of this client's.
+/// Returns the keys of the lock at `key`, or `None` if this client could not have used that key.
 pub(crate) fn at(key: &str, settings: &ClientSettings, mode: Mode) -> Option<Keys> {
     if settings.exact_keys && mode == Mode::Exclusive {
-        Some(Keys::new(&base(key, settings), Some(key), mode))
+        Some(Keys::exclusive(key, settings))
     } else {
         key.strip_prefix(&settings.prefix).and_then(hash_tag).map(|_| Keys::new(key, None, mode))
     }
 }
 
-/// The name of what may be held or waited for, as this key is there.
+/// Returns the name of the lock that `key` belongs to, if the key's existence suggests that the lock has holders or waiters.
 pub(crate) fn name_in<'a>(key: &'a str, settings: &ClientSettings) -> Option<&'a str> {
-    let less = |key: &'a str, ends: &[&str]| ends.iter().find_map(|end| key.strip_suffix(end)).unwrap_or(key);
-    // A lock whose key is its name is known only by its fence.
-    let sides = if settings.exact_keys { &[":queue", ":fence"][..] } else { &[":queue"] };
-    let base = less(less(key.strip_prefix(&settings.prefix)?, sides), &[":semaphore", ":rw"]);
+    let strip =
+        |key: &'a str, suffixes: &[&str]| suffixes.iter().find_map(|suffix| key.strip_suffix(suffix)).unwrap_or(key);
+    // With `exact_keys`, the lock's own key has no prefix, so a scan finds only its side keys.
+    let suffixes = if settings.exact_keys { &[":queue", ":fence"][..] } else { &[":queue"] };
+    let base = strip(strip(key.strip_prefix(&settings.prefix)?, suffixes), &[":semaphore", ":rw"]);
     hash_tag(base)?;
     let wrapped = base.strip_prefix('{').and_then(|name| name.strip_suffix('}'));
-    // `{a}{b}` and `a}{b` are one lock.
-    let torn = |name: &str| name.split_once('}').is_some_and(|(_, rest)| rest.contains('{'));
-    Some(wrapped.filter(|name| hash_tag(name).is_none() && !torn(name)).unwrap_or(base))
+    // `{a}{b}` and `a}{b` name the same lock, so keep the braces.
+    let has_inner_tag = |name: &str| name.split_once('}').is_some_and(|(_, rest)| rest.contains('{'));
+    Some(wrapped.filter(|name| hash_tag(name).is_none() && !has_inner_tag(name)).unwrap_or(base))
         .filter(|name| unusable_in_keys(name, settings).is_none())
 }
 
@@ -125,8 +119,12 @@ impl Keys {
         [&self.lock, &self.fence, &self.label, &self.queue]
     }
 
+    fn exclusive(name: &str, settings: &ClientSettings) -> Keys {
+        Keys::new(&base(name, settings), settings.exact_keys.then_some(name), Mode::Exclusive)
+    }
+
     fn new(base: &str, exact: Option<&str>, mode: Mode) -> Keys {
-        let named = |lock: &str, base: &str| Named {
+        let key_names = |lock: &str, base: &str| KeyNames {
             lock: lock.to_owned(),
             fence: [base, ":fence"].concat(),
             label: [base, ":label"].concat(),
@@ -134,18 +132,19 @@ impl Keys {
             mode,
             default_keys: None,
         };
-        let usual = named(base, base);
-        let Some(name) = exact.filter(|name| *name != base) else { return Keys(Arc::new(usual)) };
-        // No lock can have these keys, as no name with a hash tag may end so. `a` and `{a}` have one twin, and are two locks.
-        let own = named(name, &[base, if hash_tag(name).is_some() { ":label" } else { ":fence" }].concat());
+        let default = key_names(base, base);
+        let Some(name) = exact.filter(|name| *name != base) else { return Keys(Arc::new(default)) };
+        // These side keys collide with no lock, because a name with a hash tag must not end in these suffixes. `a` and `{a}` share their
+        // default keys but are two locks here, so their suffixes differ.
+        let own = key_names(name, &[base, if hash_tag(name).is_some() { ":label" } else { ":fence" }].concat());
         let is_only_a_tag = hash_tag(name).is_some_and(|tag| tag.len() + 2 == name.len());
-        let queue = if is_only_a_tag { own.queue.clone() } else { usual.queue };
-        Keys(Arc::new(Named { default_keys: Some([usual.fence, usual.lock, queue]), ..own }))
+        let queue = if is_only_a_tag { own.queue.clone() } else { default.queue };
+        Keys(Arc::new(KeyNames { default_keys: Some([default.fence, default.lock, queue]), ..own }))
     }
 }
 
-/// What the keys of a lock begin with: the name with one hash tag, its own or one around it. With `exact_keys`, a name that cannot be
-/// part of a key is replaced by its hash, with a tag in the name's slot.
+/// Returns the common start of a lock's keys: the prefix and the name, which is wrapped in a hash tag unless it has one. With `exact_keys`,
+/// a name that cannot be part of a key is replaced by its hash, with a tag in the name's slot.
 fn base(name: &str, settings: &ClientSettings) -> String {
     if settings.exact_keys && unusable_in_keys(name, settings).is_some() {
         format!("{}{{{}}}{}", settings.prefix, tag_in_slot(hash_slot(name)), sha1_smol::Sha1::from(name).digest())
@@ -187,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_found_in_its_keys() {
+    fn name_is_recovered_from_its_keys() {
         let s = settings();
         for name in ["a", "a:fence", "a:queue", "x{y}z", "{a}{b}", "{}x", "a}b", "client:1"] {
             for keys in Mode::KINDS.map(|mode| in_mode(name, &s, mode).unwrap()) {
@@ -205,10 +204,7 @@ mod tests {
         let k = keys("orders:42", &s).unwrap();
         assert_eq!((k.lock.as_str(), k.fence.as_str()), ("orders:42", "lock:{orders:42}:fence:fence"));
         let others = [keys("orders:42", &settings()).unwrap(), keys("{orders:42}", &s).unwrap()];
-        assert!(
-            others.iter().all(|other| other.all().iter().all(|key| !k.all().contains(key))),
-            "they are three locks"
-        );
+        assert!(others.iter().flat_map(Keys::all).all(|key| !k.all().contains(&key)), "they are three locks");
     }
 
     #[test]
@@ -226,15 +222,12 @@ mod tests {
             let is_refused = name.is_empty() || name.len() > MAX_NAME_BYTES || name.starts_with("lock:");
             assert_eq!(keys(name, &s).ok(), Some(k).filter(|_| !is_refused), "{name}");
         }
-        assert_eq!(
-            keys("a}b", &s).unwrap().fence,
-            "lock:{29Mx}1839300f5a583115bd13305ba5dd5b8f4dfb9838:fence:fence",
-            "the stored format"
-        );
+        let stored = "lock:{29Mx}1839300f5a583115bd13305ba5dd5b8f4dfb9838:fence:fence";
+        assert_eq!(keys("a}b", &s).unwrap().fence, stored, "the stored format");
     }
 
     #[test]
-    fn hostile_names_are_refused() {
+    fn invalid_names_are_refused() {
         let long = "x".repeat(1025);
         for name in ["", "}", "}x", "{a}:fence", "{a}b:queue", "{a}:label", long.as_str()] {
             let e = keys(name, &settings()).unwrap_err();

@@ -4,17 +4,17 @@ pub(crate) mod atomic;
 pub(crate) mod binary_key;
 pub(crate) mod connect;
 #[cfg(feature = "_stores")]
-pub(crate) mod database;
+mod database;
 #[cfg(feature = "etcd")]
-pub(crate) mod etcd;
+mod etcd;
 pub(crate) mod hash_tag;
 pub(crate) mod interface;
 pub(crate) mod keys;
 pub(crate) mod mode;
 #[cfg(feature = "mysql")]
-pub(crate) mod mysql;
+mod mysql;
 #[cfg(feature = "postgresql")]
-pub(crate) mod postgres;
+mod postgres;
 pub(crate) mod rate_limiter;
 pub(crate) mod redis;
 pub(crate) mod registration;

@@ -1,13 +1,12 @@
-//! Who a client is, written on each server that it is connected to: so [`crate::Client::inspect`] can tell, from the
-//! client's part of an owner token, who holds a lock.
+//! A client's identity, written to each server that it connects to. [`crate::Client::inspect`] finds it by the client part of an owner
+//! token.
 //!
-//! Each new connection writes it before any call, and again every hour; closing the client deletes it. Nobody waits for it. The text is for
-//! people too: `redis-cli GET lock:client:…` shows it, one `key=value` a line.
+//! Each new connection writes it before any other request, and again every hour, without blocking any caller. Closing the client deletes
+//! it. The value has one `key=value` per line, so it is readable with `redis-cli GET lock:client:…`.
 
 use crate::error::backend::BackendError;
 use crate::options::ClientSettings;
-use crate::runtime::events;
-use crate::runtime::sys;
+use crate::runtime::{events, sys};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::sleep;
@@ -15,11 +14,10 @@ use tokio::time::sleep;
 /// The version of this crate, and of every package built from it.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// How long it outlives a client that dies.
+/// How long a registration outlives a client that crashes.
 pub(crate) const TTL: Duration = Duration::from_secs(25 * 3600);
-/// How often it is written again.
-const RENEW_EVERY: Duration = Duration::from_secs(3600);
-/// How soon after a server could not take it: loading, read-only, out of memory.
+const RENEW_INTERVAL: Duration = Duration::from_secs(3600);
+/// The retry interval if the server is loading, read-only or out of memory.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 
 /// The identity of a lock's holder or waiter.
@@ -42,65 +40,57 @@ pub struct Holder {
     pub label: Option<String>,
 }
 
-/// What one client in one process writes about itself.
+/// The registration of one client in one process.
 pub(crate) struct Registration {
     key: String,
     pub text: String,
-    ended: AtomicBool,
+    stopped: AtomicBool,
 }
 
-/// The key at which a client is registered. `client`: its part of an owner token.
+/// Returns the key of a client's registration. `client` is the client part of an owner token.
 pub(crate) fn key(settings: &ClientSettings, client: &str) -> String {
     format!("{}client:{client}", settings.prefix)
 }
 
 impl Registration {
-    /// `since_us`: when the client came into use in this process.
+    /// `since_us` is when the client was first used in this process.
     pub(crate) fn new(settings: &ClientSettings, uuid: &uuid::Uuid, since_us: u64) -> Registration {
-        let text = format!(
-            "host={}\npid={}\nlanguage={}\nversion={}\nsince={}\n",
-            host_name(),
-            std::process::id(),
-            settings.language,
-            VERSION,
-            since_us / 1000
-        );
+        let (host, pid, language, since) = (host_name(), std::process::id(), settings.language, since_us / 1000);
+        let text = format!("host={host}\npid={pid}\nlanguage={language}\nversion={VERSION}\nsince={since}\n");
         let client = uuid.simple().to_string();
-        Registration { key: key(settings, &client), text, ended: AtomicBool::new(false) }
+        Registration { key: key(settings, &client), text, stopped: AtomicBool::new(false) }
     }
 
-    /// Where it is written.
     pub(crate) fn key(&self) -> &str {
         &self.key
     }
 
-    /// Writes it on a new connection (at the first poll it is in the connection's queue), and every hour. Never ends.
-    pub(crate) async fn keep<T, F: Future<Output = Result<T, BackendError>>>(
-        &self,
-        server: &str,
-        write: impl Fn() -> F,
-    ) {
-        while !self.ended.load(Ordering::Acquire) {
-            let rest = match write().await {
-                Ok(_) => RENEW_EVERY,
-                Err(failure) => {
-                    events::debug!(server, cause = %failure.cause,
+    /// Writes the registration on a new connection, and then every hour. The first poll queues the first write. Never returns.
+    pub(crate) async fn keep<T, F>(&self, server: &str, write: impl Fn() -> F)
+    where
+        F: Future<Output = Result<T, BackendError>>,
+    {
+        while !self.stopped.load(Ordering::Acquire) {
+            let interval = match write().await {
+                Ok(_) => RENEW_INTERVAL,
+                Err(error) => {
+                    events::debug!(server, cause = %error.cause,
                         "cannot register the client: inspect will not identify it as the holder of its locks");
-                    if failure.permanent { RENEW_EVERY } else { RETRY_AFTER }
+                    if error.permanent { RENEW_INTERVAL } else { RETRY_AFTER }
                 }
             };
-            sleep(rest).await;
+            sleep(interval).await;
         }
         std::future::pending().await
     }
 
-    /// Writes it no more.
+    /// Stops further writes.
     pub(crate) fn end(&self) {
-        self.ended.store(true, Ordering::Release);
+        self.stopped.store(true, Ordering::Release);
     }
 }
 
-/// Reads a registration, of whatever version and language; what it does not say is `None`.
+/// Parses a registration of any version or language. Missing and malformed fields are `None`.
 pub(crate) fn read(text: &str) -> Holder {
     let field = |name| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
     let since = field("since").and_then(|ms| ms.parse().ok()).map(Duration::from_millis);
@@ -114,7 +104,7 @@ pub(crate) fn read(text: &str) -> Holder {
     }
 }
 
-/// The machine's name, in one line.
+/// The host name, without line breaks.
 fn host_name() -> String {
     sys::host_name().replace(char::is_control, " ")
 }
@@ -129,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_can_be_read() {
+    fn registration_round_trips() {
         let uuid = uuid::Uuid::new_v4();
         let registration = Registration::new(&settings(), &uuid, 1_764_547_200_123_456);
         assert_eq!(registration.key, format!("lock:client:{}", uuid.simple()));
@@ -144,14 +134,14 @@ mod tests {
     }
 
     #[test]
-    fn strange_registrations_are_read_as_far_as_they_go() {
+    fn malformed_and_unknown_fields_are_ignored() {
         for text in ["", "nonsense", "host", "pid=x\nsince=-1\n", "since=18446744073709551615", "hostname=a"] {
             let holder = read(text);
             assert_eq!((holder.host, holder.pid), (None, None), "{text}");
         }
-        let later = read("shoe=9\nhost=a=b\r\npid=7\nsince=1000");
-        assert_eq!((later.host.as_deref(), later.pid), (Some("a=b"), Some(7)));
-        assert_eq!(later.since, Some(UNIX_EPOCH + Duration::from_secs(1)));
-        assert_eq!(later.language, None);
+        let newer = read("shoe=9\nhost=a=b\r\npid=7\nsince=1000");
+        assert_eq!((newer.host.as_deref(), newer.pid), (Some("a=b"), Some(7)));
+        assert_eq!(newer.since, Some(UNIX_EPOCH + Duration::from_secs(1)));
+        assert_eq!(newer.language, None);
     }
 }

@@ -3,7 +3,7 @@
 use crate::backend::keys::Keys;
 use std::time::Duration;
 
-/// Undelivered releases kept for a server that is down; past that its keys run out by their TTL.
+/// The maximum number of background requests for a server that is down. Further releases are dropped, and those locks expire by TTL.
 pub(crate) const MAX_BACKGROUND_REQUESTS: usize = 10_000;
 
 pub(crate) struct Acquire<'a> {

@@ -1,216 +1,213 @@
-//! The channels of one server that somebody in this process listens to: subscribed on every connection anew, on the
-//! same connection as the commands, so that messages and replies keep their order.
+//! Tracks a client's subscriptions on one server. They are renewed on each new connection.
+//!
+//! On Redis they share the connection with the commands, so that messages and replies keep their order.
 
 use crate::runtime::sync::Locked;
 use std::collections::HashMap;
 use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// For how long a channel that nobody listens to any more stays subscribed: whoever waits again soon need not wait for
-/// the subscription first.
+/// How long a channel stays subscribed after its last subscriber has gone, so that the next waiter need not wait for a subscription.
 const LINGER: Duration = Duration::from_secs(5);
 
-/// How long to rest without channels.
-const LONG: Duration = Duration::from_secs(24 * 3600);
+/// How long to sleep while there are no channels.
+const IDLE_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
-/// Numbers connections, in all of this process: where the messages about a lock come from another server, or another connection, its waiters
-/// must notice.
+/// Returns a process-wide unique ID for a connection. Waiters compare it to notice that their messages now come over another connection.
 pub(crate) fn generation() -> u64 {
     static NEXT: AtomicU64 = AtomicU64::new(1);
     NEXT.fetch_add(1, Ordering::Relaxed)
 }
 
-/// What the server said to a subscription.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum SubscriptionState {
-    /// Asked, or to be asked on the next connection.
+    /// Requested, or to be requested on the next connection.
     Pending,
-    /// Confirmed on this connection.
+    /// Confirmed on the connection with this generation.
     On(u64),
-    /// It said no, on this connection: rights, no RESP3, or no pushes.
+    /// Refused on this connection: missing permission, no RESP3, or no push messages.
     Refused(String),
 }
 
 struct Channel {
-    listeners: usize,
+    subscribers: usize,
     idle_since: Instant,
-    state: Arc<State>,
+    cell: Arc<StateCell>,
 }
 
-/// Not a `watch` channel, which wakes its receivers in no order: waiters should ask in the order of their arrival.
-struct State {
-    /// Counted with its changes.
-    now: Mutex<(u64, SubscriptionState)>,
+struct Versioned {
+    /// Incremented whenever the subscribers are woken.
+    version: u64,
+    state: SubscriptionState,
+}
+
+/// A channel's state. A `watch` channel would wake its receivers in arbitrary order, but waiters must retry in FIFO order.
+struct StateCell {
+    current: Mutex<Versioned>,
     changed: Notify,
 }
 
-impl State {
-    fn lock(&self) -> MutexGuard<'_, (u64, SubscriptionState)> {
-        self.now.locked()
-    }
-
+impl StateCell {
     fn set(&self, next: SubscriptionState) {
-        let mut now = self.lock();
-        if now.1 != next {
-            *now = (now.0 + 1, next);
+        let mut current = self.current.locked();
+        if current.state != next {
+            *current = Versioned { version: current.version + 1, state: next };
             self.changed.notify_waiters();
         }
     }
 }
 
-/// See the module.
 #[derive(Default)]
 pub(crate) struct Subscriptions {
     channels: Mutex<HashMap<String, Channel>>,
     pub(super) changed: Notify,
 }
 
-/// Keeps a channel subscribed as long as it lives.
+/// Keeps a channel subscribed until it is dropped.
 pub(crate) struct Subscription {
-    channels: Arc<Subscriptions>,
+    subscriptions: Arc<Subscriptions>,
     name: String,
-    state: Arc<State>,
-    seen: u64,
+    cell: Arc<StateCell>,
+    seen_version: u64,
 }
 
 impl Subscriptions {
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, Channel>> {
-        self.channels.locked()
-    }
-
     /// Subscribes to a channel, unless it is subscribed already.
     pub(crate) fn listen(self: &Arc<Subscriptions>, name: &str) -> Subscription {
-        let mut channels = self.lock();
+        let mut channels = self.channels.locked();
         let channel = channels.entry(name.to_owned()).or_insert_with(|| {
             self.changed.notify_one();
-            let state = State { now: Mutex::new((0, SubscriptionState::Pending)), changed: Notify::new() };
-            Channel { listeners: 0, idle_since: Instant::now(), state: Arc::new(state) }
+            let cell = StateCell {
+                current: Mutex::new(Versioned { version: 0, state: SubscriptionState::Pending }),
+                changed: Notify::new(),
+            };
+            Channel { subscribers: 0, idle_since: Instant::now(), cell: Arc::new(cell) }
         });
         self.join_channel(name, channel)
     }
 
-    /// As [`Subscriptions::listen`], if it is subscribed already.
+    /// Like [`Subscriptions::add_subscriber`], but only if the server has already confirmed the subscription.
     pub(crate) fn join(self: &Arc<Subscriptions>, name: &str) -> Option<Subscription> {
-        let mut channels = self.lock();
-        let channel =
-            channels.get_mut(name).filter(|channel| matches!(channel.state.lock().1, SubscriptionState::On(_)))?;
-        Some(self.join_channel(name, channel))
+        let mut channels = self.channels.locked();
+        let channel = channels.get_mut(name)?;
+        let is_confirmed = matches!(channel.cell.current.locked().state, SubscriptionState::On(_));
+        is_confirmed.then(|| self.join_channel(name, channel))
     }
 
     fn join_channel(self: &Arc<Subscriptions>, name: &str, channel: &mut Channel) -> Subscription {
-        channel.listeners += 1;
-        Subscription { channels: self.clone(), name: name.to_owned(), state: channel.state.clone(), seen: u64::MAX }
+        channel.subscribers += 1;
+        let cell = channel.cell.clone();
+        Subscription { subscriptions: self.clone(), name: name.to_owned(), cell, seen_version: u64::MAX }
     }
 
     pub(super) fn set(&self, name: &str, state: SubscriptionState) {
-        if let Some(channel) = self.lock().get(name) {
-            channel.state.set(state);
+        if let Some(channel) = self.channels.locked().get(name) {
+            channel.cell.set(state);
         }
     }
 
-    /// For a store: waits until somebody listens who has no answer yet.
+    /// Waits until a subscription is pending.
     #[cfg(feature = "_stores")]
-    pub(crate) async fn wanted(&self) {
+    pub(crate) async fn subscription_needed(&self) {
         while self.plan().0.is_empty() {
             self.changed.notified().await;
         }
     }
 
-    /// For a store: gives this answer to all, until nobody has listened for a while.
+    /// Sets every channel to `state`, including new ones. Returns when the last channel has stopped lingering.
     #[cfg(feature = "_stores")]
-    pub(crate) async fn answer(&self, state: SubscriptionState) {
+    pub(crate) async fn hold_state(&self, state: SubscriptionState) {
         loop {
             let (.., next) = self.plan();
-            self.lock().values().for_each(|channel| channel.state.set(state.clone()));
-            if self.lock().is_empty() {
+            self.channels.locked().values().for_each(|channel| channel.cell.set(state.clone()));
+            if self.channels.locked().is_empty() {
                 return;
             }
             let _ = tokio::time::timeout_at(next, self.changed.notified()).await;
         }
     }
 
-    /// What to subscribe to, what to leave, and when to look again: a channel that is left in the meantime lingers longer.
+    /// Returns the channels to subscribe to, those to unsubscribe from, and when to call again. A channel that becomes idle meanwhile
+    /// lingers longer.
     pub(super) fn plan(&self) -> (Vec<String>, Vec<String>, Instant) {
         let now = Instant::now();
-        let mut channels = self.lock();
-        let rest = if channels.is_empty() { LONG } else { LINGER };
-        let (mut wanted, mut idle, mut next) = (Vec::new(), Vec::new(), now + rest);
+        let mut channels = self.channels.locked();
+        let interval = if channels.is_empty() { IDLE_INTERVAL } else { LINGER };
+        let (mut pending, mut idle, mut next) = (Vec::new(), Vec::new(), now + interval);
         channels.retain(|name, channel| {
-            let end = channel.idle_since + LINGER;
-            let keep = channel.listeners > 0 || end > now;
-            if channel.listeners == 0 && keep {
-                next = next.min(end);
+            let expiry = channel.idle_since + LINGER;
+            let keep = channel.subscribers > 0 || expiry > now;
+            if channel.subscribers == 0 && keep {
+                next = next.min(expiry);
             }
-            match channel.state.lock().1 {
+            match channel.cell.current.locked().state {
                 SubscriptionState::On(_) if !keep => idle.push(name.clone()),
-                SubscriptionState::Pending if keep => wanted.push(name.clone()),
+                SubscriptionState::Pending if keep => pending.push(name.clone()),
                 _ => {}
             }
             keep
         });
-        (wanted, idle, next)
+        (pending, idle, next)
     }
 
-    /// Whether somebody listens.
+    /// Whether any channel has a subscriber.
     pub(crate) fn in_use(&self) -> bool {
-        self.lock().values().any(|channel| channel.listeners > 0)
+        self.channels.locked().values().any(|channel| channel.subscribers > 0)
     }
 
-    /// Wakes all who listen: some of the messages may come from elsewhere by now. Or, `anew`, some may have been missed: then it is as if the
-    /// connection were another.
-    pub(crate) fn stir(&self, anew: bool) {
-        for channel in self.lock().values() {
-            let mut now = channel.state.lock();
-            now.0 += 1;
-            if anew && let SubscriptionState::On(on) = &mut now.1 {
-                *on = generation();
+    /// Wakes all subscribers, because their messages may now come from another node. With `missed_messages`, it also changes the
+    /// generation, as if the connection had been replaced.
+    pub(crate) fn stir(&self, missed_messages: bool) {
+        for channel in self.channels.locked().values() {
+            let mut current = channel.cell.current.locked();
+            current.version += 1;
+            if missed_messages && let SubscriptionState::On(id) = &mut current.state {
+                *id = generation();
             }
-            channel.state.changed.notify_waiters();
+            channel.cell.changed.notify_waiters();
         }
     }
 
-    /// The connection is gone, and all subscriptions with it.
+    /// Resets all subscriptions to pending after the connection is lost, and drops the idle ones.
     pub(crate) fn forget_connection(&self) {
-        self.lock().retain(|_, channel| {
-            channel.state.set(SubscriptionState::Pending);
-            channel.listeners > 0
+        self.channels.locked().retain(|_, channel| {
+            channel.cell.set(SubscriptionState::Pending);
+            channel.subscribers > 0
         });
     }
 }
 
 impl Subscription {
-    /// Whether it is one of these.
-    pub(crate) fn is_on(&self, channels: &Arc<Subscriptions>) -> bool {
-        Arc::ptr_eq(&self.channels, channels)
+    pub(crate) fn is_on(&self, subscriptions: &Arc<Subscriptions>) -> bool {
+        Arc::ptr_eq(&self.subscriptions, subscriptions)
     }
 
-    /// The channel's name.
     pub(crate) fn name(&self) -> &str {
         &self.name
     }
 
-    /// How it is now; [`Subscription::changed`] tells of what comes after this look.
+    /// Returns the state, and marks it as seen for [`Subscription::changed`].
     pub(crate) fn now(&mut self) -> SubscriptionState {
-        let now = self.state.lock();
-        self.seen = now.0;
-        now.1.clone()
+        let current = self.cell.current.locked();
+        self.seen_version = current.version;
+        current.state.clone()
     }
 
-    /// How it is now.
+    /// Returns the state without marking it as seen.
     pub(crate) fn peek(&self) -> SubscriptionState {
-        self.state.lock().1.clone()
+        self.cell.current.locked().state.clone()
     }
 
-    /// Waits until it changes.
+    /// Waits until the state differs from the last one seen, or all subscribers are woken.
     pub(crate) async fn changed(&self) {
         loop {
-            let mut changed = pin!(self.state.changed.notified());
+            let mut changed = pin!(self.cell.changed.notified());
             changed.as_mut().enable();
-            if self.state.lock().0 != self.seen {
+            if self.cell.current.locked().version != self.seen_version {
                 return;
             }
             changed.await;
@@ -220,9 +217,9 @@ impl Subscription {
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        let mut channels = self.channels.lock();
+        let mut channels = self.subscriptions.channels.locked();
         if let Some(channel) = channels.get_mut(&self.name) {
-            channel.listeners -= 1;
+            channel.subscribers -= 1;
             channel.idle_since = Instant::now();
         }
     }

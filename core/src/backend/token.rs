@@ -1,34 +1,34 @@
-//! Owner tokens: secret, fresh for each attempt, from the operating system's generator.
+//! Generates owner tokens. A token is secret, unique to one attempt, and drawn from the operating system's random generator.
 
 use crate::backend::keys::Keys;
 use crate::runtime::rng::Rng;
 
-/// Replaces the first random bytes for a lock with `exact_keys`, so that `queue.lua` can tell its waiters from those of its twin.
-const EXACT: [u8; 4] = [0xe8, 0xac, 0x7e, 0x8a];
-/// The client part of a token that belongs to nobody.
+/// Replaces the first random bytes with `exact_keys`. The server can then tell such waiters from those for the same name without the
+/// option.
+const EXACT_KEYS_MARKER: [u8; 4] = [0xe8, 0xac, 0x7e, 0x8a];
+/// The client part of a token that belongs to no client.
 pub(crate) const NO_CLIENT: &str = "00000000000000000000000000000000";
 
-/// `CLIENT.40 hex characters`: 20 random bytes behind the client instance, by which a script finds a waiter's channel; and
-/// what its owner may do, if it is no lock.
+/// Returns `CLIENT.RANDOM` followed by the lock's mode. `RANDOM` is 20 bytes in hex. The server derives a waiter's channel from `CLIENT`.
 pub(crate) fn fresh(rng: &dyn Rng, client: &uuid::Uuid, keys: &Keys) -> String {
     let mut bytes = [0; 20];
     rng.fill(&mut bytes);
     if keys.default_keys.is_some() {
-        bytes[..EXACT.len()].copy_from_slice(&EXACT);
+        bytes[..EXACT_KEYS_MARKER.len()].copy_from_slice(&EXACT_KEYS_MARKER);
     }
     let mut token = String::with_capacity(73);
     token.push_str(client.simple().encode_lower(&mut [0; 32]));
     token.push('.');
-    for b in bytes {
-        for digit in [b >> 4, b & 15] {
+    for byte in bytes {
+        for digit in [byte >> 4, byte & 15] {
             token.push(char::from(b"0123456789abcdef"[usize::from(digit)]));
         }
     }
-    keys.mode.mark(&mut token);
+    keys.mode.append_to(&mut token);
     token
 }
 
-/// Whether this client has made it.
+/// Whether this client generated the token.
 pub(crate) fn is_of(token: &[u8], client: &uuid::Uuid) -> bool {
     token.starts_with(client.simple().encode_lower(&mut [0; 32]).as_bytes())
 }
@@ -39,7 +39,7 @@ mod tests {
     use crate::runtime::rng::SystemRng;
 
     #[test]
-    fn tokens_are_long_and_differ() {
+    fn tokens_are_long_and_unique() {
         let client = uuid::Uuid::new_v4();
         let keys = crate::backend::keys::of("a", &crate::ClientOptions::default().resolve().unwrap()).unwrap();
         let a = fresh(&SystemRng, &client, &keys);

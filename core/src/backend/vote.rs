@@ -1,17 +1,17 @@
 //! How much one server's reply counts in a quorum.
 
-/// What a server's yes is worth. `votes::elected` says which combinations make a majority.
+/// How far a server's grant can be trusted. The quorum layer decides which combinations make a majority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Vote {
-    /// It has forgotten no lease that is still valid.
+    /// The server has lost no lease that is still valid.
     #[default]
     Full,
-    /// It looks like the first start in a new deployment, but a server that has not answered may know better.
+    /// The server appears to be part of a new deployment, but a server that has not replied may show otherwise.
     Unverified,
-    /// It has restarted recently.
+    /// The server has restarted recently.
     Restarted,
-    /// It may have replaced another server recently.
+    /// The server may have replaced another one recently.
     Suspect,
-    /// It is young, and `restart_guard` is on.
+    /// The server started recently and `restart_guard` is on, so its grant does not count.
     None,
 }

@@ -4,39 +4,38 @@
 //! retry would then occupy one more connection. So every statement begins with a comment that names its client and its timeout, and a
 //! client that logs in stops its own earlier statements, and those of other clients that have outlived their timeout.
 
-use crate::backend::database::nodes::Database;
-use crate::backend::database::session::{Answer, Later};
+use super::{Database, DbFuture, DbResult, ignore_server_error};
 use crate::error::backend::BackendError;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// How the comment begins. Clients of other versions read it.
+/// The start of the comment. Clients of other versions parse it.
 pub(crate) const TAG: &str = "/* quorlock ";
-/// A client does not use a host on which more of its statements than this cannot be stopped.
+/// A client does not use a host if it fails to stop more than this many of its own statements there.
 const MAX_UNSTOPPABLE: usize = 1;
-/// How often to look whether stopped statements are gone, and the pause before each look.
+/// How many times to check that the stopped statements are gone, and the interval between checks.
 const CHECKS: (usize, Duration) = (8, Duration::from_millis(25));
 
 /// A quorlock statement that another session of the same database user is running.
-pub(crate) struct Running {
+pub(crate) struct RunningStatement {
     pub session: u64,
     pub seconds: u64,
     /// The beginning of its text.
     pub text: String,
 }
 
-pub(crate) trait Sessions {
-    fn running(&mut self) -> impl Later<Vec<Running>>;
-    /// Ends the session.
-    fn stop(&mut self, statement: &Running) -> impl Later<()>;
+pub(crate) trait StatementControl {
+    fn running(&mut self) -> impl DbFuture<Vec<RunningStatement>>;
+    /// Terminates the session that runs the statement.
+    fn stop(&mut self, statement: &RunningStatement) -> impl DbFuture<()>;
 }
 
-/// The comment for a statement of this client that is abandoned after these seconds.
-pub(crate) fn tag(site: &Database, seconds: u64) -> String {
-    format!("{TAG}{} {seconds}s */ ", site.client())
+/// Returns the comment for a statement of this client that is abandoned after `seconds`.
+pub(crate) fn tag(database: &Database, seconds: u64) -> String {
+    format!("{TAG}{} {seconds}s */ ", database.client())
 }
 
-impl Running {
+impl RunningStatement {
     fn is_overdue(&self) -> bool {
         let timeout =
             self.text.strip_prefix(TAG).and_then(|rest| rest.split(' ').nth(1)?.strip_suffix('s')?.parse().ok());
@@ -44,16 +43,18 @@ impl Running {
     }
 }
 
-/// Call it on a new connection, before it is used. Errors from the server are ignored: a proxy or a missing permission may hide the sessions.
-pub(crate) async fn stop_all(site: &Database, sessions: &mut impl Sessions) -> Answer<()> {
+/// Stops this client's earlier statements, and overdue ones of other clients. Call it on a new connection before using that.
+///
+/// Errors from the server are ignored, because a proxy or a missing permission may hide the sessions.
+pub(crate) async fn stop_all(database: &Database, sessions: &mut impl StatementControl) -> DbResult<()> {
     let mut own = 0;
     for _ in 0..CHECKS.0 {
         own = 0;
-        for statement in unless_denied(sessions.running().await)? {
-            let is_own = statement.text.contains(site.client());
+        for statement in ignore_server_error(sessions.running().await)? {
+            let is_own = statement.text.contains(database.client());
             own += usize::from(is_own);
             if is_own || statement.is_overdue() {
-                unless_denied(sessions.stop(&statement).await)?;
+                ignore_server_error(sessions.stop(&statement).await)?;
             }
         }
         if own <= MAX_UNSTOPPABLE {
@@ -62,8 +63,4 @@ pub(crate) async fn stop_all(site: &Database, sessions: &mut impl Sessions) -> A
         sleep(CHECKS.1).await;
     }
     Err(BackendError::not_sent(format!("the server is still running {own} statements of this client that timed out")))
-}
-
-fn unless_denied<T: Default>(answer: Answer<T>) -> Answer<T> {
-    answer.or_else(|failure| if failure.code.is_empty() { Err(failure) } else { Ok(T::default()) })
 }

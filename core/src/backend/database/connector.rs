@@ -1,8 +1,7 @@
-//! Keeps a store's connection: connects when a call or a waiter needs it, and moves to the next node when one fails.
+//! Maintains the connection to a database: connects when a call or a waiter needs it, and moves to the next node when one fails.
 
-use crate::backend::database::login_backoff::{AFTER_FAILURE, Failed, LOGIN_TIMEOUT, not_connected};
-use crate::backend::database::nodes::{CALL_TIMEOUT, Database};
-use crate::backend::database::session::{Answer, Driver, Store};
+use super::login_backoff::{AFTER_FAILURE, FailedLogin, LOGIN_TIMEOUT, not_connected};
+use super::{CALL_TIMEOUT, Database, DatabaseSession, DbResult, Driver};
 use crate::backend::subscriptions::{SubscriptionState, Subscriptions, generation};
 use crate::error::backend::BackendError;
 use crate::net::tcp::first_of;
@@ -12,55 +11,60 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-pub(crate) struct Connector<S> {
-    site: Arc<Database>,
+pub(super) struct Connector<S> {
+    database: Arc<Database>,
     state: watch::Sender<State<S>>,
     backoff_ended: Notify,
-    pub channels: Arc<Subscriptions>,
+    pub subscriptions: Arc<Subscriptions>,
 }
 
 enum State<S> {
-    /// Nobody needs a connection. The next call waits this long for one.
+    /// No connection is needed. The duration is how long the next call waits for one.
     Idle(Duration),
     Connecting(Duration),
-    Up(Arc<Up<S>>),
+    Connected(Arc<Connected<S>>),
     /// Every node is in its backoff.
     Down(BackendError),
     Closed,
 }
 
-/// One connection.
-pub(crate) struct Up<S> {
-    pub store: S,
+/// An open session, with what the connector knows about it.
+pub(super) struct Connected<S> {
+    session: S,
     username: Option<String>,
     /// Set when the connection is given up: whether a call timed out on it.
     timed_out: OnceLock<bool>,
-    changed: Notify,
+    given_up: Notify,
 }
 
-impl<S: Store> Connector<S> {
-    pub(crate) fn new(site: Arc<Database>) -> Connector<S> {
+impl<S> std::ops::Deref for Connected<S> {
+    type Target = S;
+
+    fn deref(&self) -> &S {
+        &self.session
+    }
+}
+
+impl<S: DatabaseSession> Connector<S> {
+    pub(super) fn new(database: Arc<Database>) -> Connector<S> {
         let state = watch::Sender::new(State::Idle(LOGIN_TIMEOUT));
-        Connector { site, state, backoff_ended: Notify::new(), channels: Arc::default() }
+        Connector { database, state, backoff_ended: Notify::new(), subscriptions: Arc::default() }
     }
 
-    pub(crate) fn is_closed(&self) -> bool {
+    pub(super) fn is_closed(&self) -> bool {
         matches!(*self.state.borrow(), State::Closed)
     }
 
-    pub(crate) fn is_down(&self) -> bool {
+    pub(super) fn is_down(&self) -> bool {
         matches!(*self.state.borrow(), State::Down(_))
     }
 
-    pub(crate) fn current(&self) -> Option<Arc<Up<S>>> {
-        match &*self.state.borrow() {
-            State::Up(up) => Some(up.clone()),
-            _ => None,
-        }
+    pub(super) fn current(&self) -> Option<Arc<Connected<S>>> {
+        if let State::Connected(session) = &*self.state.borrow() { Some(session.clone()) } else { None }
     }
 
     /// Returns when the state has changed.
-    pub(crate) async fn changed(&self) {
+    pub(super) async fn changed(&self) {
         let _ = self.state.subscribe().changed().await;
     }
 
@@ -74,62 +78,62 @@ impl<S: Store> Connector<S> {
     }
 
     /// Closes the connection permanently.
-    pub(crate) async fn close(&self) {
-        if let State::Up(up) = self.state.send_replace(State::Closed) {
-            let _ = timeout(CALL_TIMEOUT, up.store.close()).await;
+    pub(super) async fn close(&self) {
+        if let State::Connected(session) = self.state.send_replace(State::Closed) {
+            let _ = timeout(CALL_TIMEOUT, session.close()).await;
         }
     }
 
-    /// How long a call waits for a connection while the nodes are known to be in trouble.
+    /// How long a call waits for a connection after a timeout or a failed login.
     fn short_wait(&self) -> Duration {
-        self.site.call_timeout().max(CALL_TIMEOUT)
+        self.database.call_timeout().max(CALL_TIMEOUT)
     }
 
-    /// Gives a connection up. One that did not time out was often just idle for too long, so calls wait for a whole login.
-    pub(crate) fn give_up(&self, up: &Arc<Up<S>>, timed_out: bool) {
-        let wait = if *up.timed_out.get_or_init(|| timed_out) { self.short_wait() } else { LOGIN_TIMEOUT };
+    /// Abandons a connection. If it did not time out, it was probably only idle for too long, so the next call waits for a full login.
+    pub(super) fn give_up(&self, session: &Arc<Connected<S>>, timed_out: bool) {
+        let wait = if *session.timed_out.get_or_init(|| timed_out) { self.short_wait() } else { LOGIN_TIMEOUT };
         self.state.send_modify(|state| {
-            if matches!(state, State::Up(now) if Arc::ptr_eq(now, up)) {
+            if matches!(state, State::Connected(current) if Arc::ptr_eq(current, session)) {
                 *state = State::Idle(wait);
             }
         });
-        up.changed.notify_one();
+        session.given_up.notify_one();
     }
 
-    /// Lets a lease with this TTL outlast a short refusal. That costs four logins at most: then the lease has expired.
-    pub(crate) fn shorten_backoff(&self, ttl: Duration) {
-        let longest = (ttl / 5).max(AFTER_FAILURE.1);
-        if self.is_down() && self.site.logins.iter().filter(|logins| logins.end_backoff_after(longest)).count() > 0 {
+    /// Shortens the login backoff so that a lease with this TTL survives a brief refusal. After four logins at most, it has expired.
+    pub(super) fn shorten_backoff(&self, ttl: Duration) {
+        let max = (ttl / 5).max(AFTER_FAILURE.1);
+        if self.is_down() && self.database.backoffs.iter().filter(|node| node.end_backoff_after(max)).count() > 0 {
             self.backoff_ended.notify_one();
         }
     }
 
     /// Returns when a lease needs a login sooner, or a rejected password has been replaced.
     async fn backoff_cut_short(&self) {
-        let Some(cache) = &self.site.route.credentials else { return self.backoff_ended.notified().await };
+        let Some(cache) = &self.database.endpoint.credentials else { return self.backoff_ended.notified().await };
         tokio::select! {
             () = self.backoff_ended.notified() => {}
-            () = cache.replaced() => self.site.logins.iter().for_each(|logins| _ = logins.end_backoff_after(Duration::ZERO)),
+            () = cache.replaced() => self.database.backoffs.iter().for_each(|node| _ = node.end_backoff_after(Duration::ZERO)),
         }
     }
 
-    /// Gives up a connection that was refused a call, if the provider now returns another user. Returns whether it did.
+    /// Abandons a connection on which a call was refused, if the credentials provider now returns another user. Returns whether it did.
     ///
-    /// Vault revokes a dynamic user's privileges, but its sessions stay open.
-    pub(crate) async fn give_up_if_user_changed(&self, up: &Arc<Up<S>>) -> bool {
-        let Some(cache) = &self.site.route.credentials else { return false };
-        if let Some(used) = cache.latest().filter(|_| self.site.username() == up.username) {
+    /// This is for Vault, which revokes a dynamic user's privileges but leaves its sessions open.
+    pub(super) async fn give_up_if_user_changed(&self, session: &Arc<Connected<S>>) -> bool {
+        let Some(cache) = &self.database.endpoint.credentials else { return false };
+        if let Some(used) = cache.latest().filter(|_| self.database.username() == session.username) {
             let _ = cache.after_refusal(&used).await;
         }
-        let has_changed = self.site.username() != up.username;
+        let has_changed = self.database.username() != session.username;
         if has_changed {
-            self.give_up(up, false);
+            self.give_up(session, false);
         }
         has_changed
     }
 
-    /// Returns the connection, and asks for one if there is none.
-    pub(crate) async fn connection(&self) -> Answer<Arc<Up<S>>> {
+    /// Returns the connection, and requests one if there is none.
+    pub(super) async fn connection(&self) -> DbResult<Arc<Connected<S>>> {
         let (mut changes, began) = (self.state.subscribe(), Instant::now());
         loop {
             self.state.send_if_modified(|state| match *state {
@@ -142,68 +146,62 @@ impl<S: Store> Connector<S> {
             let wait = match &*changes.borrow_and_update() {
                 State::Idle(_) => continue,
                 State::Connecting(wait) => *wait,
-                State::Up(up) => return Ok(up.clone()),
-                State::Down(failure) => return Err(failure.clone()),
+                State::Connected(session) => return Ok(session.clone()),
+                State::Down(error) => return Err(error.clone()),
                 State::Closed => return Err(BackendError::not_sent("the client is closed")),
             };
-            let changed = self.site.route.process.until(began + wait, changes.changed()).await;
+            let changed = self.database.endpoint.process.until(began + wait, changes.changed()).await;
             changed.map(drop).ok_or_else(|| not_connected(wait))?;
         }
     }
 
-    /// Never returns. `register` runs on each connection.
-    pub(crate) async fn run<F: Future<Output = ()>>(&self, register: impl Fn() -> F) {
-        let (mut first, mut last_used, mut pause, mut warned) = (0, None, AFTER_FAILURE.0, false);
+    /// Connects and reconnects as needed, forever. `register` runs on each connection.
+    pub(super) async fn run<F: Future<Output = ()>>(&self, register: impl Fn() -> F) {
+        let (mut first, mut last_used, mut backoff, mut warned) = (0, None, AFTER_FAILURE.0, false);
         loop {
             self.needed().await;
-            let (node, store, mut driver) = match self.connect(first).await {
+            let (node, session, mut driver) = match self.connect(first).await {
                 Ok(connected) => connected,
                 Err(last) => {
-                    let (failure, retry_at) = self.verdict(last_used).unwrap_or((last, Instant::now()));
+                    let (error, retry_at) = self.combined_error(last_used).unwrap_or((last, Instant::now()));
                     if !std::mem::replace(&mut warned, true) {
-                        let server = self.site.route.address.place.to_string();
-                        let message = crate::error::summary::connect_failure(&server, &failure.cause);
-                        events::warn!(%server, cause = %failure.cause, "{message}");
+                        let server = self.database.endpoint.address.place.to_string();
+                        let message = crate::error::summary::connect_failure(&server, &error.cause);
+                        events::warn!(%server, cause = %error.cause, "{message}");
                     }
-                    let wait = if failure.permanent { LOGIN_TIMEOUT } else { self.short_wait() };
-                    self.set(State::Down(failure));
+                    let wait = if error.permanent { LOGIN_TIMEOUT } else { self.short_wait() };
+                    self.set(State::Down(error));
                     let _ = timeout_at(retry_at.max(Instant::now() + AFTER_FAILURE.0), self.backoff_cut_short()).await;
                     self.set(State::Idle(wait));
                     continue;
                 }
             };
-            let (up, since) = (
-                Arc::new(Up {
-                    store,
-                    username: self.site.username(),
-                    timed_out: OnceLock::new(),
-                    changed: Notify::new(),
-                }),
-                Instant::now(),
-            );
-            self.set(State::Up(up.clone()));
+            let (username, since) = (self.database.username(), Instant::now());
+            let session =
+                Arc::new(Connected { session, username, timed_out: OnceLock::new(), given_up: Notify::new() });
+            self.set(State::Connected(session.clone()));
             tokio::select! {
                 () = &mut driver => {}
-                () = up.changed.notified() => {}
+                () = session.given_up.notified() => {}
                 () = register() => {}
-                () = self.wake_waiters(&up.store) => {}
+                () = self.wake_waiters(&session) => {}
             }
-            self.give_up(&up, false);
-            self.channels.forget_connection();
+            self.give_up(&session, false);
+            self.subscriptions.forget_connection();
             // A node that only closed an idle connection is tried first again.
             let lasted = since.elapsed() > AFTER_FAILURE.1;
-            let is_suspect = !lasted || up.timed_out.get() == Some(&true);
+            let is_suspect = !lasted || session.timed_out.get() == Some(&true);
             (first, last_used, warned) = (node + usize::from(is_suspect), Some(node), false);
-            let closing = self.site.route.process.pending.begin();
-            self.site.route.process.spawn(async move {
-                let _ = timeout(CALL_TIMEOUT, up.store.close()).await;
+            let closing = self.database.endpoint.process.pending.begin();
+            self.database.endpoint.process.spawn(async move {
+                let _ = timeout(CALL_TIMEOUT, session.close()).await;
                 drop((driver, closing));
             });
             if lasted {
-                pause = AFTER_FAILURE.0;
+                backoff = AFTER_FAILURE.0;
             } else {
-                sleep(pause).await;
-                pause = (pause * 2).min(AFTER_FAILURE.1);
+                sleep(backoff).await;
+                backoff = (backoff * 2).min(AFTER_FAILURE.1);
             }
         }
     }
@@ -214,48 +212,48 @@ impl<S: Store> Connector<S> {
         let called = async { drop(state.wait_for(|state| matches!(state, State::Connecting(_))).await) };
         tokio::select! {
             () = called => {}
-            () = self.channels.wanted() => {}
+            () = self.subscriptions.subscription_needed() => {}
         }
     }
 
     /// Connects to whichever node accepts, beginning with `first`.
-    async fn connect(&self, first: usize) -> Answer<(usize, S, Driver)> {
-        let count = self.site.url.nodes.len();
+    async fn connect(&self, first: usize) -> DbResult<(usize, S, Driver)> {
+        let count = self.database.url.nodes.len();
         first_of((first..first + count).map(|node| async move {
             let node = node % count;
-            let (store, driver) = self.site.logins[node].attempt(S::connect(&self.site, node)).await?;
-            Ok((node, store, driver))
+            let (session, driver) = self.database.backoffs[node].attempt(S::connect(&self.database, node)).await?;
+            Ok((node, session, driver))
         }))
         .await
     }
 
-    /// What to report when no node has accepted, and when the first backoff ends.
+    /// Returns the error to report when no node has accepted a login, and when the first backoff ends.
     ///
-    /// A refusal by another node than the one that was in use is not final: a standby may refuse us while the primary restarts.
-    fn verdict(&self, last_used: Option<usize>) -> Option<(BackendError, Instant)> {
-        let nodes: Vec<Failed> = self.site.logins.iter().map(|logins| logins.last_failed()).collect::<Option<_>>()?;
+    /// Only a refusal by the last used node is permanent: a standby may refuse the login while the primary restarts.
+    fn combined_error(&self, last_used: Option<usize>) -> Option<(BackendError, Instant)> {
+        let nodes: Vec<FailedLogin> =
+            self.database.backoffs.iter().map(|node| node.last_failed()).collect::<Option<_>>()?;
         let retry_at = nodes.iter().map(|node| node.retry_at).min()?;
-        let decisive = last_used.or_else(|| nodes.iter().position(|node| node.failure.permanent)).unwrap_or(0);
-        let mut failure = nodes[decisive].failure.clone();
-        if nodes.iter().any(|node| node.failure.cause != failure.cause) {
-            let each = self.site.url.nodes.iter().zip(&nodes);
-            let causes: Vec<_> =
-                each.map(|(address, node)| format!("{}: {}", address.place, node.failure.cause)).collect();
-            failure.cause = causes.join("; ");
+        let decisive = last_used.or_else(|| nodes.iter().position(|node| node.error.permanent)).unwrap_or(0);
+        let mut error = nodes[decisive].error.clone();
+        if nodes.iter().any(|node| node.error.cause != error.cause) {
+            let pairs = self.database.url.nodes.iter().zip(&nodes);
+            let causes = pairs.map(|(address, node)| format!("{}: {}", address.place, node.error.cause));
+            error.cause = causes.collect::<Vec<_>>().join("; ");
         }
-        Some((failure, retry_at))
+        Some((error, retry_at))
     }
 
-    async fn wake_waiters(&self, store: &S) {
+    async fn wake_waiters(&self, session: &S) {
         loop {
-            self.channels.wanted().await;
-            match timeout(LOGIN_TIMEOUT, store.listen()).await {
+            self.subscriptions.subscription_needed().await;
+            match timeout(LOGIN_TIMEOUT, session.listen()).await {
                 Ok(Ok(listener)) => tokio::select! {
-                    () = self.channels.answer(SubscriptionState::On(generation())) => {}
-                    () = listener => self.channels.forget_connection(),
+                    () = self.subscriptions.hold_state(SubscriptionState::On(generation())) => {}
+                    () = listener => self.subscriptions.forget_connection(),
                 },
-                Ok(Err(failure)) if failure.permanent => {
-                    self.channels.answer(SubscriptionState::Refused(failure.cause)).await
+                Ok(Err(error)) if error.permanent => {
+                    self.subscriptions.hold_state(SubscriptionState::Refused(error.cause)).await
                 }
                 _ => sleep(AFTER_FAILURE.1).await,
             }

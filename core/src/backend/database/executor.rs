@@ -3,47 +3,46 @@
 //! An operation may take several round trips. It therefore runs to its end even if its caller has gone, and the next one for the same token
 //! starts only then, so that a release stays behind what it undoes. An operation that hangs ends the connection, and the next node is tried.
 
-use crate::backend::database::connector::{Connector, Up};
-use crate::backend::database::login_backoff::AFTER_FAILURE;
-use crate::backend::database::nodes::Database;
-use crate::backend::database::session::{Answer, Place, Store};
+use super::connector::{Connected, Connector};
+use super::login_backoff::AFTER_FAILURE;
+use super::{Contender, Database, DatabaseSession, DbFuture, DbResult};
 use crate::backend::registration;
 use crate::backend::reply::{Pong, Response};
 use crate::backend::request::MAX_BACKGROUND_REQUESTS;
-use crate::backend::subscriptions::Subscription;
 use crate::error::backend::BackendError;
 use crate::runtime::executor::Task;
 use crate::runtime::sync::Locked;
 use crate::runtime::wait_group::WaitGroup;
 use crate::stats::{Counter, ServerStats};
-use futures_util::future::BoxFuture;
+use futures_util::TryFutureExt;
 use std::any::Any;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout};
 
-/// What an operation is about. Operations run in order for each token, or for each key if they have no token.
+/// Describes an operation. Operations run in order for each token, or for each key if they have no token.
 #[derive(Clone)]
-pub(super) struct Target {
+pub(super) struct Operation {
     pub key: String,
     pub token: String,
-    /// Whether an earlier run of the operation lost its connection, and may have taken effect.
+    pub priority: Priority,
+    /// Whether an earlier run lost its connection, and may have taken effect.
     pub resent: bool,
 }
 
-impl Target {
-    pub(super) fn key(key: &str) -> Target {
-        Target::owner(key, "")
+impl Operation {
+    pub(super) fn on_key(key: &str) -> Operation {
+        Operation::on_token(key, "")
     }
 
-    pub(super) fn owner(key: &str, token: &str) -> Target {
-        Target { key: key.to_owned(), token: token.to_owned(), resent: false }
+    pub(super) fn on_token(key: &str, token: &str) -> Operation {
+        Operation { key: key.to_owned(), token: token.to_owned(), priority: Priority::Normal, resent: false }
     }
 
-    pub(super) fn place(&self) -> Place<'_> {
-        Place { key: &self.key, token: &self.token }
+    pub(super) fn contender(&self) -> Contender<'_> {
+        Contender { key: &self.key, token: &self.token }
     }
 }
 
@@ -56,236 +55,118 @@ pub(super) enum Priority {
     AfterReleases,
 }
 
-/// The body of an operation. It is cloned for each run.
-pub(super) trait Body<S, F>: FnOnce(Arc<Up<S>>, Target) -> F + Clone + Send + Sync + 'static {}
-impl<S, F, B: FnOnce(Arc<Up<S>>, Target) -> F + Clone + Send + Sync + 'static> Body<S, F> for B {}
+/// The code of an operation. It is cloned for each run.
+pub(super) trait Body<S, F>: FnOnce(Arc<Connected<S>>, Operation) -> F + Clone + Send + Sync + 'static {}
+impl<S, F, B: FnOnce(Arc<Connected<S>>, Operation) -> F + Clone + Send + Sync + 'static> Body<S, F> for B {}
 
 /// The result's type is erased, so that the code that runs operations is compiled only once for each database.
 type Output = Box<dyn Any + Send>;
-type ErasedBody<S> = Box<dyn Fn(Arc<Up<S>>, Target) -> Response<Output> + Send + Sync>;
+type ErasedBody<S> = Box<dyn Fn(Arc<Connected<S>>, Operation) -> Response<Output> + Send + Sync>;
 
-struct Operation<S> {
-    target: Target,
-    priority: Priority,
+fn downcast<T: 'static>(output: Output) -> T {
+    *output.downcast().expect("the operation's own type")
+}
+
+/// An operation with its code.
+pub(super) struct Job<S> {
+    operation: Operation,
     body: ErasedBody<S>,
 }
 
-impl<S: Store> Operation<S> {
-    fn new<T: Send + 'static, F>(target: Target, priority: Priority, body: impl Body<S, F>) -> Arc<Operation<S>>
-    where
-        F: Future<Output = Answer<T>> + Send + 'static,
-    {
-        let body: ErasedBody<S> = Box::new(move |up, target| {
-            let body = body.clone();
-            Box::pin(async move { Ok(Box::new(body(up, target).await?) as Output) })
-        });
-        Arc::new(Operation { target, priority, body })
+impl<S: DatabaseSession> Job<S> {
+    pub(super) fn new<T: Any + Send, F: DbFuture<T> + 'static>(op: Operation, body: impl Body<S, F>) -> Arc<Job<S>> {
+        let body: ErasedBody<S> =
+            Box::new(move |session, op| Box::pin(body.clone()(session, op).map_ok(|value| Box::new(value) as Output)));
+        Arc::new(Job { operation: op, body })
     }
 }
 
-/// One for each name, as long as somebody uses it.
+/// Holds one value for each name, for as long as the value is in use.
 #[derive(Default)]
-struct Each<T>(Mutex<HashMap<Vec<u8>, Weak<T>>>);
+struct WeakMap<T>(Mutex<HashMap<String, Weak<T>>>);
 
-impl<T: Default> Each<T> {
-    fn of(&self, name: impl Into<Vec<u8>>) -> Arc<T> {
-        let mut all = lock(&self.0);
-        if all.len() == all.capacity() {
-            all.retain(|_, one| one.strong_count() > 0);
+impl<T: Default> WeakMap<T> {
+    fn get_or_default(&self, name: &str) -> Arc<T> {
+        let mut map = self.0.locked();
+        if map.len() == map.capacity() {
+            map.retain(|_, weak| weak.strong_count() > 0);
         }
-        let known = all.entry(name.into()).or_default();
-        let one = known.upgrade().unwrap_or_default();
-        *known = Arc::downgrade(&one);
-        one
+        let weak = map.entry(name.to_owned()).or_default();
+        let value = weak.upgrade().unwrap_or_default();
+        *weak = Arc::downgrade(&value);
+        value
     }
 }
 
-pub(super) struct Executor<S: Store>(Arc<Inner<S>>);
-
-struct Inner<S> {
-    site: Arc<Database>,
-    address: String,
-    timeout: Duration,
-    connector: Connector<S>,
+pub(super) struct Executor<S> {
+    pub database: Arc<Database>,
+    pub address: String,
+    pub connector: Connector<S>,
     connector_task: Mutex<Option<Task<()>>>,
-    /// Keeps the operations of one [`Target`] in order.
-    order: Each<tokio::sync::Mutex<()>>,
+    /// Keeps the operations of one token or key in order.
+    order: WeakMap<tokio::sync::Mutex<()>>,
     /// Limits the operations in flight. The rest wait where no timeout runs, or a burst would make the server look unresponsive.
     permits: Arc<Semaphore>,
     renewal_permits: Arc<Semaphore>,
-    background: WaitGroup,
-    background_by_key: Each<WaitGroup>,
+    pub background: WaitGroup,
+    background_by_key: WeakMap<WaitGroup>,
     calls: Counter,
     failures: Counter,
 }
 
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.locked()
-}
-
-impl<S: Store> Executor<S> {
-    pub(super) fn new(site: Database) -> Executor<S> {
-        let site = Arc::new(site);
-        Executor(Arc::new(Inner {
-            address: site.route.address.place.to_string(),
-            timeout: site.call_timeout(),
-            connector: Connector::new(site.clone()),
-            site,
+impl<S: DatabaseSession> Executor<S> {
+    pub(super) fn new(database: Arc<Database>) -> Arc<Executor<S>> {
+        Arc::new(Executor {
+            address: database.endpoint.address.place.to_string(),
+            connector: Connector::new(database.clone()),
+            database,
             connector_task: Mutex::default(),
-            order: Each::default(),
+            order: WeakMap::default(),
             permits: Arc::new(Semaphore::new(S::IN_FLIGHT)),
             renewal_permits: Arc::new(Semaphore::new(S::RENEWALS_IN_FLIGHT)),
             background: WaitGroup::default(),
-            background_by_key: Each::default(),
+            background_by_key: WeakMap::default(),
             calls: Counter::default(),
             failures: Counter::default(),
-        }))
+        })
     }
 
     /// Starts the connector on first use.
-    fn started(&self) -> Arc<Inner<S>> {
-        let mut task = lock(&self.0.connector_task);
-        if task.is_none() && !self.0.connector.is_closed() {
-            let inner = self.0.clone();
-            *task = Some(self.0.site.start(async move {
-                let write = || inner.write_registration(registration::TTL);
-                inner.connector.run(|| inner.site.setup.registration.keep(&inner.address, write)).await;
+    pub(super) fn started(self: &Arc<Self>) -> Arc<Self> {
+        let mut task = self.connector_task.locked();
+        if task.is_none() && !self.connector.is_closed() {
+            let this = self.clone();
+            *task = Some(self.database.start(async move {
+                let write = || this.write_registration(registration::TTL);
+                this.connector.run(|| this.database.setup.registration.keep(&this.address, write)).await;
             }));
         }
-        self.0.clone()
+        self.clone()
     }
 
-    pub(super) fn run<T: Send + 'static, F>(
-        &self,
-        target: Target,
-        priority: Priority,
-        body: impl Body<S, F>,
-    ) -> Response<T>
-    where
-        F: Future<Output = Answer<T>> + Send + 'static,
-    {
-        self.run_or_retry(target, priority, None, body)
-    }
-
-    /// Runs an operation. If it fails, it is retried in the background for about `retry_for`.
-    pub(super) fn run_or_retry<T: Send + 'static, F>(
-        &self,
-        target: Target,
-        priority: Priority,
-        retry_for: Option<Duration>,
-        body: impl Body<S, F>,
-    ) -> Response<T>
-    where
-        F: Future<Output = Answer<T>> + Send + 'static,
-    {
-        let output = self.started().request(Operation::new(target, priority, body), retry_for);
-        Box::pin(async move { Ok(*output.await?.downcast().expect("the operation's own type")) })
-    }
-
-    /// Runs an operation in the background until the server has answered, for about `retry_for` at most.
-    pub(super) fn spawn<T: Send + 'static, F>(
-        &self,
-        target: Target,
-        priority: Priority,
-        retry_for: Duration,
-        body: impl Body<S, F>,
-    ) where
-        F: Future<Output = Answer<T>> + Send + 'static,
-    {
-        self.started().spawn(Operation::new(target, priority, body), retry_for);
-    }
-
-    pub(super) fn flushed(&self) -> BoxFuture<'static, ()> {
-        let inner = self.0.clone();
-        Box::pin(async move { inner.background.over().await })
-    }
-
-    pub(super) fn ping(&self, limit: Duration) -> Response<Pong> {
-        let inner = self.started();
-        let ping = async move {
-            inner.connector.connection().await?;
-            let (sent, key) = (Instant::now(), Target::key(inner.site.setup.registration.key()));
-            let read = |up: Arc<Up<S>>, it: Target| async move { up.store.read(&it.key).await };
-            inner.call(Operation::new(key, Priority::Normal, read)).await?;
-            Ok(Pong { round_trip: sent.elapsed(), role: String::new(), guarded: None })
-        };
-        Box::pin(async move { timeout(limit, ping).await.unwrap_or_else(|_| Err(BackendError::timed_out(limit))) })
-    }
-
-    pub(super) fn subscribe(&self) -> Subscription {
-        self.started().connector.channels.listen(&self.0.site.setup.channel)
-    }
-
-    pub(super) fn join_subscription(&self) -> Option<Subscription> {
-        self.0.connector.channels.join(&self.0.site.setup.channel)
-    }
-
-    pub(super) fn address(&self) -> &str {
-        &self.0.address
-    }
-
-    pub(super) fn timeout(&self) -> Duration {
-        self.0.timeout
-    }
-
-    pub(super) fn stats(&self) -> ServerStats {
-        ServerStats { address: self.0.address.clone(), calls: self.0.calls.get(), failures: self.0.failures.get() }
-    }
-
-    pub(super) fn unregister(&self) -> BoxFuture<'static, ()> {
-        let inner = self.0.clone();
-        inner.site.setup.registration.end();
-        Box::pin(async move {
-            if inner.connector.current().is_some() {
-                let _ = inner.write_registration(Duration::ZERO).await;
-            }
-        })
-    }
-
-    pub(super) fn close(&self) {
-        let (inner, process) = (self.0.clone(), self.0.site.route.process);
-        // An exiting process waits for the connection to be closed properly, or MySQL would log it as aborted.
-        let closing = (inner.background.count() == 0).then(|| process.pending.begin());
-        process.spawn(async move {
-            let _ = timeout(inner.site.abandon_after(), inner.background.over()).await;
-            inner.connector.close().await;
-            lock(&inner.connector_task).take();
-            drop(closing);
-        });
-    }
-}
-
-impl<S: Store> Drop for Executor<S> {
-    fn drop(&mut self) {
-        self.close();
-    }
-}
-
-impl<S: Store> Inner<S> {
-    fn request(self: Arc<Self>, operation: Arc<Operation<S>>, retry_for: Option<Duration>) -> Response<Output> {
+    /// Runs a job whose body returns `T`. If it fails, it is retried in the background for about `retry_for`.
+    pub(super) fn run<T: Any>(self: Arc<Self>, job: Arc<Job<S>>, retry_for: Option<Duration>) -> Response<T> {
         self.calls.add(1);
-        Box::pin(async move {
-            if matches!(operation.priority, Priority::AfterReleases) && self.background.count() > 0 {
-                let _ = timeout(self.timeout / 4, self.background_by_key.of(&*operation.target.key).over()).await;
-            }
-            self.call(operation.clone()).await.inspect_err(|_| {
-                self.failures.add(1);
-                retry_for.inspect(|time| self.clone().spawn(operation, *time));
-            })
-        })
+        Box::pin(self.call_or_spawn(job, retry_for).map_ok(downcast))
     }
 
-    fn spawn(self: Arc<Self>, operation: Arc<Operation<S>>, retry_for: Duration) {
-        let (process, end) = (self.site.route.process, Instant::now() + retry_for);
+    /// Runs a job whose body returns `T`, without counting it in the statistics.
+    pub(super) async fn run_uncounted<T: Any>(self: Arc<Self>, job: Arc<Job<S>>) -> DbResult<T> {
+        self.call(&job).await.map(downcast)
+    }
+
+    /// Runs a job in the background until the server has answered, for about `retry_for` at most.
+    pub(super) fn spawn(self: Arc<Self>, job: Arc<Job<S>>, retry_for: Duration) {
+        let (process, deadline) = (self.database.endpoint.process, Instant::now() + retry_for);
         if self.background.count() >= MAX_BACKGROUND_REQUESTS && self.connector.is_down() {
             return;
         }
-        let of_key = self.background_by_key.of(&*operation.target.key);
+        let of_key = self.background_by_key.get_or_default(&job.operation.key);
         let guards = (self.background.begin(), process.pending.begin(), of_key.begin(), of_key);
         process.spawn(async move {
             let _guards = guards;
-            while self.call(operation.clone()).await.is_err_and(|failure| !failure.permanent)
-                && Instant::now() < end
+            while self.call(&job).await.is_err_and(|error| !error.permanent)
+                && Instant::now() < deadline
                 && !self.connector.is_closed()
             {
                 let _ = timeout(AFTER_FAILURE.1, self.connector.changed()).await;
@@ -293,33 +174,66 @@ impl<S: Store> Inner<S> {
         });
     }
 
-    /// Writes the client's registration, or deletes it if `ttl` is zero.
-    async fn write_registration(self: &Arc<Self>, ttl: Duration) -> Answer<Output> {
-        let registration = &self.site.setup.registration;
-        let text = if ttl.is_zero() { String::new() } else { registration.text.clone() };
-        let write =
-            move |up: Arc<Up<S>>, it: Target| async move { up.store.keep(&it.key, text.as_bytes(), ttl, None).await };
-        self.call(Operation::new(Target::key(registration.key()), Priority::Normal, write)).await
+    pub(super) async fn ping(self: Arc<Self>) -> DbResult<Pong> {
+        self.connector.connection().await?;
+        let (sent, operation) = (Instant::now(), Operation::on_key(self.database.setup.registration.key()));
+        self.call(&Job::<S>::new(operation, |session, op| async move { session.read(&op.key).await })).await?;
+        Ok(Pong { round_trip: sent.elapsed(), role: String::new(), guarded: None })
     }
 
-    /// Runs an operation within its timeout, and once more if its connection breaks.
-    async fn call(self: &Arc<Self>, operation: Arc<Operation<S>>) -> Answer<Output> {
+    pub(super) fn stats(&self) -> ServerStats {
+        ServerStats { address: self.address.clone(), calls: self.calls.get(), failures: self.failures.get() }
+    }
+
+    /// Writes the client's registration, or deletes it if `ttl` is zero.
+    pub(super) async fn write_registration(self: &Arc<Self>, ttl: Duration) -> DbResult<()> {
+        let registration = &self.database.setup.registration;
+        let text = if ttl.is_zero() { String::new() } else { registration.text.clone() };
+        let job = Job::<S>::new(Operation::on_key(registration.key()), move |session, op| async move {
+            session.write(&op.key, text.as_bytes(), ttl, None).await
+        });
+        self.call(&job).await.map(drop)
+    }
+
+    pub(super) fn close(self: Arc<Self>) {
+        let process = self.database.endpoint.process;
+        // An exiting process waits for the connection to be closed properly, or MySQL would log it as aborted.
+        let closing = (self.background.count() == 0).then(|| process.pending.begin());
+        process.spawn(async move {
+            let _ = timeout(self.database.abandon_after(), self.background.over()).await;
+            self.connector.close().await;
+            self.connector_task.locked().take();
+            drop(closing);
+        });
+    }
+
+    async fn call_or_spawn(self: Arc<Self>, job: Arc<Job<S>>, retry_for: Option<Duration>) -> DbResult<Output> {
+        if matches!(job.operation.priority, Priority::AfterReleases) && self.background.count() > 0 {
+            let releases = self.background_by_key.get_or_default(&job.operation.key);
+            let _ = timeout(self.database.call_timeout() / 4, releases.over()).await;
+        }
+        self.call(&job).await.inspect_err(|_| {
+            self.failures.add(1);
+            retry_for.inspect(|time| self.spawn(job, *time));
+        })
+    }
+
+    /// Runs a job within its timeout, and once more if its connection breaks.
+    async fn call(self: &Arc<Self>, job: &Job<S>) -> DbResult<Output> {
         let mut resent = false;
         loop {
-            let failure = match self.send(&operation, resent).await {
+            match self.send(job, resent).await {
                 Ok(Ok(output)) => return Ok(output),
-                Ok(Err(failure)) if failure.code.is_empty() && !resent => {
-                    resent = true;
-                    continue;
+                Ok(Err(error)) if error.code.is_empty() && !resent => resent = true,
+                Ok(Err(error)) | Err(error) => {
+                    return Err(BackendError { maybe_applied: error.maybe_applied || resent, ..error });
                 }
-                Ok(Err(failure)) | Err(failure) => failure,
-            };
-            return Err(BackendError { maybe_applied: failure.maybe_applied || resent, ..failure });
+            }
         }
     }
 
     /// Returns the outcome on one connection. The outer error means that there is no connection, or that it timed out.
-    async fn send(self: &Arc<Self>, operation: &Operation<S>, resent: bool) -> Answer<Answer<Output>> {
+    async fn send(self: &Arc<Self>, Job { operation, body }: &Job<S>, resent: bool) -> DbResult<DbResult<Output>> {
         let permits = match operation.priority {
             Priority::Renewal(ttl) => {
                 self.connector.shorten_backoff(ttl);
@@ -327,31 +241,31 @@ impl<S: Store> Inner<S> {
             }
             _ => &self.permits,
         };
-        let up = self.connector.connection().await?;
-        let Target { key, token, .. } = &operation.target;
-        let order = self.order.of(if token.is_empty() { key } else { token }.as_str());
+        let session = self.connector.connection().await?;
+        let order =
+            self.order.get_or_default(if operation.token.is_empty() { &operation.key } else { &operation.token });
         let turn = (order.lock_owned().await, permits.clone().acquire_owned().await);
-        if !self.connector.current().is_some_and(|now| Arc::ptr_eq(&now, &up)) {
+        if !self.connector.current().is_some_and(|current| Arc::ptr_eq(&current, &session)) {
             return Ok(Err(BackendError::not_sent("connection lost")));
         }
-        let (inner, process, began) = (self.clone(), self.site.route.process, Instant::now());
-        let (sender, receiver) = oneshot::channel();
-        let (body, used) = ((operation.body)(up.clone(), Target { resent, ..operation.target.clone() }), up.clone());
+        let (this, process, began) = (self.clone(), self.database.endpoint.process, Instant::now());
+        let ((sender, receiver), call_timeout) = (oneshot::channel(), self.database.call_timeout());
+        let (running, used) = (body(session.clone(), Operation { resent, ..operation.clone() }), session.clone());
         process.spawn(async move {
-            let answer = process.until(began + inner.site.abandon_after(), body).await;
-            let timed_out = answer.is_none();
-            let answer = answer.unwrap_or_else(|| Err(BackendError::timed_out(inner.timeout)));
-            if answer.as_ref().is_err_and(|failure| failure.code.is_empty()) {
-                inner.connector.give_up(&up, timed_out);
+            let result = process.until(began + this.database.abandon_after(), running).await;
+            let timed_out = result.is_none();
+            let result = result.unwrap_or_else(|| Err(BackendError::timed_out(call_timeout)));
+            if result.as_ref().is_err_and(|error| error.code.is_empty()) {
+                this.connector.give_up(&session, timed_out);
             }
-            drop((turn, sender.send(answer)));
+            drop((turn, sender.send(result)));
         });
-        let answer = process.until(began + self.timeout, receiver).await.and_then(Result::ok);
-        match answer.ok_or_else(|| BackendError::timed_out(self.timeout))? {
+        let result = process.until(began + call_timeout, receiver).await.and_then(Result::ok);
+        match result.ok_or_else(|| BackendError::timed_out(call_timeout))? {
             Err(refusal) if refusal.permanent && Box::pin(self.connector.give_up_if_user_changed(&used)).await => {
                 Ok(Err(BackendError::not_sent(refusal.cause)))
             }
-            answer => Ok(answer),
+            result => Ok(result),
         }
     }
 }

@@ -3,9 +3,9 @@
 //! Servers lock an account, or ban an address, after some failed logins. So logins to a host run one at a time, and after a failure
 //! callers get that failure again until a backoff has passed.
 
-use crate::backend::database::executor::lock;
-use crate::backend::database::session::Answer;
+use super::{DbFuture, DbResult};
 use crate::error::backend::BackendError;
+use crate::runtime::sync::Locked;
 use futures_util::FutureExt;
 use std::panic::AssertUnwindSafe;
 use std::sync::Mutex;
@@ -15,23 +15,21 @@ use tokio::time::{Instant, timeout};
 /// Timeout for DNS, TCP, TLS, authentication and the schema together.
 pub(crate) const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first and the longest backoff after a failure that may go away by itself.
-pub(crate) const AFTER_FAILURE: (Duration, Duration) = (Duration::from_millis(25), Duration::from_millis(500));
-/// The same after a refusal, which somebody has to fix.
+pub(super) const AFTER_FAILURE: (Duration, Duration) = (Duration::from_millis(25), Duration::from_millis(500));
+/// The same after a refusal, which an operator has to fix.
 const AFTER_REFUSAL: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(300));
-
-/// The backoff of a connection that a client can do without, after a failure that is no refusal: mostly a connection limit.
+/// The backoff of an optional connection after an error other than a refusal, usually the server's connection limit.
 const OPTIONAL_AFTER_FAILURE: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
-pub(crate) struct Logins {
-    turn: tokio::sync::Mutex<()>,
-    last: Mutex<Option<Failed>>,
+pub(crate) struct LoginBackoff {
+    in_progress: tokio::sync::Mutex<()>,
+    last: Mutex<Option<FailedLogin>>,
 }
 
-/// The last login, if it failed.
 #[derive(Clone)]
-pub(crate) struct Failed {
-    pub failure: BackendError,
+pub(super) struct FailedLogin {
+    pub error: BackendError,
     at: Instant,
     pub retry_at: Instant,
     backoff: Duration,
@@ -39,70 +37,66 @@ pub(crate) struct Failed {
     refusal_backoff: Duration,
 }
 
-impl Failed {
-    fn new(failure: BackendError, before: Option<Failed>) -> Failed {
-        let (backoff, refusal_backoff) = before.map(|last| (last.backoff, last.refusal_backoff)).unwrap_or_default();
-        let (failure, at) = (BackendError { maybe_applied: false, ..failure }, Instant::now());
-        if failure.permanent {
+impl FailedLogin {
+    fn new(error: BackendError, previous: Option<FailedLogin>) -> FailedLogin {
+        let (backoff, refusal_backoff) = previous.map(|last| (last.backoff, last.refusal_backoff)).unwrap_or_default();
+        let (error, at) = (BackendError { maybe_applied: false, ..error }, Instant::now());
+        if error.permanent {
             let refusal_backoff = (refusal_backoff * 3).clamp(AFTER_REFUSAL.0, AFTER_REFUSAL.1);
-            Failed { failure, at, retry_at: at + refusal_backoff, backoff, refusal_backoff }
+            FailedLogin { error, at, retry_at: at + refusal_backoff, backoff, refusal_backoff }
         } else {
             let backoff = (backoff * 2).clamp(AFTER_FAILURE.0, AFTER_FAILURE.1);
-            Failed { failure, at, retry_at: at + backoff, backoff, refusal_backoff }
+            FailedLogin { error, at, retry_at: at + backoff, backoff, refusal_backoff }
         }
     }
 }
 
-impl Logins {
-    pub(crate) fn last_failed(&self) -> Option<Failed> {
-        lock(&self.last).clone()
+impl LoginBackoff {
+    pub(super) fn last_failed(&self) -> Option<FailedLogin> {
+        self.last.locked().clone()
     }
 
     /// Ends the backoff if it has lasted this long, and returns whether it did.
-    pub(crate) fn end_backoff_after(&self, longest: Duration) -> bool {
-        let (mut last, now) = (lock(&self.last), Instant::now());
-        let overdue = last.as_mut().filter(|last| last.retry_at > now && last.at + longest <= now);
+    pub(super) fn end_backoff_after(&self, max: Duration) -> bool {
+        let (mut last, now) = (self.last.locked(), Instant::now());
+        let overdue = last.as_mut().filter(|last| last.retry_at > now && last.at + max <= now);
         overdue.map(|last| last.retry_at = now).is_some()
     }
 
     /// Runs `login`, unless the host is in its backoff.
-    pub(crate) async fn attempt<T>(&self, login: impl Future<Output = Answer<T>>) -> Answer<T> {
+    pub(super) async fn attempt<T>(&self, login: impl DbFuture<T>) -> DbResult<T> {
         self.attempt_from(|last| last.retry_at, login).await
     }
 
-    /// The same for a further connection of a client that has one. It can do without, so it backs off for as long as possible.
-    pub(crate) async fn attempt_optional<T>(&self, login: impl Future<Output = Answer<T>>) -> Answer<T> {
+    /// Like `attempt`, for an additional connection. The client works without it, so it uses the longest backoff.
+    pub(crate) async fn attempt_optional<T>(&self, login: impl DbFuture<T>) -> DbResult<T> {
         let retry_at =
-            |last: &Failed| last.at + if last.failure.permanent { AFTER_REFUSAL.1 } else { OPTIONAL_AFTER_FAILURE };
+            |last: &FailedLogin| last.at + if last.error.permanent { AFTER_REFUSAL.1 } else { OPTIONAL_AFTER_FAILURE };
         self.attempt_from(retry_at, login).await
     }
 
-    async fn attempt_from<T>(
-        &self,
-        retry_at: fn(&Failed) -> Instant,
-        login: impl Future<Output = Answer<T>>,
-    ) -> Answer<T> {
-        let _turn = self.turn.lock().await;
-        let before = self.last_failed();
-        if let Some(last) = before.as_ref().filter(|last| retry_at(last) > Instant::now()) {
-            return Err(last.failure.clone());
+    async fn attempt_from<T>(&self, retry_at: fn(&FailedLogin) -> Instant, login: impl DbFuture<T>) -> DbResult<T> {
+        let _guard = self.in_progress.lock().await;
+        let previous = self.last_failed();
+        if let Some(last) = previous.as_ref().filter(|last| retry_at(last) > Instant::now()) {
+            return Err(last.error.clone());
         }
         // The drivers panic on some malformed handshakes.
-        let failure = match timeout(LOGIN_TIMEOUT, AssertUnwindSafe(Box::pin(login)).catch_unwind()).await {
+        let error = match timeout(LOGIN_TIMEOUT, AssertUnwindSafe(Box::pin(login)).catch_unwind()).await {
             Ok(Ok(Ok(connection))) => {
-                *lock(&self.last) = None;
+                *self.last.locked() = None;
                 return Ok(connection);
             }
-            Ok(Ok(Err(failure))) => failure,
+            Ok(Ok(Err(error))) => error,
             Ok(Err(_)) => BackendError::refused("the server's handshake is malformed"),
             Err(_) => not_connected(LOGIN_TIMEOUT),
         };
-        Err(lock(&self.last).insert(Failed::new(failure, before)).failure.clone())
+        Err(self.last.locked().insert(FailedLogin::new(error, previous)).error.clone())
     }
 }
 
-pub(crate) fn not_connected(limit: Duration) -> BackendError {
-    BackendError::not_sent(format!("not connected within {} ms", limit.as_millis()))
+pub(super) fn not_connected(timeout: Duration) -> BackendError {
+    BackendError::not_sent(format!("not connected within {} ms", timeout.as_millis()))
 }
 
 #[cfg(test)]
@@ -113,9 +107,9 @@ mod tests {
     fn refusals_back_off_to_minutes_even_between_other_failures() {
         let (mut last, mut seconds) = (None, Vec::new());
         for _ in 0..7 {
-            let refused = Failed::new(BackendError::refused("wrong password"), last);
+            let refused = FailedLogin::new(BackendError::refused("wrong password"), last);
             seconds.push(refused.refusal_backoff.as_secs());
-            let down = Failed::new(BackendError::not_sent("connection refused"), Some(refused));
+            let down = FailedLogin::new(BackendError::not_sent("connection refused"), Some(refused));
             assert!(down.retry_at <= Instant::now() + AFTER_FAILURE.1);
             last = Some(down);
         }

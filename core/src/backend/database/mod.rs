@@ -1,13 +1,29 @@
 //! What PostgreSQL, etcd and MySQL share: connection management, and the mapping of requests to a small set of operations.
 #![cfg_attr(
     not(all(feature = "postgresql", feature = "etcd", feature = "mysql")),
-    allow(dead_code, reason = "no store needs all of it")
+    allow(dead_code, unused_imports, reason = "no single database needs all of it")
 )]
 
-pub(crate) mod adapter;
-pub(crate) mod cancellation;
-pub(crate) mod connector;
-pub(crate) mod executor;
-pub(crate) mod login_backoff;
-pub(crate) mod nodes;
-pub(crate) mod session;
+mod adapter;
+pub(super) mod cancellation;
+mod connector;
+mod executor;
+mod login_backoff;
+mod nodes;
+mod session;
+
+pub(super) use adapter::Adapter;
+pub(super) use login_backoff::LOGIN_TIMEOUT;
+pub(super) use nodes::{CALL_TIMEOUT, Database, Stream, TRY_OTHER_TRANSPORT, no_tls_on_server};
+pub(super) use session::{Contender, DatabaseSession, Driver, HolderEntry, Snapshot, busy, demand};
+
+pub(super) type DbResult<T> = Result<T, crate::error::backend::BackendError>;
+
+/// The future of an `async fn` in a trait, which must be `Send`.
+pub(super) trait DbFuture<T>: Future<Output = DbResult<T>> + Send {}
+impl<T, F: Future<Output = DbResult<T>> + Send> DbFuture<T> for F {}
+
+/// Replaces an error that the server returned, such as a missing permission, with the default value. A broken connection stays an error.
+pub(super) fn ignore_server_error<T: Default>(result: DbResult<T>) -> DbResult<T> {
+    result.or_else(|error| if error.code.is_empty() { Err(error) } else { Ok(T::default()) })
+}

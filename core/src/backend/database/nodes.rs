@@ -1,7 +1,7 @@
-//! Where a store is: the way to its nodes, and the way back to who waits.
+//! A database's nodes and settings: opens TCP and TLS streams to the nodes, and notifies the client's waiters.
 
-use crate::backend::database::login_backoff::Logins;
-use crate::backend::database::session::Answer;
+use super::login_backoff::LoginBackoff;
+use super::{DbFuture, DbResult};
 use crate::backend::reply::Notification;
 use crate::backend::setup::Setup;
 use crate::error::backend::BackendError;
@@ -9,48 +9,51 @@ use crate::net::dns::HostResolver;
 use crate::net::endpoint::Endpoint;
 use crate::net::tcp;
 use crate::net::url::{Location, StoreUrl, TlsMode};
-
 use crate::runtime::executor::Task;
 use crate::runtime::sys;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// The default timeout of a call: a store writes to a disk.
+/// The default timeout of a call. It is long because a database writes to disk.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The code of a failed login that may succeed with TLS if it had none, or without TLS if it had it.
 pub(crate) const TRY_OTHER_TRANSPORT: &str = "TRANSPORT";
 
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+pub(crate) trait AsyncStream: AsyncRead + AsyncWrite + Unpin + Send {}
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> AsyncStream for S {}
+/// A TCP or Unix socket, with or without TLS.
+pub(crate) type Stream = Box<dyn AsyncStream>;
 
 pub(crate) struct Database {
     pub url: StoreUrl,
     /// One for each node.
-    pub names: Vec<HostResolver>,
+    resolvers: Vec<HostResolver>,
     /// One for each node. Every connection that authenticates goes through it.
-    pub logins: Vec<Logins>,
-    pub route: Endpoint,
+    pub backoffs: Vec<LoginBackoff>,
+    pub endpoint: Endpoint,
     pub setup: Setup,
 }
 
 impl Database {
-    pub(crate) fn new(url: StoreUrl, route: Endpoint, setup: Setup) -> Database {
-        let (names, logins) = url.nodes.iter().map(|_| Default::default()).unzip();
-        Database { url, names, logins, route, setup }
+    pub(crate) fn new(url: StoreUrl, endpoint: Endpoint, setup: Setup) -> Arc<Database> {
+        let (resolvers, backoffs) = url.nodes.iter().map(|_| Default::default()).unzip();
+        Arc::new(Database { url, resolvers, backoffs, endpoint, setup })
     }
 
-    /// The client's part of a token.
+    /// The client's ID, with which its tokens start.
     pub(crate) fn client(&self) -> &str {
         self.setup.channel.rsplit(':').next().unwrap_or_default()
     }
 
-    /// The user that the client logs in as at present.
+    /// The user that the client currently logs in as.
     pub(crate) fn username(&self) -> Option<String> {
-        self.route.login(self.route.credentials.as_ref().and_then(|cache| cache.latest()).as_ref()).username
+        let latest = self.endpoint.credentials.as_ref().and_then(|cache| cache.latest());
+        self.endpoint.login(latest.as_ref()).username
     }
 
-    /// How long a caller waits for an answer.
+    /// How long a caller waits for a reply.
     pub(crate) fn call_timeout(&self) -> Duration {
         if self.setup.settings.patient { CALL_TIMEOUT } else { self.setup.settings.server_timeout }
     }
@@ -60,27 +63,27 @@ impl Database {
         self.call_timeout() + CALL_TIMEOUT
     }
 
-    /// The same, rounded up.
+    /// `abandon_after`, rounded up to seconds.
     pub(crate) fn abandon_after_seconds(&self) -> u64 {
         self.abandon_after().as_millis().div_ceil(1000) as u64
     }
 
-    /// Tells a waiter to ask again in so many ms.
+    /// Notifies a waiter that it should check the lock in `in_ms` milliseconds.
     pub(crate) fn wake(&self, token: &str, in_ms: u64) {
         self.setup.observer.notify(0, token, None, Notification::CheckIn(Duration::from_millis(in_ms)));
     }
 
-    /// Runs `work` for as long as the result lives.
+    /// Runs `work` until the returned task is dropped.
     pub(crate) fn start(&self, work: impl Future<Output = ()> + Send + 'static) -> Task<()> {
-        self.route.process.tasks.start(work)
+        self.endpoint.process.tasks.start(work)
     }
 
-    /// A connection to a node, without TLS.
-    pub(crate) async fn reach(&self, node: usize) -> Answer<Box<dyn Stream>> {
-        let (sockets, unreached) = (&self.route.process.listener.sockets, |error| tcp::unreached(&error));
+    /// Connects to a node, without TLS.
+    pub(crate) async fn open_stream(&self, node: usize) -> DbResult<Stream> {
+        let (sockets, unreached) = (&self.endpoint.process.listener.sockets, |error| tcp::unreached(&error));
         match &self.url.nodes[node].place {
             Location::Tcp { host, port, .. } => {
-                let stream = tcp::connect(&self.names[node].addresses(host, *port).await?).await?;
+                let stream = tcp::connect(&self.resolvers[node].addresses(host, *port).await?).await?;
                 Ok(Box::new(sockets.tcp(stream).map_err(unreached)?))
             }
             Location::Unix(path) => {
@@ -96,15 +99,11 @@ impl Database {
     }
 
     /// Calls `login` with whether to ask for TLS. Where TLS is optional, it falls back to the other transport.
-    pub(crate) async fn negotiate<T, F>(&self, node: usize, login: impl Fn(bool) -> F) -> Answer<T>
-    where
-        F: Future<Output = Answer<T>>,
-    {
+    pub(crate) async fn negotiate<T, F: DbFuture<T>>(&self, node: usize, login: impl Fn(bool) -> F) -> DbResult<T> {
         let mode = self.tls_mode(node);
+        let is_optional = matches!(mode, TlsMode::Allow | TlsMode::Prefer);
         let first = match login(mode >= TlsMode::Prefer).await {
-            Err(first) if first.code == TRY_OTHER_TRANSPORT && matches!(mode, TlsMode::Allow | TlsMode::Prefer) => {
-                first
-            }
+            Err(first) if first.code == TRY_OTHER_TRANSPORT && is_optional => first,
             outcome => return outcome,
         };
         login(mode == TlsMode::Allow).await.map_err(|second| {
@@ -127,15 +126,10 @@ impl Database {
 
     /// Does the TLS handshake. `protocol` is the name for ALPN.
     #[cfg_attr(not(feature = "_tls"), allow(unused_variables))]
-    pub(crate) async fn encrypt(
-        &self,
-        node: usize,
-        stream: Box<dyn Stream>,
-        protocol: Option<&str>,
-    ) -> Answer<Box<dyn Stream>> {
-        let failure = match () {
+    pub(crate) async fn encrypt(&self, node: usize, stream: Stream, protocol: Option<&str>) -> DbResult<Stream> {
+        let error = match () {
             #[cfg(feature = "_tls")]
-            () if self.route.tls.is_some() => match self.handshake(node, stream, protocol).await {
+            () if self.endpoint.tls.is_some() => match self.handshake(node, stream, protocol).await {
                 Ok(stream) => return Ok(stream),
                 Err(error) => {
                     self.tls_refusal(node, &error).unwrap_or_else(|| BackendError::not_sent(format!("TLS: {error}")))
@@ -143,22 +137,18 @@ impl Database {
             },
             () => BackendError::refused("this build has no TLS"),
         };
-        Err(BackendError { code: TRY_OTHER_TRANSPORT.into(), ..failure })
+        Err(BackendError { code: TRY_OTHER_TRANSPORT.into(), ..error })
     }
 
     #[cfg(feature = "_tls")]
-    async fn handshake(
-        &self,
-        node: usize,
-        stream: Box<dyn Stream>,
-        protocol: Option<&str>,
-    ) -> io::Result<Box<dyn Stream>> {
-        let tls = self.route.tls.as_ref().ok_or(io::ErrorKind::Unsupported)?.connector().await;
+    async fn handshake(&self, node: usize, stream: Stream, protocol: Option<&str>) -> io::Result<Stream> {
+        let tls = self.endpoint.tls.as_ref().ok_or(io::ErrorKind::Unsupported)?.connector().await;
         let name = self.server_name(node).to_owned().try_into().map_err(io::Error::other)?;
         Ok(Box::new(tls.with_alpn(protocol.into_iter().map(Vec::from).collect()).connect(name, stream).await?))
     }
 
-    /// The refusal behind an I/O error, if a certificate caused it. In TLS 1.3 a server rejects the client's only after the handshake.
+    /// Returns a refusal if a certificate caused this I/O error. In TLS 1.3, a server rejects a client certificate only after the
+    /// handshake.
     #[cfg_attr(not(feature = "_tls"), allow(unused_variables))]
     pub(crate) fn tls_refusal(&self, node: usize, error: &io::Error) -> Option<BackendError> {
         #[cfg(feature = "_tls")]

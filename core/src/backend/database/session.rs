@@ -1,104 +1,104 @@
-//! What a store can be asked.
+//! The [`DatabaseSession`] trait: the operations that each database implements.
 //!
-//! **One rule says who goes in.** Each place has a weight, and knows of so much room. It goes in if there is room for it beside all who are in, and
-//! all who wait before it and know of as much room. Order, permits, readers and writers follow from that.
+//! One **admission rule** decides who holds a lock. Each contender has a weight and a capacity. It is admitted if its capacity covers its
+//! own weight, that of all holders, and that of all earlier waiters whose capacity is at least as large. FIFO order, semaphores and
+//! read-write locks all follow from this rule.
 
-use crate::backend::database::nodes::Database;
+use super::{Database, DbFuture};
 use crate::backend::mode::Mode;
-use crate::error::backend::BackendError;
+use crate::backend::reply::{AcquireReply, Busy, Expiry};
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(crate) type Answer<T> = Result<T, BackendError>;
-
-/// What an `async fn` gives.
-pub(crate) trait Later<T>: Future<Output = Answer<T>> + Send {}
-impl<T, F: Future<Output = Answer<T>> + Send> Later<T> for F {}
-
-/// Keeps a connection going, and ends when that does.
+/// Drives a connection's I/O, and completes when the connection ends.
 pub(crate) type Driver = BoxFuture<'static, ()>;
 
-/// Who holds a key, or waits for it.
+/// A holder of the lock at `key`, or a waiter for it.
 #[derive(Clone, Copy)]
-pub(crate) struct Place<'a> {
+pub(crate) struct Contender<'a> {
     pub key: &'a str,
-    /// Fresh for each attempt. It begins with the client, and its end says what its owner may do.
+    /// Unique to one attempt. It starts with the client's ID and ends with the [`Mode`].
     pub token: &'a str,
 }
 
-/// The weight of a token's place, and the room that it knows of.
-pub(crate) fn share(token: &str) -> (u64, u64) {
+/// A contender's part in the admission rule.
+pub(crate) struct Demand {
+    pub weight: u64,
+    pub capacity: u64,
+}
+
+pub(crate) fn demand(token: &str) -> Demand {
     const ALL: u64 = 1 << 32;
     match Mode::of(token) {
-        Some(Mode::Permits { take, of }) => (take.into(), of.into()),
-        Some(Mode::Read) => (1, ALL),
-        Some(Mode::Write | Mode::Exclusive) | None => (ALL, ALL),
+        Some(Mode::Permits { take: count, of: total }) => Demand { weight: count.into(), capacity: total.into() },
+        Some(Mode::Read) => Demand { weight: 1, capacity: ALL },
+        Some(Mode::Write | Mode::Exclusive) | None => Demand { weight: ALL, capacity: ALL },
     }
 }
 
-pub(crate) enum Taken {
-    In {
-        fence: u64,
-    },
-    /// Behind so many waiters. It is to ask again by then, even if nobody wakes it.
-    Behind {
-        ahead: u64,
-        ticket: u64,
-        ask_in: Duration,
-    },
+/// The reply to a contender that was not admitted. `rank` is the number of waiters ahead, if it is in the queue. It should try again
+/// after `retry_in`, even without a notification.
+pub(crate) fn busy(rank: Option<u64>, ticket: u64, retry_in: Duration) -> AcquireReply {
+    let (rank, ticket) = (rank.map(|ahead| ahead.try_into().unwrap_or(u32::MAX)), ticket.cast_signed());
+    let expiry = Expiry::In(whole_ms(retry_in));
+    AcquireReply::Busy(Busy { expiry, rank, ticket, server_time_us: Some(ticket), holder: None })
 }
 
-/// One who is in.
-pub(crate) struct Inside {
+/// Rounds down to whole milliseconds, which is the resolution of all backends.
+pub(super) fn whole_ms(time: Duration) -> Duration {
+    Duration::from_millis(time.as_millis() as u64)
+}
+
+pub(crate) struct HolderEntry {
     pub token: String,
     pub fence: u64,
-    pub left: Duration,
+    pub remaining: Duration,
     pub label: Vec<u8>,
 }
 
+/// The state of one lock.
 #[derive(Default)]
-pub(crate) struct Seen {
-    pub inside: Vec<Inside>,
-    /// Their tokens, or as much of them as names the client, in order.
-    pub waiting: Vec<String>,
-    /// The last one, if it is remembered.
-    pub fence: Option<u64>,
+pub(crate) struct Snapshot {
+    pub holders: Vec<HolderEntry>,
+    /// The waiters' tokens in queue order. A database may report only their client part.
+    pub waiters: Vec<String>,
+    /// `None` if the database does not remember it.
+    pub last_fence: Option<u64>,
 }
 
-/// One connection to what keeps the locks. A verb that arrives twice does nothing new. A failure without a `code` is the end of the connection.
-pub(crate) trait Store: Sized + Send + Sync + 'static {
-    /// How many calls may be in flight.
+/// One connection to a database. Every operation must be idempotent. An error without a `code` ends the connection.
+pub(crate) trait DatabaseSession: Sized + Send + Sync + 'static {
+    /// How many operations may be in flight, not counting renewals.
     const IN_FLIGHT: usize = 16;
-    /// How many renewals may be in flight besides.
     const RENEWALS_IN_FLIGHT: usize = Self::IN_FLIGHT;
 
     /// Logs in at this node if it is writable, and creates or upgrades the schema.
-    fn connect(site: &Arc<Database>, node: usize) -> impl Later<(Self, Driver)>;
-    /// Lets waiters be woken for as long as the result runs. Refused for good, they poll.
-    fn listen(&self) -> impl Later<Driver> {
+    fn connect(database: &Arc<Database>, node: usize) -> impl DbFuture<(Self, Driver)>;
+    /// Delivers notifications to waiters while the returned driver runs. After a permanent error, waiters poll instead.
+    fn listen(&self) -> impl DbFuture<Driver> {
         async { Ok(Box::pin(std::future::pending()) as Driver) }
     }
     /// Cancels what is still running, before the connection is dropped.
     fn close(&self) -> impl Future<Output = ()> + Send {
         async {}
     }
-    /// Goes in for `ttl`, if the rule allows it. Else, with a ticket to `stay` by, it keeps a place in the queue; 0 is behind all others.
-    fn take(&self, place: Place<'_>, ttl: Duration, label: &[u8], stay: Option<u64>) -> impl Later<Taken>;
-    /// Stays in for at least `ttl` from now, with at least this fence. False: it is not in.
-    fn extend(&self, place: Place<'_>, ttl: Duration, fence: u64) -> impl Later<bool>;
-    /// Leaves the queue, or goes out after `rest`, and wakes the next. Whether it was in.
-    fn release(&self, place: Place<'_>, rest: Duration) -> impl Later<bool>;
-    /// Puts the token `fresh` where `old` is in, for at least `ttl`; wakes who may go in beside it.
-    fn adopt(&self, old: Place<'_>, fresh: &str, ttl: Duration) -> impl Later<bool>;
-    /// A fence above all that this key has had.
-    fn outdate(&self, key: &str) -> impl Later<u64>;
-    /// Puts out who is in with a smaller fence. Later ones are larger.
-    fn evict(&self, key: &str, fence: u64) -> impl Later<()>;
-    fn look(&self, key: &str) -> impl Later<Seen>;
-    /// Keeps a small value for `ttl`, if `under` is in; zero deletes it.
-    fn keep(&self, key: &str, value: &[u8], ttl: Duration, under: Option<Place<'_>>) -> impl Later<bool>;
-    fn read(&self, key: &str) -> impl Later<Option<Vec<u8>>>;
-    /// The keys that begin so, and have places.
-    fn keys(&self, prefix: &str) -> impl Later<Vec<String>>;
+    /// Acquires the lock if the admission rule allows it. Otherwise it joins the queue if there is a `ticket`; 0 means at the end.
+    fn acquire(&self, by: Contender, ttl: Duration, label: &[u8], ticket: Option<u64>) -> impl DbFuture<AcquireReply>;
+    /// Keeps the lock for at least `ttl` from now, and raises its fence to at least `fence`. Returns whether `holder` holds it.
+    fn extend(&self, holder: Contender, ttl: Duration, fence: u64) -> impl DbFuture<bool>;
+    /// Leaves the queue, or releases the lock after `delay`, and wakes the next waiter. Returns whether `contender` held the lock.
+    fn release(&self, contender: Contender, delay: Duration) -> impl DbFuture<bool>;
+    /// Replaces a holder's token and keeps the lock for at least `ttl`. Wakes the waiters that can share it with the new token.
+    fn adopt(&self, old: Contender, new_token: &str, ttl: Duration) -> impl DbFuture<bool>;
+    /// Returns a fence above all that this key has had.
+    fn next_fence(&self, key: &str) -> impl DbFuture<u64>;
+    /// Removes the holders with a smaller fence. Later holders get a larger one.
+    fn evict(&self, key: &str, fence: u64) -> impl DbFuture<()>;
+    fn inspect(&self, key: &str) -> impl DbFuture<Snapshot>;
+    /// Stores a small value for `ttl`, or deletes it if `ttl` is zero. Returns false if `if_held` does not hold its lock.
+    fn write(&self, key: &str, value: &[u8], ttl: Duration, if_held: Option<Contender>) -> impl DbFuture<bool>;
+    fn read(&self, key: &str) -> impl DbFuture<Option<Vec<u8>>>;
+    /// Lists the locks whose key starts with `prefix` and that have contenders.
+    fn scan(&self, prefix: &str) -> impl DbFuture<Vec<String>>;
 }

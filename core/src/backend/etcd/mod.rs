@@ -1,5 +1,6 @@
 //! The etcd backend.
 
+mod entries;
 mod expiry;
 mod grpc;
 mod operations;

@@ -1,19 +1,23 @@
-//! etcd: a place is a key with a lease of its own, `KEY/hTOKEN` for who holds, `KEY/rTOKEN` for who reads, `KEY/wTOKEN` for who waits.
+//! Locks on etcd. Each contender is a key with its own lease: `KEY/hTOKEN` for a holder, `KEY/rTOKEN` for a reader, `KEY/wTOKEN` for a
+//! waiter.
 //!
-//! Whoever finds that the rule lets it in writes its key, on condition that nobody has come in since it looked. Its fence is the revision of that
-//! write plus the *epoch*: a key that only rises, and that is lifted when fences fall behind the clock. So they are µs since 1970 as on each store.
-//! Readers have the fence that the last writer has left at `KEY/f`.
+//! A contender that passes the admission rule writes its key, on condition that no conflicting holder has appeared since it read the state.
+//! Its fence is the revision of that write plus the *epoch*, a value that is raised whenever fences fall behind the clock. Fences are
+//! therefore µs since 1970, as on every backend. Readers use the fence that the last writer left at `KEY/f`.
 //!
-//! A waiter watches the one before it, and the first watches those who are in.
+//! Each waiter watches the waiter ahead of it, and the first one watches the holders.
 
-use super::grpc::{Entry, Grpc, Keys, Txn, behind, only};
+use super::entries::LockEntries;
+use super::grpc::{Entry, Grpc, KeyRange, Txn, single_key, with_prefix};
 use super::{expiry, transport};
-use crate::backend::database::executor::lock;
-use crate::backend::database::nodes::{CALL_TIMEOUT, Database, TRY_OTHER_TRANSPORT};
-use crate::backend::database::session::{Answer, Driver, Inside, Place, Seen, Store, Taken, share};
+use crate::backend::database::{
+    CALL_TIMEOUT, Contender, Database, DatabaseSession, DbResult, Driver, HolderEntry, Snapshot, TRY_OTHER_TRANSPORT,
+    busy,
+};
 use crate::backend::mode::Mode;
-use crate::runtime::clock::{Clock, SystemClock};
+use crate::backend::reply::AcquireReply;
 use crate::runtime::executor::Task;
+use crate::runtime::sync::Locked;
 use futures_util::future::try_join_all;
 use percent_encoding::percent_decode_str;
 use std::collections::HashMap;
@@ -21,402 +25,355 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// Of a waiter's lease: so long one that has died holds up those behind it.
-const WAITING: Duration = Duration::from_secs(5);
-/// A waiter that nothing wakes asks so often.
-const ASK_EVERY: Duration = Duration::from_secs(30);
-/// How far fences may fall behind the clock, in µs.
-const LAG: u64 = 1_000_000;
+/// The TTL of a waiter's lease. A crashed waiter blocks those behind it for this long.
+const WAITER_TTL: Duration = Duration::from_secs(5);
+/// A waiter checks the lock this often if nothing wakes it.
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 const HOUR: Duration = Duration::from_secs(3600);
 
 pub(crate) struct Etcd {
-    site: Arc<Database>,
+    database: Arc<Database>,
     grpc: Grpc,
-    /// What watches for each waiter, by its token.
+    /// Each waiter's watch task, by token.
     watches: Mutex<HashMap<String, Task<()>>>,
 }
 
-/// A key's places at one revision.
-#[derive(Default)]
-struct Room {
-    revision: u64,
-    term: u64,
-    epoch: Entry,
-    last_writer: Option<Entry>,
-    inside: Vec<Entry>,
-    /// In order.
-    waiting: Vec<Entry>,
-    /// The [ends](expiry) of those that were released but stay in for a while.
-    ends: Vec<Entry>,
-}
-
-impl Entry {
-    /// The letter and the token that its key ends in.
-    fn place(&self) -> (&str, &str) {
-        self.key.rsplit('/').next().and_then(|last| last.split_at_checked(1)).unwrap_or_default()
-    }
-
-    fn token(&self) -> &str {
-        self.place().1
-    }
-
-    /// Its value is `FENCE LABEL`, or `+EPOCH LABEL` as long as its own revision makes the fence.
-    fn fence_and_label(&self) -> (u64, &[u8]) {
-        let mut words = self.value.splitn(2, |byte| *byte == b' ');
-        let fence = words.next().and_then(|word| str::from_utf8(word).ok()).unwrap_or_default();
-        let revision = if fence.starts_with('+') { self.written } else { 0 };
-        (revision.saturating_add(fence.parse().unwrap_or_default()), words.next().unwrap_or_default())
-    }
-
-    fn fence(&self) -> u64 {
-        self.fence_and_label().0
-    }
-}
-
-impl Room {
-    /// The waiters that this token must not pass.
-    fn before<'a>(&'a self, token: &'a str) -> impl Iterator<Item = &'a Entry> {
-        let earlier = self.waiting.iter().take_while(move |other| other.token() != token);
-        earlier.filter(|other| share(other.token()).1 >= share(token).1)
-    }
-
-    /// The rule.
-    fn fits(&self, token: &str) -> bool {
-        let (weight, room) = share(token);
-        self.inside.iter().chain(self.before(token)).map(|other| share(other.token()).0).sum::<u64>() + weight <= room
-    }
-
-    /// Those that were released and whose lease an election has restarted, each with the time that it is meant to stay.
-    fn prolonged(&self) -> impl Iterator<Item = (&Entry, Duration)> {
-        self.inside.iter().filter_map(|one| Some((one, expiry::remaining(one, &self.ends, self.term)?)))
-    }
-
-    /// Begins a transaction whose revision makes a fence, with the epoch that is given. `anyhow`: it writes that even if it stays.
-    fn fenced(&self, anyhow: bool) -> (u64, Txn) {
-        let (epoch, txn) = (self.epoch.fence(), Txn::default().if_still(&self.epoch));
-        let by_clock = SystemClock.wall_us().saturating_sub(self.revision).max(epoch);
-        if anyhow || by_clock - epoch > LAG {
-            (by_clock, txn.put(&self.epoch.key, by_clock.to_string(), 0))
-        } else {
-            (epoch, txn)
-        }
-    }
-}
-
-fn valued(fence: impl ToString, label: &[u8]) -> Vec<u8> {
+fn holder_value(fence: impl ToString, label: &[u8]) -> Vec<u8> {
     [fence.to_string().as_bytes(), b" ", label].concat()
 }
 
-/// The number of a key's lease. Known without an answer, it can be revoked, and a write that is still on its way then fails.
-fn lease_of(key: &str) -> u64 {
+/// Derives a lease ID from a key. The client can thus revoke a lease whose grant was never answered, and a write still in flight then
+/// fails.
+fn lease_id(key: &str) -> u64 {
     sha1_smol::Sha1::from(key).digest().bytes().iter().fold(0, |number, byte| number << 8 | u64::from(*byte)) >> 1 | 1
 }
 
-fn reads(token: &str) -> bool {
+fn is_reader(token: &str) -> bool {
     Mode::of(token) == Some(Mode::Read)
 }
 
 impl Etcd {
-    /// Behind the prefix a key has no slash of its own, or one name's places would be among another's.
+    /// Returns the etcd key `KEY/last`. Slashes after the prefix are escaped, or one lock's entries would be in the range of another's.
     fn path(&self, key: &str, last: &str) -> String {
-        let prefix = &self.site.setup.settings.prefix;
+        let prefix = &self.database.setup.settings.prefix;
         format!("{prefix}{}/{last}", key.strip_prefix(prefix).unwrap_or(key).replace('%', "%25").replace('/', "%2F"))
     }
 
-    fn inside(&self, place: Place<'_>) -> String {
-        self.path(place.key, if reads(place.token) { "r" } else { "h" }) + place.token
+    fn holder_key(&self, contender: Contender) -> String {
+        self.path(contender.key, if is_reader(contender.token) { "r" } else { "h" }) + contender.token
     }
 
-    fn waiting(&self, place: Place<'_>) -> String {
-        self.path(place.key, "w") + place.token
+    fn waiter_key(&self, contender: Contender) -> String {
+        self.path(contender.key, "w") + contender.token
     }
 
-    /// Where the [ends](expiry) of a key's places are. No escaped name contains `%r`.
-    fn ends(&self, key: &str) -> String {
+    /// The prefix of a lock's [`expiry`] records. It cannot collide with a name, because no escaped name contains `%r`.
+    fn expiry_prefix(&self, key: &str) -> String {
         let mut path = self.path(key, "");
         path.insert_str(path.len() - 1, "%released");
         path
     }
 
-    /// Those who are in and count against this place.
-    fn rivals(&self, place: Place<'_>) -> Keys {
-        self.path(place.key, "h").into()..self.path(place.key, if reads(place.token) { "i" } else { "s" }).into()
+    /// The key range of the holders that count against this contender.
+    fn conflicting_holders(&self, contender: Contender) -> KeyRange {
+        self.path(contender.key, "h").into()
+            ..self.path(contender.key, if is_reader(contender.token) { "i" } else { "s" }).into()
     }
 
-    async fn get(&self, key: &str) -> Answer<Option<Entry>> {
-        Ok(self.grpc.run(Txn::default().read(&only(key))).await?.read.pop())
+    async fn get(&self, key: &str) -> DbResult<Option<Entry>> {
+        Ok(self.grpc.run(Txn::default().read(&single_key(key))).await?.entries.pop())
     }
 
-    async fn room(&self, key: &str) -> Answer<Room> {
+    async fn state(&self, key: &str) -> DbResult<LockEntries> {
         loop {
-            let room = self.read_room(key).await?;
-            let overdue = room.prolonged().find(|(_, remaining)| remaining.is_zero());
-            let Some((overdue, _)) = overdue else { return Ok(room) };
-            self.grpc.run(Txn::default().if_still(overdue).delete(&overdue.key)).await?;
-            self.discard(overdue.lease);
+            let state = self.read_state(key).await?;
+            let overdue = state.prolonged().find(|(_, remaining)| remaining.is_zero());
+            let Some((overdue, _)) = overdue else { return Ok(state) };
+            self.grpc.run(Txn::default().if_unchanged(overdue).delete(&overdue.key)).await?;
+            self.revoke_later(overdue.lease);
         }
     }
 
-    async fn read_room(&self, key: &str) -> Answer<Room> {
-        let (epoch, ends) =
-            (Entry { key: format!("{}epoch", self.site.setup.settings.prefix), ..Entry::default() }, self.ends(key));
-        let txn = Txn::default().read(&only(&epoch.key)).read(&behind(&self.path(key, ""))).read(&behind(&ends));
-        let done = self.grpc.run(txn).await?;
-        let mut room = Room { revision: done.revision, term: done.term, epoch, ..Room::default() };
-        for entry in done.read {
-            match entry.place().0 {
-                _ if entry.key == room.epoch.key => room.epoch = entry,
-                _ if entry.key.starts_with(&ends) => room.ends.push(entry),
-                "f" => room.last_writer = Some(entry),
-                "w" => room.waiting.push(entry),
-                _ => room.inside.push(entry),
+    async fn read_state(&self, key: &str) -> DbResult<LockEntries> {
+        let epoch = Entry { key: format!("{}epoch", self.database.setup.settings.prefix), ..Entry::default() };
+        let records = self.expiry_prefix(key);
+        let txn = Txn::default()
+            .read(&single_key(&epoch.key))
+            .read(&with_prefix(&self.path(key, "")))
+            .read(&with_prefix(&records));
+        let response = self.grpc.run(txn).await?;
+        let mut state =
+            LockEntries { revision: response.revision, term: response.term, epoch, ..LockEntries::default() };
+        for entry in response.entries {
+            match entry.kind_and_token().0 {
+                _ if entry.key == state.epoch.key => state.epoch = entry,
+                _ if entry.key.starts_with(&records) => state.expiry_records.push(entry),
+                "f" => state.last_writer = Some(entry),
+                "w" => state.waiters.push(entry),
+                _ => state.holders.push(entry),
             }
         }
-        room.waiting.sort_by_key(|waiter| waiter.written);
-        Ok(room)
+        state.waiters.sort_by_key(|waiter| waiter.mod_revision);
+        Ok(state)
     }
 
-    /// Gives its fence; `None` if somebody has come in since this was seen.
-    async fn enter(&self, place: Place<'_>, room: &Room, lease: u64, label: &[u8]) -> Answer<Option<u64>> {
-        let (epoch, txn) = room.fenced(false);
-        let mut txn = txn.if_none_since(&self.rivals(place), room.revision).delete(&self.waiting(place));
-        let mut entry = Entry { value: valued(format!("+{epoch}"), label), ..Entry::default() };
-        if matches!(Mode::of(place.token), Some(Mode::Read | Mode::Write)) {
-            let last = room.last_writer.clone().unwrap_or(Entry { key: self.path(place.key, "f"), ..Entry::default() });
-            txn = txn.if_still(&last);
-            if reads(place.token) && room.last_writer.is_some() {
-                entry.value = valued(last.fence(), label);
+    /// Writes the holder's key and returns its fence, or `None` if a conflicting write has happened since `state` was read.
+    async fn try_admit(
+        &self,
+        contender: Contender<'_>,
+        state: &LockEntries,
+        lease: u64,
+        label: &[u8],
+    ) -> DbResult<Option<u64>> {
+        let (epoch, txn) = state.begin_fence(false);
+        let mut txn = txn
+            .if_unchanged_since(&self.conflicting_holders(contender), state.revision)
+            .delete(&self.waiter_key(contender));
+        let mut entry = Entry { value: holder_value(format!("+{epoch}"), label), ..Entry::default() };
+        if matches!(Mode::of(contender.token), Some(Mode::Read | Mode::Write)) {
+            let last =
+                state.last_writer.clone().unwrap_or(Entry { key: self.path(contender.key, "f"), ..Entry::default() });
+            txn = txn.if_unchanged(&last);
+            if is_reader(contender.token) && state.last_writer.is_some() {
+                entry.value = holder_value(last.fence(), label);
             } else {
                 // One lease for all that are written in this hour.
-                let hour = lease_of(&format!("{}{}", room.epoch.key, epoch / HOUR.as_micros() as u64));
+                let hour = lease_id(&format!("{}{}", state.epoch.key, epoch / HOUR.as_micros() as u64));
                 txn = txn.put(&last.key, &entry.value, self.grpc.grant(hour, HOUR).await?);
             }
         }
-        let done = self.grpc.run(txn.put(&self.inside(place), &entry.value, lease)).await?;
-        Ok(done.held.then(|| Entry { written: done.revision, ..entry }.fence()))
+        let response = self.grpc.run(txn.put(&self.holder_key(contender), &entry.value, lease)).await?;
+        Ok(response.succeeded.then(|| Entry { mod_revision: response.revision, ..entry }.fence()))
     }
 
-    /// Keeps a waiter's lease, and wakes it when one of those that hold it up has gone, or that cannot be told.
-    fn watch(&self, place: Place<'_>, room: &Room) {
-        let (keys, count) = match room.before(place.token).last() {
-            Some(waiter) => (only(&waiter.key), 1),
-            None => (self.rivals(place), room.inside.len()),
+    /// Renews a waiter's lease, and wakes the waiter when an entry that blocks it is deleted, or when the watch or the renewal fails.
+    fn watch(&self, contender: Contender, state: &LockEntries) {
+        let (keys, count) = match state.waiters_ahead(contender.token).last() {
+            Some(waiter) => (single_key(&waiter.key), 1),
+            None => (self.conflicting_holders(contender), state.holders.len()),
         };
-        let (site, grpc, seen) = (self.site.clone(), self.grpc.clone(), room.revision);
-        let (token, lease) = (place.token.to_owned(), lease_of(&self.waiting(place)));
-        let watch = self.site.start(async move {
-            let gone = async {
+        let (database, grpc, revision) = (self.database.clone(), self.grpc.clone(), state.revision);
+        let (token, lease) = (contender.token.to_owned(), lease_id(&self.waiter_key(contender)));
+        let watch = self.database.start(async move {
+            let deleted = async {
                 let (from, mut deletions) = grpc.watch(&keys).await?;
-                let still_there = |now: Vec<Entry>| now.iter().filter(|entry| entry.written <= seen).count() == count;
-                if from <= seen || still_there(grpc.run(Txn::default().list(&keys)).await?.read) {
+                let unchanged =
+                    |now: Vec<Entry>| now.iter().filter(|entry| entry.mod_revision <= revision).count() == count;
+                if from <= revision || unchanged(grpc.run(Txn::default().list(&keys)).await?.entries) {
                     deletions.fired().await?;
                 }
-                Answer::Ok(())
+                DbResult::Ok(())
             };
-            let kept = async {
-                while timeout(WAITING / 3, grpc.renew(lease))
-                    .await
-                    .is_ok_and(|left| left.is_ok_and(|left| !left.is_zero()))
+            let keep_alive = async {
+                while let Ok(Ok(ttl)) = timeout(WAITER_TTL / 3, grpc.renew(lease)).await
+                    && !ttl.is_zero()
                 {
-                    sleep(WAITING / 4).await;
+                    sleep(WAITER_TTL / 4).await;
                 }
             };
-            let seen_to_go = tokio::select! { gone = gone => gone.is_ok(), () = kept => false };
-            site.wake(&token, if seen_to_go { 0 } else { 100 });
+            let was_deleted = tokio::select! { deleted = deleted => deleted.is_ok(), () = keep_alive => false };
+            database.wake(&token, if was_deleted { 0 } else { 100 });
         });
-        lock(&self.watches).insert(place.token.to_owned(), watch);
+        self.watches.locked().insert(contender.token.to_owned(), watch);
     }
 
-    /// Writes one who is in anew, at this key and with this lease and at least this fence; whether it was still there.
-    async fn rewrite(&self, old: &Entry, key: &str, lease: u64, fence: u64) -> Answer<bool> {
+    /// Rewrites a holder's entry at `key`, with `lease` and at least `fence`. Returns false if the entry has changed or is gone.
+    async fn rewrite(&self, old: &Entry, key: &str, lease: u64, fence: u64) -> DbResult<bool> {
         self.rewrite_in(Txn::default(), old, key, lease, fence).await
     }
 
-    /// The same as a part of this transaction.
-    async fn rewrite_in(&self, txn: Txn, old: &Entry, key: &str, lease: u64, fence: u64) -> Answer<bool> {
-        let (own, label) = old.fence_and_label();
-        let txn = txn.if_still(old).put(key, valued(own.max(fence), label), lease);
-        let done = self.grpc.run(if key == old.key { txn } else { txn.delete(&old.key) }).await?.held;
+    /// Like `rewrite`, as part of `txn`.
+    async fn rewrite_in(&self, txn: Txn, old: &Entry, key: &str, lease: u64, fence: u64) -> DbResult<bool> {
+        let (old_fence, label) = old.fence_and_label();
+        let txn = txn.if_unchanged(old).put(key, holder_value(old_fence.max(fence), label), lease);
+        let replaced = self.grpc.run(if key == old.key { txn } else { txn.delete(&old.key) }).await?.succeeded;
         if lease != old.lease {
-            self.discard(if done { old.lease } else { lease });
+            self.revoke_later(if replaced { old.lease } else { lease });
         }
-        Ok(done)
+        Ok(replaced)
     }
 
-    /// Ends a lease that no key has, without waiting: etcd lets only so many a second run out.
-    fn discard(&self, lease: u64) {
+    /// Revokes an unused lease in the background, because etcd limits how many leases expire per second.
+    fn revoke_later(&self, lease: u64) {
         let grpc = self.grpc.clone();
-        self.site.route.process.spawn(async move { grpc.revoke(lease).await });
+        self.database.endpoint.process.spawn(async move { grpc.revoke(lease).await });
     }
 }
 
-impl Store for Etcd {
+impl DatabaseSession for Etcd {
     /// The gRPC proxy passes keep-alives on only twice a second.
     const RENEWALS_IN_FLIGHT: usize = 256;
 
-    async fn connect(site: &Arc<Database>, node: usize) -> Answer<(Etcd, Driver)> {
+    async fn connect(database: &Arc<Database>, node: usize) -> DbResult<(Etcd, Driver)> {
         let connected = async {
-            let (grpc, driver) = Grpc::connect(site, node).await?;
-            let etcd = Etcd { site: site.clone(), grpc, watches: Mutex::default() };
-            // Only a member that has a majority answers that.
-            etcd.get(&site.setup.channel).await?;
-            Answer::Ok((etcd, driver))
+            let (grpc, driver) = Grpc::connect(database, node).await?;
+            let etcd = Etcd { database: database.clone(), grpc, watches: Mutex::default() };
+            // Only a member that is part of a majority answers this read.
+            etcd.get(&database.setup.channel).await?;
+            DbResult::Ok((etcd, driver))
         };
         match connected.await {
-            Err(failure) if !failure.permanent && (failure.maybe_applied || failure.code == TRY_OTHER_TRANSPORT) => {
-                Err(timeout(CALL_TIMEOUT, transport::diagnose(site, node)).await.ok().flatten().unwrap_or(failure))
+            Err(error) if !error.permanent && (error.maybe_applied || error.code == TRY_OTHER_TRANSPORT) => {
+                Err(timeout(CALL_TIMEOUT, transport::diagnose(database, node)).await.ok().flatten().unwrap_or(error))
             }
             connected => connected,
         }
     }
 
-    async fn take(&self, place: Place<'_>, ttl: Duration, label: &[u8], stay: Option<u64>) -> Answer<Taken> {
+    async fn acquire(
+        &self,
+        by: Contender<'_>,
+        ttl: Duration,
+        label: &[u8],
+        ticket: Option<u64>,
+    ) -> DbResult<AcquireReply> {
         let mut granted = None;
         loop {
-            let room = self.room(place.key).await?;
-            let waits = room.waiting.iter().find(|waiter| waiter.token() == place.token);
-            if let Some(ours) = room.inside.iter().find(|one| one.token() == place.token) {
-                if self.extend(place, ttl, 0).await? {
-                    return Ok(Taken::In { fence: ours.fence() });
+            let state = self.state(by.key).await?;
+            let queued = state.waiters.iter().find(|waiter| waiter.token() == by.token);
+            if let Some(own) = state.holders.iter().find(|entry| entry.token() == by.token) {
+                if self.extend(by, ttl, 0).await? {
+                    return Ok(AcquireReply::Granted { fence: own.fence() });
                 }
-            } else if room.fits(place.token) {
+            } else if state.admits(by.token) {
                 let lease = match granted {
                     Some(lease) => lease,
-                    None => *granted.insert(self.grpc.grant(lease_of(&self.inside(place)), ttl).await?),
+                    None => *granted.insert(self.grpc.grant(lease_id(&self.holder_key(by)), ttl).await?),
                 };
-                if let Some(fence) = self.enter(place, &room, lease, label).await? {
-                    lock(&self.watches).remove(place.token);
-                    waits.iter().for_each(|waited| self.discard(waited.lease));
-                    return Ok(Taken::In { fence });
+                if let Some(fence) = self.try_admit(by, &state, lease, label).await? {
+                    self.watches.locked().remove(by.token);
+                    queued.iter().for_each(|entry| self.revoke_later(entry.lease));
+                    return Ok(AcquireReply::Granted { fence });
                 }
-            } else if stay.is_some() && waits.is_none() {
-                let key = self.waiting(place);
-                self.grpc.run(Txn::default().put(&key, "", self.grpc.grant(lease_of(&key), WAITING).await?)).await?;
+            } else if ticket.is_some() && queued.is_none() {
+                let key = self.waiter_key(by);
+                self.grpc.run(Txn::default().put(&key, "", self.grpc.grant(lease_id(&key), WAITER_TTL).await?)).await?;
             } else {
-                // A lease that was granted in vain runs out: its number comes again, and a late revocation would end a lock.
-                if stay.is_some() {
-                    self.watch(place, &room);
+                // An unused lease is left to expire. The next attempt uses the same ID, so a late revocation would release the lock.
+                if ticket.is_some() {
+                    self.watch(by, &state);
                 }
-                return Ok(Taken::Behind {
-                    ahead: room.before(place.token).count() as u64,
-                    ticket: 0,
-                    ask_in: room.prolonged().map(|(_, remaining)| remaining).fold(ASK_EVERY, Duration::min),
-                });
+                let retry_in =
+                    state.prolonged().map(|(_, remaining)| remaining).fold(MAX_CHECK_INTERVAL, Duration::min);
+                return Ok(busy(ticket.map(|_| state.waiters_ahead(by.token).count() as u64), 0, retry_in));
             }
         }
     }
 
-    async fn extend(&self, place: Place<'_>, ttl: Duration, fence: u64) -> Answer<bool> {
-        // Its lease lives on when it is put out.
-        let Some(ours) = self.get(&self.inside(place)).await? else { return Ok(false) };
-        match self.grpc.renew(ours.lease).await? {
+    async fn extend(&self, holder: Contender<'_>, ttl: Duration, fence: u64) -> DbResult<bool> {
+        // Read the key first, because the lease of an evicted holder can still be renewed.
+        let Some(own) = self.get(&self.holder_key(holder)).await? else { return Ok(false) };
+        match self.grpc.renew(own.lease).await? {
             Duration::ZERO => Ok(false),
-            left if left < ttl => self.rewrite(&ours, &ours.key, self.grpc.grant_any(ttl).await?.lease, fence).await,
-            _ if fence > ours.fence() => self.rewrite(&ours, &ours.key, ours.lease, fence).await,
+            granted if granted < ttl => {
+                self.rewrite(&own, &own.key, self.grpc.grant_any(ttl).await?.lease, fence).await
+            }
+            _ if fence > own.fence() => self.rewrite(&own, &own.key, own.lease, fence).await,
             _ => Ok(true),
         }
     }
 
-    async fn release(&self, place: Place<'_>, rest: Duration) -> Answer<bool> {
-        lock(&self.watches).remove(place.token);
-        let key = self.inside(place);
+    async fn release(&self, contender: Contender<'_>, delay: Duration) -> DbResult<bool> {
+        self.watches.locked().remove(contender.token);
+        let key = self.holder_key(contender);
         match self.get(&key).await? {
-            Some(ours) if rest.is_zero() => self.grpc.revoke(ours.lease).await.map(|()| true),
-            Some(ours) => {
-                let granted = self.grpc.grant_any(rest).await?;
-                let record = format!("{}{:x}/e", self.ends(place.key), granted.lease);
-                self.rewrite_in(expiry::record(Txn::default(), &record, granted, rest), &ours, &key, granted.lease, 0)
-                    .await
+            Some(own) if delay.is_zero() => self.grpc.revoke(own.lease).await.map(|()| true),
+            Some(own) => {
+                let granted = self.grpc.grant_any(delay).await?;
+                let record = format!("{}{:x}/e", self.expiry_prefix(contender.key), granted.lease);
+                let txn = expiry::record(Txn::default(), &record, granted, delay);
+                self.rewrite_in(txn, &own, &key, granted.lease, 0).await
             }
-            None => try_join_all([key, self.waiting(place)].map(|key| self.grpc.revoke(lease_of(&key))))
-                .await
-                .map(|_| false),
-        }
-    }
-
-    async fn adopt(&self, old: Place<'_>, fresh: &str, ttl: Duration) -> Answer<bool> {
-        let fresh = Place { token: fresh, ..old };
-        let key = self.inside(fresh);
-        match self.get(&self.inside(old)).await? {
-            Some(given) => self.rewrite(&given, &key, self.grpc.grant(lease_of(&key), ttl).await?, 0).await,
-            None => self.extend(fresh, ttl, 0).await,
-        }
-    }
-
-    async fn outdate(&self, key: &str) -> Answer<u64> {
-        loop {
-            let (epoch, txn) = self.room(key).await?.fenced(true);
-            let done = self.grpc.run(txn).await?;
-            if done.held {
-                return Ok(epoch.saturating_add(done.revision));
+            None => {
+                let leases = [key, self.waiter_key(contender)].map(|key| lease_id(&key));
+                try_join_all(leases.map(|lease| self.grpc.revoke(lease))).await.map(|_| false)
             }
         }
     }
 
-    async fn evict(&self, key: &str, fence: u64) -> Answer<()> {
+    async fn adopt(&self, old: Contender<'_>, new_token: &str, ttl: Duration) -> DbResult<bool> {
+        let new = Contender { token: new_token, ..old };
+        let key = self.holder_key(new);
+        match self.get(&self.holder_key(old)).await? {
+            Some(entry) => self.rewrite(&entry, &key, self.grpc.grant(lease_id(&key), ttl).await?, 0).await,
+            None => self.extend(new, ttl, 0).await,
+        }
+    }
+
+    async fn next_fence(&self, key: &str) -> DbResult<u64> {
         loop {
-            let room = self.room(key).await?;
-            // A transaction has at most 128 steps.
-            let old: Vec<_> =
-                room.last_writer.iter().chain(&room.inside).filter(|one| one.fence() < fence).take(100).collect();
+            let (epoch, txn) = self.state(key).await?.begin_fence(true);
+            let response = self.grpc.run(txn).await?;
+            if response.succeeded {
+                return Ok(epoch.saturating_add(response.revision));
+            }
+        }
+    }
+
+    async fn evict(&self, key: &str, fence: u64) -> DbResult<()> {
+        loop {
+            let state = self.state(key).await?;
+            // A transaction has at most 128 operations.
+            let old: Vec<_> = state
+                .last_writer
+                .iter()
+                .chain(&state.holders)
+                .filter(|entry| entry.fence() < fence)
+                .take(100)
+                .collect();
             if old.is_empty() {
                 return Ok(());
             }
-            let txn = old.iter().fold(Txn::default(), |txn, one| txn.if_still(one).delete(&one.key));
+            let txn = old.iter().fold(Txn::default(), |txn, entry| txn.if_unchanged(entry).delete(&entry.key));
             self.grpc.run(txn).await?;
         }
     }
 
-    async fn look(&self, key: &str) -> Answer<Seen> {
-        let room = self.room(key).await?;
-        let waiting = room.waiting.iter().map(|waiter| waiter.token().to_owned()).collect();
-        let inside = room.inside.into_iter().map(|one| async move {
-            let (fence, label) = one.fence_and_label();
-            Answer::Ok(Inside {
-                token: one.token().to_owned(),
-                fence,
-                left: self.grpc.left(one.lease).await?,
-                label: label.to_vec(),
-            })
+    async fn inspect(&self, key: &str) -> DbResult<Snapshot> {
+        let state = self.state(key).await?;
+        let waiters = state.waiters.iter().map(|waiter| waiter.token().to_owned()).collect();
+        let holders = state.holders.into_iter().map(|entry| async move {
+            let (fence, label) = entry.fence_and_label();
+            let remaining = self.grpc.time_to_live(entry.lease).await?;
+            DbResult::Ok(HolderEntry { token: entry.token().to_owned(), fence, remaining, label: label.to_vec() })
         });
-        Ok(Seen { inside: try_join_all(inside).await?, waiting, fence: None })
+        Ok(Snapshot { holders: try_join_all(holders).await?, waiters, last_fence: None })
     }
 
-    async fn keep(&self, key: &str, value: &[u8], ttl: Duration, under: Option<Place<'_>>) -> Answer<bool> {
+    async fn write(&self, key: &str, value: &[u8], ttl: Duration, if_held: Option<Contender<'_>>) -> DbResult<bool> {
         let (key, record, mut txn) = (self.path(key, "v"), self.path(key, "e"), Txn::default());
-        if let Some(place) = under {
-            let Some(ours) = self.get(&self.inside(place)).await? else { return Ok(false) };
-            txn = txn.if_still(&ours);
+        if let Some(contender) = if_held {
+            let Some(own) = self.get(&self.holder_key(contender)).await? else { return Ok(false) };
+            txn = txn.if_unchanged(&own);
         }
-        txn = txn.list(&only(&key));
+        txn = txn.list(&single_key(&key));
         let txn = if ttl.is_zero() {
             txn.delete(&key)
         } else {
             let granted = self.grpc.grant_any(ttl).await?;
             expiry::record(txn.put(&key, value, granted.lease), &record, granted, ttl)
         };
-        let done = self.grpc.run(txn).await?;
-        for before in done.read {
-            self.grpc.revoke(before.lease).await?;
+        let response = self.grpc.run(txn).await?;
+        for old in response.entries {
+            self.grpc.revoke(old.lease).await?;
         }
-        Ok(done.held)
+        Ok(response.succeeded)
     }
 
-    async fn read(&self, key: &str) -> Answer<Option<Vec<u8>>> {
+    async fn read(&self, key: &str) -> DbResult<Option<Vec<u8>>> {
         let (value, record) = (self.path(key, "v"), self.path(key, "e"));
-        let mut done = self.grpc.run(Txn::default().read(&only(record)).read(&only(&value))).await?;
-        let entry = done.read.pop().filter(|entry| entry.key == value);
-        let entry = entry.filter(|entry| expiry::remaining(entry, &done.read, done.term) != Some(Duration::ZERO));
+        let mut response = self.grpc.run(Txn::default().read(&single_key(record)).read(&single_key(&value))).await?;
+        let entry = response.entries.pop().filter(|entry| entry.key == value);
+        let entry =
+            entry.filter(|entry| expiry::remaining(entry, &response.entries, response.term) != Some(Duration::ZERO));
         Ok(entry.map(|entry| entry.value))
     }
 
-    async fn keys(&self, prefix: &str) -> Answer<Vec<String>> {
-        let all = format!("{prefix}\0").into()..behind(prefix).end;
-        let places = self.grpc.run(Txn::default().list(&all)).await?.read;
-        let names = places
-            .iter()
-            .filter(|entry| !entry.token().is_empty())
-            .filter_map(|entry| entry.key.strip_prefix(prefix)?.split_once('/'));
+    async fn scan(&self, prefix: &str) -> DbResult<Vec<String>> {
+        let all = format!("{prefix}\0").into()..with_prefix(prefix).end;
+        let entries = self.grpc.run(Txn::default().list(&all)).await?.entries;
+        let contenders = entries.iter().filter(|entry| !entry.token().is_empty());
+        let names = contenders.filter_map(|entry| entry.key.strip_prefix(prefix)?.split_once('/'));
         Ok(names.map(|(name, _)| format!("{prefix}{}", percent_decode_str(name).decode_utf8_lossy())).collect())
     }
 }

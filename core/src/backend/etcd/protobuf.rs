@@ -1,6 +1,6 @@
-//! As much of protobuf as etcd's few messages need: numbers and bytes. The crate etcd-client would need protoc wherever quorlock is built.
+//! The subset of protobuf that etcd's messages need: varints and bytes. The `etcd-client` crate would require `protoc` to build quorlock.
 
-/// A message, as it travels.
+/// An encoded message.
 #[derive(Clone, Default)]
 pub(super) struct Message(pub Vec<u8>);
 
@@ -24,17 +24,17 @@ impl Message {
         self
     }
 
-    /// 0 if it is not there.
+    /// Returns 0 if the field is missing.
     pub(super) fn number(&self, field: u64) -> u64 {
         self.values(field).next().map_or(0, |(number, _)| number)
     }
 
-    /// A message or a text; empty if it is not there.
-    pub(super) fn part(&self, field: u64) -> Message {
-        self.parts(field).next().unwrap_or_default()
+    /// Returns a nested message or a string, which is empty if the field is missing.
+    pub(super) fn message(&self, field: u64) -> Message {
+        self.messages(field).next().unwrap_or_default()
     }
 
-    pub(super) fn parts(&self, field: u64) -> impl Iterator<Item = Message> {
+    pub(super) fn messages(&self, field: u64) -> impl Iterator<Item = Message> {
         self.values(field).map(|(_, bytes)| Message(bytes.to_vec()))
     }
 
@@ -51,7 +51,7 @@ impl Message {
             };
             Some((tag >> 3, (number, rest.split_off(..length)?)))
         });
-        all.filter(move |(its, _)| *its == field).map(|(_, value)| value)
+        all.filter(move |(number, _)| *number == field).map(|(_, value)| value)
     }
 }
 
@@ -72,11 +72,11 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn what_is_written_is_read_whatever_follows(number: u64, bytes: Vec<u8>, nonsense: Vec<u8>) {
+        fn fields_round_trip_despite_trailing_garbage(number: u64, bytes: Vec<u8>, garbage: Vec<u8>) {
             let mut message = Message::default().with(64, &bytes).with_number(1, number);
-            message.0.extend(&nonsense);
-            assert_eq!((message.number(1), message.part(64).0), (number, bytes));
-            assert!(message.parts(2).count() <= nonsense.len());
+            message.0.extend(&garbage);
+            assert_eq!((message.number(1), message.message(64).0), (number, bytes));
+            assert!(message.messages(2).count() <= garbage.len());
         }
     }
 }

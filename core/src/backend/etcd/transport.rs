@@ -1,8 +1,7 @@
 //! gRPC over one HTTP/2 connection to an etcd member, and what its errors mean.
 
 use super::protobuf::Message;
-use crate::backend::database::nodes::{CALL_TIMEOUT, Database};
-use crate::backend::database::session::{Answer, Driver};
+use crate::backend::database::{CALL_TIMEOUT, Database, DbResult, Driver};
 use crate::error::backend::BackendError;
 use crate::net::credentials::Login;
 use crate::net::url::TlsMode;
@@ -29,40 +28,40 @@ pub(super) struct Transport {
 }
 
 /// One HTTP/2 stream.
-pub(super) struct Exchange {
+pub(super) struct GrpcStream {
     request: SendStream<Bytes>,
     response: ResponseFuture,
     body: Option<RecvStream>,
-    unread: Vec<u8>,
+    buffer: Vec<u8>,
     skipped_login: bool,
 }
 
 impl Transport {
-    pub(super) async fn connect(site: &Database, node: usize) -> Answer<(Transport, Driver)> {
-        site.route.log_in(|login| Transport::connect_as(login, site, node)).await
+    pub(super) async fn connect(database: &Database, node: usize) -> DbResult<(Transport, Driver)> {
+        database.endpoint.log_in(|login| Transport::connect_as(login, database, node)).await
     }
 
-    async fn connect_as(login: Login, site: &Database, node: usize) -> Answer<(Transport, Driver)> {
-        let (mut stream, tls) = (site.reach(node).await?, site.tls_mode(node) != TlsMode::Disable);
+    async fn connect_as(login: Login, database: &Database, node: usize) -> DbResult<(Transport, Driver)> {
+        let (mut stream, tls) = (database.open_stream(node).await?, database.tls_mode(node) != TlsMode::Disable);
         if tls {
-            stream = site.encrypt(node, stream, Some("h2")).await?;
+            stream = database.encrypt(node, stream, Some("h2")).await?;
         }
         let (requests, connection) = h2::client::handshake(stream).await.map_err(broken)?;
-        let driver = site.start(async { _ = connection.await });
-        let origin = format!("{}://{}", if tls { "https" } else { "http" }, site.url.nodes[node].place);
+        let driver = database.start(async { _ = connection.await });
+        let origin = format!("{}://{}", if tls { "https" } else { "http" }, database.url.nodes[node].place);
         let mut transport = Transport { requests, origin, token: Bytes::new(), skipped_login: false };
         if let Some(user) = &login.username {
             let login = Message::default().with(1, user).with(2, login.password.as_deref().unwrap_or_default());
             match transport.call("Auth/Authenticate", login).await {
-                Err(failure) if failure.cause.contains("not enabled") => transport.skipped_login = true,
-                answer => transport.token = answer?.part(2).0.into(),
+                Err(error) if error.cause.contains("not enabled") => transport.skipped_login = true,
+                response => transport.token = response?.message(2).0.into(),
             }
         }
         Ok((transport, Box::pin(async { _ = driver.await })))
     }
 
-    pub(super) async fn open(&self, method: &str) -> Answer<Exchange> {
-        // A member without a leader is to say so, and not to let us wait.
+    pub(super) async fn open(&self, method: &str) -> DbResult<GrpcStream> {
+        // With `hasleader`, a member without a leader returns an error instead of blocking.
         let mut head = Request::post(format!("{}/etcdserverpb.{method}", self.origin))
             .header("content-type", "application/grpc")
             .header("te", "trailers")
@@ -73,26 +72,26 @@ impl Transport {
         let head = head.body(()).map_err(broken)?;
         let (response, request) =
             self.requests.clone().ready().await.map_err(broken)?.send_request(head, false).map_err(broken)?;
-        Ok(Exchange { request, response, body: None, unread: Vec::new(), skipped_login: self.skipped_login })
+        Ok(GrpcStream { request, response, body: None, buffer: Vec::new(), skipped_login: self.skipped_login })
     }
 
     /// A unary call.
-    pub(super) async fn call(&self, method: &str, message: Message) -> Answer<Message> {
-        let mut exchange = self.open(method).await?;
-        exchange.send(&message, true)?;
-        let answer = exchange.next().await?;
-        exchange.drain().await.map(|()| answer)
+    pub(super) async fn call(&self, method: &str, message: Message) -> DbResult<Message> {
+        let mut stream = self.open(method).await?;
+        stream.send(&message, true)?;
+        let response = stream.next().await?;
+        stream.drain().await.map(|()| response)
     }
 }
 
-impl Exchange {
-    pub(super) fn send(&mut self, message: &Message, is_last: bool) -> Answer<()> {
+impl GrpcStream {
+    pub(super) fn send(&mut self, message: &Message, is_last: bool) -> DbResult<()> {
         let framed = [&[0][..], &(message.0.len() as u32).to_be_bytes(), &message.0].concat();
         self.request.send_data(framed.into(), is_last).map_err(broken)
     }
 
     /// Cancel safe.
-    pub(super) async fn next(&mut self) -> Answer<Message> {
+    pub(super) async fn next(&mut self) -> DbResult<Message> {
         self.receive().await?.ok_or_else(not_etcd)
     }
 
@@ -103,13 +102,13 @@ impl Exchange {
         }
     }
 
-    async fn drain(&mut self) -> Answer<()> {
+    async fn drain(&mut self) -> DbResult<()> {
         while self.receive().await?.is_some() {}
         Ok(())
     }
 
     /// Returns `None` at the end of the stream.
-    async fn receive(&mut self) -> Answer<Option<Message>> {
+    async fn receive(&mut self) -> DbResult<Option<Message>> {
         let body = match &mut self.body {
             Some(body) => body,
             none => {
@@ -120,38 +119,38 @@ impl Exchange {
             }
         };
         loop {
-            if let [compressed, a, b, c, d, ref rest @ ..] = self.unread[..] {
+            if let [compressed, a, b, c, d, ref rest @ ..] = self.buffer[..] {
                 let length = u32::from_be_bytes([a, b, c, d]) as usize;
                 if compressed != 0 || length > MAX_MESSAGE {
                     return Err(not_etcd());
                 }
                 if let Some(message) = rest.get(..length).map(<[u8]>::to_vec) {
-                    self.unread.drain(..5 + length);
+                    self.buffer.drain(..5 + length);
                     return Ok(Some(Message(message)));
                 }
             }
-            let Some(more) = body.data().await.transpose().map_err(broken)? else {
+            let Some(chunk) = body.data().await.transpose().map_err(broken)? else {
                 let trailers = body.trailers().await.map_err(broken)?;
                 return trailers.map_or(Ok(()), |trailers| grpc_status(&trailers, self.skipped_login)).map(|()| None);
             };
-            body.flow_control().release_capacity(more.len()).map_err(broken)?;
-            self.unread.extend(more);
+            body.flow_control().release_capacity(chunk.len()).map_err(broken)?;
+            self.buffer.extend(chunk);
         }
     }
 }
 
-/// Looks for a TLS mistake behind a failed login. HTTP/2 only reports that the connection broke.
-pub(super) async fn diagnose(site: &Database, node: usize) -> Option<BackendError> {
-    let uses_tls = site.tls_mode(node) != TlsMode::Disable;
-    let mut stream = site.reach(node).await.ok()?;
+/// Checks whether a TLS misconfiguration caused a failed login. HTTP/2 only reports that the connection broke.
+pub(super) async fn diagnose(database: &Database, node: usize) -> Option<BackendError> {
+    let uses_tls = database.tls_mode(node) != TlsMode::Disable;
+    let mut stream = database.open_stream(node).await.ok()?;
     if !uses_tls {
         let speaks_tls = crate::net::tls_probe::answers_tls(&mut stream).await;
         return speaks_tls.then(|| BackendError::refused("the server expects TLS: write etcds:// in place of etcd://"));
     }
-    if let Ok(mut encrypted) = site.encrypt(node, stream, Some("h2")).await {
-        return site.tls_refusal(node, &encrypted.read_u8().await.err()?);
+    if let Ok(mut encrypted) = database.encrypt(node, stream, Some("h2")).await {
+        return database.tls_refusal(node, &encrypted.read_u8().await.err()?);
     }
-    let (mut stream, mut frame) = (site.reach(node).await.ok()?, [0; 4]);
+    let (mut stream, mut frame) = (database.open_stream(node).await.ok()?, [0; 4]);
     stream.write_all(PREFACE).await.ok()?;
     stream.read_exact(&mut frame).await.ok()?;
     let is_settings = matches!(frame, [0, _, _, 4]);
@@ -168,8 +167,8 @@ fn not_etcd() -> BackendError {
     broken("the reply is not valid etcd gRPC; check the port")
 }
 
-/// A proxy answers for itself with these.
-fn http_status(status: StatusCode) -> Answer<()> {
+/// Checks the HTTP status. Anything but 200 comes from a proxy, not from etcd.
+fn http_status(status: StatusCode) -> DbResult<()> {
     let cause = || format!("HTTP status {status}: the URL must lead to etcd's gRPC port");
     match status.as_u16() {
         200 => Ok(()),
@@ -178,7 +177,7 @@ fn http_status(status: StatusCode) -> Answer<()> {
     }
 }
 
-fn grpc_status(headers: &HeaderMap, skipped_login: bool) -> Answer<()> {
+fn grpc_status(headers: &HeaderMap, skipped_login: bool) -> DbResult<()> {
     let header =
         |name| percent_decode(headers.get(name).map_or(b"", |value| value.as_bytes())).decode_utf8_lossy().into_owned();
     let (code, cause) = (header("grpc-status"), header("grpc-message"));

@@ -1,11 +1,10 @@
-//! All watches of a connection on one HTTP/2 stream. Servers limit the streams of a connection, and renewals need some of them.
+//! Multiplexes all watches of a connection on one HTTP/2 stream. Servers limit the streams per connection, and renewals need some of them.
 
 use super::protobuf::Message;
 use super::transport::{Transport, broken};
-use crate::backend::database::executor::lock;
-use crate::backend::database::nodes::Database;
-use crate::backend::database::session::Answer;
+use crate::backend::database::{Database, DbResult};
 use crate::runtime::executor::Task;
+use crate::runtime::sync::Locked;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Mutex;
 use tokio::sync::{mpsc, oneshot};
@@ -37,7 +36,7 @@ pub(super) struct Watch {
 }
 
 impl Watch {
-    pub(super) async fn fired(&mut self) -> Answer<()> {
+    pub(super) async fn fired(&mut self) -> DbResult<()> {
         (&mut self.fired).await.map_err(broken)
     }
 }
@@ -53,16 +52,16 @@ impl Watches {
     /// Returns the revision after which the watch begins, and the watch.
     pub(super) async fn create(
         &self,
-        site: &Database,
+        database: &Database,
         transport: &Transport,
         message: Message,
-    ) -> Answer<(u64, Watch)> {
+    ) -> DbResult<(u64, Watch)> {
         let commands = {
-            let mut running = lock(&self.0);
+            let mut running = self.0.locked();
             running.take_if(|(commands, _)| commands.is_closed());
             let start = || {
                 let ((commands, inbox), transport) = (mpsc::unbounded_channel(), transport.clone());
-                (commands, site.start(async { _ = serve(transport, inbox).await }))
+                (commands, database.start(async { _ = serve(transport, inbox).await }))
             };
             running.get_or_insert_with(start).0.clone()
         };
@@ -73,8 +72,8 @@ impl Watches {
     }
 }
 
-/// When it returns, every watch fails.
-async fn serve(transport: Transport, mut inbox: mpsc::UnboundedReceiver<Command>) -> Answer<()> {
+/// Runs the watch stream. When it returns, every watch fails.
+async fn serve(transport: Transport, mut inbox: mpsc::UnboundedReceiver<Command>) -> DbResult<()> {
     let mut stream = transport.open("Watch/Watch").await?;
     let (mut queued, mut creating) = (VecDeque::<Request>::new(), HashMap::new());
     let mut active = HashMap::<u64, oneshot::Sender<()>>::new();
@@ -97,13 +96,13 @@ async fn serve(transport: Transport, mut inbox: mpsc::UnboundedReceiver<Command>
                     let Some(Request { created, fired, .. }) = request.filter(|_| !is_cancelled) else {
                         return Err(broken("the server refused a watch"));
                     };
-                    match created.send(response.part(1).number(3)) {
+                    match created.send(response.message(1).number(3)) {
                         Ok(()) => drop(active.insert(id, fired)),
                         Err(_) => ended.push(id),
                     }
                 } else if is_cancelled {
                     active.remove(&id);
-                } else if response.parts(11).next().is_some() && let Some(fired) = active.remove(&id) {
+                } else if response.messages(11).next().is_some() && let Some(fired) = active.remove(&id) {
                     let _ = fired.send(());
                     ended.push(id);
                 }

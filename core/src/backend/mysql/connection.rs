@@ -1,13 +1,12 @@
-//! One session on a writable MySQL or MariaDB primary. Statements are plain text, which every proxy passes on; user input is in hex.
+//! One session on a writable MySQL or MariaDB primary. Statements are plain text, which every proxy supports. User input is hex-encoded.
 
 use super::login::login;
 use super::wire::{Outcome, Row, Wire};
-use crate::backend::database::cancellation::{self, Running, Sessions, TAG};
-use crate::backend::database::nodes::Database;
-use crate::backend::database::session::Answer;
+use crate::backend::database::cancellation::{self, RunningStatement, StatementControl, TAG};
+use crate::backend::database::{Database, DbResult};
 use crate::error::backend::BackendError;
 
-/// `read_only` does not stop a user with all privileges, so each statement checks it. Newer MariaDB has words for its values.
+/// `read_only` does not stop a user with all privileges, so each statement checks it. Newer MariaDB versions report `OFF` instead of 0.
 pub(super) const WRITABLE: &str =
     "(CONCAT(@@global.read_only) IN ('0', 'OFF') AND CONCAT(@@global.innodb_read_only) IN ('0', 'OFF'))";
 /// The statement was rolled back. Galera also reports a conflict between nodes this way.
@@ -16,28 +15,24 @@ const DEADLOCK_RETRIES: usize = 5;
 
 pub(super) struct Connection {
     pub wire: Wire,
-    /// From the server's greeting.
+    /// The session ID from the server's greeting.
     pub id: u64,
-    /// No proxy is in between that numbers sessions in its own way.
+    /// False behind a proxy that assigns its own session IDs.
     pub is_direct: bool,
-    /// Replicas run the text of our statements, where `read_only` is on.
+    /// Whether replication is statement-based. Replicas then run the text of each statement, with `read_only` on.
     replicates_statements: bool,
     /// The comment before each statement.
     tag: String,
 }
 
-/// A literal.
+/// Returns a hexadecimal SQL literal.
 pub(super) fn hex(bytes: impl AsRef<[u8]>) -> String {
-    let digits = bytes
-        .as_ref()
-        .iter()
-        .flat_map(|byte| [byte >> 4, byte & 15])
-        .flat_map(|digit| char::from_digit(digit.into(), 16));
-    format!("X'{}'", digits.collect::<String>())
+    let nibbles = bytes.as_ref().iter().flat_map(|byte| [byte >> 4, byte & 15]);
+    format!("X'{}'", nibbles.flat_map(|digit| char::from_digit(digit.into(), 16)).collect::<String>())
 }
 
-/// Fails, in a way that leads to the next host, unless the column with [`WRITABLE`] is true.
-pub(super) fn check_writable(row: Option<&Row>, column: usize) -> Answer<()> {
+/// Fails unless the column with [`WRITABLE`] is true. The error causes a reconnect to the next host.
+pub(super) fn check_writable(row: Option<&Row>, column: usize) -> DbResult<()> {
     match row {
         Some(row) if row.is_true(column) => Ok(()),
         _ => Err(BackendError::outcome_unknown("the server is read-only: connect to the primary")),
@@ -45,14 +40,14 @@ pub(super) fn check_writable(row: Option<&Row>, column: usize) -> Answer<()> {
 }
 
 impl Connection {
-    /// `settings`: further assignments for SET, each after a comma.
-    pub(super) async fn open(site: &Database, node: usize, settings: &str) -> Answer<Connection> {
+    /// `settings` are additional assignments for SET, each preceded by a comma.
+    pub(super) async fn open(database: &Database, node: usize, settings: &str) -> DbResult<Connection> {
         let connect =
-            |user| async move { site.negotiate(node, |ask_for_tls| login(site, node, &user, ask_for_tls)).await };
-        let (mut wire, id) = site.route.log_in(connect).await?;
-        // A statement time limit would end a waiter's GET_LOCK, and with it its place in the queue. The lock timeouts end the statements
-        // of a client that has died.
-        let seconds = site.abandon_after_seconds() + 1;
+            |user| async move { database.negotiate(node, |use_tls| login(database, node, &user, use_tls)).await };
+        let (mut wire, id) = database.endpoint.log_in(connect).await?;
+        // A statement timeout would end a waiter's GET_LOCK, and so cost it its position in the queue. The lock timeouts end the statements
+        // of a client that has crashed.
+        let seconds = database.abandon_after_seconds() + 1;
         let set = format!(
             "SET autocommit = 1, sql_mode = 'STRICT_ALL_TABLES', lock_wait_timeout = {seconds}, innodb_lock_wait_timeout = {seconds}{settings} \
              /*M!100101 , max_statement_time = 0 */ /*!50708 , max_execution_time = 0 */"
@@ -70,33 +65,33 @@ impl Connection {
         let facts = wire.query(&facts).await?.rows;
         check_writable(facts.first(), 0)?;
         let (is_direct, replicates_statements) = (facts[0].is_true(1), facts[0].is_true(2));
-        Ok(Connection {
-            wire,
-            id,
-            is_direct,
-            replicates_statements,
-            tag: cancellation::tag(site, site.abandon_after_seconds()),
-        })
+        let tag = cancellation::tag(database, database.abandon_after_seconds());
+        Ok(Connection { wire, id, is_direct, replicates_statements, tag })
     }
 
-    pub(super) async fn query(&mut self, statement: &str) -> Answer<Outcome> {
+    /// Opens an additional connection, unless the node is in its login backoff.
+    pub(super) async fn open_optional(database: &Database, node: usize, settings: &str) -> DbResult<Connection> {
+        database.backoffs[node].attempt_optional(Connection::open(database, node, settings)).await
+    }
+
+    pub(super) async fn query(&mut self, statement: &str) -> DbResult<Outcome> {
         let (statement, mut retries) = (format!("{}{statement}", self.tag), 0);
         loop {
             match self.wire.query(&statement).await.map_err(BackendError::from) {
-                Err(failure) if failure.code == DEADLOCK && retries < DEADLOCK_RETRIES => retries += 1,
+                Err(error) if error.code == DEADLOCK && retries < DEADLOCK_RETRIES => retries += 1,
                 outcome => return outcome,
             }
         }
     }
 
-    async fn confirm_writable(&mut self) -> Answer<()> {
+    async fn confirm_writable(&mut self) -> DbResult<()> {
         check_writable(self.query(&format!("SELECT {WRITABLE}")).await?.rows.first(), 0)
     }
 
     /// Runs a write that counts only on a writable primary, and returns whether it matched a row.
     ///
     /// `statement` gets a condition to put into its WHERE clause.
-    pub(super) async fn write(&mut self, statement: impl FnOnce(&str) -> String) -> Answer<bool> {
+    pub(super) async fn write(&mut self, statement: impl FnOnce(&str) -> String) -> DbResult<bool> {
         if self.replicates_statements {
             // With the condition in it, a replica would skip the statement.
             self.confirm_writable().await?;
@@ -111,8 +106,8 @@ impl Connection {
     }
 }
 
-impl Sessions for Connection {
-    async fn running(&mut self) -> Answer<Vec<Running>> {
+impl StatementControl for Connection {
+    async fn running(&mut self) -> DbResult<Vec<RunningStatement>> {
         let query = format!(
             "SELECT ID, TIME, LEFT(INFO, 140), USER, USER() FROM information_schema.PROCESSLIST WHERE ID <> CONNECTION_ID() AND DB = DATABASE() \
              AND (INFO LIKE '{TAG}%' OR INFO LIKE 'SELECT GET_LOCK(%')"
@@ -121,13 +116,13 @@ impl Sessions for Connection {
         let is_same_user = |row: &&Row| row.bytes(4).rsplitn(2, |byte| *byte == b'@').nth(1) == Some(row.bytes(3));
         let running = |row: &Row| {
             let text = String::from_utf8_lossy(row.bytes(2)).into_owned();
-            Ok(Running { session: row.get(0)?, seconds: row.get(1).unwrap_or_default(), text })
+            Ok(RunningStatement { session: row.get(0)?, seconds: row.get(1).unwrap_or_default(), text })
         };
         self.query(&query).await?.rows.iter().filter(is_same_user).map(running).collect()
     }
 
-    async fn stop(&mut self, statement: &Running) -> Answer<()> {
-        // A proxy would take the number for one of its own sessions.
+    async fn stop(&mut self, statement: &RunningStatement) -> DbResult<()> {
+        // A proxy would interpret the ID as one of its own sessions.
         if self.is_direct {
             self.query(&format!("KILL {}", statement.session)).await?;
         }

@@ -1,8 +1,7 @@
 //! The handshake with MySQL or MariaDB: TLS and the authentication plugins.
 
 use super::wire::{Error, MAX_PACKET, Wire, malformed};
-use crate::backend::database::nodes::{Database, TRY_OTHER_TRANSPORT, no_tls_on_server};
-use crate::backend::database::session::Answer;
+use crate::backend::database::{Database, DbResult, TRY_OTHER_TRANSPORT, no_tls_on_server};
 use crate::error::backend::BackendError;
 use crate::net::credentials::Login;
 use crate::net::url::{Location, TlsMode};
@@ -20,11 +19,11 @@ const CAPABILITIES: Flags = Flags::CLIENT_PROTOCOL_41
     .union(Flags::CLIENT_PLUGIN_AUTH)
     .union(Flags::CLIENT_PLUGIN_AUTH_LENENC_CLIENT_DATA);
 const UTF8MB4_GENERAL_CI: u8 = 45;
-/// The oldest version that has utf8mb4, which is all that `HandshakeResponse` asks.
+/// The oldest version with utf8mb4. `HandshakeResponse` uses the version only to choose the character set.
 const SERVER_VERSION: (u16, u16, u16) = (5, 5, 3);
 /// Packets of `caching_sha2_password`.
-const FAST_AUTH_SUCCEEDED: [u8; 2] = [1, 3];
-const FULL_AUTH_NEEDED: [u8; 2] = [1, 4];
+const FAST_AUTH_SUCCEEDED: &[u8] = &[1, 3];
+const FULL_AUTH_NEEDED: &[u8] = &[1, 4];
 const REQUEST_PUBLIC_KEY: [u8; 1] = [2];
 
 fn serialized(packet: &impl MySerialize) -> Vec<u8> {
@@ -34,21 +33,21 @@ fn serialized(packet: &impl MySerialize) -> Vec<u8> {
 }
 
 /// Returns the logged-in connection and the ID that the server gave it.
-pub(super) async fn login(site: &Database, node: usize, user: &Login, ask_for_tls: bool) -> Answer<(Wire, u64)> {
-    let mut wire = Wire::new(site.reach(node).await?);
+pub(super) async fn login(database: &Database, node: usize, user: &Login, ask_for_tls: bool) -> DbResult<(Wire, u64)> {
+    let mut wire = Wire::new(database.open_stream(node).await?);
     let greeting = wire.receive().await?;
     let greeting = ParseBuf(&greeting).parse::<HandshakePacket<'_>>(()).map_err(|_| malformed())?;
     let mut capabilities = CAPABILITIES & greeting.capabilities();
-    let is_verified = site.tls_mode(node) >= TlsMode::Require;
+    let is_verified = database.tls_mode(node) >= TlsMode::Require;
     let encrypted = ask_for_tls && greeting.capabilities().contains(Flags::CLIENT_SSL);
     if encrypted {
         capabilities |= Flags::CLIENT_SSL;
         wire.send(&serialized(&SslRequest::new(capabilities, MAX_PACKET, UTF8MB4_GENERAL_CI))).await?;
-        wire.upgrade(|stream| site.encrypt(node, stream, None)).await?;
+        wire.upgrade(|stream| database.encrypt(node, stream, None)).await?;
     } else if is_verified {
         return Err(no_tls_on_server());
     }
-    let is_socket = matches!(site.url.nodes[node].place, Location::Unix(_));
+    let is_socket = matches!(database.url.nodes[node].place, Location::Unix(_));
     let mut authentication = Authentication {
         password: user.password.as_deref().unwrap_or_default(),
         plugin: match greeting.auth_plugin() {
@@ -63,7 +62,7 @@ pub(super) async fn login(site: &Database, node: usize, user: &Login, ask_for_tl
         Some(authentication.proof()),
         SERVER_VERSION,
         user.username.as_deref().map(str::as_bytes),
-        Some(site.url.database.as_bytes()),
+        Some(database.url.database.as_bytes()),
         Some(authentication.plugin.clone()),
         capabilities,
         None,
@@ -74,7 +73,7 @@ pub(super) async fn login(site: &Database, node: usize, user: &Login, ask_for_tl
         Ok(None) => wire.ready = true,
         Ok(Some(refusal)) => return Err(BackendError::refused(refusal)),
         Err(Error::Io(error)) => {
-            return Err(match site.tls_refusal(node, &error) {
+            return Err(match database.tls_refusal(node, &error) {
                 Some(refusal) => BackendError { code: TRY_OTHER_TRANSPORT.into(), ..refusal },
                 None => Error::Io(error).into(),
             });
@@ -88,9 +87,9 @@ struct Authentication<'a> {
     password: &'a str,
     plugin: AuthPlugin<'static>,
     nonce: Vec<u8>,
-    /// Nobody can eavesdrop.
+    /// Whether the connection is safe from eavesdropping.
     is_private: bool,
-    /// The server is known to be the right one.
+    /// Whether the server's identity is verified.
     is_trusted: bool,
 }
 
@@ -99,27 +98,25 @@ impl Authentication<'_> {
         self.plugin.gen_data(Some(self.password), &self.nonce).map(|data| serialized(&data)).unwrap_or_default()
     }
 
-    /// Answers the server until it accepts. Returns the reason if it asks for something that we will not do.
+    /// Responds to the server until it accepts the login. Returns the reason if it asks for an unsupported or unsafe method.
     async fn finish(&mut self, wire: &mut Wire) -> Result<Option<String>, Error> {
         loop {
             let packet = wire.receive().await?;
-            let answer = match (&packet[..], &self.plugin) {
+            let response = match (&packet[..], &self.plugin) {
                 ([0, ..], _) => return Ok(None),
                 ([0xfe, ..], _) => {
                     let request = ParseBuf(&packet).parse::<AuthSwitchRequest<'_>>(()).map_err(|_| malformed())?;
                     (self.plugin, self.nonce) = (request.auth_plugin().into_owned(), request.plugin_data().to_vec());
                     match &self.plugin {
                         AuthPlugin::MysqlClearPassword if !self.is_trusted => {
-                            return Ok(Some(
-                                "the server asks for the password in clear text: write sslmode=require".into(),
-                            ));
+                            let cause = "the server asks for the password in clear text: write sslmode=require";
+                            return Ok(Some(cause.into()));
                         }
                         AuthPlugin::MysqlOldPassword | AuthPlugin::Other(_) => {
                             let name = String::from_utf8_lossy(self.plugin.as_bytes());
                             let known = "caching_sha2_password, mysql_native_password, ed25519 or parsec";
-                            return Ok(Some(format!(
-                                "the authentication plugin {name:?} is not supported: use {known}"
-                            )));
+                            let cause = format!("the authentication plugin {name:?} is not supported: use {known}");
+                            return Ok(Some(cause));
                         }
                         // An empty packet asks for the salt.
                         AuthPlugin::MariadbParsec { .. } => Vec::new(),
@@ -136,14 +133,11 @@ impl Authentication<'_> {
                     self.plugin.read_add_data(salt).ok_or_else(malformed)?;
                     self.proof()
                 }
-                (status, AuthPlugin::CachingSha2Password) if status == FAST_AUTH_SUCCEEDED => continue,
-                (status, AuthPlugin::CachingSha2Password) if status == FULL_AUTH_NEEDED => {
-                    if self.is_private {
-                        self.terminated_password().collect()
-                    } else {
-                        REQUEST_PUBLIC_KEY.to_vec()
-                    }
+                (FAST_AUTH_SUCCEEDED, AuthPlugin::CachingSha2Password) => continue,
+                (FULL_AUTH_NEEDED, AuthPlugin::CachingSha2Password) if self.is_private => {
+                    self.terminated_password().collect()
                 }
+                (FULL_AUTH_NEEDED, AuthPlugin::CachingSha2Password) => REQUEST_PUBLIC_KEY.to_vec(),
                 ([1, public_key @ ..], AuthPlugin::CachingSha2Password) => {
                     let masked =
                         self.terminated_password().zip(self.nonce.iter().cycle()).map(|(byte, mask)| byte ^ mask);
@@ -151,7 +145,7 @@ impl Authentication<'_> {
                 }
                 _ => return Err(malformed()),
             };
-            wire.send(&answer).await?;
+            wire.send(&response).await?;
         }
     }
 

@@ -1,50 +1,48 @@
-//! MySQL and MariaDB: a lock is a row that ends by the server's clock. That row alone says who holds it; a holder needs no connection.
+//! Locks on MySQL and MariaDB. A lock is a row that expires by the server's clock, so a holder needs no connection.
 //!
-//! Every write, and every read that a decision rests on, checks that the server is still a writable primary.
+//! Every write, and every read that a decision depends on, checks that the server is still a writable primary.
 
 use super::connection::{Connection, WRITABLE, check_writable, hex};
 use super::pool::Pool;
 use super::queue::Queue;
-use super::{pool, schema, wire};
-use crate::backend::database::cancellation;
-use crate::backend::database::nodes::Database;
-use crate::backend::database::session::{Answer, Driver, Inside, Place, Seen, Store, Taken};
+use super::schema::{self, NOW, QUEUE_LOCK};
+use super::{pool, wire};
+use crate::backend::database::{
+    Contender, Database, DatabaseSession, DbResult, Driver, HolderEntry, Snapshot, busy, cancellation,
+};
+use crate::backend::reply::AcquireReply;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(super) const NOW: &str = "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))";
-/// The name of a row's [queue lock](queue). Such names have 64 characters at most, and are the whole server's.
-pub(super) const QUEUE_LOCK: &str = "SHA2(CONCAT(HEX(DATABASE()), ' ', HEX(name), ' ', bell), 224)";
 const DAY_US: u64 = 86_400_000_000;
-/// A waiter asks at least this often. So it notices a switchover, or a first waiter that does not take the lock.
-const ASK_EVERY: Duration = Duration::from_secs(3);
+/// A waiter checks the lock at least this often, to notice a switchover or a first waiter that does not acquire.
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 pub(crate) struct MySql {
-    site: Arc<Database>,
+    database: Arc<Database>,
     pool: Arc<Pool>,
     queue: Queue,
 }
 
-/// A lock's row.
-struct Row {
+struct LockRow {
     token: String,
     fence: u64,
-    /// In µs; below zero for so long as it has been free.
-    left: i64,
+    /// If negative, how long the lock has been free.
+    remaining_us: i64,
     label: Vec<u8>,
     queue_lock: String,
-    /// Whether somebody has the queue lock.
-    awaited: bool,
+    /// Whether a waiter holds the queue lock.
+    has_waiter: bool,
     /// The server's clock.
     now: u64,
 }
 
-/// The condition that this place is in.
-fn holds(place: Place<'_>) -> String {
-    format!("name = {} AND token = {} AND ends > {NOW}", hex(place.key), hex(place.token))
+/// The SQL condition that `contender` holds its lock.
+fn holds(contender: Contender) -> String {
+    format!("name = {} AND token = {} AND ends > {NOW}", hex(contender.key), hex(contender.token))
 }
 
-fn after(time: Duration) -> String {
+fn from_now(time: Duration) -> String {
     format!("{NOW} + {}", time.as_micros())
 }
 
@@ -54,18 +52,17 @@ fn time(us: i64) -> Duration {
 
 impl MySql {
     /// Returns whether it matched a row.
-    async fn update(&self, assignments: String, condition: String) -> Answer<bool> {
-        self.pool
-            .write(|writable| format!("UPDATE quorlock SET {assignments} WHERE ({condition}) AND {writable}"))
-            .await
+    async fn update(&self, assignments: String, condition: String) -> DbResult<bool> {
+        let update = |writable: &str| format!("UPDATE quorlock SET {assignments} WHERE ({condition}) AND {writable}");
+        self.pool.write(update).await
     }
 
-    async fn delete(&self, condition: String) -> Answer<bool> {
+    async fn delete(&self, condition: String) -> DbResult<bool> {
         self.pool.write(|writable| format!("DELETE FROM quorlock WHERE {condition} AND {writable}")).await
     }
 
-    /// Reads these columns, numbered from 2, of the one row that meets the condition.
-    async fn select(&self, columns: &str, condition: &str) -> Answer<Option<wire::Row>> {
+    /// Reads the row that meets the condition. In the result, `columns` start at index 2.
+    async fn select(&self, columns: &str, condition: &str) -> DbResult<Option<wire::Row>> {
         let query = format!(
             "SELECT {WRITABLE}, name IS NOT NULL, {columns} FROM (SELECT 1) one LEFT JOIN quorlock ON {condition}"
         );
@@ -74,25 +71,26 @@ impl MySql {
         Ok(row.filter(|row| row.is_true(1)))
     }
 
-    async fn row(&self, key: &str) -> Answer<Option<Row>> {
-        let awaited = format!("IS_FREE_LOCK(COALESCE({QUEUE_LOCK}, 'quorlock')) <=> 0");
+    async fn row(&self, key: &str) -> DbResult<Option<LockRow>> {
+        let has_waiter = format!("IS_FREE_LOCK(COALESCE({QUEUE_LOCK}, 'quorlock')) <=> 0");
         let columns = format!(
-            "token, fence, IF(token = '', -ABS(ends - {NOW}), ends - {NOW}), value, {QUEUE_LOCK}, {awaited}, {NOW}"
+            "token, fence, IF(token = '', -ABS(ends - {NOW}), ends - {NOW}), value, {QUEUE_LOCK}, {has_waiter}, {NOW}"
         );
         let Some(row) = self.select(&columns, &format!("name = {}", hex(key))).await? else { return Ok(None) };
-        Ok(Some(Row {
+        Ok(Some(LockRow {
             token: row.get(2)?,
             fence: row.get(3)?,
-            left: row.get(4)?,
+            remaining_us: row.get(4)?,
             label: row.bytes(5).to_vec(),
             queue_lock: row.get(6)?,
-            awaited: row.is_true(7),
+            has_waiter: row.is_true(7),
             now: row.get(8)?,
         }))
     }
 
-    /// Deletes some rows that nobody has used for a day. By their names: a range would lock the next row too, which is in use.
-    async fn sweep(&self) -> Answer<()> {
+    /// Deletes a batch of rows that have been unused for a day. It deletes by name, because a range would also lock the next row, which is
+    /// in use.
+    async fn sweep(&self) -> DbResult<()> {
         let unused = format!("ends < {NOW} - {DAY_US} AND fence < {NOW} - {DAY_US}");
         let names = self.pool.rows(&format!("SELECT name FROM quorlock WHERE {unused} LIMIT 256")).await?;
         if !names.is_empty() {
@@ -102,10 +100,15 @@ impl MySql {
         Ok(())
     }
 
-    /// Makes the row of a new name.
-    async fn insert(&self, place: Place<'_>, ttl: Duration, label: &[u8]) -> Answer<()> {
-        let row =
-            format!("{} n, {} t, {NOW} f, {} e, 0 b, {} v", hex(place.key), hex(place.token), after(ttl), hex(label));
+    /// Creates the row of a new lock, held by `contender`. Does nothing if the row exists.
+    async fn insert(&self, contender: Contender<'_>, ttl: Duration, label: &[u8]) -> DbResult<()> {
+        let row = format!(
+            "{} n, {} t, {NOW} f, {} e, 0 b, {} v",
+            hex(contender.key),
+            hex(contender.token),
+            from_now(ttl),
+            hex(label)
+        );
         let insert = |writable: &str| {
             format!("INSERT INTO quorlock SELECT {row} FROM DUAL WHERE {writable} ON DUPLICATE KEY UPDATE bell = bell")
         };
@@ -113,16 +116,16 @@ impl MySql {
     }
 }
 
-impl Store for MySql {
+impl DatabaseSession for MySql {
     const IN_FLIGHT: usize = pool::MAX_CONNECTIONS / 2;
 
-    async fn connect(site: &Arc<Database>, node: usize) -> Answer<(MySql, Driver)> {
-        let mut connection = Connection::open(site, node, "").await?;
-        cancellation::stop_all(site, &mut connection).await?;
+    async fn connect(database: &Arc<Database>, node: usize) -> DbResult<(MySql, Driver)> {
+        let mut connection = Connection::open(database, node, "").await?;
+        cancellation::stop_all(database, &mut connection).await?;
         schema::prepare(&mut connection).await?;
-        let pool = Pool::new(site.clone(), node, connection);
-        let queue = Queue::new(site.clone(), node, pool.clone());
-        Ok((MySql { site: site.clone(), pool, queue }, Box::pin(std::future::pending())))
+        let pool = Pool::new(database.clone(), node, connection);
+        let queue = Queue::new(database.clone(), node, pool.clone());
+        Ok((MySql { database: database.clone(), pool, queue }, Box::pin(std::future::pending())))
     }
 
     async fn close(&self) {
@@ -130,100 +133,112 @@ impl Store for MySql {
         self.pool.close();
     }
 
-    async fn take(&self, place: Place<'_>, ttl: Duration, label: &[u8], stay: Option<u64>) -> Answer<Taken> {
-        let (window, mut inserted) = (self.site.setup.settings.claim_window, false);
-        // One in 16.
-        if place.token.ends_with('0') {
+    async fn acquire(
+        &self,
+        by: Contender<'_>,
+        ttl: Duration,
+        label: &[u8],
+        ticket: Option<u64>,
+    ) -> DbResult<AcquireReply> {
+        let (window, mut inserted) = (self.database.setup.settings.claim_window, false);
+        // One attempt in 16 sweeps, chosen by the token's random last digit.
+        if by.token.ends_with('0') {
             self.sweep().await?;
         }
         let fence = loop {
-            let Some(row) = self.row(place.key).await? else {
-                self.insert(place, ttl, label).await?;
+            let Some(row) = self.row(by.key).await? else {
+                self.insert(by, ttl, label).await?;
                 inserted = true;
                 continue;
             };
-            if row.token == place.token && (inserted || self.extend(place, ttl, 0).await?) {
+            if row.token == by.token && (inserted || self.extend(by, ttl, 0).await?) {
                 break row.fence;
             }
-            let is_first = self.queue.is_first(place.token, &row.queue_lock);
-            let passes = row.awaited && is_first != Some(true);
-            // One that is in the queue gives the server time to drop a dead first waiter, which keeps the order.
-            let grace = if is_first.is_some() { self.queue.idle_timeout() + window.min(ASK_EVERY) } else { window };
-            let not_before = time(row.left + if passes { grace.as_micros() as i64 } else { 0 });
+            let is_first = self.queue.is_first(by.token, &row.queue_lock);
+            let jumps_queue = row.has_waiter && is_first != Some(true);
+            // A queued waiter gives the server time to drop a dead first waiter, which preserves the order.
+            let grace =
+                if is_first.is_some() { self.queue.idle_timeout() + window.min(MAX_CHECK_INTERVAL) } else { window };
+            let not_before = time(row.remaining_us + if jumps_queue { grace.as_micros() as i64 } else { 0 });
             if !not_before.is_zero() {
-                if stay.is_some() && is_first.is_none() {
-                    self.queue.join(place, row.queue_lock);
+                if ticket.is_some() && is_first.is_none() {
+                    self.queue.join(by, row.queue_lock);
                 }
-                return Ok(Taken::Behind { ahead: passes.into(), ticket: 0, ask_in: not_before.min(ASK_EVERY) });
+                return Ok(busy(ticket.map(|_| jumps_queue.into()), 0, not_before.min(MAX_CHECK_INTERVAL)));
             }
-            let (fence, name, seen) = (row.now.max(row.fence + 1), hex(place.key), row.fence);
-            let ours = format!(
-                "token = {}, fence = {fence}, ends = {}, bell = bell + {passes}, value = {}",
-                hex(place.token),
-                after(ttl),
-                hex(label)
+            let (fence, name, old_fence) = (row.now.max(row.fence + 1), hex(by.key), row.fence);
+            let (token, ends, label) = (hex(by.token), from_now(ttl), hex(label));
+            let assignments = format!(
+                "token = {token}, fence = {fence}, ends = {ends}, bell = bell + {jumps_queue}, value = {label}"
             );
-            if self.update(ours, format!("name = {name} AND fence = {seen} AND (token = '' OR ends <= {NOW})")).await? {
+            if self
+                .update(assignments, format!("name = {name} AND fence = {old_fence} AND (token = '' OR ends <= {NOW})"))
+                .await?
+            {
                 break fence;
             }
         };
-        self.queue.leave(place.token).await;
-        Ok(Taken::In { fence })
+        self.queue.leave(by.token).await;
+        Ok(AcquireReply::Granted { fence })
     }
 
-    async fn extend(&self, place: Place<'_>, ttl: Duration, fence: u64) -> Answer<bool> {
-        self.update(format!("ends = GREATEST(ends, {}), fence = GREATEST(fence, {fence})", after(ttl)), holds(place))
-            .await
+    async fn extend(&self, holder: Contender<'_>, ttl: Duration, fence: u64) -> DbResult<bool> {
+        self.update(
+            format!("ends = GREATEST(ends, {}), fence = GREATEST(fence, {fence})", from_now(ttl)),
+            holds(holder),
+        )
+        .await
     }
 
-    async fn release(&self, place: Place<'_>, rest: Duration) -> Answer<bool> {
-        self.queue.leave(place.token).await;
-        // Without its token it is free, even if the clock is set back.
-        let token = if rest.is_zero() { "''" } else { "token" };
-        self.update(format!("token = {token}, ends = {}", after(rest)), holds(place)).await
+    async fn release(&self, contender: Contender<'_>, delay: Duration) -> DbResult<bool> {
+        self.queue.leave(contender.token).await;
+        // Clearing the token keeps the lock free even if the server's clock is set back.
+        let token = if delay.is_zero() { "''" } else { "token" };
+        self.update(format!("token = {token}, ends = {}", from_now(delay)), holds(contender)).await
     }
 
-    async fn adopt(&self, old: Place<'_>, fresh: &str, ttl: Duration) -> Answer<bool> {
-        let either = format!("{} OR {}", holds(old), holds(Place { token: fresh, ..old }));
-        self.update(format!("token = {}, ends = GREATEST(ends, {})", hex(fresh), after(ttl)), either).await
+    async fn adopt(&self, old: Contender<'_>, new_token: &str, ttl: Duration) -> DbResult<bool> {
+        let either = format!("{} OR {}", holds(old), holds(Contender { token: new_token, ..old }));
+        self.update(format!("token = {}, ends = GREATEST(ends, {})", hex(new_token), from_now(ttl)), either).await
     }
 
-    async fn outdate(&self, key: &str) -> Answer<u64> {
+    async fn next_fence(&self, key: &str) -> DbResult<u64> {
         let query =
             format!("SELECT GREATEST(COALESCE(MAX(fence), 0) + 1, {NOW}) FROM quorlock WHERE name = {}", hex(key));
         self.pool.rows(&query).await?.first().map_or(Ok(0), |row| row.get(0))
     }
 
-    async fn evict(&self, key: &str, fence: u64) -> Answer<()> {
+    async fn evict(&self, key: &str, fence: u64) -> DbResult<()> {
         let older = format!("name = {} AND fence < {fence}", hex(key));
         self.update(format!("token = '', fence = {fence}, ends = {NOW}"), older).await.map(drop)
     }
 
-    async fn look(&self, key: &str) -> Answer<Seen> {
-        let Some(Row { token, fence, left, label, queue_lock, awaited, .. }) = self.row(key).await? else {
-            return Ok(Seen::default());
+    async fn inspect(&self, key: &str) -> DbResult<Snapshot> {
+        let Some(LockRow { token, fence, remaining_us, label, queue_lock, has_waiter, .. }) = self.row(key).await?
+        else {
+            return Ok(Snapshot::default());
         };
-        let mut waiting = Vec::new();
-        if awaited {
-            // Who the first one is, the server does not tell.
-            waiting.push(String::new());
-            let asleep = format!(
+        let mut waiters = Vec::new();
+        if has_waiter {
+            // The server does not reveal who the first waiter is.
+            waiters.push(String::new());
+            let blocked = format!(
                 "FROM information_schema.PROCESSLIST WHERE INFO LIKE 'SELECT GET_LOCK(_{queue_lock}%' AND STATE = 'User lock'"
             );
-            for row in self.pool.rows(&format!("SELECT SUBSTRING(INFO, -33, 32) {asleep} ORDER BY TIME DESC")).await? {
-                waiting.push(row.get(0)?);
+            for row in self.pool.rows(&format!("SELECT SUBSTRING(INFO, -33, 32) {blocked} ORDER BY TIME DESC")).await? {
+                waiters.push(row.get(0)?);
             }
         }
-        let inside = (left > 0).then(|| Inside { token, fence, left: time(left), label });
-        Ok(Seen { inside: inside.into_iter().collect(), waiting, fence: Some(fence) })
+        let holder = (remaining_us > 0).then(|| HolderEntry { token, fence, remaining: time(remaining_us), label });
+        Ok(Snapshot { holders: holder.into_iter().collect(), waiters, last_fence: Some(fence) })
     }
 
-    async fn keep(&self, key: &str, value: &[u8], ttl: Duration, under: Option<Place<'_>>) -> Answer<bool> {
+    async fn write(&self, key: &str, value: &[u8], ttl: Duration, if_held: Option<Contender<'_>>) -> DbResult<bool> {
         if ttl.is_zero() {
             return self.delete(format!("name = {}", hex(key))).await.map(|_| true);
         }
-        let row = format!("{} n, '' t, 0 f, {} e, 0 b, {} v", hex(key), after(ttl), hex(value));
-        let held = under.map(holds);
+        let row = format!("{} n, '' t, 0 f, {} e, 0 b, {} v", hex(key), from_now(ttl), hex(value));
+        let held = if_held.map(holds);
         let replace = |writable: &str| match held {
             Some(held) => {
                 format!("REPLACE INTO quorlock SELECT {row} FROM quorlock WHERE {held} AND {writable} FOR UPDATE")
@@ -233,12 +248,12 @@ impl Store for MySql {
         self.pool.write(replace).await
     }
 
-    async fn read(&self, key: &str) -> Answer<Option<Vec<u8>>> {
+    async fn read(&self, key: &str) -> DbResult<Option<Vec<u8>>> {
         let row = self.select("value", &format!("name = {} AND ends > {NOW}", hex(key))).await?;
         Ok(row.map(|row| row.bytes(2).to_vec()))
     }
 
-    async fn keys(&self, prefix: &str) -> Answer<Vec<String>> {
+    async fn scan(&self, prefix: &str) -> DbResult<Vec<String>> {
         let held = format!("token <> '' AND ends > {NOW} AND LOCATE({}, name) = 1", hex(prefix));
         self.pool.rows(&format!("SELECT name FROM quorlock WHERE {held}")).await?.iter().map(|row| row.get(0)).collect()
     }
@@ -246,7 +261,7 @@ impl Store for MySql {
 
 impl Drop for MySql {
     fn drop(&mut self) {
-        // The pool's tasks keep it alive.
+        // The pool's own tasks would keep it alive.
         self.pool.close();
     }
 }

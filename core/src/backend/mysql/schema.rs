@@ -1,34 +1,39 @@
-//! Creates and upgrades the table.
+//! Defines, creates and upgrades the table.
 //!
-//! The row with the empty name, which no lock has, holds the version. Version 1 has no such row, and the same columns. A row needs no
-//! privilege beyond a client's own, and no ALTER TABLE, which would block every lock while a backup runs.
+//! The row with the empty name, which no lock has, holds the version. Version 1 has the same columns but no such row. Using a row needs no
+//! extra privilege, and no ALTER TABLE, which would block every lock while a backup runs.
 
 use super::connection::Connection;
-use crate::backend::database::session::Answer;
+use crate::backend::database::{DbResult, ignore_server_error};
 use crate::error::backend::BackendError;
 
+/// The server's clock, in µs.
+pub(super) const NOW: &str = "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))";
+/// The name of a row's [queue lock](super::queue). It is a hash because such names are global to the server and limited to 64 characters.
+pub(super) const QUEUE_LOCK: &str = "SHA2(CONCAT(HEX(DATABASE()), ' ', HEX(name), ' ', bell), 224)";
 /// The version that this client writes. It works with every version.
 const CURRENT: u64 = 2;
-/// Names are bytes, as a text would take JOB for job. A row without a token is free, or a value that is kept. Times are µs.
+/// Names are binary, because text would compare JOB and job as equal. A row without a token is a free lock or a stored value. Times are in
+/// µs.
 const TABLE: &str = "CREATE TABLE IF NOT EXISTS quorlock (name VARBINARY(2100) PRIMARY KEY, token VARBINARY(100) NOT NULL, fence BIGINT NOT NULL, \
     ends BIGINT NOT NULL, bell BIGINT NOT NULL, value MEDIUMBLOB NOT NULL, KEY (ends)) ENGINE = InnoDB ROW_FORMAT = DYNAMIC";
 const VERSION: &str = "SELECT value FROM quorlock WHERE name = ''";
-/// So that no client sweeps the version away.
+/// The expiry of the version row, so that no client sweeps it.
 const NEVER: u64 = 1 << 62;
 
-pub(super) async fn prepare(connection: &mut Connection) -> Answer<()> {
+pub(super) async fn prepare(connection: &mut Connection) -> DbResult<()> {
     let rows = match connection.query(VERSION).await {
         Ok(outcome) => outcome.rows,
-        Err(failure) if !connection.wire.ready => return Err(failure),
-        Err(failure) => {
+        Err(error) if !connection.wire.ready => return Err(error),
+        Err(error) => {
             if !connection.query("SHOW TABLES LIKE 'quorlock'").await?.rows.is_empty() {
                 // Another client may have created it just now.
-                return connection.query(VERSION).await.map(drop).map_err(|_| failure);
+                return connection.query(VERSION).await.map(drop).map_err(|_| error);
             }
-            connection.query(TABLE).await.map_err(|failure| {
+            connection.query(TABLE).await.map_err(|error| {
                 let advice = ", after a user who may create that table has run `quorlock ping` once";
-                let advice = if failure.code == "1142" { advice } else { "" };
-                BackendError { cause: format!("{}{advice}", failure.cause), ..failure }
+                let advice = if error.code == "1142" { advice } else { "" };
+                BackendError { cause: format!("{}{advice}", error.cause), ..error }
             })?;
             Vec::new()
         }
@@ -43,9 +48,5 @@ pub(super) async fn prepare(connection: &mut Connection) -> Answer<()> {
         )
     };
     // A user who may only read can still inspect locks.
-    connection
-        .write(upgrade)
-        .await
-        .map(drop)
-        .or_else(|failure| if failure.code.is_empty() { Err(failure) } else { Ok(()) })
+    ignore_server_error(connection.write(upgrade).await.map(drop))
 }

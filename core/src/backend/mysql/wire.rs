@@ -1,8 +1,9 @@
-//! MySQL's text protocol on one of our own streams, with the packets of `mysql_common`.
+//! MySQL's text protocol over a [`Stream`], with the packet codec of `mysql_common`.
 //!
-//! `mysql_async` opens its own socket. It cannot verify a certificate by our rules, and it keeps the socket of an abandoned statement open.
+//! `mysql_async` is not used because it opens its own socket, cannot verify certificates by our rules, and keeps the socket of an abandoned
+//! statement open.
 
-use crate::backend::database::nodes::Stream;
+use crate::backend::database::{DbFuture, DbResult, Stream};
 use crate::error::backend::BackendError;
 use bytes::BytesMut;
 use futures_util::FutureExt;
@@ -37,7 +38,8 @@ impl From<Error> for BackendError {
             Error::Server(number, message) => (number, message),
         };
         let advice = match number {
-            // Read-only, a shutdown, a Galera node outside its cluster, the table is gone, killed, idle for too long: use the next host.
+            // Read-only server, shutdown, Galera node outside its cluster, dropped table, or killed or idle session. The empty code causes
+            // a reconnect to the next host.
             1015 | 1036 | 1047 | 1053 | 1146 | 1290 | 1792 | 1836 | 1874 | 1927 | 4031 => {
                 return BackendError::outcome_unknown(message);
             }
@@ -46,7 +48,7 @@ impl From<Error> for BackendError {
             3159 => ": write sslmode=require",
             1054 | 1136 => ": the database has another table called quorlock",
             1142 | 1143 => ": GRANT SELECT, INSERT, UPDATE, DELETE ON quorlock",
-            // The login, the database, a blocked host or account, the authentication plugin.
+            // Failed login, unknown database, blocked host or account, or unusable authentication plugin.
             1044 | 1045 | 1049 | 1129 | 1130 | 1251 | 1275 | 1524 | 1698 | 3955 | 3957 | 4150 => "",
             _ => return BackendError { code: number.to_string(), ..BackendError::outcome_unknown(message) },
         };
@@ -71,7 +73,7 @@ impl Row {
         self.bytes(column) == b"1"
     }
 
-    pub(super) fn get<T: FromStr>(&self, column: usize) -> Result<T, BackendError> {
+    pub(super) fn get<T: FromStr>(&self, column: usize) -> DbResult<T> {
         let value = str::from_utf8(self.bytes(column)).ok().and_then(|text| text.parse().ok());
         value.ok_or_else(|| BackendError::outcome_unknown("the table quorlock has a row in an unknown format"))
     }
@@ -86,25 +88,22 @@ pub(super) struct Outcome {
 }
 
 pub(super) struct Wire {
-    stream: Box<dyn Stream>,
+    stream: Stream,
     codec: PacketCodec,
     input: BytesMut,
-    /// Logged in, and between two statements.
+    /// Whether the connection is logged in and between two statements.
     pub ready: bool,
 }
 
 impl Wire {
-    pub(super) fn new(stream: Box<dyn Stream>) -> Wire {
+    pub(super) fn new(stream: Stream) -> Wire {
         let mut codec = PacketCodec::default();
         codec.max_allowed_packet = MAX_PACKET as usize;
         Wire { stream, codec, input: BytesMut::new(), ready: false }
     }
 
-    /// Replaces the stream by what `wrap` makes of it. Bytes that arrived before are discarded: TLS did not protect them.
-    pub(super) async fn upgrade<F>(&mut self, wrap: impl FnOnce(Box<dyn Stream>) -> F) -> Result<(), BackendError>
-    where
-        F: Future<Output = Result<Box<dyn Stream>, BackendError>>,
-    {
+    /// Wraps the stream in TLS. Bytes that arrived earlier are discarded, because TLS did not protect them.
+    pub(super) async fn upgrade<F: DbFuture<Stream>>(&mut self, wrap: impl FnOnce(Stream) -> F) -> DbResult<()> {
         self.input.clear();
         self.stream = wrap(std::mem::replace(&mut self.stream, Box::new(tokio::io::empty()))).await?;
         Ok(())
@@ -149,7 +148,7 @@ impl Wire {
             [NULL, ..] => return Err(malformed()),
             header => number(header)?,
         };
-        // The columns' definitions, and the packet that ends them.
+        // Skip the column definitions and the packet that ends them.
         for _ in 0..=columns {
             self.receive().await?;
         }
@@ -169,8 +168,8 @@ impl Wire {
         }
     }
 
-    /// Hangs up, and returns when the server has noticed.
-    pub(super) async fn hang_up(&mut self) {
+    /// Closes the connection, and returns when the server has noticed.
+    pub(super) async fn disconnect(&mut self) {
         self.ready = false;
         let _ = self.stream.shutdown().await;
         let _ = tokio::io::copy(&mut self.stream, &mut tokio::io::sink()).await;
@@ -178,7 +177,7 @@ impl Wire {
 }
 
 impl Drop for Wire {
-    /// Says goodbye if that needs no waiting. Otherwise the server logs an aborted connection.
+    /// Sends `COM_QUIT` if that does not block. Without it, the server logs an aborted connection.
     fn drop(&mut self) {
         if self.ready {
             self.codec.reset_seq_id();

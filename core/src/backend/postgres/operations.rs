@@ -1,13 +1,15 @@
-//! PostgreSQL: a place is a row that ends by the server's clock, and each verb one function of `postgresql.sql`.
+//! Locks on PostgreSQL. Each holder or waiter is a row that expires by the server's clock. Each operation calls a function in `schema.sql`.
 //!
-//! A lock of the session would get lost in a pooler, cost a connection, and outlive a dead machine. Each call here is one statement without a name, so
-//! PgBouncer's transaction mode will do. While somebody waits, a second connection listens, and shows by an advisory lock that it is alive.
+//! Session-level advisory locks would get lost in a pooler, cost a connection each, and outlive a dead machine. Each call here is one
+//! unnamed statement, so it works in PgBouncer's transaction mode. While the client has waiters, a second connection listens for
+//! notifications, and holds an advisory lock to show that it is alive.
 
-use super::connection::{Connection, column, count};
+use super::connection::{Connection, column, unsigned};
 use super::schema;
-use crate::backend::database::cancellation;
-use crate::backend::database::nodes::Database;
-use crate::backend::database::session::{Answer, Driver, Inside, Place, Seen, Store, Taken, share};
+use crate::backend::database::{
+    Contender, Database, DatabaseSession, DbResult, Driver, HolderEntry, Snapshot, busy, cancellation, demand,
+};
+use crate::backend::reply::AcquireReply;
 use crate::error::backend::BackendError;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,62 +17,61 @@ use tokio::time::timeout;
 use tokio_postgres::Row;
 use tokio_postgres::types::{FromSqlOwned, ToSql, Type};
 
-/// How long a message may take from one of our connections to the other.
-const ECHO: Duration = Duration::from_secs(2);
+/// How long a test notification may take from one of the client's connections to the other.
+const ECHO_TIMEOUT: Duration = Duration::from_secs(2);
 const SETTINGS: &str = "SELECT current_setting('transaction_read_only') = 'on', current_setting('transaction_isolation') = 'read committed', pg_backend_pid()";
-/// Not by SET, which would stay on a pooler's connection for others.
+/// A startup option, because `SET` would stay on a pooler's connection and affect its other clients.
 const READ_COMMITTED: &str = r"-c default_transaction_isolation=read\ committed";
 
 pub(crate) struct PostgreSql {
-    site: Arc<Database>,
+    database: Arc<Database>,
     node: usize,
     connection: Connection,
     backend_pid: i32,
 }
 
-/// An argument of a function.
-type Given<'a> = (Box<dyn ToSql + Send + Sync + 'a>, Type);
+/// An argument of an SQL function.
+type Argument<'a> = (Box<dyn ToSql + Send + Sync + 'a>, Type);
 
-fn bytes(bytes: &(impl AsRef<[u8]> + ?Sized)) -> Given<'_> {
+fn bytes(bytes: &(impl AsRef<[u8]> + ?Sized)) -> Argument<'_> {
     (Box::new(bytes.as_ref()), Type::BYTEA)
 }
 
-fn text<'a>(text: impl Into<Option<&'a str>>) -> Given<'a> {
+fn text<'a>(text: impl Into<Option<&'a str>>) -> Argument<'a> {
     (Box::new(text.into()), Type::TEXT)
 }
 
-fn number<'a>(number: impl Into<Option<u64>>) -> Given<'a> {
+fn number<'a>(number: impl Into<Option<u64>>) -> Argument<'a> {
     (Box::new(number.into().map(u64::cast_signed)), Type::INT8)
 }
 
-fn time<'a>(time: Duration) -> Given<'a> {
+fn time<'a>(time: Duration) -> Argument<'a> {
     number(time.as_micros() as u64)
 }
 
 impl PostgreSql {
-    async fn call(&self, function: &str, given: &[Given<'_>]) -> Answer<Vec<Row>> {
-        let marks: Vec<_> = (1..=given.len()).map(|at| format!("${at}")).collect();
-        let given: Vec<_> = given.iter().map(|(value, kind)| (&**value as &(dyn ToSql + Sync), kind.clone())).collect();
-        let rows =
-            self.connection.query(&format!("SELECT * FROM quorlock.{function}({})", marks.join(", ")), &given).await;
-        rows.map_err(|failure| schema::with_advice(failure, &self.site))
+    async fn call(&self, function: &str, args: &[Argument<'_>]) -> DbResult<Vec<Row>> {
+        let placeholders: Vec<_> = (1..=args.len()).map(|index| format!("${index}")).collect();
+        let args: Vec<_> = args.iter().map(|(value, kind)| (&**value as &(dyn ToSql + Sync), kind.clone())).collect();
+        let statement = format!("SELECT * FROM quorlock.{function}({})", placeholders.join(", "));
+        self.connection.query(&statement, &args).await.map_err(|error| schema::with_advice(error, &self.database))
     }
 
-    async fn value<T: FromSqlOwned>(&self, function: &str, given: &[Given<'_>]) -> Answer<T> {
-        column(self.call(function, given).await?.first(), 0)
+    async fn value<T: FromSqlOwned>(&self, function: &str, args: &[Argument<'_>]) -> DbResult<T> {
+        column(self.call(function, args).await?.first(), 0)
     }
 
-    fn claim(&self) -> Given<'_> {
-        time(self.site.setup.settings.claim_window)
+    fn claim_window(&self) -> Argument<'_> {
+        time(self.database.setup.settings.claim_window)
     }
 }
 
-impl Store for PostgreSql {
-    async fn connect(site: &Arc<Database>, node: usize) -> Answer<(PostgreSql, Driver)> {
-        let (mut connection, mut driver) = Connection::open(site, node, None).await?;
+impl DatabaseSession for PostgreSql {
+    async fn connect(database: &Arc<Database>, node: usize) -> DbResult<(PostgreSql, Driver)> {
+        let (mut connection, mut driver) = Connection::open(database, node, None).await?;
         let settings = connection.query(SETTINGS, &[]);
         let (settings, version, stopped) = tokio::join!(settings, schema::version(&connection), async {
-            cancellation::stop_all(site, &mut &connection).await
+            cancellation::stop_all(database, &mut &connection).await
         });
         let settings = settings?;
         if column(settings.first(), 0)? {
@@ -80,28 +81,27 @@ impl Store for PostgreSql {
         let mut backend_pid = column(settings.first(), 2)?;
         if !column::<bool>(settings.first(), 1)? {
             drop((connection, driver));
-            (connection, driver) = Connection::open(site, node, Some(READ_COMMITTED)).await?;
+            (connection, driver) = Connection::open(database, node, Some(READ_COMMITTED)).await?;
             backend_pid = column(connection.query(SETTINGS, &[]).await?.first(), 2)?;
         }
-        schema::prepare(&connection, version?, site).await?;
-        Ok((PostgreSql { site: site.clone(), node, connection, backend_pid }, driver))
+        schema::prepare(&connection, version?, database).await?;
+        Ok((PostgreSql { database: database.clone(), node, connection, backend_pid }, driver))
     }
 
     async fn close(&self) {
-        self.connection.cancel(&self.site, self.node, self.backend_pid).await;
+        self.connection.cancel(&self.database, self.node, self.backend_pid).await;
     }
 
-    async fn listen(&self) -> Answer<Driver> {
-        let (listener, driver) =
-            self.site.logins[self.node].attempt_optional(Connection::open(&self.site, self.node, None)).await?;
-        let client = self.site.client();
+    async fn listen(&self) -> DbResult<Driver> {
+        let login = Connection::open(&self.database, self.node, None);
+        let (listener, driver) = self.database.backoffs[self.node].attempt_optional(login).await?;
+        let client = self.database.client();
         listener.execute(&format!("LISTEN quorlock_{client}")).await?;
         self.connection.execute(&format!("NOTIFY quorlock_{client}")).await?;
-        if timeout(ECHO, listener.echo.notified()).await.is_err() {
+        if timeout(ECHO_TIMEOUT, listener.echo.notified()).await.is_err() {
             listener.execute(&format!("UNLISTEN quorlock_{client}")).await?;
-            return Err(BackendError::refused(
-                "NOTIFY is not delivered, which is typical of a pooler in transaction mode",
-            ));
+            let cause = "NOTIFY is not delivered, which is typical of a pooler in transaction mode";
+            return Err(BackendError::refused(cause));
         }
         listener.execute(&format!("SELECT pg_advisory_lock_shared(hashtextextended('{client}', 1))")).await?;
         Ok(Box::pin(async move {
@@ -110,77 +110,71 @@ impl Store for PostgreSql {
         }))
     }
 
-    async fn take(&self, place: Place<'_>, ttl: Duration, label: &[u8], stay: Option<u64>) -> Answer<Taken> {
-        let (weight, room) = share(place.token);
-        let given = [
-            bytes(place.key),
-            text(place.token),
-            number(weight),
-            number(room),
-            time(ttl),
-            bytes(label),
-            number(stay),
-            self.claim(),
-        ];
-        let rows = self.call("take", &given).await?;
-        let [fence, ahead, ticket, ask_in] = [0, 1, 2, 3].map(|at| count(rows.first(), at));
+    async fn acquire(
+        &self,
+        by: Contender<'_>,
+        ttl: Duration,
+        label: &[u8],
+        ticket: Option<u64>,
+    ) -> DbResult<AcquireReply> {
+        let (demand, window) = (demand(by.token), self.claim_window());
+        let (weight, capacity) = (number(demand.weight), number(demand.capacity));
+        let args = [bytes(by.key), text(by.token), weight, capacity, time(ttl), bytes(label), number(ticket), window];
+        let rows = self.call("take", &args).await?;
+        let [fence, ahead, assigned, retry_in] = [0, 1, 2, 3].map(|index| unsigned(rows.first(), index));
         Ok(match fence? {
-            0 => Taken::Behind { ahead: ahead?, ticket: ticket?, ask_in: Duration::from_micros(ask_in?) },
-            fence => Taken::In { fence },
+            0 => busy(ticket.and(Some(ahead?)), assigned?, Duration::from_micros(retry_in?)),
+            fence => AcquireReply::Granted { fence },
         })
     }
 
-    async fn extend(&self, place: Place<'_>, ttl: Duration, fence: u64) -> Answer<bool> {
-        self.value("extend", &[bytes(place.key), text(place.token), time(ttl), number(fence)]).await
+    async fn extend(&self, holder: Contender<'_>, ttl: Duration, fence: u64) -> DbResult<bool> {
+        self.value("extend", &[bytes(holder.key), text(holder.token), time(ttl), number(fence)]).await
     }
 
-    async fn release(&self, place: Place<'_>, rest: Duration) -> Answer<bool> {
-        self.value("release", &[bytes(place.key), text(place.token), time(rest), self.claim()]).await
+    async fn release(&self, contender: Contender<'_>, delay: Duration) -> DbResult<bool> {
+        self.value("release", &[bytes(contender.key), text(contender.token), time(delay), self.claim_window()]).await
     }
 
-    async fn adopt(&self, old: Place<'_>, fresh: &str, ttl: Duration) -> Answer<bool> {
-        self.value(
-            "adopt",
-            &[bytes(old.key), text(old.token), text(fresh), number(share(fresh).0), time(ttl), self.claim()],
-        )
-        .await
+    async fn adopt(&self, old: Contender<'_>, new_token: &str, ttl: Duration) -> DbResult<bool> {
+        let weight = number(demand(new_token).weight);
+        let args = [bytes(old.key), text(old.token), text(new_token), weight, time(ttl), self.claim_window()];
+        self.value("adopt", &args).await
     }
 
-    async fn outdate(&self, key: &str) -> Answer<u64> {
+    async fn next_fence(&self, key: &str) -> DbResult<u64> {
         self.value("outdate", &[bytes(key)]).await.map(i64::cast_unsigned)
     }
 
-    async fn evict(&self, key: &str, fence: u64) -> Answer<()> {
-        self.call("evict", &[bytes(key), number(fence), self.claim()]).await.map(drop)
+    async fn evict(&self, key: &str, fence: u64) -> DbResult<()> {
+        self.call("evict", &[bytes(key), number(fence), self.claim_window()]).await.map(drop)
     }
 
-    async fn look(&self, key: &str) -> Answer<Seen> {
-        let mut seen = Seen::default();
+    async fn inspect(&self, key: &str) -> DbResult<Snapshot> {
+        let mut snapshot = Snapshot::default();
         for row in self.call("look", &[bytes(key)]).await?.iter().map(Some) {
-            match (column(row, 0)?, count(row, 1)?) {
-                (None, fence) => seen.fence = Some(fence),
-                (Some(token), 0) => seen.waiting.push(token),
-                (Some(token), fence) => seen.inside.push(Inside {
-                    token,
-                    fence,
-                    left: Duration::from_micros(count(row, 2)?),
-                    label: column(row, 3)?,
-                }),
+            match (column(row, 0)?, unsigned(row, 1)?) {
+                (None, fence) => snapshot.last_fence = Some(fence),
+                (Some(token), 0) => snapshot.waiters.push(token),
+                (Some(token), fence) => {
+                    let remaining = Duration::from_micros(unsigned(row, 2)?);
+                    snapshot.holders.push(HolderEntry { token, fence, remaining, label: column(row, 3)? });
+                }
             }
         }
-        Ok(seen)
+        Ok(snapshot)
     }
 
-    async fn keep(&self, key: &str, value: &[u8], ttl: Duration, under: Option<Place<'_>>) -> Answer<bool> {
-        let (lock, token) = under.map(|place| (place.key, place.token)).unzip();
+    async fn write(&self, key: &str, value: &[u8], ttl: Duration, if_held: Option<Contender<'_>>) -> DbResult<bool> {
+        let (lock, token) = if_held.map(|contender| (contender.key, contender.token)).unzip();
         self.value("keep", &[bytes(key), bytes(value), time(ttl), bytes(lock.unwrap_or_default()), text(token)]).await
     }
 
-    async fn read(&self, key: &str) -> Answer<Option<Vec<u8>>> {
+    async fn read(&self, key: &str) -> DbResult<Option<Vec<u8>>> {
         self.value("read", &[bytes(key)]).await
     }
 
-    async fn keys(&self, prefix: &str) -> Answer<Vec<String>> {
+    async fn scan(&self, prefix: &str) -> DbResult<Vec<String>> {
         let rows = self.call("keys", &[bytes(prefix)]).await?;
         Ok(rows.iter().flat_map(|row| row.try_get(0)).flat_map(String::from_utf8).collect())
     }

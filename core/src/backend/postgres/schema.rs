@@ -1,12 +1,11 @@
-//! Creates and upgrades the schema of `postgresql.sql`.
+//! Creates and upgrades the schema of `schema.sql`.
 
-use super::connection::{Connection, count};
-use crate::backend::database::nodes::Database;
-use crate::backend::database::session::Answer;
+use super::connection::{Connection, unsigned};
+use crate::backend::database::{Database, DbResult};
 use crate::error::backend::BackendError;
 use crate::runtime::events;
 
-/// The version that `postgresql.sql` installs. This client works with every version.
+/// The version that `schema.sql` installs. This client works with every version.
 const CURRENT: u64 = 2;
 /// Reads only the catalogs, which needs no permission. The second column says whether this user may upgrade.
 const VERSION: &str = "SELECT coalesce(substring(obj_description(c.oid, 'pg_class') FROM '^quorlock schema version ([0-9]{1,9})')::int8, 1), \
@@ -19,45 +18,45 @@ pub(super) struct Installed {
     may_upgrade: bool,
 }
 
-pub(super) async fn version(connection: &Connection) -> Answer<Option<Installed>> {
+pub(super) async fn version(connection: &Connection) -> DbResult<Option<Installed>> {
     let rows = connection.query(VERSION, &[]).await?;
     let Some(row) = rows.first() else { return Ok(None) };
-    Ok(Some(Installed { version: count(Some(row), 0)?, may_upgrade: count(Some(row), 1)? == 1 }))
+    Ok(Some(Installed { version: unsigned(Some(row), 0)?, may_upgrade: unsigned(Some(row), 1)? == 1 }))
 }
 
-pub(super) async fn prepare(connection: &Connection, installed: Option<Installed>, site: &Database) -> Answer<()> {
-    if installed.as_ref().is_some_and(|installed| installed.version >= CURRENT || !installed.may_upgrade) {
+pub(super) async fn prepare(connection: &Connection, found: Option<Installed>, database: &Database) -> DbResult<()> {
+    if found.is_some_and(|installed| installed.version >= CURRENT || !installed.may_upgrade) {
         return Ok(());
     }
-    let Err(failure) = connection.execute_during_login(site, include_str!("schema.sql")).await else {
+    let Err(error) = connection.execute_during_login(database, include_str!("schema.sql")).await else {
         return Ok(());
     };
-    if failure.code.is_empty() {
-        return Err(failure);
+    if error.code.is_empty() {
+        return Err(error);
     }
     connection.execute("ROLLBACK").await?;
-    // Another client was quicker, or the older version stays for now.
+    // Either another client has installed the schema meanwhile, or the upgrade failed and the older version stays in use.
     if version(connection).await?.is_some() {
-        events::debug!(cause = %failure.cause, "the schema quorlock was not changed");
+        events::debug!(cause = %error.cause, "the schema quorlock was not changed");
         return Ok(());
     }
-    if !failure.permanent {
-        return Err(failure);
+    if !error.permanent {
+        return Err(error);
     }
     let advice = "run `quorlock ping` once as a user who owns the schema quorlock or may create it, and then";
-    Err(BackendError { cause: format!("{}: {advice} {}", failure.cause, grants(site)), ..failure })
+    Err(BackendError { cause: format!("{}: {advice} {}", error.cause, grants(database)), ..error })
 }
 
 /// Adds the missing GRANTs to a permission error.
-pub(super) fn with_advice(failure: BackendError, site: &Database) -> BackendError {
-    if failure.code != INSUFFICIENT_PRIVILEGE {
-        return failure;
+pub(super) fn with_advice(error: BackendError, database: &Database) -> BackendError {
+    if error.code != INSUFFICIENT_PRIVILEGE {
+        return error;
     }
-    BackendError { cause: format!("{}: as the schema's owner, run {}", failure.cause, grants(site)), ..failure }
+    BackendError { cause: format!("{}: as the schema's owner, run {}", error.cause, grants(database)), ..error }
 }
 
-fn grants(site: &Database) -> String {
-    let user = site.username().unwrap_or_default().replace('"', "\"\"");
+fn grants(database: &Database) -> String {
+    let user = database.username().unwrap_or_default().replace('"', "\"\"");
     format!(
         "GRANT USAGE ON SCHEMA quorlock TO \"{user}\"; GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA quorlock TO \"{user}\""
     )

@@ -1,4 +1,4 @@
--- Creates or upgrades quorlock's schema in PostgreSQL. The first client runs this; or an administrator does, and then:
+-- Creates or upgrades quorlock's schema in PostgreSQL. The first client runs this. An administrator can run it instead, followed by:
 --     GRANT USAGE ON SCHEMA quorlock TO the_user;
 --     GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA quorlock TO the_user;
 -- All times are microseconds by this server's clock. Keys are bytes, so the database's encoding does not matter.
@@ -47,7 +47,7 @@ COMMENT ON TABLE quorlock.places IS 'quorlock schema version 2';
 
 CREATE OR REPLACE FUNCTION quorlock.clock() RETURNS bigint LANGUAGE sql AS $$ SELECT (date_part('epoch', clock_timestamp()) * 1000000)::bigint $$;
 
--- One at a time for each key, until the commit. Gives the time, and drops who has run out.
+-- Serializes the operations on a key until the commit, deletes its expired holders and waiters, and returns the time.
 CREATE OR REPLACE FUNCTION quorlock.enter(k bytea, OUT now bigint) LANGUAGE plpgsql AS $$
 BEGIN
   IF current_setting('transaction_isolation') <> 'read committed' THEN
@@ -58,7 +58,7 @@ BEGIN
   DELETE FROM places WHERE key = k AND ends <= now;
 END $$;
 
--- Whether the commit waits for the disk. A release or a place in the queue that a crash forgets does no harm; a grant would.
+-- Sets whether the commit waits for the disk. A crash may safely lose a release or a queue entry, but not a grant.
 CREATE OR REPLACE FUNCTION quorlock.durable(yes boolean) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
   IF yes = (current_setting('synchronous_commit') = 'off') THEN
@@ -66,14 +66,15 @@ BEGIN
   END IF;
 END $$;
 
--- The rule.
+-- The admission rule of database/session.rs. `room` is the capacity.
 CREATE OR REPLACE FUNCTION quorlock.fits(me quorlock.places) RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
   RETURN (SELECT coalesce(sum(weight), 0) + me.weight <= me.room FROM places
     WHERE key = me.key AND (fence IS NOT NULL OR ((ticket, token) < (me.ticket, me.token) AND room >= me.room)));
 END $$;
 
--- Gives each waiter that fits the time `claim` to come, and tells the next to look then. Who listens no more is dropped.
+-- Notifies each waiter that can be admitted, which then has the time `claim` to acquire, and tells the next one to check after that time.
+-- Deletes the waiters whose client no longer listens.
 CREATE OR REPLACE FUNCTION quorlock.wake(k bytea, now bigint, claim bigint, tell_next boolean) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
   p quorlock.places;
@@ -96,14 +97,14 @@ BEGIN
   END LOOP;
 END $$;
 
--- Makes the key's fence larger by `step`, and at least `lowest`.
+-- Raises the key's fence by `step`, and to at least `lowest`.
 CREATE OR REPLACE FUNCTION quorlock.lift(k bytea, lowest bigint, step integer, OUT lifted bigint) LANGUAGE plpgsql AS $$
 BEGIN
   INSERT INTO names AS n VALUES (k, lowest, lowest / 86400000000) ON CONFLICT (key)
     DO UPDATE SET fence = greatest(n.fence + step, lowest), day = greatest(n.day, excluded.day) RETURNING fence INTO lifted;
 END $$;
 
--- Deletes some of what nobody has used for a day, and waits for nobody.
+-- Deletes a batch of expired values, and of rows unused for a day. Skips locked rows.
 CREATE OR REPLACE FUNCTION quorlock.sweep(now bigint) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
   DELETE FROM names WHERE key = ANY (ARRAY(SELECT key FROM names WHERE day < now / 86400000000 - 1 ORDER BY day LIMIT 1024 FOR UPDATE SKIP LOCKED));
@@ -111,7 +112,8 @@ BEGIN
   DELETE FROM places WHERE ctid = ANY (ARRAY(SELECT ctid FROM places WHERE ends < now - 86400000000 LIMIT 1024 FOR UPDATE SKIP LOCKED));
 END $$;
 
--- The verbs, which store.rs describes.
+-- The operations of DatabaseSession in database/session.rs. There, take is acquire, outdate is next_fence, look is inspect, keep is write,
+-- and keys is scan. The table `places` has the holders and waiters, `names` the last fences, and `kept` the small values.
 
 CREATE OR REPLACE FUNCTION quorlock.take(k bytea, t text, weighs bigint, knows bigint, ttl bigint, what bytea, stay bigint, claim bigint,
   OUT got bigint, OUT ahead bigint, OUT number bigint, OUT ask_in bigint)
@@ -198,7 +200,7 @@ BEGIN
   RETURN lift(k, below, 0);
 END $$;
 
--- The places in order, and the last fence in a row without a token.
+-- Returns the holders and waiters in queue order, and the last fence in a row without a token.
 CREATE OR REPLACE FUNCTION quorlock.look(k bytea) RETURNS TABLE (who text, has bigint, lasts bigint, what bytea)
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = quorlock, pg_temp AS $$
 BEGIN

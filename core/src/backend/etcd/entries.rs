@@ -1,0 +1,81 @@
+//! Interprets the etcd entries of one lock: its holders, its waiters and their fences.
+
+use super::expiry;
+use super::grpc::{Entry, Txn};
+use crate::backend::database::demand;
+use crate::runtime::clock::{Clock, SystemClock};
+use std::time::Duration;
+
+/// How far fences may fall behind the clock.
+const MAX_FENCE_LAG_US: u64 = 1_000_000;
+
+/// The entries of one lock at one revision.
+#[derive(Default)]
+pub(super) struct LockEntries {
+    pub revision: u64,
+    pub term: u64,
+    pub epoch: Entry,
+    pub last_writer: Option<Entry>,
+    pub holders: Vec<Entry>,
+    /// In queue order.
+    pub waiters: Vec<Entry>,
+    /// The [`expiry`] records of holders that were released with a delay.
+    pub expiry_records: Vec<Entry>,
+}
+
+impl Entry {
+    /// Splits the last segment of the key into its first letter and the token.
+    pub(super) fn kind_and_token(&self) -> (&str, &str) {
+        self.key.rsplit('/').next().and_then(|last| last.split_at_checked(1)).unwrap_or_default()
+    }
+
+    pub(super) fn token(&self) -> &str {
+        self.kind_and_token().1
+    }
+
+    /// Parses the value: `FENCE LABEL`, or `+EPOCH LABEL` if the fence is the epoch plus the entry's own revision.
+    pub(super) fn fence_and_label(&self) -> (u64, &[u8]) {
+        let mut words = self.value.splitn(2, |byte| *byte == b' ');
+        let fence = words.next().and_then(|word| str::from_utf8(word).ok()).unwrap_or_default();
+        let revision = if fence.starts_with('+') { self.mod_revision } else { 0 };
+        (revision.saturating_add(fence.parse().unwrap_or_default()), words.next().unwrap_or_default())
+    }
+
+    pub(super) fn fence(&self) -> u64 {
+        self.fence_and_label().0
+    }
+}
+
+impl LockEntries {
+    /// The waiters that this token must not overtake.
+    pub(super) fn waiters_ahead<'a>(&'a self, token: &'a str) -> impl Iterator<Item = &'a Entry> {
+        let earlier = self.waiters.iter().take_while(move |other| other.token() != token);
+        earlier.filter(|other| demand(other.token()).capacity >= demand(token).capacity)
+    }
+
+    /// Applies the admission rule.
+    pub(super) fn admits(&self, token: &str) -> bool {
+        let taken: u64 =
+            self.holders.iter().chain(self.waiters_ahead(token)).map(|other| demand(other.token()).weight).sum();
+        taken + demand(token).weight <= demand(token).capacity
+    }
+
+    /// Returns the holders that were released with a delay and whose lease an election has restarted, with their intended remaining time.
+    pub(super) fn prolonged(&self) -> impl Iterator<Item = (&Entry, Duration)> {
+        self.holders
+            .iter()
+            .filter_map(|entry| Some((entry, expiry::remaining(entry, &self.expiry_records, self.term)?)))
+    }
+
+    /// Begins a transaction whose revision plus the returned epoch is a fence. It writes the epoch if that lags or `always_write_epoch` is
+    /// set.
+    pub(super) fn begin_fence(&self, always_write_epoch: bool) -> (u64, Txn) {
+        let (epoch, txn) = (self.epoch.fence(), Txn::default().if_unchanged(&self.epoch));
+        let by_clock = SystemClock.wall_us().saturating_sub(self.revision).max(epoch);
+        if always_write_epoch || by_clock - epoch > MAX_FENCE_LAG_US {
+            (by_clock, txn.put(&self.epoch.key, by_clock.to_string(), 0))
+        } else {
+            (epoch, txn)
+        }
+    }
+}
