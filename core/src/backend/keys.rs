@@ -101,14 +101,13 @@ pub(crate) fn at(key: &str, settings: &ClientSettings, mode: Mode) -> Option<Key
 
 /// Returns the name of the lock that `key` belongs to, if the key's existence suggests that the lock has holders or waiters.
 pub(crate) fn name_in<'a>(key: &'a str, settings: &ClientSettings) -> Option<&'a str> {
-    let strip =
-        |key: &'a str, suffixes: &[&str]| suffixes.iter().find_map(|suffix| key.strip_suffix(suffix)).unwrap_or(key);
+    let strip = |key: &'a str, any_of: &[&str]| any_of.iter().find_map(|end| key.strip_suffix(end)).unwrap_or(key);
     // With `exact_keys`, the lock's own key has no prefix, so a scan finds only its side keys.
     let suffixes = if settings.exact_keys { &[":queue", ":fence"][..] } else { &[":queue"] };
     let base = strip(strip(key.strip_prefix(&settings.prefix)?, suffixes), &[":semaphore", ":rw"]);
     hash_tag(base)?;
     let wrapped = base.strip_prefix('{').and_then(|name| name.strip_suffix('}'));
-    // `{a}{b}` and `a}{b` name the same lock, so keep the braces.
+    // `{a}{b}` and `a}{b` name the same lock, and the braces are kept.
     let has_inner_tag = |name: &str| name.split_once('}').is_some_and(|(_, rest)| rest.contains('{'));
     Some(wrapped.filter(|name| hash_tag(name).is_none() && !has_inner_tag(name)).unwrap_or(base))
         .filter(|name| unusable_in_keys(name, settings).is_none())
@@ -157,10 +156,7 @@ fn base(name: &str, settings: &ClientSettings) -> String {
 
 /// Returns the start of a name that may be too long for a message.
 pub(crate) fn shorten(text: &str) -> String {
-    match text.char_indices().nth(64) {
-        Some((at, _)) => format!("{}…", &text[..at]),
-        None => text.to_owned(),
-    }
+    text.char_indices().nth(64).map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
 }
 
 #[cfg(test)]

@@ -13,7 +13,6 @@ use tokio::time::Instant;
 
 /// How long a channel stays subscribed after its last subscriber has gone, so that the next waiter need not wait for a subscription.
 const LINGER: Duration = Duration::from_secs(5);
-
 /// How long to sleep while there are no channels.
 const IDLE_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
@@ -23,9 +22,10 @@ pub(crate) fn generation() -> u64 {
     NEXT.fetch_add(1, Ordering::Relaxed)
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) enum SubscriptionState {
     /// Requested, or to be requested on the next connection.
+    #[default]
     Pending,
     /// Confirmed on the connection with this generation.
     On(u64),
@@ -39,6 +39,7 @@ struct Channel {
     cell: Arc<StateCell>,
 }
 
+#[derive(Default)]
 struct Versioned {
     /// Incremented whenever the subscribers are woken.
     version: u64,
@@ -46,6 +47,7 @@ struct Versioned {
 }
 
 /// A channel's state. A `watch` channel would wake its receivers in arbitrary order, but waiters must retry in FIFO order.
+#[derive(Default)]
 struct StateCell {
     current: Mutex<Versioned>,
     changed: Notify,
@@ -81,11 +83,7 @@ impl Subscriptions {
         let mut channels = self.channels.locked();
         let channel = channels.entry(name.to_owned()).or_insert_with(|| {
             self.changed.notify_one();
-            let cell = StateCell {
-                current: Mutex::new(Versioned { version: 0, state: SubscriptionState::Pending }),
-                changed: Notify::new(),
-            };
-            Channel { subscribers: 0, idle_since: Instant::now(), cell: Arc::new(cell) }
+            Channel { subscribers: 0, idle_since: Instant::now(), cell: Arc::default() }
         });
         self.join_channel(name, channel)
     }

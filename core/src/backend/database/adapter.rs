@@ -2,7 +2,7 @@
 
 use super::executor::{Body, Executor, Job, Operation, Priority};
 use super::session::whole_ms;
-use super::{Contender, Database, DatabaseSession, DbFuture, DbResult, Snapshot, demand};
+use super::{Attempt, Contender, Database, DatabaseSession, DbFuture, DbResult, Snapshot, demand};
 use crate::backend::interface::Backend;
 use crate::backend::keys::Keys;
 use crate::backend::reply::{
@@ -75,7 +75,7 @@ impl<S: DatabaseSession> Backend for Adapter<S> {
         let priority = if request.new_lease_ttl.is_some() { Priority::AfterReleases } else { Priority::Normal };
         let operation = Operation { priority, ..Operation::on_token(&request.keys.lock, request.token) };
         self.run(operation, move |session, op| async move {
-            session.acquire(op.contender(), ttl, label.as_bytes(), ticket).await
+            session.acquire(Attempt { contender: op.contender(), ttl, label: label.as_bytes(), ticket }).await
         })
     }
 
@@ -191,7 +191,7 @@ impl<S: DatabaseSession> Backend for Adapter<S> {
                 return Ok(AttemptReply::NotHeld);
             }
             if is_new && count >= max_attempts.into() {
-                // The remaining TTL is unknown here. So the first refusal, which sets the fence to 0, starts `keep` if that is much shorter.
+                // The remaining TTL is unknown. So the first refusal sets the fence to 0, and the TTL to `keep` if that is much shorter.
                 if counted_by != "0" && keep < ttl / 2 {
                     session.write(&key, format!("{count} 0").as_bytes(), keep, Some(op.contender())).await?;
                 }

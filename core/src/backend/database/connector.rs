@@ -1,6 +1,6 @@
 //! Maintains the connection to a database: connects when a call or a waiter needs it, and moves to the next node when one fails.
 
-use super::login_backoff::{AFTER_FAILURE, FailedLogin, LOGIN_TIMEOUT, not_connected};
+use super::login_backoff::{AFTER_FAILURE, LOGIN_TIMEOUT, LoginBackoff, not_connected};
 use super::{CALL_TIMEOUT, Database, DatabaseSession, DbResult, Driver};
 use crate::backend::subscriptions::{SubscriptionState, Subscriptions, generation};
 use crate::error::backend::BackendError;
@@ -231,8 +231,7 @@ impl<S: DatabaseSession> Connector<S> {
     ///
     /// Only a refusal by the last used node is permanent: a standby may refuse the login while the primary restarts.
     fn combined_error(&self, last_used: Option<usize>) -> Option<(BackendError, Instant)> {
-        let nodes: Vec<FailedLogin> =
-            self.database.backoffs.iter().map(|node| node.last_failed()).collect::<Option<_>>()?;
+        let nodes = self.database.backoffs.iter().map(LoginBackoff::last_failed).collect::<Option<Vec<_>>>()?;
         let retry_at = nodes.iter().map(|node| node.retry_at).min()?;
         let decisive = last_used.or_else(|| nodes.iter().position(|node| node.error.permanent)).unwrap_or(0);
         let mut error = nodes[decisive].error.clone();

@@ -1,7 +1,7 @@
 //! Runs operations on a database: their timeouts, their order, and retries in the background.
 //!
-//! An operation may take several round trips. It therefore runs to its end even if its caller has gone, and the next one for the same token
-//! starts only then, so that a release stays behind what it undoes. An operation that hangs ends the connection, and the next node is tried.
+//! An operation may take several round trips. It therefore runs to completion even if its caller has gone, and the next one for the same
+//! token starts only then, so that a release stays behind what it undoes. If an operation hangs, the next node is tried.
 
 use super::connector::{Connected, Connector};
 use super::login_backoff::AFTER_FAILURE;

@@ -147,8 +147,7 @@ impl Database {
         Ok(Box::new(tls.with_alpn(protocol.into_iter().map(Vec::from).collect()).connect(name, stream).await?))
     }
 
-    /// Returns a refusal if a certificate caused this I/O error. In TLS 1.3, a server rejects a client certificate only after the
-    /// handshake.
+    /// Returns a refusal if a certificate caused this error. In TLS 1.3, a client certificate is rejected only after the handshake.
     #[cfg_attr(not(feature = "_tls"), allow(unused_variables))]
     pub(crate) fn tls_refusal(&self, node: usize, error: &io::Error) -> Option<BackendError> {
         #[cfg(feature = "_tls")]

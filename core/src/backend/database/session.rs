@@ -22,6 +22,15 @@ pub(crate) struct Contender<'a> {
     pub token: &'a str,
 }
 
+/// The arguments of [`DatabaseSession::acquire`].
+pub(crate) struct Attempt<'a> {
+    pub contender: Contender<'a>,
+    pub ttl: Duration,
+    pub label: &'a [u8],
+    /// Where to join the queue if the lock is busy. 0 means at the end, and `None` not at all.
+    pub ticket: Option<u64>,
+}
+
 /// A contender's part in the admission rule.
 pub(crate) struct Demand {
     pub weight: u64,
@@ -83,8 +92,8 @@ pub(crate) trait DatabaseSession: Sized + Send + Sync + 'static {
     fn close(&self) -> impl Future<Output = ()> + Send {
         async {}
     }
-    /// Acquires the lock if the admission rule allows it. Otherwise it joins the queue if there is a `ticket`; 0 means at the end.
-    fn acquire(&self, by: Contender, ttl: Duration, label: &[u8], ticket: Option<u64>) -> impl DbFuture<AcquireReply>;
+    /// Acquires the lock if the admission rule allows it.
+    fn acquire(&self, attempt: Attempt) -> impl DbFuture<AcquireReply>;
     /// Keeps the lock for at least `ttl` from now, and raises its fence to at least `fence`. Returns whether `holder` holds it.
     fn extend(&self, holder: Contender, ttl: Duration, fence: u64) -> impl DbFuture<bool>;
     /// Leaves the queue, or releases the lock after `delay`, and wakes the next waiter. Returns whether `contender` held the lock.

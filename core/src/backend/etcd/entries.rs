@@ -62,13 +62,11 @@ impl LockEntries {
 
     /// Returns the holders that were released with a delay and whose lease an election has restarted, with their intended remaining time.
     pub(super) fn prolonged(&self) -> impl Iterator<Item = (&Entry, Duration)> {
-        self.holders
-            .iter()
-            .filter_map(|entry| Some((entry, expiry::remaining(entry, &self.expiry_records, self.term)?)))
+        let remaining = |entry| Some((entry, expiry::remaining(entry, &self.expiry_records, self.term)?));
+        self.holders.iter().filter_map(remaining)
     }
 
-    /// Begins a transaction whose revision plus the returned epoch is a fence. It writes the epoch if that lags or `always_write_epoch` is
-    /// set.
+    /// Begins a transaction whose revision plus the returned epoch is a fence. It raises the epoch if that lags behind the clock.
     pub(super) fn begin_fence(&self, always_write_epoch: bool) -> (u64, Txn) {
         let (epoch, txn) = (self.epoch.fence(), Txn::default().if_unchanged(&self.epoch));
         let by_clock = SystemClock.wall_us().saturating_sub(self.revision).max(epoch);

@@ -112,13 +112,8 @@ impl Grpc {
         };
         let entries =
             response.messages(3).flat_map(|op| op.message(1).messages(2).map(entry).collect::<Vec<_>>()).collect();
-        let header = response.message(1);
-        Ok(TxnResponse {
-            succeeded: response.number(2) == 1,
-            revision: header.number(3),
-            term: header.number(4),
-            entries,
-        })
+        let (header, succeeded) = (response.message(1), response.number(2) == 1);
+        Ok(TxnResponse { succeeded, revision: header.number(3), term: header.number(4), entries })
     }
 
     /// Creates or renews the lease with this ID, so that it lasts for at least `ttl`. Returns the ID.

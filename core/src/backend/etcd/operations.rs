@@ -1,5 +1,4 @@
-//! Locks on etcd. Each contender is a key with its own lease: `KEY/hTOKEN` for a holder, `KEY/rTOKEN` for a reader, `KEY/wTOKEN` for a
-//! waiter.
+//! Locks on etcd. Each contender is a key with its own lease: `KEY/hTOKEN` (holder), `KEY/rTOKEN` (reader) or `KEY/wTOKEN` (waiter).
 //!
 //! A contender that passes the admission rule writes its key, on condition that no conflicting holder has appeared since it read the state.
 //! Its fence is the revision of that write plus the *epoch*, a value that is raised whenever fences fall behind the clock. Fences are
@@ -8,11 +7,11 @@
 //! Each waiter watches the waiter ahead of it, and the first one watches the holders.
 
 use super::entries::LockEntries;
-use super::grpc::{Entry, Grpc, KeyRange, Txn, single_key, with_prefix};
+use super::grpc::{Entry, Grpc, KeyRange, Txn, TxnResponse, single_key, with_prefix};
 use super::{expiry, transport};
 use crate::backend::database::{
-    CALL_TIMEOUT, Contender, Database, DatabaseSession, DbResult, Driver, HolderEntry, Snapshot, TRY_OTHER_TRANSPORT,
-    busy,
+    Attempt, CALL_TIMEOUT, Contender, Database, DatabaseSession, DbResult, Driver, HolderEntry, Snapshot,
+    TRY_OTHER_TRANSPORT, busy,
 };
 use crate::backend::mode::Mode;
 use crate::backend::reply::AcquireReply;
@@ -28,7 +27,7 @@ use tokio::time::{sleep, timeout};
 /// The TTL of a waiter's lease. A crashed waiter blocks those behind it for this long.
 const WAITER_TTL: Duration = Duration::from_secs(5);
 /// A waiter checks the lock this often if nothing wakes it.
-const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 const HOUR: Duration = Duration::from_secs(3600);
 
 pub(crate) struct Etcd {
@@ -42,8 +41,7 @@ fn holder_value(fence: impl ToString, label: &[u8]) -> Vec<u8> {
     [fence.to_string().as_bytes(), b" ", label].concat()
 }
 
-/// Derives a lease ID from a key. The client can thus revoke a lease whose grant was never answered, and a write still in flight then
-/// fails.
+/// Derives a lease ID from a key, so that a lease can be revoked even if its grant got no reply. A write still in flight then fails.
 fn lease_id(key: &str) -> u64 {
     sha1_smol::Sha1::from(key).digest().bytes().iter().fold(0, |number, byte| number << 8 | u64::from(*byte)) >> 1 | 1
 }
@@ -76,8 +74,8 @@ impl Etcd {
 
     /// The key range of the holders that count against this contender.
     fn conflicting_holders(&self, contender: Contender) -> KeyRange {
-        self.path(contender.key, "h").into()
-            ..self.path(contender.key, if is_reader(contender.token) { "i" } else { "s" }).into()
+        let end = if is_reader(contender.token) { "i" } else { "s" };
+        self.path(contender.key, "h").into()..self.path(contender.key, end).into()
     }
 
     async fn get(&self, key: &str) -> DbResult<Option<Entry>> {
@@ -97,14 +95,10 @@ impl Etcd {
     async fn read_state(&self, key: &str) -> DbResult<LockEntries> {
         let epoch = Entry { key: format!("{}epoch", self.database.setup.settings.prefix), ..Entry::default() };
         let records = self.expiry_prefix(key);
-        let txn = Txn::default()
-            .read(&single_key(&epoch.key))
-            .read(&with_prefix(&self.path(key, "")))
-            .read(&with_prefix(&records));
-        let response = self.grpc.run(txn).await?;
-        let mut state =
-            LockEntries { revision: response.revision, term: response.term, epoch, ..LockEntries::default() };
-        for entry in response.entries {
+        let txn = Txn::default().read(&single_key(&epoch.key)).read(&with_prefix(&self.path(key, "")));
+        let TxnResponse { revision, term, entries, .. } = self.grpc.run(txn.read(&with_prefix(&records))).await?;
+        let mut state = LockEntries { revision, term, epoch, ..LockEntries::default() };
+        for entry in entries {
             match entry.kind_and_token().0 {
                 _ if entry.key == state.epoch.key => state.epoch = entry,
                 _ if entry.key.starts_with(&records) => state.expiry_records.push(entry),
@@ -118,31 +112,23 @@ impl Etcd {
     }
 
     /// Writes the holder's key and returns its fence, or `None` if a conflicting write has happened since `state` was read.
-    async fn try_admit(
-        &self,
-        contender: Contender<'_>,
-        state: &LockEntries,
-        lease: u64,
-        label: &[u8],
-    ) -> DbResult<Option<u64>> {
+    async fn admit(&self, new: Contender<'_>, state: &LockEntries, lease: u64, label: &[u8]) -> DbResult<Option<u64>> {
         let (epoch, txn) = state.begin_fence(false);
-        let mut txn = txn
-            .if_unchanged_since(&self.conflicting_holders(contender), state.revision)
-            .delete(&self.waiter_key(contender));
+        let txn = txn.if_unchanged_since(&self.conflicting_holders(new), state.revision);
+        let mut txn = txn.delete(&self.waiter_key(new));
         let mut entry = Entry { value: holder_value(format!("+{epoch}"), label), ..Entry::default() };
-        if matches!(Mode::of(contender.token), Some(Mode::Read | Mode::Write)) {
-            let last =
-                state.last_writer.clone().unwrap_or(Entry { key: self.path(contender.key, "f"), ..Entry::default() });
+        if matches!(Mode::of(new.token), Some(Mode::Read | Mode::Write)) {
+            let last = state.last_writer.clone().unwrap_or(Entry { key: self.path(new.key, "f"), ..Entry::default() });
             txn = txn.if_unchanged(&last);
-            if is_reader(contender.token) && state.last_writer.is_some() {
+            if is_reader(new.token) && state.last_writer.is_some() {
                 entry.value = holder_value(last.fence(), label);
             } else {
-                // One lease for all that are written in this hour.
+                // All fence keys that are written in the same hour share one lease.
                 let hour = lease_id(&format!("{}{}", state.epoch.key, epoch / HOUR.as_micros() as u64));
                 txn = txn.put(&last.key, &entry.value, self.grpc.grant(hour, HOUR).await?);
             }
         }
-        let response = self.grpc.run(txn.put(&self.holder_key(contender), &entry.value, lease)).await?;
+        let response = self.grpc.run(txn.put(&self.holder_key(new), &entry.value, lease)).await?;
         Ok(response.succeeded.then(|| Entry { mod_revision: response.revision, ..entry }.fence()))
     }
 
@@ -201,7 +187,7 @@ impl Etcd {
 }
 
 impl DatabaseSession for Etcd {
-    /// The gRPC proxy passes keep-alives on only twice a second.
+    /// Large, because the gRPC proxy forwards keep-alives only twice a second.
     const RENEWALS_IN_FLIGHT: usize = 256;
 
     async fn connect(database: &Arc<Database>, node: usize) -> DbResult<(Etcd, Driver)> {
@@ -220,42 +206,35 @@ impl DatabaseSession for Etcd {
         }
     }
 
-    async fn acquire(
-        &self,
-        by: Contender<'_>,
-        ttl: Duration,
-        label: &[u8],
-        ticket: Option<u64>,
-    ) -> DbResult<AcquireReply> {
+    async fn acquire(&self, Attempt { contender, ttl, label, ticket }: Attempt<'_>) -> DbResult<AcquireReply> {
         let mut granted = None;
         loop {
-            let state = self.state(by.key).await?;
-            let queued = state.waiters.iter().find(|waiter| waiter.token() == by.token);
-            if let Some(own) = state.holders.iter().find(|entry| entry.token() == by.token) {
-                if self.extend(by, ttl, 0).await? {
+            let state = self.state(contender.key).await?;
+            let queued = state.waiters.iter().find(|waiter| waiter.token() == contender.token);
+            if let Some(own) = state.holders.iter().find(|entry| entry.token() == contender.token) {
+                if self.extend(contender, ttl, 0).await? {
                     return Ok(AcquireReply::Granted { fence: own.fence() });
                 }
-            } else if state.admits(by.token) {
+            } else if state.admits(contender.token) {
                 let lease = match granted {
                     Some(lease) => lease,
-                    None => *granted.insert(self.grpc.grant(lease_id(&self.holder_key(by)), ttl).await?),
+                    None => *granted.insert(self.grpc.grant(lease_id(&self.holder_key(contender)), ttl).await?),
                 };
-                if let Some(fence) = self.try_admit(by, &state, lease, label).await? {
-                    self.watches.locked().remove(by.token);
+                if let Some(fence) = self.admit(contender, &state, lease, label).await? {
+                    self.watches.locked().remove(contender.token);
                     queued.iter().for_each(|entry| self.revoke_later(entry.lease));
                     return Ok(AcquireReply::Granted { fence });
                 }
             } else if ticket.is_some() && queued.is_none() {
-                let key = self.waiter_key(by);
+                let key = self.waiter_key(contender);
                 self.grpc.run(Txn::default().put(&key, "", self.grpc.grant(lease_id(&key), WAITER_TTL).await?)).await?;
             } else {
                 // An unused lease is left to expire. The next attempt uses the same ID, so a late revocation would release the lock.
                 if ticket.is_some() {
-                    self.watch(by, &state);
+                    self.watch(contender, &state);
                 }
-                let retry_in =
-                    state.prolonged().map(|(_, remaining)| remaining).fold(MAX_CHECK_INTERVAL, Duration::min);
-                return Ok(busy(ticket.map(|_| state.waiters_ahead(by.token).count() as u64), 0, retry_in));
+                let retry_in = state.prolonged().map(|(_, remaining)| remaining).fold(CHECK_INTERVAL, Duration::min);
+                return Ok(busy(ticket.map(|_| state.waiters_ahead(contender.token).count() as u64), 0, retry_in));
             }
         }
     }
@@ -265,9 +244,7 @@ impl DatabaseSession for Etcd {
         let Some(own) = self.get(&self.holder_key(holder)).await? else { return Ok(false) };
         match self.grpc.renew(own.lease).await? {
             Duration::ZERO => Ok(false),
-            granted if granted < ttl => {
-                self.rewrite(&own, &own.key, self.grpc.grant_any(ttl).await?.lease, fence).await
-            }
+            time if time < ttl => self.rewrite(&own, &own.key, self.grpc.grant_any(ttl).await?.lease, fence).await,
             _ if fence > own.fence() => self.rewrite(&own, &own.key, own.lease, fence).await,
             _ => Ok(true),
         }
@@ -313,14 +290,9 @@ impl DatabaseSession for Etcd {
     async fn evict(&self, key: &str, fence: u64) -> DbResult<()> {
         loop {
             let state = self.state(key).await?;
+            let fenced = state.last_writer.iter().chain(&state.holders);
             // A transaction has at most 128 operations.
-            let old: Vec<_> = state
-                .last_writer
-                .iter()
-                .chain(&state.holders)
-                .filter(|entry| entry.fence() < fence)
-                .take(100)
-                .collect();
+            let old: Vec<_> = fenced.filter(|entry| entry.fence() < fence).take(100).collect();
             if old.is_empty() {
                 return Ok(());
             }
@@ -362,10 +334,10 @@ impl DatabaseSession for Etcd {
 
     async fn read(&self, key: &str) -> DbResult<Option<Vec<u8>>> {
         let (value, record) = (self.path(key, "v"), self.path(key, "e"));
-        let mut response = self.grpc.run(Txn::default().read(&single_key(record)).read(&single_key(&value))).await?;
-        let entry = response.entries.pop().filter(|entry| entry.key == value);
-        let entry =
-            entry.filter(|entry| expiry::remaining(entry, &response.entries, response.term) != Some(Duration::ZERO));
+        let txn = Txn::default().read(&single_key(record)).read(&single_key(&value));
+        let TxnResponse { mut entries, term, .. } = self.grpc.run(txn).await?;
+        let entry = entries.pop().filter(|entry| entry.key == value);
+        let entry = entry.filter(|entry| expiry::remaining(entry, &entries, term) != Some(Duration::ZERO));
         Ok(entry.map(|entry| entry.value))
     }
 

@@ -53,14 +53,14 @@ impl Watches {
     pub(super) async fn create(
         &self,
         database: &Database,
-        transport: &Transport,
+        via: &Transport,
         message: Message,
     ) -> DbResult<(u64, Watch)> {
         let commands = {
             let mut running = self.0.locked();
             running.take_if(|(commands, _)| commands.is_closed());
             let start = || {
-                let ((commands, inbox), transport) = (mpsc::unbounded_channel(), transport.clone());
+                let ((commands, inbox), transport) = (mpsc::unbounded_channel(), via.clone());
                 (commands, database.start(async { _ = serve(transport, inbox).await }))
             };
             running.get_or_insert_with(start).0.clone()

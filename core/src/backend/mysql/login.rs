@@ -73,10 +73,8 @@ pub(super) async fn login(database: &Database, node: usize, user: &Login, ask_fo
         Ok(None) => wire.ready = true,
         Ok(Some(refusal)) => return Err(BackendError::refused(refusal)),
         Err(Error::Io(error)) => {
-            return Err(match database.tls_refusal(node, &error) {
-                Some(refusal) => BackendError { code: TRY_OTHER_TRANSPORT.into(), ..refusal },
-                None => Error::Io(error).into(),
-            });
+            let Some(refusal) = database.tls_refusal(node, &error) else { return Err(Error::Io(error).into()) };
+            return Err(BackendError { code: TRY_OTHER_TRANSPORT.into(), ..refusal });
         }
         Err(error) => return Err(error.into()),
     }

@@ -8,7 +8,7 @@ use super::queue::Queue;
 use super::schema::{self, NOW, QUEUE_LOCK};
 use super::{pool, wire};
 use crate::backend::database::{
-    Contender, Database, DatabaseSession, DbResult, Driver, HolderEntry, Snapshot, busy, cancellation,
+    Attempt, Contender, Database, DatabaseSession, DbResult, Driver, HolderEntry, Snapshot, busy, cancellation,
 };
 use crate::backend::reply::AcquireReply;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 const DAY_US: u64 = 86_400_000_000;
 /// A waiter checks the lock at least this often, to notice a switchover or a first waiter that does not acquire.
-const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(3);
+const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 pub(crate) struct MySql {
     database: Arc<Database>,
@@ -88,8 +88,7 @@ impl MySql {
         }))
     }
 
-    /// Deletes a batch of rows that have been unused for a day. It deletes by name, because a range would also lock the next row, which is
-    /// in use.
+    /// Deletes some rows that have been unused for a day. It deletes by name, because a range would also lock the next, live row.
     async fn sweep(&self) -> DbResult<()> {
         let unused = format!("ends < {NOW} - {DAY_US} AND fence < {NOW} - {DAY_US}");
         let names = self.pool.rows(&format!("SELECT name FROM quorlock WHERE {unused} LIMIT 256")).await?;
@@ -102,13 +101,8 @@ impl MySql {
 
     /// Creates the row of a new lock, held by `contender`. Does nothing if the row exists.
     async fn insert(&self, contender: Contender<'_>, ttl: Duration, label: &[u8]) -> DbResult<()> {
-        let row = format!(
-            "{} n, {} t, {NOW} f, {} e, 0 b, {} v",
-            hex(contender.key),
-            hex(contender.token),
-            from_now(ttl),
-            hex(label)
-        );
+        let (name, token) = (hex(contender.key), hex(contender.token));
+        let row = format!("{name} n, {token} t, {NOW} f, {} e, 0 b, {} v", from_now(ttl), hex(label));
         let insert = |writable: &str| {
             format!("INSERT INTO quorlock SELECT {row} FROM DUAL WHERE {writable} ON DUPLICATE KEY UPDATE bell = bell")
         };
@@ -133,61 +127,50 @@ impl DatabaseSession for MySql {
         self.pool.close();
     }
 
-    async fn acquire(
-        &self,
-        by: Contender<'_>,
-        ttl: Duration,
-        label: &[u8],
-        ticket: Option<u64>,
-    ) -> DbResult<AcquireReply> {
+    async fn acquire(&self, Attempt { contender, ttl, label, ticket }: Attempt<'_>) -> DbResult<AcquireReply> {
         let (window, mut inserted) = (self.database.setup.settings.claim_window, false);
         // One attempt in 16 sweeps, chosen by the token's random last digit.
-        if by.token.ends_with('0') {
+        if contender.token.ends_with('0') {
             self.sweep().await?;
         }
         let fence = loop {
-            let Some(row) = self.row(by.key).await? else {
-                self.insert(by, ttl, label).await?;
+            let Some(row) = self.row(contender.key).await? else {
+                self.insert(contender, ttl, label).await?;
                 inserted = true;
                 continue;
             };
-            if row.token == by.token && (inserted || self.extend(by, ttl, 0).await?) {
+            if row.token == contender.token && (inserted || self.extend(contender, ttl, 0).await?) {
                 break row.fence;
             }
-            let is_first = self.queue.is_first(by.token, &row.queue_lock);
+            let is_first = self.queue.is_first(contender.token, &row.queue_lock);
             let jumps_queue = row.has_waiter && is_first != Some(true);
             // A queued waiter gives the server time to drop a dead first waiter, which preserves the order.
             let grace =
-                if is_first.is_some() { self.queue.idle_timeout() + window.min(MAX_CHECK_INTERVAL) } else { window };
+                if is_first.is_some() { self.queue.idle_timeout() + window.min(CHECK_INTERVAL) } else { window };
             let not_before = time(row.remaining_us + if jumps_queue { grace.as_micros() as i64 } else { 0 });
             if !not_before.is_zero() {
                 if ticket.is_some() && is_first.is_none() {
-                    self.queue.join(by, row.queue_lock);
+                    self.queue.join(contender, row.queue_lock);
                 }
-                return Ok(busy(ticket.map(|_| jumps_queue.into()), 0, not_before.min(MAX_CHECK_INTERVAL)));
+                return Ok(busy(ticket.map(|_| jumps_queue.into()), 0, not_before.min(CHECK_INTERVAL)));
             }
-            let (fence, name, old_fence) = (row.now.max(row.fence + 1), hex(by.key), row.fence);
-            let (token, ends, label) = (hex(by.token), from_now(ttl), hex(label));
-            let assignments = format!(
+            let (fence, name, old_fence) = (row.now.max(row.fence + 1), hex(contender.key), row.fence);
+            let (token, ends, label) = (hex(contender.token), from_now(ttl), hex(label));
+            let set = format!(
                 "token = {token}, fence = {fence}, ends = {ends}, bell = bell + {jumps_queue}, value = {label}"
             );
-            if self
-                .update(assignments, format!("name = {name} AND fence = {old_fence} AND (token = '' OR ends <= {NOW})"))
-                .await?
-            {
+            let is_free = format!("name = {name} AND fence = {old_fence} AND (token = '' OR ends <= {NOW})");
+            if self.update(set, is_free).await? {
                 break fence;
             }
         };
-        self.queue.leave(by.token).await;
+        self.queue.leave(contender.token).await;
         Ok(AcquireReply::Granted { fence })
     }
 
     async fn extend(&self, holder: Contender<'_>, ttl: Duration, fence: u64) -> DbResult<bool> {
-        self.update(
-            format!("ends = GREATEST(ends, {}), fence = GREATEST(fence, {fence})", from_now(ttl)),
-            holds(holder),
-        )
-        .await
+        let set = format!("ends = GREATEST(ends, {}), fence = GREATEST(fence, {fence})", from_now(ttl));
+        self.update(set, holds(holder)).await
     }
 
     async fn release(&self, contender: Contender<'_>, delay: Duration) -> DbResult<bool> {
@@ -214,10 +197,8 @@ impl DatabaseSession for MySql {
     }
 
     async fn inspect(&self, key: &str) -> DbResult<Snapshot> {
-        let Some(LockRow { token, fence, remaining_us, label, queue_lock, has_waiter, .. }) = self.row(key).await?
-        else {
-            return Ok(Snapshot::default());
-        };
+        let Some(row) = self.row(key).await? else { return Ok(Snapshot::default()) };
+        let LockRow { token, fence, remaining_us, label, queue_lock, has_waiter, .. } = row;
         let mut waiters = Vec::new();
         if has_waiter {
             // The server does not reveal who the first waiter is.
@@ -238,14 +219,11 @@ impl DatabaseSession for MySql {
             return self.delete(format!("name = {}", hex(key))).await.map(|_| true);
         }
         let row = format!("{} n, '' t, 0 f, {} e, 0 b, {} v", hex(key), from_now(ttl), hex(value));
-        let held = if_held.map(holds);
-        let replace = |writable: &str| match held {
-            Some(held) => {
-                format!("REPLACE INTO quorlock SELECT {row} FROM quorlock WHERE {held} AND {writable} FOR UPDATE")
-            }
-            None => format!("REPLACE INTO quorlock SELECT {row} FROM DUAL WHERE {writable}"),
+        let source = |writable: &str| match if_held.map(holds) {
+            Some(held) => format!("quorlock WHERE {held} AND {writable} FOR UPDATE"),
+            None => format!("DUAL WHERE {writable}"),
         };
-        self.pool.write(replace).await
+        self.pool.write(|writable| format!("REPLACE INTO quorlock SELECT {row} FROM {}", source(writable))).await
     }
 
     async fn read(&self, key: &str) -> DbResult<Option<Vec<u8>>> {

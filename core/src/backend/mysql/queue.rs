@@ -217,8 +217,8 @@ impl Waiter {
         let result = {
             let mut query = pin!(connection.wire.query(&statement));
             match self.unless_left(&mut query).await {
-                Some(result) => Some(result),
                 None => self.interrupt(id, query).await,
+                result => result,
             }
         };
         match result {

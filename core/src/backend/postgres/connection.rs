@@ -42,8 +42,7 @@ pub(super) struct Connection {
     tag: String,
     /// The number of statements without a reply, including those whose caller has gone.
     unanswered: AtomicUsize,
-    /// Set once a statement was cancelled. A commit reports success if its wait for the standby is cancelled, so later replies are not
-    /// trusted.
+    /// Once a statement is cancelled, no reply is trusted: a commit reports success if its wait for the standby is cancelled.
     cancelled: Arc<AtomicBool>,
     /// Signalled by a notification that names no waiter, which is the test in `listen`.
     pub echo: Arc<Notify>,
@@ -111,45 +110,38 @@ async fn transport(database: &Database, node: usize, ask_for_tls: bool) -> DbRes
     }
 }
 
+fn config(login: Login, database: &Database, node: usize, options: Option<&str>) -> Config {
+    let mut config = Config::new();
+    // TLS is negotiated before the driver gets the stream.
+    config.dbname(&database.url.database).application_name("quorlock").ssl_mode(SslMode::Disable);
+    login.username.iter().for_each(|user| _ = config.user(user));
+    if let Some(password) = login.password.as_ref().or(database.url.nodes[node].password.as_ref()) {
+        config.password(password);
+    }
+    let options: Vec<_> = database.url.options.as_deref().into_iter().chain(options).collect();
+    if !options.is_empty() {
+        config.options(options.join(" "));
+    }
+    config
+}
+
 impl Connection {
     /// `options` are appended to the URL's startup options.
     pub(super) async fn open(database: &Arc<Database>, node: usize, options: Option<&str>) -> DbResult<(Self, Driver)> {
-        database.endpoint.log_in(|login| Connection::open_as(login, database, node, options)).await
+        database.endpoint.log_in(|login| Self::open_with(config(login, database, node, options), database, node)).await
     }
 
-    async fn open_as(
-        login: Login,
-        database: &Arc<Database>,
-        node: usize,
-        options: Option<&str>,
-    ) -> DbResult<(Connection, Driver)> {
-        let mut config = Config::new();
-        // TLS is negotiated before the driver gets the stream.
-        config.dbname(&database.url.database).application_name("quorlock").ssl_mode(SslMode::Disable);
-        login.username.iter().for_each(|user| _ = config.user(user));
-        if let Some(password) = login.password.as_ref().or(database.url.nodes[node].password.as_ref()) {
-            config.password(password);
-        }
-        let options: Vec<_> = database.url.options.as_deref().into_iter().chain(options).collect();
-        if !options.is_empty() {
-            config.options(options.join(" "));
-        }
+    async fn open_with(config: Config, database: &Arc<Database>, node: usize) -> DbResult<(Connection, Driver)> {
         let config = &config;
-        let ((client, mut connection), encrypted) = database
-            .negotiate(node, |ask_for_tls| async move {
-                let (stream, encrypted) = transport(database, node, ask_for_tls).await?;
-                let connected = config.connect_raw(stream, NoTls).await;
-                Ok((
-                    connected.map_err(|error| classify_login(error, database, node, encrypted == ask_for_tls))?,
-                    encrypted,
-                ))
-            })
-            .await?;
-        let (notifier, echo) = (database.clone(), Arc::<Notify>::default());
+        let connect = |ask_for_tls| async move {
+            let (stream, encrypted) = transport(database, node, ask_for_tls).await?;
+            let classify = |error| classify_login(error, database, node, encrypted == ask_for_tls);
+            Ok((config.connect_raw(stream, NoTls).await.map_err(classify)?, encrypted))
+        };
+        let ((client, mut connection), encrypted) = database.negotiate(node, connect).await?;
         let (tag, unanswered) = (cancellation::tag(database, database.abandon_after_seconds()), AtomicUsize::new(0));
-        let cancelled = Arc::<AtomicBool>::default();
-        let opened =
-            Connection { client, encrypted, tag, unanswered, cancelled: cancelled.clone(), echo: echo.clone() };
+        let opened = Connection { client, encrypted, tag, unanswered, cancelled: Arc::default(), echo: Arc::default() };
+        let (notifier, cancelled, echo) = (database.clone(), opened.cancelled.clone(), opened.echo.clone());
         let driver = database.start(async move {
             while let Some(Ok(message)) = poll_fn(|context| connection.poll_message(context)).await {
                 match message {

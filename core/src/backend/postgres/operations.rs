@@ -7,7 +7,7 @@
 use super::connection::{Connection, column, unsigned};
 use super::schema;
 use crate::backend::database::{
-    Contender, Database, DatabaseSession, DbResult, Driver, HolderEntry, Snapshot, busy, cancellation, demand,
+    Attempt, Contender, Database, DatabaseSession, DbResult, Driver, HolderEntry, Snapshot, busy, cancellation, demand,
 };
 use crate::backend::reply::AcquireReply;
 use crate::error::backend::BackendError;
@@ -110,16 +110,11 @@ impl DatabaseSession for PostgreSql {
         }))
     }
 
-    async fn acquire(
-        &self,
-        by: Contender<'_>,
-        ttl: Duration,
-        label: &[u8],
-        ticket: Option<u64>,
-    ) -> DbResult<AcquireReply> {
-        let (demand, window) = (demand(by.token), self.claim_window());
+    async fn acquire(&self, Attempt { contender, ttl, label, ticket }: Attempt<'_>) -> DbResult<AcquireReply> {
+        let Contender { key, token } = contender;
+        let (demand, window) = (demand(token), self.claim_window());
         let (weight, capacity) = (number(demand.weight), number(demand.capacity));
-        let args = [bytes(by.key), text(by.token), weight, capacity, time(ttl), bytes(label), number(ticket), window];
+        let args = [bytes(key), text(token), weight, capacity, time(ttl), bytes(label), number(ticket), window];
         let rows = self.call("take", &args).await?;
         let [fence, ahead, assigned, retry_in] = [0, 1, 2, 3].map(|index| unsigned(rows.first(), index));
         Ok(match fence? {
