@@ -4,13 +4,12 @@
 //! So `forget` cannot just delete it. It leaves a tombstone with the result's fence, which overrules a server that missed the deletion.
 //! Whoever reads copies the latest result and the tombstone to the servers that lack them.
 
-use super::Given;
+use super::encoding::{Given, parse, split};
 use crate::backend::interface::{Backend, using};
 use crate::backend::reply::{JobState, Response};
 use crate::backend::request::JobKeys;
 use crate::error::Result;
 use crate::lease::client_state::ClientState;
-
 use crate::quorum::ballot::{self, Ballot};
 use crate::quorum::votes::{Verdict, majority};
 use crate::runtime::clock::Moment;
@@ -178,39 +177,5 @@ fn merge(ballot: &StateBallot) -> JobState {
     match kept.max_by_key(|view| (fence_of(view), view.result_left)) {
         Some(latest) => JobState { result: latest.result.clone(), result_left: latest.result_left, ..all },
         None => all,
-    }
-}
-
-/// Splits a stored result into its fence and the rest, which is not empty.
-fn split(stored: &[u8]) -> Option<(u64, &[u8])> {
-    let (fence, rest) = stored.split_at(stored.iter().position(|byte| !byte.is_ascii_digit())?);
-    Some((str::from_utf8(fence).ok()?.parse().ok()?, rest))
-}
-
-/// The fence of the run and its result.
-fn parse(stored: &[u8]) -> Option<(u64, Given)> {
-    let (fence, rest) = split(stored)?;
-    let given = match rest.split_first()? {
-        (b'+', bytes) => Given::Bytes(bytes.to_vec()),
-        (b'j', text) => String::from_utf8(text.to_vec()).map_or(Given::Nothing, Given::Json),
-        // Also a kind that a later version has added.
-        _ => Given::Nothing,
-    };
-    Some((fence, given))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_result_is_read_as_it_was_kept() {
-        assert_eq!(parse(b"17-"), Some((17, Given::Nothing)));
-        assert_eq!(parse(b"17+"), Some((17, Given::Bytes(vec![]))));
-        assert_eq!(parse(b"17+1+\xff"), Some((17, Given::Bytes(b"1+\xff".to_vec()))));
-        assert_eq!(parse(b"17j{}"), Some((17, Given::Json("{}".to_owned()))));
-        assert_eq!(parse(b"17?new"), Some((17, Given::Nothing)), "of a later version");
-        assert_eq!(parse(b"x"), None);
-        assert_eq!(parse(b"17"), None);
     }
 }

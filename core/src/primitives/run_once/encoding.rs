@@ -1,0 +1,69 @@
+//! A job's result, and its stored form: `FENCE+BYTES`, `FENCEjJSON`, or `FENCE-` for no result.
+
+/// The maximum size of a stored result, in bytes.
+pub const MAX_RESULT_BYTES: usize = 64 * 1024;
+
+/// A job's result: a short byte string, or `None`.
+pub type JobResult = Option<Vec<u8>>;
+
+/// A job's stored result, with its encoding.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub enum Given {
+    /// The job returned nothing, or its result could not be stored.
+    #[default]
+    Nothing,
+    /// Bytes, or a UTF-8 string.
+    Bytes(Vec<u8>),
+    /// Any other value, encoded as JSON.
+    Json(String),
+}
+
+impl From<Given> for JobResult {
+    fn from(given: Given) -> JobResult {
+        match given {
+            Given::Nothing => None,
+            Given::Bytes(bytes) => Some(bytes),
+            Given::Json(text) => Some(text.into_bytes()),
+        }
+    }
+}
+
+impl From<JobResult> for Given {
+    fn from(result: JobResult) -> Given {
+        result.map_or(Given::Nothing, Given::Bytes)
+    }
+}
+
+/// Splits a stored result into its fence and the rest, which is not empty.
+pub(super) fn split(stored: &[u8]) -> Option<(u64, &[u8])> {
+    let (fence, rest) = stored.split_at(stored.iter().position(|byte| !byte.is_ascii_digit())?);
+    Some((str::from_utf8(fence).ok()?.parse().ok()?, rest))
+}
+
+/// The fence of the run and its result.
+pub(super) fn parse(stored: &[u8]) -> Option<(u64, Given)> {
+    let (fence, rest) = split(stored)?;
+    let given = match rest.split_first()? {
+        (b'+', bytes) => Given::Bytes(bytes.to_vec()),
+        (b'j', text) => String::from_utf8(text.to_vec()).map_or(Given::Nothing, Given::Json),
+        // Also a kind that a later version has added.
+        _ => Given::Nothing,
+    };
+    Some((fence, given))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_result_is_read_as_it_was_kept() {
+        assert_eq!(parse(b"17-"), Some((17, Given::Nothing)));
+        assert_eq!(parse(b"17+"), Some((17, Given::Bytes(vec![]))));
+        assert_eq!(parse(b"17+1+\xff"), Some((17, Given::Bytes(b"1+\xff".to_vec()))));
+        assert_eq!(parse(b"17j{}"), Some((17, Given::Json("{}".to_owned()))));
+        assert_eq!(parse(b"17?new"), Some((17, Given::Nothing)), "of a later version");
+        assert_eq!(parse(b"x"), None);
+        assert_eq!(parse(b"17"), None);
+    }
+}

@@ -1,0 +1,343 @@
+//! [`RunOnce`]: starts a job under its lock, and records its completion.
+
+use super::attempts;
+use super::encoding::{Given, JobResult, MAX_RESULT_BYTES};
+use super::results::Search;
+use crate::backend::keys;
+use crate::backend::request::{JobKeys, StoreResult};
+use crate::error::{Error, ErrorKind, Result};
+use crate::lease::client_handle::ClientHandle;
+use crate::lease::client_state::ClientState;
+use crate::lease::handle::Lease;
+use crate::lease::held_lock::HeldLock;
+use crate::options::{self, LockOptions, Wait};
+use crate::primitives::lock::Lock;
+use crate::quorum::ballot::Ballot;
+use crate::quorum::retry::Retry;
+use crate::quorum::votes::Verdict;
+use crate::runtime;
+use crate::runtime::events;
+use crate::runtime::interrupt::Since;
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Options for a run-once job. `None` selects the default.
+#[derive(Debug, Clone, Default)]
+pub struct RunOnceOptions {
+    /// The options of the job's lock. `wait` is how long to wait for a worker that is running the job, and zero does
+    /// not wait. `max_hold` is how long a hung worker may block the next one.
+    pub lock: LockOptions,
+    /// How long nobody may run the job after a failure or crash. Default: no delay.
+    pub retry_after: Option<Duration>,
+    /// The minimum time for which the job counts as running, to tolerate clock skew between schedulers. Default: none.
+    pub at_least_for: Option<Duration>,
+}
+
+/// A job that runs once across all workers, and stores its result. Created by [`Client::run_once`](crate::Client::run_once); cheap to clone.
+#[derive(Debug, Clone)]
+pub struct RunOnce {
+    lock: Lock,
+    keys: JobKeys,
+    keep: Duration,
+    at_least_for: Duration,
+    max_attempts: Option<u32>,
+}
+
+/// The outcome of [`RunOnce::begin`].
+#[derive(Debug)]
+pub enum Begun<R = JobResult> {
+    /// The caller must run the job under this lease. Call [`RunOnce::finish`] on success, and release the lease on
+    /// failure.
+    Ours(Lease),
+    /// The job has already run, with this result.
+    Done(R),
+}
+
+impl ClientHandle {
+    pub(crate) fn run_once(&self, name: impl Into<String>, keep: Duration, options: RunOnceOptions) -> Result<RunOnce> {
+        let name = name.into();
+        let retry_after = options.retry_after.unwrap_or_default();
+        let at_least_for = options.at_least_for.unwrap_or_default();
+        for (parameter, duration) in [("keep", keep), ("retry_after", retry_after), ("at_least_for", at_least_for)] {
+            options::check_duration(parameter, duration)?;
+        }
+        let keys = JobKeys::of(keys::side(&name, self.settings(), "result")?);
+        let lock = self.lock_with(name, options.lock)?.lingering(retry_after);
+        Ok(RunOnce { lock, keys, keep, at_least_for, max_attempts: None })
+    }
+}
+
+impl RunOnce {
+    /// Limits how often the job may start without completing, whether it fails or crashes its worker. Default: no
+    /// limit.
+    ///
+    /// Once the limit is reached, nobody runs the job for `keep`, or until [`RunOnce::forget`] is called.
+    ///
+    /// # Errors
+    /// - [`Invalid`](crate::ErrorKind::Invalid): `max_attempts` or `keep` is zero.
+    pub fn max_attempts(self, max_attempts: u32) -> Result<RunOnce> {
+        if max_attempts == 0 {
+            return Err(Error::invalid("max_attempts", max_attempts, "must be at least 1"));
+        }
+        if self.keep.is_zero() {
+            return Err(Error::invalid(
+                "max_attempts",
+                max_attempts,
+                "needs a keep above 0, which is how long the attempts are remembered",
+            ));
+        }
+        Ok(RunOnce { max_attempts: Some(max_attempts), ..self })
+    }
+
+    /// Declares the code blocks that the caller is in. For bindings; see [`Lock::inside`].
+    pub fn inside(self, blocks: Vec<u64>) -> RunOnce {
+        RunOnce { lock: self.lock.inside(blocks), ..self }
+    }
+
+    /// Starts the job if it has not run yet, or returns its stored result.
+    ///
+    /// This waits for a worker that is running the job, and retries through outages.
+    ///
+    /// # Errors
+    /// As for [`Lock::acquire`], and:
+    /// - [`Busy`](crate::ErrorKind::Busy): the wait expired while the job was running elsewhere, or had failed within
+    ///   `retry_after`.
+    /// - [`Refused`](crate::ErrorKind::Refused): the job has reached [`RunOnce::max_attempts`].
+    ///
+    /// # Cancel safety
+    /// As for [`Lock::acquire`].
+    pub async fn begin(&self) -> Result<Begun> {
+        Ok(match self.begin_given().await? {
+            Begun::Ours(lease) => Begun::Ours(lease),
+            Begun::Done(given) => Begun::Done(given.into()),
+        })
+    }
+
+    /// Like [`RunOnce::begin`], but also returns the result's encoding.
+    pub async fn begin_given(&self) -> Result<Begun<Given>> {
+        let start = |job: RunOnce, shared: Arc<ClientState>| {
+            // From here on: one that comes during the first look ends the wait as well.
+            let since = job.lock.client().since(&shared);
+            async move { shared.unless_ended(&since, job.start(&shared, since.clone())).await }
+        };
+        let begun = self.work(start).await?;
+        if matches!(begun, Begun::Done(_)) {
+            events::info!(
+                name = self.name(),
+                "skipping a job that has already run; it can run again when its stored result expires"
+            );
+        }
+        Ok(begun)
+    }
+
+    async fn start(&self, shared: &Arc<ClientState>, since: Since) -> Result<Begun<Given>> {
+        let (_, settings) = self.lock.check()?;
+        let patience = Retry::new(shared, settings.wait, settings.ttl);
+        if let Some(given) = patience.persist(|| self.look(shared, Search::Majority)).await? {
+            return Ok(Begun::Done(given));
+        }
+        let lock = self.lock.clone().wait(patience.left());
+        let lease = tokio::select! {
+            biased;
+            lease = lock.acquire_since(since) => lease?,
+            given = self.poll_result(shared) => return Ok(Begun::Done(given)),
+        };
+        // Whoever had the lock before may have finished it.
+        if let Some(given) = patience.persist(|| self.look(shared, Search::All)).await? {
+            lease.give_back().await;
+            return Ok(Begun::Done(given));
+        }
+        if let Some(most) = self.max_attempts {
+            let counted = patience
+                .persist(|| attempts::count(lease.first(), &self.keys, most, self.keep, self.lock.linger()))
+                .await;
+            if counted.as_ref().is_err_and(|error| error.kind() == ErrorKind::Refused) {
+                lease.give_back().await;
+            }
+            counted?;
+        }
+        lease.first().rest(self.lock.linger());
+        Ok(Begun::Ours(lease))
+    }
+
+    /// Stores the result of the job that was started under `lease`, and then releases the lease.
+    ///
+    /// The write is retried until the servers confirm it or the lease expires, and the lock is not released before
+    /// that. The lease reports that it is no longer held as soon as this call starts. A result over 64 KiB is dropped
+    /// with a warning, and the job still counts as done.
+    ///
+    /// # Errors
+    /// - [`Lost`](crate::ErrorKind::Lost): the lease ended before the server or the quorum confirmed the write. The job
+    ///   may run again.
+    /// - [`Invalid`](crate::ErrorKind::Invalid): `lease` does not belong to this job.
+    /// - [`Closed`](crate::ErrorKind::Closed): the lease was released, or belongs to another process.
+    ///
+    /// # Cancel safety
+    /// Dropping the future does not stop the operation.
+    pub async fn finish(&self, lease: &Lease, result: Option<&[u8]>) -> Result<()> {
+        self.finish_given(lease, result.map(<[u8]>::to_vec).into()).await
+    }
+
+    /// Like [`RunOnce::finish`], but also stores the result's encoding.
+    pub async fn finish_given(&self, lease: &Lease, given: Given) -> Result<()> {
+        let hold = lease.first().clone();
+        if hold.name != self.name() || lease.holds().count() > 1 {
+            return Err(Error::invalid("lease", format_args!("{:?}", hold.name), "does not belong to this job"));
+        }
+        runtime::unless_dying().await;
+        lease.ensure_held()?;
+        let (mut kind, mut bytes) = match given {
+            Given::Nothing => (b'-', vec![]),
+            Given::Bytes(bytes) => (b'+', bytes),
+            Given::Json(text) => (b'j', text.into_bytes()),
+        };
+        if bytes.len() > MAX_RESULT_BYTES {
+            events::warn!(name = self.name(), size = bytes.len(), "the job's result exceeds 64 KiB and is not kept");
+            (kind, bytes) = (b'-', vec![]);
+        }
+        let value = [hold.fence().to_string().as_bytes(), &[kind], &bytes].concat();
+        // From here on the lease is ours to end.
+        let until = hold.deadline();
+        if !hold.begin_release() {
+            return hold.ensure_held();
+        }
+        let job = self.clone();
+        runtime::run_to_end(Box::pin(async move { job.tell(&hold, value, until.since(hold.shared.clock.now())).await }))
+            .await
+            .map_err(|e| e.with_name(self.name()))
+    }
+
+    /// Tells the servers of the end for as long as the lease has `left`, and gives the lock up.
+    async fn tell(&self, hold: &Arc<HeldLock>, value: Vec<u8>, left: Duration) -> Result<()> {
+        hold.ended.notify_waiters();
+        let kept = !self.keep.is_zero();
+        if kept {
+            let patience = Retry::new(&hold.shared, Wait::For(left), left);
+            if let Err(error) = patience.persist(|| self.keep(hold, &value)).await {
+                hold.rest(self.lock.linger());
+                hold.settle_release();
+                return Err(match error.kind() {
+                    ErrorKind::Unavailable => {
+                        let why = "the lease expired before the job's completion was recorded, so it may run again";
+                        Error::new(ErrorKind::Lost, format!("{why} ({})", error.message()))
+                    }
+                    _ => error,
+                });
+            }
+        }
+        let ran = hold.shared.clock.now().since(hold.since());
+        let left = self.at_least_for.saturating_sub(ran);
+        // While its result is kept it does not run again: those who wait for it may have that at once.
+        hold.rest(if left > self.keep { left } else { Duration::ZERO });
+        match hold.free().await {
+            // It is done, and goes on to be released.
+            Err(error) if error.kind() == ErrorKind::Unavailable => Ok(()),
+            // The lease ended after the result was kept.
+            Err(error) if error.kind() == ErrorKind::Lost && kept => Ok(()),
+            released => released.map(drop),
+        }
+    }
+
+    /// Keeps the result once.
+    async fn keep(&self, hold: &Arc<HeldLock>, value: &[u8]) -> Result<()> {
+        let (shared, began) = (&hold.shared, hold.shared.clock.now());
+        let request = StoreResult { grant: hold.grant(), job: &self.keys, value, ttl: self.keep };
+        let mut ballot = Ballot::open(shared, |backend| backend.store_result(&request), |stored| *stored);
+        match ballot.decide().await {
+            Verdict::Yes => {
+                self.keys.spread(shared, ballot);
+                Ok(())
+            }
+            Verdict::No => Err(Error::new(ErrorKind::Lost, "the lease was lost before the result was stored")),
+            Verdict::NoQuorum | Verdict::Undecided => Err(ballot.short(shared, "store the result of", began)),
+        }
+    }
+
+    /// Runs `body` unless the job has already run, and returns the new or stored result.
+    ///
+    /// If the lease is lost, the body's future is dropped.
+    ///
+    /// # Errors
+    /// The errors of `body`, [`RunOnce::begin`] and [`RunOnce::finish`].
+    ///
+    /// # Cancel safety
+    /// Dropping the future drops the body's future, and the job counts as failed.
+    pub async fn run<E: From<Error>, F: Future<Output = Result<JobResult, E>>>(
+        &self,
+        body: impl FnOnce(Arc<Lease>) -> F,
+    ) -> Result<JobResult, E> {
+        let lease = match self.begin().await? {
+            Begun::Done(result) => return Ok(result),
+            Begun::Ours(lease) => Arc::new(lease),
+        };
+        let result = tokio::select! {
+            biased;
+            result = body(lease.clone()) => result?,
+            _ = lease.lost() => {
+                lease.ensure_held()?;
+                None
+            }
+        };
+        self.finish(&lease, result.as_deref()).await?;
+        Ok(result)
+    }
+
+    /// Returns the stored result, or `None` if the job has not run or its result has expired.
+    ///
+    /// # Errors
+    /// Unavailable, Refused or Closed, as for [`Client::inspect`](crate::Client::inspect).
+    ///
+    /// # Cancel safety
+    /// This method is cancel safe.
+    pub async fn result(&self) -> Result<Option<JobResult>> {
+        Ok(self.given().await?.map(Into::into))
+    }
+
+    /// Like [`RunOnce::result`], but also returns the result's encoding.
+    pub async fn given(&self) -> Result<Option<Given>> {
+        self.work(|job, shared| async move { job.look(&shared, Search::All).await }).await
+    }
+
+    /// Returns the result as soon as there is one, if the lock stays taken for longer than the result is kept. Otherwise it never returns:
+    /// waiters find the result when they get the lock.
+    async fn poll_result(&self, shared: &Arc<ClientState>) -> Given {
+        if self.keep.is_zero() || self.at_least_for <= self.keep {
+            return std::future::pending().await;
+        }
+        loop {
+            tokio::time::sleep((self.keep / 3).clamp(Duration::from_millis(10), Duration::from_secs(1))).await;
+            if let Ok(Some(given)) = self.look(shared, Search::Majority).await {
+                return given;
+            }
+        }
+    }
+
+    async fn look(&self, shared: &Arc<ClientState>, search: Search) -> Result<Option<Given>> {
+        if self.keep.is_zero() {
+            return Ok(None);
+        }
+        self.keys.look(shared, search).await
+    }
+
+    /// Deletes the job's result and attempt count, so that it can run again. A run in progress continues.
+    ///
+    /// # Errors
+    /// Unavailable, Refused or Closed, as for [`Client::inspect`](crate::Client::inspect).
+    pub async fn forget(&self) -> Result<()> {
+        self.work(|job, shared| async move { job.keys.forget(&shared, job.keep).await }).await
+    }
+
+    async fn work<T, F>(&self, work: impl FnOnce(RunOnce, Arc<ClientState>) -> F) -> Result<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T>> + Send + 'static,
+    {
+        self.lock.client().run(self.name(), |shared| work(self.clone(), shared)).await
+    }
+
+    /// Returns the job's name.
+    pub fn name(&self) -> &str {
+        self.lock.name()
+    }
+}
