@@ -1,0 +1,69 @@
+//! Blocking leader election.
+
+use super::{Lease, wait};
+use crate::{LockInfo, Result};
+
+/// A leader election.
+///
+/// See [`crate::Election`] for details.
+#[derive(Clone, Debug)]
+pub struct Election(pub(super) crate::Election);
+super::async_conversions!(Election);
+
+/// Reports the current leader and each later change.
+///
+/// See [`crate::LeaderWatch`] for details.
+#[derive(Clone, Debug)]
+pub struct LeaderWatch(crate::LeaderWatch);
+
+impl Election {
+    /// Waits to become the leader, and returns the lease for this term.
+    ///
+    /// See [`crate::Election::campaign`] for details and errors.
+    pub fn campaign(&self) -> Result<Lease> {
+        wait(self.0.campaign()).map(Lease)
+    }
+
+    /// Waits to become the leader, without a timeout and through outages.
+    ///
+    /// See [`crate::Election::next_term`] for details and errors.
+    pub fn next_term(&self) -> Result<Lease> {
+        wait(self.0.next_term()).map(Lease)
+    }
+
+    /// Runs `body` whenever this process is the leader, until it returns during a term.
+    ///
+    /// Nothing interrupts `body` when the lease is lost, so it must check the lease and return. See [`crate::Election::run`] for errors.
+    pub fn run<T>(&self, mut body: impl FnMut(&Lease) -> T) -> Result<T> {
+        loop {
+            let lease = self.next_term()?;
+            let given = body(&lease);
+            if crate::primitives::election::resigned(lease.release())? {
+                return Ok(given);
+            }
+        }
+    }
+
+    /// Returns the current leader, or `None` if there is none.
+    ///
+    /// See [`crate::Election::leader`] for details and errors.
+    pub fn leader(&self) -> Result<Option<LockInfo>> {
+        wait(self.0.leader())
+    }
+
+    /// Returns a watch that reports the current leader and each later change.
+    ///
+    /// See [`crate::Election::watch`] for details.
+    pub fn watch(&self) -> LeaderWatch {
+        LeaderWatch(self.0.watch())
+    }
+}
+
+impl LeaderWatch {
+    /// Returns the current leader on the first call, and then waits for each change.
+    ///
+    /// See [`crate::LeaderWatch::next`] for details and errors.
+    pub fn next(&self) -> Result<Option<LockInfo>> {
+        wait(self.0.next())
+    }
+}
