@@ -7,10 +7,8 @@ use crate::lease::loss_callback::RunOn;
 use crate::runtime::shutdown::within;
 use crate::runtime::sync::Locked;
 use crate::runtime::sys::signals;
-use crate::runtime::{self, Process};
-use crate::runtime::{callback_threads, event_loop, executor, owner_thread};
+use crate::runtime::{self, Process, callback_threads, event_loop, executor, owner_thread};
 use futures_util::future::join_all;
-use std::future::Future;
 use std::mem::ManuallyDrop;
 use std::sync::Mutex;
 use std::time::Duration;
@@ -58,10 +56,10 @@ impl Task {
         drop(self.take(Process::lasts));
     }
 
-    fn take(&self, lasts: fn(&Process) -> bool) -> Option<executor::Task<()>> {
+    fn take(&self, is_current: fn(&Process) -> bool) -> Option<executor::Task<()>> {
         let (process, task) = self.0.locked().take()?;
         let task = ManuallyDrop::new(task);
-        lasts(process).then(|| ManuallyDrop::into_inner(task))
+        is_current(process).then(|| ManuallyDrop::into_inner(task))
     }
 }
 
@@ -120,8 +118,8 @@ pub fn close_clients(clients: &[Client], budget: Duration) {
     owner_thread::end_this_thread();
     let clients = clients.to_vec();
     within(budget, async move {
-        let shut = clients.iter().filter_map(|client| client.handle.shut());
-        join_all(shut.map(|shared| async move { shared.close(Duration::ZERO, true).await })).await;
+        let open = clients.iter().filter_map(|client| client.handle.shut());
+        join_all(open.map(|shared| async move { shared.close(Duration::ZERO, true).await })).await;
     });
 }
 

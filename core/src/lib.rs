@@ -43,6 +43,7 @@
 pub mod atomic;
 pub mod blocking;
 pub mod bridge;
+pub mod limits;
 pub mod log;
 #[cfg(quorlock_sim)]
 pub mod sim;
@@ -51,7 +52,6 @@ mod backend;
 mod client;
 mod error;
 mod lease;
-pub mod limits;
 #[cfg(feature = "memory")]
 mod memory_server;
 mod net;
@@ -61,8 +61,7 @@ mod quorum;
 mod runtime;
 mod stats;
 
-pub use atomic::Atomic;
-pub use atomic::FenceGate;
+pub use atomic::{Atomic, FenceGate};
 #[cfg(feature = "memory")]
 #[doc(hidden)]
 pub use backend::redis::memory::parts as memory_parts;

@@ -2,11 +2,13 @@
 
 use super::Client;
 use crate::atomic::Atomic;
+use crate::backend::{keys, mode::Mode};
 use crate::error::Result;
 use crate::lease::handle::Lease;
+use crate::limits::{MAX_NAMES, collect_texts};
 use crate::options::{LockOptions, Wait};
-use crate::primitives::admin::inspect::LockInfo;
-use crate::primitives::admin::status::{Names, Status};
+use crate::primitives::admin::inspect::{self, LockInfo};
+use crate::primitives::admin::status::{self, Names, Status};
 use crate::primitives::election::{Election, ElectionOptions};
 use crate::primitives::lock::Lock;
 use crate::primitives::plain_lock::PlainLock;
@@ -14,6 +16,8 @@ use crate::primitives::rate_limit::{Rate, RateLimit};
 use crate::primitives::run_once::{RunOnce, RunOnceOptions};
 use crate::primitives::rw_lock::RwLock;
 use crate::primitives::semaphore::Semaphore;
+use crate::primitives::{admin::break_lock, adopt};
+use crate::runtime;
 use std::time::Duration;
 
 impl Client {
@@ -45,7 +49,7 @@ impl Client {
     /// # Cancel safety
     /// Dropping the future does not stop the operation.
     pub async fn break_lock(&self, name: &str) -> Result<u64> {
-        self.handle.break_lock(name).await
+        break_lock::break_lock(&self.handle, name).await
     }
 
     /// Returns a lock's holder, remaining time and number of waiters, without changing anything.
@@ -59,14 +63,17 @@ impl Client {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn inspect(&self, name: &str) -> Result<LockInfo> {
-        self.handle.inspect(name).await
+        let keys = keys::of(name, self.handle.settings())?;
+        self.handle.run(name, |client| async move { Ok(inspect::inspect(&client, &keys).await?.0) }).await
     }
 
     /// Returns the holders and waiters of the lock, semaphore and read-write lock called `name`.
     ///
     /// Errors and cancel safety are as for [`Client::inspect`].
     pub async fn status(&self, name: &str) -> Result<Status> {
-        self.handle.status(name).await
+        let [lock, rw, permits] = Mode::KINDS.map(|mode| keys::in_mode(name, self.handle.settings(), mode));
+        let keys = [lock?, rw?, permits?];
+        self.handle.run(name, |client| async move { status::status(&client, &keys).await }).await
     }
 
     /// Lists the names that start with `beginning` and are held or waited for on any server.
@@ -80,7 +87,8 @@ impl Client {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn names(&self, beginning: &str) -> Result<Names> {
-        self.handle.names(beginning).await
+        let (client, prefix) = (self.handle.shared()?.clone(), beginning.to_owned());
+        runtime::run(Box::pin(async move { status::names(&client, &prefix).await })).await
     }
 
     /// Takes over a lease exported by [`Lease::export`], with its fencing token, TTL, renewal setting and label.
@@ -100,7 +108,7 @@ impl Client {
     /// # Cancel safety
     /// Dropping the future releases the lock in the background, on the servers where it had been taken over.
     pub async fn adopt(&self, export: &str) -> Result<Lease> {
-        self.handle.adopt(export).await
+        adopt::adopt(&self.handle, export).await
     }
 
     /// Creates a handle for the election `name`, without a network call.
@@ -111,12 +119,12 @@ impl Client {
     /// # Errors
     /// - [`Invalid`](crate::ErrorKind::Invalid): the name or an option is invalid.
     pub fn election(&self, name: impl Into<String>, options: ElectionOptions) -> Result<Election> {
-        self.handle.election(name, options)
+        Election::new(&self.handle, name.into(), options)
     }
 
     /// Creates a lock without a network call. An invalid name or option is reported when you acquire it.
     pub fn lock(&self, name: impl Into<String>) -> Lock {
-        self.handle.lock(name)
+        Lock::new(self.handle.clone(), [name.into()], LockOptions::default())
     }
 
     /// Creates a lock, and checks its name and options immediately.
@@ -124,7 +132,7 @@ impl Client {
     /// # Errors
     /// Invalid, with the name and value of the offending argument.
     pub fn lock_with(&self, name: impl Into<String>, options: LockOptions) -> Result<Lock> {
-        self.handle.lock_with(name, options)
+        Lock::new(self.handle.clone(), [name.into()], options).validated()
     }
 
     /// Creates a multi-lock, which acquires all of `names` or none of them.
@@ -136,7 +144,7 @@ impl Client {
     /// - [`Invalid`](crate::ErrorKind::Invalid): `names` is empty, has over 1000 entries or names a lock twice, or a
     ///   name or option is invalid.
     pub fn lock_all(&self, names: impl IntoIterator<Item = impl Into<String>>, options: LockOptions) -> Result<Lock> {
-        self.handle.lock_all(names, options)
+        Lock::all(&self.handle, collect_texts("names", names, MAX_NAMES)?, options)
     }
 
     /// Creates a handle for the token bucket `name`, without a network call.
@@ -156,7 +164,7 @@ impl Client {
     /// # Errors
     /// - [`Invalid`](crate::ErrorKind::Invalid): the name, `keep` or an option is invalid.
     pub fn run_once(&self, name: impl Into<String>, keep: Duration, options: RunOnceOptions) -> Result<RunOnce> {
-        self.handle.run_once(name, keep, options)
+        RunOnce::new(&self.handle, name.into(), keep, options)
     }
 
     /// Creates a handle for the read-write lock `name`, without a network call. It is independent of the
@@ -165,7 +173,7 @@ impl Client {
     /// # Errors
     /// - [`Invalid`](crate::ErrorKind::Invalid): `name` is invalid.
     pub fn rw_lock(&self, name: impl Into<String>) -> Result<RwLock> {
-        self.handle.rw_lock(name)
+        RwLock::new(&self.handle, name.into())
     }
 
     /// Creates a handle for the semaphore `name` with `permits` permits, without a network call.
@@ -177,7 +185,7 @@ impl Client {
     /// - [`Invalid`](crate::ErrorKind::Invalid): `name` is invalid, `permits` is 0, or the client is a quorum. Three
     ///   servers with two permits each could admit three holders.
     pub fn semaphore(&self, name: impl Into<String>, permits: u32) -> Result<Semaphore> {
-        self.handle.semaphore(name, permits)
+        Semaphore::new(&self.handle, name.into(), permits)
     }
 }
 
@@ -195,6 +203,6 @@ impl PlainLock {
         wait: Option<Wait>,
         look_every: Duration,
     ) -> Result<PlainLock> {
-        PlainLock::of(&client.handle, names, wait, look_every)
+        PlainLock::with_handle(&client.handle, names, wait, look_every)
     }
 }

@@ -24,29 +24,28 @@ use crate::runtime::events;
 use futures_util::FutureExt;
 use std::sync::Arc;
 
-impl ClientHandle {
-    pub(crate) async fn adopt(&self, export: &str) -> Result<Lease> {
-        let Some(export) = Export::from_text(export) else {
-            // The value is a secret, or may be part of one.
-            return Err(Error::invalid("export", "(not shown)", "is not an exported lease"));
-        };
-        let (name, settings) = (export.name.clone(), self.settings());
-        let keys = keys::in_mode(&name, settings, export.mode)?;
-        let label = Some(export.label.clone());
-        settings.lock_settings(&LockOptions { ttl: Some(export.ttl), label, ..LockOptions::default() })?;
-        self.run(&name, |shared| async move {
-            let lease = adopt(&shared, &export, keys).await?;
+pub(crate) async fn adopt(handle: &ClientHandle, export: &str) -> Result<Lease> {
+    let Some(export) = Export::from_text(export) else {
+        // The value is a secret, or may be part of one.
+        return Err(Error::invalid("export", "(not shown)", "is not an exported lease"));
+    };
+    let (name, settings) = (export.name.clone(), handle.settings());
+    let keys = keys::in_mode(&name, settings, export.mode)?;
+    let label = Some(export.label.clone());
+    settings.lock_settings(&LockOptions { ttl: Some(export.ttl), label, ..LockOptions::default() })?;
+    handle
+        .run(&name, |shared| async move {
+            let lease = replace_token(&shared, &export, keys).await?;
             if export.mode == Mode::Exclusive && !export.linger.is_zero() {
                 lock_delay::record(lease.first(), export.linger).await?;
             }
             Ok(lease)
         })
         .await
-    }
 }
 
 /// Puts a fresh token in the place of the export's, with what these keys let its owner do.
-pub(crate) async fn adopt(shared: &Arc<ClientState>, export: &Export, keys: Keys) -> Result<Lease> {
+pub(super) async fn replace_token(shared: &Arc<ClientState>, export: &Export, keys: Keys) -> Result<Lease> {
     let settings = &export.settings();
     let kept = settings.kept(shared.settings.drift);
     let _counted = shared.acquiring();

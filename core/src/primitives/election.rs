@@ -6,16 +6,15 @@ use crate::backend::keys;
 use crate::backend::token::NO_CLIENT;
 use crate::error::{Error, ErrorKind, Result};
 use crate::lease::client_handle::ClientHandle;
+use crate::lease::client_state::ClientState;
 use crate::lease::handle::Lease;
 use crate::options::{self, LockOptions, Wait};
 use crate::primitives::admin::inspect::{self, LockInfo};
 use crate::primitives::lock::Lock;
 use crate::primitives::lock_delay;
-use crate::runtime;
 use crate::runtime::clock::Moment;
-use crate::runtime::events;
+use crate::runtime::{self, events};
 use futures_util::FutureExt;
-use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -47,15 +46,15 @@ pub struct Election {
 /// No faster than this does a watch look.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-impl ClientHandle {
-    pub(crate) fn election(&self, name: impl Into<String>, options: ElectionOptions) -> Result<Election> {
+impl Election {
+    pub(crate) fn new(handle: &ClientHandle, name: String, options: ElectionOptions) -> Result<Election> {
         let lock_delay = options.lock_delay.unwrap_or_default();
         options::check_duration("lock_delay", lock_delay)?;
-        Ok(Election { lock: self.lock_with(name, options.lock)?.lingering(lock_delay) })
+        Ok(Election {
+            lock: Lock::new(handle.clone(), [name], options.lock).validated()?.with_release_delay(lock_delay),
+        })
     }
-}
 
-impl Election {
     /// Declares the code blocks that the caller is in. For bindings; see [`Lock::inside`].
     pub fn inside(self, blocks: Vec<u64>) -> Election {
         Election { lock: self.lock.inside(blocks) }
@@ -69,14 +68,14 @@ impl Election {
     }
 
     async fn win(&self, lock: &Lock) -> Result<Lease> {
-        let delay = lock.linger();
+        let delay = lock.release_delay;
         loop {
             let lease = lock.acquire().await?;
             if delay.is_zero() {
                 return Ok(lease);
             }
             let hold = lease.first().clone();
-            match lock.client().run(self.name(), |_| async move { lock_delay::record(&hold, delay).await }).await {
+            match lock.handle.run(self.name(), |_| async move { lock_delay::record(&hold, delay).await }).await {
                 // The term was over before it began.
                 Err(error) if error.kind() == ErrorKind::Lost => {}
                 recorded => return recorded.map(|()| lease),
@@ -139,14 +138,13 @@ impl Election {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn leader(&self) -> Result<Option<LockInfo>> {
-        let keys = keys::of(self.name(), self.lock.client().settings())?;
-        let look =
-            self.lock.client().run(self.name(), |shared| async move { inspect::with_owner(&shared, &keys).await });
-        let (found, owner) = look.await?;
+        let keys = keys::of(self.name(), self.lock.handle.settings())?;
+        let inspect = |client: Arc<ClientState>| async move { inspect::inspect(&client, &keys).await };
+        let (info, owner) = self.lock.handle.run(self.name(), inspect).await?;
         if owner.as_deref() == Some(NO_CLIENT) {
             return Ok(None);
         }
-        let remaining = found.remaining.saturating_sub(self.lock.linger());
+        let remaining = found.remaining.saturating_sub(self.lock.release_delay);
         Ok(Some(LockInfo { remaining, ..found }).filter(|leader| leader.held && !remaining.is_zero()))
     }
 
@@ -203,7 +201,7 @@ impl LeaderWatch {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn next(&self) -> Result<Option<LockInfo>> {
-        let (watch, client) = (self.clone(), self.election.lock.client().clone());
+        let (watch, client) = (self.clone(), self.election.lock.handle.clone());
         let shared = client.shared()?.clone();
         let since = client.since(&shared);
         let (leader, term) = runtime::run(Box::pin(async move {

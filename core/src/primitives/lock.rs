@@ -9,9 +9,8 @@ use crate::lease::handle::Lease;
 use crate::options::{Caller, LockOptions, LockSettings, Wait};
 use crate::primitives::multi_lock;
 use crate::quorum::context::closed;
-use crate::runtime;
-use crate::runtime::executor;
 use crate::runtime::interrupt::Since;
+use crate::runtime::{self, executor};
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::Instrument;
@@ -26,38 +25,43 @@ use tracing::Instrument;
 #[derive(Clone, Debug)]
 #[must_use = "a lock holds nothing until it is acquired"]
 pub struct Lock {
-    client: ClientHandle,
+    pub(super) handle: ClientHandle,
     /// One, or several that are taken together.
     names: Arc<[String]>,
     options: LockOptions,
     mode: Mode,
     /// See [`LockSettings::linger`].
-    linger: Duration,
+    pub(super) release_delay: Duration,
     /// See [`Lock::inside`].
     blocks: Vec<u64>,
 }
 
-impl ClientHandle {
-    pub(crate) fn lock(&self, name: impl Into<String>) -> Lock {
-        Lock::new(self.clone(), [name.into()], LockOptions::default())
-    }
-
-    pub(crate) fn lock_with(&self, name: impl Into<String>, options: LockOptions) -> Result<Lock> {
-        Lock::new(self.clone(), [name.into()], options).checked()
-    }
-}
-
 impl Lock {
-    pub(crate) fn new(client: ClientHandle, names: impl Into<Arc<[String]>>, options: LockOptions) -> Lock {
-        Lock { client, names: names.into(), options, mode: Mode::Exclusive, linger: Duration::ZERO, blocks: vec![] }
+    pub(crate) fn new(handle: ClientHandle, names: impl Into<Arc<[String]>>, options: LockOptions) -> Lock {
+        let names = names.into();
+        Lock { handle, names, options, mode: Mode::Exclusive, release_delay: Duration::ZERO, blocks: vec![] }
     }
 
-    pub(crate) fn in_mode(self, mode: Mode) -> Lock {
+    /// Creates a multi-lock, and validates its names and options.
+    pub(crate) fn all(handle: &ClientHandle, names: Vec<String>, options: LockOptions) -> Result<Lock> {
+        if names.is_empty() {
+            return Err(Error::invalid("names", "[]", "must contain from 1 to 1000 names"));
+        }
+        let lock = Lock::new(handle.clone(), names, options);
+        let (mut locks, _) = lock.resolve()?;
+        locks.sort_by(|(_, a), (_, b)| a.lock.cmp(&b.lock));
+        if let Some(pair) = locks.windows(2).find(|pair| pair[0].1.lock == pair[1].1.lock) {
+            return Err(Error::invalid("names", format_args!("{:?}", pair[1].0), "is given twice"));
+        }
+        Ok(lock)
+    }
+
+    pub(super) fn in_mode(self, mode: Mode) -> Lock {
         Lock { mode, ..self }
     }
 
-    pub(crate) fn lingering(self, linger: Duration) -> Lock {
-        Lock { linger, ..self }
+    pub(super) fn with_release_delay(self, release_delay: Duration) -> Lock {
+        Lock { release_delay, ..self }
     }
 
     /// For bindings: sets the blocks of code that the caller is inside, as numbered by [`Lease::in_block`].
@@ -69,12 +73,12 @@ impl Lock {
     }
 
     /// The same with other options, which are checked.
-    pub(crate) fn with(&self, options: LockOptions) -> Result<Lock> {
-        Lock { options, ..self.clone() }.checked()
+    pub(super) fn with_options(&self, options: LockOptions) -> Result<Lock> {
+        Lock { options, ..self.clone() }.validated()
     }
 
-    fn checked(self) -> Result<Lock> {
-        let settings = self.client.settings();
+    pub(crate) fn validated(self) -> Result<Lock> {
+        let settings = self.handle.settings();
         self.names().try_for_each(|name| keys::check(name, settings))?;
         settings.lock_settings(&self.options)?;
         Ok(self)
@@ -120,21 +124,13 @@ impl Lock {
         self.names.iter().map(String::as_str)
     }
 
-    pub(crate) fn client(&self) -> &ClientHandle {
-        &self.client
-    }
-
-    pub(crate) fn linger(&self) -> Duration {
-        self.linger
-    }
-
     /// Each name with its keys, and the options.
-    pub(crate) fn check(&self) -> Result<(Vec<(String, Keys)>, LockSettings)> {
-        let settings = self.client.settings();
+    pub(super) fn resolve(&self) -> Result<(Vec<(String, Keys)>, LockSettings)> {
+        let settings = self.handle.settings();
         let with_keys = |name: &String| Ok((name.clone(), keys::in_mode(name, settings, self.mode)?));
         let locks = self.names.iter().map(with_keys).collect::<Result<_>>()?;
-        let caller = Caller { blocks: self.blocks.clone(), request: self.client.request_number() };
-        Ok((locks, LockSettings { linger: self.linger, caller, ..settings.lock_settings(&self.options)? }))
+        let caller = Caller { blocks: self.blocks.clone(), request: self.handle.request_number() };
+        Ok((locks, LockSettings { linger: self.release_delay, caller, ..settings.lock_settings(&self.options)? }))
     }
 
     /// Acquires the lock, waiting up to its `wait` timeout. Waiters are served in FIFO order.
@@ -153,15 +149,15 @@ impl Lock {
         // It owns what it needs, for `join!` and `spawn`.
         let lock = self.clone();
         async move {
-            let (locks, settings) = lock.check()?;
-            lock.take(locks, settings, None).await
+            let (locks, settings) = lock.resolve()?;
+            lock.acquire_with(locks, settings, None).await
         }
     }
 
     /// As [`Lock::acquire`], in a call that has begun before.
-    pub(crate) async fn acquire_since(&self, since: Since) -> Result<Lease> {
-        let (locks, settings) = self.check()?;
-        self.take(locks, settings, Some(since)).await
+    pub(super) async fn acquire_since(&self, since: Since) -> Result<Lease> {
+        let (locks, settings) = self.resolve()?;
+        self.acquire_with(locks, settings, Some(since)).await
     }
 
     /// Acquires the lock without waiting, whatever its `wait` is. Returns `None` if it is held.
@@ -170,8 +166,8 @@ impl Lock {
     pub fn try_acquire(&self) -> impl Future<Output = Result<Option<Lease>>> + Send + use<> {
         let lock = self.clone();
         async move {
-            let (locks, settings) = lock.check()?;
-            match lock.take(locks, LockSettings { wait: Wait::For(Duration::ZERO), ..settings }, None).await {
+            let (locks, settings) = lock.resolve()?;
+            match lock.acquire_with(locks, LockSettings { wait: Wait::For(Duration::ZERO), ..settings }, None).await {
                 Ok(lease) => Ok(Some(lease)),
                 Err(e) if e.kind() == ErrorKind::Busy => Ok(None),
                 Err(e) => Err(e),
@@ -179,19 +175,19 @@ impl Lock {
         }
     }
 
-    pub(super) async fn take(
+    pub(super) async fn acquire_with(
         &self,
         mut locks: Vec<(String, Keys)>,
         settings: LockSettings,
         since: Option<Since>,
     ) -> Result<Lease> {
         let named = |e: Error| e.with_name(self.name());
-        let shared = self.client.shared().map_err(named)?.clone();
+        let shared = self.handle.shared().map_err(named)?.clone();
         if shared.refuses(&settings.caller) {
             runtime::unless_dying().await;
             return Err(named(closed()));
         }
-        let since = since.unwrap_or_else(|| self.client.since(&shared));
+        let since = since.unwrap_or_else(|| self.handle.since(&shared));
         // A span calls the subscriber, which must not run on the executor.
         let span = match executor::inside() {
             true => tracing::Span::none(),

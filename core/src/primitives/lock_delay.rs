@@ -18,17 +18,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Where the delay of this lock is recorded. No name may end so that this would be its key.
-pub(crate) fn key(keys: &Keys) -> String {
+pub(super) fn key(keys: &Keys) -> String {
     format!("{}:label", keys.queue)
 }
 
 /// The token that holds a lock after the break with this fence.
-pub(crate) fn placeholder(fence: u64) -> String {
+pub(super) fn placeholder(fence: u64) -> String {
     format!("{NO_CLIENT}.{fence:040x}")
 }
 
 /// Records `delay` on a majority of the servers, and keeps it there while the lease is held. Fails as Lost if the lease ends first.
-pub(crate) async fn record(hold: &Arc<HeldLock>, delay: Duration) -> Result<()> {
+pub(super) async fn record(hold: &Arc<HeldLock>, delay: Duration) -> Result<()> {
     let (shared, began) = (&hold.shared, hold.shared.clock.now());
     let call = move |hold: &HeldLock, backend: &dyn Backend| {
         // The delay begins when the holder learns of the break: at its next renewal, or else at its deadline.

@@ -12,14 +12,10 @@ use crate::backend::reply::AcquireAllReply;
 use crate::backend::request::AcquireAll;
 use crate::error::{Error, ErrorKind, Result};
 use crate::lease::acquire::{self, Granted, Tentative};
-use crate::lease::client_handle::ClientHandle;
 use crate::lease::client_state::ClientState;
 use crate::lease::handle::Lease;
 use crate::lease::held_lock::HeldLock;
-use crate::limits::{MAX_NAMES, collect_texts};
-use crate::options::{LockOptions, LockSettings, Wait};
-use crate::primitives::lock::Lock;
-
+use crate::options::{LockSettings, Wait};
 use crate::quorum::votes;
 use crate::runtime::executor;
 use crate::runtime::interrupt::Since;
@@ -28,28 +24,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-impl ClientHandle {
-    pub(crate) fn lock_all(
-        &self,
-        names: impl IntoIterator<Item = impl Into<String>>,
-        options: LockOptions,
-    ) -> Result<Lock> {
-        let names = collect_texts("names", names, MAX_NAMES)?;
-        if names.is_empty() {
-            return Err(Error::invalid("names", "[]", "must contain from 1 to 1000 names"));
-        }
-        let lock = Lock::new(self.clone(), names, options);
-        let (mut locks, _) = lock.check()?;
-        locks.sort_by(|(_, a), (_, b)| a.lock.cmp(&b.lock));
-        if let Some(twice) = locks.windows(2).find(|pair| pair[0].1.lock == pair[1].1.lock) {
-            return Err(Error::invalid("names", format_args!("{:?}", twice[1].0), "is given twice"));
-        }
-        Ok(lock)
-    }
-}
-
 /// Takes all of these or none, as `settings.wait` says for all together.
-pub(crate) async fn acquire(
+pub(super) async fn acquire(
     shared: &Arc<ClientState>,
     locks: Vec<(String, Keys)>,
     settings: &LockSettings,

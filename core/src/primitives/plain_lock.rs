@@ -135,7 +135,7 @@ impl PlainLock {
             }
             Ok((began + validity(&shared, ttl)).since(shared.clock.now()))
         };
-        self.lock.client().run(self.lock.name(), extend).await
+        self.lock.handle.run(self.lock.name(), extend).await
     }
 
     /// Releases the lock, and hands it to the first waiter.
@@ -150,7 +150,7 @@ impl PlainLock {
     /// Dropping the future does not stop the release.
     pub async fn release(&self, token: Vec<u8>) -> Result<()> {
         let (locks, settings) = (self.locks.clone(), self.settings.clone());
-        let shared = self.lock.client().shared()?.clone();
+        let shared = self.lock.handle.shared()?.clone();
         let all = async move {
             let calls: Vec<_> = locks.iter().map(|(_, keys)| release(&shared, keys, &token, &settings)).collect();
             join_all(calls).await.into_iter().collect()

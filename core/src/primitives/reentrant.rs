@@ -34,12 +34,12 @@ fn enter(lock: &Lock, outer: &Level) -> Option<Lease> {
 }
 
 fn find<'a>(lock: &Lock, levels: impl Iterator<Item = Option<&'a Level>>) -> Result<Option<usize>> {
-    let (wanted, _) = lock.check()?;
+    let (wanted, _) = lock.resolve()?;
     if wanted.iter().any(|(_, keys)| matches!(keys.mode, Mode::Permits { .. })) {
         let why = "a semaphore cannot be reentrant, because each acquire takes more permits";
         return Err(Error::invalid("reentrant", true, why));
     }
-    let shared = lock.client().shared().map_err(|error| error.with_name(lock.name()))?;
+    let shared = lock.handle.shared().map_err(|error| error.with_name(lock.name()))?;
     let mut deadlock = None;
     for (index, level) in levels.enumerate() {
         // A forked child has its own `ClientState`, so this also skips the leases of its parent.

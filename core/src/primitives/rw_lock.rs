@@ -7,7 +7,7 @@ use crate::lease::acquire::settle_release;
 use crate::lease::client_handle::ClientHandle;
 use crate::lease::handle::Lease;
 use crate::options::LockOptions;
-use crate::primitives::adopt::adopt;
+use crate::primitives::adopt::replace_token;
 use crate::primitives::lock::Lock;
 use crate::runtime;
 
@@ -18,16 +18,14 @@ use crate::runtime;
 #[derive(Debug, Clone)]
 pub struct RwLock(Lock);
 
-impl ClientHandle {
-    pub(crate) fn rw_lock(&self, name: impl Into<String>) -> Result<RwLock> {
-        self.needs_sharing("a read-write lock")?;
-        let lock = Lock::new(self.clone(), vec![name.into()], LockOptions::default()).in_mode(Mode::Read);
-        lock.check()?;
+impl RwLock {
+    pub(crate) fn new(handle: &ClientHandle, name: String) -> Result<RwLock> {
+        handle.needs_sharing("a read-write lock")?;
+        let lock = Lock::new(handle.clone(), vec![name], LockOptions::default()).in_mode(Mode::Read);
+        lock.resolve()?;
         Ok(RwLock(lock))
     }
-}
 
-impl RwLock {
     /// Returns a [`Lock`] that acquires shared read access.
     pub fn read(&self) -> Lock {
         self.0.clone()
@@ -43,7 +41,7 @@ impl RwLock {
     /// # Errors
     /// - [`Invalid`](crate::ErrorKind::Invalid): an option is invalid.
     pub fn read_with(&self, options: LockOptions) -> Result<Lock> {
-        self.read().with(options)
+        self.read().with_options(options)
     }
 
     /// Like [`RwLock::write`], but takes the options as a struct and validates them immediately.
@@ -51,7 +49,7 @@ impl RwLock {
     /// # Errors
     /// - [`Invalid`](crate::ErrorKind::Invalid): an option is invalid.
     pub fn write_with(&self, options: LockOptions) -> Result<Lock> {
-        self.write().with(options)
+        self.write().with_options(options)
     }
 
     /// Returns the read-write lock's name.
@@ -86,7 +84,7 @@ impl Lease {
             let shared = &hold.shared;
             let given = hold.export().await?;
             let keys = keys::in_mode(&given.name, &shared.settings, Mode::Read)?;
-            let lease = adopt(shared, &given, keys).await;
+            let lease = replace_token(shared, &given, keys).await;
             if lease.is_err() {
                 settle_release(shared, hold.keys(), &given.token, given.ttl, |_| true);
             }

@@ -27,25 +27,22 @@ pub struct Semaphore {
 /// The most that one lease takes: each permit is an entry on the server.
 const MOST_AT_ONCE: u32 = 1000;
 
-impl ClientHandle {
-    pub(crate) fn semaphore(&self, name: impl Into<String>, permits: u32) -> Result<Semaphore> {
-        let name = name.into();
-        self.needs_sharing("a semaphore")?;
+impl Semaphore {
+    pub(crate) fn new(handle: &ClientHandle, name: String, permits: u32) -> Result<Semaphore> {
+        handle.needs_sharing("a semaphore")?;
         if permits == 0 {
             return Err(Error::invalid("permits", permits, "must be at least 1"));
         }
-        if self.servers() > 1 {
+        if handle.servers() > 1 {
             let why = "needs a client of one server: on a quorum of three, a semaphore with two permits could admit three holders";
             return Err(Error::invalid("semaphore", format_args!("{name:?}"), why));
         }
         let mode = Mode::Permits { take: 1, of: permits };
-        let lock = Lock::new(self.clone(), vec![name], LockOptions::default()).in_mode(mode);
-        lock.check()?;
+        let lock = Lock::new(handle.clone(), vec![name], LockOptions::default()).in_mode(mode);
+        lock.resolve()?;
         Ok(Semaphore { lock, permits })
     }
-}
 
-impl Semaphore {
     /// Returns a handle whose leases each take `n` permits atomically, in FIFO order.
     ///
     /// Taking permits one at a time can deadlock: two callers that each need 3 of 4 could get 2 each.
@@ -71,7 +68,7 @@ impl Semaphore {
     /// # Errors
     /// - [`Invalid`](crate::ErrorKind::Invalid): an option is invalid.
     pub fn permit_with(&self, options: LockOptions) -> Result<Lock> {
-        self.lock.with(options)
+        self.lock.with_options(options)
     }
 
     /// Returns the number of free permits. Existing waiters get them before a new caller does.
@@ -102,7 +99,7 @@ impl Semaphore {
         &self,
         read: impl FnOnce(Arc<ClientState>, Holders) -> F + Send + 'static,
     ) -> Result<T> {
-        let (client, name) = (self.lock.client(), self.lock.name());
+        let (client, name) = (self.lock.handle, self.lock.name());
         let keys = keys::in_mode(name, client.settings(), Mode::Permits { take: 1, of: self.permits })?;
         let look = |shared: Arc<ClientState>| async move {
             let began = shared.clock.now();

@@ -22,22 +22,19 @@ use crate::lease::client_state::ClientState;
 use crate::primitives::lock_delay;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::{self, Verdict};
-use crate::runtime;
-use crate::runtime::events;
+use crate::runtime::{self, events};
 use futures_util::future::try_join_all;
 use std::sync::Arc;
 
-impl ClientHandle {
-    pub(crate) async fn break_lock(&self, name: &str) -> Result<u64> {
-        // The lock itself comes first: what is wrong is told of it.
-        let keys = Mode::KINDS.map(|mode| keys::in_mode(name, self.settings(), mode));
-        let keys = keys.into_iter().collect::<Result<Vec<_>>>()?;
-        let shared = self.shared().map_err(|e| e.with_name(name))?.clone();
-        let fence = runtime::run_to_end(Box::pin(async move { break_all(&shared, &keys).await })).await;
-        let fence = fence.map_err(|e| e.with_name(name))?;
-        events::warn!(name, fence, "lock broken");
-        Ok(fence)
-    }
+pub(crate) async fn break_lock(handle: &ClientHandle, name: &str) -> Result<u64> {
+    // The lock itself comes first: what is wrong is told of it.
+    let keys = Mode::KINDS.map(|mode| keys::in_mode(name, handle.settings(), mode));
+    let keys = keys.into_iter().collect::<Result<Vec<_>>>()?;
+    let shared = handle.shared().map_err(|e| e.with_name(name))?.clone();
+    let fence = runtime::run_to_end(Box::pin(async move { break_all(&shared, &keys).await })).await;
+    let fence = fence.map_err(|e| e.with_name(name))?;
+    events::warn!(name, fence, "lock broken");
+    Ok(fence)
 }
 
 /// Frees what has these keys, with one fence for all.

@@ -3,13 +3,11 @@
 //! The owner token never leaves a server: it answers with the token's fingerprint, by which a majority is counted, and
 //! with the part that names the client, by which the holder's registration is found.
 
-use crate::backend::keys::{self, Keys};
+use crate::backend::keys::Keys;
 use crate::backend::registration::{self, Holder};
 use crate::backend::reply::LockState;
 use crate::error::Result;
-use crate::lease::client_handle::ClientHandle;
 use crate::lease::client_state::ClientState;
-
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::majority;
 use futures_util::future::join_all;
@@ -36,19 +34,8 @@ pub struct LockInfo {
     pub fence: Option<u64>,
 }
 
-impl ClientHandle {
-    pub(crate) async fn inspect(&self, name: &str) -> Result<LockInfo> {
-        let keys = keys::of(name, self.settings())?;
-        self.run(name, |shared| async move { inspect(&shared, &keys).await }).await
-    }
-}
-
-pub(crate) async fn inspect(shared: &ClientState, keys: &Keys) -> Result<LockInfo> {
-    Ok(with_owner(shared, keys).await?.0)
-}
-
 /// As [`inspect`], and also returns the client part of the holder's token.
-pub(crate) async fn with_owner(shared: &ClientState, keys: &Keys) -> Result<(LockInfo, Option<String>)> {
+pub(crate) async fn inspect(shared: &ClientState, keys: &Keys) -> Result<(LockInfo, Option<String>)> {
     let began = shared.clock.now();
     let need = majority(shared.links.len());
     let mut ballot = Ballot::open(shared, |backend| backend.inspect(keys), |_| true);

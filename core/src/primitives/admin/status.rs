@@ -2,16 +2,13 @@
 
 use crate::backend::interface::Backend;
 use crate::backend::keys::{self, Keys};
-use crate::backend::mode::Mode;
 use crate::backend::registration::Holder;
 use crate::backend::reply::Response;
 use crate::error::{Error, ErrorKind, Result, ServerReport};
-use crate::lease::client_handle::ClientHandle;
 use crate::lease::client_state::ClientState;
 use crate::primitives::admin::inspect::{LockInfo, describe, inspect};
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::{Verdict, majority};
-use crate::runtime;
 use futures_util::future::{join_all, try_join_all, try_join4};
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -48,24 +45,12 @@ pub struct Names {
     pub commands: u64,
 }
 
-impl ClientHandle {
-    pub(crate) async fn status(&self, name: &str) -> Result<Status> {
-        let [lock, rw, permits] = Mode::KINDS.map(|mode| keys::in_mode(name, self.settings(), mode));
-        let keys = [lock?, rw?, permits?];
-        self.run(name, |shared| async move { status(&shared, &keys).await }).await
-    }
-
-    pub(crate) async fn names(&self, beginning: &str) -> Result<Names> {
-        let (shared, beginning) = (self.shared()?.clone(), beginning.to_owned());
-        runtime::run(Box::pin(async move { names(&shared, &beginning).await })).await
-    }
-}
-
-async fn status(shared: &ClientState, keys: &[Keys; 3]) -> Result<Status> {
+/// Reads the state of one name. `keys` are those of its lock, read-write lock and semaphore.
+pub(crate) async fn status(shared: &ClientState, keys: &[Keys; 3]) -> Result<Status> {
     let holders = async |keys| fullest(shared, |backend| backend.holders(keys), |it| it.permits_taken).await;
     let queue = async |keys| fullest(shared, |backend| backend.waiters(keys, NAMED), |it| it.count).await;
     let queues = try_join_all(keys.each_ref().map(queue));
-    let (lock, rw, permits, queues) =
+    let ((lock, _), rw, permits, queues) =
         try_join4(inspect(shared, &keys[0]), holders(&keys[1]), holders(&keys[2]), queues).await?;
     let waiting: Vec<_> =
         queues.iter().flat_map(|queue| queue.clients.iter().map(|client| (client.clone(), None))).collect();
@@ -95,7 +80,8 @@ async fn fullest<R: Send + 'static>(
     Ok(ballot.answers.into_iter().flatten().flatten().max_by_key(count).expect("a majority has replied"))
 }
 
-async fn names(shared: &ClientState, beginning: &str) -> Result<Names> {
+/// Scans the servers for the names that start with `prefix`. A majority must reply.
+pub(crate) async fn names(shared: &ClientState, beginning: &str) -> Result<Names> {
     let (began, links, settings) = (shared.clock.now(), &shared.links, &shared.settings);
     let scans = join_all(links.iter().map(|link| link.scan(settings.prefix.clone()))).await;
     if scans.iter().flatten().count() < majority(links.len()) {

@@ -15,10 +15,8 @@ use crate::primitives::lock::Lock;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::retry::Retry;
 use crate::quorum::votes::Verdict;
-use crate::runtime;
-use crate::runtime::events;
 use crate::runtime::interrupt::Since;
-use std::future::Future;
+use crate::runtime::{self, events};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -54,21 +52,18 @@ pub enum Begun<R = JobResult> {
     Done(R),
 }
 
-impl ClientHandle {
-    pub(crate) fn run_once(&self, name: impl Into<String>, keep: Duration, options: RunOnceOptions) -> Result<RunOnce> {
-        let name = name.into();
+impl RunOnce {
+    pub(crate) fn new(handle: &ClientHandle, name: String, keep: Duration, options: RunOnceOptions) -> Result<RunOnce> {
         let retry_after = options.retry_after.unwrap_or_default();
         let at_least_for = options.at_least_for.unwrap_or_default();
         for (parameter, duration) in [("keep", keep), ("retry_after", retry_after), ("at_least_for", at_least_for)] {
             options::check_duration(parameter, duration)?;
         }
-        let keys = JobKeys::of(keys::side(&name, self.settings(), "result")?);
-        let lock = self.lock_with(name, options.lock)?.lingering(retry_after);
+        let keys = JobKeys::of(keys::side(&name, handle.settings(), "result")?);
+        let lock = Lock::new(handle.clone(), [name], options.lock).validated()?.with_release_delay(retry_after);
         Ok(RunOnce { lock, keys, keep, at_least_for, max_attempts: None })
     }
-}
 
-impl RunOnce {
     /// Limits how often the job may start without completing, whether it fails or crashes its worker. Default: no
     /// limit.
     ///
@@ -118,7 +113,7 @@ impl RunOnce {
     pub async fn begin_given(&self) -> Result<Begun<Given>> {
         let start = |job: RunOnce, shared: Arc<ClientState>| {
             // From here on: one that comes during the first look ends the wait as well.
-            let since = job.lock.client().since(&shared);
+            let since = job.lock.handle.since(&shared);
             async move { shared.unless_ended(&since, job.start(&shared, since.clone())).await }
         };
         let begun = self.work(start).await?;
@@ -132,7 +127,7 @@ impl RunOnce {
     }
 
     async fn start(&self, shared: &Arc<ClientState>, since: Since) -> Result<Begun<Given>> {
-        let (_, settings) = self.lock.check()?;
+        let (_, settings) = self.lock.resolve()?;
         let patience = Retry::new(shared, settings.wait, settings.ttl);
         if let Some(given) = patience.persist(|| self.look(shared, Search::Majority)).await? {
             return Ok(Begun::Done(given));
@@ -150,14 +145,14 @@ impl RunOnce {
         }
         if let Some(most) = self.max_attempts {
             let counted = patience
-                .persist(|| attempts::count(lease.first(), &self.keys, most, self.keep, self.lock.linger()))
+                .persist(|| attempts::count(lease.first(), &self.keys, most, self.keep, self.lock.release_delay))
                 .await;
             if counted.as_ref().is_err_and(|error| error.kind() == ErrorKind::Refused) {
                 lease.give_back().await;
             }
             counted?;
         }
-        lease.first().rest(self.lock.linger());
+        lease.first().rest(self.lock.release_delay);
         Ok(Begun::Ours(lease))
     }
 
@@ -215,7 +210,7 @@ impl RunOnce {
         if kept {
             let patience = Retry::new(&hold.shared, Wait::For(left), left);
             if let Err(error) = patience.persist(|| self.keep(hold, &value)).await {
-                hold.rest(self.lock.linger());
+                hold.rest(self.lock.release_delay);
                 hold.settle_release();
                 return Err(match error.kind() {
                     ErrorKind::Unavailable => {
@@ -333,7 +328,7 @@ impl RunOnce {
         T: Send + 'static,
         F: Future<Output = Result<T>> + Send + 'static,
     {
-        self.lock.client().run(self.name(), |shared| work(self.clone(), shared)).await
+        self.lock.handle.run(self.name(), |shared| work(self.clone(), shared)).await
     }
 
     /// Returns the job's name.
