@@ -119,7 +119,7 @@ pub fn close_clients(clients: &[Client], budget: Duration) {
     let clients = clients.to_vec();
     within(budget, async move {
         let open = clients.iter().filter_map(|client| client.handle.shut());
-        join_all(open.map(|shared| async move { shared.close(Duration::ZERO, true).await })).await;
+        join_all(open.map(|client| async move { client.close(Duration::ZERO, true).await })).await;
     });
 }
 
@@ -132,10 +132,10 @@ pub fn keep_until_exit(lease: &Lease) {
 /// Makes the release of `lease` observe an election's `lock_delay`. Call it when the handle is freed because its
 /// interpreter has ended.
 pub fn apply_lock_delay(lease: &Lease) {
-    lease.holds().for_each(|hold| hold.rest(hold.rest_at_exit()));
+    lease.holds().for_each(|held| held.rest(held.rest_at_exit()));
 }
 
-/// Tells [`release_on_signal`](crate::release_on_signal) that the current one-shot handler of this signal only ends the process, as
+/// Notifies [`release_on_signal`](crate::release_on_signal) that the current one-shot handler of this signal only ends the process, as
 /// Node's own does, and may be replaced. Installs nothing without that opt-in.
 pub fn take_over_signal(signal: i32) {
     signals::note_hosts_default(signal);

@@ -99,7 +99,7 @@ impl Atomic {
         loop {
             transaction.attempt()?;
             match body(&transaction) {
-                Ok(given) if transaction.commit()? => return Ok(given),
+                Ok(output) if transaction.commit()? => return Ok(output),
                 Ok(_) => {}
                 Err(_) if wait(async { Ok(transaction.0.must_retry().await) })? => {}
                 Err(error) => {

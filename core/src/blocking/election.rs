@@ -37,9 +37,9 @@ impl Election {
     pub fn run<T>(&self, mut body: impl FnMut(&Lease) -> T) -> Result<T> {
         loop {
             let lease = self.next_term()?;
-            let given = body(&lease);
-            if crate::primitives::election::resigned(lease.release())? {
-                return Ok(given);
+            let output = body(&lease);
+            if crate::primitives::election::completed_in_term(lease.release())? {
+                return Ok(output);
             }
         }
     }

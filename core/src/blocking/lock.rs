@@ -101,7 +101,7 @@ impl Lock {
     pub fn acquire(&self) -> Result<Lease> {
         match self.reenter()? {
             Some(lease) => Ok(lease),
-            None => wait(self.lock.acquire()).map(|lease| self.own(lease)),
+            None => wait(self.lock.acquire()).map(|lease| self.wrap(lease)),
         }
     }
 
@@ -110,7 +110,7 @@ impl Lock {
     /// See [`crate::Lock::try_acquire`] for details and errors.
     pub fn try_acquire(&self) -> Result<Option<Lease>> {
         match self.reenter() {
-            Ok(None) => Ok(wait(self.lock.try_acquire())?.map(|lease| self.own(lease))),
+            Ok(None) => Ok(wait(self.lock.try_acquire())?.map(|lease| self.wrap(lease))),
             Err(error) if error.deadlock() => Ok(None),
             entered => entered,
         }
@@ -120,7 +120,7 @@ impl Lock {
         if self.reentrant { Ok(reentrant::reenter_on_this_thread(&self.lock)?.map(Lease)) } else { Ok(None) }
     }
 
-    fn own(&self, lease: crate::Lease) -> Lease {
+    fn wrap(&self, lease: crate::Lease) -> Lease {
         if self.reentrant {
             reentrant::own_on_this_thread(&lease);
         }

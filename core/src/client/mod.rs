@@ -1,7 +1,7 @@
 //! The client: its configuration, its connections and its shutdown.
 //!
-//! A [`Client`] outlives a fork, its connections and leases do not: what belongs to one process is in [`ClientState`],
-//! made at the first use in each process.
+//! A [`Client`] survives a fork, but its connections and leases do not. They are in a
+//! [`ClientState`](crate::lease::client_state::ClientState), which is created on first use in each process.
 
 mod primitives;
 
@@ -102,14 +102,14 @@ impl Client {
     /// Pings every server and returns its status, for use in a health check. Takes at most `timeout`.
     ///
     /// # Errors
-    /// [`Closed`](crate::ErrorKind::Closed) if the client is closed, and [`Invalid`](crate::ErrorKind::Invalid) if `timeout` is longer than a year. An
-    /// unreachable server is not an error: its status has the cause.
+    /// [`Closed`](crate::ErrorKind::Closed) if the client is closed, and [`Invalid`](crate::ErrorKind::Invalid) if `timeout` is longer than
+    /// a year. An unreachable server is not an error: its status has the cause.
     pub async fn ping(&self, timeout: Duration) -> Result<Vec<ServerStatus>> {
         options::check_duration("timeout", timeout)?;
-        let shared = self.handle.shared()?.clone();
+        let client = self.handle.shared()?.clone();
         runtime::run(Box::pin(async move {
-            let pings = shared.links.iter().map(|link| async {
-                let (answer, role, guarded) = match link.ping(timeout).await {
+            let pings = client.links.iter().map(|backend| async {
+                let (answer, role, guarded) = match backend.ping(timeout).await {
                     Ok(Pong { round_trip, role, guarded }) => (Ok(round_trip), role, guarded),
                     Err(BackendError { cause, code, .. }) => (Err(cause), code, None),
                 };
@@ -119,7 +119,7 @@ impl Client {
                     "LOADING" => Some("loading"),
                     _ => None,
                 };
-                ServerStatus { address: link.address().to_owned(), answer, role, guarded }
+                ServerStatus { address: backend.address().to_owned(), answer, role, guarded }
             });
             Ok(join_all(pings).await)
         }))
@@ -128,8 +128,8 @@ impl Client {
 
     /// Shuts the client down gracefully. Calling it again does nothing.
     ///
-    /// Waiting calls fail with [`Closed`](crate::ErrorKind::Closed). Holders get up to `drain` to finish. Leases that are still held after that
-    /// are reported as lost, and then released.
+    /// Waiting calls fail with [`Closed`](crate::ErrorKind::Closed). Holders get up to `drain` to finish. Leases that are still held after
+    /// that are reported as lost, and then released.
     ///
     /// While the client drains, it refuses only new acquires. Holders can still make other calls, and a request that holds a lock can
     /// acquire more (see [`Client::for_request`]).
@@ -137,10 +137,10 @@ impl Client {
     /// # Cancel safety
     /// Dropping the future does not stop the shutdown.
     pub async fn close(&self, drain: Duration) -> Result<()> {
-        let Some(shared) = self.handle.shut() else { return Ok(()) };
-        shared.reach(if drain.is_zero() { Stage::Closed } else { Stage::Draining });
+        let Some(client) = self.handle.shut() else { return Ok(()) };
+        client.reach(if drain.is_zero() { Stage::Closed } else { Stage::Draining });
         runtime::run_to_end(Box::pin(async move {
-            shared.close(drain.min(options::MAX_DURATION), false).await;
+            client.close(drain.min(options::MAX_DURATION), false).await;
             Ok(())
         }))
         .await
@@ -150,7 +150,7 @@ impl Client {
     /// client. The result has no lock names, so its size is bounded.
     pub fn stats(&self) -> Stats {
         match self.handle.used() {
-            Some(shared) => shared.counters.snapshot(shared.links.iter().map(|link| link.stats()).collect()),
+            Some(client) => client.counters.snapshot(client.links.iter().map(|backend| backend.stats()).collect()),
             None => {
                 let server = |address| ServerStats { address, ..ServerStats::default() };
                 Stats { servers: self.addresses().into_iter().map(server).collect(), ..Stats::default() }

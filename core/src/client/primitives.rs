@@ -193,7 +193,7 @@ impl PlainLock {
     /// Creates a handle for `names`, with `wait` as the timeout of each call. With `exact_keys`, a name can be any
     /// bytes. A name that is passed twice counts once.
     ///
-    /// The first waiter polls every `look_every`, because a release by the other library notifies nobody.
+    /// The first waiter polls every `poll_interval`, because a release by the other library notifies nobody.
     ///
     /// # Errors
     /// - [`Invalid`](crate::ErrorKind::Invalid): a name or duration is invalid.
@@ -201,8 +201,8 @@ impl PlainLock {
         client: &Client,
         names: Vec<impl AsRef<[u8]>>,
         wait: Option<Wait>,
-        look_every: Duration,
+        poll_interval: Duration,
     ) -> Result<PlainLock> {
-        PlainLock::with_handle(&client.handle, names, wait, look_every)
+        PlainLock::with_handle(&client.handle, names, wait, poll_interval)
     }
 }

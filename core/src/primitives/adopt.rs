@@ -1,9 +1,9 @@
-//! Taking over a lease that another process has given away.
+//! Adopts a lease that another process has exported.
 //!
-//! The giver confirms the lease for a whole TTL, so that a majority still has it, and then forgets it. The taker puts a fresh token in the place
-//! of the giver's (`adopt.lua`), only where that is still there and the fence is the same; a majority decides, so of several takers one gets it
-//! at most. The fence stays: it is the same grant. A deadline is never handed over: the taker's counts from before its own message. An adoption
-//! that fails gives up what it got.
+//! The exporter extends the lease by a full TTL, so that a majority still has it, and then forgets it. The adopter replaces the exporter's
+//! token with a new one, on each server where that token and the fence still match. A majority decides, so at most one of several adopters
+//! succeeds. The fence stays, because it is the same grant. The deadline is never passed on: the adopter counts its own from before its
+//! request. A failed adoption releases whatever it took over.
 
 use crate::backend::keys::{self, Keys};
 use crate::backend::mode::Mode;
@@ -34,8 +34,8 @@ pub(crate) async fn adopt(handle: &ClientHandle, export: &str) -> Result<Lease> 
     let label = Some(export.label.clone());
     settings.lock_settings(&LockOptions { ttl: Some(export.ttl), label, ..LockOptions::default() })?;
     handle
-        .run(&name, |shared| async move {
-            let lease = replace_token(&shared, &export, keys).await?;
+        .run(&name, |client| async move {
+            let lease = replace_token(&client, &export, keys).await?;
             if export.mode == Mode::Exclusive && !export.linger.is_zero() {
                 lock_delay::record(lease.first(), export.linger).await?;
             }
@@ -44,41 +44,42 @@ pub(crate) async fn adopt(handle: &ClientHandle, export: &str) -> Result<Lease> 
         .await
 }
 
-/// Puts a fresh token in the place of the export's, with what these keys let its owner do.
-pub(super) async fn replace_token(shared: &Arc<ClientState>, export: &Export, keys: Keys) -> Result<Lease> {
+/// Replaces the exported token with a new one. The new lease has the mode of `keys`.
+pub(super) async fn replace_token(client: &Arc<ClientState>, export: &Export, keys: Keys) -> Result<Lease> {
     let settings = &export.settings();
-    let kept = settings.kept(shared.settings.drift);
-    let _counted = shared.acquiring();
-    let adoption = Tentative::new(shared, &keys, kept);
-    let began = shared.clock.now();
+    let server_ttl = settings.kept(client.settings.drift);
+    let _in_progress = client.acquiring();
+    let adoption = Tentative::new(client, &keys, server_ttl);
+    let started = client.clock.now();
     let grant = Grant { keys: &keys, token: &export.token, fence: export.fence, label: &export.label };
-    let request = Adopt { grant, new_token: &adoption.token, ttl: kept };
-    let mut ballot = Ballot::guarded(shared, |backend| backend.adopt(&request), |adopted| *adopted);
+    let request = Adopt { grant, new_token: &adoption.token, ttl: server_ttl };
+    let mut ballot = Ballot::guarded(client, |backend| backend.adopt(&request), |adopted| *adopted);
     match ballot.decide().await {
         Verdict::Yes => {}
-        Verdict::No => return Err(gone("it expired, or another client holds the lock")),
-        Verdict::NoQuorum | Verdict::Undecided => return Err(ballot.failed(shared, "adopt the lease on", began)),
+        Verdict::No => return Err(lost_error("it expired, or another client holds the lock")),
+        Verdict::NoQuorum | Verdict::Undecided => return Err(ballot.failed(client, "adopt the lease on", started)),
     }
-    let deadline = began + votes::validity(settings.ttl, shared.settings.drift);
-    // This reading of the clock is the completion.
-    if shared.clock.now() >= deadline {
-        return Err(gone("it expired before the adoption was confirmed"));
+    let deadline = started + votes::validity(settings.ttl, client.settings.drift);
+    // The adoption takes effect at this reading of the clock.
+    if client.clock.now() >= deadline {
+        return Err(lost_error("it expired before the adoption was confirmed"));
     }
-    if shared.refuses(&settings.caller) {
+    if client.refuses(&settings.caller) {
         return Err(closed());
     }
-    // Those that have not answered may have it yet; only a no is known to have nothing.
+    // A server that has not replied may still apply the request. Only one that refused is known to hold nothing.
     let may_hold = ballot.answers.iter().map(|answer| *answer != Some(Ok(false))).collect();
-    let present = presence(shared.links.len(), |server| ballot.in_favour().any(|it| it == server));
-    // A minority may have the giver in its queue, or with another fence. That is given up when all have answered.
-    let giver = (shared.links.len() > 1).then(|| Tentative::of(shared, &keys, export.token.clone(), kept));
-    let late = ballot.rest().map(|rest| rest.map(|()| drop(giver)).boxed());
-    let granted = Granted { late, token: adoption.settled(), fence: export.fence, began, deadline, may_hold, present };
-    let hold = HeldLock::begin(shared, &export.name, &keys, settings, granted);
+    let present = presence(client.links.len(), |server| ballot.in_favour().any(|voter| voter == server));
+    // A minority may have the old token in its queue, or with another fence. It is released once all servers have replied.
+    let old_grant = (client.links.len() > 1).then(|| Tentative::of(client, &keys, export.token.clone(), server_ttl));
+    let late = ballot.rest().map(|rest| rest.map(|()| drop(old_grant)).boxed());
+    let granted =
+        Granted { late, token: adoption.settled(), fence: export.fence, began: started, deadline, may_hold, present };
+    let lock = HeldLock::begin(client, &export.name, &keys, settings, granted);
     events::debug!(name = %export.name, fence = export.fence, "adopted");
-    Ok(Lease::new(hold))
+    Ok(Lease::new(lock))
 }
 
-fn gone(why: &str) -> Error {
-    Error::cannot(ErrorKind::Lost, "adopt the lease on", why)
+fn lost_error(reason: &str) -> Error {
+    Error::cannot(ErrorKind::Lost, "adopt the lease on", reason)
 }

@@ -1,6 +1,6 @@
-//! Leader election: who holds the lock of this name leads, and its fence is the term.
+//! Leader election. The holder of the lock is the leader, and its fence is the term.
 //!
-//! The servers keep the lock for longer than its holder may rely on it: nobody leads for the lock delay.
+//! The servers keep the lock for the lock delay after its lease has expired, and nobody leads during that time.
 
 use crate::backend::keys;
 use crate::backend::token::NO_CLIENT;
@@ -32,8 +32,8 @@ pub struct ElectionOptions {
     pub lock_delay: Option<Duration>,
 }
 
-/// A leader election, which keeps one instance active while the others stand by. Created by [`Client::election`](crate::Client::election); cheap
-/// to clone.
+/// A leader election, which keeps one instance active while the others stand by. Created by [`Client::election`](crate::Client::election);
+/// cheap to clone.
 ///
 /// The leader holds a [`Lease`], whose fencing token is the term number and increases with each term. A
 /// [lost](Lease::lost) lease is a demotion, which is detected by the local clock. [Releasing](Lease::release) the lease
@@ -43,8 +43,8 @@ pub struct Election {
     lock: Lock,
 }
 
-/// No faster than this does a watch look.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The minimum time between two polls of a [`LeaderWatch`].
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Election {
     pub(crate) fn new(handle: &ClientHandle, name: String, options: ElectionOptions) -> Result<Election> {
@@ -64,19 +64,19 @@ impl Election {
     ///
     /// Errors and cancel safety are as for [`Lock::acquire`].
     pub async fn campaign(&self) -> Result<Lease> {
-        self.win(&self.lock).await
+        self.campaign_with(&self.lock).await
     }
 
-    async fn win(&self, lock: &Lock) -> Result<Lease> {
+    async fn campaign_with(&self, lock: &Lock) -> Result<Lease> {
         let delay = lock.release_delay;
         loop {
             let lease = lock.acquire().await?;
             if delay.is_zero() {
                 return Ok(lease);
             }
-            let hold = lease.first().clone();
-            match lock.handle.run(self.name(), |_| async move { lock_delay::record(&hold, delay).await }).await {
-                // The term was over before it began.
+            let held = lease.first().clone();
+            match lock.handle.run(self.name(), |_| async move { lock_delay::record(&held, delay).await }).await {
+                // The lease was lost before the term began, so campaign again.
                 Err(error) if error.kind() == ErrorKind::Lost => {}
                 recorded => return recorded.map(|()| lease),
             }
@@ -91,13 +91,13 @@ impl Election {
     /// # Cancel safety
     /// As for [`Lock::acquire`].
     pub async fn next_term(&self) -> Result<Lease> {
-        let patient = self.lock.clone().wait(Wait::Forever);
+        let lock = self.lock.clone().wait(Wait::Forever);
         loop {
-            match self.win(&patient).await {
+            match self.campaign_with(&lock).await {
                 Err(error) if error.kind() == ErrorKind::Unavailable => {
                     events::warn!(name = self.name(), %error, "cannot campaign for leadership; retrying");
                 }
-                ended => return ended,
+                result => return result,
             }
         }
     }
@@ -119,9 +119,9 @@ impl Election {
             let lease = Arc::new(self.next_term().await?);
             tokio::select! {
                 biased;
-                given = body(lease.clone()) => {
-                    if resigned(lease.release().await)? {
-                        return Ok(given);
+                output = body(lease.clone()) => {
+                    if completed_in_term(lease.release().await)? {
+                        return Ok(output);
                     }
                 }
                 _ = lease.lost() => {}
@@ -144,14 +144,14 @@ impl Election {
         if owner.as_deref() == Some(NO_CLIENT) {
             return Ok(None);
         }
-        let remaining = found.remaining.saturating_sub(self.lock.release_delay);
-        Ok(Some(LockInfo { remaining, ..found }).filter(|leader| leader.held && !remaining.is_zero()))
+        let remaining = info.remaining.saturating_sub(self.lock.release_delay);
+        Ok(Some(LockInfo { remaining, ..info }).filter(|leader| leader.held && !remaining.is_zero()))
     }
 
     /// Returns a watcher that reports changes of the leader.
     pub fn watch(&self) -> LeaderWatch {
-        let seen = Seen { looked: AtomicU64::new(0), term: AtomicU64::new(NOTHING) };
-        LeaderWatch { election: self.clone(), seen: Arc::new(seen) }
+        let state = WatchState { polled_at: AtomicU64::new(0), term: AtomicU64::new(NOT_REPORTED) };
+        LeaderWatch { election: self.clone(), state: Arc::new(state) }
     }
 
     /// Returns the election's name.
@@ -160,11 +160,11 @@ impl Election {
     }
 }
 
-/// Whether a body had ended before its lease did: so a release that found it lost says no.
-pub(crate) fn resigned(released: Result<bool>) -> Result<bool, Error> {
+/// Returns whether the leader's work completed within its term, judging by the result of the release that followed.
+pub(crate) fn completed_in_term(released: Result<bool>) -> Result<bool, Error> {
     match released {
         Err(error) if error.kind() == ErrorKind::Lost => Ok(false),
-        // The body led to its end, and the release goes on in the background.
+        // The lease lasted until the work completed, and the release continues in the background.
         Err(error) if error.kind() == ErrorKind::Unavailable => Ok(true),
         released => released.map(|_| true),
     }
@@ -174,20 +174,20 @@ pub(crate) fn resigned(released: Result<bool>) -> Result<bool, Error> {
 #[derive(Debug, Clone)]
 pub struct LeaderWatch {
     election: Election,
-    seen: Arc<Seen>,
+    state: Arc<WatchState>,
 }
 
-/// No mutex: another thread could hold it at a fork.
+/// This uses atomics, because another thread could hold a mutex during a fork.
 #[derive(Debug)]
-struct Seen {
-    /// When it looked last, by the client's clock; 0 before that.
-    looked: AtomicU64,
-    /// Which term it told last: [`NOBODY`] led, or [`NOTHING`] was told yet.
+struct WatchState {
+    /// The time of the last poll on the client's clock; 0 before the first.
+    polled_at: AtomicU64,
+    /// The term that was last reported, [`NO_LEADER`] or [`NOT_REPORTED`].
     term: AtomicU64,
 }
 
-const NOBODY: u64 = 0;
-const NOTHING: u64 = u64::MAX;
+const NO_LEADER: u64 = 0;
+const NOT_REPORTED: u64 = u64::MAX;
 
 impl LeaderWatch {
     /// Waits for the next change of leader or term, and returns the new leader, or `None` if there is none.
@@ -201,21 +201,21 @@ impl LeaderWatch {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn next(&self) -> Result<Option<LockInfo>> {
-        let (watch, client) = (self.clone(), self.election.lock.handle.clone());
-        let shared = client.shared()?.clone();
-        let since = client.since(&shared);
+        let (watch, handle) = (self.clone(), &self.election.lock.handle);
+        let client = handle.shared()?.clone();
+        let since = handle.since(&client);
         let (leader, term) = runtime::run(Box::pin(async move {
             loop {
-                let (looked, now) = (watch.seen.looked.load(Ordering::Relaxed), shared.clock.now());
-                if looked != 0 {
-                    let pause = tokio::time::sleep((Moment(looked) + LOOK_EVERY).since(now));
-                    shared.unless_ended(&since, pause.map(Ok)).await?;
+                let (polled_at, now) = (watch.state.polled_at.load(Ordering::Relaxed), client.clock.now());
+                if polled_at != 0 {
+                    let sleep = tokio::time::sleep((Moment(polled_at) + POLL_INTERVAL).since(now));
+                    client.unless_ended(&since, sleep.map(Ok)).await?;
                 }
-                watch.seen.looked.store(shared.clock.now().0, Ordering::Relaxed);
+                watch.state.polled_at.store(client.clock.now().0, Ordering::Relaxed);
                 match watch.election.leader().await {
                     Ok(leader) => {
-                        let term = leader.as_ref().and_then(|leader| leader.fence).unwrap_or(NOBODY);
-                        if watch.seen.term.load(Ordering::Relaxed) != term {
+                        let term = leader.as_ref().and_then(|leader| leader.fence).unwrap_or(NO_LEADER);
+                        if watch.state.term.load(Ordering::Relaxed) != term {
                             return Ok((leader, term));
                         }
                     }
@@ -227,8 +227,8 @@ impl LeaderWatch {
             }
         }))
         .await?;
-        // Noted here: what was seen for a future that was dropped has not been told.
-        self.seen.term.store(term, Ordering::Relaxed);
+        // The term is recorded outside the task, so that a change counts as reported only if the caller receives it.
+        self.state.term.store(term, Ordering::Relaxed);
         Ok(leader)
     }
 }

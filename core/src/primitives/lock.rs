@@ -20,17 +20,18 @@ use tracing::Instrument;
 /// It is not reentrant: a holder that acquires it again waits like any other caller. The blocking API has
 /// [reentrant locks](crate::blocking::Lock::reentrant).
 ///
-/// Get one from [`Client::lock`](crate::Client::lock) or [`Client::lock_all`](crate::Client::lock_all), or from a [semaphore](crate::Semaphore) or a [read-write lock](crate::RwLock).
-/// The methods that set an option accept any value. [`Lock::acquire`] reports an invalid one before anything is sent.
+/// Get one from [`Client::lock`](crate::Client::lock) or [`Client::lock_all`](crate::Client::lock_all), or from a
+/// [semaphore](crate::Semaphore) or a [read-write lock](crate::RwLock). The methods that set an option accept any value. [`Lock::acquire`]
+/// reports an invalid one before anything is sent.
 #[derive(Clone, Debug)]
 #[must_use = "a lock holds nothing until it is acquired"]
 pub struct Lock {
     pub(super) handle: ClientHandle,
-    /// One, or several that are taken together.
+    /// One name, or several for a multi-lock.
     names: Arc<[String]>,
     options: LockOptions,
     mode: Mode,
-    /// See [`LockSettings::linger`].
+    /// How long the lock stays taken after its holder fails: an election's `lock_delay`, or a job's `retry_after`.
     pub(super) release_delay: Duration,
     /// See [`Lock::inside`].
     blocks: Vec<u64>,
@@ -66,13 +67,13 @@ impl Lock {
 
     /// For bindings: sets the blocks of code that the caller is inside, as numbered by [`Lease::in_block`].
     ///
-    /// If one of them holds the lock, an acquire fails immediately as a deadlock. A caller inside a block that holds any lease is still served
-    /// while the client drains. [`SOME_BLOCK`](crate::bridge::SOME_BLOCK) stands for an unknown block.
+    /// If one of them holds the lock, an acquire fails immediately as a deadlock. A caller inside a block that holds any lease is still
+    /// served while the client drains. [`SOME_BLOCK`](crate::bridge::SOME_BLOCK) stands for an unknown block.
     pub fn inside(self, blocks: Vec<u64>) -> Lock {
         Lock { blocks, ..self }
     }
 
-    /// The same with other options, which are checked.
+    /// Returns a copy with these options, after validating them.
     pub(super) fn with_options(&self, options: LockOptions) -> Result<Lock> {
         Lock { options, ..self.clone() }.validated()
     }
@@ -124,7 +125,7 @@ impl Lock {
         self.names.iter().map(String::as_str)
     }
 
-    /// Each name with its keys, and the options.
+    /// Validates the lock, and returns each name with its keys, and the options with their defaults filled in.
     pub(super) fn resolve(&self) -> Result<(Vec<(String, Keys)>, LockSettings)> {
         let settings = self.handle.settings();
         let with_keys = |name: &String| Ok((name.clone(), keys::in_mode(name, settings, self.mode)?));
@@ -146,7 +147,7 @@ impl Lock {
     /// # Cancel safety
     /// Dropping the future cancels the attempt immediately and undoes it in the background, so nothing stays locked.
     pub fn acquire(&self) -> impl Future<Output = Result<Lease>> + Send + use<> {
-        // It owns what it needs, for `join!` and `spawn`.
+        // The future owns a copy of the lock, so that it can be passed to `join!` and `spawn`.
         let lock = self.clone();
         async move {
             let (locks, settings) = lock.resolve()?;
@@ -154,7 +155,7 @@ impl Lock {
         }
     }
 
-    /// As [`Lock::acquire`], in a call that has begun before.
+    /// Like [`Lock::acquire`], as part of a call that began at `since`. An interrupt after that point cancels it.
     pub(super) async fn acquire_since(&self, since: Since) -> Result<Lease> {
         let (locks, settings) = self.resolve()?;
         self.acquire_with(locks, settings, Some(since)).await
@@ -182,12 +183,12 @@ impl Lock {
         since: Option<Since>,
     ) -> Result<Lease> {
         let named = |e: Error| e.with_name(self.name());
-        let shared = self.handle.shared().map_err(named)?.clone();
-        if shared.refuses(&settings.caller) {
+        let client = self.handle.shared().map_err(named)?.clone();
+        if client.refuses(&settings.caller) {
             runtime::unless_dying().await;
             return Err(named(closed()));
         }
-        let since = since.unwrap_or_else(|| self.handle.since(&shared));
+        let since = since.unwrap_or_else(|| self.handle.since(&client));
         // A span calls the subscriber, which must not run on the executor.
         let span = match executor::inside() {
             true => tracing::Span::none(),
@@ -195,10 +196,10 @@ impl Lock {
         };
         runtime::run(Box::pin(async move {
             match locks.pop() {
-                Some((name, keys)) if locks.is_empty() => acquire::acquire(&shared, name, keys, settings, &since).await,
+                Some((name, keys)) if locks.is_empty() => acquire::acquire(&client, name, keys, settings, &since).await,
                 last => {
                     locks.extend(last);
-                    Box::pin(multi_lock::acquire(&shared, locks, &settings, &since)).await
+                    Box::pin(multi_lock::acquire(&client, locks, &settings, &since)).await
                 }
             }
         }))

@@ -1,7 +1,7 @@
 //! Makes `break_lock` respect a leader's `lock_delay`.
 //!
-//! Whoever breaks a lock does not know the holder's options, so the holder records the delay beside the lock. The break then puts a
-//! placeholder token in the holder's place for that long.
+//! The client that breaks a lock does not know the holder's options, so the holder records the delay next to the lock. The break then
+//! replaces the holder's token with a placeholder for that long.
 
 use crate::backend::interface::Backend;
 use crate::backend::keys::Keys;
@@ -17,7 +17,7 @@ use crate::quorum::votes::Verdict;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Where the delay of this lock is recorded. No name may end so that this would be its key.
+/// Returns the key that stores this lock's delay. Its suffix is reserved, so no lock name can collide with it.
 pub(super) fn key(keys: &Keys) -> String {
     format!("{}:label", keys.queue)
 }
@@ -28,27 +28,27 @@ pub(super) fn placeholder(fence: u64) -> String {
 }
 
 /// Records `delay` on a majority of the servers, and keeps it there while the lease is held. Fails as Lost if the lease ends first.
-pub(super) async fn record(hold: &Arc<HeldLock>, delay: Duration) -> Result<()> {
-    let (shared, began) = (&hold.shared, hold.shared.clock.now());
-    let call = move |hold: &HeldLock, backend: &dyn Backend| {
+pub(super) async fn record(lock: &Arc<HeldLock>, delay: Duration) -> Result<()> {
+    let (client, started) = (&lock.shared, lock.shared.clock.now());
+    let send = move |lock: &HeldLock, backend: &dyn Backend| {
         // The delay begins when the holder learns of the break: at its next renewal, or else at its deadline.
-        let unaware = if hold.renews() { hold.ttl() / 3 } else { side_key::lifetime(hold) };
-        let (key, ttl) = (&key(hold.keys()), side_key::lifetime(hold) + delay);
-        backend.record_lock_delay(&LockDelay { grant: hold.grant(), key, ttl, delay: unaware + delay })
+        let until_noticed = if lock.renews() { lock.ttl() / 3 } else { side_key::lifetime(lock) };
+        let (key, ttl) = (&key(lock.keys()), side_key::lifetime(lock) + delay);
+        backend.record_lock_delay(&LockDelay { grant: lock.grant(), key, ttl, delay: until_noticed + delay })
     };
     let write = || async {
-        let mut ballot = Ballot::open(shared, |backend| call(hold, backend), |held| *held);
+        let mut ballot = Ballot::open(client, |backend| send(lock, backend), |held| *held);
         match ballot.decide().await {
             Verdict::Yes => {
-                ballot.go_on(shared);
+                ballot.go_on(client);
                 Ok(())
             }
             Verdict::No => Err(Error::new(ErrorKind::Lost, "the lease was lost immediately after it was granted")),
-            Verdict::NoQuorum | Verdict::Undecided => Err(ballot.failed(shared, "record lock_delay for", began)),
+            Verdict::NoQuorum | Verdict::Undecided => Err(ballot.failed(client, "record lock_delay for", started)),
         }
     };
-    let left = hold.deadline().since(began);
-    Retry::new(shared, Wait::For(left), left).persist(write).await?;
-    side_key::while_held(hold, call);
-    hold.ensure_held()
+    let remaining = lock.deadline().since(started);
+    Retry::new(client, Wait::For(remaining), remaining).persist(write).await?;
+    side_key::refresh_while_held(lock, send);
+    lock.ensure_held()
 }

@@ -1,8 +1,8 @@
-//! Several locks at once: all of them, or none.
+//! Acquires a multi-lock: all of several locks, or none.
 //!
-//! On one server (of a cluster: in one slot) a single script takes them, if all are free. Otherwise they are taken one after the other, in the order of
-//! their keys, each with a place in its queue: so callers that name them in different orders never wait for each other in a circle.
-//! All have one fence, the largest, so that one number guards whatever they protect.
+//! On a single server, or within one cluster slot, one request acquires them if all are free. Otherwise they are acquired one by one, each
+//! through its queue. That happens in key order, so callers that list the names in different orders cannot deadlock. All locks get the
+//! largest of their fences, so that one fencing token covers everything that they protect.
 //!
 //! The TTL and `max_hold` start at the last grant. Until then the earlier locks are renewed, whatever the options say.
 
@@ -24,21 +24,21 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Takes all of these or none, as `settings.wait` says for all together.
+/// Acquires all of `locks` or none. `settings.wait` is the timeout for all of them together.
 pub(super) async fn acquire(
-    shared: &Arc<ClientState>,
+    client: &Arc<ClientState>,
     locks: Vec<(String, Keys)>,
     settings: &LockSettings,
     since: &Since,
 ) -> Result<Lease> {
-    let end = match settings.wait {
-        Wait::For(limit) => Some(Instant::now() + limit),
+    let wait_deadline = match settings.wait {
+        Wait::For(timeout) => Some(Instant::now() + timeout),
         Wait::Forever => None,
     };
     let keys: Vec<_> = locks.iter().map(|(_, keys)| keys.lock.as_str()).collect();
-    if let [link] = &shared.links[..]
-        && link.multi_lock(&keys).is_some()
-        && let Some(lease) = take_free(shared, &locks, &keys, settings).await?
+    if let [backend] = &client.links[..]
+        && backend.multi_lock(&keys).is_some()
+        && let Some(lease) = try_acquire_atomically(client, &locks, &keys, settings).await?
     {
         return Ok(lease);
     }
@@ -46,90 +46,100 @@ pub(super) async fn acquire(
     order.sort_by(|&a, &b| locks[a].1.lock.cmp(&locks[b].1.lock));
     // Servers never shorten a lock, so the first TTL must not outlast `max_hold`.
     let ttl = settings.ttl.min(settings.max_hold.unwrap_or(settings.ttl));
-    let waiting = LockSettings { ttl, renew: true, max_hold: None, ..settings.clone() };
+    let interim_settings = LockSettings { ttl, renew: true, max_hold: None, ..settings.clone() };
     loop {
-        let mut taken: Vec<Option<Lease>> = locks.iter().map(|_| None).collect();
+        let mut acquired: Vec<Option<Lease>> = locks.iter().map(|_| None).collect();
         for &i in &order {
             let (name, keys) = &locks[i];
-            let take = |wait| {
-                acquire::acquire(shared, name.clone(), keys.clone(), LockSettings { wait, ..waiting.clone() }, since)
+            let acquire_one = |wait| {
+                acquire::acquire(
+                    client,
+                    name.clone(),
+                    keys.clone(),
+                    LockSettings { wait, ..interim_settings.clone() },
+                    since,
+                )
             };
-            let left = end.map(|end| end.saturating_duration_since(Instant::now()));
-            let scant = |left: Duration| !left.is_zero() && shared.links.iter().any(|link| left < link.timeout());
-            let one = match take(left.map_or(Wait::Forever, Wait::For)).await {
-                // The locks before it have used up the wait: that says nothing of the servers.
-                Err(error) if error.kind() == ErrorKind::Unavailable && i != order[0] && left.is_some_and(scant) => {
-                    take(Wait::For(Duration::ZERO)).await
+            let remaining = wait_deadline.map(|wait_deadline| wait_deadline.saturating_duration_since(Instant::now()));
+            let too_short = |remaining: Duration| {
+                !remaining.is_zero() && client.links.iter().any(|backend| remaining < backend.timeout())
+            };
+            let result = match acquire_one(remaining.map_or(Wait::Forever, Wait::For)).await {
+                // The earlier locks have used up the timeout, so this error does not show that the servers are down.
+                Err(error)
+                    if error.kind() == ErrorKind::Unavailable && i != order[0] && remaining.is_some_and(too_short) =>
+                {
+                    acquire_one(Wait::For(Duration::ZERO)).await
                 }
-                one => one,
+                result => result,
             };
-            if one.as_ref().is_err_and(|error| error.kind() == ErrorKind::Busy) {
-                join_all(taken.iter().flatten().map(Lease::give_back)).await;
+            if result.as_ref().is_err_and(|error| error.kind() == ErrorKind::Busy) {
+                join_all(acquired.iter().flatten().map(Lease::give_back)).await;
             }
-            // If one fails the others are dropped, which releases them.
-            taken[i] = Some(one?);
+            // An error drops the other leases, which releases them.
+            acquired[i] = Some(result?);
         }
-        let mut taken = taken.into_iter().flatten();
-        let first = taken.next().expect("there is a name at least");
-        let lease = Lease::together(first, taken.collect());
-        let started = start(shared, &lease, settings).await;
-        let lost = match &started {
+        let mut acquired = acquired.into_iter().flatten();
+        let first = acquired.next().expect("there is at least one name");
+        let lease = Lease::together(first, acquired.collect());
+        let result = start_lease(client, &lease, settings).await;
+        let lost = match &result {
             Ok(_) => !lease.held(),
             Err(_) => lease.confirm().await.is_err_and(|error| error.kind() == ErrorKind::Lost),
         };
-        // One that was lost while another was waited for is taken anew, and so are all.
+        // If a lock was lost during the wait for another, release them all and start again.
         if !lost {
-            return started.map(|()| lease);
+            return result.map(|()| lease);
         }
     }
 }
 
-/// Gives locks that were taken one by one a common fence, and starts their TTL and `max_hold`.
-async fn start(shared: &ClientState, lease: &Lease, settings: &LockSettings) -> Result<()> {
-    let fence = lease.holds().map(|hold| hold.fence()).max().unwrap_or_default();
-    try_join_all(lease.holds().map(|hold| hold.lift(fence))).await?;
+/// Raises locks that were acquired one by one to a common fence, and starts their TTL and `max_hold`.
+async fn start_lease(client: &ClientState, lease: &Lease, settings: &LockSettings) -> Result<()> {
+    let fence = lease.holds().map(|lock| lock.fence()).max().unwrap_or_default();
+    try_join_all(lease.holds().map(|lock| lock.lift(fence))).await?;
     if settings.renew && settings.max_hold.is_none() {
         return Ok(());
     }
-    let now = shared.clock.now();
-    for hold in lease.holds() {
+    let now = client.clock.now();
+    for lock in lease.holds() {
         if let Some(max_hold) = settings.max_hold {
-            hold.limit_to(now + max_hold);
+            lock.limit_to(now + max_hold);
         }
         if !settings.renew {
-            hold.stop_renewing();
+            lock.stop_renewing();
         }
     }
-    try_join_all(lease.holds().map(|hold| hold.extend_now(Some(settings.ttl)))).await.map(drop)
+    try_join_all(lease.holds().map(|lock| lock.extend_now(Some(settings.ttl)))).await.map(drop)
 }
 
-/// On a single server: takes all of them if each is free. `None` if they have to be taken one by one, which then also tells
-/// what is wrong.
-async fn take_free(
-    shared: &Arc<ClientState>,
+/// Acquires all locks with one request to a single server, if all are free. Returns `None` if they must be acquired one by one, which also
+/// reports any error.
+async fn try_acquire_atomically(
+    client: &Arc<ClientState>,
     locks: &[(String, Keys)],
     keys: &[&str],
     settings: &LockSettings,
 ) -> Result<Option<Lease>> {
-    let kept = settings.kept(shared.settings.drift);
-    let mut taking: Vec<_> = locks.iter().map(|(_, keys)| Tentative::new(shared, keys, kept)).collect();
-    let _counted = shared.acquiring();
-    let began = shared.clock.now();
-    let tokens: Vec<_> = locks.iter().zip(&taking).map(|((_, keys), it)| (keys, &*it.token)).collect();
+    let server_ttl = settings.kept(client.settings.drift);
+    let mut attempts: Vec<_> = locks.iter().map(|(_, keys)| Tentative::new(client, keys, server_ttl)).collect();
+    let _in_progress = client.acquiring();
+    let started = client.clock.now();
+    let tokens: Vec<_> = locks.iter().zip(&attempts).map(|((_, keys), attempt)| (keys, &*attempt.token)).collect();
     let label = settings.label.as_deref().unwrap_or_default();
-    let request = AcquireAll { locks: &tokens, ttl: kept, label, new_lease_ttl: settings.ttl };
-    shared.counters.attempts.add(1);
-    let fence = match using(shared.links[0].multi_lock(keys), |it| it.acquire_all(&request)).await {
+    let request = AcquireAll { locks: &tokens, ttl: server_ttl, label, new_lease_ttl: settings.ttl };
+    client.counters.attempts.add(1);
+    let fence = match using(client.links[0].multi_lock(keys), |it| it.acquire_all(&request)).await {
         Ok(AcquireAllReply::Granted { fence }) => fence,
         Ok(AcquireAllReply::Busy { index, is_held, resent }) => {
             if !resent {
-                taking.drain(..).for_each(|nothing| drop(nothing.settled()));
+                attempts.drain(..).for_each(|attempt| drop(attempt.settled()));
             }
             return match locks.get(index) {
                 Some((name, _)) if is_held && settings.wait == Wait::For(Duration::ZERO) => {
-                    let effort = shared.clock.now().since(began);
+                    let elapsed = client.clock.now().since(started);
                     Err(Error::cannot(ErrorKind::Busy, "acquire", acquire::HELD)
-                        .with_effort(1, effort)
+                        .with_effort(1, elapsed)
                         .with_name(name)
                         .with_label(settings.label.as_deref()))
                 }
@@ -137,29 +147,22 @@ async fn take_free(
             };
         }
         Err(_) => {
-            // What may have been taken is given up before it is asked for again, which must not meet it.
-            drop(taking);
+            // Release whatever may have been granted first, so that the next attempt does not find it held.
+            drop(attempts);
             executor::yield_now().await;
             return Ok(None);
         }
     };
-    let deadline = began + votes::validity(settings.ttl, shared.settings.drift);
-    // This reading of the clock is the completion.
-    if shared.clock.now() >= deadline.min(began + settings.confirm_within()) || shared.refuses(&settings.caller) {
+    let deadline = started + votes::validity(settings.ttl, client.settings.drift);
+    // The grant takes effect at this reading of the clock.
+    if client.clock.now() >= deadline.min(started + settings.confirm_within()) || client.refuses(&settings.caller) {
         return Ok(None);
     }
-    let mut leases = locks.iter().zip(taking).map(|((name, keys), taken)| {
-        let granted = Granted {
-            late: None,
-            token: taken.settled(),
-            fence,
-            began,
-            deadline,
-            may_hold: vec![true],
-            present: Arc::default(),
-        };
-        Lease::new(HeldLock::begin(shared, name, keys, settings, granted))
+    let mut leases = locks.iter().zip(attempts).map(|((name, keys), attempt)| {
+        let (token, may_hold, present) = (attempt.settled(), vec![true], Arc::default());
+        let granted = Granted { late: None, token, fence, began: started, deadline, may_hold, present };
+        Lease::new(HeldLock::begin(client, name, keys, settings, granted))
     });
-    let first = leases.next().expect("there is a name at least");
+    let first = leases.next().expect("there is at least one name");
     Ok(Some(Lease::together(first, leases.collect())))
 }

@@ -1,7 +1,7 @@
-//! Locks as redis-py and redlock hold them, for the drop-ins: whoever knows the token has the lock, and only the servers know for how long.
+//! Locks in the style of redis-py and redlock, for the drop-ins: knowing the token means holding the lock, and only servers track expiry.
 //!
-//! One is waited for and granted like any other, in order and with a fence. Then its lease ends without a release. So nothing renews it, it
-//! outlives its process, and it may have any token and TTL: no deadline of ours counts on them.
+//! Such a lock is acquired like any other, in FIFO order and with a fence. Its lease then ends without a release. So nothing renews the
+//! lock, and it outlives its process. It may have any token and TTL, because no local deadline depends on them.
 
 use crate::backend::binary_key;
 use crate::backend::interface::{Backend, using};
@@ -26,8 +26,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// A TTL below this is set after the grant, which a slow answer would else make void.
-const SHORT: Duration = Duration::from_secs(1);
+/// A shorter TTL is set only after the grant, because a slow reply could otherwise arrive after the lock has expired.
+const MIN_INITIAL_TTL: Duration = Duration::from_secs(1);
 
 /// One or more locks that are held by a token instead of a lease, for the drop-in replacements of other libraries.
 #[derive(Clone, Debug)]
@@ -36,7 +36,7 @@ pub struct PlainLock {
     /// Each name as it appears in messages, with its keys.
     locks: Vec<(String, Keys)>,
     settings: LockSettings,
-    look_every: Duration,
+    poll_interval: Duration,
 }
 
 /// The result of [`PlainLock::acquire`]. Dropping it releases the lock, unless [`Grant::keep`] was called.
@@ -51,11 +51,11 @@ pub struct Grant {
 }
 
 impl PlainLock {
-    pub(crate) fn of(
-        client: &ClientHandle,
+    pub(crate) fn with_handle(
+        handle: &ClientHandle,
         names: Vec<impl AsRef<[u8]>>,
         wait: Option<Wait>,
-        look_every: Duration,
+        poll_interval: Duration,
     ) -> Result<PlainLock> {
         if !(1..=MAX_NAMES).contains(&names.len()) {
             let count = format_args!("{} of them", names.len());
@@ -63,34 +63,39 @@ impl PlainLock {
         }
         let mut locks: Vec<(String, Keys)> = Vec::new();
         for name in names.iter().map(AsRef::as_ref) {
-            let keys = keys::of_drop_in(&binary_key::encode(name), client.settings())?;
+            let keys = keys::of_drop_in(&binary_key::encode(name), handle.settings())?;
             if locks.iter().all(|(_, other)| other.lock != keys.lock) {
-                let shown = String::from_utf8_lossy(name);
-                locks.push((if name.len() > MAX_NAME_BYTES { keys::shorten(&shown) } else { shown.into() }, keys));
+                let display_name = String::from_utf8_lossy(name);
+                locks.push((
+                    if name.len() > MAX_NAME_BYTES { keys::shorten(&display_name) } else { display_name.into() },
+                    keys,
+                ));
             }
         }
         let options = LockOptions { wait, ..LockOptions::default() };
-        let settings = client.settings().lock_settings(&options)?;
-        let lock = Lock::new(client.clone(), [locks[0].0.clone()], options);
-        Ok(PlainLock { lock, locks, settings, look_every: look_every.max(FIRST_PAUSE) })
+        let settings = handle.settings().lock_settings(&options)?;
+        let lock = Lock::new(handle.clone(), [locks[0].0.clone()], options);
+        Ok(PlainLock { lock, locks, settings, poll_interval: poll_interval.max(FIRST_PAUSE) })
     }
 
     /// Acquires the lock as a lease that is renewed automatically. Errors and cancel safety are as for
     /// [`Lock::acquire`].
     pub async fn lease(&self, ttl: Duration) -> Result<Lease> {
-        self.take(Some(checked(ttl)?.min(MAX_DURATION)), true).await
+        self.acquire_lease(Some(check_ttl(ttl)?.min(MAX_DURATION)), true).await
     }
 
-    async fn take(&self, ttl: Option<Duration>, renew: bool) -> Result<Lease> {
-        let (locks, usual) = (&self.locks, &self.settings);
-        let (ttl, look_every) = (ttl.unwrap_or(usual.ttl), Some(self.look_every));
-        let take =
-            |wait| self.lock.take(locks.clone(), LockSettings { ttl, wait, renew, look_every, ..usual.clone() }, None);
-        let once = Wait::For(Duration::ZERO);
-        match take(usual.wait).await {
-            // The others hear out a try, however short their wait is.
-            Err(error) if error.kind() == ErrorKind::Unavailable && usual.wait != once => take(once).await,
-            taken => taken,
+    async fn acquire_lease(&self, ttl: Option<Duration>, renew: bool) -> Result<Lease> {
+        let ttl = ttl.unwrap_or(self.settings.ttl);
+        let settings =
+            |wait| LockSettings { ttl, wait, renew, look_every: Some(self.poll_interval), ..self.settings.clone() };
+        let acquire = |wait| self.lock.acquire_with(self.locks.clone(), settings(wait), None);
+        let no_wait = Wait::For(Duration::ZERO);
+        match acquire(self.settings.wait).await {
+            // The other libraries wait for the reply to an attempt, however short their timeout is.
+            Err(error) if error.kind() == ErrorKind::Unavailable && self.settings.wait != no_wait => {
+                acquire(no_wait).await
+            }
+            result => result,
         }
     }
 
@@ -98,24 +103,24 @@ impl PlainLock {
     ///
     /// Errors and cancel safety are as for [`Lock::acquire`].
     pub async fn acquire(&self, token: Option<Vec<u8>>, ttl: Option<Duration>) -> Result<Grant> {
-        let usual = ttl.map(checked).transpose()?.filter(|ttl| (SHORT..=MAX_DURATION).contains(ttl));
-        let lease = self.take(usual, false).await?;
-        let as_granted = usual.is_some() && token.is_none() && lease.holds().count() == 1;
+        let initial_ttl = ttl.map(check_ttl).transpose()?.filter(|ttl| (MIN_INITIAL_TTL..=MAX_DURATION).contains(ttl));
+        let lease = self.acquire_lease(initial_ttl, false).await?;
+        let needs_no_rewrite = initial_ttl.is_some() && token.is_none() && lease.holds().count() == 1;
         let token = token.unwrap_or_else(|| lease.first().token().into());
         let (fence, deadline) = (lease.fence(), lease.first().deadline());
         let mut grant = Grant { token, fence, lease, kept: AtomicBool::new(false), deadline };
-        if as_granted {
+        if needs_no_rewrite {
             return Ok(grant);
         }
         runtime::run(Box::pin(async move {
-            let shared = &grant.lease.first().shared;
-            let began = shared.clock.now();
-            let mut calls = Vec::new();
-            for hold in grant.lease.holds() {
-                calls.push(rewrite(shared, hold.keys(), hold.token().as_bytes(), &grant.token, ttl));
+            let client = &grant.lease.first().shared;
+            let started = client.clock.now();
+            let mut requests = Vec::new();
+            for lock in grant.lease.holds() {
+                requests.push(rewrite(client, lock.keys(), lock.token().as_bytes(), &grant.token, ttl));
             }
-            try_join_all(calls).await?;
-            grant.deadline = began + validity(shared, ttl.unwrap_or(MAX_DURATION));
+            try_join_all(requests).await?;
+            grant.deadline = started + validity(client, ttl.unwrap_or(MAX_DURATION));
             Ok(grant)
         }))
         .await
@@ -127,13 +132,13 @@ impl PlainLock {
     /// - [`Lost`](crate::ErrorKind::Lost): the lock is not held with this token.
     /// - [`Unavailable`](crate::ErrorKind::Unavailable), Refused, Invalid or Closed, as for [`Lock::acquire`].
     pub async fn extend(&self, token: Vec<u8>, ttl: Duration) -> Result<Duration> {
-        let (locks, settings, ttl) = (self.locks.clone(), self.settings.clone(), checked(ttl)?);
-        let extend = |shared: Arc<ClientState>| async move {
-            let (began, patience) = (shared.clock.now(), Retry::new(&shared, settings.wait, settings.ttl));
+        let (locks, settings, ttl) = (self.locks.clone(), self.settings.clone(), check_ttl(ttl)?);
+        let extend = |client: Arc<ClientState>| async move {
+            let (started, retry) = (client.clock.now(), Retry::new(&client, settings.wait, settings.ttl));
             for (_, keys) in &locks {
-                patience.persist(|| rewrite(&shared, keys, &token, &token, Some(ttl))).await?;
+                retry.persist(|| rewrite(&client, keys, &token, &token, Some(ttl))).await?;
             }
-            Ok((began + validity(&shared, ttl)).since(shared.clock.now()))
+            Ok((started + validity(&client, ttl)).since(client.clock.now()))
         };
         self.lock.handle.run(self.lock.name(), extend).await
     }
@@ -150,10 +155,10 @@ impl PlainLock {
     /// Dropping the future does not stop the release.
     pub async fn release(&self, token: Vec<u8>) -> Result<()> {
         let (locks, settings) = (self.locks.clone(), self.settings.clone());
-        let shared = self.lock.handle.shared()?.clone();
+        let client = self.lock.handle.shared()?.clone();
         let all = async move {
-            let calls: Vec<_> = locks.iter().map(|(_, keys)| release(&shared, keys, &token, &settings)).collect();
-            join_all(calls).await.into_iter().collect()
+            let requests: Vec<_> = locks.iter().map(|(_, keys)| release(&client, keys, &token, &settings)).collect();
+            join_all(requests).await.into_iter().collect()
         };
         runtime::run_to_end(Box::pin(all)).await.map_err(|error| error.with_name(self.lock.name()))
     }
@@ -163,7 +168,7 @@ impl Grant {
     /// Makes the caller responsible for the release. Returns how long the lock is valid, at most a year.
     pub fn keep(&self) -> Duration {
         self.kept.store(true, Ordering::Relaxed);
-        self.lease.holds().for_each(|hold| hold.give_away());
+        self.lease.holds().for_each(|lock| lock.give_away());
         self.deadline.since(self.lease.first().shared.clock.now())
     }
 }
@@ -173,54 +178,54 @@ impl Drop for Grant {
         if *self.kept.get_mut() {
             return;
         }
-        // The lease gives back what has its own token still.
-        for hold in self.lease.holds().filter(|hold| hold.shared.lasts()) {
-            let release = Release { keys: hold.keys(), token: &self.token, delay: Duration::ZERO };
-            settle(&hold.shared, release, owed_for(&hold.shared, &self.token, hold.ttl()), |_| true);
+        // The lease itself only releases the keys that still have its original token.
+        for lock in self.lease.holds().filter(|lock| lock.shared.lasts()) {
+            let release = Release { keys: lock.keys(), token: &self.token, delay: Duration::ZERO };
+            settle(&lock.shared, release, release_retry_time(&lock.shared, &self.token, lock.ttl()), |_| true);
         }
     }
 }
 
-fn checked(ttl: Duration) -> Result<Duration> {
+fn check_ttl(ttl: Duration) -> Result<Duration> {
     if ttl.as_millis() == 0 { Err(Error::invalid("ttl", "0 ms", "must be at least 1 ms")) } else { Ok(ttl) }
 }
 
-fn validity(shared: &ClientState, ttl: Duration) -> Duration {
-    votes::validity(ttl.min(MAX_DURATION), shared.settings.drift)
+fn validity(client: &ClientState, ttl: Duration) -> Duration {
+    votes::validity(ttl.min(MAX_DURATION), client.settings.drift)
 }
 
-/// How long a release is tried again in the background. A token of the caller's may be that of its next lock by then.
-fn owed_for(shared: &ClientState, token: &[u8], ttl: Duration) -> Duration {
-    if token::is_of(token, &shared.uuid) { ttl } else { Duration::ZERO }
+/// Returns how long to retry a release in the background: not at all for a caller's own token, which its next lock may reuse.
+fn release_retry_time(client: &ClientState, token: &[u8], ttl: Duration) -> Duration {
+    if token::is_of(token, &client.uuid) { ttl } else { Duration::ZERO }
 }
 
-async fn rewrite(shared: &ClientState, keys: &Keys, old: &[u8], new: &[u8], ttl: Option<Duration>) -> Result<()> {
+async fn rewrite(client: &ClientState, keys: &Keys, old: &[u8], new: &[u8], ttl: Option<Duration>) -> Result<()> {
     let call = |backend: &dyn Backend| using(backend.exact_keys(), |it| it.rewrite(keys, old, new, ttl));
-    confirmed(shared, Ballot::guarded(shared, call, |held| *held), "set the TTL of").await
+    await_majority(client, Ballot::guarded(client, call, |held| *held), "set the TTL of").await
 }
 
-async fn release(shared: &ClientState, keys: &Keys, token: &[u8], settings: &LockSettings) -> Result<()> {
-    let (keep, mut sendings) = (owed_for(shared, token, settings.ttl), 0);
+async fn release(client: &ClientState, keys: &Keys, token: &[u8], settings: &LockSettings) -> Result<()> {
+    let (retry_for, mut attempts) = (release_retry_time(client, token, settings.ttl), 0);
     let send = || {
-        sendings += 1;
+        attempts += 1;
         let release = Release { keys, token, delay: Duration::ZERO };
-        let ballot = match sendings {
-            1 => Ballot::open(shared, |backend| backend.release(release, Some(keep)), |released| *released),
-            // One that finds nothing has met the first one's work.
-            _ => Ballot::open(shared, |backend| backend.release(release, None), |_| true),
+        let ballot = match attempts {
+            1 => Ballot::open(client, |backend| backend.release(release, Some(retry_for)), |released| *released),
+            // If a retry finds no lock, an earlier attempt has released it.
+            _ => Ballot::open(client, |backend| backend.release(release, None), |_| true),
         };
-        confirmed(shared, ballot, "release")
+        await_majority(client, ballot, "release")
     };
-    Retry::new(shared, settings.wait, settings.ttl).persist(send).await
+    Retry::new(client, settings.wait, settings.ttl).persist(send).await
 }
 
-async fn confirmed(shared: &ClientState, mut ballot: Ballot<bool>, what: &str) -> Result<()> {
-    let began = shared.clock.now();
+async fn await_majority(client: &ClientState, mut ballot: Ballot<bool>, action: &str) -> Result<()> {
+    let started = client.clock.now();
     let outcome = match ballot.decide().await {
         Verdict::Yes => Ok(()),
         Verdict::No => Err(Error::new(ErrorKind::Lost, "the lock expired, or another client holds it")),
-        Verdict::NoQuorum | Verdict::Undecided => Err(ballot.failed(shared, what, began)),
+        Verdict::NoQuorum | Verdict::Undecided => Err(ballot.failed(client, action, started)),
     };
-    ballot.go_on(shared);
+    ballot.go_on(client);
     outcome
 }

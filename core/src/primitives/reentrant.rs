@@ -36,36 +36,36 @@ fn enter(lock: &Lock, outer: &Level) -> Option<Lease> {
 fn find<'a>(lock: &Lock, levels: impl Iterator<Item = Option<&'a Level>>) -> Result<Option<usize>> {
     let (wanted, _) = lock.resolve()?;
     if wanted.iter().any(|(_, keys)| matches!(keys.mode, Mode::Permits { .. })) {
-        let why = "a semaphore cannot be reentrant, because each acquire takes more permits";
-        return Err(Error::invalid("reentrant", true, why));
+        let reason = "a semaphore cannot be reentrant, because each acquire takes more permits";
+        return Err(Error::invalid("reentrant", true, reason));
     }
-    let shared = lock.handle.shared().map_err(|error| error.with_name(lock.name()))?;
+    let client = lock.handle.shared().map_err(|error| error.with_name(lock.name()))?;
     let mut deadlock = None;
     for (index, level) in levels.enumerate() {
         // A forked child has its own `ClientState`, so this also skips the leases of its parent.
-        let Some(level) = level.filter(|level| level.is_open() && Arc::ptr_eq(&level.holds()[0].shared, shared)) else {
+        let Some(level) = level.filter(|level| level.is_open() && Arc::ptr_eq(&level.holds()[0].shared, client)) else {
             continue;
         };
-        let holds = level.holds();
-        let hold_of = |key: &str| holds.iter().find(|hold| hold.key() == key);
-        let Some(common) = wanted.iter().find_map(|(_, keys)| hold_of(&keys.lock)) else { continue };
-        let held = holds.iter().all(|hold| hold.held());
-        let why = if let Some((missing, _)) = wanted.iter().find(|(_, keys)| hold_of(&keys.lock).is_none()) {
+        let held_locks = level.holds();
+        let held_lock = |key: &str| held_locks.iter().find(|held| held.key() == key);
+        let Some(common) = wanted.iter().find_map(|(_, keys)| held_lock(&keys.lock)) else { continue };
+        let is_held = held_locks.iter().all(|held| held.held());
+        let reason = if let Some((missing, _)) = wanted.iter().find(|(_, keys)| held_lock(&keys.lock).is_none()) {
             let missing = excerpt(format_args!("{missing:?}"));
             format!("the caller's lease has this lock but not {missing}: acquire them together in the outermost call")
         } else if common.keys().mode == Mode::Read && wanted[0].1.mode == Mode::Write {
             "the caller holds the read lock, which cannot be upgraded: acquire the write lock first".to_owned()
-        } else if held {
+        } else if is_held {
             return Ok(Some(index));
         } else {
             // A lease that was exported or downgraded has ended without a loss.
-            match holds.iter().find(|hold| hold.lost_reason().is_some()) {
+            match held_locks.iter().find(|held| held.lost_reason().is_some()) {
                 Some(lost) => return Err(lost.lost_error()),
                 None => continue,
             }
         };
-        if held {
-            deadlock = Some(Error::new(ErrorKind::Busy, why).with_name(&common.name).of_deadlock());
+        if is_held {
+            deadlock = Some(Error::new(ErrorKind::Busy, reason).with_name(&common.name).of_deadlock());
         }
     }
     deadlock.map_or(Ok(None), Err)
@@ -80,13 +80,13 @@ thread_local! {
 pub(crate) fn reenter_on_this_thread(lock: &Lock) -> Result<Option<Lease>> {
     // Tasks share a thread, and must still exclude each other.
     let task = tokio::task::try_id();
-    let own = ENTERED.try_with(|entered| {
+    let levels = ENTERED.try_with(|entered| {
         let entered = entered.borrow();
-        entered.iter().filter(|(_, of)| *of == task).filter_map(|(level, _)| level.upgrade()).collect::<Vec<_>>()
+        entered.iter().filter(|(_, owner)| *owner == task).filter_map(|(level, _)| level.upgrade()).collect::<Vec<_>>()
     });
-    let own = own.unwrap_or_default();
-    let found = find(lock, own.iter().map(|level| Some(level.as_ref())))?;
-    Ok(found.and_then(|index| enter(lock, &own[index])).inspect(own_on_this_thread))
+    let levels = levels.unwrap_or_default();
+    let found = find(lock, levels.iter().map(|level| Some(level.as_ref())))?;
+    Ok(found.and_then(|index| enter(lock, &levels[index])).inspect(own_on_this_thread))
 }
 
 /// Makes the calling thread the owner of `lease`.

@@ -1,4 +1,4 @@
-//! A readers-writer lock: many may read at once, or one write.
+//! The read-write lock, and the downgrade of a write lease.
 
 use crate::backend::keys;
 use crate::backend::mode::Mode;
@@ -75,20 +75,21 @@ impl Lease {
     pub async fn downgrade(&self) -> Result<Lease> {
         self.ensure_held()?;
         self.ensure_only_level("downgrade")?;
-        let hold = self.first().clone();
-        if hold.keys().mode != Mode::Write {
-            return Err(Error::invalid("lease", format_args!("{:?}", hold.name), "is not a write lease"));
+        let held = self.first().clone();
+        if held.keys().mode != Mode::Write {
+            return Err(Error::invalid("lease", format_args!("{:?}", held.name), "is not a write lease"));
         }
-        // To its end: in the middle the lock is nobody's. A new lease that nobody receives is dropped, which releases it.
+        // This must not be cancelled, because no lease owns the lock between the export and the adoption. If the caller has gone, the new
+        // lease is dropped, which releases it.
         runtime::run_to_end(Box::pin(async move {
-            let shared = &hold.shared;
-            let given = hold.export().await?;
-            let keys = keys::in_mode(&given.name, &shared.settings, Mode::Read)?;
-            let lease = replace_token(shared, &given, keys).await;
+            let client = &held.shared;
+            let export = held.export().await?;
+            let keys = keys::in_mode(&export.name, &client.settings, Mode::Read)?;
+            let lease = replace_token(client, &export, keys).await;
             if lease.is_err() {
-                settle_release(shared, hold.keys(), &given.token, given.ttl, |_| true);
+                settle_release(client, held.keys(), &export.token, export.ttl, |_| true);
             }
-            lease.map_err(|e| e.with_name(&given.name))
+            lease.map_err(|e| e.with_name(&export.name))
         }))
         .await
     }

@@ -1,4 +1,4 @@
-//! A semaphore: so many may hold it at once.
+//! The semaphore: a lock with up to N concurrent holders.
 
 use crate::backend::keys;
 use crate::backend::mode::Mode;
@@ -8,13 +8,13 @@ use crate::error::{Error, Result};
 use crate::lease::client_handle::ClientHandle;
 use crate::lease::client_state::ClientState;
 use crate::options::LockOptions;
-use crate::primitives::admin::inspect::describe;
+use crate::primitives::admin::inspect::describe_clients;
 use crate::primitives::lock::Lock;
 use crate::quorum::ballot::Ballot;
 use std::sync::Arc;
 
-/// A fair distributed semaphore, which limits the number of concurrent holders. Created by [`Client::semaphore`](crate::Client::semaphore); cheap
-/// to clone.
+/// A fair distributed semaphore, which limits the number of concurrent holders. Created by [`Client::semaphore`](crate::Client::semaphore);
+/// cheap to clone.
 ///
 /// Each permit is a [`Lease`](crate::Lease): it is renewed automatically, and expires with its TTL if its holder
 /// crashes. Waiters are served in FIFO order.
@@ -24,8 +24,8 @@ pub struct Semaphore {
     permits: u32,
 }
 
-/// The most that one lease takes: each permit is an entry on the server.
-const MOST_AT_ONCE: u32 = 1000;
+/// This is limited because each permit is an entry on the server.
+const MAX_PERMITS_PER_LEASE: u32 = 1000;
 
 impl Semaphore {
     pub(crate) fn new(handle: &ClientHandle, name: String, permits: u32) -> Result<Semaphore> {
@@ -34,8 +34,8 @@ impl Semaphore {
             return Err(Error::invalid("permits", permits, "must be at least 1"));
         }
         if handle.servers() > 1 {
-            let why = "needs a client of one server: on a quorum of three, a semaphore with two permits could admit three holders";
-            return Err(Error::invalid("semaphore", format_args!("{name:?}"), why));
+            let reason = "needs a client of one server: on a quorum of three, a semaphore with two permits could admit three holders";
+            return Err(Error::invalid("semaphore", format_args!("{name:?}"), reason));
         }
         let mode = Mode::Permits { take: 1, of: permits };
         let lock = Lock::new(handle.clone(), vec![name], LockOptions::default()).in_mode(mode);
@@ -50,8 +50,8 @@ impl Semaphore {
     /// # Errors
     /// - [`Invalid`](crate::ErrorKind::Invalid): `n` is 0, exceeds the number of permits, or is over 1000.
     pub fn taking(&self, n: u32) -> Result<Semaphore> {
-        let most = self.permits.min(MOST_AT_ONCE);
-        if !(1..=most).contains(&n) {
+        let max = self.permits.min(MAX_PERMITS_PER_LEASE);
+        if !(1..=max).contains(&n) {
             return Err(Error::invalid("n", n, format_args!("must be from 1 to {most}")));
         }
         let mode = Mode::Permits { take: n, of: self.permits };
@@ -79,7 +79,7 @@ impl Semaphore {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn available(&self) -> Result<u32> {
-        let taken = self.look(|_, reply| async move { reply.permits_taken }).await?;
+        let taken = self.read_holders(|_, reply| async move { reply.permits_taken }).await?;
         Ok(self.permits.saturating_sub(u32::try_from(taken).unwrap_or(u32::MAX)))
     }
 
@@ -91,26 +91,26 @@ impl Semaphore {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn holders(&self) -> Result<Vec<Holder>> {
-        self.look(|shared, reply| async move { describe(&shared, reply.holders).await }).await
+        self.read_holders(|client, reply| async move { describe_clients(&client, reply.holders).await }).await
     }
 
-    /// What `read` makes of what the server knows.
-    async fn look<T: Send + 'static, F: Future<Output = T> + Send>(
+    /// Reads the holders from the server, and passes them to `convert`.
+    async fn read_holders<T: Send + 'static, F: Future<Output = T> + Send>(
         &self,
-        read: impl FnOnce(Arc<ClientState>, Holders) -> F + Send + 'static,
+        convert: impl FnOnce(Arc<ClientState>, Holders) -> F + Send + 'static,
     ) -> Result<T> {
-        let (client, name) = (self.lock.handle, self.lock.name());
-        let keys = keys::in_mode(name, client.settings(), Mode::Permits { take: 1, of: self.permits })?;
-        let look = |shared: Arc<ClientState>| async move {
-            let began = shared.clock.now();
-            let mut ballot = Ballot::open(&shared, |backend| backend.holders(&keys), |_| true);
+        let (handle, name) = (&self.lock.handle, self.lock.name());
+        let keys = keys::in_mode(name, handle.settings(), Mode::Permits { take: 1, of: self.permits })?;
+        let query = |client: Arc<ClientState>| async move {
+            let started = client.clock.now();
+            let mut ballot = Ballot::open(&client, |backend| backend.holders(&keys), |_| true);
             ballot.next().await;
             let Some(Ok(reply)) = ballot.answers[0].take_if(|answer| answer.is_ok()) else {
-                return Err(ballot.failed(&shared, "list the holders of", began));
+                return Err(ballot.failed(&client, "list the holders of", started));
             };
-            Ok(read(shared, reply).await)
+            Ok(convert(client, reply).await)
         };
-        client.run(name, look).await
+        handle.run(name, query).await
     }
 
     /// Returns the semaphore's name.

@@ -1,16 +1,17 @@
-//! Taking a lock away from whoever holds it: the lock of a name, its semaphore's permits, its readers' and writers' hold.
+//! Force-releases everything that is held under a name: its lock, its semaphore's permits and its read-write lock.
 //!
-//! The holder is told at its next renewal or question. Until then it may go on writing, so what protects the data is
-//! the fence: the new one is above every earlier grant's, and below every later one's.
+//! The holder notices at its next renewal or check, and may keep writing until then. So it is the fence that protects the data: the new one
+//! is larger than that of every earlier grant, and smaller than that of every later one.
 //!
-//! Two steps, each sent to all servers. The first (`outdate.lua`) takes a new fence on each of them, so that none of the holder's
-//! extensions counts any more. F, the largest of these that a majority can have, is the fence of the break. The second (`break.lua`)
-//! lifts every server to F, deletes the lock and hands it to the first waiter, with a larger fence. Each earlier lease had one of these servers,
-//! with a lower fence; each later one needs one of them, with a higher. In one step a waiter could
-//! be served with a fence below F, and be outdated in the same moment. And each step may arrive twice: where the lock was
-//! granted since, the second finds nothing to do.
+//! A break has two steps, each sent to all servers. [`issue_fences`] issues a new fence on each, so that the holder's extensions no longer
+//! count. The fence of the break, F, is the largest of these that a majority can accept. [`force_release`] then raises every server to F,
+//! deletes the lock, and hands it off to the first waiter with a larger fence. Every earlier lease had one of these servers with a smaller
+//! fence, and every later lease needs one of them with a larger fence.
 //!
-//! What several can hold has a fence of its own, so F is the largest of all.
+//! With a single step, a waiter could be granted a fence below F, which would be stale immediately. Either step may arrive twice: where the
+//! lock has been granted again since, the repetition does nothing.
+//!
+//! The semaphore and the read-write lock have fences of their own, so F is the largest of all three.
 
 use crate::backend::interface::Backend;
 use crate::backend::keys::{self, Keys};
@@ -27,78 +28,75 @@ use futures_util::future::try_join_all;
 use std::sync::Arc;
 
 pub(crate) async fn break_lock(handle: &ClientHandle, name: &str) -> Result<u64> {
-    // The lock itself comes first: what is wrong is told of it.
+    // The exclusive lock comes first, so that an error refers to it.
     let keys = Mode::KINDS.map(|mode| keys::in_mode(name, handle.settings(), mode));
     let keys = keys.into_iter().collect::<Result<Vec<_>>>()?;
-    let shared = handle.shared().map_err(|e| e.with_name(name))?.clone();
-    let fence = runtime::run_to_end(Box::pin(async move { break_all(&shared, &keys).await })).await;
+    let client = handle.shared().map_err(|e| e.with_name(name))?.clone();
+    let fence = runtime::run_to_end(Box::pin(async move { break_all(&client, &keys).await })).await;
     let fence = fence.map_err(|e| e.with_name(name))?;
     events::warn!(name, fence, "lock broken");
     Ok(fence)
 }
 
-/// Frees what has these keys, with one fence for all.
-async fn break_all(shared: &Arc<ClientState>, keys: &[Keys]) -> Result<u64> {
-    let given = try_join_all(keys.iter().map(|keys| outdate(shared, keys))).await?;
-    let fence = given.iter().map(|given| given.fence).max().unwrap_or_default();
-    try_join_all(keys.iter().zip(&given).map(|(keys, given)| take_away(shared, keys, given, fence))).await?;
+/// Breaks the locks at all of `keys` with one common fence.
+async fn break_all(client: &Arc<ClientState>, keys: &[Keys]) -> Result<u64> {
+    let issued = try_join_all(keys.iter().map(|keys| issue_fences(client, keys))).await?;
+    let fence = issued.iter().map(|fences| fences.majority).max().unwrap_or_default();
+    try_join_all(keys.iter().zip(&issued).map(|(keys, fences)| force_release(client, keys, fences, fence))).await?;
     Ok(fence)
 }
 
-/// What the first step found on each server.
-struct Outdated {
-    /// The largest fence that a majority can have; 0 where nobody has held it lately.
-    fence: u64,
-    /// Each server's own.
-    own: Vec<Option<u64>>,
+/// The fences that the first step has issued.
+struct NewFences {
+    /// The largest fence that a majority can accept; 0 if the lock has not been held recently.
+    majority: u64,
+    /// `None` for a server that did not reply.
+    per_server: Vec<Option<u64>>,
 }
 
-/// The first step.
-async fn outdate(shared: &Arc<ClientState>, keys: &Keys) -> Result<Outdated> {
-    let began = shared.clock.now();
-    // As for an acquire: one server's own clock decides.
-    let proposal = if shared.links.len() == 1 { 0 } else { shared.clock.wall_us() };
-    let mut ballot = Ballot::open(shared, |backend| backend.next_fence(keys, proposal), |_| true);
-    // All of them, if they answer in time: a fence that we do not know of may be larger.
+async fn issue_fences(client: &Arc<ClientState>, keys: &Keys) -> Result<NewFences> {
+    let started = client.clock.now();
+    // As in an acquire, a single server uses its own clock.
+    let proposal = if client.links.len() == 1 { 0 } else { client.clock.wall_us() };
+    let mut ballot = Ballot::open(client, |backend| backend.next_fence(keys, proposal), |_| true);
+    // Wait for every server that replies in time, because a fence that we miss could be larger.
     while ballot.next().await {}
-    let given =
+    let issued =
         ballot.answers.iter().map(|answer| answer.as_ref()?.as_ref().ok().map(|new| (new.fence, new.max_accepted)));
-    let given: Vec<_> = given.collect();
-    let Some(fence) = votes::break_fence(&given) else {
-        return Err(ballot.failed(shared, "break", began));
+    let issued: Vec<_> = issued.collect();
+    let Some(fence) = votes::break_fence(&issued) else {
+        return Err(ballot.failed(client, "break", started));
     };
-    if given.iter().flatten().any(|(own, _)| *own > fence) {
+    if issued.iter().flatten().any(|(own, _)| *own > fence) {
         events::warn!(
             fence,
             "a server returned a fencing token far in the future: its clock is ahead; synchronize the clocks"
         );
     }
-    Ok(Outdated { fence, own: given.into_iter().map(|given| Some(given?.0)).collect() })
+    Ok(NewFences { majority: fence, per_server: issued.into_iter().map(|reply| Some(reply?.0)).collect() })
 }
 
-/// The second step.
-async fn take_away(shared: &Arc<ClientState>, keys: &Keys, given: &Outdated, fence: u64) -> Result<()> {
-    if given.fence == 0 {
+async fn force_release(client: &Arc<ClientState>, keys: &Keys, fences: &NewFences, fence: u64) -> Result<()> {
+    if fences.majority == 0 {
         return Ok(());
     }
-    let began = shared.clock.now();
-
+    let started = client.clock.now();
     let delay = (keys.mode == Mode::Exclusive).then(|| lock_delay::key(keys));
     let placeholder = lock_delay::placeholder(fence);
-    let call = |i: usize, backend: &dyn Backend| {
-        // A server that is far ahead keeps its own.
-        let fence = given.own[i].map_or(fence, |own| own.max(fence));
+    let send = |i: usize, backend: &dyn Backend| {
+        // A server whose fence is far ahead keeps that fence.
+        let fence = fences.per_server[i].map_or(fence, |own| own.max(fence));
         backend.force_release(&ForceRelease { keys, fence, delay_key: delay.as_deref(), placeholder: &placeholder })
     };
-    let mut ballot = Ballot::each(shared, call, |released| *released);
+    let mut ballot = Ballot::each(client, send, |released| *released);
     let verdict = ballot.decide().await;
-    // Those of this process who ask now and again need not wait for it.
-    shared.turns.freed(&keys.lock);
+    // Wake this process's polling waiters, so that they need not wait for their next poll.
+    client.turns.freed(&keys.lock);
     if verdict != Verdict::Yes {
-        // Whatever came of the second step, the first has been done.
-        return Err(ballot.failed(shared, "break", began).with_outcome(Outcome::Unknown));
+        // The first step was applied, whatever happened to the second.
+        return Err(ballot.failed(client, "break", started).with_outcome(Outcome::Unknown));
     }
-    // Those that are late still get it.
-    ballot.go_on(shared);
+    // Slow servers still receive the request.
+    ballot.go_on(client);
     Ok(())
 }

@@ -1,7 +1,7 @@
-//! Looking at a lock: who holds it, for how long, and how many wait.
+//! Reads a lock's holder, remaining time and number of waiters.
 //!
-//! The owner token never leaves a server: it answers with the token's fingerprint, by which a majority is counted, and
-//! with the part that names the client, by which the holder's registration is found.
+//! The owner token never leaves a server. The reply has the token's fingerprint, which is used to count a majority, and its client ID,
+//! which is used to find the holder's registration.
 
 use crate::backend::keys::Keys;
 use crate::backend::registration::{self, Holder};
@@ -34,84 +34,84 @@ pub struct LockInfo {
     pub fence: Option<u64>,
 }
 
-/// As [`inspect`], and also returns the client part of the holder's token.
-pub(crate) async fn inspect(shared: &ClientState, keys: &Keys) -> Result<(LockInfo, Option<String>)> {
-    let began = shared.clock.now();
-    let need = majority(shared.links.len());
-    let mut ballot = Ballot::open(shared, |backend| backend.inspect(keys), |_| true);
-    let mut views = Vec::new();
-    while !clear(&views, need) && ballot.next().await {
-        views = ballot.replies().cloned().collect();
+/// Returns the lock's state, and the client ID in its holder's token.
+pub(crate) async fn inspect(client: &ClientState, keys: &Keys) -> Result<(LockInfo, Option<String>)> {
+    let started = client.clock.now();
+    let quorum = majority(client.links.len());
+    let mut ballot = Ballot::open(client, |backend| backend.inspect(keys), |_| true);
+    let mut states = Vec::new();
+    while !is_decided(&states, quorum) && ballot.next().await {
+        states = ballot.replies().cloned().collect();
     }
-    if views.len() < need {
-        return Err(ballot.failed(shared, "inspect", began));
+    if states.len() < quorum {
+        return Err(ballot.failed(client, "inspect", started));
     }
-    let (mut info, client) = together(&views, need);
-    if let (Some(holder), Some(client)) = (&mut info.holder, &client) {
-        *holder = Holder { label: holder.label.take(), ..who(shared, client).await };
+    let (mut info, client_id) = merge(&states, quorum);
+    if let (Some(holder), Some(client_id)) = (&mut info.holder, &client_id) {
+        *holder = Holder { label: holder.label.take(), ..read_holder(client, client_id).await };
     }
-    Ok((info, client))
+    Ok((info, client_id))
 }
 
-/// These clients, each with a label. Each one's registration is asked for once.
-pub(crate) async fn describe(shared: &ClientState, labelled: Vec<(String, Option<String>)>) -> Vec<Holder> {
-    let clients: BTreeSet<_> = labelled.iter().map(|(client, _)| client).collect();
-    let described = join_all(clients.iter().map(|client| who(shared, client))).await;
-    let known: BTreeMap<_, _> = clients.into_iter().zip(described).collect();
-    labelled.iter().map(|(client, label)| Holder { label: label.clone(), ..known[client].clone() }).collect()
+/// Turns pairs of a client ID and a label into holders. Each client's registration is read only once.
+pub(crate) async fn describe_clients(client: &ClientState, labelled: Vec<(String, Option<String>)>) -> Vec<Holder> {
+    let client_ids: BTreeSet<_> = labelled.iter().map(|(client_id, _)| client_id).collect();
+    let described = join_all(client_ids.iter().map(|client_id| read_holder(client, client_id))).await;
+    let known: BTreeMap<_, _> = client_ids.into_iter().zip(described).collect();
+    labelled.iter().map(|(client_id, label)| Holder { label: label.clone(), ..known[client_id].clone() }).collect()
 }
 
-/// A client's registration, from the first server that has it.
-async fn who(shared: &ClientState, client: &str) -> Holder {
-    let key = registration::key(&shared.settings, client);
-    let mut ballot = Ballot::open(shared, |backend| backend.read_registration(&key), Option::is_some);
+/// Reads a client's registration from the first server that has it.
+async fn read_holder(client: &ClientState, client_id: &str) -> Holder {
+    let key = registration::key(&client.settings, client_id);
+    let mut ballot = Ballot::open(client, |backend| backend.read_registration(&key), Option::is_some);
     while ballot.tally.yes == 0 && ballot.next().await {}
     registration::read(ballot.replies().flatten().next().map_or("", String::as_str))
 }
 
-fn fingerprint(view: &LockState) -> Option<&str> {
-    view.owner.as_ref().map(|owner| owner.fingerprint.as_str())
+fn fingerprint(state: &LockState) -> Option<&str> {
+    state.owner.as_ref().map(|owner| owner.fingerprint.as_str())
 }
 
-/// The owner that so many servers name, or that so many say there is none.
-fn agreed(views: &[LockState], need: usize) -> Option<Option<&str>> {
-    let count = |owner| views.iter().filter(|view| fingerprint(view) == owner).count();
-    views.iter().map(fingerprint).find(|owner| count(*owner) >= need)
+/// Returns the fingerprint that `quorum` servers agree on, or `Some(None)` if they agree that the lock is free.
+fn majority_owner(states: &[LockState], quorum: usize) -> Option<Option<&str>> {
+    let count = |owner| states.iter().filter(|state| fingerprint(state) == owner).count();
+    states.iter().map(fingerprint).find(|owner| count(*owner) >= quorum)
 }
 
-/// The fence of who holds it, which so many servers have: one that gave it late may have a larger one.
-fn held_with(views: &[LockState], need: usize) -> Option<u64> {
-    let owner = agreed(views, need)??;
-    let fences = || views.iter().filter(|view| fingerprint(view) == Some(owner)).filter_map(|view| view.fence);
-    fences().find(|fence| fences().filter(|other| other == fence).count() >= need)
+/// Returns the holder's fence that `quorum` servers agree on. A server that granted the lock late may have a larger one.
+fn majority_fence(states: &[LockState], quorum: usize) -> Option<u64> {
+    let owner = majority_owner(states, quorum)??;
+    let fences = || states.iter().filter(|state| fingerprint(state) == Some(owner)).filter_map(|state| state.fence);
+    fences().find(|fence| fences().filter(|other| other == fence).count() >= quorum)
 }
 
-/// Whether more answers would change nothing.
-fn clear(views: &[LockState], need: usize) -> bool {
-    match agreed(views, need) {
+/// Returns whether further replies cannot change the holder or its fence.
+fn is_decided(states: &[LockState], quorum: usize) -> bool {
+    match majority_owner(states, quorum) {
         None => false,
         Some(None) => true,
-        Some(Some(_)) => held_with(views, need).is_some(),
+        Some(Some(_)) => majority_fence(states, quorum).is_some(),
     }
 }
 
-/// What the servers say together, and which client holds the lock.
-fn together(views: &[LockState], need: usize) -> (LockInfo, Option<String>) {
-    let agreed = agreed(views, need).flatten();
-    let mut owners: Vec<_> = views
+/// Combines the servers' replies into the lock's state and its holder's client ID.
+fn merge(states: &[LockState], quorum: usize) -> (LockInfo, Option<String>) {
+    let agreed = majority_owner(states, quorum).flatten();
+    let mut owners: Vec<_> = states
         .iter()
-        .filter_map(|view| view.owner.as_ref())
+        .filter_map(|state| state.owner.as_ref())
         .filter(|owner| Some(&*owner.fingerprint) == agreed)
         .collect();
     owners.sort_by_key(|owner| std::cmp::Reverse(owner.remaining));
     let info = LockInfo {
         held: agreed.is_some(),
-        // Of a majority of them, the one that keeps it for the shortest time.
-        remaining: owners.get(need - 1).map(|owner| owner.remaining).unwrap_or_default(),
+        // The lock is held until fewer than a majority of the servers have it.
+        remaining: owners.get(quorum - 1).map(|owner| owner.remaining).unwrap_or_default(),
         holder: agreed
             .map(|_| Holder { label: owners.iter().find_map(|owner| owner.label.clone()), ..Holder::default() }),
-        waiters: views.iter().map(|view| view.waiters).max().unwrap_or_default(),
-        fence: held_with(views, need).or(views.iter().filter_map(|view| view.fence).max()),
+        waiters: states.iter().map(|state| state.waiters).max().unwrap_or_default(),
+        fence: majority_fence(states, quorum).or(states.iter().filter_map(|state| state.fence).max()),
     };
     (info, owners.iter().find_map(|owner| owner.client.clone()))
 }
@@ -121,45 +121,45 @@ mod tests {
     use super::*;
     use crate::backend::reply::Owner;
 
-    /// A server where this owner has so many ms left; `-` is nobody.
-    fn view(owner: &str, left: u64) -> LockState {
+    /// Returns one server's state. The owner `-` means that the lock is free.
+    fn state(owner: &str, remaining_ms: u64) -> LockState {
         let owner = (owner != "-").then(|| Owner {
             fingerprint: owner.to_owned(),
             client: Some(format!("client of {owner}")),
-            remaining: Duration::from_millis(left),
-            label: (left % 2 == 1).then(|| "odd".to_owned()),
+            remaining: Duration::from_millis(remaining_ms),
+            label: (remaining_ms % 2 == 1).then(|| "odd".to_owned()),
         });
-        LockState { owner, fence: Some(left), waiters: left / 10 }
+        LockState { owner, fence: Some(remaining_ms), waiters: remaining_ms / 10 }
     }
 
     #[test]
-    fn a_majority_says_who_holds_it_and_for_how_long() {
+    fn a_majority_decides_the_holder_and_remaining_time() {
         let table = [
-            (vec![view("a", 10)], 1, true, 10, None),
-            (vec![view("-", 0)], 1, false, 0, None),
-            (vec![view("a", 30), view("a", 11), view("a", 20)], 2, true, 20, Some("odd")),
-            (vec![view("a", 30), view("a", 10)], 2, true, 10, None),
-            (vec![view("a", 30), view("b", 10)], 2, false, 0, None),
-            (vec![view("a", 31), view("b", 10), view("a", 20)], 2, true, 20, Some("odd")),
-            (vec![view("a", 30), view("b", 10), view("-", 0)], 2, false, 0, None),
-            (vec![view("-", 0), view("b", 10), view("-", 0)], 2, false, 0, None),
+            (vec![state("a", 10)], 1, true, 10, None),
+            (vec![state("-", 0)], 1, false, 0, None),
+            (vec![state("a", 30), state("a", 11), state("a", 20)], 2, true, 20, Some("odd")),
+            (vec![state("a", 30), state("a", 10)], 2, true, 10, None),
+            (vec![state("a", 30), state("b", 10)], 2, false, 0, None),
+            (vec![state("a", 31), state("b", 10), state("a", 20)], 2, true, 20, Some("odd")),
+            (vec![state("a", 30), state("b", 10), state("-", 0)], 2, false, 0, None),
+            (vec![state("-", 0), state("b", 10), state("-", 0)], 2, false, 0, None),
         ];
-        for (views, need, held, remaining, label) in table {
-            let (info, client) = together(&views, need);
-            assert_eq!((info.held, info.remaining.as_millis() as u64), (held, remaining), "{views:?}");
-            assert_eq!(info.holder.is_some(), held, "{views:?}");
-            assert_eq!(info.holder.and_then(|holder| holder.label).as_deref(), label, "{views:?}");
-            assert_eq!(client.as_deref(), held.then_some("client of a"), "{views:?}");
+        for (states, quorum, held, remaining, label) in table {
+            let (info, client_id) = merge(&states, quorum);
+            assert_eq!((info.held, info.remaining.as_millis() as u64), (held, remaining), "{states:?}");
+            assert_eq!(info.holder.is_some(), held, "{states:?}");
+            assert_eq!(info.holder.and_then(|holder| holder.label).as_deref(), label, "{states:?}");
+            assert_eq!(client_id.as_deref(), held.then_some("client of a"), "{states:?}");
         }
-        let (info, _) = together(&[view("a", 30), view("b", 59), view("a", 20)], 2);
+        let (info, _) = merge(&[state("a", 30), state("b", 59), state("a", 20)], 2);
         assert_eq!((info.fence, info.waiters), (Some(59), 5), "the largest that any server knows");
     }
 
     #[test]
-    fn more_answers_are_awaited_until_a_majority_agrees() {
-        assert_eq!(agreed(&[], 1), None);
-        assert_eq!(agreed(&[view("a", 1), view("b", 1)], 2), None);
-        assert_eq!(agreed(&[view("a", 1), view("b", 1), view("b", 2)], 2), Some(Some("b")));
-        assert_eq!(agreed(&[view("-", 0), view("a", 1), view("-", 0)], 2), Some(None));
+    fn the_owner_is_undecided_until_a_majority_agrees() {
+        assert_eq!(majority_owner(&[], 1), None);
+        assert_eq!(majority_owner(&[state("a", 1), state("b", 1)], 2), None);
+        assert_eq!(majority_owner(&[state("a", 1), state("b", 1), state("b", 2)], 2), Some(Some("b")));
+        assert_eq!(majority_owner(&[state("-", 0), state("a", 1), state("-", 0)], 2), Some(None));
     }
 }

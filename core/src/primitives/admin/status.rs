@@ -1,4 +1,4 @@
-//! For whoever runs it: which names are in use, and all who hold one or wait for it.
+//! Lists the names that are in use, and the holders and waiters of one name.
 
 use crate::backend::interface::Backend;
 use crate::backend::keys::{self, Keys};
@@ -6,15 +6,15 @@ use crate::backend::registration::Holder;
 use crate::backend::reply::Response;
 use crate::error::{Error, ErrorKind, Result, ServerReport};
 use crate::lease::client_state::ClientState;
-use crate::primitives::admin::inspect::{LockInfo, describe, inspect};
+use crate::primitives::admin::inspect::{LockInfo, describe_clients, inspect};
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::{Verdict, majority};
 use futures_util::future::{join_all, try_join_all, try_join4};
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// So many of each queue are told by name.
-const NAMED: usize = 20;
+/// How many waiters of each queue are listed individually.
+const MAX_LISTED_WAITERS: usize = 20;
 
 /// A snapshot of the lock, semaphore and read-write lock of one name, for monitoring. It may be outdated by the time
 /// you read it.
@@ -46,60 +46,61 @@ pub struct Names {
 }
 
 /// Reads the state of one name. `keys` are those of its lock, read-write lock and semaphore.
-pub(crate) async fn status(shared: &ClientState, keys: &[Keys; 3]) -> Result<Status> {
-    let holders = async |keys| fullest(shared, |backend| backend.holders(keys), |it| it.permits_taken).await;
-    let queue = async |keys| fullest(shared, |backend| backend.waiters(keys, NAMED), |it| it.count).await;
+pub(crate) async fn status(client: &ClientState, keys: &[Keys; 3]) -> Result<Status> {
+    let holders = async |keys| largest_reply(client, |backend| backend.holders(keys), |it| it.permits_taken).await;
+    let queue =
+        async |keys| largest_reply(client, |backend| backend.waiters(keys, MAX_LISTED_WAITERS), |it| it.count).await;
     let queues = try_join_all(keys.each_ref().map(queue));
     let ((lock, _), rw, permits, queues) =
-        try_join4(inspect(shared, &keys[0]), holders(&keys[1]), holders(&keys[2]), queues).await?;
+        try_join4(inspect(client, &keys[0]), holders(&keys[1]), holders(&keys[2]), queues).await?;
     let waiting: Vec<_> =
         queues.iter().flat_map(|queue| queue.clients.iter().map(|client| (client.clone(), None))).collect();
-    // Another library takes no fence.
+    // A holder that uses another library has no fence.
     let fenced = lock.holder.as_ref().is_some_and(|holder| holder.version.is_some());
     Ok(Status {
         since: lock.fence.filter(|_| fenced).map(|fence| UNIX_EPOCH + Duration::from_micros(fence)),
         lock,
-        permits: describe(shared, permits.holders).await,
-        rw: describe(shared, rw.holders).await,
+        permits: describe_clients(client, permits.holders).await,
+        rw: describe_clients(client, rw.holders).await,
         waiters: queues.iter().map(|queue| queue.count).fold(0, u64::saturating_add),
-        queue: describe(shared, waiting).await,
+        queue: describe_clients(client, waiting).await,
     })
 }
 
 /// Of a majority's replies, returns the one with the largest `count`.
-async fn fullest<R: Send + 'static>(
-    shared: &ClientState,
+async fn largest_reply<R: Send + 'static>(
+    client: &ClientState,
     send: impl Fn(&dyn Backend) -> Response<R>,
     count: fn(&R) -> u64,
 ) -> Result<R> {
-    let began = shared.clock.now();
-    let mut ballot = Ballot::open(shared, send, |_| true);
+    let started = client.clock.now();
+    let mut ballot = Ballot::open(client, send, |_| true);
     if ballot.decide().await != Verdict::Yes {
-        return Err(ballot.failed(shared, "read the status of", began));
+        return Err(ballot.failed(client, "read the status of", started));
     }
     Ok(ballot.answers.into_iter().flatten().flatten().max_by_key(count).expect("a majority has replied"))
 }
 
 /// Scans the servers for the names that start with `prefix`. A majority must reply.
-pub(crate) async fn names(shared: &ClientState, beginning: &str) -> Result<Names> {
-    let (began, links, settings) = (shared.clock.now(), &shared.links, &shared.settings);
-    let scans = join_all(links.iter().map(|link| link.scan(settings.prefix.clone()))).await;
-    if scans.iter().flatten().count() < majority(links.len()) {
-        let failures = || links.iter().zip(&scans).filter_map(|(link, scan)| Some((link, scan.as_ref().err()?)));
-        let refused = failures().all(|(_, failure)| failure.permanent);
+pub(crate) async fn names(client: &ClientState, prefix: &str) -> Result<Names> {
+    let (started, backends, settings) = (client.clock.now(), &client.links, &client.settings);
+    let scans = join_all(backends.iter().map(|backend| backend.scan(settings.prefix.clone()))).await;
+    if scans.iter().flatten().count() < majority(backends.len()) {
+        let errors = || backends.iter().zip(&scans).filter_map(|(backend, scan)| Some((backend, scan.as_ref().err()?)));
+        let refused = errors().all(|(_, error)| error.permanent);
         let kind = if refused { ErrorKind::Refused } else { ErrorKind::Unavailable };
-        let reports = failures()
-            .map(|(link, failure)| ServerReport { address: link.address().to_owned(), cause: failure.cause.clone() });
+        let reports = errors()
+            .map(|(backend, error)| ServerReport { address: backend.address().to_owned(), cause: error.cause.clone() });
         let reports: Vec<_> = reports.collect();
-        let reason = match &links[..] {
+        let reason = match &backends[..] {
             [_] => crate::error::summary::of_servers(kind, &reports),
-            _ => format!("no quorum: {} of {} servers usable", links.len() - reports.len(), links.len()),
+            _ => format!("no quorum: {} of {} servers usable", backends.len() - reports.len(), backends.len()),
         };
         let error = Error::new(kind, format!("cannot list the locks: {reason}")).with_servers(reports);
-        return Err(error.with_effort(1, shared.clock.now().since(began)));
+        return Err(error.with_effort(1, client.clock.now().since(started)));
     }
     let found = scans.iter().flatten().flat_map(|scan| &scan.keys).filter_map(|key| keys::name_in(key, settings));
-    let names: BTreeSet<_> = found.filter(|name| name.starts_with(beginning)).collect();
+    let names: BTreeSet<_> = found.filter(|name| name.starts_with(prefix)).collect();
     Ok(Names {
         names: names.into_iter().map(str::to_owned).collect(),
         commands: scans.iter().flatten().map(|scan| scan.commands).sum(),

@@ -13,43 +13,36 @@ use crate::quorum::votes::Verdict;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Counts an attempt under this lease, or fails as Refused if `most` attempts have failed.
+/// Counts an attempt under this lease, or fails with Refused if `max_attempts` attempts have failed.
 pub(super) async fn count(
-    hold: &Arc<HeldLock>,
+    lock: &Arc<HeldLock>,
     job: &JobKeys,
-    most: u32,
+    max_attempts: u32,
     keep: Duration,
     retry_after: Duration,
 ) -> Result<()> {
-    let (shared, began, job) = (&hold.shared, hold.shared.clock.now(), job.clone());
-    let quorum = shared.links.len() > 1;
-    let known = if quorum { job.attempts_before(shared, hold.fence()).await? } else { 0 };
-    let call = move |hold: &HeldLock, backend: &dyn Backend, refresh: bool| {
-        let ttl = side_key::lifetime(hold) + retry_after + keep;
-        backend.count_attempt(&CountAttempt {
-            grant: hold.grant(),
-            job: &job,
-            max_attempts: most,
-            keep,
-            ttl,
-            refresh,
-            known,
-        })
+    let (client, started, job) = (&lock.shared, lock.shared.clock.now(), job.clone());
+    let quorum = client.links.len() > 1;
+    let known = if quorum { job.attempts_before(client, lock.fence()).await? } else { 0 };
+    let send = move |lock: &HeldLock, backend: &dyn Backend, refresh: bool| {
+        let ttl = side_key::lifetime(lock) + retry_after + keep;
+        let request = CountAttempt { grant: lock.grant(), job: &job, max_attempts, keep, ttl, refresh, known };
+        backend.count_attempt(&request)
     };
     let mut ballot =
-        Ballot::open(shared, |backend| call(hold, backend, false), |reply| *reply == AttemptReply::Counted);
+        Ballot::open(client, |backend| send(lock, backend, false), |reply| *reply == AttemptReply::Counted);
     if ballot.decide().await == Verdict::Yes {
-        ballot.go_on(shared);
-        side_key::while_held(hold, move |hold, backend| call(hold, backend, true));
+        ballot.go_on(client);
+        side_key::refresh_while_held(lock, move |lock, backend| send(lock, backend, true));
         return Ok(());
     }
     if ballot.replies().any(|reply| *reply == AttemptReply::Exhausted) {
-        let times = if most == 1 { "time" } else { "times" };
-        let why = format!(
-            "the job was started {most} {times} without completing (max_attempts): call forget to let it run again"
+        let times = if max_attempts == 1 { "time" } else { "times" };
+        let message = format!(
+            "the job was started {max_attempts} {times} without completing (max_attempts): call forget to let it run again"
         );
-        return Err(Error::new(ErrorKind::Refused, why));
+        return Err(Error::new(ErrorKind::Refused, message));
     }
-    hold.ensure_held()?;
-    Err(ballot.failed(shared, "record an attempt of", began))
+    lock.ensure_held()?;
+    Err(ballot.failed(client, "record an attempt of", started))
 }

@@ -19,8 +19,8 @@ pub enum Given {
 }
 
 impl From<Given> for JobResult {
-    fn from(given: Given) -> JobResult {
-        match given {
+    fn from(result: Given) -> JobResult {
+        match result {
             Given::Nothing => None,
             Given::Bytes(bytes) => Some(bytes),
             Given::Json(text) => Some(text.into_bytes()),
@@ -40,16 +40,16 @@ pub(super) fn split(stored: &[u8]) -> Option<(u64, &[u8])> {
     Some((str::from_utf8(fence).ok()?.parse().ok()?, rest))
 }
 
-/// The fence of the run and its result.
+/// Returns the run's fence and its result.
 pub(super) fn parse(stored: &[u8]) -> Option<(u64, Given)> {
     let (fence, rest) = split(stored)?;
-    let given = match rest.split_first()? {
+    let result = match rest.split_first()? {
         (b'+', bytes) => Given::Bytes(bytes.to_vec()),
         (b'j', text) => String::from_utf8(text.to_vec()).map_or(Given::Nothing, Given::Json),
-        // Also a kind that a later version has added.
+        // An unknown encoding, from a later version, also counts as no result.
         _ => Given::Nothing,
     };
-    Some((fence, given))
+    Some((fence, result))
 }
 
 #[cfg(test)]
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_result_is_read_as_it_was_kept() {
+    fn stored_results_are_parsed() {
         assert_eq!(parse(b"17-"), Some((17, Given::Nothing)));
         assert_eq!(parse(b"17+"), Some((17, Given::Bytes(vec![]))));
         assert_eq!(parse(b"17+1+\xff"), Some((17, Given::Bytes(b"1+\xff".to_vec()))));

@@ -2,7 +2,7 @@
 
 use super::attempts;
 use super::encoding::{Given, JobResult, MAX_RESULT_BYTES};
-use super::results::Search;
+use super::results::ReadFrom;
 use crate::backend::keys;
 use crate::backend::request::{JobKeys, StoreResult};
 use crate::error::{Error, ErrorKind, Result};
@@ -32,7 +32,8 @@ pub struct RunOnceOptions {
     pub at_least_for: Option<Duration>,
 }
 
-/// A job that runs once across all workers, and stores its result. Created by [`Client::run_once`](crate::Client::run_once); cheap to clone.
+/// A job that runs once across all workers, and stores its result. Created by [`Client::run_once`](crate::Client::run_once); cheap to
+/// clone.
 #[derive(Debug, Clone)]
 pub struct RunOnce {
     lock: Lock,
@@ -59,7 +60,7 @@ impl RunOnce {
         for (parameter, duration) in [("keep", keep), ("retry_after", retry_after), ("at_least_for", at_least_for)] {
             options::check_duration(parameter, duration)?;
         }
-        let keys = JobKeys::of(keys::side(&name, handle.settings(), "result")?);
+        let keys = JobKeys::new(keys::side(&name, handle.settings(), "result")?);
         let lock = Lock::new(handle.clone(), [name], options.lock).validated()?.with_release_delay(retry_after);
         Ok(RunOnce { lock, keys, keep, at_least_for, max_attempts: None })
     }
@@ -76,11 +77,8 @@ impl RunOnce {
             return Err(Error::invalid("max_attempts", max_attempts, "must be at least 1"));
         }
         if self.keep.is_zero() {
-            return Err(Error::invalid(
-                "max_attempts",
-                max_attempts,
-                "needs a keep above 0, which is how long the attempts are remembered",
-            ));
+            let reason = "needs a keep above 0, which is how long the attempts are remembered";
+            return Err(Error::invalid("max_attempts", max_attempts, reason));
         }
         Ok(RunOnce { max_attempts: Some(max_attempts), ..self })
     }
@@ -105,18 +103,18 @@ impl RunOnce {
     pub async fn begin(&self) -> Result<Begun> {
         Ok(match self.begin_given().await? {
             Begun::Ours(lease) => Begun::Ours(lease),
-            Begun::Done(given) => Begun::Done(given.into()),
+            Begun::Done(result) => Begun::Done(result.into()),
         })
     }
 
     /// Like [`RunOnce::begin`], but also returns the result's encoding.
     pub async fn begin_given(&self) -> Result<Begun<Given>> {
-        let start = |job: RunOnce, shared: Arc<ClientState>| {
-            // From here on: one that comes during the first look ends the wait as well.
-            let since = job.lock.handle.since(&shared);
-            async move { shared.unless_ended(&since, job.start(&shared, since.clone())).await }
+        let start = |job: RunOnce, client: Arc<ClientState>| {
+            // Start watching for interrupts now, so that one during the first read also cancels the wait.
+            let since = job.lock.handle.since(&client);
+            async move { client.unless_ended(&since, job.start(&client, since.clone())).await }
         };
-        let begun = self.work(start).await?;
+        let begun = self.run_on_executor(start).await?;
         if matches!(begun, Begun::Done(_)) {
             events::info!(
                 name = self.name(),
@@ -126,26 +124,28 @@ impl RunOnce {
         Ok(begun)
     }
 
-    async fn start(&self, shared: &Arc<ClientState>, since: Since) -> Result<Begun<Given>> {
+    async fn start(&self, client: &Arc<ClientState>, since: Since) -> Result<Begun<Given>> {
         let (_, settings) = self.lock.resolve()?;
-        let patience = Retry::new(shared, settings.wait, settings.ttl);
-        if let Some(given) = patience.persist(|| self.look(shared, Search::Majority)).await? {
-            return Ok(Begun::Done(given));
+        let retry = Retry::new(client, settings.wait, settings.ttl);
+        if let Some(result) = retry.persist(|| self.read_result(client, ReadFrom::Majority)).await? {
+            return Ok(Begun::Done(result));
         }
-        let lock = self.lock.clone().wait(patience.left());
+        let lock = self.lock.clone().wait(retry.left());
         let lease = tokio::select! {
             biased;
             lease = lock.acquire_since(since) => lease?,
-            given = self.poll_result(shared) => return Ok(Begun::Done(given)),
+            result = self.poll_result(client) => return Ok(Begun::Done(result)),
         };
-        // Whoever had the lock before may have finished it.
-        if let Some(given) = patience.persist(|| self.look(shared, Search::All)).await? {
+        // The previous holder may have completed the job.
+        if let Some(result) = retry.persist(|| self.read_result(client, ReadFrom::All)).await? {
             lease.give_back().await;
-            return Ok(Begun::Done(given));
+            return Ok(Begun::Done(result));
         }
-        if let Some(most) = self.max_attempts {
-            let counted = patience
-                .persist(|| attempts::count(lease.first(), &self.keys, most, self.keep, self.lock.release_delay))
+        if let Some(max_attempts) = self.max_attempts {
+            let counted = retry
+                .persist(|| {
+                    attempts::count(lease.first(), &self.keys, max_attempts, self.keep, self.lock.release_delay)
+                })
                 .await;
             if counted.as_ref().is_err_and(|error| error.kind() == ErrorKind::Refused) {
                 lease.give_back().await;
@@ -176,9 +176,9 @@ impl RunOnce {
 
     /// Like [`RunOnce::finish`], but also stores the result's encoding.
     pub async fn finish_given(&self, lease: &Lease, given: Given) -> Result<()> {
-        let hold = lease.first().clone();
-        if hold.name != self.name() || lease.holds().count() > 1 {
-            return Err(Error::invalid("lease", format_args!("{:?}", hold.name), "does not belong to this job"));
+        let held = lease.first().clone();
+        if held.name != self.name() || lease.holds().count() > 1 {
+            return Err(Error::invalid("lease", format_args!("{:?}", held.name), "does not belong to this job"));
         }
         runtime::unless_dying().await;
         lease.ensure_held()?;
@@ -191,61 +191,63 @@ impl RunOnce {
             events::warn!(name = self.name(), size = bytes.len(), "the job's result exceeds 64 KiB and is not kept");
             (kind, bytes) = (b'-', vec![]);
         }
-        let value = [hold.fence().to_string().as_bytes(), &[kind], &bytes].concat();
-        // From here on the lease is ours to end.
-        let until = hold.deadline();
-        if !hold.begin_release() {
-            return hold.ensure_held();
+        let value = [held.fence().to_string().as_bytes(), &[kind], &bytes].concat();
+        // End the local lease, so that only this call can release the lock.
+        let deadline = held.deadline();
+        if !held.begin_release() {
+            return held.ensure_held();
         }
         let job = self.clone();
-        runtime::run_to_end(Box::pin(async move { job.tell(&hold, value, until.since(hold.shared.clock.now())).await }))
-            .await
-            .map_err(|e| e.with_name(self.name()))
+        runtime::run_to_end(Box::pin(async move {
+            job.complete(&held, value, deadline.since(held.shared.clock.now())).await
+        }))
+        .await
+        .map_err(|e| e.with_name(self.name()))
     }
 
-    /// Tells the servers of the end for as long as the lease has `left`, and gives the lock up.
-    async fn tell(&self, hold: &Arc<HeldLock>, value: Vec<u8>, left: Duration) -> Result<()> {
-        hold.ended.notify_waiters();
-        let kept = !self.keep.is_zero();
-        if kept {
-            let patience = Retry::new(&hold.shared, Wait::For(left), left);
-            if let Err(error) = patience.persist(|| self.keep(hold, &value)).await {
-                hold.rest(self.lock.release_delay);
-                hold.settle_release();
+    /// Stores the result, retrying for the lease's `remaining` time, and then releases the lock.
+    async fn complete(&self, held: &Arc<HeldLock>, value: Vec<u8>, remaining: Duration) -> Result<()> {
+        held.ended.notify_waiters();
+        let stores_result = !self.keep.is_zero();
+        if stores_result {
+            let retry = Retry::new(&held.shared, Wait::For(remaining), remaining);
+            if let Err(error) = retry.persist(|| self.store_result(held, &value)).await {
+                held.rest(self.lock.release_delay);
+                held.settle_release();
                 return Err(match error.kind() {
                     ErrorKind::Unavailable => {
-                        let why = "the lease expired before the job's completion was recorded, so it may run again";
-                        Error::new(ErrorKind::Lost, format!("{why} ({})", error.message()))
+                        let reason = "the lease expired before the job's completion was recorded, so it may run again";
+                        Error::new(ErrorKind::Lost, format!("{reason} ({})", error.message()))
                     }
                     _ => error,
                 });
             }
         }
-        let ran = hold.shared.clock.now().since(hold.since());
-        let left = self.at_least_for.saturating_sub(ran);
-        // While its result is kept it does not run again: those who wait for it may have that at once.
-        hold.rest(if left > self.keep { left } else { Duration::ZERO });
-        match hold.free().await {
-            // It is done, and goes on to be released.
+        let run_time = held.shared.clock.now().since(held.since());
+        let remaining = self.at_least_for.saturating_sub(run_time);
+        // The job cannot run again while its result is stored. If that covers `at_least_for`, waiters may get the lock immediately.
+        held.rest(if remaining > self.keep { remaining } else { Duration::ZERO });
+        match held.free().await {
+            // The job is done, and the release continues in the background.
             Err(error) if error.kind() == ErrorKind::Unavailable => Ok(()),
-            // The lease ended after the result was kept.
-            Err(error) if error.kind() == ErrorKind::Lost && kept => Ok(()),
+            // The lease ended after the result was stored.
+            Err(error) if error.kind() == ErrorKind::Lost && stores_result => Ok(()),
             released => released.map(drop),
         }
     }
 
-    /// Keeps the result once.
-    async fn keep(&self, hold: &Arc<HeldLock>, value: &[u8]) -> Result<()> {
-        let (shared, began) = (&hold.shared, hold.shared.clock.now());
-        let request = StoreResult { grant: hold.grant(), job: &self.keys, value, ttl: self.keep };
-        let mut ballot = Ballot::open(shared, |backend| backend.store_result(&request), |stored| *stored);
+    /// Makes one attempt to store the result on a majority.
+    async fn store_result(&self, held: &Arc<HeldLock>, value: &[u8]) -> Result<()> {
+        let (client, started) = (&held.shared, held.shared.clock.now());
+        let request = StoreResult { grant: held.grant(), job: &self.keys, value, ttl: self.keep };
+        let mut ballot = Ballot::open(client, |backend| backend.store_result(&request), |stored| *stored);
         match ballot.decide().await {
             Verdict::Yes => {
-                self.keys.spread(shared, ballot);
+                self.keys.replicate(client, ballot);
                 Ok(())
             }
             Verdict::No => Err(Error::new(ErrorKind::Lost, "the lease was lost before the result was stored")),
-            Verdict::NoQuorum | Verdict::Undecided => Err(ballot.short(shared, "store the result of", began)),
+            Verdict::NoQuorum | Verdict::Undecided => Err(ballot.short(client, "store the result of", started)),
         }
     }
 
@@ -291,28 +293,28 @@ impl RunOnce {
 
     /// Like [`RunOnce::result`], but also returns the result's encoding.
     pub async fn given(&self) -> Result<Option<Given>> {
-        self.work(|job, shared| async move { job.look(&shared, Search::All).await }).await
+        self.run_on_executor(|job, client| async move { job.read_result(&client, ReadFrom::All).await }).await
     }
 
-    /// Returns the result as soon as there is one, if the lock stays taken for longer than the result is kept. Otherwise it never returns:
-    /// waiters find the result when they get the lock.
-    async fn poll_result(&self, shared: &Arc<ClientState>) -> Given {
+    /// Polls for the result, if the lock stays taken for longer than the result is stored. Otherwise this never returns, because waiters
+    /// find the result when they get the lock.
+    async fn poll_result(&self, client: &Arc<ClientState>) -> Given {
         if self.keep.is_zero() || self.at_least_for <= self.keep {
             return std::future::pending().await;
         }
         loop {
             tokio::time::sleep((self.keep / 3).clamp(Duration::from_millis(10), Duration::from_secs(1))).await;
-            if let Ok(Some(given)) = self.look(shared, Search::Majority).await {
-                return given;
+            if let Ok(Some(result)) = self.read_result(client, ReadFrom::Majority).await {
+                return result;
             }
         }
     }
 
-    async fn look(&self, shared: &Arc<ClientState>, search: Search) -> Result<Option<Given>> {
+    async fn read_result(&self, client: &Arc<ClientState>, read_from: ReadFrom) -> Result<Option<Given>> {
         if self.keep.is_zero() {
             return Ok(None);
         }
-        self.keys.look(shared, search).await
+        self.keys.read_result(client, read_from).await
     }
 
     /// Deletes the job's result and attempt count, so that it can run again. A run in progress continues.
@@ -320,15 +322,15 @@ impl RunOnce {
     /// # Errors
     /// Unavailable, Refused or Closed, as for [`Client::inspect`](crate::Client::inspect).
     pub async fn forget(&self) -> Result<()> {
-        self.work(|job, shared| async move { job.keys.forget(&shared, job.keep).await }).await
+        self.run_on_executor(|job, client| async move { job.keys.forget(&client, job.keep).await }).await
     }
 
-    async fn work<T, F>(&self, work: impl FnOnce(RunOnce, Arc<ClientState>) -> F) -> Result<T>
+    async fn run_on_executor<T, F>(&self, work: impl FnOnce(RunOnce, Arc<ClientState>) -> F) -> Result<T>
     where
         T: Send + 'static,
         F: Future<Output = Result<T>> + Send + 'static,
     {
-        self.lock.handle.run(self.name(), |shared| work(self.clone(), shared)).await
+        self.lock.handle.run(self.name(), |client| work(self.clone(), client)).await
     }
 
     /// Returns the job's name.

@@ -1,12 +1,10 @@
 //! A job that runs once, however many workers start it.
 //!
-//! Whoever has the lock of its name runs it, and keeps what it gave beside the lock, for a while; who comes later finds
-//! that. A success is told apart from a crash by what is kept: a worker that dies leaves nothing, and its lock stays taken until the job is to be
-//! tried again.
+//! The worker that holds the job's lock runs it, and stores the result next to the lock, where later workers find it. The stored result
+//! distinguishes a success from a crash: a crashed worker leaves none, and its lock stays taken until the job is due for a retry.
 //!
-//! A job that has ended is told to the servers until a majority has confirmed it or the lease is over, and only then is its lock released: the
-//! lease ends here at once, so that nothing else can release it. What it gave is kept as `FENCE+BYTES`, `FENCE-` (nothing) or `FENCEjJSON`; a
-//! version that does not know a letter takes it for nothing. With `max_attempts` each beginning is counted before the job runs.
+//! Storing the result is retried until a majority confirms it or the lease expires, and only then is the lock released. The local lease
+//! ends before that, so that nothing else can release the lock early. With `max_attempts`, each start is counted before the job runs.
 
 mod attempts;
 mod encoding;

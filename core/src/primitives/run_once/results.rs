@@ -1,8 +1,8 @@
 //! Reads, repairs and forgets the result of a job.
 //!
-//! On a quorum a result counts if any server has it: it may have been written to a bare majority, of which one server has restarted since.
+//! On a quorum, a result counts if any server has it: it may have been written to a bare majority, of which one server has restarted since.
 //! So `forget` cannot just delete it. It leaves a tombstone with the result's fence, which overrules a server that missed the deletion.
-//! Whoever reads copies the latest result and the tombstone to the servers that lack them.
+//! Every reader copies the latest result and the tombstone to the servers that lack them (read repair).
 
 use super::encoding::{Given, parse, split};
 use crate::backend::interface::{Backend, using};
@@ -22,132 +22,132 @@ const TOMBSTONE_MARGIN: Duration = Duration::from_secs(60);
 /// A copy expires this much earlier than its original. Otherwise copies of copies could keep a result alive.
 const COPY_MARGIN: Duration = Duration::from_millis(20);
 
-/// How many servers have to deny that there is a result.
+/// How many servers must report no result before a read concludes that there is none.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Search {
-    /// Enough to go on and take the lock.
+pub(super) enum ReadFrom {
+    /// Enough to proceed to acquiring the lock.
     Majority,
-    /// All that answer in time: needed before the job runs.
+    /// All servers that reply in time. This is required before the job runs.
     All,
 }
 
 type StateBallot = Ballot<Option<JobState>>;
 
 impl JobKeys {
-    pub(super) fn of(result: String) -> JobKeys {
-        // No name may end so that one of these would be its key.
+    pub(super) fn new(result: String) -> JobKeys {
+        // These suffixes are reserved, so no lock name can collide with the keys.
         JobKeys { attempts: format!("{result}:fence"), tombstone: format!("{result}:label"), result }
     }
 
     /// Returns the latest result, unless it was forgotten.
-    pub(super) async fn look(&self, shared: &Arc<ClientState>, search: Search) -> Result<Option<Given>> {
-        let (began, need) = (shared.clock.now(), majority(shared.links.len()));
-        if shared.links.len() == 1 {
-            return self.look_on_one(shared).await;
+    pub(super) async fn read_result(&self, client: &Arc<ClientState>, read_from: ReadFrom) -> Result<Option<Given>> {
+        let (started, quorum) = (client.clock.now(), majority(client.links.len()));
+        if client.links.len() == 1 {
+            return self.read_from_single_server(client).await;
         }
-        let mut ballot = self.read(shared);
+        let mut ballot = self.read_states(client);
         let decided = |ballot: &StateBallot| {
             let fence = fence_of(&merge(ballot));
-            (fence > 0 || search == Search::Majority)
-                && views(ballot).filter(|(_, view)| fence_of(view) == fence).count() >= need
+            (fence > 0 || read_from == ReadFrom::Majority)
+                && states(ballot).filter(|(_, state)| fence_of(state) == fence).count() >= quorum
         };
         while !decided(&ballot) && ballot.next().await {}
-        if ballot.tally.yes < need {
-            return Err(ballot.failed(shared, "read the result of", began));
+        if ballot.tally.yes < quorum {
+            return Err(ballot.failed(client, "read the result of", started));
         }
-        let given = parse(&merge(&ballot).result).map(|(_, given)| given);
+        let result = parse(&merge(&ballot).result).map(|(_, result)| result);
         let in_background = decided(&ballot);
-        let repair = self.clone().repair(shared.clone(), ballot, began);
+        let repair = self.clone().repair(client.clone(), ballot, started);
         if in_background {
-            shared.process.spawn(repair);
+            client.process.spawn(repair);
         } else {
             // The process may end right after this call.
             repair.await;
         }
-        Ok(given)
+        Ok(result)
     }
 
-    async fn look_on_one(&self, shared: &ClientState) -> Result<Option<Given>> {
-        let began = shared.clock.now();
-        let mut ballot = Ballot::open(shared, |backend| backend.read_result(self), |_| true);
+    async fn read_from_single_server(&self, client: &ClientState) -> Result<Option<Given>> {
+        let started = client.clock.now();
+        let mut ballot = Ballot::open(client, |backend| backend.read_result(self), |_| true);
         if ballot.decide().await != Verdict::Yes {
-            return Err(ballot.failed(shared, "read the result of", began));
+            return Err(ballot.failed(client, "read the result of", started));
         }
-        let kept = ballot.replies().flatten().find_map(|result| parse(result));
-        Ok(kept.map(|(_, given)| given))
+        Ok(ballot.replies().flatten().find_map(|stored| parse(stored)).map(|(_, result)| result))
     }
 
-    /// After `kept` has written a result to a majority, copies it in the background to the servers that did not have the lock.
-    pub(super) fn spread(&self, shared: &Arc<ClientState>, mut kept: Ballot<bool>) {
-        let (keys, shared) = (self.clone(), shared.clone());
-        shared.process.spawn(async move {
-            while kept.next().await {}
-            if kept.tally.no > 0 {
-                let (began, ballot) = (shared.clock.now(), keys.read(&shared));
-                keys.repair(shared, ballot, began).await;
+    /// After `write` has stored a result on a majority, copies it in the background to the servers that did not have the lock.
+    pub(super) fn replicate(&self, client: &Arc<ClientState>, mut write: Ballot<bool>) {
+        let (keys, client) = (self.clone(), client.clone());
+        client.process.spawn(async move {
+            while write.next().await {}
+            if write.tally.no > 0 {
+                let (started, ballot) = (client.clock.now(), keys.read_states(&client));
+                keys.repair(client, ballot, started).await;
             }
         });
     }
 
-    /// The highest count of attempts before the one with this fence, among a majority. Every attempt was counted by a majority.
-    pub(super) async fn attempts_before(&self, shared: &ClientState, fence: u64) -> Result<u64> {
-        let (began, mut ballot) = (shared.clock.now(), self.read(shared));
+    /// Returns the largest attempt count on a majority, excluding the attempt with this fence. Every attempt was counted by a majority.
+    pub(super) async fn attempts_before(&self, client: &ClientState, fence: u64) -> Result<u64> {
+        let (started, mut ballot) = (client.clock.now(), self.read_states(client));
         if ballot.decide().await != Verdict::Yes {
-            return Err(ballot.failed(shared, "record an attempt of", began));
+            return Err(ballot.failed(client, "record an attempt of", started));
         }
         let forgotten = merge(&ballot).forgotten.1;
-        let counts = views(&ballot).filter(|(_, view)| view.attempts_fence > forgotten);
-        let before = counts.map(|(_, view)| view.attempts.saturating_sub((view.attempts_fence == fence).into()));
+        let counts = states(&ballot).filter(|(_, state)| state.attempts_fence > forgotten);
+        let before = counts.map(|(_, state)| state.attempts.saturating_sub((state.attempts_fence == fence).into()));
         Ok(before.max().unwrap_or(0))
     }
 
     /// Forgets the result and the attempts.
-    pub(super) async fn forget(&self, shared: &ClientState, keep: Duration) -> Result<()> {
-        const WHAT: &str = "forget the result of";
-        if shared.links.len() == 1 {
-            ballot::delete(shared, &self.attempts, WHAT).await?;
-            return ballot::delete(shared, &self.result, WHAT).await;
+    pub(super) async fn forget(&self, client: &ClientState, keep: Duration) -> Result<()> {
+        const ACTION: &str = "forget the result of";
+        if client.links.len() == 1 {
+            ballot::delete(client, &self.attempts, ACTION).await?;
+            return ballot::delete(client, &self.result, ACTION).await;
         }
-        let (began, mut found) = (shared.clock.now(), self.read(shared));
+        let (started, mut found) = (client.clock.now(), self.read_states(client));
         while found.next().await {}
         if found.tally.verdict() != Verdict::Yes {
-            return Err(found.failed(shared, WHAT, began));
+            return Err(found.failed(client, ACTION, started));
         }
-        let all = merge(&found);
-        let result = all.forgotten.0.max(fence_of(&all));
-        let left = views(&found).map(|(_, view)| view.result_left.max(view.attempts_left)).fold(keep, Duration::max);
+        let merged = merge(&found);
+        let result = merged.forgotten.0.max(fence_of(&merged));
+        let remaining =
+            states(&found).map(|(_, state)| state.result_left.max(state.attempts_left)).fold(keep, Duration::max);
         let tombstone = JobState {
-            forgotten: (result, all.forgotten.1.max(all.attempts_fence).max(result)),
-            tombstone_left: all.tombstone_left.max(left + TOMBSTONE_MARGIN),
+            forgotten: (result, merged.forgotten.1.max(merged.attempts_fence).max(result)),
+            tombstone_left: merged.tombstone_left.max(remaining + TOMBSTONE_MARGIN),
             ..JobState::default()
         };
-        let mut ballot = Ballot::open(shared, |backend| self.sync(backend, &tombstone), |synced| *synced);
+        let mut ballot = Ballot::open(client, |backend| self.sync(backend, &tombstone), |synced| *synced);
         if ballot.decide().await != Verdict::Yes {
-            return Err(ballot.failed(shared, WHAT, began));
+            return Err(ballot.failed(client, ACTION, started));
         }
-        ballot.go_on(shared);
+        ballot.go_on(client);
         Ok(())
     }
 
-    fn read(&self, shared: &ClientState) -> StateBallot {
-        Ballot::open(shared, |backend| using(backend.reconciliation(), |it| it.read_job(self)), Option::is_some)
+    fn read_states(&self, client: &ClientState) -> StateBallot {
+        Ballot::open(client, |backend| using(backend.reconciliation(), |it| it.read_job(self)), Option::is_some)
     }
 
-    /// Waits for the remaining answers, and updates the servers that differ from the others. A failure is left to the next reader.
-    async fn repair(self, shared: Arc<ClientState>, mut ballot: StateBallot, began: Moment) {
+    /// Waits for the remaining replies, and updates the servers that differ from the others. A failure is left to the next reader.
+    async fn repair(self, client: Arc<ClientState>, mut ballot: StateBallot, started: Moment) {
         while ballot.next().await {}
-        let mut all = merge(&ballot);
-        // The answers took time to come, and the copy takes about as long to arrive.
-        let age = shared.clock.now().since(began) * 2 + COPY_MARGIN;
-        all.result_left = all.result_left.saturating_sub(age);
-        all.tombstone_left = all.tombstone_left.saturating_sub(age);
-        let outdated = views(&ballot).filter(|(_, view)| {
-            let lacks_result = fence_of(view) < fence_of(&all) && all.result_left >= COPY_MARGIN;
-            let lacks_tombstone = view.forgotten != all.forgotten && all.tombstone_left >= COPY_MARGIN;
-            lacks_result || lacks_tombstone || (1..=all.forgotten.1).contains(&view.attempts_fence)
+        let mut merged = merge(&ballot);
+        // The replies took time to arrive, and the copy will take about as long.
+        let age = client.clock.now().since(started) * 2 + COPY_MARGIN;
+        merged.result_left = merged.result_left.saturating_sub(age);
+        merged.tombstone_left = merged.tombstone_left.saturating_sub(age);
+        let outdated = states(&ballot).filter(|(_, state)| {
+            let lacks_result = fence_of(state) < fence_of(&merged) && merged.result_left >= COPY_MARGIN;
+            let lacks_tombstone = state.forgotten != merged.forgotten && merged.tombstone_left >= COPY_MARGIN;
+            lacks_result || lacks_tombstone || (1..=merged.forgotten.1).contains(&state.attempts_fence)
         });
-        let calls: Vec<_> = outdated.map(|(i, _)| self.sync(&*shared.links[i], &all)).collect();
-        join_all(calls).await;
+        let requests: Vec<_> = outdated.map(|(i, _)| self.sync(&*client.links[i], &merged)).collect();
+        join_all(requests).await;
     }
 
     fn sync(&self, backend: &dyn Backend, state: &JobState) -> Response<bool> {
@@ -155,27 +155,27 @@ impl JobKeys {
     }
 }
 
-/// The fence of the run whose result a server has; 0 if it has none.
+/// Returns the fence of the run whose result a server has, or 0 if it has none.
 fn fence_of(state: &JobState) -> u64 {
     split(&state.result).map_or(0, |(fence, _)| fence)
 }
 
-/// The servers that have answered, each with its number.
-fn views(ballot: &StateBallot) -> impl Iterator<Item = (usize, &JobState)> {
+/// Returns the state of each server that has replied, with the server's index.
+fn states(ballot: &StateBallot) -> impl Iterator<Item = (usize, &JobState)> {
     ballot.answers.iter().enumerate().filter_map(|(i, answer)| Some((i, answer.as_ref()?.as_ref().ok()?.as_ref()?)))
 }
 
-/// What all servers should have: the latest tombstone, and the latest result that it does not cover.
+/// Returns the state that all servers should have: the latest tombstone, and the latest result that it does not cover.
 fn merge(ballot: &StateBallot) -> JobState {
-    let mut all = JobState::default();
-    for (_, view) in views(ballot) {
-        all.forgotten = (all.forgotten.0.max(view.forgotten.0), all.forgotten.1.max(view.forgotten.1));
-        all.tombstone_left = all.tombstone_left.max(view.tombstone_left);
-        all.attempts_fence = all.attempts_fence.max(view.attempts_fence);
+    let mut merged = JobState::default();
+    for (_, state) in states(ballot) {
+        merged.forgotten = (merged.forgotten.0.max(state.forgotten.0), merged.forgotten.1.max(state.forgotten.1));
+        merged.tombstone_left = merged.tombstone_left.max(state.tombstone_left);
+        merged.attempts_fence = merged.attempts_fence.max(state.attempts_fence);
     }
-    let kept = views(ballot).map(|(_, view)| view).filter(|view| fence_of(view) > all.forgotten.0);
-    match kept.max_by_key(|view| (fence_of(view), view.result_left)) {
-        Some(latest) => JobState { result: latest.result.clone(), result_left: latest.result_left, ..all },
-        None => all,
+    let results = states(ballot).map(|(_, state)| state).filter(|state| fence_of(state) > merged.forgotten.0);
+    match results.max_by_key(|state| (fence_of(state), state.result_left)) {
+        Some(latest) => JobState { result: latest.result.clone(), result_left: latest.result_left, ..merged },
+        None => merged,
     }
 }
