@@ -25,7 +25,6 @@ pub struct Replacement(crate::atomic::Replacement);
 
 impl Atomic {
     /// Sets `key` to `new` if its value is `expected`, and returns whether it did. `None` means that the key is absent.
-    ///
     /// See [`crate::Atomic::compare_and_set`] for details and errors.
     pub fn compare_and_set(
         &self,
@@ -38,21 +37,18 @@ impl Atomic {
     }
 
     /// Subtracts `n` and returns the new value, or `None` if it would be below `floor`.
-    ///
     /// See [`crate::Atomic::decrement_if_at_least`] for details and errors.
     pub fn decrement_if_at_least(&self, key: &str, n: i64, floor: i64) -> Result<Option<i64>> {
         wait(self.0.decrement_if_at_least(key, n, floor))
     }
 
     /// Adds `n` and returns the new value, or `None` if it would be above `ceiling`.
-    ///
     /// See [`crate::Atomic::increment_if_at_most`] for details and errors.
     pub fn increment_if_at_most(&self, key: &str, n: i64, ceiling: i64) -> Result<Option<i64>> {
         wait(self.0.increment_if_at_most(key, n, ceiling))
     }
 
     /// Subtracts like [`Atomic::decrement_if_at_least`], and creates a missing key with `start` and `ttl`.
-    ///
     /// See [`crate::Atomic::decrement_from`] for details and errors.
     pub fn decrement_from(
         &self,
@@ -66,7 +62,6 @@ impl Atomic {
     }
 
     /// Adds like [`Atomic::increment_if_at_most`], and creates a missing key with `start` and `ttl`.
-    ///
     /// See [`crate::Atomic::increment_from`] for details and errors.
     pub fn increment_from(
         &self,
@@ -80,14 +75,12 @@ impl Atomic {
     }
 
     /// Moves `amount` between two counters and returns both balances, or `None` if `from` has too little.
-    ///
     /// See [`crate::Atomic::transfer`] for details and errors.
     pub fn transfer(&self, from: &str, to: &str, amount: i64) -> Result<Option<Balances>> {
         wait(self.0.transfer(from, to, amount))
     }
 
     /// Runs `body` in an optimistic transaction, and runs it again if one of `keys` changes before the commit.
-    ///
     /// See [`crate::Atomic::transaction`] for details and errors.
     pub fn transaction<T, E: From<Error>>(
         &self,
@@ -110,9 +103,7 @@ impl Atomic {
         }
     }
 
-    /// Creates a transaction whose attempts and commit you control.
-    ///
-    /// See [`crate::Atomic::begin`] for details and errors.
+    /// Creates a transaction whose attempts and commit you control. See [`crate::Atomic::begin`] for details and errors.
     pub fn begin(
         &self,
         keys: impl IntoIterator<Item = impl Into<String>>,
@@ -122,21 +113,18 @@ impl Atomic {
     }
 
     /// Starts replacing a large value, which readers see either entirely old or entirely new.
-    ///
     /// See [`crate::Atomic::replace`] for details and errors.
     pub fn replace(&self, key: &str, kind: Kind, ttl: Option<Duration>) -> Result<Replacement> {
         self.0.replace(key, kind, ttl).map(Replacement)
     }
 
     /// Sets `key`, or fails with Stale if it was written with a larger fencing token.
-    ///
     /// See [`crate::Atomic::fenced_set`] for details and errors.
     pub fn fenced_set(&self, key: &str, value: &[u8], fence: u64, ttl: Option<Duration>) -> Result<()> {
         wait(self.0.fenced_set(key, value, fence, ttl))
     }
 
     /// Runs a Lua script, or fails with Stale if a larger fencing token has been seen.
-    ///
     /// See [`crate::Atomic::fenced_update`] for details and errors.
     pub fn fenced_update(&self, keys: &[&str], fence: u64, script: &str, args: &[&[u8]]) -> Result<Value> {
         wait(self.0.fenced_update(keys, fence, script, args))
@@ -144,44 +132,33 @@ impl Atomic {
 }
 
 impl Transaction {
-    /// Starts the next attempt, and watches the keys.
-    ///
-    /// See [`crate::atomic::Transaction::attempt`] for details and errors.
+    /// Starts the next attempt, and watches the keys. See [`crate::atomic::Transaction::attempt`] for details and errors.
     pub fn attempt(&self) -> Result<()> {
         wait(self.0.attempt())
     }
 
-    /// Returns the value of a key, or `None` if it is absent.
-    ///
-    /// See [`crate::atomic::Transaction::get`] for details and errors.
+    /// Returns the value of a key, or `None` if it is absent. See [`crate::atomic::Transaction::get`] for details and errors.
     pub fn get(&self, key: &str) -> Result<Option<Vec<u8>>> {
         wait(self.0.get(key))
     }
 
-    /// Runs a read-only command and returns its reply.
-    ///
-    /// See [`crate::atomic::Transaction::read`] for details and errors.
+    /// Runs a read-only command and returns its reply. See [`crate::atomic::Transaction::read`] for details and errors.
     pub fn read(&self, command: &[&[u8]]) -> Result<Value> {
         wait(self.0.read(command))
     }
 
-    /// Queues a command for the commit.
-    ///
-    /// See [`crate::atomic::Transaction::queue`] for details and errors.
+    /// Queues a command for the commit. See [`crate::atomic::Transaction::queue`] for details and errors.
     pub fn queue(&self, command: &[&[u8]]) -> Result<()> {
         self.0.queue(command)
     }
 
     /// Runs the queued commands. Returns false if a watched key has changed, and nothing was written.
-    ///
     /// See [`crate::atomic::Transaction::commit`] for details and errors.
     pub fn commit(&self) -> Result<bool> {
         wait(self.0.commit())
     }
 
-    /// Ends the attempt without writing.
-    ///
-    /// See [`crate::atomic::Transaction::discard`] for details and errors.
+    /// Ends the attempt without writing. See [`crate::atomic::Transaction::discard`] for details and errors.
     ///
     /// # Errors
     /// Invalid if it is called inside a callback.
@@ -192,32 +169,24 @@ impl Transaction {
         })
     }
 
-    /// Returns the number of attempts so far.
-    ///
-    /// See [`crate::atomic::Transaction::attempts`] for details.
+    /// Returns the number of attempts so far. See [`crate::atomic::Transaction::attempts`] for details.
     pub fn attempts(&self) -> u32 {
         self.0.attempts()
     }
 }
 
 impl Replacement {
-    /// Adds parts to the new value.
-    ///
-    /// See [`crate::atomic::Replacement::add`] for details and errors.
+    /// Adds parts to the new value. See [`crate::atomic::Replacement::add`] for details and errors.
     pub fn add(&self, parts: Vec<Vec<u8>>) -> Result<u64> {
         wait(self.0.add(parts))
     }
 
-    /// Replaces the key with the new value, and returns its size.
-    ///
-    /// See [`crate::atomic::Replacement::commit`] for details and errors.
+    /// Replaces the key with the new value, and returns its size. See [`crate::atomic::Replacement::commit`] for details and errors.
     pub fn commit(&self) -> Result<u64> {
         wait(self.0.commit())
     }
 
-    /// Deletes the uploaded parts and leaves the key unchanged.
-    ///
-    /// See [`crate::atomic::Replacement::discard`] for details and errors.
+    /// Deletes the uploaded parts and leaves the key unchanged. See [`crate::atomic::Replacement::discard`] for details and errors.
     ///
     /// # Errors
     /// Invalid if it is called inside a callback.

@@ -11,9 +11,7 @@ pub struct RateLimit(pub(super) crate::RateLimit);
 super::async_conversions!(RateLimit);
 
 impl RateLimit {
-    /// Takes `n` tokens if they are available, without waiting for a refill.
-    ///
-    /// See [`crate::RateLimit::take`] for details and errors.
+    /// Takes `n` tokens if they are available, without waiting for a refill. See [`crate::RateLimit::take`] for details and errors.
     pub fn take(&self, n: u64) -> Result<Decision> {
         match self.0.take_local(n) {
             Some(decision) => Ok(decision),
@@ -21,51 +19,38 @@ impl RateLimit {
         }
     }
 
-    /// Takes `n` tokens, waiting up to `limit` for them.
-    ///
-    /// See [`crate::RateLimit::acquire`] for details and errors.
+    /// Takes `n` tokens, waiting up to `limit` for them. See [`crate::RateLimit::acquire`] for details and errors.
     pub fn acquire(&self, n: u64, limit: impl Into<Wait>) -> Result<Decision> {
         wait(self.0.acquire(n, limit))
     }
 
-    /// Returns `n` unused tokens.
-    ///
-    /// See [`crate::RateLimit::give_back`] for details and errors.
+    /// Returns `n` unused tokens. See [`crate::RateLimit::give_back`] for details and errors.
     pub fn give_back(&self, n: u64) -> Result<()> {
         wait(self.0.give_back(n))
     }
 
-    /// Returns a limit that allows at most its number of tokens in any window.
-    ///
-    /// See [`crate::RateLimit::strict`] for details and errors.
+    /// Returns a limit that allows at most its number of tokens in any window. See [`crate::RateLimit::strict`] for details and errors.
     pub fn strict(&self) -> Result<RateLimit> {
         self.0.strict().map(RateLimit)
     }
 
     /// Returns a limit that also takes `each` tokens from `other` for every token of this one.
-    ///
     /// See [`crate::RateLimit::plus`] for details and errors.
     pub fn plus(&self, other: &RateLimit, each: u64) -> Result<RateLimit> {
         self.0.plus(&other.0, each).map(RateLimit)
     }
 
-    /// Returns the current state without taking a token.
-    ///
-    /// See [`crate::RateLimit::peek`] for details and errors.
+    /// Returns the current state without taking a token. See [`crate::RateLimit::peek`] for details and errors.
     pub fn peek(&self) -> Result<Decision> {
         wait(self.0.peek())
     }
 
-    /// Refills the limit completely.
-    ///
-    /// See [`crate::RateLimit::reset`] for details and errors.
+    /// Refills the limit completely. See [`crate::RateLimit::reset`] for details and errors.
     pub fn reset(&self) -> Result<()> {
         wait(self.0.reset())
     }
 
-    /// Returns the limit's name.
-    ///
-    /// See [`crate::RateLimit::name`] for details.
+    /// Returns the limit's name. See [`crate::RateLimit::name`] for details.
     pub fn name(&self) -> &str {
         self.0.name()
     }

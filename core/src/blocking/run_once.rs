@@ -23,7 +23,6 @@ pub enum Begun {
 
 impl RunOnce {
     /// Returns a lease if the caller should run the job, or else its cached result. It waits for a worker that is running it.
-    ///
     /// See [`crate::RunOnce::begin`] for details and errors.
     pub fn begin(&self) -> Result<Begun> {
         Ok(match wait(self.0.begin())? {
@@ -33,15 +32,12 @@ impl RunOnce {
     }
 
     /// Limits how often the job is attempted before callers get Refused. Defaults to no limit.
-    ///
     /// See [`crate::RunOnce::max_attempts`] for details and errors.
     pub fn max_attempts(self, max_attempts: u32) -> Result<RunOnce> {
         self.0.max_attempts(max_attempts).map(RunOnce)
     }
 
-    /// Records that the job is done, caches `result` and releases the lease.
-    ///
-    /// See [`crate::RunOnce::finish`] for details and errors.
+    /// Records that the job is done, caches `result` and releases the lease. See [`crate::RunOnce::finish`] for details and errors.
     pub fn finish(&self, lease: &Lease, result: Option<&[u8]>) -> Result<()> {
         wait(self.0.finish(&lease.0, result))
     }
@@ -61,15 +57,12 @@ impl RunOnce {
     }
 
     /// Returns the cached result, or `None` if the job has not run or the result has expired.
-    ///
     /// See [`crate::RunOnce::result`] for details and errors.
     pub fn result(&self) -> Result<Option<JobResult>> {
         wait(self.0.result())
     }
 
-    /// Clears the job's result and attempt count, so that it runs again.
-    ///
-    /// See [`crate::RunOnce::forget`] for details and errors.
+    /// Clears the job's result and attempt count, so that it runs again. See [`crate::RunOnce::forget`] for details and errors.
     pub fn forget(&self) -> Result<()> {
         wait(self.0.forget())
     }

@@ -10,29 +10,23 @@ use crate::{LockOptions, Result};
 pub struct RwLock(pub(super) crate::RwLock);
 
 impl RwLock {
-    /// Returns the lock for shared (read) access.
-    ///
-    /// See [`crate::RwLock::read`] for details.
+    /// Returns the lock for shared (read) access. See [`crate::RwLock::read`] for details.
     pub fn read(&self) -> Lock {
         self.0.read().into()
     }
 
-    /// Returns the lock for exclusive (write) access.
-    ///
-    /// See [`crate::RwLock::write`] for details.
+    /// Returns the lock for exclusive (write) access. See [`crate::RwLock::write`] for details.
     pub fn write(&self) -> Lock {
         self.0.write().into()
     }
 
     /// Returns the lock for shared (read) access, and checks `options` immediately.
-    ///
     /// See [`crate::RwLock::read_with`] for details and errors.
     pub fn read_with(&self, options: LockOptions) -> Result<Lock> {
         self.0.read_with(options).map(Lock::from)
     }
 
     /// Returns the lock for exclusive (write) access, and checks `options` immediately.
-    ///
     /// See [`crate::RwLock::write_with`] for details and errors.
     pub fn write_with(&self, options: LockOptions) -> Result<Lock> {
         self.0.write_with(options).map(Lock::from)
