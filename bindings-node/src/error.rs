@@ -1,6 +1,6 @@
 //! What a core error looks like to JavaScript, which makes a `QuorlockError` of it.
 
-use crate::words::in_our_words;
+use crate::option_names::in_our_words;
 use napi::bindgen_prelude::Either;
 use napi_derive::napi;
 use quorlock::{Error, ErrorKind, Result};

@@ -3,8 +3,8 @@
 //! Core has one hook for the process; each JavaScript environment that listens gets every event. The functions are
 //! weak, so listening keeps no process alive, and an environment that has ended drops out of the list by itself.
 
+use crate::option_names::in_our_words;
 use crate::wake::Wake;
-use crate::words::in_our_words;
 use napi::bindgen_prelude::{FnArgs, Function};
 use napi::{Env, Error, bindgen_prelude::External};
 use napi_derive::napi;

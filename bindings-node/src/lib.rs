@@ -14,22 +14,22 @@ mod environment;
 mod error;
 mod events;
 mod fence;
-mod hearing;
 mod inspect;
 mod lease;
+mod libuv;
 mod memory;
+mod option_names;
 mod options;
 mod plain;
 mod port;
 mod rate_limit;
 mod replacement;
 mod run_once;
-mod shared;
+mod shared_locks;
 mod stats;
 mod transaction;
 mod value;
 mod wake;
-mod words;
 
 use napi_derive::napi;
 

@@ -5,7 +5,7 @@
 //! releases it. So a lock that was granted to a caller who has left is given back, whatever made him leave.
 
 use crate::queue::{Answer, Queue, Ticket, panicked};
-use crate::{credentials, ending, errors};
+use crate::{credentials, errors, shutdown};
 use pyo3::intern;
 use pyo3::prelude::*;
 use quorlock::bridge;
@@ -85,7 +85,7 @@ fn hub(py: Python<'_>) -> PyResult<Option<Bound<'_, PyAny>>> {
 /// a job whose time is over. That comes only where Python code begins to run.
 fn look(py: Python<'_>) -> PyResult<()> {
     py.check_signals()?;
-    if ending::begun() {
+    if shutdown::begun() {
         return Ok(());
     }
     py.import(intern!(py, "quorlock._greenlets"))?.call_method0(intern!(py, "breathe")).map(drop)
@@ -104,9 +104,9 @@ impl Call {
         let work = this.get().take_work(py)?;
         let ended = py.detach(|| {
             // Whoever would wait for the interpreter at its end would never come back, and stand in a queue for ever.
-            let check = || if ending::elsewhere() { Ok(()) } else { Python::try_attach(look).unwrap_or(Ok(())) };
+            let check = || if shutdown::elsewhere() { Ok(()) } else { Python::try_attach(look).unwrap_or(Ok(())) };
             let ended = catch_unwind(AssertUnwindSafe(|| bridge::wait(work, check)));
-            ending::leave_if_over();
+            shutdown::leave_if_over();
             ended
         });
         ended.unwrap_or_else(|_panic| Ok(panicked()))?(py)

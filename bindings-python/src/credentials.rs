@@ -3,7 +3,7 @@
 //! One thread per process serves all clients. It starts with the first call after a provider was created, also in a forked child, and
 //! ends when no provider is left.
 
-use crate::{convert, ending};
+use crate::{convert, shutdown};
 use pyo3::prelude::*;
 use quorlock::{Credentials, CredentialsProvider, CredentialsRequest};
 use std::collections::VecDeque;
@@ -84,7 +84,7 @@ impl Drop for Provider {
 /// Starts this process's thread, if a provider needs one.
 pub fn ensure_thread(py: Python<'_>) -> PyResult<()> {
     if PROVIDERS.load(Ordering::SeqCst) == 0
-        || ending::begun()
+        || shutdown::begun()
         || std::mem::replace(&mut lock(&inbox().contents).has_thread, true)
     {
         return Ok(());
@@ -102,7 +102,7 @@ pub fn next_credentials_request(py: Python<'_>) -> Option<(Py<PyAny>, Request)> 
     loop {
         let (provider, request) = py.detach(|| {
             let next = wait_for_request();
-            ending::leave_if_over();
+            shutdown::leave_if_over();
             next
         })?;
         if let Some(answer) = &*lock(&provider.0) {
@@ -114,7 +114,7 @@ pub fn next_credentials_request(py: Python<'_>) -> Option<(Py<PyAny>, Request)> 
 fn wait_for_request() -> Option<(Arc<Provider>, CredentialsRequest)> {
     loop {
         let is_idle = |contents: &mut Contents| {
-            contents.requests.is_empty() && (PROVIDERS.load(Ordering::SeqCst) > 0 || ending::begun())
+            contents.requests.is_empty() && (PROVIDERS.load(Ordering::SeqCst) > 0 || shutdown::begun())
         };
         let waited = inbox().changed.wait_while(lock(&inbox().contents), is_idle);
         let mut contents = waited.unwrap_or_else(PoisonError::into_inner);
@@ -123,7 +123,7 @@ fn wait_for_request() -> Option<(Arc<Provider>, CredentialsRequest)> {
         drop(contents);
         match next {
             // A daemon thread must not return to an interpreter that is being finalized.
-            Some((_, request)) if ending::begun() => request.reject("cannot run while the interpreter exits"),
+            Some((_, request)) if shutdown::begun() => request.reject("cannot run while the interpreter exits"),
             next => return next,
         }
     }

@@ -7,7 +7,7 @@
 use crate::call::Call;
 use crate::convert;
 use crate::queue::{Queue, Ticket};
-use crate::{ending, errors};
+use crate::{errors, shutdown};
 use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::PyResourceWarning;
 use pyo3::prelude::*;
@@ -156,7 +156,7 @@ impl Lease {
 impl Drop for Lease {
     fn drop(&mut self) {
         let kept = *self.kept.get_mut() && !*self.releasing.get_mut();
-        if kept && ending::begun() {
+        if kept && shutdown::begun() {
             bridge::keep_until_exit(&self.core);
         } else if kept && self.core.held() {
             self.core.abandon();
