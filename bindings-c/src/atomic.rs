@@ -1,4 +1,4 @@
-//! Values that change only if a condition holds, in one step on the server.
+//! Atomic updates: conditional writes that the server applies in one step.
 
 use crate::client::quorlock_client;
 use crate::error::{quorlock_status, status};
@@ -35,11 +35,11 @@ pub unsafe extern "C" fn quorlock_atomic_compare_and_set(
 ) -> quorlock_status {
     status(client, || {
         let applied = output("applied", applied, false)?;
-        // SAFETY: the caller gives a string that ends in NUL.
+        // SAFETY: the caller passes a NUL-terminated string.
         let key = unsafe { text("key", key) }?;
-        // SAFETY: the caller gives `expected_len` bytes, or NULL.
+        // SAFETY: the caller passes `expected_len` bytes, or NULL.
         let expected = unsafe { optional_bytes("expected", expected, expected_len) }?;
-        // SAFETY: the caller gives `value_len` bytes, or NULL.
+        // SAFETY: the caller passes `value_len` bytes, or NULL.
         let value = unsafe { optional_bytes("value", value, value_len) }?;
         *applied = atomic(client)?.compare_and_set(key, expected, value, ttl(ttl_ms)?)?;
         Ok(())
@@ -60,7 +60,7 @@ pub unsafe extern "C" fn quorlock_atomic_decrement_if_at_least(
     value: Option<&mut MaybeUninit<i64>>,
     applied: Option<&mut MaybeUninit<bool>>,
 ) -> quorlock_status {
-    // SAFETY: the caller gives a string that ends in NUL.
+    // SAFETY: the caller passes a NUL-terminated string.
     let key = || unsafe { text("key", key) };
     count(client, value, applied, |atomic| atomic.decrement_if_at_least(key()?, n, floor))
 }
@@ -78,7 +78,7 @@ pub unsafe extern "C" fn quorlock_atomic_decrement_from(
     value: Option<&mut MaybeUninit<i64>>,
     applied: Option<&mut MaybeUninit<bool>>,
 ) -> quorlock_status {
-    // SAFETY: the caller gives a string that ends in NUL.
+    // SAFETY: the caller passes a NUL-terminated string.
     let key = || unsafe { text("key", key) };
     count(client, value, applied, |atomic| atomic.decrement_from(key()?, n, floor, start, ttl(ttl_ms)?))
 }
@@ -94,7 +94,7 @@ pub unsafe extern "C" fn quorlock_atomic_increment_if_at_most(
     value: Option<&mut MaybeUninit<i64>>,
     applied: Option<&mut MaybeUninit<bool>>,
 ) -> quorlock_status {
-    // SAFETY: the caller gives a string that ends in NUL.
+    // SAFETY: the caller passes a NUL-terminated string.
     let key = || unsafe { text("key", key) };
     count(client, value, applied, |atomic| atomic.increment_if_at_most(key()?, n, ceiling))
 }
@@ -112,7 +112,7 @@ pub unsafe extern "C" fn quorlock_atomic_increment_from(
     value: Option<&mut MaybeUninit<i64>>,
     applied: Option<&mut MaybeUninit<bool>>,
 ) -> quorlock_status {
-    // SAFETY: the caller gives a string that ends in NUL.
+    // SAFETY: the caller passes a NUL-terminated string.
     let key = || unsafe { text("key", key) };
     count(client, value, applied, |atomic| atomic.increment_from(key()?, n, ceiling, start, ttl(ttl_ms)?))
 }
@@ -121,13 +121,13 @@ fn count(
     client: Option<&quorlock_client>,
     value: Option<&mut MaybeUninit<i64>>,
     applied: Option<&mut MaybeUninit<bool>>,
-    verb: impl FnOnce(Atomic) -> Result<Option<i64>>,
+    operation: impl FnOnce(Atomic) -> Result<Option<i64>>,
 ) -> quorlock_status {
     status(client, || {
         let mut ignored = MaybeUninit::uninit();
         let value = value.unwrap_or(&mut ignored).write(0);
         let applied = output("applied", applied, false)?;
-        if let Some(new) = verb(atomic(client)?)? {
+        if let Some(new) = operation(atomic(client)?)? {
             (*value, *applied) = (new, true);
         }
         Ok(())
@@ -156,10 +156,10 @@ pub unsafe extern "C" fn quorlock_atomic_transfer(
         let from_balance = from_balance.unwrap_or(ignored_from).write(0);
         let to_balance = to_balance.unwrap_or(ignored_to).write(0);
         let applied = output("applied", applied, false)?;
-        // SAFETY: the caller gives strings that end in NUL.
+        // SAFETY: the caller passes NUL-terminated strings.
         let (from, to) = unsafe { (text("from", from)?, text("to", to)?) };
-        if let Some(now) = atomic(client)?.transfer(from, to, amount)? {
-            (*from_balance, *to_balance, *applied) = (now.from, now.to, true);
+        if let Some(balances) = atomic(client)?.transfer(from, to, amount)? {
+            (*from_balance, *to_balance, *applied) = (balances.from, balances.to, true);
         }
         Ok(())
     })
@@ -180,9 +180,9 @@ pub unsafe extern "C" fn quorlock_atomic_fenced_set(
     ttl_ms: u32,
 ) -> quorlock_status {
     status(client, || {
-        // SAFETY: the caller gives a string that ends in NUL.
+        // SAFETY: the caller passes a NUL-terminated string.
         let key = unsafe { text("key", key) }?;
-        // SAFETY: the caller gives `value_len` bytes.
+        // SAFETY: the caller passes `value_len` bytes.
         let value = unsafe { bytes("value", value, value_len) }?;
         atomic(client)?.fenced_set(key, value, fence, ttl(ttl_ms)?)
     })
@@ -208,11 +208,11 @@ pub unsafe extern "C" fn quorlock_atomic_fenced_update(
 ) -> quorlock_status {
     status(client, || {
         let value = output("value", value, None)?;
-        // SAFETY: the caller gives `n` strings that end in NUL.
+        // SAFETY: the caller passes `n` NUL-terminated strings.
         let keys = unsafe { texts("keys", keys, n) }?;
-        // SAFETY: the caller gives a string that ends in NUL.
+        // SAFETY: the caller passes a NUL-terminated string.
         let script = unsafe { text("script", script) }?;
-        // SAFETY: the caller gives `argc` strings with their lengths, or that end in NUL.
+        // SAFETY: the caller passes `argc` strings, with their lengths or NUL-terminated.
         let args = unsafe { byte_strings("argv", argc, argv, argvlen) }?;
         *value = Some(Box::new(atomic(client)?.fenced_update(&keys, fence, script, &args)?.into()));
         Ok(())

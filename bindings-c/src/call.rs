@@ -1,4 +1,4 @@
-//! A call that is under way, for programs with an event loop of their own: a descriptor, an end, and a way out.
+//! A pending call, for programs with their own event loop. They poll its descriptor, and then finish or cancel it.
 
 use crate::caller::Request;
 use crate::error::{boundary, quorlock_status, status};
@@ -20,14 +20,14 @@ pub struct quorlock_call(Running, pub(crate) Request);
 struct Running {
     here: Here,
     task: Task,
-    bell: PipeReader,
-    /// Empty once the call is over for the program: nothing is written to a pipe without a reader, which would raise SIGPIPE.
-    mail: Arc<Mutex<Option<Mail>>>,
+    reader: PipeReader,
+    /// `None` once the program has ended the call. This prevents a write to a pipe without a reader, which would raise SIGPIPE.
+    completion: Arc<Mutex<Option<Completion>>>,
 }
 
-struct Mail {
-    bell: PipeWriter,
-    answer: Option<Result<Option<Lease>>>,
+struct Completion {
+    writer: PipeWriter,
+    result: Option<Result<Option<Lease>>>,
 }
 
 impl quorlock_call {
@@ -38,38 +38,38 @@ impl quorlock_call {
         // Each copy of the future would take kilobytes of what may be a coroutine's stack.
         let work = Box::pin(work);
         let here = Here::new()?;
-        let scarce = |error| {
+        let no_descriptor = |error| {
             Error::new(
                 ErrorKind::Unavailable,
                 format!("cannot create a file descriptor for the call (ulimit -n): {error}"),
             )
         };
-        let (bell, writer) = std::io::pipe().map_err(scarce)?;
-        let mail = Arc::new(Mutex::new(Some(Mail { bell: writer, answer: None })));
-        let slot = mail.clone();
-        let task = bridge::spawn(work, move |answer| {
-            if let Some(mail) = &mut *slot.lock().unwrap_or_else(PoisonError::into_inner) {
-                mail.answer = Some(answer);
-                let _ = mail.bell.write(&[1]);
+        let (reader, writer) = std::io::pipe().map_err(no_descriptor)?;
+        let completion = Arc::new(Mutex::new(Some(Completion { writer, result: None })));
+        let slot = completion.clone();
+        let task = bridge::spawn(work, move |result| {
+            if let Some(completion) = &mut *slot.lock().unwrap_or_else(PoisonError::into_inner) {
+                completion.result = Some(result);
+                let _ = completion.writer.write(&[1]);
             }
         });
-        Ok(Box::new(quorlock_call(Running { here, task, bell, mail }, request.clone())))
+        Ok(Box::new(quorlock_call(Running { here, task, reader, completion }, request.clone())))
     }
 }
 
 impl Running {
-    /// Gives its answer, if there is one by now, or after it has waited for that.
+    /// Ends the call, and returns its result if there is one. With `wait`, this first blocks until there is.
     fn end(mut self, wait: bool) -> Option<Result<Option<Lease>>> {
         if !self.here.lasts() {
             std::mem::forget(self);
             return Some(Err(Error::new(ErrorKind::Closed, "the call was started in another process")));
         }
-        let mail = || self.mail.lock().unwrap_or_else(PoisonError::into_inner);
-        if wait && mail().as_ref().is_some_and(|mail| mail.answer.is_none()) {
-            let _ = self.bell.read_exact(&mut [0]);
+        let completion = || self.completion.lock().unwrap_or_else(PoisonError::into_inner);
+        if wait && completion().as_ref().is_some_and(|completion| completion.result.is_none()) {
+            let _ = self.reader.read_exact(&mut [0]);
         }
         self.task.cancel();
-        mail().take()?.answer
+        completion().take()?.result
     }
 }
 
@@ -82,14 +82,14 @@ pub extern "C" fn quorlock_call_fd(
 ) -> quorlock_status {
     status(call, || {
         let fd = output("fd", fd, -1)?;
-        *fd = descriptor(&required("call", call)?.0.bell)?;
+        *fd = descriptor(&required("call", call)?.0.reader)?;
         Ok(())
     })
 }
 
 #[cfg(unix)]
-fn descriptor(bell: &PipeReader) -> Result<c_int> {
-    Ok(std::os::fd::AsRawFd::as_raw_fd(bell))
+fn descriptor(reader: &PipeReader) -> Result<c_int> {
+    Ok(std::os::fd::AsRawFd::as_raw_fd(reader))
 }
 
 #[cfg(not(unix))]
@@ -111,11 +111,11 @@ pub extern "C" fn quorlock_call_finish(
     status(request.as_ref(), || {
         let lease = lease.map(|lease| lease.write(None));
         let quorlock_call(running, request) = *required("call", call)?;
-        let early =
+        let too_early =
             || Err(Error::new(ErrorKind::Cancelled, "the call was finished before its descriptor was readable"));
-        let given = running.end(!bridge::on_runtime_thread()).unwrap_or_else(early)?;
+        let acquired = running.end(!bridge::on_runtime_thread()).unwrap_or_else(too_early)?;
         if let Some(lease) = lease {
-            *lease = given.map(|given| Box::new(quorlock_lease(given.into(), request)));
+            *lease = acquired.map(|acquired| Box::new(quorlock_lease(acquired.into(), request)));
         }
         Ok(())
     })

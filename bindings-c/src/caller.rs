@@ -1,18 +1,18 @@
-//! Whose call it is, and the request that learns why it failed.
+//! Records a failed call's error in the request handle that the call belongs to.
 
 use arc_swap::ArcSwapOption;
 use core_::Error;
 use std::sync::Arc;
 
-/// Why the last call for a request failed: shared by its client and by all that came of it. Of no request: nothing.
+/// A request's last error, shared by its client and by every object created from that. `None` outside a request.
 ///
-/// No mutex: another thread could hold it at a fork.
+/// This uses no mutex, because another thread could hold it during a fork.
 #[derive(Clone, Default)]
 pub(crate) struct Request(pub(crate) Option<Arc<ArcSwapOption<Error>>>);
 
-/// Whose call it is: the object that it was made on, or `()`.
+/// The object that a call was made on, or `()`.
 pub(crate) trait Caller {
-    /// Keeps the error for whoever asks the request.
+    /// Stores the error as the last one of the object's request.
     fn failed(self, error: &Arc<Error>);
 }
 impl Caller for () {

@@ -1,4 +1,4 @@
-//! `pthread_cancel`: it waits until the call returns, since a thread must not be unwound through the library.
+//! Defers `pthread_cancel` until a call returns, because a thread must not unwind through the library.
 
 use std::ffi::c_int;
 
@@ -15,20 +15,20 @@ unsafe fn pthread_setcancelstate(_: c_int, _: *mut c_int) -> c_int {
     0
 }
 
-/// Runs `body` to its end, also if somebody cancels the thread meanwhile. Not for signal handlers.
-pub(crate) fn after<T>(body: impl FnOnce() -> T) -> T {
-    let before = disable();
+/// Runs `body` with cancellation disabled. This is not async-signal-safe.
+pub(crate) fn deferred<T>(body: impl FnOnce() -> T) -> T {
+    let previous = disable();
     let result = body();
-    // SAFETY: the state that the thread had.
-    unsafe { pthread_setcancelstate(before, &mut 0) };
+    // SAFETY: this restores the thread's previous state.
+    unsafe { pthread_setcancelstate(previous, &mut 0) };
     result
 }
 
-/// For callbacks, which the program may see run, and cancel, on a thread of the library. One of its own is inside a call, which
-/// restores what it was.
+/// Disables cancellation, and returns the previous state. Call it before a callback, because the program could cancel the library thread
+/// that runs it. If the callback runs on one of the program's threads, the enclosing call restores the state.
 pub(crate) fn disable() -> c_int {
-    let mut before = DISABLE;
-    // SAFETY: a valid state, and a place for the old one.
-    unsafe { pthread_setcancelstate(DISABLE, &mut before) };
-    before
+    let mut previous = DISABLE;
+    // SAFETY: the state is valid, and `previous` is writable.
+    unsafe { pthread_setcancelstate(DISABLE, &mut previous) };
+    previous
 }

@@ -1,11 +1,11 @@
-//! The client: its life, and taking locks.
+//! The client: creating and closing it, and acquiring locks.
 
 use crate::caller::Request;
 use crate::client_options::{client_options, quorlock_client_options};
-use crate::error::{boundary, in_handler, quorlock_status, status};
+use crate::error::{boundary, quorlock_status, signal_safe_boundary, status};
 use crate::ffi::{c_string, output, required, text, text_n, texts};
 use crate::lease::quorlock_lease;
-use crate::options::{QUORLOCK_DEFAULT, lock_options, longest, quorlock_lock_options};
+use crate::options::{QUORLOCK_DEFAULT, duration_or_max, lock_options, quorlock_lock_options};
 use core_::blocking::{Client, Lock};
 use core_::{LockOptions, Result, Wait};
 use std::ffi::{c_char, c_void};
@@ -28,9 +28,9 @@ pub unsafe extern "C" fn quorlock_client_new(
 ) -> quorlock_status {
     status((), || {
         let client = output("client", client, None)?;
-        // SAFETY: the caller gives `n` strings that end in NUL.
+        // SAFETY: the caller passes `n` NUL-terminated strings.
         let urls = unsafe { texts("urls", urls, n) }?;
-        // SAFETY: the caller gives NULL, or a struct that begins with its size.
+        // SAFETY: the caller passes NULL, or a struct that begins with its size.
         let options = unsafe { client_options(options) }?;
         *client = Some(Box::new(quorlock_client(Client::with_options(urls.as_slice(), options)?, Request::default())));
         Ok(())
@@ -61,7 +61,7 @@ pub unsafe extern "C" fn quorlock_client_acquire(
     options: *const quorlock_lock_options,
     lease: Option<&mut MaybeUninit<Option<Box<quorlock_lease>>>>,
 ) -> quorlock_status {
-    // SAFETY: the caller gives a string that ends in NUL; and NULL, or a struct that begins with its size.
+    // SAFETY: the caller passes a NUL-terminated string, and NULL or a struct that begins with its size.
     unsafe {
         acquire(client, || text("name", name), options, lease, |client, name, options| client.lock_with(name, options))
     }
@@ -76,7 +76,7 @@ pub unsafe extern "C" fn quorlock_client_acquire_n(
     options: *const quorlock_lock_options,
     lease: Option<&mut MaybeUninit<Option<Box<quorlock_lease>>>>,
 ) -> quorlock_status {
-    // SAFETY: the caller gives `name_len` bytes; and NULL, or a struct that begins with its size.
+    // SAFETY: the caller passes `name_len` bytes, and NULL or a struct that begins with its size.
     unsafe {
         acquire(
             client,
@@ -97,9 +97,9 @@ pub unsafe extern "C" fn quorlock_client_try_acquire(
     options: *const quorlock_lock_options,
     lease: Option<&mut MaybeUninit<Option<Box<quorlock_lease>>>>,
 ) -> quorlock_status {
-    // In C the status is the value, so Busy with its details says more than the core's `None`.
+    // C returns a status anyway, and Busy with its details is more informative than the core's `None`.
     let once = |options| LockOptions { wait: Some(Wait::For(Duration::ZERO)), ..options };
-    // SAFETY: the caller gives a string that ends in NUL; and NULL, or a struct that begins with its size.
+    // SAFETY: the caller passes a NUL-terminated string, and NULL or a struct that begins with its size.
     unsafe {
         acquire(
             client,
@@ -123,7 +123,7 @@ pub unsafe extern "C" fn quorlock_client_acquire_all(
     options: *const quorlock_lock_options,
     lease: Option<&mut MaybeUninit<Option<Box<quorlock_lease>>>>,
 ) -> quorlock_status {
-    // SAFETY: the caller gives `n` strings that end in NUL; and NULL, or a struct that begins with its size.
+    // SAFETY: the caller passes `n` NUL-terminated strings, and NULL or a struct that begins with its size.
     unsafe {
         acquire(
             client,
@@ -135,7 +135,7 @@ pub unsafe extern "C" fn quorlock_client_acquire_all(
     }
 }
 
-/// What every call that takes a lease does: `lock` says what to take, from a name (or names) and the caller's options.
+/// The common body of the functions that acquire a lease. `lock` builds the lock from the names and the caller's options.
 ///
 /// # Safety
 /// `options` is NULL, or a struct that begins with its size.
@@ -149,7 +149,7 @@ pub(crate) unsafe fn acquire<N>(
     status(client, || {
         let lease = output("lease", lease, None)?;
         let name = name()?;
-        // SAFETY: as the caller says.
+        // SAFETY: guaranteed by the caller.
         let options = unsafe { lock_options(options) }?;
         let quorlock_client(client, request) = required("client", client)?;
         *lease = Some(Box::new(quorlock_lease(lock(client, name, options)?.acquire()?, request.clone())));
@@ -171,7 +171,7 @@ pub unsafe extern "C" fn quorlock_client_adopt(
 ) -> quorlock_status {
     status(client, || {
         let lease = output("lease", lease, None)?;
-        // SAFETY: the caller gives a string that ends in NUL.
+        // SAFETY: the caller passes a NUL-terminated string.
         let export = unsafe { text("export", export) }?;
         let quorlock_client(client, request) = required("client", client)?;
         *lease = Some(Box::new(quorlock_lease(client.adopt(export)?, request.clone())));
@@ -202,7 +202,7 @@ pub extern "C" fn quorlock_client_ping(
                 Err(cause) => (0, Some(c_string(cause))),
             };
             let cause = cause.as_ref().map_or(std::ptr::null(), |cause| cause.as_ptr());
-            // SAFETY: a function of this type, as the caller says; the strings outlive the call.
+            // SAFETY: the caller guarantees the function's type; the strings outlive the call.
             unsafe { each(user, address.as_ptr(), round_trip, cause) };
         }
         Ok(())
@@ -210,7 +210,7 @@ pub extern "C" fn quorlock_client_ping(
 }
 
 fn ping_timeout(ms: u32) -> Result<Duration> {
-    if ms == QUORLOCK_DEFAULT { Ok(core_::bridge::PING_TIMEOUT) } else { longest("timeout_ms", ms) }
+    if ms == QUORLOCK_DEFAULT { Ok(core_::bridge::PING_TIMEOUT) } else { duration_or_max("timeout_ms", ms) }
 }
 
 /// One server's state. The strings are valid only during the callback.
@@ -257,7 +257,7 @@ pub extern "C" fn quorlock_client_servers(
                 role,
                 guarded_ms: server.guarded.map_or(0, |time| time.as_millis() as u64),
             };
-            // SAFETY: a function of this type, as the caller says; the struct and its strings outlive the call.
+            // SAFETY: the caller guarantees the function's type; the struct and its strings outlive the call.
             unsafe { each(user, &raw const state) };
         }
         Ok(())
@@ -269,7 +269,7 @@ pub extern "C" fn quorlock_client_servers(
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_client_close(client: Option<&quorlock_client>, drain_ms: u32) -> quorlock_status {
     status(client, || {
-        required("client", client)?.0.close(longest("drain_ms", drain_ms)?).inspect(|()| core_::log::flush())
+        required("client", client)?.0.close(duration_or_max("drain_ms", drain_ms)?).inspect(|()| core_::log::flush())
     })
 }
 
@@ -277,7 +277,7 @@ pub extern "C" fn quorlock_client_close(client: Option<&quorlock_client>, drain_
 /// waits, see quorlock_client_for_request. On Linux, it is safe to call from a signal handler.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_client_interrupt(client: Option<&quorlock_client>) {
-    in_handler(client, || {
+    signal_safe_boundary(client, || {
         // NULL is no error here: recording one would allocate, which a signal handler must not.
         if let Some(client) = client {
             client.0.interrupt();

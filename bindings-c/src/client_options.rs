@@ -66,9 +66,9 @@ pub struct quorlock_client_options {
 
 /// The size of quorlock_client_options before it had `max_ttl_ms`.
 const WITHOUT_MAX_TTL: usize = offset_of!(quorlock_client_options, max_ttl_ms);
-/// The same before it had `confirm_replicas`.
+/// Its size before it had `confirm_replicas`.
 const WITHOUT_REPLICAS: usize = offset_of!(quorlock_client_options, confirm_replicas);
-/// The same before it had `username`.
+/// Its size before it had `username`.
 const WITHOUT_CREDENTIALS: usize = offset_of!(quorlock_client_options, username);
 
 /// Sets every field to its default, like QUORLOCK_CLIENT_OPTIONS_INIT. Call it as quorlock_client_options_init.
@@ -113,7 +113,7 @@ pub extern "C" fn quorlock_client_options_init_credentials(
 pub extern "C" fn quorlock_client_options_init(
     options: Option<&mut MaybeUninit<[usize; WITHOUT_MAX_TTL / size_of::<usize>()]>>,
 ) -> quorlock_status {
-    init_first(options)
+    init_prefix(options)
 }
 
 /// The same for those that were compiled before it had `confirm_replicas`.
@@ -123,7 +123,7 @@ pub extern "C" fn quorlock_client_options_init(
 pub extern "C" fn quorlock_client_options_init_guard(
     options: Option<&mut MaybeUninit<[usize; WITHOUT_REPLICAS / size_of::<usize>()]>>,
 ) -> quorlock_status {
-    init_first(options)
+    init_prefix(options)
 }
 
 /// The same for those that were compiled before it had `username`.
@@ -133,19 +133,19 @@ pub extern "C" fn quorlock_client_options_init_guard(
 pub extern "C" fn quorlock_client_options_init_replicas(
     options: Option<&mut MaybeUninit<[usize; WITHOUT_CREDENTIALS / size_of::<usize>()]>>,
 ) -> quorlock_status {
-    init_first(options)
+    init_prefix(options)
 }
 
-/// Sets the first fields to their defaults: a struct that is `N` words long has no more.
-fn init_first<const N: usize>(options: Option<&mut MaybeUninit<[usize; N]>>) -> quorlock_status {
+/// Initializes an older, shorter version of the struct, which is `N` words long.
+fn init_prefix<const N: usize>(options: Option<&mut MaybeUninit<[usize; N]>>) -> quorlock_status {
     status((), || {
         let options = required("options", options)?;
         let mut whole = MaybeUninit::<quorlock_client_options>::uninit();
         quorlock_client_options_init_credentials(Some(&mut whole));
         const { assert!(N * size_of::<usize>() <= size_of::<quorlock_client_options>()) };
-        // SAFETY: it is not smaller, and what is between its fields is never looked at.
+        // SAFETY: the full struct has at least `N` words, and its padding is never inspected.
         *options = unsafe { whole.as_ptr().cast::<MaybeUninit<_>>().read() };
-        // SAFETY: the first of them is the size.
+        // SAFETY: the first word is the size.
         unsafe { options.as_mut_ptr().cast::<usize>().write(N * size_of::<usize>()) };
         Ok(())
     })
@@ -155,7 +155,7 @@ fn init_first<const N: usize>(options: Option<&mut MaybeUninit<[usize; N]>>) -> 
 /// As [`lock_options`](crate::options::lock_options).
 pub(crate) unsafe fn client_options(options: *const quorlock_client_options) -> Result<ClientOptions> {
     let defaults = ClientOptions { language: Some("c"), ..ClientOptions::default() };
-    // SAFETY: as promised to this function.
+    // SAFETY: guaranteed by the caller.
     let Some(mut o) = (unsafe { read("options", options, &[WITHOUT_MAX_TTL, WITHOUT_REPLICAS, WITHOUT_CREDENTIALS]) })?
     else {
         return Ok(defaults);
@@ -163,7 +163,7 @@ pub(crate) unsafe fn client_options(options: *const quorlock_client_options) -> 
     if o.size == WITHOUT_MAX_TTL {
         (o.max_ttl_ms, o.restart_guard) = (QUORLOCK_DEFAULT, QUORLOCK_DEFAULT);
     }
-    // SAFETY: as promised to this function, for each of the strings.
+    // SAFETY: guaranteed by the caller, for each of the strings.
     let text = |parameter, text| unsafe { optional_text(parameter, text) };
     Ok(ClientOptions {
         // First, so that an invalid option after it still frees the user's pointer.

@@ -32,7 +32,7 @@ pub unsafe extern "C" fn quorlock_credentials_set(
 ) -> quorlock_status {
     status((), || {
         let credentials = required("credentials", credentials)?;
-        // SAFETY: the caller passes NULL or strings that end in NUL.
+        // SAFETY: the caller passes NULL or NUL-terminated strings.
         let (username, password) = unsafe { (optional_text("username", username)?, text("password", password)?) };
         credentials.0 = Some(Credentials::new(username.unwrap_or_default(), password));
         Ok(())
@@ -45,7 +45,7 @@ struct Argument(User, quorlock_credentials_free_fn);
 impl Drop for Argument {
     fn drop(&mut self) {
         if let Some(free) = self.1 {
-            // SAFETY: a function of this type, as the caller says. Nothing uses the pointer afterwards.
+            // SAFETY: the caller guarantees the function's type. Nothing uses the pointer afterwards.
             unsafe { free(self.0.pointer()) }
         }
     }
@@ -62,7 +62,7 @@ pub(crate) fn provider(
         let Argument(user, _) = &argument;
         let mut result = quorlock_credentials(None);
         cancel::disable();
-        // SAFETY: a function of this type, as the caller says. The result outlives the call.
+        // SAFETY: the caller guarantees the function's type. The result outlives the call.
         match (unsafe { function(user.pointer(), &mut result) }, result.0) {
             (0, Some(credentials)) => request.resolve(credentials),
             (0, None) => request.reject("returned 0 without a successful quorlock_credentials_set"),

@@ -36,9 +36,9 @@ pub unsafe extern "C" fn quorlock_election_new(
 ) -> quorlock_status {
     status(client, || {
         let out = output("election", election, None)?;
-        // SAFETY: the caller gives a string that ends in NUL.
+        // SAFETY: the caller passes a NUL-terminated string.
         let name = unsafe { text("name", name) }?;
-        // SAFETY: the caller gives NULL, or a struct that begins with its size.
+        // SAFETY: the caller passes NULL, or a struct that begins with its size.
         let lock = unsafe { lock_options(options) }?;
         let options = ElectionOptions { lock, lock_delay: duration("lock_delay_ms", lock_delay_ms)? };
         let quorlock_client(client, request) = required("client", client)?;
@@ -73,8 +73,8 @@ pub unsafe extern "C" fn quorlock_election_leader(
     label: *mut c_char,
     len: usize,
 ) -> quorlock_status {
-    // SAFETY: the caller gives `len` writable bytes, or NULL.
-    status(election, || unsafe { tell(term, label, len, || required("election", election)?.0.leader()) })
+    // SAFETY: the caller passes `len` writable bytes, or NULL.
+    status(election, || unsafe { write_leader(term, label, len, || required("election", election)?.0.leader()) })
 }
 
 /// Waits for the leader or term to change, and reports it like quorlock_election_leader. The first call returns the current
@@ -88,27 +88,27 @@ pub unsafe extern "C" fn quorlock_election_watch(
     label: *mut c_char,
     len: usize,
 ) -> quorlock_status {
-    // SAFETY: the caller gives `len` writable bytes, or NULL.
-    status(election, || unsafe { tell(term, label, len, || required("election", election)?.2.next()) })
+    // SAFETY: the caller passes `len` writable bytes, or NULL.
+    status(election, || unsafe { write_leader(term, label, len, || required("election", election)?.2.next()) })
 }
 
-/// Writes the term and the label of the leader that `ask` gives.
+/// Writes the term and the label of the leader that `read` returns.
 ///
 /// # Safety
 /// `label` is as in [`copy_out`].
-unsafe fn tell(
+unsafe fn write_leader(
     term: Option<&mut MaybeUninit<u64>>,
     label: *mut c_char,
     len: usize,
-    ask: impl FnOnce() -> Result<Option<LockInfo>>,
+    read: impl FnOnce() -> Result<Option<LockInfo>>,
 ) -> Result<()> {
     let term = output("term", term, 0)?;
-    // SAFETY: as promised to this function.
+    // SAFETY: guaranteed by the caller.
     unsafe { copy_out("", label, len) };
-    if let Some(leader) = ask()? {
+    if let Some(leader) = read()? {
         *term = leader.fence.unwrap_or_default();
         let text = leader.holder.and_then(|holder| holder.label).unwrap_or_default();
-        // SAFETY: as promised to this function.
+        // SAFETY: guaranteed by the caller.
         unsafe { copy_out(&text, label, len) };
     }
     Ok(())

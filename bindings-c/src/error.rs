@@ -88,54 +88,53 @@ thread_local! {
     static LAST: RefCell<Option<Arc<Error>>> = const { RefCell::new(None) };
 }
 
-/// What an exported function gives.
-pub(crate) trait Answer {
-    /// The value that says that `error` happened.
+/// The return type of an exported function.
+pub(crate) trait ReturnValue {
+    /// Returns the value that reports `error`.
     fn failed(error: &Error) -> Self;
 }
-impl Answer for quorlock_status {
+impl ReturnValue for quorlock_status {
     fn failed(error: &Error) -> quorlock_status {
         error.kind().into()
     }
 }
-/// A function that gives a plain value has no room for more than its zero.
-impl<T: Default> Answer for T {
+/// A function that returns a plain value can only report an error as zero.
+impl<T: Default> ReturnValue for T {
     fn failed(_: &Error) -> T {
         T::default()
     }
 }
 
-/// Runs the body of an exported function: an error or a panic becomes the answer for it, and the last error of this thread
-/// and of the `caller`. Whoever cancels the thread meanwhile has to wait.
-pub(crate) fn boundary<T: Answer>(caller: impl Caller, body: impl FnOnce() -> Result<T>) -> T {
-    cancel::after(|| in_handler(caller, body))
+/// Runs the body of an exported function, with thread cancellation deferred. An error or a panic becomes the return value, and the last
+/// error of this thread and of `caller`.
+pub(crate) fn boundary<T: ReturnValue>(caller: impl Caller, body: impl FnOnce() -> Result<T>) -> T {
+    cancel::deferred(|| signal_safe_boundary(caller, body))
 }
 
-/// As [`boundary`], for what a signal handler may call.
-pub(crate) fn in_handler<T: Answer>(caller: impl Caller, body: impl FnOnce() -> Result<T>) -> T {
+/// Like [`boundary`], for functions that a signal handler may call.
+pub(crate) fn signal_safe_boundary<T: ReturnValue>(caller: impl Caller, body: impl FnOnce() -> Result<T>) -> T {
     let body = || {
         #[cfg(feature = "test-panic")]
         test_panic();
         body()
     };
-    // A handle is never left half changed: what changes is behind the core's own locks and channels.
+    // A panic cannot leave a handle half updated, because all mutable state is behind the core's own locks and channels.
     let result = catch_unwind(AssertUnwindSafe(body)).unwrap_or_else(|panic| Err(internal(panic.as_ref())));
     result.unwrap_or_else(|error| {
-        let answer = T::failed(&error);
+        let value = T::failed(&error);
         let error = Arc::new(error);
         caller.failed(&error);
-        remember(error);
-        answer
+        set_last_error(error);
+        value
     })
 }
 
-/// Makes it this thread's last error.
-pub(crate) fn remember(error: Arc<Error>) {
-    // Fails only while the thread ends, when nobody can ask any more.
+pub(crate) fn set_last_error(error: Arc<Error>) {
+    // This fails only while the thread exits, when nothing can read the error any more.
     let _ = LAST.try_with(|last| last.replace(Some(error)));
 }
 
-/// As [`boundary`], for the many functions whose success has no value but the status.
+/// Like [`boundary`], for functions that return only a status.
 pub(crate) fn status(caller: impl Caller, body: impl FnOnce() -> Result<()>) -> quorlock_status {
     boundary(caller, || body().map(|()| QUORLOCK_OK))
 }
@@ -170,7 +169,7 @@ pub extern "C" fn quorlock_last_error_status() -> quorlock_status {
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quorlock_last_error_message(buf: *mut c_char, len: usize) -> usize {
     let text = || last(|e| Some(message(e))).unwrap_or_default();
-    // SAFETY: the caller gives `len` writable bytes, or NULL.
+    // SAFETY: the caller passes `len` writable bytes, or NULL.
     boundary((), || Ok(unsafe { copy_out(&text(), buf, len) }))
 }
 
@@ -178,7 +177,7 @@ pub unsafe extern "C" fn quorlock_last_error_message(buf: *mut c_char, len: usiz
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quorlock_last_error_name(buf: *mut c_char, len: usize) -> usize {
     let text = || last(|e| e.name().map(str::to_owned)).unwrap_or_default();
-    // SAFETY: the caller gives `len` writable bytes, or NULL.
+    // SAFETY: the caller passes `len` writable bytes, or NULL.
     boundary((), || Ok(unsafe { copy_out(&text(), buf, len) }))
 }
 
@@ -216,7 +215,7 @@ pub extern "C" fn quorlock_last_error_server_count() -> usize {
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quorlock_last_error_server_address(index: usize, buf: *mut c_char, len: usize) -> usize {
     let text = || last(|e| e.servers().get(index).map(|s| s.address.clone())).unwrap_or_default();
-    // SAFETY: the caller gives `len` writable bytes, or NULL.
+    // SAFETY: the caller passes `len` writable bytes, or NULL.
     boundary((), || Ok(unsafe { copy_out(&text(), buf, len) }))
 }
 
@@ -224,7 +223,7 @@ pub unsafe extern "C" fn quorlock_last_error_server_address(index: usize, buf: *
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quorlock_last_error_server_cause(index: usize, buf: *mut c_char, len: usize) -> usize {
     let text = || last(|e| e.servers().get(index).map(|s| s.cause.clone())).unwrap_or_default();
-    // SAFETY: the caller gives `len` writable bytes, or NULL.
+    // SAFETY: the caller passes `len` writable bytes, or NULL.
     boundary((), || Ok(unsafe { copy_out(&text(), buf, len) }))
 }
 

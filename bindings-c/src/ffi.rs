@@ -1,4 +1,4 @@
-//! Strings, buffers and pointers across the border. Each `unsafe fn` states what it takes from the header's contract.
+//! Strings, buffers and pointers that cross the C boundary. Each `unsafe fn` states which part of the header's contract it relies on.
 
 use core_::{Error, Result};
 use std::ffi::{CStr, CString, c_char, c_void};
@@ -15,17 +15,17 @@ pub(crate) fn required<T>(parameter: &str, pointer: Option<T>) -> Result<T> {
     pointer.ok_or_else(|| null(parameter))
 }
 
-/// An output of the caller, which may have held anything before, set to its `first` value; or Invalid for NULL.
+/// Initializes an output parameter to `first` and returns it, or fails with Invalid for NULL.
 pub(crate) fn output<'a, T>(parameter: &str, out: Option<&'a mut MaybeUninit<T>>, first: T) -> Result<&'a mut T> {
     required(parameter, out).map(|out| out.write(first))
 }
 
-/// A duration for C: whole milliseconds, the largest number if there are more.
+/// Converts a duration to whole milliseconds, saturating at `u32::MAX`.
 pub(crate) fn whole_ms(duration: Duration) -> u32 {
     u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)
 }
 
-/// A string that ends in NUL.
+/// Borrows a NUL-terminated string.
 ///
 /// # Safety
 /// `text` is NULL, or ends in NUL and stays as it is during `'a`.
@@ -33,11 +33,11 @@ pub(crate) unsafe fn text<'a>(parameter: &str, text: *const c_char) -> Result<&'
     if text.is_null() {
         return Err(null(parameter));
     }
-    // SAFETY: not NULL, so it ends in NUL, as promised to this function.
+    // SAFETY: not NULL, so it ends in NUL, guaranteed by the caller.
     utf8(parameter, unsafe { CStr::from_ptr(text) }.to_bytes())
 }
 
-/// A string that ends in NUL, copied; NULL is none.
+/// Copies a NUL-terminated string. NULL becomes `None`.
 ///
 /// # Safety
 /// As [`text`].
@@ -45,7 +45,7 @@ pub(crate) unsafe fn optional_text(parameter: &str, text: *const c_char) -> Resu
     if text.is_null() {
         return Ok(None);
     }
-    // SAFETY: what was promised to this function.
+    // SAFETY: what wguaranteed by the caller.
     unsafe { self::text(parameter, text) }.map(|text| Some(text.to_owned()))
 }
 
@@ -54,7 +54,7 @@ pub(crate) unsafe fn optional_text(parameter: &str, text: *const c_char) -> Resu
 /// # Safety
 /// `text` is NULL, or has `len` readable bytes that stay as they are during `'a`.
 pub(crate) unsafe fn text_n<'a>(parameter: &str, text: *const c_char, len: usize) -> Result<&'a str> {
-    // SAFETY: as promised to this function.
+    // SAFETY: guaranteed by the caller.
     utf8(parameter, unsafe { bytes(parameter, text.cast(), len) }?)
 }
 
@@ -69,11 +69,11 @@ pub(crate) unsafe fn bytes<'a>(parameter: &str, bytes: *const c_void, len: usize
     if isize::try_from(len).is_err() {
         return Err(Error::invalid(parameter, format_args!("{len} bytes"), "is larger than the address space"));
     }
-    // SAFETY: not NULL, so it has `len` bytes, as promised to this function; the limit of slices was checked.
+    // SAFETY: not NULL, so it has `len` bytes, guaranteed by the caller; the limit of slices was checked.
     Ok(unsafe { std::slice::from_raw_parts(bytes.cast::<u8>(), len) })
 }
 
-/// `len` bytes; NULL, with a length of 0, is none.
+/// Borrows `len` bytes. NULL with a length of 0 becomes `None`.
 ///
 /// # Safety
 /// As [`bytes`].
@@ -81,7 +81,7 @@ pub(crate) unsafe fn optional_bytes<'a>(parameter: &str, bytes: *const c_void, l
     if bytes.is_null() && len == 0 {
         return Ok(None);
     }
-    // SAFETY: as promised to this function.
+    // SAFETY: guaranteed by the caller.
     unsafe { self::bytes(parameter, bytes, len) }.map(Some)
 }
 
@@ -120,7 +120,7 @@ pub(crate) unsafe fn byte_strings<'a>(
             return Err(null(&name));
         }
         if lens.is_null() {
-            // SAFETY: neither is NULL nor are there lengths, so it ends in NUL.
+            // SAFETY: the string is not NULL and there are no lengths, so it is NUL-terminated.
             return Ok(unsafe { CStr::from_ptr(string) }.to_bytes());
         }
         // SAFETY: `i` is below `n`, so the length is readable, and the element has as many bytes.
@@ -134,15 +134,15 @@ fn utf8<'a>(parameter: &str, bytes: &'a [u8]) -> Result<&'a str> {
     std::str::from_utf8(bytes).map_err(|e| Error::invalid(parameter, "(not shown)", e))
 }
 
-/// Copies `text` to the buffer as snprintf does: cut at a whole character, ended by NUL if `len` is not 0. Gives the
-/// full length of `text`.
+/// Copies `text` to the buffer like snprintf: truncated at a character boundary, and NUL-terminated unless `len` is 0. Returns the full
+/// length of `text`.
 ///
 /// # Safety
 /// `buffer` is NULL (as `len` = 0), or has `len` writable bytes.
 pub(crate) unsafe fn copy_out(text: &str, buffer: *mut c_char, len: usize) -> usize {
     if !buffer.is_null() && len > 0 {
         let fits = (0..=text.len().min(len - 1)).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
-        // SAFETY: `fits` bytes of text and the NUL are at most `len`, and the caller's buffer is none of our strings.
+        // SAFETY: `fits` bytes and the NUL are at most `len`, and the caller's buffer does not overlap our strings.
         unsafe {
             std::ptr::copy_nonoverlapping(text.as_ptr(), buffer.cast::<u8>(), fits);
             buffer.add(fits).write(0);
@@ -158,12 +158,12 @@ pub(crate) fn c_string(text: String) -> CString {
     CString::new(bytes).unwrap_or_default()
 }
 
-/// What the caller wants to see again in a callback. We never look behind it.
+/// The caller's opaque pointer for a callback. The library never dereferences it.
 #[derive(Clone, Copy)]
 pub(crate) struct User(*mut c_void);
 
-// SAFETY: it is only handed back. The header says that callbacks run on other threads, so what it points to
-// is shared with that thread by the caller's own decision.
+// SAFETY: the pointer is only passed back. The header states that callbacks run on other threads, so the caller has chosen to share its
+// target with them.
 unsafe impl Send for User {}
 // SAFETY: as above; the header says that callbacks may run concurrently.
 unsafe impl Sync for User {}

@@ -36,7 +36,7 @@ pub unsafe extern "C" fn quorlock_fence_gate_admit(
     resource: *const c_char,
     fence: u64,
 ) -> quorlock_status {
-    // SAFETY: the caller gives a string that ends in NUL.
+    // SAFETY: the caller passes a NUL-terminated string.
     status((), || required("gate", gate)?.0.admit(unsafe { text("resource", resource) }?, fence))
 }
 

@@ -1,4 +1,4 @@
-//! Seeing who holds a lock, and taking it away.
+//! Inspecting a lock, and force-releasing it.
 
 use crate::client::quorlock_client;
 use crate::error::{quorlock_status, status};
@@ -50,22 +50,22 @@ pub unsafe extern "C" fn quorlock_client_inspect(
 ) -> quorlock_status {
     status(client, || {
         let found = required("found", found)?;
-        // SAFETY: the caller gives a string that ends in NUL.
+        // SAFETY: the caller passes a NUL-terminated string.
         let lock = required("client", client)?.0.inspect(unsafe { text("name", name) }?)?;
-        // SAFETY: a function of this type, as the caller says; the struct and its strings outlive the call.
-        show(lock, |info| unsafe { found(user, info) });
+        // SAFETY: the caller guarantees the function's type; the struct and its strings outlive the call.
+        with_c_lock_info(lock, |info| unsafe { found(user, info) });
         Ok(())
     })
 }
 
-/// Lets `see` see it as C does.
-pub(crate) fn show(lock: LockInfo, see: impl FnOnce(*const quorlock_lock_info)) {
+/// Calls `visit` with the lock's state as a C struct, which is valid only during that call.
+pub(crate) fn with_c_lock_info(lock: LockInfo, visit: impl FnOnce(*const quorlock_lock_info)) {
     let holder = lock.holder.unwrap_or_default();
     let since = |since: SystemTime| since.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
     let texts = [holder.host, holder.language, holder.version, holder.label].map(|text| text.map(c_string));
     let [host, language, version, label] =
         texts.each_ref().map(|text| text.as_ref().map_or(std::ptr::null(), |text| text.as_ptr()));
-    see(&quorlock_lock_info {
+    visit(&quorlock_lock_info {
         held: u32::from(lock.held),
         holder_pid: holder.pid.unwrap_or_default(),
         remaining_ms: u64::try_from(lock.remaining.as_millis()).unwrap_or(u64::MAX),
@@ -93,7 +93,7 @@ pub unsafe extern "C" fn quorlock_client_break_lock(
 ) -> quorlock_status {
     status(client, || {
         let fence = output("fence", fence, 0)?;
-        // SAFETY: the caller gives a string that ends in NUL.
+        // SAFETY: the caller passes a NUL-terminated string.
         *fence = required("client", client)?.0.break_lock(unsafe { text("name", name) }?)?;
         Ok(())
     })

@@ -1,4 +1,4 @@
-//! The lease: what its holder may know and do.
+//! The lease: its state, extension, release and loss.
 
 use crate::caller::Request;
 use crate::cancel;
@@ -67,7 +67,7 @@ pub extern "C" fn quorlock_lease_fence(lease: Option<&quorlock_lease>) -> u64 {
 /// Writes the lock's name. For a multi-lock, it is the first name.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quorlock_lease_name(lease: Option<&quorlock_lease>, buf: *mut c_char, len: usize) -> usize {
-    // SAFETY: the caller gives `len` writable bytes, or NULL.
+    // SAFETY: the caller passes `len` writable bytes, or NULL.
     boundary(lease, || Ok(unsafe { copy_out(required("lease", lease)?.0.name(), buf, len) }))
 }
 
@@ -81,7 +81,7 @@ pub unsafe extern "C" fn quorlock_lease_name_at(
 ) -> usize {
     boundary(lease, || {
         let name = required("lease", lease)?.0.as_async().names().nth(index).unwrap_or_default();
-        // SAFETY: the caller gives `len` writable bytes, or NULL.
+        // SAFETY: the caller passes `len` writable bytes, or NULL.
         Ok(unsafe { copy_out(name, buf, len) })
     })
 }
@@ -146,7 +146,7 @@ pub extern "C" fn quorlock_lease_release(lease: Option<&quorlock_lease>) -> quor
         let lease = &required("lease", lease)?.0;
         match lease.release()? {
             true => Ok(()),
-            // OK must mean "by this call", also when two threads release at once: so `false` is a status here.
+            // OK must mean that this call released the lease, even if two threads release it concurrently. So `false` is an error.
             false => Err(Error::new(ErrorKind::Closed, format!("{:?} was already released", lease.name()))),
         }
     })
@@ -168,11 +168,11 @@ pub unsafe extern "C" fn quorlock_lease_export(
         if buf.is_null() {
             return Err(null("buf"));
         }
-        // Before it is given away: a text that is cut off would be nobody's.
+        // Check this before the export, because nobody could adopt a truncated string.
         if len < QUORLOCK_EXPORT_SIZE {
             return Err(Error::invalid("len", len, format_args!("must be at least {QUORLOCK_EXPORT_SIZE}")));
         }
-        // SAFETY: the caller gives `len` writable bytes.
+        // SAFETY: the caller passes `len` writable bytes.
         unsafe { buf.write(0) };
         let text = required("lease", lease)?.0.export()?;
         // SAFETY: as before.
@@ -218,7 +218,7 @@ pub extern "C" fn quorlock_lease_on_lost(
         let callback = callback.map(|callback| -> Box<dyn FnOnce(LostReason) + Send> {
             Box::new(move |reason| {
                 cancel::disable();
-                // SAFETY: a function of this type, as the caller says; `user` is whatever the caller wants to see again.
+                // SAFETY: the caller guarantees the function's type, and `user` is the caller's own pointer.
                 unsafe { callback(user.pointer(), quorlock_lost_reason::from(Some(reason)) as c_int) }
             })
         });

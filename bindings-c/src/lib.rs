@@ -1,9 +1,8 @@
-//! libquorlock: the C door into quorlock.
+//! libquorlock: the C binding of quorlock.
 //!
-//! Every exported function is: convert, call one function of the core's blocking API, convert back; all of it inside
-//! [`error::boundary`], so that no panic ever reaches C. The contract with callers is the header's first comment
-//! (`cbindgen.toml`), and the only `unsafe` in the package is what follows from it: reading strings, options and
-//! buffers where the caller says that they are.
+//! Every exported function converts its arguments, calls one function of the core's blocking API, and converts the result. It does so
+//! inside [`error::boundary`], so that no panic reaches C. The contract with callers is the header's first comment (`cbindgen.toml`). All
+//! `unsafe` code relies on that contract, to read the strings, options and buffers that the caller passes.
 //!
 //! Ownership is in the types of the signatures, so that the compiler checks it. `Option<&T>` borrows a handle for the
 //! call, `Option<Box<T>>` takes it back and frees it, `Option<&mut MaybeUninit<Option<Box<T>>>>` is where a new one

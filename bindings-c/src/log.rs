@@ -39,7 +39,7 @@ pub extern "C" fn quorlock_set_log(callback: quorlock_log_fn, user: *mut c_void)
             Box::new(move |event| {
                 let message = c_string(event.to_string());
                 cancel::disable();
-                // SAFETY: a function of this type, as the caller says; the string outlives the call.
+                // SAFETY: the caller guarantees the function's type; the string outlives the call.
                 unsafe { callback(user.pointer(), level(event.level) as c_int, message.as_ptr()) }
             })
         });

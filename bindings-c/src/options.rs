@@ -1,4 +1,4 @@
-//! The options of a lock, and what all options structs share. A field that was left at QUORLOCK_DEFAULT or NULL goes down as `None`: the core fills it.
+//! A lock's options, and helpers for all option structs. A field left at QUORLOCK_DEFAULT or NULL becomes `None`, which the core fills in.
 
 use crate::error::{quorlock_status, status};
 use crate::ffi::{null, optional_text, required};
@@ -53,41 +53,39 @@ pub extern "C" fn quorlock_lock_options_init(
 }
 
 /// # Safety
-/// `options` is NULL, or points to what its first field, the size, says; its strings are as in
-/// [`optional_text`].
+/// `options` is NULL, or points to as many bytes as its `size` field states. Its strings are as in [`optional_text`].
 pub(crate) unsafe fn lock_options(options: *const quorlock_lock_options) -> Result<LockOptions> {
-    // SAFETY: as promised to this function.
+    // SAFETY: guaranteed by the caller.
     let Some(o) = (unsafe { read("options", options, &[]) })? else { return Ok(LockOptions::default()) };
     Ok(LockOptions {
         ttl: duration("ttl_ms", o.ttl_ms)?,
         wait: wait(o.wait_ms)?,
         renew: flag("renew", o.renew)?,
         max_hold: if o.max_hold_ms == QUORLOCK_FOREVER { None } else { duration("max_hold_ms", o.max_hold_ms)? },
-        // SAFETY: as promised to this function.
+        // SAFETY: guaranteed by the caller.
         label: unsafe { optional_text("label", o.label) }?,
     })
 }
 
-/// Reads a struct whose first field is its size. `earlier`: the sizes that it had before it grew; what programs of that time
-/// lack is 0.
+/// Reads a struct whose first field is its size. `earlier` lists the sizes of its older versions, whose missing fields are read as 0.
 ///
 /// # Safety
-/// `options` is NULL, or points to a size and, with it, to as many bytes as it says. All bytes 0 are a `T`.
+/// `options` is NULL, or points to a size and to that many bytes in total. All-zero bytes are a valid `T`.
 pub(crate) unsafe fn read<T: Copy>(parameter: &str, options: *const T, earlier: &[usize]) -> Result<Option<T>> {
     if options.is_null() {
         return Ok(None);
     }
-    // SAFETY: as promised to this function.
+    // SAFETY: guaranteed by the caller.
     let size = unsafe { known_size(parameter, options, earlier) }?;
     let mut whole = MaybeUninit::<T>::zeroed();
-    // SAFETY: the caller says that there are `size` bytes, and that 0 will do for the rest.
+    // SAFETY: the caller guarantees `size` readable bytes, and that zeros are valid for the rest.
     Ok(Some(unsafe {
         std::ptr::copy_nonoverlapping(options.cast::<u8>(), whole.as_mut_ptr().cast::<u8>(), size);
         whole.assume_init()
     }))
 }
 
-/// The size with which a struct begins, if it is that of a `T` or an `earlier` one.
+/// Returns a struct's `size` field, if it is the size of `T` or one of the `earlier` sizes.
 ///
 /// # Safety
 /// `whole` is NULL, or points to a size.
@@ -119,7 +117,7 @@ pub(crate) fn millis(parameter: &str, ms: u32) -> Result<Duration> {
     Ok(Duration::from_millis(ms.into()))
 }
 
-/// A duration that must have an end.
+/// Converts a finite duration.
 pub(crate) fn duration(parameter: &str, ms: u32) -> Result<Option<Duration>> {
     match ms {
         QUORLOCK_DEFAULT => Ok(None),
@@ -128,13 +126,13 @@ pub(crate) fn duration(parameter: &str, ms: u32) -> Result<Option<Duration>> {
     }
 }
 
-/// The TTL of a value; none: it keeps the one that it has.
+/// Converts a value's TTL. `None` keeps its current TTL.
 pub(crate) fn ttl(ms: u32) -> Result<Option<Duration>> {
     if ms == 0 { Ok(None) } else { duration("ttl_ms", ms) }
 }
 
-/// A duration that may be without an end: the longest that the core takes.
-pub(crate) fn longest(parameter: &str, ms: u32) -> Result<Duration> {
+/// Converts a duration. QUORLOCK_FOREVER becomes the longest that the core accepts.
+pub(crate) fn duration_or_max(parameter: &str, ms: u32) -> Result<Duration> {
     if ms == QUORLOCK_FOREVER { Ok(MAX_DURATION) } else { millis(parameter, ms) }
 }
 
@@ -142,7 +140,7 @@ pub(crate) fn wait(ms: u32) -> Result<Option<Wait>> {
     match ms {
         QUORLOCK_DEFAULT => Ok(None),
         QUORLOCK_FOREVER => Ok(Some(Wait::Forever)),
-        ms => millis("wait_ms", ms).map(|limit| Some(Wait::For(limit))),
+        ms => millis("wait_ms", ms).map(|timeout| Some(Wait::For(timeout))),
     }
 }
 

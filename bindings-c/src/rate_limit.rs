@@ -37,7 +37,7 @@ pub struct quorlock_rate {
 
 /// The size of quorlock_rate before it had `strict`.
 const WITHOUT_STRICT: usize = offset_of!(quorlock_rate, strict);
-/// The same in words.
+/// That size in machine words.
 const SHORT: usize = WITHOUT_STRICT / size_of::<usize>();
 
 /// A rate limit's decision. Times are rounded up.
@@ -56,7 +56,7 @@ pub struct quorlock_decision {
 
 impl From<Decision> for quorlock_decision {
     fn from(decision: Decision) -> quorlock_decision {
-        // Never earlier than the core says: who came back then would be refused.
+        // Round up, because a caller that retries too early is refused.
         let ms = |time: Duration| u64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
         quorlock_decision {
             allowed: decision.allowed,
@@ -70,14 +70,14 @@ impl From<Decision> for quorlock_decision {
 /// The rate, and whether it is strict.
 ///
 /// # Safety
-/// `rate` is NULL, or points to what its first field, the size, says.
+/// The pointer is NULL, or points to as many bytes as its `size` field states.
 unsafe fn rate(rate: *const quorlock_rate) -> Result<(Rate, bool)> {
-    // SAFETY: as promised to this function; all of its fields are numbers.
+    // SAFETY: guaranteed by the caller; all of its fields are numbers.
     let rate = required("rate", unsafe { read("rate", rate, &[WITHOUT_STRICT]) }?)?;
-    let given = |tokens| Some(tokens).filter(|tokens| *tokens != 0);
+    let nonzero = |tokens| Some(tokens).filter(|tokens| *tokens != 0);
     let strict = flag("strict", rate.strict)?.unwrap_or_default();
     let per = duration("per_ms", rate.per_ms)?.unwrap_or_default();
-    Ok((Rate { limit: rate.limit, per, burst: given(rate.burst), batch: given(rate.batch) }, strict))
+    Ok((Rate { limit: rate.limit, per, burst: nonzero(rate.burst), batch: nonzero(rate.batch) }, strict))
 }
 
 /// Sets the size, and all other fields to 0, like QUORLOCK_RATE_INIT. Call it as quorlock_rate_init.
@@ -117,9 +117,9 @@ pub unsafe extern "C" fn quorlock_rate_limit_new(
 ) -> quorlock_status {
     status(client, || {
         let rate_limit = output("rate_limit", rate_limit, None)?;
-        // SAFETY: the caller gives a string that ends in NUL.
+        // SAFETY: the caller passes a NUL-terminated string.
         let name = unsafe { text("name", name) }?;
-        // SAFETY: the caller gives NULL, or a struct that begins with its size.
+        // SAFETY: the caller passes NULL, or a struct that begins with its size.
         let (rate, strict) = unsafe { self::rate(rate) }?;
         let quorlock_client(client, request) = required("client", client)?;
         let limit = client.rate_limit(name, rate)?;

@@ -1,4 +1,4 @@
-//! A whole value that takes the place of another in one step.
+//! The atomic replacement of a large value.
 
 use crate::caller::Request;
 use crate::client::quorlock_client;
@@ -64,7 +64,7 @@ pub unsafe extern "C" fn quorlock_replacement_begin(
 ) -> quorlock_status {
     status(client, || {
         let replacement = output("replacement", replacement, None)?;
-        // SAFETY: the caller gives a string that ends in NUL.
+        // SAFETY: the caller passes a NUL-terminated string.
         let key = unsafe { text("key", key) }?;
         let quorlock_client(client, request) = required("client", client)?;
         let begun = client.atomic().replace(key, self::kind(kind)?, ttl(ttl_ms)?)?;
@@ -92,7 +92,7 @@ pub unsafe extern "C" fn quorlock_replacement_add(
     status(replacement, || {
         let mut ignored = MaybeUninit::uninit();
         let size = size.unwrap_or(&mut ignored).write(0);
-        // SAFETY: the caller gives `n` strings with their lengths, or that end in NUL.
+        // SAFETY: the caller passes `n` strings, with their lengths or NUL-terminated.
         let parts = unsafe { byte_strings("parts", n, parts, lens) }?;
         *size = required("replacement", replacement)?.0.add(parts.into_iter().map(<[u8]>::to_vec).collect())?;
         Ok(())

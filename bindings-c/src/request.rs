@@ -1,10 +1,10 @@
-//! A client for one request of a server: its waits can be ended alone, and any thread can ask why its last call failed.
+//! A client handle for one request of a server. Its waits can be interrupted separately, and any thread can read its last error.
 
 use crate::call::quorlock_call;
 use crate::caller::{Caller, Request};
 use crate::client::quorlock_client;
 use crate::election::quorlock_election;
-use crate::error::{last, quorlock_outcome, quorlock_status, remember, status};
+use crate::error::{last, quorlock_outcome, quorlock_status, set_last_error, status};
 use crate::ffi::{copy_out, output, required, whole_ms};
 use crate::lease::quorlock_lease;
 use crate::options::known_size;
@@ -17,14 +17,14 @@ use std::ffi::c_char;
 use std::mem::{MaybeUninit, offset_of};
 use std::sync::Arc;
 
-macro_rules! made_for_a_request {
+macro_rules! impl_caller {
     ($($t:ident),*) => { $(impl Caller for Option<&$t> {
         fn failed(self, error: &Arc<Error>) {
             self.map(|object| &object.1).failed(error);
         }
     })* };
 }
-made_for_a_request!(
+impl_caller!(
     quorlock_call,
     quorlock_client,
     quorlock_lease,
@@ -57,15 +57,15 @@ pub struct quorlock_error {
     pub name: [c_char; 1032],
 }
 const _: () = assert!(1032 > core_::MAX_NAME_BYTES);
-// No room at the end: a field that is added there changes the size.
+// The struct has no trailing padding, so appending a field changes its size.
 const _: () = assert!(size_of::<quorlock_error>() == offset_of!(quorlock_error, name) + 1032);
 
-/// Writes a text, cut to what there is room for.
+/// Writes a string, truncated to fit.
 ///
 /// # Safety
 /// `to` is writable.
 unsafe fn fill<const N: usize>(text: &str, to: *mut [c_char; N]) {
-    // SAFETY: as promised to this function.
+    // SAFETY: guaranteed by the caller.
     unsafe { copy_out(text, to.cast(), N) };
 }
 
@@ -98,7 +98,7 @@ pub unsafe extern "C" fn quorlock_last_error(
     error: *mut quorlock_error,
 ) -> quorlock_status {
     status((), || {
-        // SAFETY: the caller gives NULL, or a struct that begins with its size.
+        // SAFETY: the caller passes NULL, or a struct that begins with its size.
         unsafe { known_size("error", error, &[]) }?;
         let known = match request {
             None => Ok(last(|error| Some(error.clone()))),
@@ -108,12 +108,12 @@ pub unsafe extern "C" fn quorlock_last_error(
                 Err(Error::invalid("request", "a shared client", why))
             }
         };
-        // To who does not look at the status it tells its own error.
+        // If this call itself fails, the struct gets that error, for callers that ignore the status.
         let failed = known.clone().unwrap_or_else(|error| Some(Arc::new(error)));
         let e = failed.as_deref();
         let (message, name) =
             (e.map(crate::error::message).unwrap_or_default(), e.and_then(Error::name).unwrap_or_default());
-        // SAFETY: it has the size of the struct, so all fields are there to be written.
+        // SAFETY: the size is that of the struct, so all fields are writable.
         unsafe {
             (&raw mut (*error).status).write(e.map_or(quorlock_status::QUORLOCK_OK, |e| e.kind().into()));
             (&raw mut (*error).outcome).write(e.and_then(Error::outcome).into());
@@ -123,6 +123,6 @@ pub unsafe extern "C" fn quorlock_last_error(
             fill(&message, &raw mut (*error).message);
             fill(name, &raw mut (*error).name);
         }
-        known.map(|error| error.into_iter().for_each(remember))
+        known.map(|error| error.into_iter().for_each(set_last_error))
     })
 }

@@ -15,8 +15,8 @@ use std::mem::MaybeUninit;
 /// A job that runs once across all workers.
 pub struct quorlock_run_once(pub(crate) RunOnce, pub(crate) Request);
 
-/// What a job gave, as a value: bytes, or nil. JSON is its text.
-fn given(result: JobResult) -> Option<Box<quorlock_value>> {
+/// Converts a job's result to a value: bytes or nil. JSON is returned as its text.
+fn to_value(result: JobResult) -> Option<Box<quorlock_value>> {
     Some(Box::new(result.map_or(Value::Nil, Value::Bytes).into()))
 }
 
@@ -41,11 +41,11 @@ pub unsafe extern "C" fn quorlock_run_once_new(
 ) -> quorlock_status {
     status(client, || {
         let job = output("job", job, None)?;
-        // SAFETY: the caller gives a string that ends in NUL.
+        // SAFETY: the caller passes a NUL-terminated string.
         let name = unsafe { text("name", name) }?;
         let keep = duration("keep_ms", keep_ms)?.unwrap_or_default();
         let options = RunOnceOptions {
-            // SAFETY: the caller gives NULL, or a struct that begins with its size.
+            // SAFETY: the caller passes NULL, or a struct that begins with its size.
             lock: unsafe { lock_options(options) }?,
             retry_after: duration("retry_after_ms", retry_after_ms)?,
             at_least_for: duration("at_least_for_ms", at_least_for_ms)?,
@@ -91,9 +91,9 @@ pub extern "C" fn quorlock_run_once_begin(
         let quorlock_run_once(job, request) = required("job", job)?;
         match job.begin()? {
             Begun::Ours(ours) => *lease = Some(Box::new(quorlock_lease(ours, request.clone()))),
-            Begun::Done(gave) => {
+            Begun::Done(stored) => {
                 if let Some(result) = result {
-                    *result = given(gave);
+                    *result = to_value(stored);
                 }
             }
         }
@@ -115,7 +115,7 @@ pub unsafe extern "C" fn quorlock_run_once_finish(
     len: usize,
 ) -> quorlock_status {
     status(job, || {
-        // SAFETY: the caller gives `len` bytes, or NULL.
+        // SAFETY: the caller passes `len` bytes, or NULL.
         let result = unsafe { optional_bytes("result", result, len) }?;
         required("job", job)?.0.finish(&required("lease", lease)?.0, result)
     })
@@ -130,7 +130,7 @@ pub extern "C" fn quorlock_run_once_result(
 ) -> quorlock_status {
     status(job, || {
         let result = output("result", result, None)?;
-        *result = required("job", job)?.0.result()?.and_then(given);
+        *result = required("job", job)?.0.result()?.and_then(to_value);
         Ok(())
     })
 }

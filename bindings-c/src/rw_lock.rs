@@ -1,4 +1,4 @@
-//! A readers-writer lock: many may read at once, or one write.
+//! The read-write lock.
 
 use crate::client::{acquire, quorlock_client};
 use crate::error::{quorlock_status, status};
@@ -18,7 +18,7 @@ pub unsafe extern "C" fn quorlock_client_acquire_read(
     options: *const quorlock_lock_options,
     lease: Option<&mut MaybeUninit<Option<Box<quorlock_lease>>>>,
 ) -> quorlock_status {
-    // SAFETY: the caller gives a string that ends in NUL; and NULL, or a struct that begins with its size.
+    // SAFETY: the caller passes a NUL-terminated string, and NULL or a struct that begins with its size.
     unsafe {
         acquire(
             client,
@@ -39,7 +39,7 @@ pub unsafe extern "C" fn quorlock_client_acquire_write(
     options: *const quorlock_lock_options,
     lease: Option<&mut MaybeUninit<Option<Box<quorlock_lease>>>>,
 ) -> quorlock_status {
-    // SAFETY: the caller gives a string that ends in NUL; and NULL, or a struct that begins with its size.
+    // SAFETY: the caller passes a NUL-terminated string, and NULL or a struct that begins with its size.
     unsafe {
         acquire(
             client,

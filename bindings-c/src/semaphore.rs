@@ -1,9 +1,9 @@
-//! A semaphore: so many may hold it at once.
+//! The semaphore.
 
 use crate::client::{acquire, quorlock_client};
 use crate::error::{quorlock_status, status};
 use crate::ffi::{output, required, text};
-use crate::inspect::{quorlock_inspect_fn, show};
+use crate::inspect::{quorlock_inspect_fn, with_c_lock_info};
 use crate::lease::quorlock_lease;
 use crate::options::quorlock_lock_options;
 use core_::LockInfo;
@@ -25,7 +25,7 @@ pub unsafe extern "C" fn quorlock_client_acquire_permit(
     options: *const quorlock_lock_options,
     lease: Option<&mut MaybeUninit<Option<Box<quorlock_lease>>>>,
 ) -> quorlock_status {
-    // SAFETY: the caller gives what that one asks for.
+    // SAFETY: both functions have the same requirements.
     unsafe { quorlock_client_acquire_permits(client, name, permits, 1, options, lease) }
 }
 
@@ -42,7 +42,7 @@ pub unsafe extern "C" fn quorlock_client_acquire_permits(
     options: *const quorlock_lock_options,
     lease: Option<&mut MaybeUninit<Option<Box<quorlock_lease>>>>,
 ) -> quorlock_status {
-    // SAFETY: the caller gives a string that ends in NUL; and NULL, or a struct that begins with its size.
+    // SAFETY: the caller passes a NUL-terminated string, and NULL or a struct that begins with its size.
     unsafe {
         acquire(
             client,
@@ -66,7 +66,7 @@ pub unsafe extern "C" fn quorlock_client_available(
 ) -> quorlock_status {
     status(client, || {
         let available = output("available", available, 0)?;
-        // SAFETY: the caller gives a string that ends in NUL.
+        // SAFETY: the caller passes a NUL-terminated string.
         let name = unsafe { text("name", name) }?;
         *available = required("client", client)?.0.semaphore(name, permits)?.available()?;
         Ok(())
@@ -84,14 +84,14 @@ pub unsafe extern "C" fn quorlock_client_holders(
 ) -> quorlock_status {
     status(client, || {
         let each = required("each", each)?;
-        // SAFETY: the caller gives a string that ends in NUL.
+        // SAFETY: the caller passes a NUL-terminated string.
         let name = unsafe { text("name", name) }?;
-        // Whoever looks need not know how many there are.
+        // Listing the holders does not depend on the number of permits.
         for holder in required("client", client)?.0.semaphore(name, 1)?.holders()? {
             let permit =
                 LockInfo { held: true, remaining: Duration::ZERO, holder: Some(holder), waiters: 0, fence: None };
-            // SAFETY: a function of this type, as the caller says; the struct and its strings outlive the call.
-            show(permit, |info| unsafe { each(user, info) });
+            // SAFETY: the caller guarantees the function's type; the struct and its strings outlive the call.
+            with_c_lock_info(permit, |info| unsafe { each(user, info) });
         }
         Ok(())
     })

@@ -1,4 +1,4 @@
-//! The calls that wait, each as one that only begins.
+//! The `_start` functions: non-blocking versions of the calls that wait.
 
 use crate::call::quorlock_call;
 use crate::client::quorlock_client;
@@ -38,7 +38,7 @@ pub unsafe extern "C" fn quorlock_client_acquire_start(
     options: *const quorlock_lock_options,
     call: Option<&mut MaybeUninit<Option<Box<quorlock_call>>>>,
 ) -> quorlock_status {
-    // SAFETY: the caller gives a string that ends in NUL; and NULL, or a struct that begins with its size.
+    // SAFETY: the caller passes a NUL-terminated string, and NULL or a struct that begins with its size.
     acquire(client, call, |client| unsafe { client.lock_with(text("name", name)?, lock_options(options)?) })
 }
 
@@ -51,7 +51,7 @@ pub unsafe extern "C" fn quorlock_client_acquire_all_start(
     options: *const quorlock_lock_options,
     call: Option<&mut MaybeUninit<Option<Box<quorlock_call>>>>,
 ) -> quorlock_status {
-    // SAFETY: the caller gives `n` strings that end in NUL; and NULL, or a struct that begins with its size.
+    // SAFETY: the caller passes `n` NUL-terminated strings, and NULL or a struct that begins with its size.
     acquire(client, call, |client| unsafe { client.lock_all(texts("names", names, n)?, lock_options(options)?) })
 }
 
@@ -65,7 +65,7 @@ pub unsafe extern "C" fn quorlock_client_acquire_permits_start(
     options: *const quorlock_lock_options,
     call: Option<&mut MaybeUninit<Option<Box<quorlock_call>>>>,
 ) -> quorlock_status {
-    // SAFETY: the caller gives a string that ends in NUL; and NULL, or a struct that begins with its size.
+    // SAFETY: the caller passes a NUL-terminated string, and NULL or a struct that begins with its size.
     acquire(client, call, |client| unsafe {
         client.semaphore(text("name", name)?, permits)?.taking(n)?.permit_with(lock_options(options)?)
     })
@@ -79,7 +79,7 @@ pub unsafe extern "C" fn quorlock_client_acquire_read_start(
     options: *const quorlock_lock_options,
     call: Option<&mut MaybeUninit<Option<Box<quorlock_call>>>>,
 ) -> quorlock_status {
-    // SAFETY: the caller gives a string that ends in NUL; and NULL, or a struct that begins with its size.
+    // SAFETY: the caller passes a NUL-terminated string, and NULL or a struct that begins with its size.
     acquire(client, call, |client| unsafe { client.rw_lock(text("name", name)?)?.read_with(lock_options(options)?) })
 }
 
@@ -91,7 +91,7 @@ pub unsafe extern "C" fn quorlock_client_acquire_write_start(
     options: *const quorlock_lock_options,
     call: Option<&mut MaybeUninit<Option<Box<quorlock_call>>>>,
 ) -> quorlock_status {
-    // SAFETY: the caller gives a string that ends in NUL; and NULL, or a struct that begins with its size.
+    // SAFETY: the caller passes a NUL-terminated string, and NULL or a struct that begins with its size.
     acquire(client, call, |client| unsafe { client.rw_lock(text("name", name)?)?.write_with(lock_options(options)?) })
 }
 
@@ -170,10 +170,10 @@ pub extern "C" fn quorlock_lease_release_start(
     status(request.as_ref(), || {
         let call = output("call", call, None)?;
         let quorlock_lease(lease, request) = *required("lease", lease)?;
-        // Here, and not where the lease is dropped: the executor must not wait for a callback that is running.
+        // Remove the callback here rather than when the lease is dropped, because the executor must not wait for a running callback.
         lease.as_ref().on_lost(None);
         let release = async move {
-            // Of one that was released before, this tells so.
+            // If the lease was already released, `ensure_held` reports that.
             if lease.as_ref().release().await? { Ok(None) } else { lease.ensure_held().map(|()| None) }
         };
         *call = Some(quorlock_call::start(&request, release)?);

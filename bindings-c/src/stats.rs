@@ -99,7 +99,7 @@ pub extern "C" fn quorlock_client_stats(
         for server in stats.servers {
             let address = c_string(server.address);
             if let Some(each) = each {
-                // SAFETY: a function of this type, as the caller says; the string outlives the call.
+                // SAFETY: the caller guarantees the function's type; the string outlives the call.
                 unsafe { each(user, address.as_ptr(), server.calls, server.failures) };
             }
         }
@@ -119,11 +119,11 @@ pub unsafe extern "C" fn quorlock_client_prometheus(
     len: usize,
 ) -> usize {
     boundary(client, || {
-        // SAFETY: the caller gives twice `n` strings that end in NUL.
+        // SAFETY: the caller passes twice `n` NUL-terminated strings.
         let words = if n == 0 { vec![] } else { unsafe { texts("labels", labels, n.saturating_mul(2)) }? };
         let labels: Vec<_> = words.as_chunks().0.iter().map(|&[name, text]| (name, text)).collect();
         let text = required("client", client)?.0.stats().prometheus(&labels)?;
-        // SAFETY: the caller gives `len` writable bytes, or NULL.
+        // SAFETY: the caller passes `len` writable bytes, or NULL.
         Ok(unsafe { copy_out(&text, buf, len) })
     })
 }

@@ -4,7 +4,7 @@ use crate::caller::Request;
 use crate::client::quorlock_client;
 use crate::error::{boundary, quorlock_status, status};
 use crate::ffi::{byte_strings, output, required, text, texts};
-use crate::options::{QUORLOCK_DEFAULT, longest, read};
+use crate::options::{QUORLOCK_DEFAULT, duration_or_max, read};
 use crate::value::quorlock_value;
 use core_::atomic::TransactionOptions;
 use core_::blocking::Transaction;
@@ -40,15 +40,15 @@ pub extern "C" fn quorlock_transaction_options_init(
 }
 
 /// # Safety
-/// `options` is NULL, or points to what its first field, the size, says.
+/// The pointer is NULL, or points to as many bytes as its `size` field states.
 unsafe fn transaction_options(options: *const quorlock_transaction_options) -> Result<TransactionOptions> {
-    // SAFETY: as promised to this function.
+    // SAFETY: guaranteed by the caller.
     let Some(o) = (unsafe { read("options", options, &[]) })? else {
         return Ok(TransactionOptions::default());
     };
     Ok(TransactionOptions {
         max_attempts: Some(o.max_attempts).filter(|attempts| *attempts != QUORLOCK_DEFAULT),
-        wait: if o.wait_ms == QUORLOCK_DEFAULT { None } else { Some(longest("wait_ms", o.wait_ms)?) },
+        wait: if o.wait_ms == QUORLOCK_DEFAULT { None } else { Some(duration_or_max("wait_ms", o.wait_ms)?) },
     })
 }
 
@@ -71,9 +71,9 @@ pub unsafe extern "C" fn quorlock_transaction_begin(
 ) -> quorlock_status {
     status(client, || {
         let transaction = output("transaction", transaction, None)?;
-        // SAFETY: the caller gives `n` strings that end in NUL.
+        // SAFETY: the caller passes `n` NUL-terminated strings.
         let keys = unsafe { texts("keys", keys, n) }?;
-        // SAFETY: the caller gives NULL, or a struct that begins with its size.
+        // SAFETY: the caller passes NULL, or a struct that begins with its size.
         let options = unsafe { transaction_options(options) }?;
         let quorlock_client(client, request) = required("client", client)?;
         let begun = client.atomic().begin(keys, options)?;
@@ -102,7 +102,7 @@ pub unsafe extern "C" fn quorlock_transaction_get(
 ) -> quorlock_status {
     status(transaction, || {
         let value = output("value", value, None)?;
-        // SAFETY: the caller gives a string that ends in NUL.
+        // SAFETY: the caller passes a NUL-terminated string.
         let bytes = required("transaction", transaction)?.0.get(unsafe { text("key", key) }?)?;
         *value = Some(Box::new(bytes.map_or(Value::Nil, Value::Bytes).into()));
         Ok(())
@@ -125,7 +125,7 @@ pub unsafe extern "C" fn quorlock_transaction_read(
 ) -> quorlock_status {
     status(transaction, || {
         let value = output("value", value, None)?;
-        // SAFETY: the caller gives `argc` strings with their lengths, or that end in NUL.
+        // SAFETY: the caller passes `argc` strings, with their lengths or NUL-terminated.
         let command = unsafe { byte_strings("argv", argc, argv, argvlen) }?;
         *value = Some(Box::new(required("transaction", transaction)?.0.read(&command)?.into()));
         Ok(())
@@ -144,7 +144,7 @@ pub unsafe extern "C" fn quorlock_transaction_queue(
     argv: *const *const c_char,
     argvlen: *const usize,
 ) -> quorlock_status {
-    // SAFETY: the caller gives `argc` strings with their lengths, or that end in NUL.
+    // SAFETY: the caller passes `argc` strings, with their lengths or NUL-terminated.
     let command = || unsafe { byte_strings("argv", argc, argv, argvlen) };
     status(transaction, || required("transaction", transaction)?.0.queue(&command()?))
 }

@@ -13,7 +13,7 @@ pub struct quorlock_value(Content);
 enum Content {
     Nil,
     Integer(i64),
-    /// With a NUL behind them, which is not theirs.
+    /// The bytes, followed by a NUL that is not part of the value.
     Bytes(Vec<u8>),
     Array(Vec<quorlock_value>),
 }
@@ -58,8 +58,8 @@ impl quorlock_value {
         }
     }
 
-    /// The Invalid error of a value that is asked for what it is not.
-    fn is_no(&self, wanted: &str) -> Error {
+    /// Returns the Invalid error for a value that is not of the `wanted` type.
+    fn type_error(&self, wanted: &str) -> Error {
         let is = match self.kind() {
             QUORLOCK_TYPE_NIL => "nil",
             QUORLOCK_TYPE_INTEGER => "an integer",
@@ -72,7 +72,7 @@ impl quorlock_value {
     fn items(&self) -> Result<&[quorlock_value]> {
         match &self.0 {
             Content::Array(items) => Ok(items),
-            _ => Err(self.is_no("an array")),
+            _ => Err(self.type_error("an array")),
         }
     }
 }
@@ -90,7 +90,7 @@ pub extern "C" fn quorlock_value_integer(value: Option<&quorlock_value>) -> i64 
         let value = required("value", value)?;
         match value.0 {
             Content::Integer(number) => Ok(number),
-            _ => Err(value.is_no("an integer")),
+            _ => Err(value.type_error("an integer")),
         }
     })
 }
@@ -111,7 +111,7 @@ pub extern "C" fn quorlock_value_bytes(
                 *len = bytes.len() - 1;
                 Ok(bytes.as_ptr().cast())
             }
-            _ => Err(value.is_no("bytes")),
+            _ => Err(value.type_error("bytes")),
         }
     })
 }

@@ -1,16 +1,16 @@
-//! The handle of a client's atomic updates: each verb starts a call that settles on the port.
+//! Atomic updates. Each method starts a call that is settled through the port.
 
 use crate::error::{Failure, or_failure};
 use crate::options::{count, millis};
 use crate::port::Port;
 use crate::replacement::Replacement;
 use crate::transaction::Transaction;
-use crate::value::{Bytes, Reply, bytes, integer, slices, words};
+use crate::value::{Bytes, Reply, byte_strings, bytes, integer, slices};
 use napi::bindgen_prelude::{BigInt, Either, Null};
 use napi_derive::napi;
 use quorlock::atomic::{Kind, TransactionOptions};
 
-/// What the two counters of a transfer hold.
+/// The values of both counters after a transfer.
 #[napi(object)]
 pub struct Balances {
     pub from: BigInt,
@@ -32,7 +32,7 @@ impl Atomic {
 
 #[napi]
 impl Atomic {
-    /// Starts setting or deleting a value that is the expected one; gives whether it was.
+    /// Starts a compare-and-set. Resolves to whether the value matched.
     #[napi(catch_unwind)]
     pub fn compare_and_set(
         &self,
@@ -48,7 +48,7 @@ impl Atomic {
         self.port.run(call, set, |done| done);
     }
 
-    /// Starts taking from a counter, which is made with `start` if it is not there; gives what is left, or nothing.
+    /// Starts decrementing a counter, which is created with `start` if it is missing. Resolves to the new value, or null.
     #[napi(catch_unwind)]
     pub fn decrement_if_at_least(
         &self,
@@ -70,7 +70,7 @@ impl Atomic {
         self.port.run(call, decrement, |left| left.map(BigInt::from));
     }
 
-    /// Starts adding to a counter, which is made with `start` if it is not there; gives its new value, or nothing.
+    /// Starts incrementing a counter, which is created with `start` if it is missing. Resolves to the new value, or null.
     #[napi(catch_unwind)]
     pub fn increment_if_at_most(
         &self,
@@ -92,7 +92,7 @@ impl Atomic {
         self.port.run(call, increment, |value| value.map(BigInt::from));
     }
 
-    /// Starts moving units between counters; gives what both hold, or nothing.
+    /// Starts a transfer between two counters. Resolves to both balances, or null.
     #[napi(catch_unwind)]
     pub fn transfer(&self, call: f64, from: String, to: String, amount: BigInt) {
         let (atomic, amount) = (self.atomic.clone(), integer(&amount));
@@ -100,7 +100,7 @@ impl Atomic {
         self.port.run(call, transfer, |balances| balances.map(|b| Balances { from: b.from.into(), to: b.to.into() }));
     }
 
-    /// Makes a transaction. No I/O yet.
+    /// Creates a transaction, without I/O.
     #[napi(catch_unwind)]
     pub fn begin(
         &self,
@@ -108,14 +108,14 @@ impl Atomic {
         max_attempts: Option<f64>,
         wait: Option<f64>,
     ) -> Either<Transaction, Failure> {
-        let max_attempts = max_attempts.map(|most| count("maxAttempts", most)).transpose();
+        let max_attempts = max_attempts.map(|max| count("maxAttempts", max)).transpose();
         let options =
             max_attempts.and_then(|max_attempts| Ok(TransactionOptions { max_attempts, wait: millis("wait", wait)? }));
         let begun = options.and_then(|options| self.atomic.begin(keys, options));
         or_failure(begun.map(|transaction| Transaction::new(transaction, self.port.clone())))
     }
 
-    /// Makes a replacement. No I/O yet.
+    /// Creates a replacement, without I/O.
     #[napi(catch_unwind)]
     pub fn replace(&self, key: String, kind: String, ttl: Option<f64>) -> Either<Replacement, Failure> {
         let begun = millis("ttl", ttl).and_then(|ttl| self.atomic.replace(&key, Kind::from_name(&kind)?, ttl));
@@ -130,10 +130,10 @@ impl Atomic {
         self.port.run(call, set, |()| Null);
     }
 
-    /// Starts running a script unless a larger fence was seen; gives its result.
+    /// Starts running a script, unless a larger fence was seen. Resolves to the script's result.
     #[napi(catch_unwind)]
     pub fn fenced_update(&self, call: f64, keys: Vec<String>, fence: f64, script: String, args: Vec<Bytes<'_>>) {
-        let (atomic, args) = (self.atomic.clone(), words(args));
+        let (atomic, args) = (self.atomic.clone(), byte_strings(args));
         let update = async move {
             let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
             atomic.fenced_update(&keys, fence as u64, &script, &slices(&args)).await

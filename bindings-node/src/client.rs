@@ -1,4 +1,4 @@
-//! The client's handle: each verb starts a call that settles on the port.
+//! The client. Each method that does I/O starts a call that is settled through the port.
 
 use crate::atomic::Atomic;
 use crate::credentials;
@@ -8,7 +8,7 @@ use crate::environment::blocks;
 use crate::error::{Failure, or_failure};
 use crate::inspect::LockInfo;
 use crate::lease::Lease;
-use crate::option_names::in_our_words;
+use crate::option_names::camel_case_options;
 use crate::options::{self, ClientOptions, millis};
 use crate::plain::PlainLock;
 use crate::port::{Attempt, Port};
@@ -22,20 +22,20 @@ use napi_derive::napi;
 use quorlock::{LockOptions, Result, Unit, bridge, duration};
 use std::rc::Rc;
 
-/// What one server answered to a ping.
+/// One server's result in a ping.
 #[napi(object)]
 pub struct ServerState {
     /// `host:port` or the socket's path; never the password.
     pub address: String,
     /// Whether it answered.
     pub up: bool,
-    /// Milliseconds of the round trip, if it answered.
+    /// The round-trip time in milliseconds, if the server is up.
     pub round_trip: Option<f64>,
-    /// Why it did not, if it did not.
+    /// Why the ping failed.
     pub cause: Option<String>,
-    /// `primary`, `replica` or `loading`, if it says so.
+    /// `primary`, `replica` or `loading`, if the server reports its role.
     pub role: Option<String>,
-    /// Milliseconds for which it does not count as others do.
+    /// The milliseconds left in the server's restart guard.
     pub guarded: Option<f64>,
 }
 
@@ -45,15 +45,15 @@ impl From<quorlock::ServerStatus> for ServerState {
             address: status.address,
             up: status.answer.is_ok(),
             round_trip: status.answer.as_ref().ok().map(|round_trip| round_trip.as_secs_f64() * 1000.0),
-            cause: status.answer.err().map(|cause| in_our_words(&cause)),
+            cause: status.answer.err().map(|cause| camel_case_options(&cause)),
             role: status.role.map(str::to_owned),
             guarded: status.guarded.map(|time| time.as_secs_f64() * 1000.0),
         }
     }
 }
 
-/// What is to be taken: a lock, several at once, a permit, or a side of a readers-writer lock.
-type What<'a> = Either4<String, Vec<String>, ClassInstance<'a, Semaphore>, ClassInstance<'a, RwSide>>;
+/// What to acquire: a lock, a multi-lock, semaphore permits, or one side of a read-write lock.
+type Target<'a> = Either4<String, Vec<String>, ClassInstance<'a, Semaphore>, ClassInstance<'a, RwSide>>;
 
 /// The handle of a core client.
 #[napi]
@@ -62,7 +62,7 @@ pub struct Client {
     port: Port,
 }
 
-/// Makes a client. No I/O yet.
+/// Creates a client, without I/O.
 #[napi(catch_unwind)]
 pub fn connect(
     env: Env,
@@ -74,63 +74,63 @@ pub fn connect(
     let credentials = answer.map(|answer| credentials::provider(&env, answer)).transpose()?;
     let client = quorlock::ClientOptions::try_from(options)
         .and_then(|options| quorlock::Client::with_options(urls, quorlock::ClientOptions { credentials, ..options }));
-    Ok(or_failure(client.map(|client| Client { client: environment::own(client), port: Port::clone(&port) })))
+    Ok(or_failure(client.map(|client| Client { client: environment::register(client), port: Port::clone(&port) })))
 }
 
 #[napi]
 #[allow(clippy::too_many_arguments, reason = "an object would cost a crossing for each property")]
 impl Client {
-    /// Starts an acquire. If it is `abortable`, what this gives can end it.
+    /// Starts an acquire. If it is `abortable`, the returned handle can cancel it.
     #[napi(catch_unwind)]
     pub fn acquire(
         &self,
         call: f64,
         abortable: bool,
-        what: What<'_>,
+        target: Target<'_>,
         ttl: Option<f64>,
         wait: Option<f64>,
         renew: Option<bool>,
         max_hold: Option<f64>,
         label: Option<String>,
     ) -> Option<Attempt> {
-        let lock = options::lock(ttl, wait, renew, max_hold, label).and_then(|options| self.lock(what, options));
+        let lock = options::lock(ttl, wait, renew, max_hold, label).and_then(|options| self.lock(target, options));
         let port = self.port.clone();
         let acquire = async move { lock?.acquire().await };
         let attempt = self.port.run(call, acquire, move |lease| Lease::new(lease, port));
         abortable.then_some(attempt)
     }
 
-    /// Starts a single try, which settles with nothing if others hold the lock.
+    /// Starts a non-blocking attempt. Resolves to null if the lock is held.
     #[napi(catch_unwind)]
     pub fn try_acquire(
         &self,
         call: f64,
         abortable: bool,
-        what: What<'_>,
+        target: Target<'_>,
         ttl: Option<f64>,
         renew: Option<bool>,
         max_hold: Option<f64>,
         label: Option<String>,
     ) -> Option<Attempt> {
-        let lock = options::lock(ttl, None, renew, max_hold, label).and_then(|options| self.lock(what, options));
+        let lock = options::lock(ttl, None, renew, max_hold, label).and_then(|options| self.lock(target, options));
         let port = self.port.clone();
         let attempt = async move { lock?.try_acquire().await };
         let attempt = self.port.run(call, attempt, move |lease| lease.map(|lease| Lease::new(lease, port)));
         abortable.then_some(attempt)
     }
 
-    /// Checks the options, and returns the index of the first of `leases` that covers `what`. See `quorlock::bridge::find_reentrant`.
+    /// Checks the options, and returns the index of the first of `leases` that covers `target`. See `quorlock::bridge::find_reentrant`.
     #[napi(catch_unwind)]
     pub fn find_reentrant(
         &self,
-        what: What<'_>,
+        target: Target<'_>,
         leases: Vec<ClassInstance<Lease>>,
         ttl: Option<f64>,
         wait: Option<f64>,
         max_hold: Option<f64>,
         label: Option<String>,
     ) -> Either<Option<u32>, Failure> {
-        let lock = options::lock(ttl, wait, None, max_hold, label).and_then(|options| self.lock(what, options));
+        let lock = options::lock(ttl, wait, None, max_hold, label).and_then(|options| self.lock(target, options));
         let held: Vec<_> = leases.iter().map(|lease| lease.core()).collect();
         let leases: Vec<_> = held.iter().map(|held| &held.lease).collect();
         or_failure(lock.and_then(|lock| bridge::find_reentrant(&lock, &leases)).map(|found| found.map(|i| i as u32)))
@@ -138,12 +138,12 @@ impl Client {
 
     /// See `quorlock::bridge::reenter`.
     #[napi(catch_unwind)]
-    pub fn reenter(&self, what: What<'_>, lease: ClassInstance<Lease>) -> Option<Lease> {
-        let lock = self.lock(what, LockOptions::default()).ok()?;
+    pub fn reenter(&self, target: Target<'_>, lease: ClassInstance<Lease>) -> Option<Lease> {
+        let lock = self.lock(target, LockOptions::default()).ok()?;
         bridge::reenter(&lock, &lease.core().lease).map(|lease| Lease::new(lease, self.port.clone()))
     }
 
-    /// Starts asking each server for its state.
+    /// Starts pinging every server.
     #[napi(catch_unwind)]
     pub fn ping(&self, call: f64, timeout: Option<f64>) {
         let (client, timeout) = ((*self.client).clone(), millis("timeout", timeout));
@@ -152,7 +152,7 @@ impl Client {
         });
     }
 
-    /// Starts asking who holds a lock.
+    /// Starts reading a lock's state.
     #[napi(catch_unwind)]
     pub fn inspect(&self, call: f64, name: String) {
         let client = (*self.client).clone();
@@ -167,7 +167,7 @@ impl Client {
         self.port.run(call, async move { client.break_lock(&name).await }, |fence| fence as f64);
     }
 
-    /// Starts taking over a lease that was given away.
+    /// Starts adopting an exported lease.
     #[napi(catch_unwind)]
     pub fn adopt(&self, call: f64, export: String) {
         let (client, port) = ((*self.client).clone(), self.port.clone());
@@ -175,19 +175,19 @@ impl Client {
         self.port.run(call, adopt, move |lease| Lease::new(lease, port));
     }
 
-    /// Its atomic updates.
+    /// Returns the handle for atomic updates.
     #[napi(catch_unwind)]
     pub fn atomic(&self) -> Atomic {
         Atomic::new(self.client.atomic(), self.port.clone())
     }
 
-    /// Names a rate limit. No I/O yet.
+    /// Creates a rate limit, without I/O.
     #[napi(catch_unwind)]
     pub fn rate_limit(&self, name: String, rate: RateOptions) -> Either<RateLimit, Failure> {
         or_failure(RateLimit::new(&self.client, self.port.clone(), name, rate))
     }
 
-    /// Names a semaphore, each of whose leases takes `n` permits. No I/O yet.
+    /// Creates a semaphore whose leases each take `n` permits, without I/O.
     #[napi(catch_unwind)]
     pub fn semaphore(&self, name: String, permits: f64, n: f64) -> Either<Semaphore, Failure> {
         let semaphore = options::count("permits", permits).and_then(|permits| self.client.semaphore(name, permits));
@@ -195,43 +195,44 @@ impl Client {
         or_failure(semaphore.map(|semaphore| Semaphore::new(semaphore, self.port.clone())))
     }
 
-    /// Names a readers-writer lock, to be taken for writing or for reading. No I/O yet.
+    /// Creates the read or write side of a read-write lock, without I/O.
     #[napi(catch_unwind)]
     pub fn rw_side(&self, name: String, write: bool) -> Either<RwSide, Failure> {
         or_failure(self.client.rw_lock(name).map(|lock| RwSide::new(lock, write)))
     }
 
-    /// Names an election. No I/O yet.
+    /// Creates an election, without I/O.
     #[napi(catch_unwind)]
     pub fn election(&self, name: String, options: ElectionOptions) -> Either<Election, Failure> {
         let election = options.try_into().and_then(|options| self.client.election(name, options));
         or_failure(election.map(|election| Election::new(election, self.port.clone())))
     }
 
-    /// Names a job that runs once. No I/O yet.
+    /// Creates a run-once job, without I/O.
     #[napi(catch_unwind)]
     pub fn run_once(&self, name: String, keep: f64, options: RunOnceOptions) -> Either<RunOnce, Failure> {
         or_failure(RunOnce::new(&self.client, self.port.clone(), name, keep, options))
     }
 
-    /// What the client has done so far.
+    /// Returns the client's counters and histograms.
     #[napi(catch_unwind)]
     pub fn stats(&self) -> Stats {
         self.client.stats().into()
     }
 
-    /// The same as a text for Prometheus.
+    /// Returns the stats in Prometheus's text format.
     #[napi(catch_unwind)]
     pub fn prometheus(&self, labels: Vec<(String, String)>) -> Either<String, Failure> {
         let labels: Vec<_> = labels.iter().map(|(name, text)| (name.as_str(), text.as_str())).collect();
         or_failure(self.client.stats().prometheus(&labels))
     }
 
-    /// Names a lock that is held by a token.
+    /// Creates a lock that is held by a token.
     #[napi(catch_unwind)]
     pub fn plain_lock(&self, names: Vec<Buffer>, wait: f64, retry_delay: f64) -> Either<PlainLock, Failure> {
-        let lock = duration("retryDelay", retry_delay, Unit::Milliseconds)
-            .and_then(|every| quorlock::bridge::PlainLock::new(&self.client, names, options::wait(Some(wait))?, every));
+        let lock = duration("retryDelay", retry_delay, Unit::Milliseconds).and_then(|poll_interval| {
+            quorlock::bridge::PlainLock::new(&self.client, names, options::wait(Some(wait))?, poll_interval)
+        });
         or_failure(lock.map(|lock| PlainLock { lock, port: self.port.clone() }))
     }
 
@@ -244,8 +245,8 @@ impl Client {
 }
 
 impl Client {
-    fn lock(&self, what: What<'_>, options: LockOptions) -> Result<quorlock::Lock> {
-        let lock = match what {
+    fn lock(&self, target: Target<'_>, options: LockOptions) -> Result<quorlock::Lock> {
+        let lock = match target {
             Either4::A(name) => self.client.lock_with(name, options),
             Either4::B(names) => self.client.lock_all(names, options),
             Either4::C(semaphore) => semaphore.lock(options),
@@ -256,8 +257,8 @@ impl Client {
 }
 
 impl Drop for Client {
-    /// A call that is under way keeps its client, so this is the end of the client, or of the whole environment: a
-    /// worker thread that is terminated while it waits. What nobody waits for any more ends.
+    /// A pending call keeps its client alive. So this runs either when the client is unused, or when the whole environment ends, as when a
+    /// waiting worker thread is terminated. It cancels the waits that nobody is left to receive.
     fn drop(&mut self) {
         self.client.interrupt();
         crate::stats::retire(&self.client);

@@ -1,4 +1,4 @@
-//! The handles of an election and of a watch of it. The loop of `run` is JavaScript's, as its body is.
+//! Elections and their watchers. The loop of `run` is in JavaScript, because its body is.
 
 use crate::environment::blocks;
 use crate::inspect::LockInfo;
@@ -8,7 +8,7 @@ use crate::port::{Attempt, Port};
 use napi_derive::napi;
 use quorlock::{Error, Result};
 
-/// What the caller gave for an election; milliseconds.
+/// The caller's options for an election. Durations are in milliseconds.
 #[napi(object)]
 pub struct ElectionOptions {
     pub ttl: Option<f64>,
@@ -44,7 +44,7 @@ impl Election {
 
 #[napi]
 impl Election {
-    /// Starts a campaign. If it is `abortable`, what this gives can end it.
+    /// Starts a campaign. If it is `abortable`, the returned handle can cancel it.
     #[napi(catch_unwind)]
     pub fn campaign(&self, call: f64, abortable: bool) -> Option<Attempt> {
         let (election, port) = (self.election.clone().inside(blocks()), self.port.clone());
@@ -53,7 +53,7 @@ impl Election {
         abortable.then_some(attempt)
     }
 
-    /// Starts a campaign that outlasts outages.
+    /// Starts a campaign that retries through outages.
     #[napi(catch_unwind)]
     pub fn next_term(&self, call: f64, abortable: bool) -> Option<Attempt> {
         let (election, port) = (self.election.clone().inside(blocks()), self.port.clone());
@@ -62,14 +62,14 @@ impl Election {
         abortable.then_some(attempt)
     }
 
-    /// Starts asking who leads; gives nothing if nobody does.
+    /// Starts reading the current leader. Resolves to null if there is none.
     #[napi(catch_unwind)]
     pub fn leader(&self, call: f64) {
         let election = self.election.clone();
         self.port.run(call, async move { election.leader().await }, |leader| leader.map(LockInfo::from));
     }
 
-    /// Makes a watch. No I/O yet.
+    /// Creates a watcher, without I/O.
     #[napi(catch_unwind)]
     pub fn watch(&self) -> LeaderWatch {
         LeaderWatch { watch: self.election.watch(), port: self.port.clone() }
@@ -85,7 +85,7 @@ pub struct LeaderWatch {
 
 #[napi]
 impl LeaderWatch {
-    /// Starts waiting for the next leader. If it is `abortable`, what this gives can end it.
+    /// Starts waiting for the next leader. If it is `abortable`, the returned handle can cancel it.
     #[napi(catch_unwind)]
     pub fn next(&self, call: f64, abortable: bool) -> Option<Attempt> {
         let watch = self.watch.clone();

@@ -1,6 +1,6 @@
-//! What a JavaScript environment has once, however often it loads the package, as development servers do at each change; and its end.
+//! The state and shutdown of a JavaScript environment. The state exists once, even if a development server reloads the package.
 //!
-//! An environment has one thread, so the thread knows. After its end another one may follow there.
+//! An environment has one thread, so the state is thread-local. A later environment may reuse that thread.
 
 use crate::error::Failure;
 use napi::Env;
@@ -15,7 +15,7 @@ static EXITING: AtomicBool = AtomicBool::new(false);
 thread_local! {
     /// The clients of this environment, once it has loaded the package.
     static CLIENTS: RefCell<Option<Vec<Weak<Client>>>> = const { RefCell::new(None) };
-    static OVER: Cell<bool> = const { Cell::new(false) };
+    static ENDED: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Whether this is the first time that the environment loads the package.
@@ -24,7 +24,7 @@ pub fn first_load(env: Env) -> napi::Result<bool> {
     let first = CLIENTS.with_borrow(Option::is_none);
     if first {
         CLIENTS.set(Some(Vec::new()));
-        OVER.set(false);
+        ENDED.set(false);
         let to_close = Rc::<RefCell<Vec<Client>>>::default();
         // This is finalized after all handles, which need their client to undo what they have begun.
         env.set_instance_data(to_close.clone(), (), |context| {
@@ -37,19 +37,19 @@ pub fn first_load(env: Env) -> napi::Result<bool> {
         env.add_env_cleanup_hook((), move |()| {
             to_close.replace(clients());
             CLIENTS.set(None);
-            OVER.set(true);
+            ENDED.set(true);
         })?;
     }
     Ok(first)
 }
 
-/// Whether what is dropped on this thread is dropped because its environment has ended, and not by the garbage collector.
-pub fn over() -> bool {
-    OVER.get()
+/// Whether this thread's environment has ended. If not, a handle can only be dropped by the garbage collector.
+pub fn has_ended() -> bool {
+    ENDED.get()
 }
 
-/// A client of this environment.
-pub fn own(client: Client) -> Rc<Client> {
+/// Adds a client to those of this environment.
+pub fn register(client: Client) -> Rc<Client> {
     let client = Rc::new(client);
     CLIENTS.with_borrow_mut(|clients| {
         let clients = clients.get_or_insert_default();
@@ -63,13 +63,13 @@ thread_local! {
     static HOLDER: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Says whether the calls that are started now come from code that holds a lease.
+/// Sets whether the calls that start from now on come from code that holds a lease.
 #[napi(catch_unwind)]
 pub fn as_holder(holder: bool) {
     HOLDER.set(holder);
 }
 
-/// The blocks of code that the caller of the moment is in, as far as they matter here.
+/// Returns the current caller's blocks for `Lock::inside`. In Node it only matters whether there is one.
 pub fn blocks() -> Vec<u64> {
     if HOLDER.get() { vec![bridge::SOME_BLOCK] } else { vec![] }
 }
@@ -98,7 +98,7 @@ pub fn exiting() -> bool {
     EXITING.load(Ordering::Acquire)
 }
 
-/// Those of this environment.
+/// Returns the clients of this environment.
 pub fn clients() -> Vec<Client> {
     CLIENTS.with_borrow(|clients| {
         clients.iter().flatten().filter_map(Weak::upgrade).map(|client| (*client).clone()).collect()

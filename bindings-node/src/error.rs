@@ -1,6 +1,6 @@
-//! What a core error looks like to JavaScript, which makes a `QuorlockError` of it.
+//! Converts a core error to the data from which JavaScript builds a `QuorlockError`.
 
-use crate::option_names::in_our_words;
+use crate::option_names::camel_case_options;
 use napi::bindgen_prelude::Either;
 use napi_derive::napi;
 use quorlock::{Error, ErrorKind, Result};
@@ -12,15 +12,15 @@ pub struct Failure {
     pub code: String,
     /// The kind's name: `busy`, …
     pub kind: String,
-    /// The whole text: name, cause, effort and what each server said. Core keeps secrets out of it.
+    /// The full message: name, cause, attempts and each server's error. The core keeps secrets out of it.
     pub message: String,
     /// The lock's name or the key, if the error is about one.
     pub lock_name: Option<String>,
     /// The label of the caller's lock or lease.
     pub label: Option<String>,
-    /// What each server said in the last round.
+    /// Each server's error in the last attempt.
     pub servers: Vec<ServerCause>,
-    /// How many rounds were tried.
+    /// The number of attempts.
     pub attempts: u32,
     /// Milliseconds that the call took.
     pub elapsed: f64,
@@ -30,12 +30,12 @@ pub struct Failure {
     pub current_fence: Option<f64>,
 }
 
-/// What one server said.
+/// One server's error.
 #[napi(object)]
 pub struct ServerCause {
     /// `host:port` or the socket's path; never the password.
     pub address: String,
-    /// The cause, in words.
+    /// A description of the error.
     pub cause: String,
 }
 
@@ -44,13 +44,15 @@ impl From<Error> for Failure {
         Failure {
             code: code(error.kind()).to_owned(),
             kind: error.kind().name().to_owned(),
-            message: in_our_words(&error.render(|ttl, renew| format!("ttl: {}, renew: {renew}", ttl.as_millis()))),
+            message: camel_case_options(
+                &error.render(|ttl, renew| format!("ttl: {}, renew: {renew}", ttl.as_millis())),
+            ),
             lock_name: error.name().map(str::to_owned),
             label: error.label().map(str::to_owned),
             servers: error
                 .servers()
                 .iter()
-                .map(|s| ServerCause { address: s.address.clone(), cause: in_our_words(&s.cause) })
+                .map(|s| ServerCause { address: s.address.clone(), cause: camel_case_options(&s.cause) })
                 .collect(),
             attempts: error.attempts(),
             elapsed: error.elapsed().as_secs_f64() * 1000.0,
@@ -60,15 +62,15 @@ impl From<Error> for Failure {
     }
 }
 
-/// What a function gives at once: JavaScript throws the failure.
-pub fn or_failure<T>(given: Result<T>) -> Either<T, Failure> {
-    match given {
-        Ok(given) => Either::A(given),
+/// Converts the result of a synchronous function. JavaScript throws the failure.
+pub fn or_failure<T>(result: Result<T>) -> Either<T, Failure> {
+    match result {
+        Ok(value) => Either::A(value),
         Err(error) => Either::B(error.into()),
     }
 }
 
-/// The one table of Node's codes. Without a wildcard arm: a new kind does not compile until it has one.
+/// Maps each kind to its code. There is no wildcard arm, so a new kind does not compile until it has a code.
 fn code(kind: ErrorKind) -> &'static str {
     match kind {
         ErrorKind::Busy => "QUORLOCK_BUSY",

@@ -1,9 +1,9 @@
-//! The core's events, on their way to `diagnostics_channel`.
+//! Forwards the core's log events to `diagnostics_channel`.
 //!
-//! Core has one hook for the process; each JavaScript environment that listens gets every event. The functions are
-//! weak, so listening keeps no process alive, and an environment that has ended drops out of the list by itself.
+//! The core has one hook per process, and every subscribed JavaScript environment gets every event. The references are weak, so a
+//! subscription keeps no process alive, and an environment that has ended drops out of the list.
 
-use crate::option_names::in_our_words;
+use crate::option_names::camel_case_options;
 use crate::wake::Wake;
 use napi::bindgen_prelude::{FnArgs, Function};
 use napi::{Env, Error, bindgen_prelude::External};
@@ -18,17 +18,17 @@ type Publish = (mpsc::Sender<Event>, Wake);
 static LISTENERS: Mutex<Vec<Weak<Publish>>> = Mutex::new(Vec::new());
 static HOOK: Once = Once::new();
 
-/// From now on `publish(level, message, fields)` is called for each event, until what this gives is collected.
+/// Calls `publish(level, message, fields)` for each event, until the returned value is garbage-collected.
 #[napi(catch_unwind)]
 pub fn listen(env: Env, publish: Function<Published, ()>) -> napi::Result<External<Arc<Publish>>> {
     let (events, unread) = mpsc::channel();
     let wake = Wake::new(&env, publish, move |_| {
         let Event { level, message, fields } = unread.try_recv().map_err(|_| Error::from_reason("spurious wake-up"))?;
         let fields = fields.into_iter().map(|(name, value)| {
-            let told = matches!(name, "cause" | "error");
-            (name.to_owned(), if told { in_our_words(&value) } else { value })
+            let may_name_options = matches!(name, "cause" | "error");
+            (name.to_owned(), if may_name_options { camel_case_options(&value) } else { value })
         });
-        Ok((channel(level), with_advice(in_our_words(&message)), fields.collect()).into())
+        Ok((channel(level), with_advice(camel_case_options(&message)), fields.collect()).into())
     })?;
     let publish = Arc::new((events, wake));
     LISTENERS.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(&publish));
@@ -36,13 +36,13 @@ pub fn listen(env: Env, publish: Function<Published, ()>) -> napi::Result<Extern
     Ok(External::new(publish))
 }
 
-/// From now on debug events are published, too.
+/// Enables debug events.
 #[napi(catch_unwind)]
 pub fn listen_to_debug() {
     log::set_nonblocking_hook(Level::Debug, Box::new(broadcast));
 }
 
-/// A lease is forgotten mostly by a race with a timer: its promise is still fulfilled when the race is lost, and nobody looks.
+/// Most leaked leases come from a race with a timer: the acquire still resolves after losing the race, and nobody uses its result.
 fn with_advice(message: String) -> String {
     if message.starts_with("a lease was dropped without release") {
         message + "; use `withLock`, and set a timeout with `wait` or `signal` instead of Promise.race"

@@ -8,7 +8,7 @@ use napi_derive::napi;
 #[napi]
 pub struct FenceGate(quorlock::FenceGate);
 
-/// Makes a gate.
+/// Creates a gate.
 #[napi(catch_unwind)]
 pub fn fence_gate(capacity: f64) -> Either<FenceGate, Failure> {
     or_failure(quorlock::FenceGate::new(capacity as usize).map(FenceGate))
@@ -16,7 +16,7 @@ pub fn fence_gate(capacity: f64) -> Either<FenceGate, Failure> {
 
 #[napi]
 impl FenceGate {
-    /// The failure, if the token may not pass.
+    /// Returns the failure if the token is rejected.
     #[napi(catch_unwind)]
     pub fn admit(&self, resource: String, fence: f64) -> Option<Failure> {
         self.0.admit(&resource, fence as u64).err().map(Into::into)

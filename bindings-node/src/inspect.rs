@@ -1,9 +1,9 @@
-//! Who holds a lock.
+//! A lock's state and holder, as JavaScript objects.
 
 use napi_derive::napi;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Who holds a lock, as far as it is known.
+/// A lock's holder. Unknown details are absent.
 #[napi(object)]
 pub struct Holder {
     pub host: Option<String>,

@@ -10,12 +10,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// Shared by the handle and the calls that are under way on it.
+/// Shared by the handle and its pending calls.
 pub struct Held {
     pub lease: quorlock::Lease,
-    /// Whether it has reached the program. Until then nobody has it, and its end undoes it.
+    /// Whether the program has received the lease. Until then, dropping it releases it.
     accepted: AtomicBool,
-    /// Whom to tell of the loss.
+    /// The call to settle when the lease is lost.
     watch: Mutex<Option<Call>>,
 }
 
@@ -29,13 +29,12 @@ impl Held {
 }
 
 impl Drop for Held {
-    /// Nobody can reach the lease any more, so nobody can have meant to end it now: it was forgotten. A garbage
-    /// collector must not release a lock in the middle of the work that it protects; the TTL ends it. If the environment
-    /// has ended, so has the work: a worker thread may be terminated, and then the lease is released. If the process is
-    /// exiting, the core decides.
+    /// An unreachable lease that is still held was leaked. The garbage collector must not release a lock in the middle of the work that it
+    /// protects, so the lease is left to its TTL. If the environment has ended, as when a worker thread is terminated, so has the work, and
+    /// the lease is released. If the process is exiting, the core decides.
     fn drop(&mut self) {
         let received = *self.accepted.get_mut() && self.lease.held();
-        let forgotten = received && !environment::over();
+        let forgotten = received && !environment::has_ended();
         if forgotten {
             self.lease.abandon();
         } else if received && environment::exiting() {
@@ -62,7 +61,7 @@ impl Lease {
         Lease { held: Arc::new(Held { lease, accepted: AtomicBool::new(false), watch: Mutex::default() }), port }
     }
 
-    /// The core's lease, for a call.
+    /// Returns the core's lease, for use in a call.
     pub fn core(&self) -> Arc<Held> {
         self.held.clone()
     }
@@ -70,7 +69,7 @@ impl Lease {
 
 #[napi]
 impl Lease {
-    /// The program has it from now on. Gives the fencing token: below 2^53, so a number holds it exactly.
+    /// Marks the lease as received by the program. Returns the fencing token, which is below 2^53 and so is exact as a number.
     #[napi(catch_unwind)]
     pub fn accept(&self) -> f64 {
         self.held.accepted.store(true, Ordering::Relaxed);
@@ -109,20 +108,20 @@ impl Lease {
         self.held.lease.lost_reason().map(|reason| reason.name())
     }
 
-    /// The failure, if it is not held.
+    /// Returns the failure if the lease is not held.
     #[napi(catch_unwind)]
     pub fn ensure_held(&self) -> Option<Failure> {
         self.held.lease.ensure_held().err().map(Into::into)
     }
 
-    /// Starts asking the servers.
+    /// Starts checking with the servers that the lease is held.
     #[napi(catch_unwind)]
     pub fn confirm(&self, call: f64) {
         let held = self.held.clone();
         self.port.run(call, async move { held.lease.confirm().await }, |()| Null);
     }
 
-    /// Starts an extension; gives the new remaining.
+    /// Starts an extension. Resolves to the new remaining time.
     #[napi(catch_unwind)]
     pub fn extend(&self, call: f64, ttl: Option<f64>) {
         let held = self.held.clone();
@@ -131,21 +130,21 @@ impl Lease {
         self.port.run(call, extend, whole_millis);
     }
 
-    /// Starts the release; gives whether it was still to be released.
+    /// Starts the release. Resolves to false if the lease was already released.
     #[napi(catch_unwind)]
     pub fn release(&self, call: f64) {
         let held = self.held.clone();
         self.port.run(call, async move { held.lease.release().await }, |released| released);
     }
 
-    /// Starts giving the lease away; gives the text by which it is adopted.
+    /// Starts exporting the lease. Resolves to the string with which it is adopted.
     #[napi(catch_unwind)]
     pub fn export(&self, call: f64) {
         let held = self.held.clone();
         self.port.run(call, async move { held.lease.export().await }, |export| export);
     }
 
-    /// Starts making a writer a reader; gives the reader's lease.
+    /// Starts downgrading a write lease. Resolves to the read lease.
     #[napi(catch_unwind)]
     pub fn downgrade(&self, call: f64) {
         let (held, port) = (self.held.clone(), self.port.clone());
@@ -153,8 +152,8 @@ impl Lease {
         self.port.run(call, downgrade, move |lease| Lease::new(lease, port));
     }
 
-    /// Settles `call` as failed when the lease is lost or forgotten; with nothing after its release, when the handle is
-    /// collected. Called once.
+    /// Rejects `call` when the lease is lost or leaked. After a release, resolves it to null when the handle is collected. Call this only
+    /// once.
     #[napi(catch_unwind)]
     pub fn watch(&self, call: f64) {
         *self.held.watch.lock().unwrap_or_else(PoisonError::into_inner) = Some(self.port.call(call));

@@ -1,10 +1,10 @@
-//! The native half of the npm package `quorlock`: it converts, calls core, and converts back.
+//! The native half of the npm package `quorlock`. It converts arguments, calls the core, and converts the result.
 //!
-//! The other half is JavaScript (`../lib`): classes, promises, AbortSignals and types. Between the two only numbers,
-//! strings, bytes and handles such as [`client::Client`] and [`lease::Lease`] travel, by positional arguments, because each
-//! property that native code reads or writes costs another crossing. This half has no public promises.
+//! The other half is JavaScript (`../lib`): classes, promises, AbortSignals and types. The two exchange only numbers, strings, bytes and
+//! handles such as [`client::Client`] and [`lease::Lease`]. Arguments are positional, because each property that native code reads or
+//! writes costs another Node-API call. This half creates no promises: it settles numbered calls through a [`port::Port`].
 //!
-//! Without it there is nothing to load; without the JavaScript half there are no errors, only [`error::Failure`]s.
+//! Errors leave this half as plain [`error::Failure`] objects, which the JavaScript half turns into exceptions.
 
 mod atomic;
 mod client;
@@ -41,7 +41,7 @@ pub const VERSION: &str = quorlock::VERSION;
 #[napi]
 pub const MAX_RESULT_BYTES: u32 = quorlock::MAX_RESULT_BYTES as u32;
 
-/// The command `quorlock`; gives its exit status.
+/// Runs the `quorlock` command, and returns its exit status.
 #[napi(catch_unwind)]
 pub fn command_line(words: Vec<String>) -> u8 {
     quorlock_cli::main(words.into_iter().map(Into::into).collect())

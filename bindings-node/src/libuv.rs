@@ -1,7 +1,7 @@
-//! Lets Node's event loop hear the servers' answers itself, so that a call wakes no other thread.
+//! Lets Node's event loop read the servers' replies itself, so that a call wakes no other thread.
 //!
-//! Node-API cannot watch a descriptor. libuv can, and Node exports it. Its functions are looked up and not linked, and nothing is assumed of its
-//! structs but that a handle begins with the user's pointer: where one is missing, answers come from the core's thread.
+//! Node-API cannot poll a descriptor, but libuv can, and Node exports it. Its functions are looked up at run time. If one is missing,
+//! replies come through the core's thread instead. The only assumption about its structs is that a handle starts with the user's pointer.
 #![allow(unsafe_code)]
 
 use crate::port::{Port, Settled, Settlement, event_loop};
@@ -20,32 +20,32 @@ type Close = unsafe extern "C" fn(Handle, unsafe extern "C" fn(Handle));
 const UV_POLL: c_int = 8;
 const UV_READABLE: c_int = 1;
 
-/// What lives until libuv has closed the handle.
+/// The state of the poll handle. It lives until libuv has closed the handle.
 struct Watch {
-    on: Rc<EventLoop>,
+    event_loop: Rc<EventLoop>,
     env: Env,
     port: Port,
     settle: FunctionRef<Settled, ()>,
     /// The handle's memory.
-    _room: Vec<u128>,
+    _memory: Vec<u128>,
     close: Close,
     /// The end of the environment waits until this is removed.
     hook: sys::napi_async_cleanup_hook_handle,
 }
 
-/// Lets this environment's loop hear from now on, if it can. Only for Node itself: others that load addons pretend to have libuv.
+/// Makes this environment's loop poll the servers, if possible. Call it only in Node itself: other runtimes only pretend to have libuv.
 #[napi(catch_unwind)]
 pub fn hear_answers(env: Env, port: &Port, settle: FunctionRef<Settled, ()>) {
     watch(env, port.clone(), settle);
 }
 
 fn watch(env: Env, port: Port, settle: FunctionRef<Settled, ()>) -> Option<()> {
-    let on = event_loop()?;
+    let event_loop = event_loop()?;
     #[cfg(unix)]
     let node = libloading::os::unix::Library::this();
     #[cfg(windows)]
     let node = libloading::os::windows::Library::this().ok()?;
-    // SAFETY: these are the types of libuv 1. The handle has the size that libuv names, and stays where it is until it is closed.
+    // SAFETY: these are the signatures of libuv 1. The handle has the size that libuv reports, and does not move until it is closed.
     unsafe {
         let size: unsafe extern "C" fn(c_int) -> usize = *node.get(c"uv_handle_size").ok()?;
         let init: unsafe extern "C" fn(*mut sys::uv_loop_s, Handle, c_int) -> c_int =
@@ -54,58 +54,59 @@ fn watch(env: Env, port: Port, settle: FunctionRef<Settled, ()>) -> Option<()> {
             *node.get(c"uv_poll_start").ok()?;
         let unref: unsafe extern "C" fn(Handle) = *node.get(c"uv_unref").ok()?;
         let close: Close = *node.get(c"uv_close").ok()?;
-        let mut room = vec![0u128; size(UV_POLL).div_ceil(size_of::<u128>())];
-        let handle: Handle = room.as_mut_ptr().cast();
-        if init(env.get_uv_event_loop().ok()?, handle, on.descriptor()) != 0 {
+        let mut memory = vec![0u128; size(UV_POLL).div_ceil(size_of::<u128>())];
+        let handle: Handle = memory.as_mut_ptr().cast();
+        if init(env.get_uv_event_loop().ok()?, handle, event_loop.descriptor()) != 0 {
             return None;
         }
-        *handle = Box::into_raw(Box::new(Watch { on, env, port, settle, _room: room, close, hook: null_mut() }));
-        sys::napi_add_async_cleanup_hook(env.raw(), Some(ending), handle.cast(), &raw mut (**handle).hook);
-        start(handle, UV_READABLE, readable);
-        // What keeps the process alive is for the JavaScript half to say.
+        *handle =
+            Box::into_raw(Box::new(Watch { event_loop, env, port, settle, _memory: memory, close, hook: null_mut() }));
+        sys::napi_add_async_cleanup_hook(env.raw(), Some(on_cleanup), handle.cast(), &raw mut (**handle).hook);
+        start(handle, UV_READABLE, on_readable);
+        // The JavaScript half decides what keeps the process alive.
         unref(handle);
     }
     Some(())
 }
 
-unsafe extern "C" fn readable(handle: Handle, _status: c_int, _events: c_int) {
-    // SAFETY: it is not closed yet, so its watch is there.
+unsafe extern "C" fn on_readable(handle: Handle, _status: c_int, _events: c_int) {
+    // SAFETY: the handle is not closed yet, so its `Watch` is alive.
     let watch = unsafe { &**handle };
     let _ = catch_unwind(AssertUnwindSafe(|| {
-        for result in watch.port.hear(&watch.on) {
-            // It fails when the environment is ending: a lease that nobody has received is released.
+        for result in watch.port.poll(&watch.event_loop) {
+            // This fails if the environment is shutting down. An undelivered lease is then dropped, which releases it.
             let _ = watch.env.run_in_scope(|| watch.deliver(result));
         }
     }));
 }
 
 impl Watch {
-    /// Calls `settle` as Node calls into JavaScript: promises go on behind it, and what is thrown there is uncaught.
+    /// Calls `settle` the way Node calls into JavaScript: microtasks run afterwards, and an exception counts as uncaught.
     fn deliver(&self, result: Settlement) -> napi::Result<()> {
         let env = self.env.raw();
         let (settle, args) = (self.settle.borrow_back(&self.env)?.raw(), result(&self.env)?.into_vec(env)?);
-        let mut given = null_mut();
-        // SAFETY: on the environment's thread, with values of the scope that is open.
+        let mut returned = null_mut();
+        // SAFETY: this is the environment's thread, and the values belong to the open scope.
         unsafe {
             let status =
-                sys::napi_make_callback(env, null_mut(), settle, settle, args.len(), args.as_ptr(), &mut given);
+                sys::napi_make_callback(env, null_mut(), settle, settle, args.len(), args.as_ptr(), &mut returned);
             if status == sys::Status::napi_pending_exception {
-                sys::napi_get_and_clear_last_exception(env, &mut given);
-                sys::napi_fatal_exception(env, given);
+                sys::napi_get_and_clear_last_exception(env, &mut returned);
+                sys::napi_fatal_exception(env, returned);
             }
         }
         Ok(())
     }
 }
 
-unsafe extern "C" fn ending(_: sys::napi_async_cleanup_hook_handle, handle: *mut c_void) {
+unsafe extern "C" fn on_cleanup(_: sys::napi_async_cleanup_hook_handle, handle: *mut c_void) {
     let handle: Handle = handle.cast();
-    // SAFETY: the handle of `watch`; Node calls this once, on the loop's thread.
-    unsafe { ((**handle).close)(handle, closed) }
+    // SAFETY: this is the handle that `watch` created. Node calls this once, on the loop's thread.
+    unsafe { ((**handle).close)(handle, on_closed) }
 }
 
-unsafe extern "C" fn closed(handle: Handle) {
-    // SAFETY: libuv touches the handle no more, and nobody else has the watch.
+unsafe extern "C" fn on_closed(handle: Handle) {
+    // SAFETY: libuv no longer uses the handle, and nothing else refers to the `Watch`.
     unsafe {
         let hook = Box::from_raw(*handle).hook;
         sys::napi_remove_async_cleanup_hook(hook);

@@ -1,4 +1,4 @@
-//! The handle of a server in memory. Each method gives its failure, if it has one.
+//! Fault injection for a `memory://` server. Each method returns its failure, if there is one.
 
 use crate::error::{Failure, or_failure};
 use crate::options::count;
@@ -10,7 +10,7 @@ use quorlock::{Unit, duration};
 #[napi]
 pub struct MemoryServer(quorlock::MemoryServer);
 
-/// Names one.
+/// Returns the handle of the server with this name.
 #[napi(catch_unwind)]
 pub fn memory_server(name: String) -> Either<MemoryServer, Failure> {
     or_failure(quorlock::MemoryServer::new(&name).map(MemoryServer))
@@ -18,31 +18,31 @@ pub fn memory_server(name: String) -> Either<MemoryServer, Failure> {
 
 #[napi]
 impl MemoryServer {
-    /// What to give a client.
+    /// Returns the URL for a client.
     #[napi(catch_unwind)]
     pub fn url(&self) -> String {
         self.0.url()
     }
 
-    /// Lets a lock run out.
+    /// Expires a lock.
     #[napi(catch_unwind)]
     pub fn expire(&self, name: String) -> Option<Failure> {
         self.0.expire(&name).err().map(Into::into)
     }
 
-    /// Stops it.
+    /// Stops the server from replying.
     #[napi(catch_unwind)]
     pub fn freeze(&self) -> Option<Failure> {
         self.0.freeze().err().map(Into::into)
     }
 
-    /// Lets it go on.
+    /// Resumes a frozen server.
     #[napi(catch_unwind)]
     pub fn thaw(&self) -> Option<Failure> {
         self.0.thaw().err().map(Into::into)
     }
 
-    /// Leaves calls without an answer.
+    /// Drops the replies to the next `calls` requests.
     #[napi(catch_unwind)]
     pub fn drop_answers(&self, calls: f64) -> Option<Failure> {
         count("count", calls).and_then(|calls| self.0.drop_answers(calls)).err().map(Into::into)
@@ -60,7 +60,7 @@ impl MemoryServer {
         duration("by", by, Unit::Milliseconds).and_then(|by| self.0.clock_back(by)).err().map(Into::into)
     }
 
-    /// Makes it as new.
+    /// Resets the server to its initial state.
     #[napi(catch_unwind)]
     pub fn reset(&self) -> Option<Failure> {
         self.0.reset().err().map(Into::into)

@@ -1,10 +1,10 @@
-//! What the caller gave, on its way to core, which fills and checks it. All durations are milliseconds.
+//! Converts the caller's options for the core, which fills in defaults and validates them. All durations are in milliseconds.
 
 use napi_derive::napi;
 use quorlock::{Error, LockOptions, Result, Unit, Wait, duration};
 use std::time::Duration;
 
-/// What the caller gave for a client.
+/// The caller's options for a client.
 #[napi(object)]
 pub struct ClientOptions {
     pub ttl: Option<f64>,
@@ -58,29 +58,29 @@ impl TryFrom<ClientOptions> for quorlock::ClientOptions {
     }
 }
 
-/// What the caller gave for a lock.
+/// Converts the caller's options for a lock.
 pub fn lock(
     ttl: Option<f64>,
-    limit: Option<f64>,
+    timeout: Option<f64>,
     renew: Option<bool>,
     max_hold: Option<f64>,
     label: Option<String>,
 ) -> Result<LockOptions> {
     Ok(LockOptions {
         ttl: millis("ttl", ttl)?,
-        wait: wait(limit)?,
+        wait: wait(timeout)?,
         renew,
         max_hold: millis("maxHold", max_hold)?,
         label,
     })
 }
 
-/// A duration that may not be given.
+/// Converts an optional duration.
 pub fn millis(parameter: &str, value: Option<f64>) -> Result<Option<Duration>> {
     value.map(|value| duration(parameter, value, Unit::Milliseconds)).transpose()
 }
 
-/// A whole number that the core keeps in 32 bits. JavaScript has found it to be one, zero or more.
+/// Converts a count to 32 bits. JavaScript has already checked that it is a non-negative integer.
 pub fn count(parameter: &str, value: f64) -> Result<u32> {
     if value > f64::from(u32::MAX) {
         return Err(Error::invalid(parameter, value, "must be below 2^32"));
@@ -88,10 +88,10 @@ pub fn count(parameter: &str, value: f64) -> Result<u32> {
     Ok(value as u32)
 }
 
-/// JavaScript's own word for no limit is Infinity.
-pub fn wait(limit: Option<f64>) -> Result<Option<Wait>> {
-    Ok(match limit {
+/// Converts a timeout. `Infinity` means no timeout.
+pub fn wait(timeout: Option<f64>) -> Result<Option<Wait>> {
+    Ok(match timeout {
         Some(f64::INFINITY) => Some(Wait::Forever),
-        limit => millis("wait", limit)?.map(Wait::For),
+        timeout => millis("wait", timeout)?.map(Wait::For),
     })
 }

@@ -1,4 +1,4 @@
-//! What the drop-in for redlock is built around. TTLs are whole milliseconds, which the other half has checked.
+//! The native part of the drop-in for redlock. TTLs are whole milliseconds, which the JavaScript half has validated.
 
 use crate::lease::Lease;
 use crate::port::Port;
@@ -14,7 +14,7 @@ pub struct PlainLock {
     pub(crate) port: Port,
 }
 
-/// What it has got.
+/// The result of an acquire.
 #[napi(object)]
 pub struct Grant {
     pub token: String,
@@ -25,7 +25,7 @@ pub struct Grant {
 
 #[napi]
 impl PlainLock {
-    /// Starts taking it for so long.
+    /// Starts acquiring the lock for `ttl`.
     #[napi(catch_unwind)]
     pub fn acquire(&self, call: f64, ttl: f64) {
         let lock = self.lock.clone();
@@ -40,7 +40,7 @@ impl PlainLock {
         );
     }
 
-    /// Starts taking it as a lease that is renewed.
+    /// Starts acquiring the lock as a lease that is renewed.
     #[napi(catch_unwind)]
     pub fn lease(&self, call: f64, ttl: f64) {
         let (lock, port) = (self.lock.clone(), self.port.clone());
@@ -49,7 +49,7 @@ impl PlainLock {
         });
     }
 
-    /// Starts setting its TTL. Gives for how many milliseconds from this call on it may be relied on, at least.
+    /// Starts setting the TTL. Resolves to the minimum number of milliseconds, counted from this call, for which the lock is valid.
     #[napi(catch_unwind)]
     pub fn extend(&self, call: f64, token: String, ttl: f64) {
         let lock = self.lock.clone();
@@ -60,7 +60,7 @@ impl PlainLock {
         );
     }
 
-    /// Starts freeing it.
+    /// Starts releasing the lock.
     #[napi(catch_unwind)]
     pub fn release(&self, call: f64, token: String) {
         let lock = self.lock.clone();

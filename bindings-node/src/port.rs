@@ -1,12 +1,11 @@
-//! How a future is run, and how its result gets back: the one place where the runtime's threads and JavaScript meet.
+//! Runs futures, and delivers their results to JavaScript. This is where the runtime's threads and JavaScript meet.
 //!
-//! Each JavaScript environment (the main thread, each worker thread) has one [`Port`]: a queue of results and one
-//! thread-safe function that wakes the environment's loop. It is shared by all calls because creating one for each
-//! promise costs more than the call itself. It is weak: whether a call keeps the process alive is the business of the
-//! JavaScript half, which knows which calls somebody waits for.
+//! Each JavaScript environment (the main thread, or a worker thread) has one [`Port`]: a queue of results, and a thread-safe function that
+//! wakes the environment's loop. All calls share that function, because creating one per promise costs more than the call itself. It does
+//! not keep the process alive. The JavaScript half decides that, because it knows which calls are awaited.
 //!
-//! Results wait in our own queue and not inside the thread-safe function, which forgets its content (a lease among it,
-//! held and renewed for nobody) when a worker thread is terminated. Here it is dropped, and a dropped lease is released.
+//! Results wait in our own queue, because a thread-safe function leaks its contents when a worker thread is terminated. A leaked lease
+//! would stay held and renewed. Our queue drops it, which releases it.
 
 use crate::error::Failure;
 use crate::wake::Wake;
@@ -24,36 +23,37 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// The arguments of the JavaScript function `settle`: the call's number and how it ended.
 pub type Settled = FnArgs<(f64, Option<Failure>, Option<sys::napi_value>)>;
 
-/// A result on its way. The value is made on the environment's own thread, where alone it may be.
+/// An undelivered result. The JavaScript value is created later, because only the environment's own thread may do that.
 pub type Settlement = Box<dyn FnOnce(&Env) -> napi::Result<Settled> + Send>;
 type Queue = Arc<Mutex<VecDeque<Settlement>>>;
 
 thread_local! {
-    /// This environment's loop, if it hears the servers itself.
-    static ON: RefCell<Weak<EventLoop>> = const { RefCell::new(Weak::new()) };
-    /// While it does: for which queue, and the results that need not go through that.
-    static HEARD: RefCell<Option<(Queue, Vec<Settlement>)>> = const { RefCell::new(None) };
+    /// This environment's loop, if it polls the servers itself.
+    static EVENT_LOOP: RefCell<Weak<EventLoop>> = const { RefCell::new(Weak::new()) };
+    /// Set during [`Port::poll`]: that port's queue, and the results that bypass it.
+    static POLLED: RefCell<Option<(Queue, Vec<Settlement>)>> = const { RefCell::new(None) };
 }
 
-/// Makes this environment's loop, unless it has one: as long as the result lives, calls end on its thread.
+/// Creates this environment's loop, unless it has one. While the result lives, calls complete on this thread.
 pub fn event_loop() -> Option<Rc<EventLoop>> {
-    let on = Rc::new(ON.with_borrow(|on| on.strong_count() == 0).then(EventLoop::new)??);
-    ON.set(Rc::downgrade(&on));
-    Some(on)
+    let event_loop =
+        Rc::new(EVENT_LOOP.with_borrow(|event_loop| event_loop.strong_count() == 0).then(EventLoop::new)??);
+    EVENT_LOOP.set(Rc::downgrade(&event_loop));
+    Some(event_loop)
 }
 
-/// The environment's end of the queue, which ends with it.
+/// The receiving end of the queue. It is dropped with the environment.
 struct Results(Queue);
 
 impl Drop for Results {
-    /// Nobody asks any more. What is left must not wait for the queue's own end: a lease on its way holds its port, and
-    /// so the queue that it is in.
+    /// Discards the undelivered results. They cannot wait for the queue to be dropped, because a queued lease holds its port, and so keeps
+    /// the queue alive.
     fn drop(&mut self) {
         discard(&self.0);
     }
 }
 
-/// The way back into one JavaScript environment.
+/// Delivers results to one JavaScript environment.
 #[napi]
 #[derive(Clone)]
 pub struct Port {
@@ -61,7 +61,7 @@ pub struct Port {
     wake: Arc<Wake>,
 }
 
-/// Makes the environment's port. `settle(call, failure, value)` is called once for each call that was started on it.
+/// Creates the environment's port. `settle(call, failure, value)` is called once for each call that was started on it.
 #[napi(catch_unwind)]
 pub fn open_port(env: Env, settle: Function<Settled, ()>) -> napi::Result<Port> {
     let queue = Queue::default();
@@ -74,25 +74,27 @@ pub fn open_port(env: Env, settle: Function<Settled, ()>) -> napi::Result<Port> 
 }
 
 impl Port {
-    /// Runs `future` on the core's runtime and settles call `number` with what `convert` makes of its result.
+    /// Runs `future` on the core's runtime, and settles call `number` with its result, converted by `convert`.
     pub fn run<T: Send + 'static, V: ToNapiValue>(
         &self,
         number: f64,
         future: impl Future<Output = Result<T>> + Send + 'static,
         convert: impl FnOnce(T) -> V + Send + 'static,
     ) -> Attempt {
-        let (call, on) = (self.call(number), ON.with_borrow(Weak::upgrade));
-        Attempt(quorlock::bridge::begin(on.as_deref(), future, move |result| call.settle(move || result.map(convert))))
+        let (call, event_loop) = (self.call(number), EVENT_LOOP.with_borrow(Weak::upgrade));
+        Attempt(quorlock::bridge::begin(event_loop.as_deref(), future, move |result| {
+            call.settle(move || result.map(convert))
+        }))
     }
 
-    /// Hears the servers; gives the results of the calls that end by it.
-    pub fn hear(&self, on: &EventLoop) -> Vec<Settlement> {
-        HEARD.set(Some((self.queue.clone(), Vec::new())));
-        on.hear();
-        HEARD.take().map(|(_, results)| results).unwrap_or_default()
+    /// Reads the servers' replies, and returns the results of the calls that they complete.
+    pub fn poll(&self, event_loop: &EventLoop) -> Vec<Settlement> {
+        POLLED.set(Some((self.queue.clone(), Vec::new())));
+        event_loop.hear();
+        POLLED.take().map(|(_, results)| results).unwrap_or_default()
     }
 
-    /// A call that JavaScript has given `number`.
+    /// Returns the call that JavaScript knows as `number`.
     pub fn call(&self, number: f64) -> Call {
         Call { number, port: Some(self.clone()) }
     }
@@ -105,10 +107,10 @@ impl Port {
             }
             .into())
         });
-        // None overtakes one that is in the queue.
-        let ours = |(queue, _): &(Queue, _)| Arc::ptr_eq(queue, &self.queue) && lock(queue).is_empty();
-        if HEARD.try_with(|heard| heard.borrow().as_ref().is_some_and(ours)).unwrap_or(false) {
-            HEARD.with_borrow_mut(|heard| heard.as_mut().map(|(_, results)| results.push(settlement)));
+        // A result must not overtake one that is already queued.
+        let can_skip_queue = |(queue, _): &(Queue, _)| Arc::ptr_eq(queue, &self.queue) && lock(queue).is_empty();
+        if POLLED.try_with(|polled| polled.borrow().as_ref().is_some_and(can_skip_queue)).unwrap_or(false) {
+            POLLED.with_borrow_mut(|polled| polled.as_mut().map(|(_, results)| results.push(settlement)));
             return;
         }
         lock(&self.queue).push_back(settlement);
@@ -118,14 +120,14 @@ impl Port {
     }
 }
 
-/// A call that is under way: settled exactly once, because a promise that is forgotten hangs for ever.
+/// A pending call. It is settled exactly once, because an unsettled promise hangs forever.
 pub struct Call {
     number: f64,
     port: Option<Port>,
 }
 
 impl Call {
-    /// Settles it, from any thread.
+    /// Settles the call. Any thread may do this.
     pub fn settle<V: ToNapiValue>(mut self, value: impl FnOnce() -> Result<V> + Send + 'static) {
         if let Some(port) = self.port.take() {
             port.send(self.number, value);
@@ -134,7 +136,7 @@ impl Call {
 }
 
 impl Drop for Call {
-    /// It was cancelled, and JavaScript has forgotten its number; or its future panicked.
+    /// Either the future panicked, or the call was cancelled, in which case JavaScript ignores its number.
     fn drop(&mut self) {
         if let Some(port) = self.port.take() {
             let panicked = || quorlock::Error::new(ErrorKind::Internal, "the call panicked: please report this");
@@ -143,26 +145,26 @@ impl Drop for Call {
     }
 }
 
-/// An acquire under way.
+/// A pending call that can be cancelled.
 #[napi]
 pub struct Attempt(Task);
 
 #[napi]
 impl Attempt {
-    /// Ends it, and undoes what it began. It is not settled then, unless its result is on its way already.
+    /// Cancels the call and undoes its work. It gets no result, unless one is already queued.
     #[napi(catch_unwind)]
     pub fn cancel(&self) {
         self.0.cancel();
     }
 }
 
-/// Drops what is in the queue, when the queue is free again: that may be more work.
+/// Empties the queue. The results are dropped after unlocking it, because a drop may do more work.
 fn discard(queue: &Queue) {
     let unclaimed = std::mem::take(&mut *lock(queue));
     drop(unclaimed);
 }
 
-/// Nothing panics while it holds the queue, so a poisoned one is still whole.
+/// Nothing panics while holding the mutex, so a poisoned queue is still consistent.
 fn lock(queue: &Queue) -> std::sync::MutexGuard<'_, VecDeque<Settlement>> {
     queue.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,4 +1,4 @@
-//! The handle of a rate limit: each verb starts a call that settles on the port.
+//! Rate limits. Each method that does I/O starts a call that is settled through the port.
 
 use crate::error::{Failure, or_failure};
 use crate::options::wait;
@@ -8,7 +8,7 @@ use napi_derive::napi;
 use quorlock::{Rate, Result, Unit, Wait, duration};
 use std::time::Duration;
 
-/// How many tokens there are in a time; milliseconds.
+/// The caller's rate: `limit` tokens every `per` milliseconds.
 #[napi(object)]
 pub struct RateOptions {
     pub limit: f64,
@@ -18,7 +18,7 @@ pub struct RateOptions {
     pub strict: Option<bool>,
 }
 
-/// What a limiter says; milliseconds.
+/// A limiter's decision. Durations are in milliseconds.
 #[napi(object)]
 pub struct Decision {
     pub allowed: bool,
@@ -30,7 +30,7 @@ pub struct Decision {
 
 impl From<quorlock::Decision> for Decision {
     fn from(decision: quorlock::Decision) -> Decision {
-        // Never earlier than the core says: who came back then would be refused.
+        // Round up, because a caller that retries too early is refused.
         let ms = |time: Duration| time.as_nanos().div_ceil(1_000_000) as f64;
         Decision {
             allowed: decision.allowed,
@@ -66,50 +66,50 @@ impl RateLimit {
 
 #[napi]
 impl RateLimit {
-    /// Puts it together with another. No I/O yet.
+    /// Combines this limit with another, without I/O.
     #[napi(catch_unwind)]
     pub fn plus(&self, other: ClassInstance<'_, RateLimit>, each: f64) -> Either<RateLimit, Failure> {
         let both = self.limiter.plus(&other.limiter, each as u64);
         or_failure(both.map(|limiter| RateLimit { limiter, port: self.port.clone() }))
     }
 
-    /// Takes tokens that are left of the last batch.
+    /// Takes tokens that are left over from the last batch.
     #[napi(catch_unwind)]
     pub fn take_local(&self, n: f64) -> Option<Decision> {
         self.limiter.take_local(n as u64).map(Into::into)
     }
 
-    /// Starts taking tokens, if they are there.
+    /// Starts taking tokens without waiting.
     #[napi(catch_unwind)]
     pub fn take(&self, call: f64, n: f64) {
         let limiter = self.limiter.clone();
         self.port.run(call, async move { limiter.take(n as u64).await }, Decision::from);
     }
 
-    /// Starts taking tokens as soon as they are there. If it is `abortable`, what this gives can end it.
+    /// Starts waiting for tokens. If it is `abortable`, the returned handle can cancel it.
     #[napi(catch_unwind)]
-    pub fn acquire(&self, call: f64, abortable: bool, n: f64, limit: Option<f64>) -> Option<Attempt> {
-        let (limiter, wait) = (self.limiter.clone(), wait(limit));
+    pub fn acquire(&self, call: f64, abortable: bool, n: f64, timeout: Option<f64>) -> Option<Attempt> {
+        let (limiter, wait) = (self.limiter.clone(), wait(timeout));
         let acquire = async move { limiter.acquire(n as u64, wait?.unwrap_or(Wait::Forever)).await };
         let attempt = self.port.run(call, acquire, Decision::from);
         abortable.then_some(attempt)
     }
 
-    /// Starts giving tokens back.
+    /// Starts returning unused tokens.
     #[napi(catch_unwind)]
     pub fn give_back(&self, call: f64, n: f64) {
         let limiter = self.limiter.clone();
         self.port.run(call, async move { limiter.give_back(n as u64).await }, |()| Null);
     }
 
-    /// Starts asking what a take would say.
+    /// Starts reading the state without taking a token.
     #[napi(catch_unwind)]
     pub fn peek(&self, call: f64) {
         let limiter = self.limiter.clone();
         self.port.run(call, async move { limiter.peek().await }, Decision::from);
     }
 
-    /// Starts filling it up.
+    /// Starts refilling the limit completely.
     #[napi(catch_unwind)]
     pub fn reset(&self, call: f64) {
         let limiter = self.limiter.clone();

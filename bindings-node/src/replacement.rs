@@ -1,7 +1,7 @@
-//! The handle of a value in the making. What fills it is JavaScript's: an iterable, which may be asynchronous.
+//! The atomic replacement of a large value. JavaScript feeds it from an iterable, which may be asynchronous.
 
 use crate::port::Port;
-use crate::value::{Bytes, words};
+use crate::value::{Bytes, byte_strings};
 use napi::bindgen_prelude::Null;
 use napi_derive::napi;
 use std::sync::Arc;
@@ -25,21 +25,21 @@ impl Replacement {
 
 #[napi]
 impl Replacement {
-    /// Starts adding content; gives how much there is.
+    /// Starts adding parts. Resolves to the size so far.
     #[napi(catch_unwind)]
     pub fn add(&self, call: f64, parts: Vec<Bytes<'_>>) {
-        let (replacement, parts) = (self.replacement.clone(), words(parts));
+        let (replacement, parts) = (self.replacement.clone(), byte_strings(parts));
         self.port.run(call, async move { replacement.add(parts).await }, |size| size as f64);
     }
 
-    /// Starts putting it in place; gives its size.
+    /// Starts replacing the key. Resolves to the value's size.
     #[napi(catch_unwind)]
     pub fn commit(&self, call: f64) {
         let replacement = self.replacement.clone();
         self.port.run(call, async move { replacement.commit().await }, |size| size as f64);
     }
 
-    /// Starts giving up.
+    /// Starts discarding it without writing.
     #[napi(catch_unwind)]
     pub fn discard(&self, call: f64) {
         let replacement = self.replacement.clone();

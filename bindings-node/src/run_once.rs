@@ -1,4 +1,4 @@
-//! The handle of a job that runs once. What runs is JavaScript's.
+//! Run-once jobs. The job's body runs in JavaScript.
 
 use crate::environment::blocks;
 use crate::lease::Lease;
@@ -8,7 +8,7 @@ use napi::bindgen_prelude::{Buffer, ClassInstance, Either, Null};
 use napi_derive::napi;
 use quorlock::{Begun, Error, Given, Result, Unit, duration};
 
-/// What the caller gave for a job; milliseconds.
+/// The caller's options for a job. Durations are in milliseconds.
 #[napi(object)]
 pub struct RunOnceOptions {
     pub ttl: Option<f64>,
@@ -32,7 +32,7 @@ impl TryFrom<RunOnceOptions> for quorlock::RunOnceOptions {
     }
 }
 
-/// What a job gives: bytes, or JSON, or nothing.
+/// A job's result: bytes, JSON or nothing.
 #[napi(object)]
 pub struct Done {
     pub bytes: Option<Buffer>,
@@ -67,16 +67,16 @@ pub struct RunOnce {
 
 impl RunOnce {
     pub fn new(client: &quorlock::Client, port: Port, name: String, keep: f64, o: RunOnceOptions) -> Result<RunOnce> {
-        let max_attempts = o.max_attempts.map(|most| count("maxAttempts", most)).transpose()?;
+        let max_attempts = o.max_attempts.map(|max| count("maxAttempts", max)).transpose()?;
         let job = client.run_once(name, duration("keep", keep, Unit::Milliseconds)?, o.try_into()?)?;
-        let job = if let Some(most) = max_attempts { job.max_attempts(most)? } else { job };
+        let job = if let Some(max) = max_attempts { job.max_attempts(max)? } else { job };
         Ok(RunOnce { job, port })
     }
 }
 
 #[napi]
 impl RunOnce {
-    /// Starts beginning the job; gives its lease, or what it gave. If it is `abortable`, what this gives can end it.
+    /// Starts the job. Resolves to its lease, or to its stored result. If it is `abortable`, the returned handle can cancel it.
     #[napi(catch_unwind)]
     pub fn begin(&self, call: f64, abortable: bool) -> Option<Attempt> {
         let (job, port) = (self.job.clone().inside(blocks()), self.port.clone());
@@ -87,21 +87,21 @@ impl RunOnce {
         abortable.then_some(attempt)
     }
 
-    /// Starts keeping the result, and releasing the lease.
+    /// Starts storing the result and releasing the lease.
     #[napi(catch_unwind)]
     pub fn finish(&self, call: f64, lease: ClassInstance<Lease>, done: Done) {
         let (job, held, given) = (self.job.clone(), lease.core(), done.into());
         self.port.run(call, async move { job.finish_given(&held.lease, given).await }, |()| Null);
     }
 
-    /// Starts asking what it gave; gives nothing if it has not run.
+    /// Starts reading the stored result. Resolves to null if the job has not run.
     #[napi(catch_unwind)]
     pub fn result(&self, call: f64) {
         let job = self.job.clone();
         self.port.run(call, async move { job.given().await }, |given| given.map(Done::from));
     }
 
-    /// Starts forgetting that it has run.
+    /// Starts deleting the stored result and the attempt count.
     #[napi(catch_unwind)]
     pub fn forget(&self, call: f64) {
         let job = self.job.clone();

@@ -1,4 +1,4 @@
-//! The handles of what several can hold at once: permits of a semaphore, and a lock for reading.
+//! Locks with several concurrent holders: the semaphore and the read-write lock.
 
 use crate::inspect::Holder;
 use crate::port::Port;
@@ -17,7 +17,7 @@ impl Semaphore {
         Semaphore { semaphore, port }
     }
 
-    /// How to take a permit.
+    /// Returns the lock that acquires the permits.
     pub fn lock(&self, options: LockOptions) -> Result<Lock> {
         self.semaphore.permit_with(options)
     }
@@ -25,14 +25,14 @@ impl Semaphore {
 
 #[napi]
 impl Semaphore {
-    /// Starts asking how many permits nobody has.
+    /// Starts counting the free permits.
     #[napi(catch_unwind)]
     pub fn available(&self, call: f64) {
         let semaphore = self.semaphore.clone();
         self.port.run(call, async move { semaphore.available().await }, |free| free);
     }
 
-    /// Starts asking who holds the permits.
+    /// Starts listing the holders.
     #[napi(catch_unwind)]
     pub fn holders(&self, call: f64) {
         let semaphore = self.semaphore.clone();
@@ -54,7 +54,7 @@ impl RwSide {
         RwSide { lock, write }
     }
 
-    /// How to take it.
+    /// Returns the lock that acquires this side.
     pub fn lock(&self, options: LockOptions) -> Result<Lock> {
         if self.write { self.lock.write_with(options) } else { self.lock.read_with(options) }
     }

@@ -3,7 +3,7 @@
 use napi_derive::napi;
 use std::cell::RefCell;
 
-/// How often something took how long.
+/// A histogram of durations.
 #[napi(object)]
 pub struct Histogram {
     /// Milliseconds.
@@ -24,7 +24,7 @@ pub struct Losses {
     pub closed: f64,
 }
 
-/// How one server has answered.
+/// One server's counters.
 #[napi(object)]
 pub struct ServerStats {
     pub address: String,
@@ -32,7 +32,7 @@ pub struct ServerStats {
     pub failures: f64,
 }
 
-/// What a client has done so far.
+/// A client's counters and histograms.
 #[napi(object)]
 pub struct Stats {
     pub waiting: f64,
@@ -70,7 +70,7 @@ pub fn retire(client: &quorlock::Client) {
     });
 }
 
-/// Those of each client of this environment, and one more entry for all that were garbage-collected.
+/// Returns the stats of each client of this environment, and one more entry for all that were garbage-collected.
 #[napi(catch_unwind)]
 pub fn all_stats() -> Vec<Stats> {
     let mut retired = quorlock::Stats::default();

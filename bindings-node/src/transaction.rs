@@ -1,8 +1,8 @@
-//! The handle of a transaction, step by step. The loop around it is JavaScript's, as its body is.
+//! The steps of a transaction. The retry loop is in JavaScript, because the body is.
 
 use crate::error::Failure;
 use crate::port::Port;
-use crate::value::{Bytes, Reply, slices, words};
+use crate::value::{Bytes, Reply, byte_strings, slices};
 use napi::bindgen_prelude::Null;
 use napi_derive::napi;
 use quorlock::Value;
@@ -36,7 +36,7 @@ impl Transaction {
         self.port.run(call, async move { transaction.attempt().await }, |()| Null);
     }
 
-    /// Starts reading a string; gives its bytes, or nothing.
+    /// Starts reading a string. Resolves to its bytes, or null.
     #[napi(catch_unwind)]
     pub fn get(&self, call: f64, key: String) {
         let transaction = self.transaction.clone();
@@ -44,35 +44,35 @@ impl Transaction {
         self.port.run(call, get, |bytes| bytes.map(|bytes| Reply::from(Value::Bytes(bytes))));
     }
 
-    /// Starts a command that only reads; gives its reply.
+    /// Starts a read-only command. Resolves to its reply.
     #[napi(catch_unwind)]
     pub fn read(&self, call: f64, command: Vec<Bytes<'_>>) {
-        let (transaction, command) = (self.transaction.clone(), words(command));
+        let (transaction, command) = (self.transaction.clone(), byte_strings(command));
         let read = async move { transaction.read(&slices(&command)).await };
         self.port.run(call, read, Reply::from);
     }
 
-    /// Adds a command for the commit; gives the failure, if it has no place there.
+    /// Queues a command for the commit. Returns the failure if the command is not allowed.
     #[napi(catch_unwind)]
     pub fn queue(&self, command: Vec<Bytes<'_>>) -> Option<Failure> {
-        self.transaction.queue(&slices(&words(command))).err().map(Into::into)
+        self.transaction.queue(&slices(&byte_strings(command))).err().map(Into::into)
     }
 
-    /// Starts running what was queued; gives whether it ran.
+    /// Starts the commit. Resolves to whether the queued commands ran.
     #[napi(catch_unwind)]
     pub fn commit(&self, call: f64) {
         let transaction = self.transaction.clone();
         self.port.run(call, async move { transaction.commit().await }, |done| done);
     }
 
-    /// Starts checking whether a body that threw has to run again; gives that.
+    /// Starts checking whether a body that threw must run again.
     #[napi(catch_unwind)]
     pub fn must_retry(&self, call: f64) {
         let transaction = self.transaction.clone();
         self.port.run(call, async move { Ok(transaction.must_retry().await) }, |retry| retry);
     }
 
-    /// Starts giving up.
+    /// Starts discarding it without writing.
     #[napi(catch_unwind)]
     pub fn discard(&self, call: f64) {
         let transaction = self.transaction.clone();

@@ -1,36 +1,36 @@
-//! Values on their way: what JavaScript gives as text or bytes, and the replies of servers.
+//! Converts strings and bytes from JavaScript, and server replies to JavaScript.
 
 use napi::bindgen_prelude::{BigInt, Buffer, Either, Either4};
 use napi_derive::napi;
 use quorlock::Value;
 
-/// Text or bytes from JavaScript, which may change them later.
+/// A string or bytes from JavaScript, which may change the bytes later.
 pub type Bytes<'a> = Either<String, &'a [u8]>;
 
-/// A copy of its own.
-pub fn bytes(given: Bytes<'_>) -> Vec<u8> {
-    match given {
+/// Copies the value.
+pub fn bytes(value: Bytes<'_>) -> Vec<u8> {
+    match value {
         Either::A(text) => text.into_bytes(),
         Either::B(bytes) => bytes.to_vec(),
     }
 }
 
-/// A copy of each.
-pub fn words(given: Vec<Bytes<'_>>) -> Vec<Vec<u8>> {
-    given.into_iter().map(bytes).collect()
+/// Copies each value.
+pub fn byte_strings(value: Vec<Bytes<'_>>) -> Vec<Vec<u8>> {
+    value.into_iter().map(bytes).collect()
 }
 
-/// As core takes them.
-pub fn slices(words: &[Vec<u8>]) -> Vec<&[u8]> {
-    words.iter().map(Vec::as_slice).collect()
+/// Borrows the values in the form that the core takes.
+pub fn slices(byte_strings: &[Vec<u8>]) -> Vec<&[u8]> {
+    byte_strings.iter().map(Vec::as_slice).collect()
 }
 
-/// An integer that JavaScript has found to be one of 64 bits.
-pub fn integer(given: &BigInt) -> i64 {
-    given.get_i64().0
+/// Converts an integer. JavaScript has already checked that it fits in 64 bits.
+pub fn integer(value: &BigInt) -> i64 {
+    value.get_i64().0
 }
 
-/// What a server has answered.
+/// A server's reply.
 #[napi(transparent)]
 pub struct Reply(Option<Either4<f64, BigInt, Buffer, Vec<Reply>>>);
 

@@ -1,6 +1,6 @@
-//! A JavaScript function that any thread can have called, and that keeps no process alive.
+//! Calls a JavaScript function from any thread, without keeping the process alive.
 //!
-//! napi's own thread-safe function cannot say so to `async_hooks`, and Jest would list it as an open handle.
+//! napi's own thread-safe function cannot report to `async_hooks` that it is unreferenced, so Jest would list it as an open handle.
 #![allow(unsafe_code)]
 
 use napi::bindgen_prelude::{Function, JsValuesTupleIntoVec, Object};
@@ -10,7 +10,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::ptr::null_mut;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// See the module.
+/// An unreferenced thread-safe function.
 pub struct Wake(Arc<Slot>);
 
 /// Empty when the environment has ended.
@@ -24,7 +24,7 @@ unsafe impl Send for Handle {}
 
 type Arguments = Box<dyn Fn(&Env) -> napi::Result<Vec<sys::napi_value>>>;
 
-/// Belongs to the environment, and ends with it.
+/// Owned by the environment, and dropped with it.
 struct Context(Arc<Slot>, Arguments);
 
 impl Slot {
@@ -34,7 +34,7 @@ impl Slot {
 }
 
 impl Wake {
-    /// `arguments` makes those of each call, on the environment's thread.
+    /// `arguments` creates the arguments of each call, on the environment's thread.
     pub fn new<A: JsValuesTupleIntoVec>(
         env: &Env,
         function: Function<A, ()>,
@@ -66,10 +66,10 @@ impl Wake {
         Ok(Wake(slot))
     }
 
-    /// Has it called once; false if the environment is gone.
+    /// Schedules one call. Returns false if the environment has ended.
     pub fn call(&self) -> bool {
         let mut slot = self.0.lock();
-        // SAFETY: `finalize` empties the slot before the handle is freed. One that has said no is not used again.
+        // SAFETY: `finalize` empties the slot before the handle is freed. A handle whose call has failed is not used again.
         slot.take_if(|handle| unsafe {
             sys::napi_call_threadsafe_function(handle.0, null_mut(), sys::ThreadsafeFunctionCallMode::nonblocking)
                 != sys::Status::napi_ok
@@ -82,34 +82,34 @@ impl Drop for Wake {
     fn drop(&mut self) {
         let mut slot = self.0.lock();
         if let Some(handle) = slot.take() {
-            // SAFETY: as for a call.
+            // SAFETY: as in `Wake::call`.
             unsafe { sys::napi_release_threadsafe_function(handle.0, sys::ThreadsafeFunctionReleaseMode::release) };
         }
     }
 }
 
 unsafe extern "C" fn finalize(_: sys::napi_env, context: *mut c_void, _: *mut c_void) {
-    // SAFETY: it is the box of `Wake::new`, and this is called once.
+    // SAFETY: this is the box from `Wake::new`, and Node calls this once.
     let context = unsafe { Box::from_raw(context.cast::<Context>()) };
     context.0.lock().take();
     let _ = catch_unwind(AssertUnwindSafe(|| drop(context)));
 }
 
 unsafe extern "C" fn call(env: sys::napi_env, function: sys::napi_value, context: *mut c_void, _: *mut c_void) {
-    // So are the calls that are left after `finalize`.
+    // Calls that are still queued after `finalize` have a null environment.
     if env.is_null() {
         return;
     }
-    // SAFETY: the environment lives, and so does the context; this is its thread.
+    // SAFETY: the environment and the context are alive, and this is the environment's thread.
     unsafe {
         let Context(_, arguments) = &*context.cast();
         let Ok(Ok(arguments)) = catch_unwind(AssertUnwindSafe(|| arguments(&Env::from_raw(env)))) else { return };
-        let (mut given, mut thrown) = (null_mut(), false);
-        sys::napi_call_function(env, function, function, arguments.len(), arguments.as_ptr(), &mut given);
+        let (mut returned, mut thrown) = (null_mut(), false);
+        sys::napi_call_function(env, function, function, arguments.len(), arguments.as_ptr(), &mut returned);
         sys::napi_is_exception_pending(env, &mut thrown);
         if thrown {
-            sys::napi_get_and_clear_last_exception(env, &mut given);
-            sys::napi_fatal_exception(env, given);
+            sys::napi_get_and_clear_last_exception(env, &mut returned);
+            sys::napi_fatal_exception(env, returned);
         }
     }
 }

@@ -16,7 +16,6 @@ use quorlock::limits::{MAX_KEYS, MAX_WATCHED_KEYS};
 pub struct Atomic(quorlock::Atomic);
 
 impl Atomic {
-    /// Takes over those of a client of the core.
     pub fn new(core: quorlock::Atomic) -> Atomic {
         Atomic(core)
     }
@@ -139,7 +138,7 @@ impl Atomic {
     ) -> PyResult<Call> {
         let (atomic, keys) = (self.0.clone(), convert::texts("keys", &keys, MAX_KEYS)?);
         let (fence, script) = (convert::fence(&fence)?, convert::text("script", &script)?);
-        let args = convert::words("args", &args)?;
+        let args = convert::command_arguments("args", &args)?;
         let updated = async move {
             let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
             let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();

@@ -1,10 +1,10 @@
-//! How a verb is run: a thread blocks on it, or an event loop awaits it. The only place that does either.
+//! Runs an operation: either a thread blocks on it, or an event loop awaits it. No other module does either.
 //!
-//! A [`Call`] is a verb with its arguments, not begun yet. Its answer stays in the core's form until a thread that is
-//! attached to the interpreter fetches it; an answer that nobody fetches is dropped, and dropping a lease of the core
-//! releases it. So a lock that was granted to a caller who has left is given back, whatever made him leave.
+//! A [`Call`] is an operation with its arguments that has not started yet. Its result stays a Rust value until a thread that is attached to
+//! the interpreter fetches it. A result that nobody fetches is dropped, and dropping a core lease releases it. So a lock that is granted
+//! after its caller has left is always released.
 
-use crate::queue::{Answer, Queue, Ticket, panicked};
+use crate::queue::{Completion, Queue, Ticket, panicked};
 use crate::{credentials, errors, shutdown};
 use pyo3::intern;
 use pyo3::prelude::*;
@@ -15,40 +15,40 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::{Mutex, PoisonError};
 
-type Work = Pin<Box<dyn Future<Output = Answer> + Send>>;
+type Work = Pin<Box<dyn Future<Output = Completion> + Send>>;
 
 /// One verb with its arguments, to be run once.
 #[pyclass(frozen, generic, module = "quorlock._quorlock")]
 pub struct Call {
     state: Mutex<State>,
-    /// Whether it goes on, once begun, when its caller gives it up.
+    /// Whether the call keeps running if its caller cancels it after it has started.
     unstoppable: bool,
 }
 
 enum State {
     New(Work),
     Started(Ticket),
-    Over,
+    Finished,
 }
 
 impl Call {
-    /// A call of `work`, whose result `convert` brings to Python.
+    /// Creates a call that runs `work`, and converts its result to Python with `convert`.
     pub fn new<T: Send + 'static>(
         work: impl Future<Output = Result<T>> + Send + 'static,
         convert: impl FnOnce(Python<'_>, T) -> PyResult<Py<PyAny>> + Send + 'static,
     ) -> Call {
         let work: Work = Box::pin(async move {
             let result = work.await;
-            let answer: Answer = Box::new(move |py| match result {
+            let completion: Completion = Box::new(move |py| match result {
                 Ok(value) => convert(py, value),
                 Err(error) => Err(errors::to_python(py, error)),
             });
-            answer
+            completion
         });
         Call { state: Mutex::new(State::New(work)), unstoppable: false }
     }
 
-    /// The same, going on when its caller gives it up: what ends something must not be left undone.
+    /// Makes the call keep running if its caller cancels it, because an operation such as a release must not be left undone.
     pub fn unstoppable(self) -> Call {
         Call { unstoppable: true, ..self }
     }
@@ -59,7 +59,7 @@ impl Call {
 
     fn take_work(&self, py: Python<'_>) -> PyResult<Work> {
         credentials::ensure_thread(py)?;
-        match self.replace(State::Over) {
+        match self.replace(State::Finished) {
             State::New(work) => Ok(work),
             state => {
                 self.replace(state);
@@ -69,10 +69,10 @@ impl Call {
     }
 }
 
-/// What switches between the greenlets of this thread, if there are any (`quorlock/_greenlets.py`).
+/// Returns the hub that schedules this thread's greenlets, if there is one (`quorlock/_greenlets.py`).
 fn hub(py: Python<'_>) -> PyResult<Option<Bound<'_, PyAny>>> {
     #[allow(unsafe_code, reason = "importing `sys` costs more than all else here")]
-    // SAFETY: the interpreter is attached, and the dictionary is its own as long as it lives.
+    // SAFETY: the thread is attached, and the dictionary lives as long as the interpreter.
     let modules = unsafe { Borrowed::from_ptr(py, pyo3::ffi::PyImport_GetModuleDict()) };
     if !modules.contains(intern!(py, "greenlet"))? {
         return Ok(None);
@@ -81,9 +81,9 @@ fn hub(py: Python<'_>) -> PyResult<Option<Bound<'_, PyAny>>> {
     Ok((!hub.is_none()).then_some(hub))
 }
 
-/// Raises what waits to be raised in this thread: by the handler of a signal in the main one, in any by another thread, as Dramatiq ends
-/// a job whose time is over. That comes only where Python code begins to run.
-fn look(py: Python<'_>) -> PyResult<()> {
+/// Raises this thread's pending exception: one from a signal handler in the main thread, or one that another thread has set, as Dramatiq
+/// does at a job's time limit. The second kind is only delivered when Python code runs, so this calls a Python function.
+fn check_interrupts(py: Python<'_>) -> PyResult<()> {
     py.check_signals()?;
     if shutdown::begun() {
         return Ok(());
@@ -102,21 +102,27 @@ impl Call {
             return Ok(hub.call_method1(intern!(py, "wait"), (this,))?.unbind());
         }
         let work = this.get().take_work(py)?;
-        let ended = py.detach(|| {
-            // Whoever would wait for the interpreter at its end would never come back, and stand in a queue for ever.
-            let check = || if shutdown::elsewhere() { Ok(()) } else { Python::try_attach(look).unwrap_or(Ok(())) };
-            let ended = catch_unwind(AssertUnwindSafe(|| bridge::wait(work, check)));
-            shutdown::leave_if_over();
-            ended
+        let outcome = py.detach(|| {
+            // A thread that attaches during finalization never returns, and would stay in the lock's queue forever.
+            let check = || {
+                if shutdown::begun_on_another_thread() {
+                    Ok(())
+                } else {
+                    Python::try_attach(check_interrupts).unwrap_or(Ok(()))
+                }
+            };
+            let outcome = catch_unwind(AssertUnwindSafe(|| bridge::wait(work, check)));
+            shutdown::park_if_finalized();
+            outcome
         });
-        ended.unwrap_or_else(|_panic| Ok(panicked()))?(py)
+        outcome.unwrap_or_else(|_panic| Ok(panicked()))?(py)
     }
 
     /// Begins the call; its answer settles `future` when the event loop that owns `queue` turns.
     fn start(&self, py: Python<'_>, queue: &Queue, future: Bound<'_, PyAny>) -> PyResult<()> {
         let work = self.take_work(py)?;
         let ticket = queue.submit(future.unbind(), |reply| {
-            let task = bridge::begin(queue.event_loop(), work, move |answer| reply.send(answer));
+            let task = bridge::begin(queue.event_loop(), work, move |completion| reply.send(completion));
             (!self.unstoppable).then_some(task)
         });
         self.replace(State::Started(ticket));
@@ -125,7 +131,7 @@ impl Call {
 
     /// Gives up a call that was begun, and undoes it (unless it is unstoppable), even if its answer has come by now.
     fn cancel(&self) {
-        if let State::Started(ticket) = self.replace(State::Over) {
+        if let State::Started(ticket) = self.replace(State::Finished) {
             ticket.cancel();
         }
     }

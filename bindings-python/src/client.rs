@@ -176,8 +176,8 @@ impl Client {
     }
 
     fn plain_lock(&self, name: &[u8], wait: Bound<'_, PyAny>, sleep: Bound<'_, PyAny>) -> PyResult<PlainLock> {
-        let every = convert::duration("sleep", &sleep)?;
-        let lock = quorlock::bridge::PlainLock::new(&self.0, vec![name], convert::wait(&wait)?, every);
+        let poll_interval = convert::duration("sleep", &sleep)?;
+        let lock = quorlock::bridge::PlainLock::new(&self.0, vec![name], convert::wait(&wait)?, poll_interval);
         lock.map(PlainLock).map_err(|error| errors::to_python(wait.py(), error))
     }
 
@@ -195,12 +195,13 @@ impl Client {
         batch: Bound<'_, PyAny>,
     ) -> PyResult<RateLimit> {
         let name = convert::text("name", &name)?;
-        let given = |name, value: &Bound<'_, _>| (!value.is_none()).then(|| convert::tokens(name, value)).transpose();
+        let optional_tokens =
+            |name, value: &Bound<'_, _>| (!value.is_none()).then(|| convert::tokens(name, value)).transpose();
         let rate = Rate {
             limit: convert::tokens("limit", &limit)?,
             per: convert::duration("per", &per)?,
-            burst: given("burst", &burst)?,
-            batch: given("batch", &batch)?,
+            burst: optional_tokens("burst", &burst)?,
+            batch: optional_tokens("batch", &batch)?,
         };
         self.0.rate_limit(name, rate).map(RateLimit::new).map_err(|error| errors::to_python(py, error))
     }

@@ -102,7 +102,7 @@ pub fn next_credentials_request(py: Python<'_>) -> Option<(Py<PyAny>, Request)> 
     loop {
         let (provider, request) = py.detach(|| {
             let next = wait_for_request();
-            shutdown::leave_if_over();
+            shutdown::park_if_finalized();
             next
         })?;
         if let Some(answer) = &*lock(&provider.0) {

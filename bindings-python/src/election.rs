@@ -16,13 +16,12 @@ pub struct Election(quorlock::Election);
 pub struct LeaderWatch(quorlock::LeaderWatch);
 
 impl Election {
-    /// Takes over an election of the core.
     pub fn new(core: quorlock::Election) -> Election {
         Election(core)
     }
 }
 
-/// Who leads, or `None`.
+/// Converts the leader, or `None` if there is none.
 fn leader(py: Python<'_>, leader: Option<LockInfo>) -> PyResult<Py<PyAny>> {
     leader.map(inspect::lock_info).into_py_any(py)
 }

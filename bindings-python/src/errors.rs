@@ -1,11 +1,11 @@
-//! The table of exceptions. The classes themselves are Python's (`quorlock/_errors.py`), so that they pickle.
+//! Maps errors to exceptions. The classes are defined in Python (`quorlock/_errors.py`), so that they can be pickled.
 
 use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
 use quorlock::{Error, ErrorKind};
 
-/// The exception of a kind. Without a wildcard: a new kind must find its class before this compiles.
+/// Returns the class name for a kind. There is no wildcard arm, so a new kind does not compile until it has a class.
 fn class(kind: ErrorKind) -> &'static str {
     match kind {
         ErrorKind::Busy => "LockBusyError",
@@ -21,25 +21,26 @@ fn class(kind: ErrorKind) -> &'static str {
     }
 }
 
-/// The exception that says what `error` says.
+/// Converts a core error to an exception.
 pub fn to_python(py: Python<'_>, error: Error) -> PyErr {
     build(py, &error).unwrap_or_else(|failure| failure)
 }
 
-/// The classes by their names. Kept by the interpreter, as finalizers at its end may need them, when nothing can be imported any more.
+/// Returns the exception classes by name. They are cached in the interpreter's state, because finalizers may need them during shutdown,
+/// when imports no longer work.
 pub fn classes(py: Python<'_>) -> PyResult<Bound<'_, PyDict>> {
     #[allow(unsafe_code, reason = "there is no safe form")]
     // SAFETY: the interpreter is attached, so there is a current one, whose dictionary lives as long as it does.
-    let kept = unsafe {
+    let state = unsafe {
         use pyo3::ffi::{PyInterpreterState_Get, PyInterpreterState_GetDict};
         Borrowed::from_ptr(py, PyInterpreterState_GetDict(PyInterpreterState_Get())).to_owned()
     };
-    let (kept, key) = (kept.cast_into::<PyDict>()?, intern!(py, "quorlock._errors"));
-    if let Some(classes) = kept.get_item(key)? {
+    let (state, key) = (state.cast_into::<PyDict>()?, intern!(py, "quorlock._errors"));
+    if let Some(classes) = state.get_item(key)? {
         return Ok(classes.cast_into()?);
     }
     let classes = py.import(key)?.dict().copy()?;
-    kept.set_item(key, &classes)?;
+    state.set_item(key, &classes)?;
     Ok(classes)
 }
 
@@ -53,8 +54,8 @@ fn build(py: Python<'_>, error: &Error) -> PyResult<PyErr> {
     let classes = classes(py)?;
     let class = classes.as_any().get_item(if error.deadlock() { "DeadlockError" } else { class(error.kind()) })?;
     let servers: Vec<_> = error.servers().iter().map(|s| (s.address.as_str(), s.cause.as_str())).collect();
-    // As its `__init__` does, which is Python: a daemon thread that the end of the interpreter meets in Python code that was called from
-    // here would abort the process.
+    // Set the attributes instead of calling `__init__`, which is Python code. If the interpreter shuts down while a daemon thread runs
+    // Python code that was called from here, the process aborts.
     let exception = class.call_method1(intern!(py, "__new__"), (&class, &text))?;
     exception.setattr(intern!(py, "args"), (text,))?;
     exception.setattr(intern!(py, "name"), error.name())?;

@@ -1,8 +1,8 @@
 //! The native lease. Python's `Lease` and `AsyncLease` are built around it.
 //!
-//! What freeing it means is decided here, and not by a `__del__` in Python, which could swallow a Ctrl-C. Freed before
-//! the program has received it (its caller was cancelled just then), it is released, as a lease of the core that is
-//! dropped. After that only the program may release it: it is abandoned, with a warning, or left to the exit if the program is ending.
+//! Freeing a lease is handled here, because a `__del__` in Python could swallow a Ctrl-C. A lease that is freed before the program has
+//! received it, because its caller was just cancelled, is released. After that, only the program may release it. A freed lease is then
+//! abandoned with a warning, or left to the exit handler if the program is ending.
 
 use crate::call::Call;
 use crate::convert;
@@ -21,19 +21,18 @@ use std::sync::{Arc, Mutex, PoisonError};
 pub struct Lease {
     core: Arc<quorlock::Lease>,
     watch: Mutex<Option<Ticket>>,
-    /// The program has received it.
-    kept: AtomicBool,
-    /// Its release was asked for, and may be on its way to begin.
+    /// Whether the program has received the lease.
+    received: AtomicBool,
+    /// Whether a release was requested. It may not have started yet.
     releasing: AtomicBool,
 }
 
 impl Lease {
-    /// Takes over a lease of the core.
     pub fn new(core: quorlock::Lease) -> Lease {
         Lease {
             core: Arc::new(core),
             watch: Mutex::new(None),
-            kept: AtomicBool::new(false),
+            received: AtomicBool::new(false),
             releasing: AtomicBool::new(false),
         }
     }
@@ -149,20 +148,20 @@ impl Lease {
     /// The program has received it. An attribute, since Python looks for Ctrl-C after every call.
     #[setter]
     fn set_kept(&self, kept: bool) {
-        self.kept.store(kept, Ordering::Relaxed);
+        self.received.store(kept, Ordering::Relaxed);
     }
 }
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        let kept = *self.kept.get_mut() && !*self.releasing.get_mut();
-        if kept && shutdown::begun() {
+        let received = *self.received.get_mut() && !*self.releasing.get_mut();
+        if received && shutdown::begun() {
             bridge::keep_until_exit(&self.core);
-        } else if kept && self.core.held() {
+        } else if received && self.core.held() {
             self.core.abandon();
             Python::attach(|py| {
-                // It may be freed by an exception that is on its way, and that a warning would replace.
-                let under_way = PyErr::take(py);
+                // The lease may be freed while an exception propagates, and the warning would replace that exception.
+                let pending_exception = PyErr::take(py);
                 let text = format!(
                     "the quorlock lease {:?} was never released; the lock stays held until its TTL expires",
                     self.core.name()
@@ -171,7 +170,7 @@ impl Drop for Lease {
                 if let Err(error) = PyErr::warn(py, &py.get_type::<PyResourceWarning>(), &text, 1) {
                     error.write_unraisable(py, None);
                 }
-                if let Some(error) = under_way {
+                if let Some(error) = pending_exception {
                     error.restore(py);
                 }
             });

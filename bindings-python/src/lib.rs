@@ -1,12 +1,11 @@
 //! The native half of the Python package `quorlock`: `quorlock._quorlock`.
 //!
-//! Thin on purpose. Every verb converts its arguments ([`convert`]), names one function of the core, and gives back a
-//! [`Call`](call::Call): Python then either blocks on it or lets an event loop await it. [`call`] is the one place
-//! where a future is run; [`queue`] brings results to an event loop; [`mailbox`] brings log events to Python's
-//! `logging`; [`errors`] is the table of exceptions. The classes that users see are written in Python, around these.
+//! This layer is thin. Each method converts its arguments ([`convert`]), calls one function of the core, and returns a
+//! [`Call`](call::Call), which Python either blocks on or awaits. [`call`] runs the futures, [`queue`] delivers results to an event loop,
+//! [`mailbox`] delivers log events to `logging`, and [`errors`] maps errors to exceptions. The public classes are Python wrappers.
 //!
-//! No thread of the core ever attaches to the interpreter: such a thread could still be at it when the interpreter
-//! goes away. What happens over there waits in a queue until a thread of Python's own fetches it.
+//! The core's threads never attach to the interpreter, because one could still be attached when the interpreter is finalized. Their results
+//! and events wait in a queue until a Python thread fetches them.
 
 mod atomic;
 mod call;

@@ -1,4 +1,4 @@
-//! The native lock, and what else gives locks: semaphore and readers-writer lock. Python's classes are built around them.
+//! The native lock, semaphore and read-write lock. Python's classes are built around them.
 
 use crate::call::Call;
 use crate::convert;
@@ -22,21 +22,18 @@ pub struct Semaphore(quorlock::Semaphore);
 pub struct RwLock(quorlock::RwLock);
 
 impl Lock {
-    /// Takes over a lock of the core.
     pub fn new(core: quorlock::Lock) -> Lock {
         Lock(core)
     }
 }
 
 impl Semaphore {
-    /// Takes over a semaphore of the core.
     pub fn new(core: quorlock::Semaphore) -> Semaphore {
         Semaphore(core)
     }
 }
 
 impl RwLock {
-    /// Takes over a readers-writer lock of the core.
     pub fn new(core: quorlock::RwLock) -> RwLock {
         RwLock(core)
     }

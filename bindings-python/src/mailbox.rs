@@ -1,16 +1,16 @@
-//! Log events on their way to Python's `logging`, and wake-ups for event loops that cannot watch a socket.
+//! Delivers log events to Python's `logging`, and wake-ups to event loops that cannot watch a socket.
 //!
-//! The core reports events on its own threads, which never attach to the interpreter. They leave them here, and one
-//! thread of Python's own, which waits detached, fetches them (`quorlock/_events.py`).
+//! The core reports events on its own threads, which never attach to the interpreter. The events are queued here, and one Python thread,
+//! which waits while detached, fetches them (`quorlock/_events.py`).
 
 use pyo3::prelude::*;
 use quorlock::log::{Event, Level, set_hook, set_nonblocking_hook};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
-/// Events that wait for a thread which is kept from running. More are counted and dropped, not stored.
+/// The maximum number of queued events while the Python thread cannot run. Further events are counted and dropped.
 const CAPACITY: usize = 1000;
 
-/// The thread's inbox; lives as long as somebody may put something into it.
+/// The Python thread's inbox. It lives as long as any sender does.
 #[derive(Default)]
 pub struct Inbox {
     contents: Mutex<Contents>,
@@ -35,7 +35,7 @@ impl Inbox {
         self.ready.notify_one();
     }
 
-    /// Asks for a turn of the loop that is known as `key`.
+    /// Requests a wake-up of the event loop with this `key`.
     pub fn wake(&self, key: u64) {
         self.put(|contents| contents.wakes.push(key));
     }
@@ -62,7 +62,7 @@ pub struct Mailbox {
 }
 
 impl Mailbox {
-    /// For those who put something into it.
+    /// Returns the inbox, for senders.
     pub fn inbox(&self) -> &Arc<Inbox> {
         &self.inbox
     }
@@ -119,7 +119,7 @@ impl Mailbox {
 }
 
 impl Drop for Mailbox {
-    /// In a forked child it is the parent's, who may have been writing to it at the fork: left alone.
+    /// A forked child leaks the inbox, because a thread of the parent may have been writing to it during the fork.
     fn drop(&mut self) {
         if self.pid != std::process::id() {
             std::mem::forget(self.inbox.clone());

@@ -8,7 +8,7 @@ use pyo3::prelude::*;
 #[pyclass(frozen, module = "quorlock._quorlock")]
 pub struct MemoryServer(quorlock::MemoryServer);
 
-fn order(py: Python<'_>, fault: impl FnOnce() -> quorlock::Result<()> + Send) -> PyResult<()> {
+fn inject(py: Python<'_>, fault: impl FnOnce() -> quorlock::Result<()> + Send) -> PyResult<()> {
     py.detach(fault).map_err(|error| errors::to_python(py, error))
 }
 
@@ -26,33 +26,33 @@ impl MemoryServer {
 
     fn expire(&self, py: Python<'_>, name: Bound<'_, PyAny>) -> PyResult<()> {
         let name = convert::text("name", &name)?;
-        order(py, || self.0.expire(&name))
+        inject(py, || self.0.expire(&name))
     }
 
     fn freeze(&self, py: Python<'_>) -> PyResult<()> {
-        order(py, || self.0.freeze())
+        inject(py, || self.0.freeze())
     }
 
     fn thaw(&self, py: Python<'_>) -> PyResult<()> {
-        order(py, || self.0.thaw())
+        inject(py, || self.0.thaw())
     }
 
     fn drop_answers(&self, py: Python<'_>, count: Bound<'_, PyAny>) -> PyResult<()> {
         let count = convert::integer("count", &count, "from 0 to 4294967295")?;
-        order(py, || self.0.drop_answers(count))
+        inject(py, || self.0.drop_answers(count))
     }
 
     fn clock_forward(&self, py: Python<'_>, by: Bound<'_, PyAny>) -> PyResult<()> {
         let by = convert::duration("by", &by)?;
-        order(py, || self.0.clock_forward(by))
+        inject(py, || self.0.clock_forward(by))
     }
 
     fn clock_back(&self, py: Python<'_>, by: Bound<'_, PyAny>) -> PyResult<()> {
         let by = convert::duration("by", &by)?;
-        order(py, || self.0.clock_back(by))
+        inject(py, || self.0.clock_back(by))
     }
 
     fn reset(&self, py: Python<'_>) -> PyResult<()> {
-        order(py, || self.0.reset())
+        inject(py, || self.0.reset())
     }
 }

@@ -1,4 +1,4 @@
-//! What the drop-in for redis-py's `Lock` is built around.
+//! The native part of the drop-in for redis-py's `Lock`.
 
 use crate::call::Call;
 use pyo3::IntoPyObjectExt;

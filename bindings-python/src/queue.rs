@@ -1,13 +1,12 @@
-//! Brings answers to an event loop: one queue for each loop, one wake-up for many answers.
+//! Delivers results to an event loop. Each loop has one queue, and one wake-up serves many results.
 //!
-//! A thread of the core pushes an answer and, only if the queue was empty, writes one byte to a socket that the loop
-//! watches; the loop then settles every future whose answer has come. Under load one wake-up serves many futures,
-//! which is what makes this several times faster than one `call_soon_threadsafe` for each.
+//! A core thread pushes a result and, only if the queue was empty, writes one byte to a socket that the loop watches. The loop then settles
+//! every future whose result has arrived. Under load, this batching is several times faster than a `call_soon_threadsafe` per result.
 //!
-//! Where it can, the loop hears the servers itself, by a second descriptor: then no other thread is in between.
+//! Where possible, the loop also polls the servers itself through a second descriptor, so that no other thread is involved.
 //!
-//! The reader that the loop keeps is the only strong reference to a queue. When the loop is closed, the queue goes,
-//! and with it every call that was still under way: it is undone, silently.
+//! The loop's reader callback is the only strong reference to a queue. Closing the loop drops the queue, which silently cancels and undoes
+//! every pending call.
 
 use crate::errors;
 use crate::mailbox::{Inbox, Mailbox};
@@ -22,11 +21,11 @@ use std::io::{Read, Write};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
-/// The end of a call, still in the core's form: turns itself into a Python value or exception.
-pub type Answer = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
+/// A call's result as a Rust value. Calling it converts the result to a Python value or exception.
+pub type Completion = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>> + Send>;
 
-/// The answer to a call that ended with neither a result nor an error.
-pub fn panicked() -> Answer {
+/// Returns the completion of a call whose task panicked.
+pub fn panicked() -> Completion {
     let error = Error::new(ErrorKind::Internal, "a quorlock task panicked; please report this bug");
     Box::new(move |py| Err(errors::to_python(py, error)))
 }
@@ -38,13 +37,13 @@ pub struct Queue(Arc<Shared>, OnceLock<Option<EventLoop>>);
 struct Shared {
     here: Here,
     next_id: AtomicU64,
-    /// Answers that have come, in order; `None` once the queue is gone. Filled by threads of the core.
-    answers: Mutex<Option<Vec<(u64, Answer)>>>,
-    /// Calls under way. Python objects, so only threads that are attached to the interpreter put in or take out.
+    /// The results that core threads have delivered, in order. `None` once the queue has been dropped.
+    completions: Mutex<Option<Vec<(u64, Completion)>>>,
+    /// The pending calls. They contain Python objects, so only attached threads insert or remove them.
     calls: Mutex<HashMap<u64, Pending>>,
     waker: Waker,
-    /// The loop is about to take the answers: it needs no wake-up.
-    hearing: AtomicBool,
+    /// Set while the loop polls the servers. It takes the results right afterwards, so it needs no wake-up.
+    polling: AtomicBool,
 }
 
 struct Pending {
@@ -52,11 +51,11 @@ struct Pending {
     task: Option<Task>,
 }
 
-/// How the loop learns that there are answers.
+/// How the loop is notified of results.
 enum Waker {
-    /// It watches the first of a pair of sockets.
+    /// The loop watches the first socket of this pair.
     Socket(Socket, Socket),
-    /// It cannot watch (`add_reader` is missing): the mailbox' thread calls it.
+    /// The loop has no `add_reader`, so the mailbox's thread wakes it.
     Inbox(Arc<Inbox>, u64),
 }
 
@@ -64,30 +63,30 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Where one answer goes. Dropped while it is owed and somebody waits for it (the task panicked), it says so.
+/// The sender of one call's result. If a `required` result is still awaited when this is dropped, the task has panicked, which is reported.
 pub struct Reply {
     shared: Arc<Shared>,
     id: u64,
-    owed: bool,
+    required: bool,
 }
 
 impl Reply {
-    /// Hands over the answer. Called on any thread that runs the core: quick, and it never attaches.
-    pub fn send(mut self, answer: Answer) {
-        self.push(answer);
+    /// Delivers the result. Any thread that runs the core may call this, because it is quick and never attaches.
+    pub fn send(mut self, completion: Completion) {
+        self.push(completion);
     }
 
-    fn push(&mut self, answer: Answer) {
-        self.owed = false;
-        let mut answers = lock(&self.shared.answers);
-        let Some(waiting) = answers.as_mut() else { return };
-        waiting.push((self.id, answer));
-        let first = waiting.len() == 1 && !self.shared.hearing.load(Ordering::SeqCst);
-        drop(answers);
+    fn push(&mut self, completion: Completion) {
+        self.required = false;
+        let mut completions = lock(&self.shared.completions);
+        let Some(waiting) = completions.as_mut() else { return };
+        waiting.push((self.id, completion));
+        let first = waiting.len() == 1 && !self.shared.polling.load(Ordering::SeqCst);
+        drop(completions);
         if first {
             match &self.shared.waker {
                 // Fails only if the socket is full of wake-ups already.
-                Waker::Socket(_, ours) => drop((&*ours).write(&[1])),
+                Waker::Socket(_, writer) => drop((&*writer).write(&[1])),
                 Waker::Inbox(inbox, key) => inbox.wake(*key),
             }
         }
@@ -96,20 +95,20 @@ impl Reply {
 
 impl Drop for Reply {
     fn drop(&mut self) {
-        if self.owed && lock(&self.shared.calls).contains_key(&self.id) {
+        if self.required && lock(&self.shared.calls).contains_key(&self.id) {
             self.push(panicked());
         }
     }
 }
 
-/// A call under way, to cancel it.
+/// A handle for cancelling a pending call.
 pub struct Ticket {
     shared: Arc<Shared>,
     id: u64,
 }
 
 impl Ticket {
-    /// Forgets the call and undoes it: its answer, should it come or have come, finds nobody and is dropped.
+    /// Cancels the call and undoes its work. Its result is dropped, whether it has already arrived or not.
     pub fn cancel(&self) {
         let pending = lock(&self.shared.calls).remove(&self.id);
         if let Some(Pending { task: Some(task), .. }) = &pending {
@@ -119,10 +118,9 @@ impl Ticket {
 }
 
 impl Queue {
-    /// Notes that `future` waits for the answer of the call that `begin` starts. The task is given back if cancelling
-    /// the call shall end it.
+    /// Registers `future` for the result of the call that `begin` starts. `begin` returns the task if cancelling the call should stop it.
     pub fn submit(&self, future: Py<PyAny>, begin: impl FnOnce(Reply) -> Option<Task>) -> Ticket {
-        let (ticket, reply) = self.expect(future, true);
+        let (ticket, reply) = self.register(future, true);
         let task = begin(reply);
         if let Some(pending) = lock(&self.0.calls).get_mut(&ticket.id) {
             pending.task = task;
@@ -130,25 +128,25 @@ impl Queue {
         ticket
     }
 
-    /// Notes that `future` waits for something that may never happen.
+    /// Registers `future` for an event that may never happen.
     pub fn watch(&self, future: Py<PyAny>) -> (Ticket, Reply) {
-        self.expect(future, false)
+        self.register(future, false)
     }
 
-    /// Its loop, if that hears the servers itself.
+    /// Returns the queue's loop, if that polls the servers itself.
     pub fn event_loop(&self) -> Option<&EventLoop> {
         self.1.get()?.as_ref()
     }
 
     fn settle(&self, py: Python<'_>) -> PyResult<()> {
-        let answers = lock(&self.0.answers).as_mut().map(std::mem::take).unwrap_or_default();
-        for (id, answer) in answers {
+        let completions = lock(&self.0.completions).as_mut().map(std::mem::take).unwrap_or_default();
+        for (id, completion) in completions {
             let Some(pending) = lock(&self.0.calls).remove(&id) else { continue };
             let future = pending.future.bind(py);
             if future.call_method0(intern!(py, "done"))?.is_truthy()? {
                 continue;
             }
-            match answer(py) {
+            match completion(py) {
                 Ok(value) => future.call_method1(intern!(py, "set_result"), (value,))?,
                 Err(error) => future.call_method1(intern!(py, "set_exception"), (error,))?,
             };
@@ -156,11 +154,11 @@ impl Queue {
         Ok(())
     }
 
-    fn expect(&self, future: Py<PyAny>, owed: bool) -> (Ticket, Reply) {
+    fn register(&self, future: Py<PyAny>, required: bool) -> (Ticket, Reply) {
         let shared = &self.0;
         let id = shared.next_id.fetch_add(1, Ordering::Relaxed);
         lock(&shared.calls).insert(id, Pending { future, task: None });
-        (Ticket { shared: shared.clone(), id }, Reply { shared: shared.clone(), id, owed })
+        (Ticket { shared: shared.clone(), id }, Reply { shared: shared.clone(), id, required })
     }
 }
 
@@ -174,19 +172,19 @@ impl Queue {
         let waker = match mailbox {
             Some(mailbox) => Waker::Inbox(mailbox.inbox().clone(), key),
             None => {
-                let (theirs, ours) = socket::pair()?;
-                theirs.set_nonblocking(true)?;
-                ours.set_nonblocking(true)?;
-                Waker::Socket(theirs, ours)
+                let (reader, writer) = socket::pair()?;
+                reader.set_nonblocking(true)?;
+                writer.set_nonblocking(true)?;
+                Waker::Socket(reader, writer)
             }
         };
         let shared = Shared {
             here,
             next_id: AtomicU64::new(0),
-            answers: Mutex::new(Some(Vec::new())),
+            completions: Mutex::new(Some(Vec::new())),
             calls: Mutex::default(),
             waker,
-            hearing: AtomicBool::new(false),
+            polling: AtomicBool::new(false),
         };
         Ok(Queue(Arc::new(shared), OnceLock::new()))
     }
@@ -194,7 +192,7 @@ impl Queue {
     /// What the loop watches for reading.
     fn fileno(&self) -> PyResult<i64> {
         match &self.0.waker {
-            Waker::Socket(theirs, _) => Ok(socket::number(theirs)),
+            Waker::Socket(reader, _) => Ok(socket::fileno(reader)),
             Waker::Inbox(..) => Err(PyNotImplementedError::new_err("this queue is woken through a mailbox")),
         }
     }
@@ -204,9 +202,9 @@ impl Queue {
         if !self.0.here.lasts() {
             return Ok(());
         }
-        if let Waker::Socket(theirs, _) = &self.0.waker {
-            // The byte is a mere wake-up; without one there is nothing to clear.
-            let _ = (&*theirs).read(&mut [0; 16]);
+        if let Waker::Socket(reader, _) = &self.0.waker {
+            // The byte is only a wake-up, so it does not matter if there is none to read.
+            let _ = (&*reader).read(&mut [0; 16]);
         }
         self.settle(py)
     }
@@ -218,26 +216,26 @@ impl Queue {
 
     /// Reads what the servers have sent, and settles the futures that it answers. Runs on the loop's thread.
     fn hear(&self, py: Python<'_>) -> PyResult<()> {
-        self.0.hearing.store(true, Ordering::SeqCst);
+        self.0.polling.store(true, Ordering::SeqCst);
         let lasts = self.event_loop().is_some_and(EventLoop::hear);
-        self.0.hearing.store(false, Ordering::SeqCst);
+        self.0.polling.store(false, Ordering::SeqCst);
         if lasts { self.settle(py) } else { Ok(()) }
     }
 }
 
 impl Drop for Queue {
-    /// The loop is closed: whatever is under way is undone. In a forked child it is the parent's, and left alone. So it is when
-    /// the program has closed all descriptors: those of its sockets may be somebody else's by now.
+    /// The loop was closed, so cancel all pending calls. The queue is leaked instead in a forked child, where it belongs to the parent, and
+    /// after the program has closed all descriptors, whose numbers may have been reused.
     fn drop(&mut self) {
         if !self.0.here.lasts() {
             std::mem::forget(self.0.clone());
             return;
         }
-        let answers = lock(&self.0.answers).take();
+        let completions = lock(&self.0.completions).take();
         let calls = std::mem::take(&mut *lock(&self.0.calls));
         for task in calls.values().filter_map(|pending| pending.task.as_ref()) {
             task.cancel();
         }
-        drop((answers, calls));
+        drop((completions, calls));
     }
 }

@@ -12,16 +12,15 @@ use quorlock::{Decision, Wait};
 pub struct RateLimit(quorlock::RateLimit);
 
 impl RateLimit {
-    /// Takes over one of the core.
     pub fn new(core: quorlock::RateLimit) -> RateLimit {
         RateLimit(core)
     }
 }
 
-/// A decision, for Python: durations in seconds.
-fn decision(py: Python<'_>, said: Decision) -> PyResult<Py<PyAny>> {
-    let (retry_after, full_after) = (said.retry_after.as_secs_f64(), said.full_after.as_secs_f64());
-    (said.allowed, said.remaining, retry_after, full_after, said.limit).into_py_any(py)
+/// Converts a decision to a tuple, with durations in seconds.
+fn decision(py: Python<'_>, result: Decision) -> PyResult<Py<PyAny>> {
+    let (retry_after, full_after) = (result.retry_after.as_secs_f64(), result.full_after.as_secs_f64());
+    (result.allowed, result.remaining, retry_after, full_after, result.limit).into_py_any(py)
 }
 
 #[pymethods]
@@ -32,7 +31,7 @@ impl RateLimit {
     }
 
     fn take_local(&self, py: Python<'_>, n: Bound<'_, PyAny>) -> PyResult<Option<Py<PyAny>>> {
-        self.0.take_local(convert::tokens("n", &n)?).map(|said| decision(py, said)).transpose()
+        self.0.take_local(convert::tokens("n", &n)?).map(|result| decision(py, result)).transpose()
     }
 
     fn take(&self, n: Bound<'_, PyAny>) -> PyResult<Call> {

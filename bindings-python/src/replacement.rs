@@ -1,4 +1,4 @@
-//! The native value in the making. Python fills it from an iterable.
+//! The atomic replacement of a large value. Python feeds it from an iterable.
 
 use crate::call::Call;
 use crate::convert;
@@ -17,7 +17,6 @@ pub struct Replacement {
 }
 
 impl Replacement {
-    /// Takes over a replacement of the core.
     pub fn new(core: atomic::Replacement, kind: Kind) -> Replacement {
         Replacement { core: Arc::new(core), kind }
     }

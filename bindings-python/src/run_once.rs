@@ -14,14 +14,13 @@ use quorlock::{Begun, Given};
 pub struct RunOnce(quorlock::RunOnce);
 
 impl RunOnce {
-    /// Takes over a job of the core.
     pub fn new(core: quorlock::RunOnce) -> RunOnce {
         RunOnce(core)
     }
 }
 
-/// What a job gave, for Python: bytes or `None`, and whether they are JSON.
-fn given(py: Python<'_>, given: Given) -> PyResult<Py<PyAny>> {
+/// Converts a job's result to a pair: its bytes or `None`, and whether they are JSON.
+fn result_to_python(py: Python<'_>, given: Given) -> PyResult<Py<PyAny>> {
     let (bytes, json) = match given {
         Given::Nothing => (None, false),
         Given::Bytes(bytes) => (Some(bytes), false),
@@ -48,7 +47,7 @@ impl RunOnce {
         let job = self.0.clone().inside(blocks);
         Call::new(async move { job.begin_given().await }, |py, begun| match begun {
             Begun::Ours(lease) => Lease::new(lease).into_py_any(py),
-            Begun::Done(done) => given(py, done),
+            Begun::Done(done) => result_to_python(py, done),
         })
     }
 
@@ -67,7 +66,7 @@ impl RunOnce {
     fn result(&self) -> Call {
         let job = self.0.clone();
         Call::new(async move { job.given().await }, |py, done| match done {
-            Some(done) => given(py, done),
+            Some(done) => result_to_python(py, done),
             None => Ok(py.None()),
         })
     }

@@ -1,11 +1,11 @@
-//! The end of the interpreter: clean-up may use locks until the last `__del__`, and daemon threads must not come back.
+//! Interpreter shutdown. Clean-up code may use locks until the last `__del__`, and daemon threads must not attach again.
 
 use pyo3::prelude::*;
 use quorlock::bridge;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The thread that ends the interpreter, by the address of its [`MARK`].
-static ENDS: AtomicUsize = AtomicUsize::new(0);
+/// The thread that finalizes the interpreter, identified by the address of its [`MARK`]; 0 before shutdown.
+static FINALIZING_THREAD: AtomicUsize = AtomicUsize::new(0);
 
 thread_local! {
     static MARK: u8 = const { 0 };
@@ -19,8 +19,8 @@ fn this_thread() -> usize {
 #[pyfunction]
 pub fn begin_ending(py: Python<'_>, running_threads: Vec<usize>) {
     bridge::begin_exit(Some(running_threads));
-    ENDS.store(this_thread(), Ordering::Release);
-    // Those who wait for the interpreter already have their turn.
+    FINALIZING_THREAD.store(this_thread(), Ordering::Release);
+    // Let the threads that are already waiting to attach run first.
     py.detach(std::thread::yield_now);
 }
 
@@ -28,29 +28,28 @@ pub fn begin_ending(py: Python<'_>, running_threads: Vec<usize>) {
 #[pyfunction]
 pub fn release_after_finalization(_py: Python<'_>) {
     #[allow(unsafe_code, reason = "there is no safe form")]
-    // SAFETY: the function does not use the interpreter, and an extension module is never unloaded. If Python has no room for it, leases
-    // are left to their TTL.
+    // SAFETY: the function does not use the interpreter, and an extension module is never unloaded. If Python's table of exit functions is
+    // full, leases are left to their TTL.
     unsafe {
         pyo3::ffi::Py_AtExit(Some(bridge::at_end));
     }
 }
 
-/// Whether the program has ended but for its clean-up.
+/// Returns whether shutdown has begun, so that only clean-up code still runs.
 pub fn begun() -> bool {
-    ENDS.load(Ordering::Acquire) != 0
+    FINALIZING_THREAD.load(Ordering::Acquire) != 0
 }
 
-/// The same, on another thread than this.
-pub fn elsewhere() -> bool {
-    begun() && ENDS.load(Ordering::Acquire) != this_thread()
+pub fn begun_on_another_thread() -> bool {
+    begun() && FINALIZING_THREAD.load(Ordering::Acquire) != this_thread()
 }
 
-/// To be called detached: keeps a daemon thread for ever from an interpreter that is gone.
-pub fn leave_if_over() {
+/// Parks a daemon thread forever if the interpreter has been finalized. Call it while detached.
+pub fn park_if_finalized() {
     #[allow(unsafe_code, reason = "there is no safe form")]
-    // SAFETY: may be asked at any time.
-    let there = unsafe { pyo3::ffi::Py_IsInitialized() } != 0;
-    while !there && ENDS.load(Ordering::Acquire) != this_thread() {
+    // SAFETY: this function may be called at any time.
+    let initialized = unsafe { pyo3::ffi::Py_IsInitialized() } != 0;
+    while !initialized && FINALIZING_THREAD.load(Ordering::Acquire) != this_thread() {
         std::thread::park();
     }
 }

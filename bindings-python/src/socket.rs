@@ -1,4 +1,4 @@
-//! Two sockets that are connected with each other: an event loop can watch one on every system, on Windows nothing but a socket.
+//! A connected socket pair for waking an event loop. Sockets are the only thing that a loop can watch on every system, including Windows.
 
 #[cfg(unix)]
 pub use std::os::unix::net::UnixStream as Socket;
@@ -8,9 +8,9 @@ pub fn pair() -> std::io::Result<(Socket, Socket)> {
     Socket::pair()
 }
 
-/// What Python knows it by.
+/// Returns the socket's number, as Python's `fileno()` would.
 #[cfg(unix)]
-pub fn number(socket: &Socket) -> i64 {
+pub fn fileno(socket: &Socket) -> i64 {
     std::os::fd::AsRawFd::as_raw_fd(socket).into()
 }
 
@@ -30,8 +30,8 @@ pub fn pair() -> std::io::Result<(Socket, Socket)> {
     }
 }
 
-/// What Python knows it by.
+/// Returns the socket's number, as Python's `fileno()` would.
 #[cfg(windows)]
-pub fn number(socket: &Socket) -> i64 {
+pub fn fileno(socket: &Socket) -> i64 {
     std::os::windows::io::AsRawSocket::as_raw_socket(socket) as i64
 }

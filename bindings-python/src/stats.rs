@@ -13,7 +13,7 @@ fn histogram(histogram: &Histogram) -> Seconds {
     (bounds, histogram.counts.to_vec(), histogram.count, seconds(histogram.sum_ms))
 }
 
-/// The numbers, the losses by reason, both histograms, the servers.
+/// Returns a tuple of the counters, the losses by reason, both histograms and the servers.
 pub fn to_python(py: Python<'_>, stats: &Stats) -> PyResult<Py<PyAny>> {
     let numbers = (
         stats.waiting,

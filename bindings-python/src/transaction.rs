@@ -1,4 +1,4 @@
-//! The native transaction. Python's loops over its attempts, and what they give to their bodies, are built around it.
+//! The native transaction. Python's retry loops, and the object that their bodies receive, are built around it.
 
 use crate::call::Call;
 use crate::convert;
@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 #[pyclass(frozen, module = "quorlock._quorlock")]
 pub struct Attempts {
     core: Arc<atomic::Transaction>,
-    under_way: Arc<AtomicBool>,
+    in_progress: Arc<AtomicBool>,
     pid: u32,
 }
 
@@ -26,9 +26,8 @@ pub struct Attempts {
 pub struct Transaction(Arc<atomic::Transaction>);
 
 impl Attempts {
-    /// Takes over a transaction of the core.
     pub fn new(core: atomic::Transaction) -> Attempts {
-        Attempts { core: Arc::new(core), under_way: Arc::default(), pid: std::process::id() }
+        Attempts { core: Arc::new(core), in_progress: Arc::default(), pid: std::process::id() }
     }
 }
 
@@ -39,18 +38,18 @@ impl Attempts {
     }
 
     fn attempt(&self) -> Call {
-        let (core, under_way) = (self.core.clone(), self.under_way.clone());
+        let (core, in_progress) = (self.core.clone(), self.in_progress.clone());
         let begin = async move {
-            under_way.store(true, Ordering::Relaxed);
+            in_progress.store(true, Ordering::Relaxed);
             core.attempt().await
         };
         Call::new(begin, |py, ()| Ok(py.None()))
     }
 
     fn commit(&self) -> Call {
-        let (core, under_way) = (self.core.clone(), self.under_way.clone());
+        let (core, in_progress) = (self.core.clone(), self.in_progress.clone());
         let end = async move {
-            under_way.store(false, Ordering::Relaxed);
+            in_progress.store(false, Ordering::Relaxed);
             core.commit().await
         };
         Call::new(end, |py, committed| committed.into_py_any(py))
@@ -58,9 +57,9 @@ impl Attempts {
 }
 
 impl Drop for Attempts {
-    /// In a forked child the attempt is the parent's, and left alone.
+    /// In a forked child the attempt belongs to the parent, so it is not discarded.
     fn drop(&mut self) {
-        if self.under_way.load(Ordering::Relaxed) && self.pid == std::process::id() {
+        if self.in_progress.load(Ordering::Relaxed) && self.pid == std::process::id() {
             let core = self.core.clone();
             bridge::spawn(async move { core.discard().await }, |()| ());
         }
@@ -88,14 +87,14 @@ impl Transaction {
 
     #[pyo3(signature = (*command))]
     fn read(&self, command: Bound<'_, PyTuple>) -> PyResult<Call> {
-        let (core, command) = (self.0.clone(), convert::words("command", &command)?);
+        let (core, command) = (self.0.clone(), convert::command_arguments("command", &command)?);
         let read = async move { core.read(&slices(&command)).await };
         Ok(Call::new(read, reply))
     }
 
     #[pyo3(signature = (*command))]
     fn queue(&self, py: Python<'_>, command: Bound<'_, PyTuple>) -> PyResult<()> {
-        let command = convert::words("command", &command)?;
+        let command = convert::command_arguments("command", &command)?;
         self.0.queue(&slices(&command)).map_err(|error| errors::to_python(py, error))
     }
 }

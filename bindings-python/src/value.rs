@@ -1,11 +1,10 @@
-//! Replies of a server, on their way to Python.
+//! Converts server replies to Python values.
 
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList};
 use quorlock::Value;
 
-/// A server's reply, for Python.
 pub fn reply(py: Python<'_>, value: Value) -> PyResult<Py<PyAny>> {
     match value {
         Value::Nil => Ok(py.None()),
