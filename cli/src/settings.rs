@@ -154,20 +154,20 @@ fn check_prefix(prefix: String) -> Result<String, Failure> {
 fn resolve_urls(flags: &[ServerFlags]) -> Result<Vec<String>, Failure> {
     let mut urls: Vec<String> = Vec::new();
     for flags in flags {
-        let mut given = Vec::new();
+        let mut new_urls = Vec::new();
         for text in &flags.url {
             // Skipping it would shrink the quorum on this machine only.
             if clean(text).is_empty() {
                 return Err(usage(format_args!("--url = {text:?}: must not be empty")));
             }
-            given.extend(split_urls(clean(text)));
+            new_urls.extend(split_urls(clean(text)));
         }
         for path in &flags.url_file {
-            given.extend(read_urls("--url-file", clean(path))?);
+            new_urls.extend(read_urls("--url-file", clean(path))?);
         }
         // An alias may already have the URL that its user repeats after the subcommand.
-        given.retain(|url| !urls.contains(url));
-        urls.extend(given);
+        new_urls.retain(|url| !urls.contains(url));
+        urls.extend(new_urls);
     }
     if !urls.is_empty() {
         return Ok(urls);

@@ -75,7 +75,7 @@ async fn release(lease: &Lease) -> Result<()> {
     }
 }
 
-/// Waits as `--wait` says. Dropping the future releases whatever it has acquired.
+/// Acquires the job's leases, waiting up to `--wait`. Dropping the future releases whatever it has acquired.
 pub(super) async fn acquire(client: &Client, arguments: &RunArguments) -> Result<Acquired> {
     let request = Request { client, arguments, started: Instant::now() };
     let mut warned = false;
@@ -181,7 +181,8 @@ impl Request<'_> {
         // A backend without readers-writer locks has no readers.
         let Ok(rw_lock) = self.client.rw_lock(name) else { return Ok(()) };
         let none_visible = async || Ok::<_, Error>(self.client.status(name).await?.rw.is_empty());
-        // A look is enough on one server. On a quorum it could reach a server that has restarted, which only an acquire guards against.
+        // Reading the status is enough on one server. On a quorum the read could reach a restarted server, which only an acquire guards
+        // against.
         if self.client.addresses().len() == 1 && none_visible().await? {
             return Ok(());
         }

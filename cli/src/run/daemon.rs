@@ -1,4 +1,4 @@
-//! Tells a daemon from work that was left behind in another session.
+//! Distinguishes a daemon from work that was left behind in another session.
 //!
 //! A daemon that forks twice is an orphan in a session without a leader. So is `work` after `su -c 'work &'`, because su calls `setsid`.
 //! The kernel does not record who created a session, so the state of the process decides. In doubt it is work, which keeps the lock.

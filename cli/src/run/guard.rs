@@ -7,7 +7,7 @@
 use super::helper::Helper;
 use super::job::{self, Job, Received, Remains};
 use super::launch::{self, Launcher};
-use super::messages::{Closed, Event, Order, receive, send};
+use super::messages::{Closed, Event, Instruction, receive, send};
 use super::processes::{self, group_of, session_of};
 use crate::exit::warn;
 use crate::signals::{self, SignalQueue};
@@ -16,7 +16,7 @@ use std::io;
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-/// How often the guard looks at what wakes nobody: a clock that jumped in a suspend, and processes that are not its children.
+/// How often the guard polls for changes that raise no event: a clock jump after a suspend, and processes that are not its children.
 const TICK: Duration = Duration::from_millis(100);
 pub(super) const KILL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -57,8 +57,8 @@ fn serve(socket: &UnixStream, launcher: &Launcher) -> io::Result<()> {
     let mut deadline = Duration::ZERO;
     let fence = loop {
         match receive(socket) {
-            Ok(Some(Order::Deadline(time))) => deadline = time,
-            Ok(Some(Order::Start { fence })) => break fence,
+            Ok(Some(Instruction::Deadline(time))) => deadline = time,
+            Ok(Some(Instruction::Start { fence })) => break fence,
             Ok(_) => {
                 children.take();
                 children.wait(socket, None);
@@ -77,26 +77,26 @@ fn serve(socket: &UnixStream, launcher: &Launcher) -> io::Result<()> {
 }
 
 fn guard(socket: &UnixStream, children: &SignalQueue, mut job: Job, mut deadline: Duration) {
-    let (mut draining, mut killing, mut expired, mut alone) = (false, false, false, false);
+    let (mut draining, mut killing, mut expired, mut supervisor_gone) = (false, false, false, false);
     loop {
         children.take();
         job.reap(|status| send(socket, Event::Changed(status)));
-        while !alone {
+        while !supervisor_gone {
             match receive(socket) {
-                Ok(Some(Order::Deadline(time))) => deadline = time,
-                Ok(Some(Order::Forward(received))) => {
+                Ok(Some(Instruction::Deadline(time))) => deadline = time,
+                Ok(Some(Instruction::Forward(received))) => {
                     // If we have it too, it was sent by name or before the command started, and the command may not have it.
                     let reached_guard = signals::take_pending(received.signal);
                     job.forward(Received { by_group: received.by_group && !reached_guard, ..received });
                 }
-                Ok(Some(Order::Drain)) => draining = true,
-                Ok(Some(Order::TerminateAll)) => job.terminate_all(),
-                Ok(Some(Order::KillAll)) => killing = true,
-                Ok(Some(Order::Start { .. }) | None) => break,
-                Err(Closed) => alone = true,
+                Ok(Some(Instruction::Drain)) => draining = true,
+                Ok(Some(Instruction::TerminateAll)) => job.terminate_all(),
+                Ok(Some(Instruction::KillAll)) => killing = true,
+                Ok(Some(Instruction::Start { .. }) | None) => break,
+                Err(Closed) => supervisor_gone = true,
             }
         }
-        expired |= alone || now() >= deadline;
+        expired |= supervisor_gone || now() >= deadline;
         let remains = (killing || expired).then(|| job.kill_all());
         let last_event = match &remains {
             None => (draining && job.is_over()).then_some(Event::Finished),
@@ -106,7 +106,7 @@ fn guard(socket: &UnixStream, children: &SignalQueue, mut job: Job, mut deadline
             Some(Remains::Dying) => None,
             Some(remains) => Some(Event::Expired { survivors: *remains == Remains::OnlyDenied }),
         };
-        if !alone {
+        if !supervisor_gone {
             job.take_denied().into_iter().for_each(|pid| send(socket, Event::Denied(pid)));
         }
         if let Some(event) = last_event {

@@ -7,7 +7,7 @@ use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 /// From the supervisor to the guard.
-pub(super) enum Order {
+pub(super) enum Instruction {
     /// Kill the job at this time of [`now`](super::guard::now), unless another deadline follows.
     Deadline(Duration),
     Start {
@@ -40,33 +40,33 @@ pub(super) trait Message: Sized {
     fn decode(tag: u8, value: u64) -> Self;
 }
 
-impl Message for Order {
+impl Message for Instruction {
     fn encode(self) -> (u8, u64) {
         match self {
-            Order::Deadline(time) => (0, time.as_micros() as u64),
-            Order::Start { fence } => (1, fence),
-            Order::Forward(Received { signal, by_group, terminating }) => {
+            Instruction::Deadline(time) => (0, time.as_micros() as u64),
+            Instruction::Start { fence } => (1, fence),
+            Instruction::Forward(Received { signal, by_group, terminating }) => {
                 (2, u64::from_le_bytes([signal as u8, by_group.into(), terminating.into(), 0, 0, 0, 0, 0]))
             }
-            Order::Drain => (3, 0),
-            Order::TerminateAll => (4, 0),
-            Order::KillAll => (5, 0),
+            Instruction::Drain => (3, 0),
+            Instruction::TerminateAll => (4, 0),
+            Instruction::KillAll => (5, 0),
         }
     }
 
-    fn decode(tag: u8, value: u64) -> Order {
+    fn decode(tag: u8, value: u64) -> Instruction {
         let [signal, by_group, terminating, ..] = value.to_le_bytes();
         match tag {
-            0 => Order::Deadline(Duration::from_micros(value)),
-            1 => Order::Start { fence: value },
-            2 => Order::Forward(Received {
+            0 => Instruction::Deadline(Duration::from_micros(value)),
+            1 => Instruction::Start { fence: value },
+            2 => Instruction::Forward(Received {
                 signal: signal.into(),
                 by_group: by_group == 1,
                 terminating: terminating == 1,
             }),
-            3 => Order::Drain,
-            4 => Order::TerminateAll,
-            _ => Order::KillAll,
+            3 => Instruction::Drain,
+            4 => Instruction::TerminateAll,
+            _ => Instruction::KillAll,
         }
     }
 }

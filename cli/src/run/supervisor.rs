@@ -8,7 +8,7 @@ use super::guard::{self, KILL_INTERVAL, now};
 use super::helper::Helper;
 use super::job::{self, Job, Received, Remains};
 use super::launch::Launcher;
-use super::messages::{Closed, Event, Order, receive, send};
+use super::messages::{Closed, Event, Instruction, receive, send};
 use super::processes::{self, Tracking};
 use super::terminal::Terminal;
 use super::warnings::Warnings;
@@ -22,7 +22,7 @@ use std::io::{self, IsTerminal};
 use std::os::fd::AsRawFd;
 use std::time::Duration;
 
-/// The longest time between two looks at the lease.
+/// The longest time between two checks of the lease.
 const TICK: Duration = Duration::from_millis(100);
 /// How long background processes may run before a user at a terminal is told why quorlock has not exited.
 const NOTICE_DELAY: Duration = Duration::from_secs(2);
@@ -92,7 +92,7 @@ impl<'a> Supervisor<'a> {
         Ok(Supervisor { arguments, inherited, tracking, guard, witness, signals, unrelated })
     }
 
-    /// While there is no job yet: gives signals their default effect, and returns one that should terminate us.
+    /// Before the job starts: applies each signal's default action, and returns a signal that should terminate this process.
     pub(super) fn check_signals(&self) -> Result<(), c_int> {
         self.reap();
         for signal in self.signals.take().into_iter().filter(|signal| !self.inherited.ignores(*signal)) {
@@ -114,8 +114,8 @@ impl<'a> Supervisor<'a> {
         });
     }
 
-    fn order(&self, order: Order) {
-        send(&self.guard.socket, order);
+    fn instruct(&self, instruction: Instruction) {
+        send(&self.guard.socket, instruction);
     }
 
     /// Runs the job to its end.
@@ -123,7 +123,7 @@ impl<'a> Supervisor<'a> {
         let timeout_at = self.arguments.max_time.map(|max_time| now() + max_time);
         let mut progress = Progress { timeout_at, ..Progress::default() };
         self.update_deadline(grant, &mut progress);
-        self.order(Order::Start { fence: grant.fence() });
+        self.instruct(Instruction::Start { fence: grant.fence() });
         loop {
             self.signals.wait(&self.guard.socket, Some(TICK.min(self.arguments.ttl / 20)));
             if let Some(end) = self.handle_events(&mut progress, warnings) {
@@ -174,7 +174,7 @@ impl<'a> Supervisor<'a> {
             // The command inherits an ignored signal as ignored, but may have installed a handler since.
             let ignored = self.inherited.ignores(signal);
             let terminating = TERMINATING.contains(&signal) && !ignored;
-            self.order(Order::Forward(Received { signal, by_group, terminating }));
+            self.instruct(Instruction::Forward(Received { signal, by_group, terminating }));
             if terminating {
                 progress.received.push(signal);
                 progress.interrupted_by = Some(signal).filter(|_| progress.draining);
@@ -186,7 +186,7 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    /// Tells the guard how long the job may live, and returns the lease's remaining time.
+    /// Sends the job's deadline to the guard, and returns the lease's remaining time.
     fn update_deadline(&self, grant: &Grant, progress: &mut Progress) -> Duration {
         // The clock is read first, so that a pause between the two makes the deadline earlier rather than later.
         let (now, remaining) = (now(), grant.remaining());
@@ -196,7 +196,7 @@ impl<'a> Supervisor<'a> {
             _ => progress.deadline.max(now + remaining.saturating_sub(kill_margin(self.arguments.ttl))),
         };
         if std::mem::replace(&mut progress.deadline, deadline) != deadline {
-            self.order(Order::Deadline(deadline));
+            self.instruct(Instruction::Deadline(deadline));
         }
         remaining
     }
@@ -206,7 +206,7 @@ impl<'a> Supervisor<'a> {
         // A command that has only just exited may have left nothing to stop.
         let may_be_over = progress.status.is_some() && !progress.draining;
         if remaining < self.arguments.ttl / 3 && !may_be_over && !std::mem::replace(&mut progress.lease_failed, true) {
-            self.order(Order::TerminateAll);
+            self.instruct(Instruction::TerminateAll);
             let error = grant.ensure_held().err();
             let reason = error.as_ref().map_or("the lease cannot be renewed", |error| error.message());
             warnings.warn(format_args!("{:?}: {reason}; stopping the job", self.arguments.name));
@@ -219,11 +219,11 @@ impl<'a> Supervisor<'a> {
         }
         let name = &self.arguments.name;
         if std::mem::replace(&mut progress.timed_out, true) {
-            self.order(Order::KillAll);
+            self.instruct(Instruction::KillAll);
             warnings.warn(format_args!("{name:?}: the job is still running after --kill-after; sending SIGKILL"));
         } else {
             progress.timeout_at = Some(now() + self.arguments.kill_after);
-            self.order(Order::Forward(Received { signal: SIGTERM, by_group: false, terminating: true }));
+            self.instruct(Instruction::Forward(Received { signal: SIGTERM, by_group: false, terminating: true }));
             let max_time = humantime::format_duration(self.arguments.max_time.unwrap_or_default());
             warnings.warn(format_args!("{name:?}: the job has exceeded --max-time {max_time}; sending SIGTERM"));
         }
@@ -231,7 +231,7 @@ impl<'a> Supervisor<'a> {
 
     fn watch_background(&self, progress: &mut Progress, warnings: &Warnings) {
         if progress.status.is_some() && !std::mem::replace(&mut progress.draining, true) {
-            self.order(Order::Drain);
+            self.instruct(Instruction::Drain);
             progress.notice_at = io::stderr().is_terminal().then(|| now() + NOTICE_DELAY);
         }
         if progress.notice_at.take_if(|time| now() >= *time).is_some() {
@@ -259,7 +259,7 @@ impl<'a> Supervisor<'a> {
             Some(terminal) => {
                 signals::suspend_group();
                 terminal.lend_if_interactive();
-                self.order(Order::Forward(Received { signal: SIGCONT, by_group: false, terminating: false }));
+                self.instruct(Instruction::Forward(Received { signal: SIGCONT, by_group: false, terminating: false }));
             }
             None => signals::raise_default(SIGTSTP),
         }

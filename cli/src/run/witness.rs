@@ -1,4 +1,4 @@
-//! Tells whether a signal was sent to our whole process group.
+//! Detects whether a signal was sent to our whole process group.
 //!
 //! Ctrl-C and `kill %1` reach the command directly, and forwarding them would deliver them twice. The kernel does not say whom a signal was
 //! addressed to, so a helper in the same group blocks all signals and reports whether it has got one too. Linux signals the members of a
@@ -33,13 +33,13 @@ impl Witness {
         Ok(Witness(helper))
     }
 
-    /// Whether the helper has got this signal since the last question. False if it does not reply, so that no signal is lost.
+    /// Whether the helper has received this signal since the last query. False if it does not reply, so that no signal is lost.
     pub(super) fn has_seen(&self, signal: c_int) -> bool {
         let (mut socket, mut reply) = (&self.0.socket, [0; 2]);
         if socket.write_all(&[signal as u8]).is_err() {
             return false;
         }
-        // A late reply to an earlier question may come first.
+        // A late reply to an earlier query may come first.
         while socket.read_exact(&mut reply).is_ok() {
             if reply[0] == signal as u8 {
                 return reply[1] == 1;
