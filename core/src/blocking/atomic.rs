@@ -5,27 +5,21 @@ use crate::atomic::{Balances, Kind, TransactionOptions};
 use crate::{Error, Result, Value};
 use std::time::Duration;
 
-/// Atomic updates of Redis values.
-///
-/// See [`crate::Atomic`] for details.
+/// Atomic updates of Redis values. See [`crate::Atomic`].
 #[derive(Clone, Debug)]
 pub struct Atomic(pub(super) crate::Atomic);
 
-/// An optimistic transaction on watched keys.
-///
-/// See [`crate::atomic::Transaction`] for details.
+/// An optimistic transaction on watched keys. See [`crate::atomic::Transaction`].
 #[derive(Debug)]
 pub struct Transaction(crate::atomic::Transaction);
 
-/// A value that is uploaded in parts and then replaces a key atomically.
-///
-/// See [`crate::atomic::Replacement`] for details.
+/// A value that is uploaded in parts and then replaces a key atomically. See [`crate::atomic::Replacement`].
 #[derive(Debug)]
 pub struct Replacement(crate::atomic::Replacement);
 
 impl Atomic {
     /// Sets `key` to `new` if its value is `expected`, and returns whether it did. `None` means that the key is absent.
-    /// See [`crate::Atomic::compare_and_set`] for details and errors.
+    /// See [`crate::Atomic::compare_and_set`].
     pub fn compare_and_set(
         &self,
         key: &str,
@@ -36,20 +30,18 @@ impl Atomic {
         wait(self.0.compare_and_set(key, expected, new, ttl))
     }
 
-    /// Subtracts `n` and returns the new value, or `None` if it would be below `floor`.
-    /// See [`crate::Atomic::decrement_if_at_least`] for details and errors.
+    /// Subtracts `n` and returns the new value, or `None` if it would be below `floor`. See [`crate::Atomic::decrement_if_at_least`].
     pub fn decrement_if_at_least(&self, key: &str, n: i64, floor: i64) -> Result<Option<i64>> {
         wait(self.0.decrement_if_at_least(key, n, floor))
     }
 
-    /// Adds `n` and returns the new value, or `None` if it would be above `ceiling`.
-    /// See [`crate::Atomic::increment_if_at_most`] for details and errors.
+    /// Adds `n` and returns the new value, or `None` if it would be above `ceiling`. See [`crate::Atomic::increment_if_at_most`].
     pub fn increment_if_at_most(&self, key: &str, n: i64, ceiling: i64) -> Result<Option<i64>> {
         wait(self.0.increment_if_at_most(key, n, ceiling))
     }
 
     /// Subtracts like [`Atomic::decrement_if_at_least`], and creates a missing key with `start` and `ttl`.
-    /// See [`crate::Atomic::decrement_from`] for details and errors.
+    /// See [`crate::Atomic::decrement_from`].
     pub fn decrement_from(
         &self,
         key: &str,
@@ -61,8 +53,7 @@ impl Atomic {
         wait(self.0.decrement_from(key, n, floor, start, ttl))
     }
 
-    /// Adds like [`Atomic::increment_if_at_most`], and creates a missing key with `start` and `ttl`.
-    /// See [`crate::Atomic::increment_from`] for details and errors.
+    /// Adds like [`Atomic::increment_if_at_most`], and creates a missing key with `start` and `ttl`. See [`crate::Atomic::increment_from`].
     pub fn increment_from(
         &self,
         key: &str,
@@ -74,14 +65,13 @@ impl Atomic {
         wait(self.0.increment_from(key, n, ceiling, start, ttl))
     }
 
-    /// Moves `amount` between two counters and returns both balances, or `None` if `from` has too little.
-    /// See [`crate::Atomic::transfer`] for details and errors.
+    /// Moves `amount` between two counters and returns both balances, or `None` if `from` has too little. See [`crate::Atomic::transfer`].
     pub fn transfer(&self, from: &str, to: &str, amount: i64) -> Result<Option<Balances>> {
         wait(self.0.transfer(from, to, amount))
     }
 
     /// Runs `body` in an optimistic transaction, and runs it again if one of `keys` changes before the commit.
-    /// See [`crate::Atomic::transaction`] for details and errors.
+    /// See [`crate::Atomic::transaction`].
     pub fn transaction<T, E: From<Error>>(
         &self,
         keys: impl IntoIterator<Item = impl Into<String>>,
@@ -103,7 +93,7 @@ impl Atomic {
         }
     }
 
-    /// Creates a transaction whose attempts and commit you control. See [`crate::Atomic::begin`] for details and errors.
+    /// Creates a transaction whose attempts and commit you control. See [`crate::Atomic::begin`].
     pub fn begin(
         &self,
         keys: impl IntoIterator<Item = impl Into<String>>,
@@ -112,53 +102,50 @@ impl Atomic {
         self.0.begin(keys, options).map(Transaction)
     }
 
-    /// Starts replacing a large value, which readers see either entirely old or entirely new.
-    /// See [`crate::Atomic::replace`] for details and errors.
+    /// Starts replacing a large value, which readers see either entirely old or entirely new. See [`crate::Atomic::replace`].
     pub fn replace(&self, key: &str, kind: Kind, ttl: Option<Duration>) -> Result<Replacement> {
         self.0.replace(key, kind, ttl).map(Replacement)
     }
 
-    /// Sets `key`, or fails with Stale if it was written with a larger fencing token.
-    /// See [`crate::Atomic::fenced_set`] for details and errors.
+    /// Sets `key`, or fails with Stale if it was written with a larger fencing token. See [`crate::Atomic::fenced_set`].
     pub fn fenced_set(&self, key: &str, value: &[u8], fence: u64, ttl: Option<Duration>) -> Result<()> {
         wait(self.0.fenced_set(key, value, fence, ttl))
     }
 
-    /// Runs a Lua script, or fails with Stale if a larger fencing token has been seen.
-    /// See [`crate::Atomic::fenced_update`] for details and errors.
+    /// Runs a Lua script, or fails with Stale if a larger fencing token has been seen. See [`crate::Atomic::fenced_update`].
     pub fn fenced_update(&self, keys: &[&str], fence: u64, script: &str, args: &[&[u8]]) -> Result<Value> {
         wait(self.0.fenced_update(keys, fence, script, args))
     }
 }
 
 impl Transaction {
-    /// Starts the next attempt, and watches the keys. See [`crate::atomic::Transaction::attempt`] for details and errors.
+    /// Starts the next attempt, and watches the keys. See [`crate::atomic::Transaction::attempt`].
     pub fn attempt(&self) -> Result<()> {
         wait(self.0.attempt())
     }
 
-    /// Returns the value of a key, or `None` if it is absent. See [`crate::atomic::Transaction::get`] for details and errors.
+    /// Returns the value of a key, or `None` if it is absent. See [`crate::atomic::Transaction::get`].
     pub fn get(&self, key: &str) -> Result<Option<Vec<u8>>> {
         wait(self.0.get(key))
     }
 
-    /// Runs a read-only command and returns its reply. See [`crate::atomic::Transaction::read`] for details and errors.
+    /// Runs a read-only command and returns its reply. See [`crate::atomic::Transaction::read`].
     pub fn read(&self, command: &[&[u8]]) -> Result<Value> {
         wait(self.0.read(command))
     }
 
-    /// Queues a command for the commit. See [`crate::atomic::Transaction::queue`] for details and errors.
+    /// Queues a command for the commit. See [`crate::atomic::Transaction::queue`].
     pub fn queue(&self, command: &[&[u8]]) -> Result<()> {
         self.0.queue(command)
     }
 
     /// Runs the queued commands. Returns false if a watched key has changed, and nothing was written.
-    /// See [`crate::atomic::Transaction::commit`] for details and errors.
+    /// See [`crate::atomic::Transaction::commit`].
     pub fn commit(&self) -> Result<bool> {
         wait(self.0.commit())
     }
 
-    /// Ends the attempt without writing. See [`crate::atomic::Transaction::discard`] for details and errors.
+    /// Ends the attempt without writing. See [`crate::atomic::Transaction::discard`].
     ///
     /// # Errors
     /// Invalid if it is called inside a callback.
@@ -169,24 +156,24 @@ impl Transaction {
         })
     }
 
-    /// Returns the number of attempts so far. See [`crate::atomic::Transaction::attempts`] for details.
+    /// Returns the number of attempts so far. See [`crate::atomic::Transaction::attempts`].
     pub fn attempts(&self) -> u32 {
         self.0.attempts()
     }
 }
 
 impl Replacement {
-    /// Adds parts to the new value. See [`crate::atomic::Replacement::add`] for details and errors.
+    /// Adds parts to the new value. See [`crate::atomic::Replacement::add`].
     pub fn add(&self, parts: Vec<Vec<u8>>) -> Result<u64> {
         wait(self.0.add(parts))
     }
 
-    /// Replaces the key with the new value, and returns its size. See [`crate::atomic::Replacement::commit`] for details and errors.
+    /// Replaces the key with the new value, and returns its size. See [`crate::atomic::Replacement::commit`].
     pub fn commit(&self) -> Result<u64> {
         wait(self.0.commit())
     }
 
-    /// Deletes the uploaded parts and leaves the key unchanged. See [`crate::atomic::Replacement::discard`] for details and errors.
+    /// Deletes the uploaded parts and leaves the key unchanged. See [`crate::atomic::Replacement::discard`].
     ///
     /// # Errors
     /// Invalid if it is called inside a callback.

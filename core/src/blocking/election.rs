@@ -3,26 +3,22 @@
 use super::{Lease, wait};
 use crate::{LockInfo, Result};
 
-/// A leader election.
-///
-/// See [`crate::Election`] for details.
+/// A leader election. See [`crate::Election`].
 #[derive(Clone, Debug)]
 pub struct Election(pub(super) crate::Election);
 super::async_conversions!(Election);
 
-/// Reports the current leader and each later change.
-///
-/// See [`crate::LeaderWatch`] for details.
+/// Reports the current leader and each later change. See [`crate::LeaderWatch`].
 #[derive(Clone, Debug)]
 pub struct LeaderWatch(crate::LeaderWatch);
 
 impl Election {
-    /// Waits to become the leader, and returns the lease for this term. See [`crate::Election::campaign`] for details and errors.
+    /// Waits to become the leader, and returns the lease for this term. See [`crate::Election::campaign`].
     pub fn campaign(&self) -> Result<Lease> {
         wait(self.0.campaign()).map(Lease)
     }
 
-    /// Waits to become the leader, without a timeout and through outages. See [`crate::Election::next_term`] for details and errors.
+    /// Waits to become the leader, without a timeout and through outages. See [`crate::Election::next_term`].
     pub fn next_term(&self) -> Result<Lease> {
         wait(self.0.next_term()).map(Lease)
     }
@@ -40,20 +36,19 @@ impl Election {
         }
     }
 
-    /// Returns the current leader, or `None` if there is none. See [`crate::Election::leader`] for details and errors.
+    /// Returns the current leader, or `None` if there is none. See [`crate::Election::leader`].
     pub fn leader(&self) -> Result<Option<LockInfo>> {
         wait(self.0.leader())
     }
 
-    /// Returns a watch that reports the current leader and each later change. See [`crate::Election::watch`] for details.
+    /// Returns a watch that reports the current leader and each later change. See [`crate::Election::watch`].
     pub fn watch(&self) -> LeaderWatch {
         LeaderWatch(self.0.watch())
     }
 }
 
 impl LeaderWatch {
-    /// Returns the current leader on the first call, and then waits for each change.
-    /// See [`crate::LeaderWatch::next`] for details and errors.
+    /// Returns the current leader on the first call, and then waits for each change. See [`crate::LeaderWatch::next`].
     pub fn next(&self) -> Result<Option<LockInfo>> {
         wait(self.0.next())
     }

@@ -4,9 +4,7 @@ use super::wait;
 use crate::{LostReason, Result};
 use std::time::Duration;
 
-/// A held lock, valid until it is released, dropped or lost.
-///
-/// See [`crate::Lease`] for details.
+/// A held lock, valid until it is released, dropped or lost. See [`crate::Lease`].
 #[derive(Debug)]
 #[must_use = "dropping a lease releases it"]
 pub struct Lease(pub(super) crate::Lease);
@@ -24,57 +22,52 @@ impl Lease {
         &self.0
     }
 
-    /// Returns the lock's name. For a multi-lock, it is the first name. See [`crate::Lease::name`] for details.
+    /// Returns the lock's name. For a multi-lock, it is the first name. See [`crate::Lease::name`].
     pub fn name(&self) -> &str {
         self.0.name()
     }
 
-    /// Returns the fencing token, which is larger than that of every earlier lease of this lock. See [`crate::Lease::fence`] for details.
+    /// Returns the fencing token, which is larger than that of every earlier lease of this lock. See [`crate::Lease::fence`].
     pub fn fence(&self) -> u64 {
         self.0.fence()
     }
 
-    /// Returns whether the lease is still held, by the local clock. See [`crate::Lease::held`] for details.
+    /// Returns whether the lease is still held, by the local clock. See [`crate::Lease::held`].
     pub fn held(&self) -> bool {
         self.0.held()
     }
 
-    /// Returns the time until the lease's deadline, or zero once it is released or lost. See [`crate::Lease::remaining`] for details.
+    /// Returns the time until the lease's deadline, or zero once it is released or lost. See [`crate::Lease::remaining`].
     pub fn remaining(&self) -> Duration {
         self.0.remaining()
     }
 
-    /// Fails with Lost or Closed unless the lease is still held. This makes no network call.
-    /// See [`crate::Lease::ensure_held`] for details and errors.
+    /// Fails with Lost or Closed unless the lease is still held. This makes no network call. See [`crate::Lease::ensure_held`].
     pub fn ensure_held(&self) -> Result<()> {
         self.0.ensure_held()
     }
 
-    /// Checks with the servers that the lease is still held, without extending it. See [`crate::Lease::confirm`] for details and errors.
+    /// Checks with the servers that the lease is still held, without extending it. See [`crate::Lease::confirm`].
     pub fn confirm(&self) -> Result<()> {
         wait(self.0.confirm())
     }
 
-    /// Resets the remaining time to `ttl` (by default the lease's TTL), and returns the new remaining time.
-    /// See [`crate::Lease::extend`] for details and errors.
+    /// Resets the remaining time to `ttl` (by default the lease's TTL), and returns the new remaining time. See [`crate::Lease::extend`].
     pub fn extend(&self, ttl: Option<Duration>) -> Result<Duration> {
         wait(self.0.extend(ttl))
     }
 
-    /// Gives up the lease, and returns a secret string with which another process can adopt it once.
-    /// See [`crate::Lease::export`] for details and errors.
+    /// Gives up the lease, and returns a secret string with which another process can adopt it once. See [`crate::Lease::export`].
     pub fn export(&self) -> Result<String> {
         wait(self.0.export())
     }
 
-    /// Converts a write lease to a read lease, without letting another writer in between.
-    /// See [`crate::Lease::downgrade`] for details and errors.
+    /// Converts a write lease to a read lease, without letting another writer in between. See [`crate::Lease::downgrade`].
     pub fn downgrade(&self) -> Result<Lease> {
         wait(self.0.downgrade()).map(Lease)
     }
 
-    /// Releases the lease. Returns false if it was already released, and fails with Lost if it was lost.
-    /// See [`crate::Lease::release`] for details and errors.
+    /// Releases the lease. Returns false if it was already released, and fails with Lost if it was lost. See [`crate::Lease::release`].
     pub fn release(&self) -> Result<bool> {
         wait(self.0.release())
     }

@@ -5,9 +5,7 @@ use crate::primitives::reentrant;
 use crate::{Result, Wait};
 use std::time::Duration;
 
-/// A lock's name and options. It is reusable, and threads can share it.
-///
-/// See [`crate::Lock`] for details.
+/// A lock's name and options. It is reusable, and threads can share it. See [`crate::Lock`].
 #[derive(Clone, Debug)]
 #[must_use = "a lock holds nothing until it is acquired"]
 pub struct Lock {
@@ -30,30 +28,26 @@ impl AsRef<crate::Lock> for Lock {
 
 impl Lock {
     /// Sets how long the backend keeps the lock if it is not renewed. Defaults to the client's setting, else 30 s.
-    /// See [`crate::Lock::ttl`] for details.
     pub fn ttl(self, ttl: Duration) -> Lock {
         Lock { lock: self.lock.ttl(ttl), ..self }
     }
 
     /// Sets the timeout for acquiring. Zero makes one attempt. Defaults to the client's setting, else no timeout.
-    /// See [`crate::Lock::wait`] for details.
     pub fn wait(self, wait: impl Into<Wait>) -> Lock {
         Lock { lock: self.lock.wait(wait), ..self }
     }
 
     /// Sets whether the lease is renewed in the background, every third of its TTL. Defaults to true.
-    /// See [`crate::Lock::renew`] for details.
     pub fn renew(self, renew: bool) -> Lock {
         Lock { lock: self.lock.renew(renew), ..self }
     }
 
     /// Sets the time after the grant at which the lease is lost and the lock becomes free. Defaults to no limit.
-    /// See [`crate::Lock::max_hold`] for details.
     pub fn max_hold(self, max_hold: Duration) -> Lock {
         Lock { lock: self.lock.max_hold(max_hold), ..self }
     }
 
-    /// Sets a description of the holder, at most 256 bytes. Defaults to the client's setting. See [`crate::Lock::label`] for details.
+    /// Sets a description of the holder, at most 256 bytes. Defaults to the client's setting.
     pub fn label(self, label: impl Into<String>) -> Lock {
         Lock { lock: self.lock.label(label), ..self }
     }
@@ -61,8 +55,8 @@ impl Lock {
     /// Sets whether the thread that holds the lock can acquire it again. Defaults to false.
     ///
     /// A nested acquire through the same client returns another lease immediately, with the same fencing token and no network call. Both
-    /// acquires must be reentrant, and only the outer one's options apply. The last lease to be released or dropped releases the lock, and a
-    /// loss reaches all of them.
+    /// acquires must be reentrant, and only the outer one's options apply. The last lease to be released or dropped releases the lock, and
+    /// a loss reaches all of them.
     ///
     /// A thread can also enter part of its multi-lock, or the read side of its write lock. Asking for more than it holds fails immediately
     /// with Busy, entering a lost lease fails with Lost, and a reentrant semaphore permit fails with Invalid.
@@ -82,13 +76,12 @@ impl Lock {
         Lock { reentrant, ..self }
     }
 
-    /// Returns the lock's name. For a multi-lock, it is the first name. See [`crate::Lock::name`] for details.
+    /// Returns the lock's name. For a multi-lock, it is the first name.
     pub fn name(&self) -> &str {
         self.lock.name()
     }
 
-    /// Acquires the lock, blocking for up to its `wait` timeout. Waiters are served in FIFO order.
-    /// See [`crate::Lock::acquire`] for details and errors.
+    /// Acquires the lock, blocking for up to its `wait` timeout. Waiters are served in FIFO order. See [`crate::Lock::acquire`].
     pub fn acquire(&self) -> Result<Lease> {
         match self.reenter()? {
             Some(lease) => Ok(lease),
@@ -96,7 +89,7 @@ impl Lock {
         }
     }
 
-    /// Acquires the lock without waiting. Returns `None` if it is held. See [`crate::Lock::try_acquire`] for details and errors.
+    /// Acquires the lock without waiting. Returns `None` if it is held. See [`crate::Lock::try_acquire`].
     pub fn try_acquire(&self) -> Result<Option<Lease>> {
         match self.reenter() {
             Ok(None) => Ok(wait(self.lock.try_acquire())?.map(|lease| self.wrap(lease))),

@@ -1,6 +1,7 @@
 //! The blocking API, for programs without an async runtime. It mirrors the async API, and adds [reentrant locks](Lock::reentrant).
 //!
-//! Inside a quorlock callback, a method that would block fails with Invalid instead of deadlocking.
+//! The details and errors of each method are those of its async counterpart. Inside a quorlock callback, a method that would
+//! block fails with Invalid instead of deadlocking.
 
 mod atomic;
 mod client;

@@ -3,16 +3,12 @@
 use super::{Lease, wait};
 use crate::{Error, JobResult, Result};
 
-/// A job that runs once across all workers.
-///
-/// See [`crate::RunOnce`] for details.
+/// A job that runs once across all workers. See [`crate::RunOnce`].
 #[derive(Clone, Debug)]
 pub struct RunOnce(pub(super) crate::RunOnce);
 super::async_conversions!(RunOnce);
 
-/// The result of [`RunOnce::begin`].
-///
-/// See [`crate::Begun`] for details.
+/// The result of [`RunOnce::begin`]. See [`crate::Begun`].
 #[derive(Debug)]
 pub enum Begun {
     /// The caller should run the job under this lease.
@@ -23,7 +19,7 @@ pub enum Begun {
 
 impl RunOnce {
     /// Returns a lease if the caller should run the job, or else its cached result. It waits for a worker that is running it.
-    /// See [`crate::RunOnce::begin`] for details and errors.
+    /// See [`crate::RunOnce::begin`].
     pub fn begin(&self) -> Result<Begun> {
         Ok(match wait(self.0.begin())? {
             crate::Begun::Ours(lease) => Begun::Ours(Lease(lease)),
@@ -31,13 +27,12 @@ impl RunOnce {
         })
     }
 
-    /// Limits how often the job is attempted before callers get Refused. Defaults to no limit.
-    /// See [`crate::RunOnce::max_attempts`] for details and errors.
+    /// Limits how often the job is attempted before callers get Refused. Defaults to no limit. See [`crate::RunOnce::max_attempts`].
     pub fn max_attempts(self, max_attempts: u32) -> Result<RunOnce> {
         self.0.max_attempts(max_attempts).map(RunOnce)
     }
 
-    /// Records that the job is done, caches `result` and releases the lease. See [`crate::RunOnce::finish`] for details and errors.
+    /// Records that the job is done, caches `result` and releases the lease. See [`crate::RunOnce::finish`].
     pub fn finish(&self, lease: &Lease, result: Option<&[u8]>) -> Result<()> {
         wait(self.0.finish(&lease.0, result))
     }
@@ -56,13 +51,12 @@ impl RunOnce {
         }
     }
 
-    /// Returns the cached result, or `None` if the job has not run or the result has expired.
-    /// See [`crate::RunOnce::result`] for details and errors.
+    /// Returns the cached result, or `None` if the job has not run or the result has expired. See [`crate::RunOnce::result`].
     pub fn result(&self) -> Result<Option<JobResult>> {
         wait(self.0.result())
     }
 
-    /// Clears the job's result and attempt count, so that it runs again. See [`crate::RunOnce::forget`] for details and errors.
+    /// Clears the job's result and attempt count, so that it runs again. See [`crate::RunOnce::forget`].
     pub fn forget(&self) -> Result<()> {
         wait(self.0.forget())
     }

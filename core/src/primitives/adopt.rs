@@ -33,15 +33,14 @@ pub(crate) async fn adopt(handle: &ClientHandle, export: &str) -> Result<Lease> 
     let keys = keys::in_mode(&name, settings, export.mode)?;
     let label = Some(export.label.clone());
     settings.lock_settings(&LockOptions { ttl: Some(export.ttl), label, ..LockOptions::default() })?;
-    handle
-        .run(&name, |client| async move {
-            let lease = replace_token(&client, &export, keys).await?;
-            if export.mode == Mode::Exclusive && !export.linger.is_zero() {
-                lock_delay::record(lease.first(), export.linger).await?;
-            }
-            Ok(lease)
-        })
-        .await
+    let adopt = |client: Arc<ClientState>| async move {
+        let lease = replace_token(&client, &export, keys).await?;
+        if export.mode == Mode::Exclusive && !export.linger.is_zero() {
+            lock_delay::record(lease.first(), export.linger).await?;
+        }
+        Ok(lease)
+    };
+    handle.run(&name, adopt).await
 }
 
 /// Replaces the exported token with a new one. The new lease has the mode of `keys`.

@@ -50,9 +50,8 @@ impl Election {
     pub(crate) fn new(handle: &ClientHandle, name: String, options: ElectionOptions) -> Result<Election> {
         let lock_delay = options.lock_delay.unwrap_or_default();
         options::check_duration("lock_delay", lock_delay)?;
-        Ok(Election {
-            lock: Lock::new(handle.clone(), [name], options.lock).validated()?.with_release_delay(lock_delay),
-        })
+        let lock = Lock::new(handle.clone(), [name], options.lock).validated()?;
+        Ok(Election { lock: lock.with_release_delay(lock_delay) })
     }
 
     /// Declares the code blocks that the caller is in. For bindings; see [`Lock::inside`].

@@ -52,23 +52,15 @@ pub(super) async fn acquire(
         for &i in &order {
             let (name, keys) = &locks[i];
             let acquire_one = |wait| {
-                acquire::acquire(
-                    client,
-                    name.clone(),
-                    keys.clone(),
-                    LockSettings { wait, ..interim_settings.clone() },
-                    since,
-                )
+                let settings = LockSettings { wait, ..interim_settings.clone() };
+                acquire::acquire(client, name.clone(), keys.clone(), settings, since)
             };
-            let remaining = wait_deadline.map(|wait_deadline| wait_deadline.saturating_duration_since(Instant::now()));
-            let too_short = |remaining: Duration| {
-                !remaining.is_zero() && client.links.iter().any(|backend| remaining < backend.timeout())
-            };
+            let remaining = wait_deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
+            let too_short = |time: Duration| !time.is_zero() && client.links.iter().any(|it| time < it.timeout());
+            let used_up = || i != order[0] && remaining.is_some_and(too_short);
             let result = match acquire_one(remaining.map_or(Wait::Forever, Wait::For)).await {
                 // The earlier locks have used up the timeout, so this error does not show that the servers are down.
-                Err(error)
-                    if error.kind() == ErrorKind::Unavailable && i != order[0] && remaining.is_some_and(too_short) =>
-                {
+                Err(error) if error.kind() == ErrorKind::Unavailable && used_up() => {
                     acquire_one(Wait::For(Duration::ZERO)).await
                 }
                 result => result,

@@ -65,11 +65,8 @@ impl PlainLock {
         for name in names.iter().map(AsRef::as_ref) {
             let keys = keys::of_drop_in(&binary_key::encode(name), handle.settings())?;
             if locks.iter().all(|(_, other)| other.lock != keys.lock) {
-                let display_name = String::from_utf8_lossy(name);
-                locks.push((
-                    if name.len() > MAX_NAME_BYTES { keys::shorten(&display_name) } else { display_name.into() },
-                    keys,
-                ));
+                let text = String::from_utf8_lossy(name);
+                locks.push((if name.len() > MAX_NAME_BYTES { keys::shorten(&text) } else { text.into() }, keys));
             }
         }
         let options = LockOptions { wait, ..LockOptions::default() };
@@ -89,12 +86,10 @@ impl PlainLock {
         let settings =
             |wait| LockSettings { ttl, wait, renew, look_every: Some(self.poll_interval), ..self.settings.clone() };
         let acquire = |wait| self.lock.acquire_with(self.locks.clone(), settings(wait), None);
-        let no_wait = Wait::For(Duration::ZERO);
-        match acquire(self.settings.wait).await {
+        let (wait, no_wait) = (self.settings.wait, Wait::For(Duration::ZERO));
+        match acquire(wait).await {
             // The other libraries wait for the reply to an attempt, however short their timeout is.
-            Err(error) if error.kind() == ErrorKind::Unavailable && self.settings.wait != no_wait => {
-                acquire(no_wait).await
-            }
+            Err(error) if error.kind() == ErrorKind::Unavailable && wait != no_wait => acquire(no_wait).await,
             result => result,
         }
     }

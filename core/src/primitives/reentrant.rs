@@ -82,7 +82,7 @@ pub(crate) fn reenter_on_this_thread(lock: &Lock) -> Result<Option<Lease>> {
     let task = tokio::task::try_id();
     let levels = ENTERED.try_with(|entered| {
         let entered = entered.borrow();
-        entered.iter().filter(|(_, owner)| *owner == task).filter_map(|(level, _)| level.upgrade()).collect::<Vec<_>>()
+        entered.iter().filter(|(_, id)| *id == task).filter_map(|(level, _)| level.upgrade()).collect::<Vec<_>>()
     });
     let levels = levels.unwrap_or_default();
     let found = find(lock, levels.iter().map(|level| Some(level.as_ref())))?;

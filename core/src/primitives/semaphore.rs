@@ -52,7 +52,7 @@ impl Semaphore {
     pub fn taking(&self, n: u32) -> Result<Semaphore> {
         let max = self.permits.min(MAX_PERMITS_PER_LEASE);
         if !(1..=max).contains(&n) {
-            return Err(Error::invalid("n", n, format_args!("must be from 1 to {most}")));
+            return Err(Error::invalid("n", n, format_args!("must be from 1 to {max}")));
         }
         let mode = Mode::Permits { take: n, of: self.permits };
         Ok(Semaphore { lock: self.lock.clone().in_mode(mode), permits: self.permits })

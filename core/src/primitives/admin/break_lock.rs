@@ -61,9 +61,8 @@ async fn issue_fences(client: &Arc<ClientState>, keys: &Keys) -> Result<NewFence
     let mut ballot = Ballot::open(client, |backend| backend.next_fence(keys, proposal), |_| true);
     // Wait for every server that replies in time, because a fence that we miss could be larger.
     while ballot.next().await {}
-    let issued =
-        ballot.answers.iter().map(|answer| answer.as_ref()?.as_ref().ok().map(|new| (new.fence, new.max_accepted)));
-    let issued: Vec<_> = issued.collect();
+    let replies = ballot.answers.iter().map(|answer| answer.as_ref()?.as_ref().ok());
+    let issued: Vec<_> = replies.map(|new| new.map(|new| (new.fence, new.max_accepted))).collect();
     let Some(fence) = votes::break_fence(&issued) else {
         return Err(ballot.failed(client, "break", started));
     };

@@ -1,5 +1,7 @@
 //! A job's result, and its stored form: `FENCE+BYTES`, `FENCEjJSON`, or `FENCE-` for no result.
 
+use crate::runtime::events;
+
 /// The maximum size of a stored result, in bytes.
 pub const MAX_RESULT_BYTES: usize = 64 * 1024;
 
@@ -32,6 +34,20 @@ impl From<JobResult> for Given {
     fn from(result: JobResult) -> Given {
         result.map_or(Given::Nothing, Given::Bytes)
     }
+}
+
+/// Returns the stored form of the result of the job `name`. A result that is too large is dropped with a warning.
+pub(super) fn encode(name: &str, fence: u64, result: Given) -> Vec<u8> {
+    let (mut kind, mut bytes) = match result {
+        Given::Nothing => (b'-', vec![]),
+        Given::Bytes(bytes) => (b'+', bytes),
+        Given::Json(text) => (b'j', text.into_bytes()),
+    };
+    if bytes.len() > MAX_RESULT_BYTES {
+        events::warn!(name, size = bytes.len(), "the job's result exceeds 64 KiB and is not kept");
+        (kind, bytes) = (b'-', vec![]);
+    }
+    [fence.to_string().as_bytes(), &[kind], &bytes].concat()
 }
 
 /// Splits a stored result into its fence and the rest, which is not empty.

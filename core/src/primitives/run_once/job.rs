@@ -1,7 +1,7 @@
 //! [`RunOnce`]: starts a job under its lock, and records its completion.
 
 use super::attempts;
-use super::encoding::{Given, JobResult, MAX_RESULT_BYTES};
+use super::encoding::{self, Given, JobResult};
 use super::results::ReadFrom;
 use crate::backend::keys;
 use crate::backend::request::{JobKeys, StoreResult};
@@ -142,11 +142,8 @@ impl RunOnce {
             return Ok(Begun::Done(result));
         }
         if let Some(max_attempts) = self.max_attempts {
-            let counted = retry
-                .persist(|| {
-                    attempts::count(lease.first(), &self.keys, max_attempts, self.keep, self.lock.release_delay)
-                })
-                .await;
+            let count = || attempts::count(lease.first(), &self.keys, max_attempts, self.keep, self.lock.release_delay);
+            let counted = retry.persist(count).await;
             if counted.as_ref().is_err_and(|error| error.kind() == ErrorKind::Refused) {
                 lease.give_back().await;
             }
@@ -182,27 +179,15 @@ impl RunOnce {
         }
         runtime::unless_dying().await;
         lease.ensure_held()?;
-        let (mut kind, mut bytes) = match given {
-            Given::Nothing => (b'-', vec![]),
-            Given::Bytes(bytes) => (b'+', bytes),
-            Given::Json(text) => (b'j', text.into_bytes()),
-        };
-        if bytes.len() > MAX_RESULT_BYTES {
-            events::warn!(name = self.name(), size = bytes.len(), "the job's result exceeds 64 KiB and is not kept");
-            (kind, bytes) = (b'-', vec![]);
-        }
-        let value = [held.fence().to_string().as_bytes(), &[kind], &bytes].concat();
+        let value = encoding::encode(self.name(), held.fence(), given);
         // End the local lease, so that only this call can release the lock.
         let deadline = held.deadline();
         if !held.begin_release() {
             return held.ensure_held();
         }
         let job = self.clone();
-        runtime::run_to_end(Box::pin(async move {
-            job.complete(&held, value, deadline.since(held.shared.clock.now())).await
-        }))
-        .await
-        .map_err(|e| e.with_name(self.name()))
+        let complete = async move { job.complete(&held, value, deadline.since(held.shared.clock.now())).await };
+        runtime::run_to_end(Box::pin(complete)).await.map_err(|e| e.with_name(self.name()))
     }
 
     /// Stores the result, retrying for the lease's `remaining` time, and then releases the lock.
