@@ -1,13 +1,56 @@
-//! Rate limits on Redis.
+//! Rate limits on Redis. `bucket.lua` implements the token bucket, and `window.lua` the sliding window.
 
-use crate::backend::rate_limiter::RateLimiter;
+use crate::backend::rate_limiter::{Limit, Origin, RateLimiter, RateReply, notes_key};
 use crate::backend::redis::reply::Reply;
-use crate::backend::redis::script::Call;
+use crate::backend::redis::script::{Call, RATE, RATE_SEVERAL};
 use crate::backend::redis::sender::Redis;
 use crate::backend::reply::Response;
+use std::time::Duration;
 
 impl RateLimiter for Redis {
-    fn run(&self, call: Call) -> Response<Reply> {
-        self.send(call, Ok)
+    fn take_tokens(&self, limits: &[Limit<'_>], min: u64, max: u64, max_wait: Duration) -> Response<RateReply> {
+        self.send(call(limits, (min as i64, max, max_wait.as_micros() as i64)), |reply| Ok(decode(&reply)))
+    }
+
+    fn return_tokens(&self, limits: &[Limit<'_>], n: u64, origin: Origin) -> Response<RateReply> {
+        let origin = match origin {
+            Origin::Taken => 0,
+            Origin::TakenAt(time_us) => -time_us,
+            Origin::Reserved(position) => position,
+        };
+        self.send(call(limits, (-(n as i64), 0, origin)), |reply| Ok(decode(&reply)))
+    }
+}
+
+fn call(limits: &[Limit<'_>], first_args: (i64, u64, i64)) -> Call {
+    let notes: Vec<_> = limits.iter().map(|limit| notes_key(limit.key)).collect();
+    let keys: Vec<_> = limits.iter().zip(&notes).flat_map(|(limit, notes)| [limit.key, notes]).collect();
+    let script = if let [Limit { burst: Some(_), .. }] = limits { &RATE } else { &RATE_SEVERAL };
+    limits.iter().fold(Call::once(script, &keys, vec![]).with(first_args), |call, limit| {
+        let rate = [limit.tokens, limit.per.as_micros() as u64, limit.burst.unwrap_or(0)];
+        call.with((&rate[..], fingerprint(rate), limit.weight))
+    })
+}
+
+/// Returns eight digits that distinguish one rate from another: the FNV-1a hash of its numbers. It is stored, so it must never change.
+fn fingerprint(numbers: [u64; 3]) -> String {
+    let bytes = numbers.into_iter().flat_map(u64::to_le_bytes);
+    let hash =
+        bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3));
+    format!("{:08}", hash % 100_000_000)
+}
+
+fn decode(reply: &Reply) -> RateReply {
+    let (allowed, unsigned) = (reply.code() == 1, |index| reply.number(index).map(i64::unsigned_abs));
+    let position = reply.number(6).filter(|_| allowed);
+    RateReply {
+        allowed,
+        taken: unsigned(1).unwrap_or(0),
+        remaining: unsigned(2).unwrap_or(0),
+        retry_after: unsigned(3).map(Duration::from_micros),
+        full_after: Duration::from_micros(unsigned(4).unwrap_or(0)),
+        tightest: reply.number(5).and_then(|number| usize::try_from(number).ok()?.checked_sub(1)),
+        position,
+        time_us: position.and(reply.number(7)),
     }
 }

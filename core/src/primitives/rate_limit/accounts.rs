@@ -6,7 +6,7 @@
 use crate::runtime::clock::Moment;
 use crate::runtime::sync::Locked;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 /// The most limits that one client keeps an account for. An account is never dropped, because a new one would not know the old takes.
@@ -14,7 +14,7 @@ const MAX_ACCOUNTS: usize = 1024;
 
 /// When tokens were taken.
 #[derive(Debug, Clone)]
-pub(crate) struct TakenAt {
+pub(super) struct TakenAt {
     /// By the client's clock.
     pub moment: Moment,
     /// By the clock of each server that counted them, in microseconds. Servers that answer late are filled in later.
@@ -23,7 +23,7 @@ pub(crate) struct TakenAt {
 
 /// The tokens of one limit that were taken and not returned.
 #[derive(Debug, Default)]
-pub(crate) struct Account(Mutex<Option<Balance>>);
+pub(super) struct Account(Mutex<Option<Balance>>);
 
 #[derive(Debug)]
 struct Balance {
@@ -32,8 +32,8 @@ struct Balance {
 }
 
 impl Account {
-    pub(crate) fn add(&self, tokens: u64, at: &TakenAt) {
-        let mut balance = lock(&self.0);
+    pub(super) fn add(&self, tokens: u64, at: &TakenAt) {
+        let mut balance = self.0.locked();
         let balance = balance.get_or_insert_with(|| Balance { tokens: 0, oldest: at.clone() });
         if balance.tokens == 0 || at.moment < balance.oldest.moment {
             balance.oldest = at.clone();
@@ -42,8 +42,8 @@ impl Account {
     }
 
     /// Removes up to `tokens`. Returns how many, and when the oldest was taken; `None` if nothing was ever added.
-    pub(crate) fn remove(&self, tokens: u64) -> Option<(u64, TakenAt)> {
-        let mut balance = lock(&self.0);
+    pub(super) fn remove(&self, tokens: u64) -> Option<(u64, TakenAt)> {
+        let mut balance = self.0.locked();
         let balance = balance.as_mut()?;
         let removed = tokens.min(balance.tokens);
         balance.tokens -= removed;
@@ -53,22 +53,18 @@ impl Account {
 
 /// A client's accounts by key and period, for handles that return tokens without having taken any.
 #[derive(Default)]
-pub(crate) struct Accounts(Mutex<HashMap<(String, Duration), Account>>);
+pub(super) struct Accounts(Mutex<HashMap<(String, Duration), Account>>);
 
 impl Accounts {
-    pub(crate) fn add(&self, key: &str, per: Duration, tokens: u64, at: &TakenAt) {
-        let (mut accounts, id) = (lock(&self.0), (key.to_owned(), per));
+    pub(super) fn add(&self, key: &str, per: Duration, tokens: u64, at: &TakenAt) {
+        let (mut accounts, id) = (self.0.locked(), (key.to_owned(), per));
         if accounts.len() < MAX_ACCOUNTS || accounts.contains_key(&id) {
             accounts.entry(id).or_default().add(tokens, at);
         }
     }
 
-    /// As [`Account::remove`].
-    pub(crate) fn remove(&self, key: &str, per: Duration, tokens: u64) -> Option<(u64, TakenAt)> {
-        lock(&self.0).get(&(key.to_owned(), per))?.remove(tokens)
+    /// Like [`Account::remove`].
+    pub(super) fn remove(&self, key: &str, per: Duration, tokens: u64) -> Option<(u64, TakenAt)> {
+        self.0.locked().get(&(key.to_owned(), per))?.remove(tokens)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.locked()
 }

@@ -1,12 +1,15 @@
-//! What a client keeps for its rate limits in one process.
+//! The state of a client's rate limits in one process.
 
-use super::accounts::Accounts;
-use super::batch::Batches;
-use super::reservations::Reservations;
+use super::{accounts::Accounts, batch::Batches, reservations::Reservations};
+use crate::quorum::context::ClientContext;
 
 #[derive(Default)]
 pub(super) struct LocalState {
     pub batches: Batches,
-    pub taken: Accounts,
-    pub reserved: Reservations,
+    pub accounts: Accounts,
+    pub reservations: Reservations,
+}
+
+pub(super) fn local_state(context: &ClientContext) -> &LocalState {
+    context.rate_limit_state.get()
 }

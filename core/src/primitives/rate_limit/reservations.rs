@@ -1,103 +1,92 @@
-//! Tokens of rate limits that this client has reserved for later, and who waits for them.
+//! The tokens that this client's waiters have reserved for later.
 //!
-//! They stand in one line with the reservations of other clients, and `end` is their place by the server's clock. When a wait is cancelled,
-//! the waits of this client that stand right behind it move up, and the last of their places is returned to the server.
+//! They share the server's queue with the reservations of other clients. When a wait is cancelled, this client's reservations directly
+//! behind it advance, and the last of their positions is returned to the server.
 
 use crate::runtime::Process;
 use crate::runtime::sync::Locked;
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// All that wait, by the key of their limit, in order of arrival.
+/// The reservations of a client, by the key of their limit, in order of arrival.
 #[derive(Default)]
-pub(crate) struct Reservations(Mutex<HashMap<String, Vec<Arc<Spot>>>>);
+pub(super) struct Reservations(Mutex<HashMap<String, Vec<Arc<Reservation>>>>);
 
-/// Tokens that are reserved. Times by the server's clock are in quarters of a microsecond, as it keeps them.
-pub(crate) struct Spot {
-    /// How long the limit takes for one token, and for all of these.
-    pub step: i64,
-    pub size: i64,
-    place: watch::Sender<Place>,
+/// The tokens of one waiter. Lengths and positions are in the server's unit of time, a quarter of a microsecond.
+pub(super) struct Reservation {
+    /// The refill time of one token, and of all the reserved ones.
+    token_length: i64,
+    length: i64,
+    schedule: watch::Sender<Schedule>,
 }
 
-/// Where they stand.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Place {
-    /// When they are there.
-    pub at: Instant,
-    /// 0 if it is not known: on several servers.
-    pub end: i64,
+pub(super) struct Schedule {
+    pub due: Instant,
+    /// Where the reservation ends in the server's queue. 0 if that is unknown, as on a quorum.
+    pub position: i64,
 }
 
 impl Reservations {
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, Vec<Arc<Spot>>>> {
-        self.0.locked()
+    pub(super) fn insert(&self, key: &str, token_length: i64, length: i64, schedule: Schedule) -> Arc<Reservation> {
+        let reservation = Arc::new(Reservation { token_length, length, schedule: watch::Sender::new(schedule) });
+        self.0.locked().entry(key.to_owned()).or_default().push(reservation.clone());
+        reservation
     }
 
-    /// Notes tokens of the limit with this key.
-    pub(crate) fn enter(&self, key: &str, step: i64, size: i64, place: Place) -> Arc<Spot> {
-        let spot = Arc::new(Spot { step, size, place: watch::Sender::new(place) });
-        self.lock().entry(key.to_owned()).or_default().push(spot.clone());
-        spot
-    }
-
-    /// Takes it out: its tokens are used, or given back.
-    pub(crate) fn leave(&self, key: &str, spot: &Arc<Spot>) {
-        let mut all = self.lock();
-        if let Some(spots) = all.get_mut(key) {
-            // Mostly it is the first.
-            if let Some(place) = spots.iter().position(|other| Arc::ptr_eq(other, spot)) {
-                spots.remove(place);
-            }
-            if spots.is_empty() {
-                all.remove(key);
-            }
+    /// Removes a reservation whose tokens were used or are being returned.
+    pub(super) fn remove(&self, key: &str, reservation: &Arc<Reservation>) {
+        let mut queues = self.0.locked();
+        let Some(queue) = queues.get_mut(key) else { return };
+        // It is usually the first.
+        if let Some(index) = queue.iter().position(|other| Arc::ptr_eq(other, reservation)) {
+            queue.remove(index);
+        }
+        if queue.is_empty() {
+            queues.remove(key);
         }
     }
 
-    /// Lets those that stand right behind `gone` move up by its size. Gives the end of what is then free.
-    pub(crate) fn move_up(&self, key: &str, gone: &Spot) -> i64 {
-        let mut end = gone.place().end;
-        for spot in self.lock().get(key).into_iter().flatten() {
-            let own = spot.place().end;
-            // Sums may differ in the last digits, but others would have taken a whole token at least.
-            if own > end && own.saturating_sub(spot.size).abs_diff(end) <= gone.step.unsigned_abs() / 2 {
-                spot.earlier(gone.size);
-                end = own;
+    /// Advances the reservations directly behind `cancelled` by its length. Returns the position that becomes free.
+    pub(super) fn close_gap(&self, key: &str, cancelled: &Reservation) -> i64 {
+        // Positions have rounding errors, but another client's reservation in between would be at least one token long.
+        let tolerance = cancelled.token_length.unsigned_abs() / 2;
+        let mut free = cancelled.schedule.borrow().position;
+        for reservation in self.0.locked().get(key).into_iter().flatten() {
+            let position = reservation.schedule.borrow().position;
+            if position > free && position.saturating_sub(reservation.length).abs_diff(free) <= tolerance {
+                reservation.advance(cancelled.length);
+                free = position;
             }
         }
-        end
+        free
     }
 
-    /// Lets all of them move up by so much, as tokens came back that were taken before.
-    pub(crate) fn move_all_up(&self, key: &str, size: i64) {
-        self.lock().get(key).into_iter().flatten().for_each(|spot| spot.earlier(size));
+    /// Advances all reservations by `length`, because tokens that were taken before them have been returned.
+    pub(super) fn advance_all(&self, key: &str, length: i64) {
+        self.0.locked().get(key).into_iter().flatten().for_each(|reservation| reservation.advance(length));
     }
 }
 
-impl Spot {
-    pub(crate) fn place(&self) -> Place {
-        *self.place.borrow()
-    }
-
-    fn earlier(&self, size: i64) {
-        let by = Duration::from_nanos(size.unsigned_abs().saturating_mul(250));
-        self.place.send_modify(|place| {
-            *place = Place { at: place.at.checked_sub(by).unwrap_or(place.at), end: place.end.saturating_sub(size) };
+impl Reservation {
+    fn advance(&self, length: i64) {
+        let by = Duration::from_nanos(length.unsigned_abs().saturating_mul(250));
+        self.schedule.send_modify(|Schedule { due, position }| {
+            (*due, *position) = (due.checked_sub(by).unwrap_or(*due), position.saturating_sub(length));
         });
     }
 
-    /// Ends when the tokens are there.
-    pub(crate) async fn come(&self, process: &Process) {
-        let mut changes = self.place.subscribe();
+    /// Completes when the tokens are due.
+    pub(super) async fn due(&self, process: &Process) {
+        let mut changes = self.schedule.subscribe();
         loop {
-            let at = changes.borrow_and_update().at;
+            let due = changes.borrow_and_update().due;
             tokio::select! {
-                () = process.punctual.sleep_until(at) => return,
-                // It lives as long as this.
+                () = process.punctual.sleep_until(due) => return,
+                // This cannot fail, because `self` owns the sender.
                 _ = changes.changed() => {}
             }
         }
@@ -109,27 +98,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn those_right_behind_move_up_and_the_end_is_free() {
+    fn adjacent_reservations_advance_and_free_the_last_position() {
         let (all, now) = (Reservations::default(), Instant::now());
         // One token takes a second, that is 4 million quarters of a microsecond.
         const SECOND: i64 = 4_000_000;
         let at = |s| now + Duration::from_secs(s);
-        let enter = |n: i64, s: u64| {
-            all.enter("a", SECOND, n * SECOND, Place { at: at(s), end: (s as i64 + 100) * SECOND + 1 })
+        let reserve = |n: i64, s: u64| {
+            all.insert("a", SECOND, n * SECOND, Schedule { due: at(s), position: (s as i64 + 100) * SECOND + 1 })
         };
-        let spots = [enter(2, 10), enter(1, 11), enter(3, 14), enter(1, 16), enter(1, 17)];
-        let times = || spots.each_ref().map(|spot| spot.place().at);
-        all.leave("a", &spots[0]);
-        assert_eq!(all.move_up("a", &spots[0]), 114 * SECOND + 1, "somebody else has taken the next token");
+        let queue = [reserve(2, 10), reserve(1, 11), reserve(3, 14), reserve(1, 16), reserve(1, 17)];
+        let times = || queue.each_ref().map(|reservation| reservation.schedule.borrow().due);
+        all.remove("a", &queue[0]);
+        assert_eq!(all.close_gap("a", &queue[0]), 114 * SECOND + 1, "another client has taken the next token");
         assert_eq!(times(), [at(10), at(9), at(12), at(16), at(17)]);
-        all.leave("a", &spots[3]);
-        assert_eq!(all.move_up("a", &spots[3]), 117 * SECOND + 1);
+        all.remove("a", &queue[3]);
+        assert_eq!(all.close_gap("a", &queue[3]), 117 * SECOND + 1);
         assert_eq!(times()[4], at(16));
-        all.move_all_up("a", SECOND);
+        all.advance_all("a", SECOND);
         assert_eq!((times()[1], times()[4]), (at(8), at(15)));
-        for place in [1, 2, 4] {
-            all.leave("a", &spots[place]);
+        for index in [1, 2, 4] {
+            all.remove("a", &queue[index]);
         }
-        assert!(all.lock().is_empty());
+        assert!(all.0.locked().is_empty());
     }
 }

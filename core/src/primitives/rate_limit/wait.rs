@@ -1,141 +1,154 @@
-//! Waiting for tokens. `acquire` reserves a place in the servers' line and sleeps until its time.
-//!
-//! A cancelled wait passes its place on to the waits of this client that stand right behind it, and returns the last place of these.
+//! Waiting for tokens. `acquire` reserves a position in the servers' queue, and sleeps until the tokens are due.
 
-use super::request::Asked;
-use super::{Decision, RateLimit};
+use super::handle::RateLimit;
+use super::local_state::local_state;
+use super::rate::Decision;
+use super::request::QuorumReply;
+use super::reservations::{Reservation, Schedule};
+use crate::backend::rate_limiter::Origin;
 use crate::error::{Error, ErrorKind, Outcome, Result};
 use crate::lease::client_state::{Acquiring, ClientState};
-use crate::options::Wait;
-use crate::primitives::rate_limit::local_state::LocalState;
-use crate::primitives::rate_limit::reservations::{Place, Spot};
+use crate::options::{Wait, check_duration};
 use crate::quorum::retry::Retry;
-use crate::runtime;
-use crate::runtime::events;
+use crate::runtime::{self, events};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::time::Instant;
 
 impl RateLimit {
-    pub(super) async fn wait(&self, shared: &Arc<ClientState>, n: u64, wait: Wait) -> Result<Decision> {
-        let began = shared.clock.now();
-        let patience = Retry::new(shared, wait, shared.settings.ttl());
+    /// Waits until `n` tokens are available, and takes them. Callers in all processes are served in FIFO order.
+    ///
+    /// The tokens are reserved immediately, and the call sleeps until they are due. It retries through outages.
+    ///
+    /// # Errors
+    /// As for [`RateLimit::take`], except:
+    /// - [`Unavailable`](crate::ErrorKind::Unavailable) is returned only when `wait` expires or, without a timeout,
+    ///   after an outage as long as the client's TTL.
+    /// - [`Busy`](crate::ErrorKind::Busy): the tokens would not be available before `wait` expires. This is returned
+    ///   immediately, and nothing is taken.
+    ///
+    /// # Cancel safety
+    /// Dropping the future returns the reservation in the background. After several waits in the middle of the queue
+    /// were cancelled, new calls take their places, ahead of earlier calls. No wait ends later than its reserved time.
+    pub async fn acquire(&self, n: u64, wait: impl Into<Wait>) -> Result<Decision> {
+        self.check_capacity(n)?;
+        let wait = wait.into();
+        if let Wait::For(timeout) = wait {
+            check_duration("wait", timeout)?;
+        }
+        self.run(|this, client| {
+            let since = this.client.since(&client);
+            async move { client.unless_ended(&since, this.wait(&client, n, wait)).await }
+        })
+        .await
+    }
+
+    async fn wait(&self, client: &Arc<ClientState>, n: u64, wait: Wait) -> Result<Decision> {
+        let began = client.clock.now();
+        let retry = Retry::new(client, wait, client.settings.ttl());
         let busy = || {
             let message = match wait {
-                Wait::For(limit) => {
+                Wait::For(timeout) => {
                     let tokens = if n == 1 { "token is" } else { "tokens are" };
-                    format!("rate limit exceeded: {n} {tokens} not available within {} ms", limit.as_millis())
+                    format!("rate limit exceeded: {n} {tokens} not available within {} ms", timeout.as_millis())
                 }
                 Wait::Forever => "a limit of 0 grants no tokens".to_owned(),
             };
             Error::new(ErrorKind::Busy, message)
-                .with_effort(1, shared.clock.now().since(began))
+                .with_effort(1, client.clock.now().since(began))
                 .with_outcome(Outcome::NotApplied)
         };
-        let mut turn = shared.turns.enter(&self.parts[0].key);
-        if self.batch().is_some() {
-            // One of this client fetches a batch, and the others have the rest of it.
-            patience.until_end(turn.come()).await.ok_or_else(busy)?;
+        let mut turn = client.turns.enter(&self.parts[0].key);
+        if self.parts[0].rate.batch.is_some() {
+            // This client's calls take turns, so that one fetches a batch and the others use the rest of it.
+            retry.until_end(turn.come()).await.ok_or_else(busy)?;
         }
-        let (reserved, said) = loop {
-            let asked = patience.persist(|| self.reserve(shared, n, patience.time_left())).await?;
-            let said = asked.1;
-            if said.allowed {
-                break asked;
+        let (guard, decision) = loop {
+            let (guard, decision) = retry.persist(|| self.reserve(client, n, retry.time_left())).await?;
+            if decision.allowed {
+                break (guard, decision);
             }
-            if said.limit == 0 || said.retry_after > patience.time_left() {
+            if decision.limit == 0 || decision.retry_after > retry.time_left() {
                 return Err(busy());
             }
-            // Not reserved: see `RateLimit::plus`, and `reserve` below.
-            shared.process.punctual.sleep_until(Instant::now() + said.retry_after).await;
+            // Nothing was reserved: the limit is combined (see `RateLimit::plus`), or the servers disagree (see `reserve`).
+            client.process.punctual.sleep_until(Instant::now() + decision.retry_after).await;
         };
-        if let Some(reserved) = reserved {
-            reserved.spot.come(shared.process).await;
-            reserved.used();
+        if let Some(mut guard) = guard {
+            guard.reservation.due(client.process).await;
+            guard.used = true;
         }
-        let full_after = said.full_after.saturating_sub(said.retry_after);
-        Ok(Decision { retry_after: Duration::ZERO, full_after, ..said })
+        let full_after = decision.full_after.saturating_sub(decision.retry_after);
+        Ok(Decision { retry_after: Duration::ZERO, full_after, ..decision })
     }
 
-    /// Takes `n` tokens that are there, or will be there within `patience`: then `retry_after` says when.
+    /// Takes `n` tokens that are available now or within `max_wait`. They are due after the decision's `retry_after`.
     async fn reserve(
         &self,
-        shared: &Arc<ClientState>,
+        client: &Arc<ClientState>,
         n: u64,
-        patience: Duration,
-    ) -> Result<(Option<Reserved>, Decision)> {
-        if self.batch().is_some() {
-            let said = self.decide(shared, n).await?;
-            if said.allowed {
-                return Ok((None, said));
+        max_wait: Duration,
+    ) -> Result<(Option<ReservationGuard>, Decision)> {
+        if self.parts[0].rate.batch.is_some() {
+            let decision = self.take_now(client, n).await?;
+            if decision.allowed {
+                return Ok((None, decision));
             }
         }
-        let patience = if self.parts.len() > 1 { Duration::ZERO } else { patience };
-        // To the end, even if the caller goes away: only then is it known whether there is anything to give back.
-        let (limit, shared) = (self.clone(), shared.clone());
-        let counted = Some(Acquiring::new(shared.clone()));
+        let max_wait = if self.parts.len() > 1 { Duration::ZERO } else { max_wait };
+        // The request completes even if the caller cancels, because only its reply shows whether there are tokens to return.
+        let (limit, client) = (self.clone(), client.clone());
+        let acquiring = Some(Acquiring::new(client.clone()));
         runtime::run_to_end(Box::pin(async move {
-            let Asked { said, places, disagreement, .. } = limit.ask(&shared, n, n, patience).await?;
-            // A server that counts the tokens much earlier than they are used gives their window to others. Each server rounds to a
+            let QuorumReply { decision, positions, disagreement, .. } =
+                limit.request_tokens(&client, n, n, max_wait).await?;
+            // A server that counts the tokens much earlier than they are used grants their window to others. Each server rounds to a
             // 64th of the period by its own clock, so that much is normal.
             let unsound = limit.parts[0].strict && disagreement > limit.parts[0].rate.per / 32;
-            let reserve = || {
-                let (at, part) = (Instant::now() + said.retry_after, &limit.parts[0]);
-                let end = if let [only] = &places[..] { only.get().copied() } else { None };
-                let place = Place { at, end: end.unwrap_or_default() };
-                let spot = shared.rate_limit_state.get::<LocalState>().reserved.enter(
-                    &part.key,
-                    part.time(1),
-                    part.time(n),
-                    place,
-                );
-                Reserved { limit, shared, n, places, spot, unused: true, counted }
-            };
-            let reserved = (said.allowed && n > 0).then(reserve);
-            // Dropping the reservation returns it, and the caller asks again when the tokens would have been due.
-            Ok(if unsound { (None, Decision { allowed: false, ..said }) } else { (reserved, said) })
+            let guard = (decision.allowed && n > 0).then(|| {
+                let position = if let [only] = &positions[..] { only.get().copied().unwrap_or(0) } else { 0 };
+                let schedule = Schedule { due: Instant::now() + decision.retry_after, position };
+                let (part, reservations) = (&limit.parts[0], &local_state(&client).reservations);
+                let reservation = reservations.insert(&part.key, part.refill_time(1), part.refill_time(n), schedule);
+                ReservationGuard { limit, client, n, positions, reservation, used: false, acquiring }
+            });
+            // Dropping the guard returns the tokens, and the caller asks again when they would have been due.
+            Ok(if unsound { (None, Decision { allowed: false, ..decision }) } else { (guard, decision) })
         }))
         .await
     }
 }
 
-/// Tokens that were taken, perhaps ahead of their time. Dropping it returns them.
-struct Reserved {
+/// Tokens that were taken, perhaps before they are due. Dropping the guard returns them, unless they were `used`.
+struct ReservationGuard {
     limit: RateLimit,
-    shared: Arc<ClientState>,
+    client: Arc<ClientState>,
     n: u64,
-    places: Arc<[OnceLock<i64>]>,
-    spot: Arc<Spot>,
-    unused: bool,
+    positions: Arc<[OnceLock<i64>]>,
+    reservation: Arc<Reservation>,
+    used: bool,
     /// Makes `close` wait until the tokens are returned.
-    counted: Option<Acquiring<Arc<ClientState>>>,
+    acquiring: Option<Acquiring<Arc<ClientState>>>,
 }
 
-impl Reserved {
-    /// There is nothing to give back.
-    fn used(mut self) {
-        self.unused = false;
-    }
-}
-
-impl Drop for Reserved {
+impl Drop for ReservationGuard {
     fn drop(&mut self) {
-        let part = &self.limit.parts[0];
-        self.shared.rate_limit_state.get::<LocalState>().reserved.leave(&part.key, &self.spot);
-        if !self.unused {
+        let (part, reservations) = (&self.limit.parts[0], &local_state(&self.client).reservations);
+        reservations.remove(&part.key, &self.reservation);
+        if self.used {
             return;
         }
-        let (limit, shared, n) = (self.limit.clone(), self.shared.clone(), self.n);
-        let mut places: Vec<_> = self.places.iter().map(|place| place.get().copied()).collect();
-        if let [Some(place @ 1..)] = &mut places[..]
+        let mut positions: Vec<_> = self.positions.iter().map(|position| position.get().copied()).collect();
+        if let [Some(position @ 1..)] = &mut positions[..]
             && !part.strict
         {
-            *place = shared.rate_limit_state.get::<LocalState>().reserved.move_up(&part.key, &self.spot);
+            *position = reservations.close_gap(&part.key, &self.reservation);
         }
-        let counted = self.counted.take();
-        self.shared.process.spawn(async move {
-            let _counted = counted;
-            if let Err(error) = limit.put_back(&shared, n, |server| places[server]).await {
+        let (limit, client, n, acquiring) = (self.limit.clone(), self.client.clone(), self.n, self.acquiring.take());
+        self.client.process.spawn(async move {
+            let _acquiring = acquiring;
+            if let Err(error) = limit.return_tokens(&client, n, |server| positions[server].map(Origin::Reserved)).await
+            {
                 events::debug!(name = limit.name(), %error, "cannot return reserved tokens");
             }
         });
