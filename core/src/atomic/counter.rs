@@ -1,11 +1,18 @@
-//! Counters that stay within a limit: stock, credit, places.
+//! Bounded counters, such as stock, credit or seats, and transfers between two counters.
 
-use super::{Atomic, check_key, ttl_ms};
-use crate::backend::redis::reply::Reply;
-use crate::backend::redis::script::{COUNT, Call};
-use crate::error::backend::BackendError;
-use crate::error::{Error, ErrorKind, Result};
+use super::handle::{Atomic, backend, check_key, check_ttl};
+use crate::backend::atomic::{Bound, Start};
+use crate::error::{Error, Result};
 use std::time::Duration;
+
+/// The values of both counters after a [transfer](Atomic::transfer).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Balances {
+    /// The new value of the source key.
+    pub from: i64,
+    /// The new value of the destination key.
+    pub to: i64,
+}
 
 impl Atomic {
     /// Subtracts `n` from the integer at `key` if the result is at least `floor`.
@@ -19,7 +26,7 @@ impl Atomic {
     ///   which.
     /// - [`Invalid`](crate::ErrorKind::Invalid): `n` is negative.
     pub async fn decrement_if_at_least(&self, key: &str, n: i64, floor: i64) -> Result<Option<i64>> {
-        self.count("decrement", "DECRBY", key, n, floor.checked_add(n), None).await
+        self.count(key, n, Bound::Floor(floor), None).await
     }
 
     /// Like [`Atomic::decrement_if_at_least`], but creates a missing key with the value `start` and the TTL `ttl`.
@@ -36,7 +43,7 @@ impl Atomic {
         start: i64,
         ttl: Option<Duration>,
     ) -> Result<Option<i64>> {
-        self.count("decrement", "DECRBY", key, n, floor.checked_add(n), Some((start, ttl))).await
+        self.count(key, n, Bound::Floor(floor), Some((start, ttl))).await
     }
 
     /// Adds `n` to the integer at `key` if the result is at most `ceiling`.
@@ -47,7 +54,7 @@ impl Atomic {
     /// # Errors
     /// As for [`Atomic::decrement_if_at_least`].
     pub async fn increment_if_at_most(&self, key: &str, n: i64, ceiling: i64) -> Result<Option<i64>> {
-        self.count("increment", "INCRBY", key, n, ceiling.checked_sub(n), None).await
+        self.count(key, n, Bound::Ceiling(ceiling), None).await
     }
 
     /// Like [`Atomic::increment_if_at_most`], but creates a missing key with the value `start` and the TTL `ttl`.
@@ -64,37 +71,39 @@ impl Atomic {
         start: i64,
         ttl: Option<Duration>,
     ) -> Result<Option<i64>> {
-        self.count("increment", "INCRBY", key, n, ceiling.checked_sub(n), Some((start, ttl))).await
+        self.count(key, n, Bound::Ceiling(ceiling), Some((start, ttl))).await
     }
 
-    /// `limit` is what the old value is compared with; no 64-bit integer satisfies one that is none.
-    async fn count(
-        &self,
-        what: &'static str,
-        verb: &str,
-        key: &str,
-        n: i64,
-        limit: Option<i64>,
-        start: Option<(i64, Option<Duration>)>,
-    ) -> Result<Option<i64>> {
+    /// Atomically moves `amount` from the integer at `from` to the integer at `to`.
+    ///
+    /// Returns both new values, or `None` if `from` has less than `amount`, in which case nothing changes. The sum of
+    /// the two never changes, and the arithmetic is exact for all 64-bit integers. Both keys keep their TTLs.
+    ///
+    /// # Errors
+    /// See [`Atomic`], and:
+    /// - [`Refused`](crate::ErrorKind::Refused): a key does not exist, is not a 64-bit integer, or would overflow. The
+    ///   message says which.
+    /// - [`Invalid`](crate::ErrorKind::Invalid): `from` and `to` are the same key, or `amount` is below 1.
+    pub async fn transfer(&self, from: &str, to: &str, amount: i64) -> Result<Option<Balances>> {
+        check_key("from", from)?;
+        check_key("to", to)?;
+        if from == to {
+            return Err(Error::invalid("to", format_args!("{to:?}"), "must differ from the source key"));
+        }
+        if amount < 1 {
+            return Err(Error::invalid("amount", amount, "must be at least 1"));
+        }
+        let balances = self.run("transfer from", from, |context| backend(context).transfer(from, to, amount)).await?;
+        Ok(balances.map(|(from, to)| Balances { from, to }))
+    }
+
+    async fn count(&self, key: &str, n: i64, bound: Bound, start: Option<Start>) -> Result<Option<i64>> {
         check_key("key", key)?;
         if n < 0 {
             return Err(Error::invalid("n", n, "must not be negative"));
         }
-        let limit = limit.map(|limit| limit.to_string()).unwrap_or_default();
-        let mut args = [verb.to_owned(), n.to_string(), limit].map(String::into_bytes).to_vec();
-        if let Some((start, ttl)) = start {
-            args.push(start.to_string().into_bytes());
-            args.push(ttl.map(ttl_ms).transpose()?.unwrap_or_default());
-        }
-        let call = Call::once(&COUNT, &[key], args);
-        let reply = self.run(what, &[key], call).await?;
-        if reply.code() == 0 { Ok(None) } else { integer(&reply, 1).map(Some) }
+        check_ttl(start.and_then(|(_, ttl)| ttl))?;
+        let operation = if matches!(bound, Bound::Floor(_)) { "decrement" } else { "increment" };
+        self.run(operation, key, |context| backend(context).count(key, n, bound, start)).await
     }
-}
-
-/// The 64-bit integer that a script gives as text.
-pub(super) fn integer(reply: &Reply, place: usize) -> Result<i64> {
-    let number = reply.text(place).and_then(|text| text.parse().ok());
-    number.ok_or_else(|| Error::new(ErrorKind::Internal, BackendError::unexpected(reply).cause))
 }

@@ -1,4 +1,4 @@
-//! Checking a fencing token where the data lives, in memory. In Redis: [`crate::Atomic::fenced_set`].
+//! Checks fencing tokens in memory. For data in Redis, see [`crate::Atomic::fenced_set`].
 
 use crate::error::{Error, Result};
 use crate::runtime::sync::Locked;
@@ -6,10 +6,10 @@ use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::sync::{Arc, Mutex};
 
-/// The largest fencing token: every language, JSON and SQL hold it exactly.
-pub(crate) const MAX_FENCE: u64 = (1 << 53) - 1;
+/// The largest fencing token that every language, JSON and SQL represent exactly.
+pub(super) const MAX_FENCE: u64 = (1 << 53) - 1;
 
-pub(crate) fn check(fence: u64) -> Result<()> {
+pub(super) fn check_fence(fence: u64) -> Result<()> {
     if fence == 0 || fence > MAX_FENCE {
         return Err(Error::invalid("fence", fence, "must be from 1 to 2^53 - 1"));
     }
@@ -30,7 +30,7 @@ pub struct FenceGate {
 struct Seen {
     fences: HashMap<Arc<str>, u64>,
     by_fence: BTreeSet<(u64, Arc<str>)>,
-    /// The largest token of a resource that was forgotten.
+    /// The largest token of an evicted resource.
     floor: u64,
 }
 
@@ -52,30 +52,26 @@ impl FenceGate {
     /// - [`Stale`](crate::ErrorKind::Stale): a larger token has been seen. [`Error::current_fence`] returns it.
     /// - [`Invalid`](crate::ErrorKind::Invalid): `fence` is not from 1 to 2^53 - 1.
     pub fn admit(&self, resource: &str, fence: u64) -> Result<()> {
-        check(fence)?;
+        check_fence(fence)?;
         let mut seen = self.seen.locked();
         let current = seen.fences.get(resource).copied();
-        let least = current.unwrap_or(seen.floor);
-        if fence < least {
-            return Err(Error::stale(fence, least).with_name(resource));
+        let minimum = current.unwrap_or(seen.floor);
+        if fence < minimum {
+            return Err(Error::stale(fence, minimum).with_name(resource));
         }
         if current == Some(fence) {
             return Ok(());
         }
-        let resource: Arc<str> = match seen.fences.get_key_value(resource) {
-            Some((known, &old)) => {
-                let known = known.clone();
-                seen.by_fence.remove(&(old, known.clone()));
-                known
-            }
-            None => resource.into(),
-        };
+        let resource = seen.fences.get_key_value(resource).map_or_else(|| resource.into(), |(known, _)| known.clone());
+        if let Some(old) = current {
+            seen.by_fence.remove(&(old, resource.clone()));
+        }
         seen.fences.insert(resource.clone(), fence);
         seen.by_fence.insert((fence, resource));
         if seen.fences.len() > self.capacity
-            && let Some((fence, forgotten)) = seen.by_fence.pop_first()
+            && let Some((fence, evicted)) = seen.by_fence.pop_first()
         {
-            seen.fences.remove(&forgotten);
+            seen.fences.remove(&evicted);
             seen.floor = fence;
         }
         Ok(())
@@ -114,15 +110,15 @@ mod tests {
     }
 
     #[test]
-    fn what_is_forgotten_raises_the_floor() {
+    fn eviction_raises_the_floor() {
         let gate = FenceGate::new(2).unwrap();
         gate.admit("a", 10).unwrap();
         gate.admit("b", 20).unwrap();
         gate.admit("c", 30).unwrap();
-        assert_eq!(stale(&gate, "a", 9), 10, "forgotten, but not let in");
+        assert_eq!(stale(&gate, "a", 9), 10, "evicted, but still rejected");
         assert_eq!(stale(&gate, "new", 9), 10);
         assert_eq!(stale(&gate, "b", 19), 20, "still known");
-        // One below all others that are known takes a place only to be forgotten again.
+        // A token below all known ones is evicted again immediately.
         gate.admit("a", 11).unwrap();
         assert_eq!(stale(&gate, "new", 10), 11);
         gate.admit("b", 21).unwrap();

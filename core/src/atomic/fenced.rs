@@ -1,17 +1,12 @@
-//! Values that refuse a stale fencing token: the check and the write are one step on the server.
+//! Writes that reject a stale fencing token. The server checks the token and writes in one step.
 
-use super::{Atomic, beside, check_key, check_keys, ttl_ms};
-use crate::atomic::fence_gate::{self, MAX_FENCE};
-use crate::backend::redis::reply::{Reply, classify};
-use crate::backend::redis::script::{Call, FENCED_SET, FENCED_UPDATE};
+use super::fence_gate::{MAX_FENCE, check_fence};
+use super::handle::{Atomic, backend, check_key, check_keys, check_ttl};
+use crate::backend::atomic::FencedReply;
 use crate::backend::value::Value;
-use crate::error::backend::BackendError;
 use crate::error::{Error, ErrorKind, Outcome, Result, abridge};
 use crate::limits::{MAX_ARGUMENTS, check_count};
 use std::time::Duration;
-
-/// The fence of a value that has a TTL is kept for at least so long: later than that no late write comes.
-const KEEP: Duration = Duration::from_secs(24 * 3600);
 
 impl Atomic {
     /// Sets `key` to `value` unless a larger fencing token has been seen for it.
@@ -30,12 +25,12 @@ impl Atomic {
     /// - [`Invalid`](crate::ErrorKind::Invalid): `fence` is not from 1 to 2^53 - 1.
     pub async fn fenced_set(&self, key: &str, value: &[u8], fence: u64, ttl: Option<Duration>) -> Result<()> {
         check_key("key", key)?;
-        fence_gate::check(fence)?;
-        let mut args = vec![value.to_vec(), fence.to_string().into_bytes(), ttl_ms(KEEP)?];
-        args.extend(ttl.map(ttl_ms).transpose()?);
-        let guard = beside(key, "fence");
-        let reply = self.run("set", &[key, &guard], Call::once(&FENCED_SET, &[key, &guard], args)).await?;
-        admitted(&reply, key, fence)
+        check_fence(fence)?;
+        check_ttl(ttl)?;
+        match self.run("set", key, |context| backend(context).fenced_set(key, value, fence, ttl)).await? {
+            FencedReply::Admitted(_) => Ok(()),
+            FencedReply::Stale(current) => Err(stale(key, fence, current)),
+        }
     }
 
     /// Runs the Lua `script` unless a larger fencing token has been seen for the first of `keys`, and returns its
@@ -54,42 +49,21 @@ impl Atomic {
     pub async fn fenced_update(&self, keys: &[&str], fence: u64, script: &str, args: &[&[u8]]) -> Result<Value> {
         check_keys(keys)?;
         check_count("args", args.len(), MAX_ARGUMENTS)?;
-        fence_gate::check(fence)?;
+        check_fence(fence)?;
         if script.trim_start().starts_with("#!") {
-            return Err(Error::invalid(
-                "script",
-                "#!…",
-                "must not begin with a #! line, because it runs inside the fence check",
-            ));
+            let why = "must not begin with a #! line, because it runs inside the fence check";
+            return Err(Error::invalid("script", "#!…", why));
         }
-        let guard = beside(keys[0], "fence");
-        let keys: Vec<&str> = [&*guard].into_iter().chain(keys.iter().copied()).collect();
-        let args =
-            [fence.to_string().into_bytes(), ttl_ms(KEEP)?].into_iter().chain(args.iter().map(|arg| arg.to_vec()));
-        let call = Call::composed(FENCED_UPDATE.after(script), &keys, args.collect());
-        let reply = self.run("update", &keys[1..], call).await?;
-        admitted(&reply, keys[1], fence)?;
-        let result = match reply.value {
-            redis::Value::Array(mut items) if items.len() == 2 => items.swap_remove(1),
-            _ => redis::Value::Nil,
-        };
-        Value::read(result).map_err(|error| {
-            let message = format!("the script failed: {}", abridge(classify(&error).cause));
-            Error::new(ErrorKind::Refused, message).with_name(keys[1]).with_outcome(Outcome::Unknown)
-        })
+        match self.run("update", keys[0], |context| backend(context).fenced_update(keys, fence, script, args)).await? {
+            FencedReply::Admitted(result) => result.map_err(|cause| {
+                let message = format!("the script failed: {}", abridge(cause));
+                Error::new(ErrorKind::Refused, message).with_name(keys[0]).with_outcome(Outcome::Unknown)
+            }),
+            FencedReply::Stale(current) => Err(stale(keys[0], fence, current)),
+        }
     }
 }
 
-/// Reads {1, …} as yes and {0, the larger fence} as no.
-fn admitted(reply: &Reply, key: &str, fence: u64) -> Result<()> {
-    if reply.code() == 1 {
-        return Ok(());
-    }
-    let seen = reply.text(1).and_then(|seen| seen.parse::<f64>().ok());
-    match seen {
-        Some(seen) => {
-            Err(Error::stale(fence, (seen as u64).min(MAX_FENCE)).with_name(key).with_outcome(Outcome::NotApplied))
-        }
-        None => Err(Error::new(ErrorKind::Internal, BackendError::unexpected(reply).cause)),
-    }
+fn stale(key: &str, fence: u64, current: u64) -> Error {
+    Error::stale(fence, current.min(MAX_FENCE)).with_name(key).with_outcome(Outcome::NotApplied)
 }

@@ -1,11 +1,9 @@
-//! A whole value that takes the place of another in one step: readers see the old one or the new one.
+//! Replaces a whole value atomically, so that readers see either the old value or the new one.
 //!
-//! It is filled under a shadow key, which runs out by itself if its writer dies, and is then renamed.
+//! The new value is built in a shadow key, which expires if its writer dies, and is then renamed.
 
-use super::{Atomic, beside, check_key, failed, link, ttl_ms};
-use crate::backend::redis::reply::Reply;
-use crate::backend::redis::script::{Call, SHADOW_FILL, SHADOW_SWAP};
-use crate::error::backend::BackendError;
+use super::handle::{Atomic, backend, check_key, check_ttl, check_usable, send, to_error};
+use crate::backend::atomic::{Kind, Shadow, UpdateError};
 use crate::error::{Error, ErrorKind, Outcome, Result};
 use crate::lease::client_handle::Open;
 use crate::runtime::{self, Lasting};
@@ -14,90 +12,25 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// How long a shadow stays when nothing is added to it.
-const SHADOW_TTL: Duration = Duration::from_secs(60);
-/// What one call carries: the server does nothing else meanwhile.
+/// The limits of one request, which blocks the server while it runs.
 const CHUNK_PARTS: usize = 1000;
 const CHUNK_BYTES: usize = 1 << 20;
-
-/// The Redis data type of a key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Kind {
-    /// A string.
-    String,
-    /// A hash of fields and values.
-    Hash,
-    /// An ordered list.
-    List,
-    /// A set of distinct members.
-    Set,
-    /// A set whose members are ordered by score.
-    SortedSet,
-}
-
-impl Kind {
-    /// All kinds.
-    pub const ALL: [Kind; 5] = [Kind::String, Kind::Hash, Kind::List, Kind::Set, Kind::SortedSet];
-
-    /// Returns `string`, `hash`, `list`, `set` or `sorted_set`.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Kind::String => "string",
-            Kind::Hash => "hash",
-            Kind::List => "list",
-            Kind::Set => "set",
-            Kind::SortedSet => "sorted_set",
-        }
-    }
-
-    /// Parses a name that [`Kind::name`] returns.
-    ///
-    /// # Errors
-    /// - [`Invalid`](crate::ErrorKind::Invalid): `name` is not one of those.
-    pub fn from_name(name: &str) -> Result<Kind> {
-        let kind = Kind::ALL.into_iter().find(|kind| kind.name() == name);
-        kind.ok_or_else(|| {
-            Error::invalid("kind", format_args!("{name:?}"), "must be string, hash, list, set or sorted_set")
-        })
-    }
-
-    /// What TYPE says of it, and the commands that count and add.
-    const fn words(self) -> (&'static str, &'static str, &'static str) {
-        match self {
-            Kind::String => ("string", "STRLEN", "APPEND"),
-            Kind::Hash => ("hash", "HLEN", "HSET"),
-            Kind::List => ("list", "LLEN", "RPUSH"),
-            Kind::Set => ("set", "SCARD", "SADD"),
-            Kind::SortedSet => ("zset", "ZCARD", "ZADD"),
-        }
-    }
-
-    /// How many parts make one item.
-    const fn parts(self) -> usize {
-        match self {
-            Kind::Hash | Kind::SortedSet => 2,
-            Kind::String | Kind::List | Kind::Set => 1,
-        }
-    }
-}
 
 /// A new value being built in a shadow key. Created by [`Atomic::replace`].
 ///
 /// The key keeps its old value until [`commit`](Replacement::commit). Dropping the replacement aborts it, and deletes
 /// the shadow key in the background.
 pub struct Replacement {
-    inner: Arc<Inner>,
+    state: Arc<State>,
 }
 
-struct Inner {
-    base: Open,
-    keys: [String; 2],
-    kind: Kind,
-    ttl: Vec<u8>,
-    /// What has been added so far; `None` once it is committed or given up.
+struct State {
+    context: Open,
+    shadow: Shadow,
+    ttl: Option<Duration>,
+    /// The size of what has been added so far. `None` once the replacement is committed or aborted.
     size: tokio::sync::Mutex<Option<u64>>,
-    /// There may be a shadow.
-    begun: AtomicBool,
+    shadow_may_exist: AtomicBool,
 }
 
 impl Atomic {
@@ -111,11 +44,11 @@ impl Atomic {
     /// - [`Closed`](crate::ErrorKind::Closed): the client is closed.
     pub fn replace(&self, key: &str, kind: Kind, ttl: Option<Duration>) -> Result<Replacement> {
         check_key("key", key)?;
-        let ttl = ttl.map(ttl_ms).transpose()?.unwrap_or_default();
-        let base = self.base()?;
-        let shadow = beside(key, &format!("shadow:{}", uuid::Uuid::new_v4().simple()));
-        let (size, begun) = (tokio::sync::Mutex::new(Some(0)), AtomicBool::new(false));
-        Ok(Replacement { inner: Arc::new(Inner { base, keys: [key.to_owned(), shadow], kind, ttl, size, begun }) })
+        check_ttl(ttl)?;
+        let context = self.context()?;
+        let shadow = backend(&context).new_shadow(key, kind);
+        let state = State { context, shadow, ttl, size: Some(0).into(), shadow_may_exist: false.into() };
+        Ok(Replacement { state: Arc::new(state) })
     }
 }
 
@@ -140,9 +73,9 @@ impl Replacement {
     /// # Cancel safety
     /// Dropping the future has the same effect as such an error.
     pub async fn add(&self, parts: Vec<Vec<u8>>) -> Result<u64> {
-        let inner = self.here()?;
-        let parts = inner.kind.checked(parts)?;
-        runtime::run(Box::pin(async move { inner.add(parts).await })).await
+        let state = self.usable_state()?;
+        let parts = state.shadow.kind.prepare(parts)?;
+        runtime::run(Box::pin(async move { state.add(parts).await })).await
     }
 
     /// Atomically swaps in the new value. Returns the number of items, or of bytes for a string.
@@ -155,42 +88,42 @@ impl Replacement {
     /// - [`Unavailable`](crate::ErrorKind::Unavailable), with the outcome [not applied](Outcome::NotApplied): the
     ///   shadow key is gone. The key still has its old value.
     pub async fn commit(&self) -> Result<u64> {
-        let inner = self.here()?;
-        runtime::run(Box::pin(async move { inner.commit().await })).await
+        let state = self.usable_state()?;
+        runtime::run(Box::pin(async move { state.commit().await })).await
     }
 
     /// Aborts the replacement. The key keeps its value.
     pub async fn discard(&self) {
-        let Ok(inner) = self.here() else { return };
+        let Ok(state) = self.usable_state() else { return };
         let work = runtime::run(Box::pin(async move {
-            *inner.size.lock().await = None;
-            inner.clear();
+            *state.size.lock().await = None;
+            state.delete_shadow();
             Ok(())
         }));
-        // Without a runtime there is no shadow either.
+        // This fails only without a runtime, and then there is no shadow key either.
         let _ = work.await;
     }
 
-    fn here(&self) -> Result<Arc<Inner>> {
-        self.inner.base.check_process("the replacement was started")?;
-        if self.inner.base.is_closed() {
-            return Err(Error::new(ErrorKind::Closed, "the client is closed"));
-        }
-        Ok(self.inner.clone())
+    fn usable_state(&self) -> Result<Arc<State>> {
+        check_usable(&self.state.context, "the replacement was started").map(|()| self.state.clone())
     }
 }
 
 impl fmt::Debug for Replacement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Inner { keys, kind, .. } = &*self.inner;
-        f.debug_struct("Replacement").field("key", &keys[0]).field("kind", kind).finish_non_exhaustive()
+        let Shadow { key, kind, .. } = &self.state.shadow;
+        f.debug_struct("Replacement").field("key", key).field("kind", kind).finish_non_exhaustive()
     }
 }
 
 impl Kind {
-    /// The parts in the order of the server's command.
-    fn checked(self, mut parts: Vec<Vec<u8>>) -> Result<Vec<Vec<u8>>> {
-        if !parts.len().is_multiple_of(self.parts()) {
+    fn parts_per_item(self) -> usize {
+        if matches!(self, Kind::Hash | Kind::SortedSet) { 2 } else { 1 }
+    }
+
+    /// Validates `parts`, and puts them in the order that the backend expects.
+    fn prepare(self, mut parts: Vec<Vec<u8>>) -> Result<Vec<Vec<u8>>> {
+        if !parts.len().is_multiple_of(self.parts_per_item()) {
             return Err(Error::invalid("parts", parts.len(), format_args!("a {} takes pairs", self.name())));
         }
         if self == Kind::String {
@@ -208,98 +141,80 @@ impl Kind {
         Ok(parts)
     }
 
-    /// What goes out in one call: some of the parts, taken from the front.
-    fn chunk(self, parts: &mut std::vec::IntoIter<Vec<u8>>) -> Vec<Vec<u8>> {
+    /// Takes the parts for one request from the front.
+    fn next_chunk(self, parts: &mut std::vec::IntoIter<Vec<u8>>) -> Vec<Vec<u8>> {
         let (mut chunk, mut bytes) = (Vec::new(), 0);
         while chunk.len() < CHUNK_PARTS && bytes < CHUNK_BYTES {
             let before = chunk.len();
-            chunk.extend(parts.by_ref().take(self.parts()));
+            chunk.extend(parts.by_ref().take(self.parts_per_item()));
             if chunk.len() == before {
                 break;
             }
             bytes += chunk[before..].iter().map(Vec::len).sum::<usize>();
         }
-        // A string takes one piece at a time.
+        // A request can append only one piece to a string.
         if self == Kind::String && !chunk.is_empty() { vec![chunk.concat()] } else { chunk }
     }
 }
 
-impl Inner {
+impl State {
     async fn add(&self, parts: Vec<Vec<u8>>) -> Result<u64> {
-        let mut size = self.size.lock().await;
-        // What fails or is dropped in the middle can only be given up: a commit would swap in a part, or nothing.
-        let mut now = size.take().ok_or_else(finished)?;
+        let mut committable_size = self.size.lock().await;
+        // If this fails or is cancelled, `None` stays behind, because a commit would swap in a partial value.
+        let mut size = committable_size.take().ok_or_else(already_finished)?;
         let mut parts = parts.into_iter();
-        let (_, count, fill) = self.kind.words();
         loop {
-            let chunk = self.kind.chunk(&mut parts);
+            let chunk = self.shadow.kind.next_chunk(&mut parts);
             if chunk.is_empty() {
-                *size = Some(now);
-                return Ok(now);
+                *committable_size = Some(size);
+                return Ok(size);
             }
-            self.begun.store(true, Ordering::Release);
-            let ttl = SHADOW_TTL.as_millis().to_string();
-            let head = [ttl.as_str(), count, &now.to_string(), fill].map(|word| word.as_bytes().to_vec());
-            let call = Call::once(&SHADOW_FILL, &[&self.keys[1]], head.into_iter().chain(chunk).collect());
-            let reply = self.run(call).await.map_err(|error| error.with_outcome(Outcome::NotApplied))?;
-            now = match (reply.code(), reply.number(1)) {
-                (1, Some(size)) => size.unsigned_abs(),
-                _ => return Err(self.lost()),
-            };
+            self.shadow_may_exist.store(true, Ordering::Release);
+            let fill = backend(&self.context).fill_shadow(&self.shadow, size, chunk);
+            let reply = send(&self.context, "replace", &self.shadow.key, fill).await;
+            size = reply.map_err(|error| error.with_outcome(Outcome::NotApplied))?.ok_or_else(|| self.shadow_lost())?;
         }
     }
 
     async fn commit(&self) -> Result<u64> {
-        let mut state = self.size.lock().await;
-        let size = state.ok_or_else(finished)?;
-        let (kind, count, _) = self.kind.words();
-        let args = [kind, count, &size.to_string()].map(|word| word.as_bytes().to_vec());
-        let args = args.into_iter().chain([self.ttl.clone()]).collect();
-        let nothing = format!("{}:nothing", self.keys[1]);
-        let reply = self.run(Call::once(&SHADOW_SWAP, &[&self.keys[0], &self.keys[1], &nothing], args)).await;
-        if reply.as_ref().is_err_and(|error| error.outcome() != Some(Outcome::NotApplied)) {
-            // Once more it would find no shadow, and say that nothing was done.
-            *state = None;
+        let mut committable_size = self.size.lock().await;
+        let size = committable_size.ok_or_else(already_finished)?;
+        let swap = backend(&self.context).swap_shadow(&self.shadow, size, self.ttl);
+        let swapped = send(&self.context, "replace", &self.shadow.key, swap).await;
+        if swapped.as_ref().is_err_and(|error| error.outcome() != Some(Outcome::NotApplied)) {
+            // If the swap was applied, a retry would find no shadow key and wrongly report that nothing has changed.
+            *committable_size = None;
         }
-        let reply = reply?;
-        if reply.code() != 1 {
-            return Err(self.lost());
+        if !swapped? {
+            return Err(self.shadow_lost());
         }
-        *state = None;
-        self.begun.store(false, Ordering::Release);
+        *committable_size = None;
+        self.shadow_may_exist.store(false, Ordering::Release);
         Ok(size)
     }
 
-    async fn run(&self, call: Call) -> Result<Reply> {
-        let began = self.base.clock.now();
-        let answer = link(&self.base).run(Arc::new(call)).await;
-        answer.map_err(|failure| failed(&self.base, "replace", &self.keys, began, failure))
+    fn shadow_lost(&self) -> Error {
+        let cause = format!("the shadow key {:?} expired or was evicted", self.shadow.shadow_key);
+        let error = UpdateError::Server { kind: ErrorKind::Unavailable, cause, outcome: Outcome::NotApplied };
+        to_error(&self.context, "replace", &self.shadow.key, self.context.clock.now(), error)
     }
 
-    fn lost(&self) -> Error {
-        let began = self.base.clock.now();
-        let failure = BackendError::not_sent(format!("the shadow key {:?} expired or was evicted", self.keys[1]));
-        failed(&self.base, "replace", &self.keys, began, failure)
-    }
-
-    /// Deletes the shadow, in the background.
-    fn clear(&self) {
-        if self.begun.swap(false, Ordering::AcqRel) {
-            let call = Call::command("UNLINK", &[&self.keys[1]], vec![]);
-            link(&self.base).settle(Arc::new(call), SHADOW_TTL);
+    fn delete_shadow(&self) {
+        if self.shadow_may_exist.swap(false, Ordering::AcqRel) {
+            backend(&self.context).delete_shadow_in_background(&self.shadow);
         }
     }
 }
 
-impl Drop for Inner {
+impl Drop for State {
     fn drop(&mut self) {
-        if self.base.lasts() {
-            self.clear();
+        if self.context.lasts() {
+            self.delete_shadow();
         }
     }
 }
 
-fn finished() -> Error {
+fn already_finished() -> Error {
     Error::new(ErrorKind::Closed, "the replacement was already committed or aborted")
 }
 
@@ -321,14 +236,14 @@ mod tests {
 
     #[test]
     fn pairs_are_whole_and_scores_are_numbers() {
-        assert_eq!(Kind::SortedSet.checked(parts(&["a", "1.5"])).unwrap(), parts(&["1.5", "a"]));
+        assert_eq!(Kind::SortedSet.prepare(parts(&["a", "1.5"])).unwrap(), parts(&["1.5", "a"]));
         for (kind, bad) in [
             (Kind::Hash, parts(&["a"])),
             (Kind::SortedSet, parts(&["a", "1", "b"])),
             (Kind::SortedSet, parts(&["a", "x"])),
             (Kind::SortedSet, parts(&["a", "nan"])),
         ] {
-            assert_eq!(kind.checked(bad).unwrap_err().kind(), ErrorKind::Invalid);
+            assert_eq!(kind.prepare(bad).unwrap_err().kind(), ErrorKind::Invalid);
         }
     }
 
@@ -336,9 +251,14 @@ mod tests {
     fn chunks_keep_pairs_together_and_lose_nothing() {
         let all: Vec<Vec<u8>> = (0..5000).map(|i: u32| vec![b'x'; 1 + (i as usize * 7919) % 3000]).collect();
         for kind in Kind::ALL {
-            let mut left = all.clone().into_iter();
-            let chunks: Vec<_> = std::iter::from_fn(|| Some(kind.chunk(&mut left)).filter(|c| !c.is_empty())).collect();
-            assert!(chunks.iter().all(|chunk| chunk.len().is_multiple_of(kind.parts()) && chunk.len() <= CHUNK_PARTS));
+            let mut rest = all.clone().into_iter();
+            let chunks: Vec<_> =
+                std::iter::from_fn(|| Some(kind.next_chunk(&mut rest)).filter(|c| !c.is_empty())).collect();
+            assert!(
+                chunks
+                    .iter()
+                    .all(|chunk| chunk.len().is_multiple_of(kind.parts_per_item()) && chunk.len() <= CHUNK_PARTS)
+            );
             assert!(
                 chunks.len() > 5 && chunks.iter().all(|c| c.iter().map(Vec::len).sum::<usize>() < CHUNK_BYTES + 6000)
             );

@@ -1,6 +1,4 @@
-//! A reply of a server to a command or script that the caller chose.
-
-use redis::Value as Raw;
+//! The reply to a command or script that the caller supplied.
 
 /// A server's reply to a command or script supplied by the caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,26 +29,5 @@ impl Value {
             Value::Integer(number) => Some(*number),
             _ => None,
         }
-    }
-
-    /// Reads a reply; or gives the error that is in it.
-    pub(crate) fn read(raw: Raw) -> Result<Value, redis::RedisError> {
-        let list = |items: Vec<Raw>| items.into_iter().map(Value::read).collect::<Result<_, _>>().map(Value::Array);
-        Ok(match raw {
-            Raw::Nil => Value::Nil,
-            Raw::Int(number) => Value::Integer(number),
-            Raw::Boolean(yes) => Value::Integer(yes.into()),
-            Raw::BulkString(bytes) => Value::Bytes(bytes),
-            Raw::SimpleString(text) => Value::Bytes(text.into_bytes()),
-            Raw::VerbatimString { text, .. } => Value::Bytes(text.into_bytes()),
-            Raw::Okay => Value::Bytes(b"OK".to_vec()),
-            Raw::BigNumber(digits) => Value::Bytes(digits),
-            Raw::Double(number) => Value::Bytes(number.to_string().into_bytes()),
-            Raw::Array(items) | Raw::Set(items) => list(items)?,
-            Raw::Map(pairs) => list(pairs.into_iter().flat_map(|(key, value)| [key, value]).collect())?,
-            Raw::Attribute { data, .. } => Value::read(*data)?,
-            Raw::ServerError(error) => return Err(error.into()),
-            other => Value::Bytes(format!("{other:?}").into_bytes()),
-        })
     }
 }

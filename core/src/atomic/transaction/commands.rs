@@ -1,84 +1,54 @@
-//! Which commands a transaction accepts, and which keys they read.
+//! Which of the caller's commands a transaction accepts, and which keys they read.
 
+use crate::backend::atomic::Command;
 use crate::error::{Error, Result};
 use crate::limits::{MAX_ARGUMENTS, check_count};
-use redis::Cmd;
 
-/// What would end the transaction or change the connection under it.
-const NOT_HERE: [&str; 21] = [
-    "AUTH",
-    "CLIENT",
-    "DISCARD",
-    "EXEC",
-    "HELLO",
-    "MONITOR",
-    "MULTI",
-    "PSUBSCRIBE",
-    "PSYNC",
-    "PUNSUBSCRIBE",
-    "QUIT",
-    "READONLY",
-    "READWRITE",
-    "RESET",
-    "SELECT",
-    "SSUBSCRIBE",
-    "SUBSCRIBE",
-    "SYNC",
-    "UNSUBSCRIBE",
-    "UNWATCH",
-    "WATCH",
-];
-
-/// The command of these words, if it has a place in a transaction.
-pub(super) fn checked(words: &[&[u8]]) -> Result<Cmd> {
+/// Copies a command, unless it is empty, too long, or would end the transaction or change the connection's state.
+pub(super) fn to_command(words: &[&[u8]]) -> Result<Command> {
     check_count("command", words.len(), MAX_ARGUMENTS)?;
-    let Some(name) = words.first().filter(|name| !name.is_empty()) else {
-        return Err(Error::invalid("command", "[]", "must not be empty"));
-    };
-    let shown = String::from_utf8_lossy(name).to_ascii_uppercase();
-    if NOT_HERE.contains(&&*shown) {
-        return Err(Error::invalid(
-            "command",
-            shown,
-            "is not allowed in a transaction: it would end the transaction or change the connection's state",
-        ));
+    let name = String::from_utf8_lossy(words.first().copied().unwrap_or_default()).to_ascii_uppercase();
+    match &*name {
+        "" => Err(Error::invalid("command", "[]", "must not be empty")),
+        "AUTH" | "CLIENT" | "DISCARD" | "EXEC" | "HELLO" | "MONITOR" | "MULTI" | "PSUBSCRIBE" | "PSYNC"
+        | "PUNSUBSCRIBE" | "QUIT" | "READONLY" | "READWRITE" | "RESET" | "SELECT" | "SSUBSCRIBE" | "SUBSCRIBE"
+        | "SYNC" | "UNSUBSCRIBE" | "UNWATCH" | "WATCH" => {
+            let why = "is not allowed in a transaction: it would end the transaction or change the connection's state";
+            Err(Error::invalid("command", name, why))
+        }
+        _ => Ok(words.iter().map(|word| word.to_vec()).collect()),
     }
-    let mut command = Cmd::with_capacity(words.len(), words.iter().map(|word| word.len()).sum());
-    for word in words {
-        command.arg(*word);
-    }
-    Ok(command)
 }
 
-/// The keys that a read-only command names. A command that is not listed here reads its first argument, as most do.
+/// Returns the keys that a read-only command names. A command that is not listed here reads its first argument, as most do.
 ///
 /// The server is not asked, because COMMAND GETKEYS needs a permission of its own.
 pub(super) fn keys_read(words: &[Vec<u8>]) -> &[Vec<u8>] {
     let Some((name, args)) = words.split_first() else { return &[] };
-    let part = |from: usize, count: usize| {
+    let range = |from: usize, count: usize| {
         let rest = args.get(from..).unwrap_or_default();
         &rest[..count.min(rest.len())]
     };
-    let counted = |at: usize| {
+    let after_count = |at: usize| {
         let count = args.get(at).and_then(|count| str::from_utf8(count).ok()?.parse().ok());
-        part(at + 1, count.unwrap_or(0))
+        range(at + 1, count.unwrap_or(0))
     };
     match &*String::from_utf8_lossy(name).to_ascii_uppercase() {
         "MGET" | "EXISTS" | "TOUCH" | "SDIFF" | "SINTER" | "SUNION" | "PFCOUNT" => args,
-        "LCS" => part(0, 2),
-        "JSON.MGET" => part(0, args.len().saturating_sub(1)),
-        "OBJECT" | "MEMORY" | "XINFO" | "JSON.DEBUG" => part(1, 1),
-        "SINTERCARD" | "ZDIFF" | "ZINTER" | "ZINTERCARD" | "ZUNION" => counted(0),
-        "EVAL_RO" | "EVALSHA_RO" | "FCALL_RO" => counted(1),
+        "LCS" => range(0, 2),
+        "JSON.MGET" => range(0, args.len().saturating_sub(1)),
+        "OBJECT" | "MEMORY" | "XINFO" | "JSON.DEBUG" => range(1, 1),
+        "SINTERCARD" | "ZDIFF" | "ZINTER" | "ZINTERCARD" | "ZUNION" => after_count(0),
+        "EVAL_RO" | "EVALSHA_RO" | "FCALL_RO" => after_count(1),
         "XREAD" => match args.iter().position(|word| word.eq_ignore_ascii_case(b"STREAMS")) {
-            Some(at) => part(at + 1, (args.len() - at - 1) / 2),
+            Some(at) => range(at + 1, (args.len() - at - 1) / 2),
             None => &[],
         },
         "ACL" | "CLUSTER" | "COMMAND" | "CONFIG" | "DBSIZE" | "ECHO" | "FUNCTION" | "INFO" | "KEYS" | "LATENCY"
         | "LOLWUT" | "MODULE" | "PING" | "PUBSUB" | "SCAN" | "SCRIPT" | "SLOWLOG" | "TS.MGET" | "TS.MRANGE"
         | "TS.MREVRANGE" | "TS.QUERYINDEX" => &[],
         search if search.starts_with("FT.") => &[],
-        _ => part(0, 1),
+        _ => range(0, 1),
     }
 }
 

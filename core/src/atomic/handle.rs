@@ -1,0 +1,156 @@
+//! The [`Atomic`] handle, and what all its operations share: checking arguments, sending a request and reporting its error.
+
+use super::transaction::KeyQueues;
+use crate::backend::atomic::{AtomicUpdates, UnsupportedCommands, Update, UpdateError};
+use crate::error::{Error, Result, ServerReport, abridge, summary};
+use crate::lease::client_handle::{ClientHandle, Open};
+use crate::limits::{MAX_KEY_BYTES, MAX_KEYS, check_count};
+use crate::options::check_duration;
+use crate::quorum::context::{ClientContext, closed};
+use crate::runtime::{self, clock::Moment};
+use std::collections::HashSet;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Atomic updates of values on a single server. Created by [`Client::atomic`](crate::Client::atomic); cheap to clone.
+///
+/// Keys are used as given, without the client's prefix. Values are bytes. See [`limits`](crate::limits) for the size
+/// limits.
+///
+/// # Errors
+/// Every method can return:
+/// - [`Unavailable`](crate::ErrorKind::Unavailable): the server gave no usable reply within `server_timeout`. The
+///   error's outcome is [not applied](crate::Outcome::NotApplied) or [unknown](crate::Outcome::Unknown).
+/// - [`Refused`](crate::ErrorKind::Refused): permissions are missing, or the key has another type. Nothing was changed.
+/// - [`Invalid`](crate::ErrorKind::Invalid): an argument is invalid, or the client is a quorum, whose independent
+///   servers cannot be updated atomically. Nothing was changed.
+/// - [`Closed`](crate::ErrorKind::Closed): the client is closed.
+///
+/// # Cancel safety
+/// If a future is dropped, the update may or may not have been applied, unless the method documents otherwise.
+#[derive(Clone)]
+pub struct Atomic {
+    client: ClientHandle,
+}
+
+impl ClientHandle {
+    pub(crate) fn atomic(&self) -> Atomic {
+        Atomic { client: self.clone() }
+    }
+}
+
+impl fmt::Debug for Atomic {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Atomic").field(&self.client).finish()
+    }
+}
+
+/// The state of a client's atomic updates in one process.
+#[derive(Default)]
+pub(super) struct LocalState {
+    pub unsupported: Arc<UnsupportedCommands>,
+    pub key_queues: KeyQueues,
+}
+
+impl Atomic {
+    /// Returns the client's state in this process, unless the client is a quorum or does not use Redis.
+    pub(super) fn context(&self) -> Result<Open> {
+        self.client.needs_redis("an atomic update")?;
+        let servers = self.client.servers();
+        if servers > 1 {
+            let why = "atomic updates need a single-server client: the servers of a quorum do not share data";
+            return Err(Error::invalid("servers", servers, why));
+        }
+        self.client.base()
+    }
+
+    /// Sends a request from the runtime. Its error reads `cannot OPERATION "KEY"`.
+    pub(super) async fn run<T: Send + 'static>(
+        &self,
+        operation: &'static str,
+        key: &str,
+        request: impl FnOnce(&ClientContext) -> Update<T>,
+    ) -> Result<T> {
+        let context = self.context()?;
+        let (update, key) = (request(&context), key.to_owned());
+        runtime::run(Box::pin(async move { send(&context, operation, &key, update).await })).await
+    }
+}
+
+pub(super) fn backend(context: &ClientContext) -> &dyn AtomicUpdates {
+    context.links[0].atomic_updates().expect("the client uses Redis")
+}
+
+/// Like [`Atomic::run`], for a caller that is on the runtime already.
+pub(super) async fn send<T>(context: &ClientContext, operation: &str, key: &str, update: Update<T>) -> Result<T> {
+    let began = context.clock.now();
+    update.await.map_err(|error| to_error(context, operation, key, began, error))
+}
+
+pub(super) fn to_error(
+    context: &ClientContext,
+    operation: &str,
+    key: &str,
+    began: Moment,
+    error: UpdateError,
+) -> Error {
+    let (kind, cause, outcome) = match error {
+        UpdateError::Server { kind, cause, outcome } => (kind, cause, outcome),
+        UpdateError::Other(error) => return error,
+    };
+    // The server's message may quote a long key or argument.
+    let report = ServerReport { address: context.links[0].address().to_owned(), cause: abridge(cause) };
+    Error::cannot(kind, operation, summary::of_server(&report))
+        .with_name(key)
+        .with_servers(vec![report])
+        .with_effort(1, context.clock.now().since(began))
+        .with_outcome(outcome)
+}
+
+/// Fails if the client is closed, or if `event` happened in another process, whose connections are useless here.
+pub(super) fn check_usable(context: &ClientContext, event: &str) -> Result<()> {
+    context.check_process(event)?;
+    if context.is_closed() { Err(closed()) } else { Ok(()) }
+}
+
+pub(super) fn check_key(parameter: &str, key: &str) -> Result<()> {
+    if key.is_empty() {
+        return Err(Error::invalid(parameter, "\"\"", "must not be empty"));
+    }
+    check_key_length(parameter, key.as_bytes())
+}
+
+pub(super) fn check_key_length(parameter: &str, key: &[u8]) -> Result<()> {
+    if key.len() > MAX_KEY_BYTES {
+        let key = String::from_utf8_lossy(key);
+        return Err(Error::invalid(parameter, format_args!("{key:?}"), "must be at most 64 KiB"));
+    }
+    Ok(())
+}
+
+/// Checks that there is at least one key, and that all are valid and distinct.
+pub(super) fn check_keys(keys: &[impl AsRef<str>]) -> Result<()> {
+    if keys.is_empty() {
+        return Err(Error::invalid("keys", "[]", "must contain at least one key"));
+    }
+    check_count("keys", keys.len(), MAX_KEYS)?;
+    let mut seen = HashSet::with_capacity(keys.len());
+    for key in keys.iter().map(AsRef::as_ref) {
+        check_key("keys", key)?;
+        if !seen.insert(key) {
+            return Err(Error::invalid("keys", format_args!("{key:?}"), "is given twice"));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that a TTL is in range. Servers take it in whole milliseconds.
+pub(super) fn check_ttl(ttl: Option<Duration>) -> Result<()> {
+    match ttl {
+        Some(ttl) if ttl.as_millis() == 0 => {
+            Err(Error::invalid("ttl", format_args!("{} ms", ttl.as_secs_f64() * 1000.0), "must be at least 1 ms"))
+        }
+        _ => ttl.map_or(Ok(()), |ttl| check_duration("ttl", ttl)),
+    }
+}

@@ -1,0 +1,205 @@
+//! The attempts of a transaction: their backoff, the keys that they watch, and their commit.
+
+use super::commands::keys_read;
+use super::key_queues::KeyTurns;
+use crate::atomic::handle::{LocalState, backend, check_key_length, to_error};
+use crate::backend::atomic::{Command, CommitReply, TransactionConnection, UpdateError};
+use crate::backend::value::Value;
+use crate::error::{Error, ErrorKind, Outcome, Result};
+use crate::lease::client_handle::Open;
+use crate::limits::{MAX_QUEUED_COMMANDS, MAX_WATCHED_KEYS, check_count};
+use crate::quorum::context::closed;
+use crate::runtime::{Lasting, clock::Moment, sync::Locked};
+use std::collections::HashSet;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+/// The backoff doubles with each attempt. Only a random fraction of it is slept, or the same callers would keep colliding.
+const BASE_BACKOFF: Duration = Duration::from_millis(1);
+const MAX_BACKOFF: Duration = Duration::from_millis(64);
+
+/// What the clones of a transaction share. Its async methods run on the runtime.
+pub(super) struct State {
+    pub context: Open,
+    pub keys: Arc<[String]>,
+    max_attempts: u32,
+    wait: Duration,
+    pub attempts: AtomicU32,
+    progress: Mutex<Progress>,
+    /// The current attempt's connection. A call takes it out, so that cancelling the call closes it rather than leaving it half used.
+    connection: tokio::sync::Mutex<Option<Box<dyn TransactionConnection>>>,
+}
+
+#[derive(Default)]
+struct Progress {
+    began: Option<Moment>,
+    queued: Vec<Command>,
+    /// The keys that this attempt watches, and how many reads it has made.
+    watched: HashSet<Vec<u8>>,
+    reads: u32,
+    /// Whether [`State::must_retry`] has ended this attempt.
+    conflicted: bool,
+    /// Held from the first attempt until the transaction ends.
+    turns: Option<KeyTurns>,
+}
+
+impl State {
+    pub(super) fn new(context: Open, keys: Vec<String>, max_attempts: u32, wait: Duration) -> State {
+        let (attempts, progress, connection) = Default::default();
+        State { context, keys: keys.into(), max_attempts, wait, attempts, progress, connection }
+    }
+
+    pub(super) fn end_turns(&self) {
+        self.progress.locked().turns = None;
+    }
+
+    pub(super) async fn attempt(&self) -> Result<()> {
+        self.discard().await;
+        let context = &self.context;
+        let (now, attempts) = (context.clock.now(), self.attempts.load(Ordering::Relaxed));
+        let began = *self.progress.locked().began.get_or_insert(now);
+        let time_left = || self.wait.saturating_sub(context.clock.now().since(began));
+        let conflict = |why: String| {
+            Error::new(ErrorKind::Conflict, format!("transaction conflict: the watched keys kept changing; {why}"))
+                .with_name(&self.keys[0])
+                .with_effort(attempts, now.since(began))
+                .with_outcome(Outcome::NotApplied)
+        };
+        if attempts >= self.max_attempts {
+            return Err(conflict(format!("gave up after {attempts} attempts (max_attempts)")));
+        }
+        if attempts > 0 {
+            let backoff = MAX_BACKOFF.min(BASE_BACKOFF * 2_u32.saturating_pow(attempts)).mul_f64(context.rng.unit());
+            if now.since(began) + backoff > self.wait {
+                return Err(conflict(format!("timed out after {} ms (wait)", self.wait.as_millis())));
+            }
+            tokio::select! {
+                () = tokio::time::sleep(backoff) => {}
+                () = context.closing() => return Err(closed()),
+            }
+        }
+        if self.progress.locked().turns.is_none() {
+            let queues = &context.atomic_state.get::<LocalState>().key_queues;
+            tokio::select! {
+                turns = queues.wait(&self.keys, time_left()) => self.progress.locked().turns = Some(turns),
+                () = context.closing() => return Err(closed()),
+            }
+        }
+        self.attempts.fetch_add(1, Ordering::Relaxed);
+        let begin = backend(context).begin(self.keys.clone(), time_left().max(context.settings.server_timeout));
+        let connection = begin.await.map_err(|error| self.not_applied("begin the transaction on", error, now))?;
+        *self.connection.lock().await = Some(connection);
+        let mut progress = self.progress.locked();
+        (progress.watched, progress.reads) = (self.keys.iter().map(|key| key.clone().into_bytes()).collect(), 0);
+        Ok(())
+    }
+
+    pub(super) async fn read(&self, command: &Command) -> Result<Value> {
+        let began = self.context.clock.now();
+        let mut slot = self.connection.lock().await;
+        let new_keys = self.unwatched(keys_read(command))?;
+        let mut connection = slot.take().ok_or_else(no_attempt)?;
+        let read = async {
+            if !connection.is_read_only(command).await? {
+                return Ok(None);
+            }
+            if !new_keys.is_empty() {
+                connection.watch(&new_keys).await?;
+                self.progress.locked().watched.extend(new_keys);
+            }
+            self.progress.locked().reads += 1;
+            connection.read(command).await.map(Some)
+        };
+        let reply = read.await.map_err(|error| self.not_applied("read in the transaction on", error, began));
+        *slot = connection.is_usable().then_some(connection);
+        let why = "is not a read-only command: a transaction may only read before it commits; use queue for writes";
+        reply?.ok_or_else(|| Error::invalid("command", String::from_utf8_lossy(&command[0]), why))
+    }
+
+    /// Returns the `keys` that this attempt does not watch yet. Fails if they would exceed a size limit.
+    fn unwatched(&self, keys: &[Vec<u8>]) -> Result<Vec<Vec<u8>>> {
+        let (watched, mut seen, mut new) = (&self.progress.locked().watched, HashSet::new(), Vec::new());
+        for key in keys.iter().filter(|key| !watched.contains(*key) && seen.insert(*key)) {
+            check_key_length("key", key)?;
+            check_count("watched keys", watched.len() + new.len() + 1, MAX_WATCHED_KEYS)?;
+            new.push(key.clone());
+        }
+        Ok(new)
+    }
+
+    pub(super) fn queue(&self, command: Command) -> Result<()> {
+        if self.connection.try_lock().is_ok_and(|connection| connection.is_none()) {
+            return Err(no_attempt());
+        }
+        let queued = &mut self.progress.locked().queued;
+        check_count("queued commands", queued.len() + 1, MAX_QUEUED_COMMANDS)?;
+        queued.push(command);
+        Ok(())
+    }
+
+    pub(super) async fn commit(&self) -> Result<bool> {
+        let began = self.context.clock.now();
+        let queued = std::mem::take(&mut self.progress.locked().queued);
+        if std::mem::take(&mut self.progress.locked().conflicted) {
+            return Ok(false);
+        }
+        let connection = self.connection.lock().await.take().ok_or_else(no_attempt)?;
+        let read_only = queued.is_empty();
+        if read_only && self.progress.locked().reads == 1 {
+            // A single read is consistent by itself.
+            connection.unwatch().await;
+            return Ok(true);
+        }
+        let commit_error = |error| self.error("commit the transaction on", error, began);
+        match connection.commit(queued).await {
+            Ok(CommitReply::Committed) => Ok(true),
+            Ok(CommitReply::Conflict) => Ok(false),
+            Ok(CommitReply::CommandFailed(error)) => Err(self.error("run the transaction on", error, began)),
+            Ok(CommitReply::NotAtomic(error)) => Err(commit_error(error).with_outcome(Outcome::Partly)),
+            Err(error) if read_only => Err(self.not_applied("validate the transaction on", error, began)),
+            Ok(CommitReply::Rejected(error)) | Err(error) => Err(commit_error(error)),
+        }
+    }
+
+    /// Discards the queued commands, and returns whether the attempt's reads may be inconsistent.
+    pub(super) async fn must_retry(&self) -> bool {
+        self.progress.locked().queued.clear();
+        // A single read is consistent by itself.
+        let several_reads = self.progress.locked().reads > 1;
+        // If the server does not answer, the keys may have changed.
+        let conflicted =
+            several_reads && self.commit().await.map_or_else(|e| e.kind() == ErrorKind::Unavailable, |valid| !valid);
+        self.progress.locked().conflicted = conflicted;
+        conflicted
+    }
+
+    pub(super) async fn discard(&self) {
+        self.progress.locked().queued.clear();
+        self.progress.locked().conflicted = false;
+        let Some(connection) = self.connection.lock().await.take() else { return };
+        connection.unwatch().await;
+    }
+
+    fn error(&self, operation: &str, error: UpdateError, began: Moment) -> Error {
+        to_error(&self.context, operation, &self.keys[0], began, error)
+    }
+
+    fn not_applied(&self, operation: &str, error: UpdateError, began: Moment) -> Error {
+        self.error(operation, error, began).with_outcome(Outcome::NotApplied)
+    }
+}
+
+impl Drop for State {
+    fn drop(&mut self) {
+        // A forked child must not touch its parent's connection or queues.
+        if !self.context.lasts() {
+            std::mem::forget(self.connection.get_mut().take());
+            std::mem::forget(self.progress.get_mut().map(|progress| progress.turns.take()));
+        }
+    }
+}
+
+fn no_attempt() -> Error {
+    Error::new(ErrorKind::Invalid, "the transaction has no attempt in progress")
+}

@@ -1,0 +1,5 @@
+//! Atomic updates on Redis.
+
+mod decode;
+mod transaction;
+mod updates;

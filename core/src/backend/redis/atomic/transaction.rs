@@ -1,0 +1,154 @@
+//! Transactions with WATCH, MULTI and EXEC. Each needs a dedicated connection: on a shared one, another task's EXEC would end the WATCH,
+//! and an update could be lost.
+
+use super::decode::{self, Decoded};
+use crate::backend::atomic::{Command, CommitReply, TransactionConnection, Update, UpdateError};
+use crate::backend::hash_tag::hash_slot;
+use crate::backend::redis::connection::dedicated::DedicatedConnection;
+use crate::backend::redis::link::Link;
+use crate::backend::redis::reply::{ACROSS_SLOTS, classify};
+use crate::backend::value::Value;
+use crate::error::backend::BackendError;
+use crate::error::{ErrorKind, Outcome};
+use futures_util::future::BoxFuture;
+use redis::{Cmd, Pipeline, Value as Raw};
+use std::sync::Arc;
+use std::time::Duration;
+
+struct WatchingConnection {
+    connection: DedicatedConnection,
+    link: Arc<dyn Link>,
+    /// The keys that were watched from the start.
+    keys: Arc<[String]>,
+    is_usable: bool,
+}
+
+pub(super) async fn begin(
+    link: Arc<dyn Link>,
+    keys: Arc<[String]>,
+    timeout: Duration,
+) -> Decoded<Box<dyn TransactionConnection>> {
+    let (mut reconnect, mut backoff) = (false, Duration::from_millis(1));
+    loop {
+        // This needs the timeout, because all connections may be used by transactions that wait for this one.
+        let connection = link.exclusive(&keys[0], reconnect, timeout).await;
+        let mut connection = connection.map_err(|error| decode::error(error, &keys))?;
+        match connection.run(redis::cmd("WATCH").arg(&*keys)).await {
+            Ok(_) => return Ok(Box::new(WatchingConnection { connection, link, keys, is_usable: true })),
+            // The connection may have broken while it was idle. WATCH changes nothing, so it can be resent.
+            Err(error) if (error.maybe_applied || connection.is_broken()) && !reconnect => reconnect = true,
+            // Another cluster node has the keys, or will soon.
+            Err(error) if link.sent_elsewhere(&error) && backoff < timeout => {
+                connection.give_back();
+                tokio::time::sleep(backoff).await;
+                backoff *= 2;
+            }
+            Err(error) => {
+                if !error.maybe_applied {
+                    connection.give_back();
+                }
+                return Err(decode::error(error, &keys));
+            }
+        }
+    }
+}
+
+impl TransactionConnection for WatchingConnection {
+    fn is_read_only<'a>(&'a mut self, command: &'a Command) -> BoxFuture<'a, Decoded<bool>> {
+        let subcommand = command.get(1).map(Vec::as_slice).unwrap_or_default();
+        Box::pin(async { self.connection.only_reads(&command[0], subcommand).await.map_err(|error| self.fail(error)) })
+    }
+
+    fn watch<'a>(&'a mut self, keys: &'a [Vec<u8>]) -> BoxFuture<'a, Decoded<()>> {
+        Box::pin(async move {
+            self.connection.run(redis::cmd("WATCH").arg(keys)).await.map(drop).map_err(|error| self.fail(error))
+        })
+    }
+
+    fn read<'a>(&'a mut self, command: &'a Command) -> BoxFuture<'a, Decoded<Value>> {
+        let command = encode(command);
+        Box::pin(async move { self.connection.run(&command).await.and_then(decode::value).map_err(|e| self.fail(e)) })
+    }
+
+    fn is_usable(&self) -> bool {
+        self.is_usable
+    }
+
+    fn commit(self: Box<Self>, commands: Vec<Command>) -> Update<CommitReply> {
+        Box::pin(self.exec(commands))
+    }
+
+    fn unwatch(mut self: Box<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            // After a failure it may still watch keys, so it is closed instead.
+            if self.connection.run(&redis::cmd("UNWATCH")).await.is_ok() {
+                self.connection.give_back();
+            }
+        })
+    }
+}
+
+impl WatchingConnection {
+    /// Handles the error of a request before the commit. A cluster redirect is not permanent, because the next attempt follows it.
+    fn fail(&mut self, error: BackendError) -> UpdateError {
+        self.is_usable = !error.maybe_applied;
+        let permanent = error.permanent && !self.link.sent_elsewhere(&error);
+        decode::error(BackendError { permanent, ..error }, &self.keys)
+    }
+
+    async fn exec(self, commands: Vec<Command>) -> Decoded<CommitReply> {
+        let (WatchingConnection { mut connection, link, keys, .. }, count) = (self, commands.len());
+        let mut pipeline = Pipeline::with_capacity(count + 2);
+        pipeline.cmd("MULTI");
+        for command in commands {
+            pipeline.add_command(encode(&command));
+        }
+        let mut replies = connection.run_all(pipeline.cmd("EXEC")).await.map_err(|e| decode::error(e, &keys))?;
+        let exec = replies.pop().unwrap_or(Raw::Nil);
+        // After any other reply, the connection may still be in the transaction.
+        if matches!(exec, Raw::Nil | Raw::Array(_)) || as_error(&exec).is_some_and(|error| error.code == "EXECABORT") {
+            connection.give_back();
+        }
+        if let Some(error) = replies.first().and_then(as_error) {
+            // MULTI was allowed when the connection was opened, but is not any more.
+            return Ok(CommitReply::NotAtomic(decode::error(error, &keys)));
+        }
+        let first_error = |replies: &[Raw]| {
+            let (index, error) = replies.iter().enumerate().find_map(|(i, reply)| Some((i, as_error(reply)?)))?;
+            Some(BackendError { cause: format!("command {} of {count}: {}", index + 1, error.cause), ..error })
+        };
+        let error = match &exec {
+            Raw::Nil => return Ok(CommitReply::Conflict),
+            Raw::Array(results) => {
+                let Some(BackendError { cause, .. }) = first_error(results) else { return Ok(CommitReply::Committed) };
+                let all_failed = results.iter().all(|result| as_error(result).is_some());
+                let outcome = if all_failed { Outcome::NotApplied } else { Outcome::Partly };
+                let error = UpdateError::Server { kind: ErrorKind::Refused, cause, outcome };
+                return Ok(CommitReply::CommandFailed(error));
+            }
+            // The transaction was aborted. The reason is in the reply to the command that could not be queued.
+            _ => match replies.get(1..).and_then(first_error) {
+                Some(error) if error.redirect.as_deref().is_some_and(|to| to.slot != hash_slot(&keys[0])) => {
+                    let position = error.cause.split(": ").next().unwrap_or_default();
+                    BackendError { cause: format!("{position}: {ACROSS_SLOTS}"), code: "CROSSSLOT".to_owned(), ..error }
+                }
+                // The keys have moved to another cluster node since the attempt began.
+                Some(error) if link.sent_elsewhere(&error) => return Ok(CommitReply::Conflict),
+                Some(error) => error,
+                None => as_error(&exec)
+                    .unwrap_or_else(|| BackendError::outcome_unknown(format!("unexpected reply {exec:?}"))),
+            },
+        };
+        Ok(CommitReply::Rejected(decode::error(error, &keys)))
+    }
+}
+
+fn encode(command: &Command) -> Cmd {
+    let mut encoded = Cmd::with_capacity(command.len(), command.iter().map(Vec::len).sum());
+    encoded.arg(command);
+    encoded
+}
+
+fn as_error(reply: &Raw) -> Option<BackendError> {
+    if let Raw::ServerError(error) = reply { Some(classify(&error.clone().into())) } else { None }
+}
