@@ -41,7 +41,7 @@ class Script:
 
     def __init__(self, name):
         def read(file):
-            with open(os.path.join(os.path.dirname(BENCH), "core", "src", "scripts", file)) as f:
+            with open(os.path.join(os.path.dirname(BENCH), "core", "src", "backend", "redis", "scripts", file)) as f:
                 return re.sub(r"-- include (\S+)\n", lambda found: read(found[1]), f.read())
 
         text = read(name)
