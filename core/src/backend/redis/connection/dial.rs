@@ -1,10 +1,10 @@
 //! Making a connection: the way there, TLS and the handshake, each with a limit of its own.
 
 use crate::backend::redis::connection::certificate_names::Certified;
-use crate::backend::redis::connection::handshake::Words;
 use crate::backend::redis::connection::hosts::Hosts;
 use crate::backend::redis::connection::proxy;
 use crate::backend::redis::connection::pushes::{self, Pushes};
+use crate::backend::redis::connection::transcript::Words;
 use crate::backend::redis::info::{self, Info};
 use crate::backend::redis::reply::{classify, full, refuses};
 use crate::backend::redis::sentinel::Sentinels;

@@ -3,8 +3,8 @@
 pub(crate) mod certificate_names;
 pub(crate) mod dedicated;
 pub(crate) mod dial;
-pub(crate) mod handshake;
 pub(crate) mod hosts;
 pub(crate) mod proxy;
 mod pubsub;
 pub(crate) mod pushes;
+pub(crate) mod transcript;
