@@ -1,8 +1,8 @@
 //! Converts the replies and messages of the scripts to their typed form. The comment at the top of each script describes its reply.
 
+use super::reply::Reply;
 use crate::backend::binary_key;
 use crate::backend::interface::Observer;
-use crate::backend::redis::reply::Reply;
 use crate::backend::reply::{
     AcquireAllReply, AcquireReply, AttemptReply, Busy, Expiry, Fingerprint, Holders, JobState, LockState, NewFence,
     Notification, Owner, Ownership, Waiters,
@@ -18,7 +18,7 @@ pub(super) fn succeeded(reply: Reply) -> Decoded<bool> {
     Ok(reply.code() == 1)
 }
 
-/// A resent release that finds nothing has met the work of its first copy.
+/// A resent release that finds no lock counts as a success, because its first copy may have released the lock.
 pub(super) fn released(reply: Reply) -> Decoded<bool> {
     Ok(reply.code() == 1 || reply.resent)
 }

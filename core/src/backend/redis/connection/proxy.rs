@@ -1,6 +1,6 @@
-//! Telling a proxy (Envoy, twemproxy) from the server behind it.
+//! Distinguishes the errors of a proxy (Envoy, twemproxy) from those of the server behind it.
 //!
-//! When Redis rejects a command, the command has not run. When a proxy reports a failure, it may have forwarded the command before.
+//! When Redis rejects a command, the command has not run. When a proxy reports a failure, it may already have forwarded the command.
 
 use crate::error::backend::BackendError;
 
@@ -9,48 +9,18 @@ pub(crate) const CLOSES_AT_HANDSHAKE: &str = "it answers PING but closes the con
      twemproxy (nutcracker) does, which does not forward INFO or SUBSCRIBE either: connect to the Redis server directly";
 
 /// The error codes with which Redis and Valkey reject a command. ERR is not among them, because proxies use it too.
+#[rustfmt::skip]
 const REJECTIONS: &[&str] = &[
-    "ASK",
-    "BUSY",
-    "BUSYGROUP",
-    "BUSYKEY",
-    "CLUSTERDOWN",
-    "CROSSSLOT",
-    "DENIED",
-    "EXECABORT",
-    "LOADING",
-    "MASTERDOWN",
-    "MISCONF",
-    "MOVED",
-    "NOAUTH",
-    "NOGROUP",
-    "NOPERM",
-    "NOPROTO",
-    "NOREPLICAS",
-    "NOSCRIPT",
-    "OOM",
-    "READONLY",
-    "REDIRECT",
-    "TRYAGAIN",
-    "WRONGPASS",
-    "WRONGTYPE",
+    "ASK", "BUSY", "BUSYGROUP", "BUSYKEY", "CLUSTERDOWN", "CROSSSLOT", "DENIED", "EXECABORT", "LOADING", "MASTERDOWN",
+    "MISCONF", "MOVED", "NOAUTH", "NOGROUP", "NOPERM", "NOPROTO", "NOREPLICAS", "NOSCRIPT", "OOM", "READONLY",
+    "REDIRECT", "TRYAGAIN", "WRONGPASS", "WRONGTYPE",
 ];
 
 /// Words, in lower case, by which a proxy's ERR reply names a failure between it and the server. twemproxy sends `strerror(errno)`.
+#[rustfmt::skip]
 const TRANSPORT_FAILURES: &[&str] = &[
-    "backend",
-    "broken pipe",
-    "connection abort",
-    "connection close",
-    "connection refused",
-    "connection reset",
-    "host is down",
-    "no route to host",
-    "not connected",
-    "proxy",
-    "timed out",
-    "unreachable",
-    "upstream",
+    "backend", "broken pipe", "connection abort", "connection close", "connection refused", "connection reset",
+    "host is down", "no route to host", "not connected", "proxy", "timed out", "unreachable", "upstream",
 ];
 
 /// Whether an error with this code proves that the command was not run.
@@ -75,26 +45,20 @@ pub(crate) fn is_transport_failure(code: &str, detail: &str) -> bool {
 
 /// Whether the text of an ERR reply is one with which Redis rejects a request of ours before running it.
 pub(crate) fn is_rejected_request(detail: &str) -> bool {
-    const BEGINNINGS: &[&str] = &[
-        "error compiling script",
-        "invalid expire time",
-        "key should be of string type",
-        "max number of clients",
-        "protocol error",
-        "syntax error",
-        "unknown command",
-        "unknown subcommand",
-        "value is not",
+    #[rustfmt::skip]
+    const PREFIXES: &[&str] = &[
+        "error compiling script", "invalid expire time", "key should be of string type", "max number of clients",
+        "protocol error", "syntax error", "unknown command", "unknown subcommand", "value is not",
         "wrong number of arguments",
     ];
     let detail = detail.to_ascii_lowercase();
-    BEGINNINGS.iter().any(|beginning| detail.starts_with(beginning))
+    PREFIXES.iter().any(|prefix| detail.starts_with(prefix))
 }
 
-/// Whether this reply to a CLUSTER command shows that the server is no node of a cluster. `claims_to_be`: its INFO says that it is
-/// one, so a missing command may only have been renamed.
-pub(crate) fn denies_cluster(failure: &BackendError, claims_to_be: bool) -> bool {
-    failure.cause.contains("cluster support disabled")
-        || failure.cause.contains("unsupported command")
-        || (!claims_to_be && failure.cause.starts_with("unknown command"))
+/// Whether this reply to a CLUSTER command shows that the server is not a cluster node. If INFO reports cluster mode
+/// (`claims_cluster`), an unknown command may only have been renamed.
+pub(crate) fn denies_cluster(error: &BackendError, claims_cluster: bool) -> bool {
+    error.cause.contains("cluster support disabled")
+        || error.cause.contains("unsupported command")
+        || (!claims_cluster && error.cause.starts_with("unknown command"))
 }
