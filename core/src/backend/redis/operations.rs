@@ -1,13 +1,13 @@
 //! Implements [`Backend`] for Redis: each request is one call of a script.
 
+use super::decode;
+use super::script::{self as lua, Call, Script};
+use super::sender::Redis;
 use crate::backend::atomic::AtomicUpdates;
 use crate::backend::interface::{Backend, ExactKeys, MultiLock, Reconciliation};
 use crate::backend::keys::Keys;
 use crate::backend::mode::Mode;
 use crate::backend::rate_limiter::RateLimiter;
-use crate::backend::redis::decode;
-use crate::backend::redis::script::{self as lua, Call, Script};
-use crate::backend::redis::sender::Redis;
 use crate::backend::reply::{
     AcquireAllReply, AcquireReply, AttemptReply, Holders, JobState, LockState, NewFence, Ownership, Pong, Response,
     Scanned, Waiters,
@@ -41,23 +41,19 @@ fn fenced<'a>(script: StaticScript, lock: &'a Keys, keys: impl IntoIterator<Item
 
 /// The first `count` of the lock, fence and label keys.
 ///
-/// A cluster that is migrating the slot runs a script only if all its keys exist, so the label key is omitted where it may not.
-fn first(keys: &Keys, count: usize) -> impl Iterator<Item = &str> + Clone {
+/// A cluster that is migrating the slot runs a script only if all its keys exist, so the label key is omitted where it may not exist.
+fn first_keys(keys: &Keys, count: usize) -> impl Iterator<Item = &str> + Clone {
     [&keys.lock, &keys.fence, &keys.label].into_iter().take(count).map(String::as_str)
 }
 
 /// The keys that a claim or a restore writes.
-fn of_holder<'a>(Grant { keys, label, .. }: Grant<'a>) -> impl Iterator<Item = &'a str> + Clone {
-    first(keys, if keys.mode == Mode::Exclusive && label.is_empty() { 2 } else { 3 })
+fn holder_keys<'a>(Grant { keys, label, .. }: Grant<'a>) -> impl Iterator<Item = &'a str> + Clone {
+    first_keys(keys, if keys.mode == Mode::Exclusive && label.is_empty() { 2 } else { 3 })
 }
 
 fn claim(grant @ Grant { keys, token, fence, label }: Grant<'_>, ttl: Duration) -> Call {
-    fenced(by_mode(keys, &lua::CLAIM, &lua::SHARED_CLAIM), keys, of_holder(grant)).with((
-        token,
-        ttl.as_millis(),
-        fence,
-        label,
-    ))
+    let call = fenced(by_mode(keys, &lua::CLAIM, &lua::SHARED_CLAIM), keys, holder_keys(grant));
+    call.with((token, ttl.as_millis(), fence, label))
 }
 
 impl Redis {
@@ -99,31 +95,22 @@ impl Backend for Redis {
         self.link.settle(Arc::new(claim(grant, ttl)), retry_for);
     }
 
-    fn extend(
-        &self,
-        Grant { keys, token, fence, label }: Grant<'_>,
-        ttl: Duration,
-        background: bool,
-    ) -> Response<Ownership> {
+    fn extend(&self, grant: Grant<'_>, ttl: Duration, background: bool) -> Response<Ownership> {
+        let Grant { keys, token, fence, label } = grant;
         let script = by_mode(keys, &lua::EXTEND, &lua::SHARED_EXTEND);
-        let mut call = Call::new(script, first(keys, if label.is_empty() { 2 } else { 3 })).with((
-            token,
-            ttl.as_millis(),
-            fence,
-            !self.in_quorum,
-            label,
-        ));
+        let call = Call::new(script, first_keys(keys, if label.is_empty() { 2 } else { 3 }));
+        let mut call = call.with((token, ttl.as_millis(), fence, !self.in_quorum, label));
         call.unhurried = background;
         self.send(call, decode::ownership)
     }
 
     fn check(&self, Grant { keys, token, fence, .. }: Grant<'_>) -> Response<Ownership> {
-        let call = Call::new(by_mode(keys, &lua::CHECK, &lua::SHARED_CHECK), first(keys, 2));
+        let call = Call::new(by_mode(keys, &lua::CHECK, &lua::SHARED_CHECK), first_keys(keys, 2));
         self.send(call.with((token, fence)), decode::ownership)
     }
 
     fn raise_fence(&self, Grant { keys, token, fence, .. }: Grant<'_>, confirmed: bool) -> Response<Ownership> {
-        let call = fenced(by_mode(keys, &lua::RAISE, &lua::SHARED_RAISE), keys, first(keys, 2));
+        let call = fenced(by_mode(keys, &lua::RAISE, &lua::SHARED_RAISE), keys, first_keys(keys, 2));
         self.send(call.with((token, fence, confirmed.then_some(1))), decode::raised)
     }
 
@@ -146,14 +133,12 @@ impl Backend for Redis {
     }
 
     fn next_fence(&self, keys: &Keys, proposal_us: u64) -> Response<NewFence> {
-        let call = fenced(by_mode(keys, &lua::OUTDATE, &lua::SHARED_OUTDATE), keys, first(keys, 3));
+        let call = fenced(by_mode(keys, &lua::OUTDATE, &lua::SHARED_OUTDATE), keys, first_keys(keys, 3));
         self.send(call.with(proposal_us), decode::new_fence)
     }
 
-    fn force_release(
-        &self,
-        &ForceRelease { keys, fence, delay_key, placeholder }: &ForceRelease<'_>,
-    ) -> Response<bool> {
+    fn force_release(&self, request: &ForceRelease<'_>) -> Response<bool> {
+        let &ForceRelease { keys, fence, delay_key, placeholder } = request;
         let call =
             fenced(by_mode(keys, &lua::BREAK, &lua::SHARED_BREAK), keys, keys.all().into_iter().chain(delay_key));
         self.send(call.with((fence, self.handoff(), placeholder)), decode::succeeded)
@@ -186,16 +171,9 @@ impl Backend for Redis {
 
     fn count_attempt(&self, request: &CountAttempt<'_>) -> Response<AttemptReply> {
         let &CountAttempt { grant, job, max_attempts, keep, ttl, refresh, known } = request;
-        let call = Call::new(&lua::ATTEMPT, [&grant.keys.lock, &job.attempts]).with((
-            grant.token,
-            grant.fence,
-            max_attempts,
-            keep.as_millis(),
-            ttl.as_millis(),
-            refresh,
-            self.in_quorum,
-            known,
-        ));
+        let call = Call::new(&lua::ATTEMPT, [&grant.keys.lock, &job.attempts])
+            .with((grant.token, grant.fence, max_attempts, keep.as_millis()))
+            .with((ttl.as_millis(), refresh, self.in_quorum, known));
         self.send(call, decode::attempt)
     }
 
@@ -215,15 +193,15 @@ impl Backend for Redis {
     }
 
     fn subscribe(&self, key: &str) -> Subscription {
-        self.link.listen(&self.setup.channel, key)
+        self.link.subscribe(&self.setup.channel, key)
     }
 
     fn join_subscription(&self, key: &str) -> Option<Subscription> {
-        self.link.join(&self.setup.channel, key)
+        self.link.join_subscription(&self.setup.channel, key)
     }
 
     fn move_subscription(&self, subscription: &Subscription, key: &str) -> Option<Subscription> {
-        self.link.follow(subscription, key)
+        self.link.move_subscription(subscription, key)
     }
 
     fn address(&self) -> &str {
@@ -231,7 +209,7 @@ impl Backend for Redis {
     }
 
     fn timeout(&self) -> Duration {
-        self.link.limit()
+        self.link.timeout()
     }
 
     fn ping(&self, timeout: Duration) -> Response<Pong> {
@@ -243,7 +221,7 @@ impl Backend for Redis {
     }
 
     fn flushed(&self) -> BoxFuture<'static, ()> {
-        self.link.settled()
+        self.link.flushed()
     }
 
     fn unregister(&self) -> BoxFuture<'static, ()> {
@@ -255,7 +233,7 @@ impl Backend for Redis {
     }
 
     fn restarted_at(&self) -> Moment {
-        self.link.changed()
+        self.link.restarted_at()
     }
 
     fn vote(&self, sent: Moment) -> Vote {
@@ -271,7 +249,7 @@ impl Backend for Redis {
     }
 
     fn multi_lock(&self, keys: &[&str]) -> Option<&dyn MultiLock> {
-        (self.link.together(keys) && !self.setup.settings.exact_keys).then_some(self)
+        (self.link.allows_multi_lock(keys) && !self.setup.settings.exact_keys).then_some(self)
     }
 
     fn exact_keys(&self) -> Option<&dyn ExactKeys> {
@@ -296,15 +274,11 @@ impl Reconciliation for Redis {
         })
     }
 
-    fn restore(
-        &self,
-        grant @ Grant { keys, token, fence, label }: Grant<'_>,
-        ttl: Duration,
-        restarted: bool,
-    ) -> Response<bool> {
+    fn restore(&self, grant: Grant<'_>, ttl: Duration, restarted: bool) -> Response<bool> {
+        let Grant { keys, token, fence, label } = grant;
         // The label of a replaced holder is deleted too.
-        let count = if restarted { 3 } else { of_holder(grant).count() };
-        let call = Call::new(by_mode(keys, &lua::REPAIR, &lua::SHARED_REPAIR), first(keys, count));
+        let count = if restarted { 3 } else { holder_keys(grant).count() };
+        let call = Call::new(by_mode(keys, &lua::REPAIR, &lua::SHARED_REPAIR), first_keys(keys, count));
         self.send(call.with((token, ttl.as_millis(), fence, label, restarted)).unhurried(), decode::succeeded)
     }
 
@@ -327,17 +301,11 @@ impl Reconciliation for Redis {
 }
 
 impl MultiLock for Redis {
-    fn acquire_all(
-        &self,
-        &AcquireAll { locks, ttl, label, new_lease_ttl }: &AcquireAll<'_>,
-    ) -> Response<AcquireAllReply> {
+    fn acquire_all(&self, request: &AcquireAll<'_>) -> Response<AcquireAllReply> {
+        let &AcquireAll { locks, ttl, label, new_lease_ttl } = request;
         let tokens: Vec<_> = locks.iter().map(|(_, token)| *token).collect();
-        let mut call = Call::new(&lua::TAKE_ALL, locks.iter().flat_map(|(keys, _)| keys.all())).with((
-            ttl.as_millis(),
-            label,
-            tokens,
-            self.setup.settings.keep_fence.as_millis(),
-        ));
+        let call = Call::new(&lua::TAKE_ALL, locks.iter().flat_map(|(keys, _)| keys.all()));
+        let mut call = call.with((ttl.as_millis(), label, tokens, self.setup.settings.keep_fence.as_millis()));
         call.takes = Some(new_lease_ttl);
         self.send(call, decode::acquire_all)
     }

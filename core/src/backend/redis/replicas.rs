@@ -1,126 +1,110 @@
-//! Replicas that must have a lock before it counts: the option `confirm_replicas`.
+//! Implements `confirm_replicas`: a lock counts only when enough replicas have it.
 //!
-//! Replication is asynchronous: a failover loses what no replica has got yet. So the answer that somebody has a lock, or keeps it, is passed on
-//! only when enough replicas have it, too. Otherwise the call fails as one that may have happened, and is undone like any other.
+//! Replication is asynchronous, so a failover loses the writes that no replica has received. A reply that grants or extends a lock is
+//! therefore passed on only after WAIT. If WAIT fails, the call fails with an unknown outcome, and is undone like any other such call.
 //!
-//! WAIT tells, but only of what its own connection has written: so a write that changes nothing goes before it. On the connection that all share
-//! it would stop every call behind it for as long as a replica is slow. After a failover the other connection may lead to the new primary, whose
-//! replicas say nothing of what the old one grants: so it is asked who it is.
+//! WAIT runs on a dedicated connection, because on the shared one a slow replica would block every later call. It covers only the writes
+//! of its own connection, so a no-op write precedes it. After a failover, the dedicated connection may lead to the new primary, whose
+//! replicas prove nothing about a grant by the old one. So the server's run ID is compared too.
 
-use crate::backend::redis::info::Run;
-use crate::backend::redis::link::Link;
-use crate::backend::redis::reply::{Reply, classify};
-use crate::backend::redis::script::{Call, REWRITE};
+use super::errors::classify;
+use super::info::Run;
+use super::link::Link;
+use super::reply::Reply;
+use super::script::{Call, REWRITE};
+use crate::backend::reply::Response;
 use crate::error::backend::BackendError;
 use crate::net::adaptive_timeout::STALL;
 use crate::options::ClientSettings;
-use futures_util::future::BoxFuture;
 use redis::{Pipeline, Value};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What replicas may take, of the limit of a call: the rest is for the answer.
-const SHARE: f64 = 0.8;
-/// So many limits a confirmation may wait for a connection, where very many are under way at once.
-const CROWD: u32 = 10;
+/// The fraction of a call's timeout that the replicas may use. The rest is for the reply.
+const WAIT_FRACTION: f64 = 0.8;
+/// How long a confirmation may wait for a pooled connection when very many are in flight, in call timeouts.
+const POOL_WAIT_FACTOR: u32 = 10;
 
-/// The replicas that must have a lock before it counts.
-pub(super) struct Confirmation {
-    wanted: u32,
-    waits_out_stalls: bool,
-}
-
-impl Confirmation {
-    pub(super) fn of(settings: &ClientSettings) -> Option<Confirmation> {
-        let wanted = settings.confirm_replicas;
-        (wanted > 0).then(|| Confirmation { wanted, waits_out_stalls: settings.waits_out_stalls() })
-    }
-
-    pub(super) fn run(
-        self,
-        primary: Arc<dyn Link>,
-        call: Arc<Call>,
-    ) -> BoxFuture<'static, Result<Reply, BackendError>> {
-        let Confirmation { wanted, waits_out_stalls: is_default } = self;
-        Box::pin(async move {
-            let reply = primary.run(call.clone()).await?;
-            if let Some(key) = call.grants().filter(|_| reply.code() == 1) {
-                // The primary's round trip says nothing about how far away its replicas are.
-                let limit = if is_default {
-                    primary.limit().max(STALL.min(call.takes.unwrap_or(STALL)))
-                } else {
-                    primary.limit()
-                };
-                let advice = if is_default { "; if replicas are slow or far away, raise server_timeout" } else { "" };
-                confirm(&*primary, key, reply.run, wanted, limit).await.map_err(|failure| {
-                    let advice = if failure.permanent { "" } else { advice };
+/// Runs `call`. If it grants a lock, also waits for the replicas.
+pub(super) fn run_confirmed(primary: Arc<dyn Link>, call: Arc<Call>, settings: &ClientSettings) -> Response<Reply> {
+    let (required, is_default_timeout) = (settings.confirm_replicas, settings.waits_out_stalls());
+    Box::pin(async move {
+        let reply = primary.run(call.clone()).await?;
+        if let Some(key) = call.grants().filter(|_| reply.code() == 1) {
+            // The primary's round trip says nothing about how far away its replicas are.
+            let min_timeout = if is_default_timeout { STALL.min(call.takes.unwrap_or(STALL)) } else { Duration::ZERO };
+            confirm(&*primary, key, reply.run, required, primary.timeout().max(min_timeout)).await.map_err(
+                |error| {
+                    let may_help = is_default_timeout && !error.permanent;
+                    let advice = if may_help { "; if replicas are slow or far away, raise server_timeout" } else { "" };
                     BackendError {
-                        cause: format!("granted, but {}{advice}", failure.cause),
+                        cause: format!("granted, but {}{advice}", error.cause),
                         maybe_applied: true,
-                        ..failure
+                        ..error
                     }
-                })?;
-            }
-            Ok(reply)
-        })
-    }
+                },
+            )?;
+        }
+        Ok(reply)
+    })
 }
 
-/// Waits until so many replicas have what the primary has written so far. `key` is one that it has just written, in this `run`.
+/// Waits until `required` replicas have everything that the primary has written. The server with `run_id` has just written `key`.
 async fn confirm(
     primary: &dyn Link,
     key: &str,
-    run: Option<Run>,
-    wanted: u32,
-    limit: Duration,
+    run_id: Option<Run>,
+    required: u32,
+    timeout: Duration,
 ) -> Result<(), BackendError> {
-    let patience = limit.mul_f64(SHARE).max(Duration::from_millis(1));
+    let wait_timeout = timeout.mul_f64(WAIT_FRACTION).max(Duration::from_millis(1));
     let mut commands = Pipeline::with_capacity(3);
     commands.add_command(Call::new(&REWRITE, [key]).full());
-    commands.cmd("WAIT").arg(wanted).arg(patience.as_millis() as u64);
-    if run.is_some() {
+    commands.cmd("WAIT").arg(required).arg(wait_timeout.as_millis() as u64);
+    if run_id.is_some() {
         commands.cmd("INFO").arg("server");
     }
-    let mut anew = false;
+    let mut fresh = false;
     let (connection, mut replies) = loop {
-        let mut connection = primary.exclusive(key, anew, limit.max(primary.limit() * CROWD)).await.map_err(unasked)?;
+        let pool_wait = timeout.max(primary.timeout() * POOL_WAIT_FACTOR);
+        let mut connection = primary.exclusive(key, fresh, pool_wait).await.map_err(unconfirmed)?;
         let replies = tokio::select! {
             replies = connection.run_all(&commands) => replies,
-            never = remind(primary, key, patience) => match never {},
+            never = wake_server(primary, key, wait_timeout) => match never {},
         };
         match replies {
             Ok(replies) => break (connection, replies),
-            // It may have broken while nobody used it.
-            Err(_) if connection.is_broken() && !anew => anew = true,
-            Err(failure) => return Err(unasked(failure)),
+            // The connection may have broken while it was idle.
+            Err(_) if connection.is_broken() && !fresh => fresh = true,
+            Err(error) => return Err(unconfirmed(error)),
         }
     };
-    if run.is_some() && run != replies.pop().map(Run::read) {
+    if run_id.is_some() && run_id != replies.pop().map(Run::from_reply) {
         return Err(BackendError::outcome_unknown("the primary changed"));
     }
-    let have = match &replies[..] {
+    let confirmed = match &replies[..] {
         [Value::ServerError(error), _] | [_, Value::ServerError(error)] => {
-            return Err(unasked(classify(&error.clone().into())));
+            return Err(unconfirmed(classify(&error.clone().into())));
         }
-        [Value::Int(1), Value::Int(have)] => *have,
+        [Value::Int(1), Value::Int(confirmed)] => *confirmed,
         _ => return Err(BackendError::outcome_unknown("the primary no longer has it")),
     };
-    if have < i64::from(wanted) {
-        // Not given back: it may lead to where the primary was before.
-        return Err(BackendError::outcome_unknown(format!("only {have} of {wanted} replicas have it")));
+    if confirmed < i64::from(required) {
+        // The connection is not returned to the pool, because it may lead to a former primary.
+        return Err(BackendError::outcome_unknown(format!("only {confirmed} of {required} replicas have it")));
     }
     connection.give_back();
     Ok(())
 }
 
-fn unasked(failure: BackendError) -> BackendError {
-    BackendError { cause: format!("replication was not confirmed: {}", failure.cause), ..failure }
+fn unconfirmed(error: BackendError) -> BackendError {
+    BackendError { cause: format!("replication was not confirmed: {}", error.cause), ..error }
 }
 
-/// A server that has nothing else to do looks only ten times a second whether a WAIT is over. Any command makes it look.
-async fn remind(primary: &dyn Link, key: &str, patience: Duration) -> Infallible {
-    tokio::time::sleep(patience + Duration::from_millis(2)).await;
+/// Sends a command just after WAIT should time out. An idle server checks that only ten times a second, but any command makes it check.
+async fn wake_server(primary: &dyn Link, key: &str, wait_timeout: Duration) -> Infallible {
+    tokio::time::sleep(wait_timeout + Duration::from_millis(2)).await;
     let _ = primary.run(Arc::new(Call::command("EXISTS", &[key], vec![]))).await;
     std::future::pending().await
 }

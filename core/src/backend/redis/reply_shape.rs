@@ -3,7 +3,6 @@
 
 use redis::Value;
 
-/// See the module.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Shape {
     Integer,
@@ -34,7 +33,7 @@ impl Shape {
         }
     }
 
-    pub(crate) fn fits(self, reply: &Value) -> bool {
+    pub(super) fn fits(self, reply: &Value) -> bool {
         match (self, reply) {
             (_, Value::Push { .. }) => false,
             (Shape::Any, _) | (Shape::Integer | Shape::ScriptResult, Value::Int(_)) => true,
@@ -47,7 +46,7 @@ impl Shape {
 }
 
 /// Names the type of a reply. Its content may be another request's owner token, so it is left out.
-pub(crate) fn describe(reply: &Value) -> &'static str {
+pub(super) fn describe(reply: &Value) -> &'static str {
     match reply {
         Value::Nil => "nil",
         Value::Int(_) => "an integer",

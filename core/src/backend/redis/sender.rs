@@ -1,9 +1,9 @@
 //! The state of the Redis backend, and the path by which it sends a call and decodes the reply.
 
-use crate::backend::redis::link::Link;
-use crate::backend::redis::replicas::Confirmation;
-use crate::backend::redis::reply::Reply;
-use crate::backend::redis::script::Call;
+use super::link::Link;
+use super::replicas;
+use super::reply::Reply;
+use super::script::Call;
 use crate::backend::reply::Response;
 use crate::backend::setup::Setup;
 use crate::error::backend::BackendError;
@@ -24,9 +24,9 @@ impl Redis {
         call: impl Into<Arc<Call>>,
         decode: fn(Reply) -> Result<T, BackendError>,
     ) -> Response<T> {
-        let reply = match Confirmation::of(&self.setup.settings) {
-            None => self.link.run(call.into()),
-            Some(confirmation) => confirmation.run(self.link.clone(), call.into()),
+        let reply = match self.setup.settings.confirm_replicas {
+            0 => self.link.run(call.into()),
+            _ => replicas::run_confirmed(self.link.clone(), call.into(), &self.setup.settings),
         };
         Box::pin(async move { decode(reply.await?) })
     }

@@ -1,93 +1,96 @@
-//! Keeping the slot table current.
+//! Keeps the slot table current.
 //!
 //! No node announces a failover or a moved slot to its clients. The table is read when a call is redirected or a connection fails, and at
 //! intervals while the client holds or waits for a lock.
 
-use super::table::{self, Shard};
-use super::{Inner, Node, READ_AGAIN, aliases};
-use crate::backend::redis::reply::text;
-use crate::backend::redis::script::Call;
+use super::aliases;
+use super::state::Inner;
+use super::table::{self, Node, Shard};
+use crate::backend::redis::{reply::text, script::Call};
 use crate::error::backend::BackendError;
 use crate::net::tcp::first_of;
+use crate::runtime::sync::Locked;
 use redis::Value;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout_at};
 
+/// The delay between refreshes, however many calls are redirected: after a refresh that changed the table, and the longest.
+pub(super) const REFRESH_BACKOFF: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(1));
 /// How often the table is read while the client holds a lease. After a failover, its lock is reserved for it for only 2 s.
-const READ_WHILE_HOLDING: Duration = Duration::from_millis(800);
+const INTERVAL_WHILE_HOLDING: Duration = Duration::from_millis(800);
 /// How often the table is read while the client waits for a lock.
-const READ_WHILE_WAITING: Duration = Duration::from_secs(5);
-/// The pause between two examinations of the nodes' addresses: the first, and the longest.
-const EXAMINE_AGAIN: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(30));
+const INTERVAL_WHILE_WAITING: Duration = Duration::from_secs(5);
+/// The delay between two checks of the nodes' addresses: the first, and the longest.
+const ALIAS_BACKOFF: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(30));
 
 /// A table, and the cluster's epoch at that time.
 type Snapshot = (Vec<Shard>, Option<u64>);
 
 impl Inner {
-    /// Has the table read soon.
-    pub(crate) fn look(&self) {
-        let mut reader = self.reader();
-        if reader.is_none()
+    /// Schedules a refresh, and starts the refresh task if necessary.
+    pub(super) fn request_refresh(&self) {
+        let mut task = self.refresh_task.locked();
+        if task.is_none()
             && !self.closed.load(Ordering::Acquire)
-            && let Some(me) = self.me.upgrade()
+            && let Some(this) = self.this.upgrade()
         {
-            *reader = Some(self.process.tasks.start(async move {
-                tokio::join!(me.keep_table(), me.keep_aliases());
+            *task = Some(self.url.process.tasks.start(async move {
+                tokio::join!(this.refresh_loop(), this.alias_loop());
             }));
         }
         self.stale.notify_one();
     }
 
-    fn has_lost_node(&self) -> bool {
-        self.nodes().iter().any(|node| node.server.is_lost())
+    fn has_down_node(&self) -> bool {
+        self.nodes().iter().any(|node| node.is_down())
     }
 
-    async fn keep_table(&self) {
-        let mut pause = READ_AGAIN.0;
+    async fn refresh_loop(&self) {
+        let mut backoff = REFRESH_BACKOFF.0;
         loop {
-            pause = if self.read().await { READ_AGAIN.0 } else { (pause * 2).min(READ_AGAIN.1) };
+            backoff = if self.refresh().await { REFRESH_BACKOFF.0 } else { (backoff * 2).min(REFRESH_BACKOFF.1) };
             let last_read = Instant::now();
-            sleep(pause.min(READ_WHILE_HOLDING)).await;
-            if self.has_lost_node() {
+            sleep(backoff.min(INTERVAL_WHILE_HOLDING)).await;
+            if self.has_down_node() {
                 continue;
             }
             let is_due = || {
-                let somebody_waits = || self.nodes().iter().any(|node| node.server.channels().in_use());
-                (last_read.elapsed() >= READ_WHILE_HOLDING && (self.holds_leases)())
-                    || (last_read.elapsed() >= READ_WHILE_WAITING && somebody_waits())
+                let has_waiters = || self.nodes().iter().any(|node| node.server.subscriptions().in_use());
+                (last_read.elapsed() >= INTERVAL_WHILE_HOLDING && self.setup.observer.holds_leases())
+                    || (last_read.elapsed() >= INTERVAL_WHILE_WAITING && has_waiters())
             };
-            let mut next_check = last_read + READ_WHILE_HOLDING;
+            let mut next_check = last_read + INTERVAL_WHILE_HOLDING;
             while !is_due() && timeout_at(next_check, self.stale.notified()).await.is_err() {
-                next_check = Instant::now() + READ_WHILE_HOLDING;
+                next_check = Instant::now() + INTERVAL_WHILE_HOLDING;
             }
         }
     }
 
-    /// Examines the nodes' addresses after the table is read. It runs beside the reading, which an unreachable address must not delay.
-    async fn keep_aliases(&self) {
-        let (mut pause, mut is_first) = (EXAMINE_AGAIN.0, true);
+    /// Checks the nodes' addresses after each refresh. It runs concurrently, because an unreachable address must not delay a refresh.
+    async fn alias_loop(&self) {
+        let (mut backoff, mut is_first) = (ALIAS_BACKOFF.0, true);
         loop {
-            self.was_read.notified().await;
+            self.refreshed.notified().await;
             // A single host has been identified on the connection that the table came from.
-            let identify_hosts = self.has_lost_node() || (is_first && self.route.address.place.hosts().len() > 1);
+            let identify_hosts = self.has_down_node() || (is_first && self.url.address.place.hosts().len() > 1);
             is_first = false;
-            if self.aliases.examine(&self.route, identify_hosts).await {
+            if self.aliases.examine(&self.url, identify_hosts).await {
                 self.stale.notify_one();
-                pause = EXAMINE_AGAIN.0;
+                backoff = ALIAS_BACKOFF.0;
             }
-            sleep(pause).await;
-            pause = (pause * 2).min(EXAMINE_AGAIN.1);
+            sleep(backoff).await;
+            backoff = (backoff * 2).min(ALIAS_BACKOFF.1);
         }
     }
 
     /// Reads the table from the first node that answers. Returns whether anything in it is new.
-    pub(crate) async fn read(&self) -> bool {
+    pub(super) async fn refresh(&self) -> bool {
         let mut nodes = self.nodes();
-        nodes.retain(|node| !node.server.is_lost());
-        let first = self.readings.fetch_add(1, Ordering::Relaxed) % nodes.len().max(1);
+        nodes.retain(|node| !node.is_down());
+        let first = self.refresh_count.fetch_add(1, Ordering::Relaxed) % nodes.len().max(1);
         nodes.rotate_left(first);
         // If all are gone, the URL's names may lead to others by now.
         let seed = self.table().seed.clone();
@@ -95,65 +98,65 @@ impl Inner {
 
         let refused = &AtomicBool::new(false);
         let attempts = nodes.into_iter().map(|node| async move {
-            // In a task of its own, which goes on when another node answers first: that is how a silent node is found out.
+            // The query runs in its own task, which continues if another node answers first. That is how an unresponsive node is detected.
             let (done, snapshot) = oneshot::channel();
-            if let Some(me) = self.me.upgrade() {
-                self.process.spawn(async move { done.send(me.read_from(&node).await).is_ok() });
+            if let Some(this) = self.this.upgrade() {
+                self.url.process.spawn(async move { done.send(this.read_from(&node).await).is_ok() });
             }
             let snapshot = snapshot.await.unwrap_or_else(|_| Err(BackendError::not_sent("the client is closed")));
-            snapshot.inspect_err(|failure| _ = refused.fetch_or(failure.permanent, Ordering::Relaxed))
+            snapshot.inspect_err(|error| _ = refused.fetch_or(error.permanent, Ordering::Relaxed))
         });
         match first_of(attempts).await {
             Ok((mut shards, epoch)) => {
                 self.aliases.apply(&mut shards);
-                self.was_read.notify_one();
-                self.replace(shards, epoch)
+                self.refreshed.notify_one();
+                self.install(shards, epoch)
             }
             // Where CLUSTER SLOTS is denied, the slots are learned one by one from redirects.
-            Err(_) => {
-                refused.load(Ordering::Relaxed)
-                    && self.table.write().unwrap_or_else(PoisonError::into_inner).forget(|node| node.server.is_lost())
-            }
+            Err(_) => refused.load(Ordering::Relaxed) && self.table_mut().remove_nodes(|node| node.is_down()),
         }
     }
 
     async fn read_from(&self, node: &Arc<Node>) -> Result<Snapshot, BackendError> {
-        let ask = async |command, word| node.server.call(&Call::query(command, word)).await.map(|reply| reply.value);
-        let slots = ask("CLUSTER", "SLOTS").await?;
-        let place = node.server.reached();
-        let Some(shards) = Shard::read(&slots, &place) else {
-            // It was reset. A new connection may go to another host of the URL.
-            if node.place.hosts().len() > 1 && slots == Value::Array(Vec::new()) {
+        let run = async |command, subcommand| {
+            node.server.call(&Call::query(command, subcommand)).await.map(|reply| reply.value)
+        };
+        let slots = run("CLUSTER", "SLOTS").await?;
+        let location = node.server.current_location();
+        let Some(shards) = Shard::parse(&slots, &location) else {
+            // The node was reset. A new connection may go to another host of the URL.
+            if node.location.hosts().len() > 1 && slots == Value::Array(Vec::new()) {
                 node.server.reconnect();
             }
             return Err(BackendError::not_sent("the node has no slot map"));
         };
-        let is_announced = shards.iter().flat_map(Shard::nodes).any(|announced| announced.place == place);
-        if !is_announced && self.route.address.place.hosts().contains(&&place) {
-            let id = match ask("CLUSTER", "MYID").await {
+        let is_announced = shards.iter().flat_map(Shard::nodes).any(|announced| announced.location == location);
+        if !is_announced && self.url.address.place.hosts().contains(&&location) {
+            let id = match run("CLUSTER", "MYID").await {
                 Ok(id) => text(&id),
-                Err(failure) if failure.code.is_empty() => return Err(failure),
-                Err(_) => ask("INFO", "replication").await.ok().and_then(|info| aliases::sole_primary(&shards, info)),
+                Err(error) if error.code.is_empty() => return Err(error),
+                Err(_) => run("INFO", "replication").await.ok().and_then(|info| aliases::sole_primary(&shards, info)),
             };
-            id.into_iter().for_each(|id| self.aliases.set_id(&place, id));
+            id.into_iter().for_each(|id| self.aliases.set_id(&location, id));
         }
-        let info = ask("CLUSTER", "INFO").await.ok();
+        let info = run("CLUSTER", "INFO").await.ok();
         Ok((shards, info.and_then(|info| table::field(&info, "cluster_current_epoch")?.parse().ok())))
     }
 
     /// Installs a new table. Returns whether anything in it is new.
-    fn replace(&self, shards: Vec<Shard>, epoch: Option<u64>) -> bool {
-        let mut table = self.table.write().unwrap_or_else(PoisonError::into_inner);
-        let mut next = table.next(shards, |place, succeeds| self.node(place, succeeds), || self.seed());
+    fn install(&self, shards: Vec<Shard>, epoch: Option<u64>) -> bool {
+        let mut table = self.table_mut();
+        let mut next =
+            table.updated(shards, |location, is_successor| self.new_node(location, is_successor), || self.new_seed());
         next.epoch = epoch.max(table.epoch);
-        let (same, anew) = (next.agrees_with(&table), next.epoch != table.epoch && table.epoch.is_some());
+        let (same, epoch_changed) = (next.agrees_with(&table), next.epoch != table.epoch && table.epoch.is_some());
         let before = std::mem::replace(&mut *table, next);
         drop(table);
         // The client's registration is written when this node is connected to.
-        self.owner(Some(self.registration.key())).server.start();
-        if !same || anew {
+        self.owner(Some(self.setup.registration.key())).server.start();
+        if !same || epoch_changed {
             // A waiter whose slot was not known yet has subscribed at the seed.
-            self.tell(before.nodes().iter().chain(&before.seed), anew);
+            self.wake(before.nodes().iter().chain(&before.seed), epoch_changed);
         }
         !same
     }

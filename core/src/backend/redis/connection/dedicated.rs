@@ -1,40 +1,38 @@
-//! Connections that one caller has for itself: what a WATCH covers must not be mixed with the commands of others, whose
-//! EXEC would end it.
+//! A pool of connections that one caller uses exclusively. WATCH needs one: on a shared connection, another caller's EXEC would end it.
 
-use crate::backend::redis::reply::classify;
+use super::connector::Connection;
+use crate::backend::redis::errors::{classify, connection_lost};
 use crate::error::backend::BackendError;
 use crate::net::adaptive_timeout::{AdaptiveTimeout, REST};
 use crate::runtime::Process;
 use crate::runtime::executor::Task;
 use crate::runtime::sync::Locked;
 use crate::runtime::timeout::travel;
-use futures_util::future::BoxFuture;
 use redis::aio::MultiplexedConnection;
 use redis::{Arg, Cmd, Pipeline, Value};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-/// Connections in use at once; who wants more waits.
-const MOST: usize = 64;
-/// Commands whose flags are remembered.
-const MOST_FLAGS: usize = 1000;
+/// The maximum number of connections in use. Further callers wait.
+const MAX_CONNECTIONS: usize = 64;
+const MAX_CACHED_FLAGS: usize = 1000;
 const ALL_IN_USE: &str = "this client has reached its limit of concurrent transactions";
-/// How long an unused one is kept, about.
-const KEEP: Duration = Duration::from_secs(30);
+/// Roughly how long an idle connection is kept.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The exclusive connections of one server that are not in use now.
+/// The dedicated connections to one server.
 pub(crate) struct Pool {
     idle: Mutex<Vec<(Socket, Instant)>>,
     permits: Arc<Semaphore>,
-    /// Tells the server's link that they lead to a replica.
-    astray: Arc<Notify>,
-    /// Whether somebody sees to it that those that are not used are closed.
-    swept: AtomicBool,
-    /// What the server has told about commands.
+    /// Notified when a connection turns out to lead to a replica.
+    demoted: Arc<Notify>,
+    /// Whether the task that closes idle connections is running.
+    is_sweeping: AtomicBool,
+    /// Caches the results of COMMAND INFO.
     flags: Mutex<HashMap<Vec<u8>, Flags>>,
     /// An older connection is not used again.
     max_age: Option<Duration>,
@@ -42,154 +40,137 @@ pub(crate) struct Pool {
 
 struct Socket {
     connection: MultiplexedConnection,
-    driving: Task<()>,
+    driver_task: Task<()>,
     opened: Instant,
 }
 
-/// One connection for one caller. Dropping it closes it, which also ends its WATCH; see [`DedicatedConnection::give_back`].
+/// A connection for one caller. Dropping it closes it, which also ends its WATCH. Return it to the pool to have it reused.
 pub(crate) struct DedicatedConnection {
     socket: Socket,
     pool: Arc<Pool>,
     process: &'static Process,
-    limit: Duration,
+    timeout: Duration,
     _permit: OwnedSemaphorePermit,
 }
 
 impl Pool {
-    pub(crate) fn new(astray: Arc<Notify>, max_age: Option<Duration>) -> Pool {
-        Pool {
-            max_age,
-            astray,
-            idle: Mutex::default(),
-            swept: AtomicBool::new(false),
-            permits: Arc::new(Semaphore::new(MOST)),
-            flags: Mutex::default(),
-        }
+    pub(crate) fn new(demoted: Arc<Notify>, max_age: Option<Duration>) -> Pool {
+        let (idle, is_sweeping, flags) = Default::default();
+        Pool { idle, permits: Arc::new(Semaphore::new(MAX_CONNECTIONS)), demoted, is_sweeping, flags, max_age }
     }
 
-    fn idle(&self) -> MutexGuard<'_, Vec<(Socket, Instant)>> {
-        self.idle.locked()
+    /// Closes the idle connections. Called when they lead to a former primary.
+    pub(crate) fn clear(&self) {
+        self.idle.locked().clear();
     }
 
-    fn flags(&self) -> MutexGuard<'_, HashMap<Vec<u8>, Flags>> {
-        self.flags.locked()
-    }
-
-    /// Closes those that are not in use now: they lead to where the server was before.
-    pub(crate) fn forget(&self) {
-        self.idle().clear();
-    }
-
-    /// Closes those that are not in use, and gives out no more.
+    /// Closes the idle connections, and hands out no more.
     pub(crate) fn close(&self) {
         self.permits.close();
-        self.idle().clear();
+        self.idle.locked().clear();
     }
 
-    /// Closes what has not been used for long, until nothing is left.
+    /// Closes connections that have been idle for too long, until none is left.
     async fn sweep(pool: Weak<Pool>) {
         loop {
-            tokio::time::sleep(KEEP).await;
+            tokio::time::sleep(IDLE_TIMEOUT).await;
             let Some(pool) = pool.upgrade() else { return };
-            let mut idle = pool.idle();
-            idle.retain(|(_, since)| since.elapsed() < KEEP);
+            let mut idle = pool.idle.locked();
+            idle.retain(|(_, since)| since.elapsed() < IDLE_TIMEOUT);
             if idle.is_empty() {
-                pool.swept.store(false, Ordering::Relaxed);
+                pool.is_sweeping.store(false, Ordering::Relaxed);
                 return;
             }
         }
     }
 
-    /// Takes the one that was used last; or, `anew`, one that `dial` makes. If all are in use it waits for `patience`.
+    /// Returns the most recently used connection, or dials if there is none or `fresh` is set. Waits up to `wait` if all are in use.
     pub(crate) async fn take(
         self: &Arc<Pool>,
         process: &'static Process,
         timeouts: &AdaptiveTimeout,
-        patience: Duration,
-        anew: bool,
-        dial: impl Future<Output = Result<(MultiplexedConnection, BoxFuture<'static, ()>), BackendError>>,
+        wait: Duration,
+        fresh: bool,
+        dial: impl Future<Output = Result<Connection, BackendError>>,
     ) -> Result<DedicatedConnection, BackendError> {
-        let permit = tokio::time::timeout(patience, self.permits.clone().acquire_owned()).await;
+        let permit = tokio::time::timeout(wait, self.permits.clone().acquire_owned()).await;
         let permit = permit.map_err(|_| BackendError::not_sent(ALL_IN_USE))?;
         let permit = permit.map_err(|_| BackendError::not_sent("the client is closed"))?;
-        let used = {
-            let mut idle = self.idle();
-            if anew {
+        let reusable = {
+            let mut idle = self.idle.locked();
+            if fresh {
                 // The others are as old as the one that has just failed.
                 idle.clear();
             }
             let is_young = |socket: &Socket| self.max_age.is_none_or(|age| socket.opened.elapsed() < age);
-            idle.retain(|(socket, _)| !socket.driving.is_finished() && is_young(socket));
+            idle.retain(|(socket, _)| !socket.driver_task.is_finished() && is_young(socket));
             idle.pop()
         };
-        let make = async {
+        let open = async {
             let (connection, driver) = dial.await?;
-            Ok::<_, BackendError>(Socket { connection, driving: process.tasks.start(driver), opened: Instant::now() })
+            let driver_task = process.tasks.start(driver);
+            Ok::<_, BackendError>(Socket { connection, driver_task, opened: Instant::now() })
         };
-        let limit = timeouts.call();
-        let exclusive = |socket| DedicatedConnection { socket, pool: self.clone(), process, limit, _permit: permit };
-        let mut made = match used {
+        let timeout = timeouts.call();
+        let wrap = |socket| DedicatedConnection { socket, pool: self.clone(), process, timeout, _permit: permit };
+        let mut opened = match reusable {
             Some((socket, since)) => {
-                let mut known = exclusive(socket);
-                // Somebody on the way may have forgotten it, and told nobody.
-                if since.elapsed() < REST
-                    || process
-                        .until(Instant::now() + timeouts.doubt(), known.prove())
-                        .await
-                        .is_some_and(|proof| proof.is_ok())
-                {
-                    return Ok(known);
+                let mut reused = wrap(socket);
+                // A gateway may have silently dropped a connection that was idle.
+                if since.elapsed() < REST {
+                    return Ok(reused);
                 }
-                known.socket = make.await?;
-                known
+                if let Some(Ok(())) = process.until(Instant::now() + timeouts.doubt(), reused.check_multi()).await {
+                    return Ok(reused);
+                }
+                reused.socket = open.await?;
+                reused
             }
-            None => exclusive(make.await?),
+            None => wrap(open.await?),
         };
-        made.prove().await?;
-        Ok(made)
+        opened.check_multi().await?;
+        Ok(opened)
     }
 }
 
 impl DedicatedConnection {
-    /// Runs one command within the limit of a call. After a failure that [`BackendError::maybe_applied`] the connection is of
-    /// no more use.
+    /// Runs one command with the timeout of a call. After an error with an unknown outcome, the connection must not be used again.
     pub(crate) async fn run(&mut self, command: &Cmd) -> Result<Value, BackendError> {
-        self.alive()?;
-        let answer = self.socket.connection.send_packed_command(command);
-        match self.process.until(Instant::now() + self.limit, answer).await {
-            None => Err(BackendError::timed_out(self.limit)),
+        self.ensure_open()?;
+        let reply = self.socket.connection.send_packed_command(command);
+        match self.process.until(Instant::now() + self.timeout, reply).await {
+            None => Err(BackendError::timed_out(self.timeout)),
             Some(Ok(Value::ServerError(error))) => {
-                // These are reads, for which Redis has more errors than are known here. After them the connection is still good.
-                let failure = classify(&error.into());
-                Err(BackendError { maybe_applied: failure.maybe_applied && failure.code.is_empty(), ..failure })
+                // These commands are reads, which have more error codes than `classify` knows. The connection stays usable after them.
+                let error = classify(&error.into());
+                Err(BackendError { maybe_applied: error.maybe_applied && error.code.is_empty(), ..error })
             }
             Some(Ok(value)) => Ok(value),
-            Some(Err(error)) => Err(broken(&error)),
+            Some(Err(error)) => Err(send_error(&error)),
         }
     }
 
-    /// Sends these commands in one write, and gives their replies, errors of single ones among them.
+    /// Sends the commands in one write, and returns their replies, including error replies.
     pub(crate) async fn run_all(&mut self, commands: &Pipeline) -> Result<Vec<Value>, BackendError> {
-        self.alive()?;
-        let words = commands.cmd_iter().flat_map(Cmd::args_iter);
-        let bytes = words.map(|word| if let Arg::Simple(bytes) = word { bytes.len() } else { 0 }).sum();
-        let limit = self.limit + travel(bytes);
-        let answer = self.socket.connection.send_packed_commands(commands, 0, commands.len());
-        match self.process.until(Instant::now() + limit, answer).await {
-            None => Err(BackendError::timed_out(limit)),
+        self.ensure_open()?;
+        let args = commands.cmd_iter().flat_map(Cmd::args_iter);
+        let bytes = args.map(|arg| if let Arg::Simple(bytes) = arg { bytes.len() } else { 0 }).sum();
+        let timeout = self.timeout + travel(bytes);
+        let reply = self.socket.connection.send_packed_commands(commands, 0, commands.len());
+        match self.process.until(Instant::now() + timeout, reply).await {
+            None => Err(BackendError::timed_out(timeout)),
             Some(Ok(values)) => {
                 if values.iter().any(|value| matches!(value, Value::ServerError(e) if e.code() == "READONLY")) {
-                    self.pool.astray.notify_one();
+                    self.pool.demoted.notify_one();
                 }
                 Ok(values)
             }
-            Some(Err(error)) => Err(broken(&error)),
+            Some(Err(error)) => Err(send_error(&error)),
         }
     }
 
-    /// Makes sure that a transaction can begin here: MULTI goes out together with what it covers, which would run all the
-    /// same, piece by piece, where MULTI is forbidden.
-    async fn prove(&mut self) -> Result<(), BackendError> {
+    /// Checks that MULTI is allowed. It is pipelined with the commands of a transaction, which would otherwise run one by one.
+    async fn check_multi(&mut self) -> Result<(), BackendError> {
         let mut empty = Pipeline::with_capacity(2);
         empty.add_command(redis::cmd("MULTI")).add_command(redis::cmd("DISCARD"));
         for reply in self.run_all(&empty).await? {
@@ -200,89 +181,88 @@ impl DedicatedConnection {
         Ok(())
     }
 
-    /// Whether the server says of this command that it only reads. One that it does not tell is taken to.
-    pub(crate) async fn only_reads(&mut self, name: &[u8], sub: &[u8]) -> Result<bool, BackendError> {
+    /// Whether the server flags this command as read-only. A command whose flags are not available is assumed to be.
+    pub(crate) async fn only_reads(&mut self, name: &[u8], subcommand: &[u8]) -> Result<bool, BackendError> {
         let name = name.to_ascii_lowercase();
         match self.flags(name.clone()).await? {
-            // Of XGROUP CREATE and the like only both words say it.
-            Flags::None => {
-                let sub = sub.to_ascii_lowercase();
-                Ok(self.flags([&name[..], b"|", &sub].concat()).await? != Flags::Writes)
+            // For commands such as XGROUP CREATE, only the subcommand has flags.
+            Flags::Unknown => {
+                let full_name = [&name[..], b"|", &subcommand.to_ascii_lowercase()].concat();
+                Ok(self.flags(full_name).await? != Flags::Writes)
             }
             flags => Ok(flags == Flags::Reads),
         }
     }
 
     async fn flags(&mut self, name: Vec<u8>) -> Result<Flags, BackendError> {
-        let known = self.pool.flags().get(&name).copied();
-        if let Some(flags) = known {
+        let cached = self.pool.flags.locked().get(&name).copied();
+        if let Some(flags) = cached {
             return Ok(flags);
         }
         let flags = match self.run(redis::cmd("COMMAND").arg("INFO").arg(&name)).await {
-            Ok(info) => Flags::read(&info),
-            Err(failure) if failure.maybe_applied => return Err(failure),
+            Ok(info) => Flags::parse(&info),
+            Err(error) if error.maybe_applied => return Err(error),
             Err(_) => Flags::Reads,
         };
-        let mut known = self.pool.flags();
-        // There is no end of made-up names.
-        if known.len() >= MOST_FLAGS {
-            known.clear();
+        let mut cache = self.pool.flags.locked();
+        // Callers can make up any number of names.
+        if cache.len() >= MAX_CACHED_FLAGS {
+            cache.clear();
         }
-        known.insert(name, flags);
+        cache.insert(name, flags);
         Ok(flags)
     }
 
-    /// Keeps the connection, which is in no transaction and watches nothing, for the next caller.
+    /// Returns the connection to the pool. It must not be in a transaction or watch any key.
     pub(crate) fn give_back(self) {
         let DedicatedConnection { socket, pool, process, .. } = self;
-        if pool.permits.is_closed() || socket.driving.is_finished() {
+        if pool.permits.is_closed() || socket.driver_task.is_finished() {
             return;
         }
-        pool.idle().push((socket, Instant::now()));
-        if !pool.swept.swap(true, Ordering::Relaxed) {
+        pool.idle.locked().push((socket, Instant::now()));
+        if !pool.is_sweeping.swap(true, Ordering::Relaxed) {
             process.spawn(Pool::sweep(Arc::downgrade(&pool)));
         }
     }
 
-    /// Whether the connection has broken, as far as this is known.
+    /// Whether the connection is known to be broken.
     pub(crate) fn is_broken(&self) -> bool {
-        self.socket.driving.is_finished()
+        self.socket.driver_task.is_finished()
     }
 
-    fn alive(&self) -> Result<(), BackendError> {
+    fn ensure_open(&self) -> Result<(), BackendError> {
         if self.is_broken() { Err(BackendError::not_sent("connection lost")) } else { Ok(()) }
     }
 }
 
-fn broken(error: &redis::RedisError) -> BackendError {
-    match error.code() {
-        Some(_) => classify(error),
-        None => BackendError::outcome_unknown("connection lost before the reply arrived"),
-    }
+fn send_error(error: &redis::RedisError) -> BackendError {
+    if error.code().is_some() { classify(error) } else { connection_lost() }
 }
 
-/// What a server tells about a command.
+/// What COMMAND INFO reports about a command.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Flags {
     Reads,
     Writes,
-    /// Nothing: it has subcommands, or does not exist.
-    None,
+    /// The command has subcommands, or does not exist.
+    Unknown,
 }
 
 impl Flags {
-    /// Reads the answer of COMMAND INFO: {{name, arity, {flag…}, …}}.
-    fn read(info: &Value) -> Flags {
-        let part = |value: &Value, place: usize| match value {
-            Value::Array(items) => items.get(place).cloned(),
+    /// Parses the reply to COMMAND INFO: {{name, arity, {flag…}, …}}.
+    fn parse(info: &Value) -> Flags {
+        let part = |value: &Value, index: usize| match value {
+            Value::Array(items) => items.get(index).cloned(),
             _ => None,
         };
-        let Some(Value::Array(flags)) = part(info, 0).and_then(|about| part(&about, 2)) else { return Flags::None };
+        let Some(Value::Array(flags)) = part(info, 0).and_then(|command| part(&command, 2)) else {
+            return Flags::Unknown;
+        };
         let has = |wanted: &[&str]| {
             flags.iter().any(|flag| matches!(flag, Value::SimpleString(flag) if wanted.contains(&flag.as_str())))
         };
         match flags.is_empty() {
-            true => Flags::None,
+            true => Flags::Unknown,
             false if has(&["readonly"]) => Flags::Reads,
             false if has(&["write", "may_replicate", "pubsub", "admin", "blocking", "noscript"]) => Flags::Writes,
             false => Flags::Reads,

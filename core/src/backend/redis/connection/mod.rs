@@ -1,10 +1,17 @@
 //! Opens connections to Redis: the handshake, protocol negotiation and proxies.
 
-pub(crate) mod certificate_names;
+mod certificate_names;
+mod connect_error;
+mod connector;
 pub(crate) mod dedicated;
-pub(crate) mod dial;
-pub(crate) mod hosts;
-pub(crate) mod proxy;
+pub(super) mod dial;
+mod hosts;
+mod negotiate;
+pub(super) mod proxy;
 mod pubsub;
-pub(crate) mod pushes;
-pub(crate) mod transcript;
+mod pushes;
+mod transcript;
+
+pub(super) use connect_error::closed_by_server;
+pub(super) use connector::{Connected, Connector, HANDSHAKE_TIMEOUT, OnMessage};
+pub(super) use hosts::Hosts;

@@ -1,7 +1,7 @@
 //! Subscribes to the waiters' channels on the connection that carries the commands, so that messages and replies keep their order.
 
-use crate::backend::redis::connection::pushes::{Delivery, PROBE, Pushes, SENDS_ARRAYS};
-use crate::backend::redis::reply::classify;
+use super::pushes::{Delivery, PROBE, Pushes, SENDS_ARRAYS};
+use crate::backend::redis::errors::classify;
 use crate::backend::subscriptions::{SubscriptionState, Subscriptions};
 use futures_util::future::{join, try_join_all};
 use redis::aio::MultiplexedConnection;
@@ -25,10 +25,8 @@ impl Subscriptions {
             let (wanted, idle, next) = self.plan();
             let subscriptions = wanted.iter().map(|name| async move {
                 let state = match protocol {
-                    ProtocolVersion::RESP2 => {
-                        SubscriptionState::Refused("the server does not support RESP3".to_owned())
-                    }
-                    _ => self.subscribe(connection, name, generation, pushes).await?,
+                    ProtocolVersion::RESP2 => SubscriptionState::Refused("the server does not support RESP3".into()),
+                    _ => self.subscribe_and_probe(connection, name, generation, pushes).await?,
                 };
                 self.set(name, state);
                 Ok::<_, RedisError>(())
@@ -47,7 +45,7 @@ impl Subscriptions {
     }
 
     /// Subscribes, and checks with a probe that messages arrive, unless one has arrived before. Fails if the connection breaks.
-    async fn subscribe(
+    async fn subscribe_and_probe(
         &self,
         connection: &MultiplexedConnection,
         name: &str,
@@ -70,14 +68,10 @@ impl Subscriptions {
             (Err(error), _) if error.code().is_some() => return Ok(SubscriptionState::Refused(classify(&error).cause)),
             (Err(error), _) | (_, Err(error)) => return Err(error),
             (Ok(()), Ok(Value::Int(_))) => {
-                if timeout(PROBE_TIMEOUT, pushes.proven()).await.is_err() {
-                    self.set(
-                        name,
-                        SubscriptionState::Refused(
-                            "the server accepts the subscription but delivers no messages".to_owned(),
-                        ),
-                    );
-                    pushes.proven().await;
+                if timeout(PROBE_TIMEOUT, pushes.wait_for_push()).await.is_err() {
+                    let cause = "the server accepts the subscription but delivers no messages";
+                    self.set(name, SubscriptionState::Refused(cause.to_owned()));
+                    pushes.wait_for_push().await;
                 }
             }
             // There was no probe, or this user may not publish. Other users' scripts may still wake it.

@@ -13,15 +13,15 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
 
-/// The text of the probe message.
-pub(crate) const PROBE: &str = "probe";
+/// The payload of the probe message.
+pub(super) const PROBE: &str = "probe";
 /// Why a server that sends arrays cannot wake waiters.
-pub(crate) const SENDS_ARRAYS: &str =
+pub(super) const SENDS_ARRAYS: &str =
     "it sends pub/sub messages as plain arrays instead of RESP3 pushes, as Kvrocks does";
 
 /// How a server delivers messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum Delivery {
+pub(super) enum Delivery {
     #[default]
     Untested,
     Pushes,
@@ -37,18 +37,18 @@ pub(crate) struct Pushes {
 }
 
 impl Pushes {
-    pub(crate) fn delivery(&self) -> Delivery {
+    pub(super) fn delivery(&self) -> Delivery {
         *self.delivery.borrow()
     }
 
     /// Starts watching for messages on the client's channel. Must be called before subscribing to it.
-    pub(crate) fn watch_channel(&self, channel: &str) {
+    pub(super) fn watch_channel(&self, channel: &str) {
         self.array_header
             .get_or_init(|| format!("*3\r\n$7\r\nmessage\r\n${}\r\n{channel}", channel.len()).into_bytes());
     }
 
     /// Notes that a message has arrived as a push.
-    pub(crate) fn note_push(&self) {
+    pub(super) fn note_push(&self) {
         if self.delivery() == Delivery::Untested {
             self.delivery.send_if_modified(|delivery| {
                 let untested = *delivery == Delivery::Untested;
@@ -61,25 +61,24 @@ impl Pushes {
     }
 
     /// Waits until a message has arrived as a push.
-    pub(crate) async fn proven(&self) {
+    pub(super) async fn wait_for_push(&self) {
         let _ = self.delivery.subscribe().wait_for(|delivery| *delivery == Delivery::Pushes).await;
     }
 
     /// Wraps a stream so that it fails at a message in array form.
-    pub(crate) fn screen<S>(self: &Arc<Pushes>, stream: S) -> Screened<S> {
-        Screened { stream, pushes: self.clone(), matched: 0 }
+    pub(super) fn guard<S>(self: &Arc<Pushes>, stream: S) -> GuardedStream<S> {
+        GuardedStream { stream, pushes: self.clone(), matched: 0 }
     }
 }
 
-/// See [`Pushes::screen`].
-pub(crate) struct Screened<S> {
+pub(super) struct GuardedStream<S> {
     stream: S,
     pushes: Arc<Pushes>,
-    /// How many bytes of the array header the data read so far ends in.
+    /// How many bytes of the array header match the end of the data read so far.
     matched: usize,
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Screened<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for GuardedStream<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let (this, before) = (&mut *self, buffer.filled().len());
         ready!(Pin::new(&mut this.stream).poll_read(cx, buffer))?;
@@ -99,7 +98,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Screened<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Screened<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for GuardedStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }
@@ -118,11 +117,11 @@ mod tests {
     use super::*;
     use tokio::io::AsyncReadExt;
 
-    /// Reads these two chunks through the screen, and returns how the server is found to deliver messages.
+    /// Reads two chunks through a guarded stream, and returns the delivery mode that it detects.
     async fn delivery_after(first: &[u8], second: &[u8]) -> Delivery {
         let pushes = Arc::new(Pushes::default());
         pushes.watch_channel("wake:ab");
-        let read = pushes.screen(first.chain(second)).read_to_end(&mut Vec::new()).await;
+        let read = pushes.guard(first.chain(second)).read_to_end(&mut Vec::new()).await;
         assert_eq!(read.is_err(), pushes.delivery() == Delivery::Arrays);
         pushes.delivery()
     }

@@ -1,71 +1,63 @@
 //! The sentinels that a client knows: those in its URL, and those that they announce. The list outlives connections.
 
 use super::session::{Peer, Report};
-use super::tally::{self, Named, Opinion};
-use crate::backend::redis::connection::dial::Route;
+use super::tally::{self, Opinion, Primary};
+use crate::backend::redis::connection::Connector;
 use crate::error::backend::BackendError;
-use crate::net::url::{Address, Location};
+use crate::net::url::Location;
 use crate::net::{dns, tcp};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A sentinel that has been silent for this long, while the others name a primary, is taken to be decommissioned.
+/// A sentinel that has been silent for this long, while the others report a primary, is taken to be decommissioned.
 const RETIRE_AFTER: Duration = Duration::from_secs(30);
 /// No more sentinels are learned once this many are known.
 const MAX_SENTINELS: usize = 32;
 
 /// The known sentinels, and the latest answer of each.
 #[derive(Default)]
-pub(crate) struct Roster {
+pub(super) struct Roster {
     members: Vec<Member>,
     /// The primary that they last agreed on.
-    chosen: Option<Named>,
+    chosen: Option<Primary>,
 }
 
 struct Member {
-    route: Arc<Route>,
+    connector: Arc<Connector>,
     in_url: bool,
     /// For a sentinel in the URL, the ID that it last reported. For a learned one, the ID that was announced.
     id: Option<String>,
     /// Whether its silence counts against the others. It does not if the sentinel is retired, or was learned and has never answered:
     /// an announced address may be unreachable from here.
     awaited: bool,
-    last_heard: Instant,
+    last_reply: Instant,
     /// `None` until it answers or times out.
-    answer: Option<Result<Option<Named>, BackendError>>,
+    answer: Option<Result<Option<Primary>, BackendError>>,
     peers: Vec<Peer>,
 }
 
 impl Member {
-    fn new(route: Arc<Route>, announced_id: Option<String>) -> Member {
-        let in_url = announced_id.is_none();
-        Member {
-            route,
-            in_url,
-            id: announced_id,
-            awaited: in_url,
-            last_heard: Instant::now(),
-            answer: None,
-            peers: Vec::new(),
-        }
+    fn new(connector: Arc<Connector>, announced_id: Option<String>) -> Member {
+        let (in_url, last_reply) = (announced_id.is_none(), Instant::now());
+        Member { connector, in_url, id: announced_id, awaited: in_url, last_reply, answer: None, peers: Vec::new() }
     }
 
-    fn place(&self) -> &Location {
-        &self.route.address.place
+    fn location(&self) -> &Location {
+        &self.connector.address.place
     }
 
-    fn named(&self) -> Option<&Named> {
+    fn primary(&self) -> Option<&Primary> {
         self.answer.as_ref()?.as_ref().ok()?.as_ref()
     }
 
     fn opinion(&self) -> Opinion<'_> {
         match &self.answer {
-            Some(Ok(Some(named))) => Opinion::Names(named),
+            Some(Ok(Some(primary))) => Opinion::Reports(primary),
             Some(Ok(None)) => Opinion::Abstains,
             _ if !self.awaited => Opinion::Abstains,
             None => Opinion::Pending,
-            Some(Err(failure)) if failure.permanent || tcp::is_refused(failure) || dns::is_unknown(failure) => {
+            Some(Err(error)) if error.permanent || tcp::is_refused(error) || dns::is_unknown(error) => {
                 Opinion::Abstains
             }
             Some(Err(_)) => Opinion::Silent,
@@ -74,33 +66,35 @@ impl Member {
 }
 
 impl Roster {
-    /// Forgets all answers, so that the next decision rests on new ones. `in_url` leads to the sentinels in the URL.
-    pub(crate) fn restart(&mut self, in_url: &[Arc<Route>]) {
+    /// Forgets all answers, so that the next decision rests on new ones. `in_url` lists the sentinels in the URL.
+    pub(super) fn restart(&mut self, in_url: &[Arc<Connector>]) {
         if self.members.is_empty() {
-            self.members = in_url.iter().map(|route| Member::new(route.clone(), None)).collect();
+            self.members = in_url.iter().map(|connector| Member::new(connector.clone(), None)).collect();
         }
         self.members.iter_mut().for_each(|member| member.answer = None);
     }
 
-    pub(crate) fn routes(&self) -> impl Iterator<Item = &Arc<Route>> {
-        self.members.iter().map(|member| &member.route)
+    pub(super) fn connectors(&self) -> impl Iterator<Item = &Arc<Connector>> {
+        self.members.iter().map(|member| &member.connector)
     }
 
     /// Whether this sentinel is probably gone, so that it need not be asked often.
-    pub(crate) fn is_dormant(&self, route: &Arc<Route>) -> bool {
-        let is_dormant = |member: &Member| !member.in_url && !member.awaited && member.named().is_none();
-        self.members.iter().any(|member| Arc::ptr_eq(&member.route, route) && is_dormant(member))
+    pub(super) fn is_dormant(&self, connector: &Arc<Connector>) -> bool {
+        let is_dormant = |member: &Member| !member.in_url && !member.awaited && member.primary().is_none();
+        self.members.iter().any(|member| Arc::ptr_eq(&member.connector, connector) && is_dormant(member))
     }
 
     /// Records a sentinel's answer.
-    pub(crate) fn record(&mut self, route: &Arc<Route>, answer: Result<Report, BackendError>) {
-        let Some(member) = self.members.iter_mut().find(|member| Arc::ptr_eq(&member.route, route)) else { return };
+    pub(super) fn record(&mut self, connector: &Arc<Connector>, answer: Result<Report, BackendError>) {
+        let Some(member) = self.members.iter_mut().find(|member| Arc::ptr_eq(&member.connector, connector)) else {
+            return;
+        };
         member.answer = Some(answer.and_then(|Report { primary, id, peers }| {
             // An announced address may lead to another deployment, whose primary has the same name.
             if !member.in_url && id != member.id {
                 return Err(BackendError::refused("it is not the sentinel that the others announce at this address"));
             }
-            (member.id, member.awaited, member.last_heard) = (id, true, Instant::now());
+            (member.id, member.awaited, member.last_reply) = (id, true, Instant::now());
             if let Some(peers) = peers {
                 member.peers = peers;
             }
@@ -109,58 +103,53 @@ impl Roster {
     }
 
     /// Returns the primary, if the latest answers settle it.
-    pub(crate) fn decide(&mut self) -> Option<Location> {
+    pub(super) fn decide(&mut self) -> Option<Location> {
         let mut members: Vec<_> = self.members.iter().filter(|member| member.in_url || member.awaited).collect();
         // A sentinel that is known by two addresses has one vote: that of the address which answers.
-        members.sort_by_key(|member| member.named().is_none());
+        members.sort_by_key(|member| member.primary().is_none());
         let is_repeated =
             |i: usize| members[i].id.is_some() && members[..i].iter().any(|other| other.id == members[i].id);
         let opinions: Vec<_> = (0..members.len()).filter(|i| !is_repeated(*i)).map(|i| members[i].opinion()).collect();
         let winner = tally::decide(&opinions, self.chosen.as_ref())?.clone();
 
         for member in &mut self.members {
-            member.awaited &= member.last_heard.elapsed() < RETIRE_AFTER || !matches!(member.answer, Some(Err(_)));
+            member.awaited &= member.last_reply.elapsed() < RETIRE_AFTER || !matches!(member.answer, Some(Err(_)));
         }
         // Until then, the IDs of the sentinels in the URL are not known, and their announced addresses would look new.
         if self.members.iter().all(|member| !member.in_url || member.answer.is_some()) {
-            self.learn(&winner.place);
+            self.learn(&winner.location);
         }
-        Some(self.chosen.insert(winner).place.clone())
+        Some(self.chosen.insert(winner).location.clone())
     }
 
-    /// Updates the learned sentinels from the peers of those that name this primary.
+    /// Updates the learned sentinels from the peers of those that report this primary.
     fn learn(&mut self, primary: &Location) {
-        let agrees = |member: &Member| member.named().is_some_and(|named| named.place == *primary);
+        let agrees = |member: &Member| member.primary().is_some_and(|reported| reported.location == *primary);
         let mut peers: Vec<Peer> =
             self.members.iter().filter(|member| agrees(member)).flat_map(|member| member.peers.clone()).collect();
-        let reached_by_url: Vec<_> = self
-            .members
-            .iter()
-            .filter(|member| member.in_url && agrees(member))
-            .map(|member| member.id.clone())
-            .collect();
+        let in_url = self.members.iter().filter(|member| member.in_url && agrees(member));
+        let reached_by_url: Vec<_> = in_url.map(|member| member.id.clone()).collect();
         peers.retain(|peer| !reached_by_url.iter().flatten().any(|id| *id == peer.id));
 
         self.members.retain(|member| {
             let is_announced =
-                peers.iter().any(|peer| peer.place == *member.place() && member.id.as_ref() == Some(&peer.id));
+                peers.iter().any(|peer| peer.location == *member.location() && member.id.as_ref() == Some(&peer.id));
             let is_useful = agrees(member) || member.answer.is_none();
             member.in_url || is_announced || (is_useful && !reached_by_url.contains(&member.id))
         });
-        for Peer { place, id } in peers {
-            if self.members.len() < MAX_SENTINELS && self.members.iter().all(|member| *member.place() != place) {
-                let first = &self.members[0].route;
-                let route = first.to(Address { place, ..first.address.clone() });
-                self.members.push(Member::new(Arc::new(route), Some(id)));
+        for Peer { location, id } in peers {
+            if self.members.len() < MAX_SENTINELS && self.members.iter().all(|member| *member.location() != location) {
+                let connector = self.members[0].connector.with_location(location);
+                self.members.push(Member::new(Arc::new(connector), Some(id)));
             }
         }
     }
 
     /// Explains why there is no decision. Returns `None` while an answer is still expected.
-    pub(crate) fn failure(&self, name: &str) -> Option<BackendError> {
+    pub(super) fn explain_undecided(&self, name: &str) -> Option<BackendError> {
         let answers: Vec<_> = self.members.iter().map(|member| member.answer.as_ref()).collect::<Option<_>>()?;
         let is_null = |answer: &&Result<_, _>| matches!(answer, Ok(None));
-        let is_refusal = |answer: &&Result<_, BackendError>| answer.as_ref().is_err_and(|failure| failure.permanent);
+        let is_refusal = |answer: &&Result<_, BackendError>| answer.as_ref().is_err_and(|error| error.permanent);
         // If they knew the primary before, the name is right, and they are being set up again.
         if self.chosen.is_none()
             && answers.iter().any(is_null)
@@ -169,9 +158,9 @@ impl Roster {
             return Some(BackendError::refused(format!("the sentinels know no primary called {name:?}")));
         }
         let each = self.members.iter().zip(&answers).map(|(member, answer)| match answer {
-            Ok(Some(named)) => format!("{} reports {}", member.place(), named.place),
-            Ok(None) => format!("{} does not know {name:?}", member.place()),
-            Err(failure) => format!("{}: {}", member.place(), failure.cause),
+            Ok(Some(primary)) => format!("{} reports {}", member.location(), primary.location),
+            Ok(None) => format!("{} does not know {name:?}", member.location()),
+            Err(error) => format!("{}: {}", member.location(), error.cause),
         });
         let cause = format!("the sentinels report no primary: {}", each.collect::<Vec<_>>().join("; "));
         Some(BackendError { permanent: answers.iter().all(is_refusal), ..BackendError::not_sent(cause) })

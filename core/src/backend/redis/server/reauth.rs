@@ -3,8 +3,8 @@
 //! Azure closes a connection when its token expires, and ElastiCache after twelve hours, unless it sends AUTH with a new token. A
 //! rejected AUTH leaves the connection as it was.
 
-use super::Inner;
-use crate::backend::redis::reply::answer;
+use super::state::Inner;
+use crate::backend::redis::errors::answer;
 use crate::net::credentials::CredentialCache;
 use crate::runtime::events;
 use redis::aio::MultiplexedConnection;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 impl Inner {
     /// Runs for as long as the connection is in use.
-    pub(crate) async fn reauthenticate(&self, connection: &MultiplexedConnection, cache: &Arc<CredentialCache>) {
+    pub(super) async fn reauthenticate(&self, connection: &MultiplexedConnection, cache: &Arc<CredentialCache>) {
         let (mut credentials, mut accepted, mut has_warned) = (cache.latest(), None, false);
         loop {
             credentials = cache.refreshed(credentials).await;
@@ -22,8 +22,8 @@ impl Inner {
             let login = self.route.login(credentials.as_ref());
             match answer(connection.clone(), redis::cmd("AUTH").arg(login.username).arg(login.password)).await {
                 Ok(_) => (accepted, has_warned) = (credentials.clone(), false),
-                Err(failure) if !failure.code.is_empty() && !std::mem::replace(&mut has_warned, true) => {
-                    events::warn!(server = %self.shown, cause = %failure.cause, "the server rejected the new credentials");
+                Err(error) if !error.code.is_empty() && !std::mem::replace(&mut has_warned, true) => {
+                    events::warn!(server = %self.address, cause = %error.cause, "the server rejected the new credentials");
                 }
                 Err(_) => {}
             }

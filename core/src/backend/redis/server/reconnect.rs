@@ -1,10 +1,8 @@
-//! The life of a connection: one task dials, watches and dials again, until the link is closed.
+//! The connection task: it dials, monitors the connection, and reconnects with backoff until the link is closed.
 
-use super::{Inner, State, Up};
-use crate::backend::redis::connection::dial::{Dialled, ENTRY};
-use crate::backend::redis::reply::answer;
-use crate::backend::redis::restart_guard::Standing;
-use crate::backend::redis::script::Call;
+use super::state::{Inner, Session, State};
+use crate::backend::redis::connection::{Connected, HANDSHAKE_TIMEOUT, closed_by_server};
+use crate::backend::redis::{errors::answer, restart_guard::Standing, script::Call};
 use crate::backend::registration;
 use crate::backend::subscriptions::generation;
 use crate::error::backend::BackendError;
@@ -19,268 +17,272 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-/// Pauses between dials of a server that refuses or closes: the first, and the longest in its first second. Later they are a tenth of
-/// the time that it has been away, up to [`PROBE_EVERY`]: many clients may be waiting for it.
-pub(crate) const REDIAL: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(100));
-/// Pause between dials of a server that refuses us for good (password) or has been away for long, and between probes of a silent one.
-const PROBE_EVERY: Duration = Duration::from_secs(1);
+/// The reconnect backoff: the first delay, and the longest during the first second of an outage. Later the limit is a tenth of the
+/// outage so far, up to [`PROBE_INTERVAL`], because many clients may be waiting for the server.
+pub(super) const BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(100));
+/// The delay between dials after a permanent error (a wrong password) or a long outage, and between probes of an unresponsive server.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A connection, and what the server has said of itself, if it was asked first.
-type Reached = (Dialled, Option<Standing>);
+/// A connection, and the identity of its server if the restart guard needed that first.
+type Identified = (Connected, Option<Standing>);
 
 impl Inner {
-    /// Dials, watches and dials again until the link is closed.
-    pub(crate) async fn keep_connected(self: Arc<Inner>) {
+    /// Spawns the connection task, unless it is running.
+    pub(super) fn start(self: &Arc<Inner>) -> &Arc<Inner> {
+        if !self.started.swap(true, Ordering::Relaxed) {
+            self.process.spawn(self.clone().keep_connected());
+        }
+        self
+    }
+
+    async fn keep_connected(self: Arc<Inner>) {
         let mut closed = self.state.subscribe();
-        let mut pause = REDIAL.0;
-        let mut down = None;
+        let mut backoff = BACKOFF.0;
+        let mut down_since = None;
         loop {
             let dialled = tokio::select! {
-                dialled = self.dial(&mut down) => dialled,
+                dialled = self.dial(&mut down_since) => dialled,
                 _ = closed.wait_for(|s| matches!(s, State::Closed)) => return,
             };
             let began = Instant::now();
             match dialled {
-                Ok(made) => {
-                    if down.take().is_some() {
-                        events::info!(server = %self.shown, "reconnected to the server");
+                Ok(connected) => {
+                    if down_since.take().is_some() {
+                        events::info!(server = %self.address, "reconnected to the server");
                     }
-                    if !self.watch(made).await {
+                    if !self.monitor(connected).await {
                         return;
                     }
-                    // One that breaks as soon as it is made is no better than one that refuses.
-                    if began.elapsed() > PROBE_EVERY {
-                        pause = REDIAL.0;
+                    // A connection that breaks right after it is opened counts as a failed dial, and does not reset the backoff.
+                    if began.elapsed() > PROBE_INTERVAL {
+                        backoff = BACKOFF.0;
                         continue;
                     }
-                    sleep(pause).await;
+                    sleep(backoff).await;
                 }
-                Err(failure) => {
-                    let rest = if failure.permanent { PROBE_EVERY } else { pause };
-                    self.tell_down(&mut down, failure);
+                Err(error) => {
+                    let delay = if error.permanent { PROBE_INTERVAL } else { backoff };
+                    self.mark_down(&mut down_since, error);
                     tokio::select! {
-                        _ = sleep(rest) => {}
+                        _ = sleep(delay) => {}
                         _ = closed.wait_for(|s| matches!(s, State::Closed)) => return,
                     }
                 }
             }
-            let away = down.map_or(Duration::ZERO, |since: Instant| since.elapsed());
-            pause = (pause * 2).min((away / 10).clamp(REDIAL.1, PROBE_EVERY));
+            let outage = down_since.map_or(Duration::ZERO, |since: Instant| since.elapsed());
+            backoff = (backoff * 2).min((outage / 10).clamp(BACKOFF.1, PROBE_INTERVAL));
         }
     }
 
-    /// Makes a connection. One that takes long may yet come, but nobody waits for it.
-    async fn dial(&self, down: &mut Option<Instant>) -> Result<Reached, BackendError> {
+    /// Opens a connection. If that takes long, the server is marked as down, so that no call waits while the dial continues.
+    async fn dial(&self, down_since: &mut Option<Instant>) -> Result<Identified, BackendError> {
         if let Some(cache) = &self.route.credentials {
             // The provider has a timeout of its own.
             cache.get().await?;
         }
-        let mut dialling = pin!(self.reach());
-        match timeout(FIRST_CONTACT, &mut dialling).await {
-            Ok(dialled) => dialled,
-            Err(_) => {
-                self.tell_down(down, self.unconnected(FIRST_CONTACT));
-                dialling.await
-            }
+        let mut dialling = pin!(self.dial_and_identify());
+        if let Ok(dialled) = timeout(FIRST_CONTACT, &mut dialling).await {
+            return dialled;
         }
+        self.mark_down(down_since, self.connect_timeout_error(FIRST_CONTACT));
+        dialling.await
     }
 
-    /// A connection to a server that has said who it is, if that matters.
-    async fn reach(&self) -> Result<Reached, BackendError> {
-        let mut broken = 0;
+    /// Dials, and identifies the server if the restart guard needs that before the first call.
+    async fn dial_and_identify(&self) -> Result<Identified, BackendError> {
+        let mut retries = 0;
         loop {
-            let mut made = self.route.dial().await?;
+            let mut connected = self.route.dial().await?;
             if !self.guard.asks_first() {
-                return Ok((made, None));
+                return Ok((connected, None));
             }
-            let met = tokio::select! {
+            let identity = tokio::select! {
                 biased;
-                met = self.guard.meet(&made.connection, &self.route, &self.shown) => met,
-                () = &mut made.driver => Err(BackendError::not_sent("the server closed the connection")),
-                () = sleep(ENTRY) => return Err(BackendError::not_sent("the server does not answer INFO")),
+                identity = self.guard.meet(&connected.connection, &self.route, &self.address) => identity,
+                () = &mut connected.driver => Err(closed_by_server()),
+                () = sleep(HANDSHAKE_TIMEOUT) => return Err(BackendError::not_sent("the server does not answer INFO")),
             };
-            match met {
-                Ok(standing) => return Ok((made, Some(standing))),
-                // As if it had broken a moment later: calls go on waiting for the next one.
-                Err(failure) if !failure.permanent && broken < 3 => broken += 1,
-                Err(failure) => return Err(failure),
+            match identity {
+                Ok(standing) => return Ok((connected, Some(standing))),
+                // This is treated like a disconnect a moment later: calls keep waiting for the next connection.
+                Err(error) if !error.permanent && retries < 3 => retries += 1,
+                Err(error) => return Err(error),
             }
         }
     }
 
-    /// Lets calls fail at once; warns if this is new. `down`: since when.
-    fn tell_down(&self, down: &mut Option<Instant>, failure: BackendError) {
-        if down.is_none() {
-            *down = Some(Instant::now());
-            let message = crate::error::summary::connect_failure(&self.shown, &failure.cause);
-            events::warn!(server = %self.shown, cause = %failure.cause, "{message}");
+    /// Makes calls fail immediately, and logs a warning at the start of an outage.
+    fn mark_down(&self, down_since: &mut Option<Instant>, error: BackendError) {
+        if down_since.is_none() {
+            *down_since = Some(Instant::now());
+            let message = crate::error::summary::connect_failure(&self.address, &error.cause);
+            events::warn!(server = %self.address, cause = %error.cause, "{message}");
         }
         self.guard.disconnected();
-        self.set(State::Down(BackendError { maybe_applied: false, ..failure }));
+        self.set_state(State::Down(BackendError { maybe_applied: false, ..error }));
     }
 
-    /// Serves on one connection after the other until one breaks (true) or the link is closed (false).
-    async fn watch(self: &Arc<Inner>, mut made: Reached) -> bool {
+    /// Uses this connection and its replacements until one breaks (returns true) or the link is closed (returns false).
+    async fn monitor(self: &Arc<Inner>, mut connected: Identified) -> bool {
         let mut closed = self.state.subscribe();
         loop {
-            let (Dialled { connection, driver, protocol, round_trip }, standing) = made;
-            self.patience.measured(round_trip);
-            let mut driving = self.process.tasks.start(driver);
-            let up = Up::new(connection, generation(), standing.as_ref().and_then(|standing| standing.run));
-            let serving = self.serve(&up, protocol, standing);
-            let silent;
-            (made, silent) = tokio::select! {
-                _ = &mut driving => {
-                    self.broken(&up);
+            let (Connected { connection, driver, protocol, round_trip }, standing) = connected;
+            self.timeouts.measured(round_trip);
+            let mut driver_task = self.process.tasks.start(driver);
+            let session = Session::new(connection, generation(), standing.as_ref().and_then(|standing| standing.run));
+            let serving = self.serve(&session, protocol, standing);
+            let unresponsive;
+            (connected, unresponsive) = tokio::select! {
+                _ = &mut driver_task => {
+                    self.note_disconnect(&session);
                     return true;
                 }
-                () = up.life.abandon.notified() => return true,
+                () = session.health.abandon.notified() => return true,
                 _ = closed.wait_for(|s| matches!(s, State::Closed)) => {
-                    driving.detach();
+                    driver_task.detach();
                     return false;
                 }
-                replacement = self.replacement(&up) => replacement,
+                replacement = self.replacement(&session) => replacement,
             };
-            if silent {
-                drop(driving);
+            if unresponsive {
+                drop(driver_task);
             } else {
-                // What is under way there is still answered; then it closes by itself.
-                driving.detach();
-                self.exclusive.forget();
+                // Calls in flight on the old connection still get their replies. Then it closes by itself.
+                driver_task.detach();
+                self.pool.clear();
             }
             drop(serving);
         }
     }
 
-    /// A connection that is to take over, once there is one: because the old one is silent (true), or because it leads to a
-    /// replica. The primary may have another address by then, which is looked for once a second at most.
-    async fn replacement(&self, up: &Up) -> (Reached, bool) {
-        let mut looked = Instant::now();
+    /// Waits for a connection that must replace the current one, because that is unresponsive (true) or leads to a replica (false). In
+    /// the second case the name may resolve to a new primary, which is tried at most once a second.
+    async fn replacement(&self, session: &Session) -> (Identified, bool) {
+        let mut last_dial = Instant::now();
         loop {
-            let elsewhere = async {
+            let new_primary = async {
                 self.demotion.noticed.notified().await;
                 if !self.guard.is_cluster() {
-                    self.demotion.notify_others(&up.connection).await;
+                    self.demotion.notify_others(&session.connection).await;
                 }
-                sleep_until(looked + PROBE_EVERY).await;
-                self.reach().await
+                sleep_until(last_dial + PROBE_INTERVAL).await;
+                self.dial_and_identify().await
             };
             tokio::select! {
                 () = self.probe.notified() => {
-                    if let Some(made) = self.ask_again(up).await {
-                        return (made, true);
+                    if let Some(connected) = self.health_check(session).await {
+                        return (connected, true);
                     }
                 }
-                dialled = elsewhere => {
-                    looked = Instant::now();
-                    if let Ok(made) = dialled {
-                        // Others may have met it, too.
+                dialled = new_primary => {
+                    last_dial = Instant::now();
+                    if let Ok(connected) = dialled {
+                        // Discard the notifications from other calls that reached the same replica.
                         let _ = self.demotion.noticed.notified().now_or_never();
-                        return (made, false);
+                        return (connected, false);
                     }
                 }
             }
         }
     }
 
-    /// Probes a silent server: by a PING behind everything that was sent, and once a second by a new connection, which is given
-    /// if it answers first. If the old one had rested, the first of them is made at once.
-    async fn ask_again(&self, up: &Up) -> Option<Reached> {
-        let (mut old, answers) = (up.connection.clone(), up.life.answers.load(Ordering::Relaxed));
+    /// Probes an unresponsive server with a PING behind everything that was sent, and with a new connection once a second. Returns the
+    /// new connection if that answers first. If the old one is suspect, the first new one is dialled immediately.
+    async fn health_check(&self, session: &Session) -> Option<Identified> {
+        let (mut old, replies) = (session.connection.clone(), session.health.replies());
         let ping = redis::cmd("PING");
-        let answered = async {
+        let pong = async {
             if old.send_packed_command(&ping).await.is_err() {
-                // It has met a broken connection, which ends the driver too.
+                // The connection is broken, which also ends the driver.
                 std::future::pending().await
             }
         };
         let dialled = async {
             loop {
-                if !up.life.doubted.swap(false, Ordering::Relaxed) {
-                    sleep(PROBE_EVERY).await;
+                if !session.health.suspect.swap(false, Ordering::Relaxed) {
+                    sleep(PROBE_INTERVAL).await;
                 }
-                if let Ok(made) = self.reach().await {
-                    return made;
+                if let Ok(connected) = self.dial_and_identify().await {
+                    return connected;
                 }
             }
         };
         let warned = AtomicBool::new(false);
         let warning = async {
-            sleep(PROBE_EVERY).await;
+            sleep(PROBE_INTERVAL).await;
             warned.store(true, Ordering::Relaxed);
-            events::warn!(server = %self.shown, "the server is not responding: skipping it until it answers a health check");
+            events::warn!(server = %self.address, "the server is not responding: skipping it until it answers a health check");
             std::future::pending::<()>().await;
         };
         tokio::select! {
-            () = answered => {}
+            () = pong => {}
             () = warning => {}
-            made = dialled => {
-                // Unless the old one has answered somebody meanwhile: it is slow, and others wait for its next answers.
-                if up.life.answers.load(Ordering::Relaxed) == answers {
-                    return Some(made);
+            connected = dialled => {
+                // If the old connection has delivered a reply meanwhile, it is only slow, and other calls wait for its next replies.
+                if session.health.replies() == replies {
+                    return Some(connected);
                 }
             }
         }
-        // At once: it may just have handed a lock to somebody, whose next call must reach it.
-        up.answered();
-        // It may have been silent because it is further away than it was.
+        // Mark the server as responsive immediately: it may just have handed off a lock, and the new holder's next call must reach it.
+        session.note_reply();
+        // The server may have seemed unresponsive because its latency has increased.
         let began = Instant::now();
-        if let Ok(Ok(_)) = timeout(PROBE_EVERY, old.send_packed_command(&ping)).await {
-            self.patience.measured(began.elapsed());
+        if let Ok(Ok(_)) = timeout(PROBE_INTERVAL, old.send_packed_command(&ping)).await {
+            self.timeouts.measured(began.elapsed());
         }
-        up.answered();
+        session.note_reply();
         if warned.into_inner() {
-            events::info!(server = %self.shown, "reconnected to the server");
+            events::info!(server = %self.address, "reconnected to the server");
         }
         None
     }
 
-    /// Lets calls use this connection; keeps the client registered and its channels subscribed on it until the result
-    /// is dropped.
-    fn serve(self: &Arc<Inner>, up: &Up, protocol: ProtocolVersion, standing: Option<Standing>) -> Vec<Task<()>> {
-        // The one before may have confirmed a subscription after it was found broken.
-        self.channels.forget_connection();
+    /// Makes this connection available to calls. The returned tasks keep the client registered and its channels subscribed on it.
+    fn serve(
+        self: &Arc<Inner>,
+        session: &Session,
+        protocol: ProtocolVersion,
+        standing: Option<Standing>,
+    ) -> Vec<Task<()>> {
+        // The previous connection may have confirmed a subscription after it was found broken.
+        self.subscriptions.forget_connection();
         let mut tasks = Vec::new();
-        let met = standing.map(|standing| self.guard.adopt(standing, &self.shown)).is_some();
-        if !met {
-            let (inner, connection) = (self.clone(), up.connection.clone());
+        if let Some(standing) = standing {
+            self.guard.adopt(standing, &self.address);
+        } else {
+            let (inner, connection) = (self.clone(), session.connection.clone());
             tasks.push(self.process.tasks.start(async move {
-                if let Ok(standing) = inner.guard.meet(&connection, &inner.route, &inner.shown).await {
-                    inner.guard.adopt(standing, &inner.shown);
+                if let Ok(standing) = inner.guard.meet(&connection, &inner.route, &inner.address).await {
+                    inner.guard.adopt(standing, &inner.address);
                 }
                 inner.notify_observer();
             }));
         }
-        let (inner, connection, generation) = (self.clone(), up.connection.clone(), up.generation);
+        let (inner, connection, generation) = (self.clone(), session.connection.clone(), session.generation);
         let mut registering = Box::pin(async move {
-            let connection = &connection;
-            let registration = &inner.registration;
-            let set = Call::command("SET", &[registration.key()], vec![]).with((
-                &registration.text,
-                "PX",
-                registration::TTL.as_millis(),
-            ));
-            registration.keep(&inner.shown, || answer(connection.clone(), set.short())).await
+            let (connection, registration) = (&connection, &inner.registration);
+            let set = Call::command("SET", &[registration.key()], vec![]);
+            let set = set.with((&registration.text, "PX", registration::TTL.as_millis()));
+            registration.keep(&inner.address, || answer(connection.clone(), set.short())).await
         });
-        // Sent before any call, so that nobody holds a lock unregistered.
+        // The registration is sent before any call, so that no client holds a lock without being registered.
         if (&mut registering).now_or_never().is_none() {
             tasks.push(self.process.tasks.start(registering));
         }
-        self.set(State::Up(up.clone()));
-        let (inner, connection) = (self.clone(), up.connection.clone());
-        tasks.push(self.process.tasks.start(async move { inner.guard_connection(&connection).await }));
+        self.set_state(State::Up(session.clone()));
+        let (inner, connection) = (self.clone(), session.connection.clone());
+        tasks.push(self.process.tasks.start(async move { inner.run_restart_guard(&connection).await }));
         if let Some(cache) = self.route.credentials.clone() {
-            let (inner, connection) = (self.clone(), up.connection.clone());
+            let (inner, connection) = (self.clone(), session.connection.clone());
             tasks.push(self.process.tasks.start(async move { inner.reauthenticate(&connection, &cache).await }));
         }
         self.guard.tell();
         self.notify_observer();
-        let (inner, connection) = (self.clone(), up.connection.clone());
-        tasks.push(
-            self.process.tasks.start(async move {
-                inner.channels.serve(&connection, protocol, generation, &inner.route.pushes).await
-            }),
-        );
+        let (inner, connection) = (self.clone(), session.connection.clone());
+        let subscribing =
+            async move { inner.subscriptions.serve(&connection, protocol, generation, &inner.route.pushes).await };
+        tasks.push(self.process.tasks.start(subscribing));
         tasks
     }
 }

@@ -1,18 +1,17 @@
 //! The restart guard's work on a connection: finding out when a restarted server accepts writes, and keeping its roster.
 
-use super::Inner;
-use crate::backend::redis::connection::dial::ENTRY;
-use crate::backend::redis::script::Call;
+use super::state::Inner;
+use crate::backend::redis::{connection::HANDSHAKE_TIMEOUT, script::Call};
 use redis::aio::MultiplexedConnection;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
-/// The shortest and the longest pause between probes. In between it is a twentieth of the time waited so far.
-const PROBE_PAUSE: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
+/// The shortest and the longest delay between probes. In between it is a twentieth of the time waited so far.
+const PROBE_DELAY: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
 
 impl Inner {
     /// Runs for as long as the connection is in use.
-    pub(crate) async fn guard_connection(&self, connection: &MultiplexedConnection) {
+    pub(super) async fn run_restart_guard(&self, connection: &MultiplexedConnection) {
         let grace = async {
             loop {
                 self.guard.awaits_writes().await;
@@ -23,7 +22,7 @@ impl Inner {
         tokio::select! {
             biased;
             () = grace => {}
-            () = self.guard.keep_roster(connection, &self.shown, || self.demotion.noticed.notify_one()) => {}
+            () = self.guard.keep_roster(connection, &self.address, || self.demotion.noticed.notify_one()) => {}
         }
     }
 
@@ -33,22 +32,21 @@ impl Inner {
         let mut late = false;
         loop {
             match self.run(&probe).await {
-                Err(failure) if failure.is_temporary() => self.guard.rejects_writes(failure),
-                Err(failure) if failure.code.is_empty() => {}
+                Err(error) if error.is_temporary() => self.guard.rejects_writes(error),
+                Err(error) if error.code.is_empty() => {}
                 // Any other error, such as a redirect, comes from a server that is ready.
                 _ if !self.guard.needs_meeting(late) => return late,
-                // It may have been promoted meanwhile, and can now answer what it could not before.
+                // The server may have been promoted meanwhile, and can now answer the queries that it rejected before.
                 _ => {
-                    if let Ok(Ok(standing)) =
-                        timeout(ENTRY, self.guard.meet(connection, &self.route, &self.shown)).await
-                    {
-                        self.guard.adopt(standing, &self.shown);
+                    let identify = self.guard.meet(connection, &self.route, &self.address);
+                    if let Ok(Ok(standing)) = timeout(HANDSHAKE_TIMEOUT, identify).await {
+                        self.guard.adopt(standing, &self.address);
                         return true;
                     }
                 }
             }
             late = true;
-            sleep((began.elapsed() / 20).clamp(PROBE_PAUSE.0, PROBE_PAUSE.1)).await;
+            sleep((began.elapsed() / 20).clamp(PROBE_DELAY.0, PROBE_DELAY.1)).await;
         }
     }
 }

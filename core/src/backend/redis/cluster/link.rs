@@ -1,0 +1,203 @@
+//! [`Cluster`], which passes each call to the node that owns its key.
+
+use super::redirects::is_slot_unavailable;
+use super::state::Inner;
+use super::table;
+use crate::backend::hash_tag::hash_slot;
+use crate::backend::redis::connection::{Connector, dedicated::DedicatedConnection};
+use crate::backend::redis::{link::Link, reply::Reply, script::Call};
+use crate::backend::reply::{Pong, Response, Scanned};
+use crate::backend::request::MAX_BACKGROUND_REQUESTS;
+use crate::backend::setup::Setup;
+use crate::backend::subscriptions::Subscription;
+use crate::backend::vote::Vote;
+use crate::error::backend::BackendError;
+use crate::net::adaptive_timeout::FIRST_CONTACT;
+use crate::runtime::clock::Moment;
+use crate::runtime::sync::Locked;
+use crate::stats::ServerStats;
+use futures_util::future::{BoxFuture, join_all};
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// A single server or a cluster. It connects on first use, and closes when it is dropped.
+pub(crate) struct Cluster(Arc<Inner>);
+
+impl Cluster {
+    pub(crate) fn new(url: Connector, setup: Setup) -> Cluster {
+        Cluster(Inner::new(url, setup))
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        self.close();
+    }
+}
+
+impl Link for Cluster {
+    fn run(&self, call: Arc<Call>) -> Response<Reply> {
+        let inner = self.0.clone();
+        inner.calls.add(1);
+        let node = inner.owner(call.key());
+        Box::pin(async move {
+            let mut result = node.server.call(&call).await;
+            if let Err(error) = result {
+                // Boxed, because few calls need it.
+                result = Box::pin(inner.retry(&call, node, error)).await;
+                inner.failures.add(u64::from(result.is_err()));
+            }
+            result
+        })
+    }
+
+    fn settle(&self, call: Arc<Call>, retry_for: Duration) {
+        let node = self.0.owner(call.key());
+        if self.0.background.count() >= MAX_BACKGROUND_REQUESTS && node.is_down() {
+            return;
+        }
+        let delivery = node.server.deliver(call.clone(), retry_for);
+        let (inner, pending) = (self.0.clone(), (self.0.background.begin(), self.0.url.process.pending.begin()));
+        self.0.url.process.spawn(async move {
+            let _pending = pending;
+            inner.deliver(call, node, delivery, retry_for).await;
+        });
+    }
+
+    fn exclusive(&self, key: &str, fresh: bool, wait: Duration) -> Response<DedicatedConnection> {
+        let (inner, node) = (self.0.clone(), self.0.owner(Some(key)));
+        let connection = node.server.exclusive(key, fresh, wait);
+        Box::pin(async move { connection.await.map_err(|error| inner.explain(&node, error)) })
+    }
+
+    fn sent_elsewhere(&self, error: &BackendError) -> bool {
+        if let Some(redirect) = error.redirect.as_deref().filter(|redirect| !redirect.once) {
+            let from = self.0.table().owner_or_seed(redirect.slot).cloned().expect("there is always a seed");
+            self.0.follow(redirect, &from);
+        }
+        error.redirect.is_some() || is_slot_unavailable(error)
+    }
+
+    fn allows_multi_lock(&self, keys: &[&str]) -> bool {
+        self.0.table().is_empty() || keys.iter().map(hash_slot).collect::<HashSet<_>>().len() < 2
+    }
+
+    fn subscribe(&self, channel: &str, key: &str) -> Subscription {
+        self.0.owner(Some(key)).server.subscribe(channel, key)
+    }
+
+    fn join_subscription(&self, channel: &str, key: &str) -> Option<Subscription> {
+        self.0.owner(Some(key)).server.join_subscription(channel, key)
+    }
+
+    fn move_subscription(&self, subscription: &Subscription, key: &str) -> Option<Subscription> {
+        if self.0.table().is_empty() {
+            return None;
+        }
+        let owner = self.0.owner(Some(key));
+        (!subscription.is_on(owner.server.subscriptions())).then(|| owner.server.subscribe(subscription.name(), key))
+    }
+
+    fn scan(&self, prefix: String) -> Response<Scanned> {
+        let (inner, timeout) = (self.0.clone(), self.timeout().max(FIRST_CONTACT));
+        Box::pin(async move {
+            // The ping discovers all nodes.
+            inner.ping(timeout).await?;
+            let mut all = Scanned::default();
+            for node in inner.nodes() {
+                let scanned = node.server.scan(prefix.clone()).await.map_err(|error| inner.explain(&node, error))?;
+                all.keys.extend(scanned.keys);
+                all.commands += scanned.commands;
+            }
+            Ok(all)
+        })
+    }
+
+    fn address(&self) -> &str {
+        &self.0.address
+    }
+
+    fn timeout(&self) -> Duration {
+        self.0.nodes().iter().map(|node| node.server.timeout()).max().unwrap_or_default()
+    }
+
+    fn ping(&self, timeout: Duration) -> Response<Pong> {
+        let inner = self.0.clone();
+        Box::pin(async move { inner.ping(timeout).await })
+    }
+
+    fn stats(&self) -> ServerStats {
+        ServerStats { address: self.0.address.clone(), calls: self.0.calls.get(), failures: self.0.failures.get() }
+    }
+
+    fn flushed(&self) -> BoxFuture<'static, ()> {
+        let inner = self.0.clone();
+        Box::pin(async move { inner.background.over().await })
+    }
+
+    fn unregister(&self) -> BoxFuture<'static, ()> {
+        let node = self.0.owner(Some(self.0.setup.registration.key()));
+        let done = node.server.unregister();
+        Box::pin(async move {
+            done.await;
+            drop(node);
+        })
+    }
+
+    fn close(&self) {
+        self.0.closed.store(true, Ordering::Release);
+        *self.0.refresh_task.locked() = None;
+        self.0.nodes().iter().for_each(|node| node.server.close());
+    }
+
+    fn restarted_at(&self) -> Moment {
+        self.0.nodes().iter().map(|node| node.server.restarted_at()).max().unwrap_or(Moment(0))
+    }
+
+    fn vote(&self, _sent: Moment) -> Vote {
+        // A cluster is never a member of a quorum.
+        Vote::Full
+    }
+
+    fn is_reachable(&self) -> bool {
+        true
+    }
+}
+
+impl Inner {
+    /// Pings all nodes. Returns the slowest reply, or the error of a node that does not answer.
+    async fn ping(&self, timeout: Duration) -> Result<Pong, BackendError> {
+        let deadline = Instant::now() + timeout;
+        let nodes = self.nodes();
+        // While the table is empty, the only node is the seed.
+        if let [seed] = &nodes[..]
+            && self.table().is_empty()
+        {
+            let pong = seed.server.ping(timeout).await?;
+            if !seed.server.is_cluster() {
+                return Ok(pong);
+            }
+            self.refresh().await;
+            self.request_refresh();
+        }
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        let info = Call::command("CLUSTER", &[], vec![b"INFO".to_vec()]);
+        let pings = self.nodes().into_iter().map(|node| {
+            let info = &info;
+            async move {
+                let pong = node.server.ping(remaining).await.map_err(|error| self.explain(&node, error))?;
+                let reply = node.server.call(info).await.ok();
+                if reply.and_then(|reply| table::field(&reply.value, "cluster_state")).as_deref() == Some("fail") {
+                    return Err(BackendError::not_sent(format!("node {}: the cluster is down", node.location)));
+                }
+                Ok(pong)
+            }
+        });
+        let pongs = join_all(pings).await.into_iter().collect::<Result<Vec<_>, _>>()?;
+        let slowest = pongs.into_iter().max_by_key(|pong| pong.round_trip);
+        slowest.ok_or_else(|| BackendError::not_sent("the cluster reports no nodes"))
+    }
+}

@@ -1,0 +1,142 @@
+//! Follows MOVED and ASK redirects, and retries calls while a slot is migrating or has no owner.
+
+use super::refresh::REFRESH_BACKOFF;
+use super::state::Inner;
+use super::table::Node;
+use crate::backend::hash_tag::hash_slot;
+use crate::backend::redis::{reply::Reply, script::Call};
+use crate::error::backend::{BackendError, Redirect};
+use futures_util::future::BoxFuture;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// How often a call is sent without a backoff in between.
+const MAX_ATTEMPTS: u32 = 5;
+/// The first and the longest delay for a call whose slot is migrating. The delay doubles each time.
+const BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(160));
+
+/// Whether the cluster is temporarily unable to answer, because a slot has no owner or is migrating.
+pub(super) fn is_slot_unavailable(error: &BackendError) -> bool {
+    matches!(&*error.code, "TRYAGAIN" | "CLUSTERDOWN") || error.cause.contains("attempted to access a non local key")
+}
+
+impl Inner {
+    /// Resends a failed call if it has certainly not run, and another node may own its key.
+    pub(super) async fn retry(
+        &self,
+        call: &Call,
+        mut node: Arc<Node>,
+        mut error: BackendError,
+    ) -> Result<Reply, BackendError> {
+        let (mut backoff, mut attempts) = (BACKOFF.0, 1);
+        while attempts < MAX_ATTEMPTS {
+            let mut asking = false;
+            attempts += 1;
+            if let Some(redirect) = &error.redirect {
+                asking = redirect.once;
+                node = self.follow(redirect, &node);
+            } else if is_slot_unavailable(&error) && backoff <= BACKOFF.1 {
+                self.request_refresh();
+                sleep(backoff).await;
+                (backoff, attempts) = (backoff * 2, 1);
+                node = self.owner(call.key());
+            } else {
+                // The node may have been replaced by now.
+                let owner = call.key().and_then(|key| self.table().owner(hash_slot(key)).cloned());
+                let other = owner.filter(|owner| !Arc::ptr_eq(owner, &node));
+                match other.filter(|_| !error.maybe_applied && error.code.is_empty()) {
+                    Some(successor) => node = successor,
+                    None => break,
+                }
+            }
+            let result = if asking { node.server.call_asking(call).await } else { node.server.call(call).await };
+            match result {
+                Ok(reply) => return Ok(reply),
+                Err(next) => error = next,
+            }
+        }
+        Err(self.explain(&node, error))
+    }
+
+    /// Returns the error to report. An error without a reply may mean that the node is gone, so it also triggers a refresh.
+    pub(super) fn explain(&self, node: &Node, error: BackendError) -> BackendError {
+        if error.code.is_empty() && !self.table().is_empty() {
+            self.request_refresh();
+        }
+        let cause = match &error.redirect {
+            Some(to) => format!("too many cluster redirects, the last to {}:{}", to.host, to.port),
+            // An error reply needs no node address.
+            None if node.location == self.url.address.place || !error.code.is_empty() => return error,
+            None => format!("node {}: {}", node.location, error.cause),
+        };
+        BackendError { cause, permanent: error.permanent && error.redirect.is_none(), ..error }
+    }
+
+    /// Records a redirect from the node `from`, and returns the node that it points to.
+    pub(super) fn follow(&self, redirect: &Redirect, from: &Node) -> Arc<Node> {
+        let from = from.server.current_location();
+        let location = self.aliases.redirect(from.named(&redirect.host, redirect.port), &from);
+        let mut table = self.table_mut();
+        let before = table.owner_or_seed(redirect.slot).cloned();
+        let node = table.find(&location, redirect.slot).unwrap_or_else(|successor| self.new_node(location, successor));
+        if redirect.once {
+            table.importing.insert(node.location.to_string(), node.clone());
+            return node;
+        }
+        table.moved.insert(redirect.slot, node.clone());
+        drop(table);
+        self.wake(before.iter(), false);
+        self.request_refresh();
+        node
+    }
+
+    /// Completes a background `delivery` that has started on `node`, following the key to other nodes.
+    pub(super) async fn deliver(
+        &self,
+        call: Arc<Call>,
+        mut node: Arc<Node>,
+        mut delivery: BoxFuture<'static, Option<BackendError>>,
+        retry_for: Duration,
+    ) {
+        let deadline = Instant::now() + retry_for;
+        let mut backoff = BACKOFF.0;
+        loop {
+            let redirect = tokio::select! {
+                biased;
+                redirected = &mut delivery => match redirected {
+                    Some(error) => error.redirect,
+                    None => return,
+                },
+                () = self.moved_from(&node, call.key()) => None,
+            };
+            sleep(backoff).await;
+            backoff = (backoff * 2).min(REFRESH_BACKOFF.1);
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            if remaining.is_zero() {
+                return;
+            }
+            node = match redirect {
+                Some(redirect) if redirect.once => {
+                    if self.follow(&redirect, &node).server.call_asking(&call).await.is_ok() {
+                        return;
+                    }
+                    node
+                }
+                Some(redirect) => self.follow(&redirect, &node),
+                None => self.owner(call.key()),
+            };
+            delivery = node.server.deliver(call.clone(), remaining);
+        }
+    }
+
+    /// Waits until `node` no longer owns the key.
+    async fn moved_from(&self, node: &Arc<Node>, key: Option<&str>) {
+        let mut changes = self.table_changes.subscribe();
+        while Arc::ptr_eq(&self.owner(key), node) {
+            if changes.changed().await.is_err() {
+                std::future::pending().await
+            }
+        }
+    }
+}

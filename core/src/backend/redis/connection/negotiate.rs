@@ -1,0 +1,118 @@
+//! Finds a handshake that the server accepts. It falls back from RESP3 to RESP2, and diagnoses a server that just disconnects.
+//!
+//! The first attempt stores the IP address that it reached in `peer`, and the later ones use it.
+
+use super::connect_error::{ConnectError, expects_tls};
+use super::connector::{Attempt, Connected, Connection, Connector, Greeting, HANDSHAKE_TIMEOUT};
+use super::proxy;
+use crate::error::backend::BackendError;
+use crate::net::credentials::Login;
+use crate::net::tls_probe;
+use std::net::SocketAddr;
+use tokio::time::timeout;
+
+impl Connector {
+    /// Opens a connection for calls and pub/sub messages. It always tries RESP3 first: wake-ups depend on RESP3, and one accidental
+    /// failure must not disable them permanently.
+    pub(crate) async fn connect_shared(&self) -> Result<Connected, BackendError> {
+        self.log_in(|login| async move {
+            let mut peer = None;
+            let result = self.negotiate(&login, &mut peer).await;
+            if let Some(peer) = peer {
+                self.resolver.judge(peer, result.is_ok());
+            }
+            result
+        })
+        .await
+    }
+
+    pub(crate) async fn connect_dedicated(&self) -> Result<Connection, BackendError> {
+        let connect = |login| async move {
+            self.connect_resp2(&login, &mut self.resolver.last_good()).await.map_err(ConnectError::into_error)
+        };
+        let connected = self.log_in(connect).await?;
+        Ok((connected.connection, connected.driver))
+    }
+
+    /// Connects to a sentinel. Most have no password and reject the servers' credentials, which does not mean that those are wrong.
+    pub(crate) async fn connect_sentinel(&self) -> Result<Connection, BackendError> {
+        let mut credentials = match &self.credentials {
+            Some(cache) => Some(cache.get().await?),
+            None => None,
+        };
+        let (mut peer, mut cache) = (None, self.credentials.as_ref());
+        let result = loop {
+            let login = &self.login(credentials.as_ref());
+            match self.connect(Greeting::Resp2, login, &mut peer).await {
+                Err(ConnectError::UnwantedPassword(_)) => {}
+                Err(ConnectError::Failed(BackendError { permanent: true, .. })) => {
+                    if let (Some(cache), Some(used)) = (cache.take(), &mut credentials)
+                        && let Ok(newer) = cache.after_refusal(used).await
+                        && std::mem::replace(used, newer) != *used
+                    {
+                        continue;
+                    }
+                }
+                result => break result,
+            }
+            break self.connect(Greeting::Resp2WithoutPassword, login, &mut peer).await;
+        };
+        let connected = result.map_err(ConnectError::into_error)?;
+        Ok((connected.connection, connected.driver))
+    }
+
+    async fn negotiate(&self, login: &Login, peer: &mut Option<SocketAddr>) -> Result<Connected, BackendError> {
+        let mut error = match self.connect(Greeting::Resp3, login, peer).await {
+            // Old servers and some proxies always disconnect at HELLO. A single disconnect may be an accident.
+            Err(ConnectError::Closed) => match self.connect(Greeting::Resp3, login, peer).await {
+                Ok(connected) => return Ok(connected),
+                Err(error) => error,
+            },
+            Ok(connected) => return Ok(connected),
+            Err(error) => error,
+        };
+        if !matches!(error, ConnectError::Failed(_)) {
+            error = match self.connect_resp2(login, peer).await {
+                // The server may have been closing all connections until now, as a proxy does while its Redis starts.
+                Ok(resp2) if matches!(error, ConnectError::Closed) => {
+                    return Ok(self.connect(Greeting::Resp3, login, peer).await.unwrap_or(resp2));
+                }
+                Ok(connected) => return Ok(connected),
+                // The reply to HELLO is more informative.
+                Err(ConnectError::Closed) => error,
+                Err(error) => error,
+            };
+        }
+        if let (ConnectError::Closed, Some(peer), false) = (&error, *peer, self.address.tls())
+            && tls_probe::speaks_tls(peer).await
+        {
+            return Err(expects_tls());
+        }
+        if matches!(error, ConnectError::Closed) && self.answers_ping(login, peer).await {
+            // The server may have started just now.
+            return match self.connect_resp2(login, peer).await {
+                Ok(resp2) => Ok(self.connect(Greeting::Resp3, login, peer).await.unwrap_or(resp2)),
+                Err(ConnectError::Closed) if self.answers_ping(login, peer).await => {
+                    Err(BackendError::refused(proxy::CLOSES_AT_HANDSHAKE))
+                }
+                Err(error) => Err(error.into_error()),
+            };
+        }
+        Err(error.into_error())
+    }
+
+    async fn answers_ping(&self, login: &Login, peer: &mut Option<SocketAddr>) -> bool {
+        let Ok(Connected { mut connection, driver, .. }) = self.connect(Greeting::Minimal, login, peer).await else {
+            return false;
+        };
+        let _driver = self.process.tasks.start(driver);
+        matches!(timeout(HANDSHAKE_TIMEOUT, connection.send_packed_command(&redis::cmd("PING"))).await, Ok(Ok(_)))
+    }
+
+    async fn connect_resp2(&self, login: &Login, peer: &mut Option<SocketAddr>) -> Attempt {
+        match self.connect(Greeting::Resp2, login, peer).await {
+            Err(ConnectError::UnwantedPassword(_)) => self.connect(Greeting::Resp2WithoutPassword, login, peer).await,
+            result => result,
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! Connects to the primary that the sentinels report, and polls them to notice a failover.
+
+use super::roster::Roster;
+use super::session::{Report, Session};
+use crate::backend::redis::connection::{Connected, Connector, Hosts};
+use crate::error::backend::BackendError;
+use crate::net::url::{Address, Location};
+use crate::runtime::sync::Locked;
+use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::time::sleep;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval for a learned sentinel that does not answer. Sentinels announce a dead peer until they are reset.
+const DORMANT_POLL_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The known sentinels of one URL.
+#[derive(Default)]
+pub(crate) struct Sentinels(Arc<Mutex<Roster>>);
+
+impl Sentinels {
+    /// Connects to the primary called `name`. The connection closes when the sentinels report another one.
+    pub(crate) async fn dial_primary(
+        &self,
+        url: &Connector,
+        hosts: &Hosts,
+        name: &str,
+        sentinels: &[Address],
+    ) -> Result<Connected, BackendError> {
+        self.0.locked().restart(hosts.connectors(url, sentinels));
+        let (polled, queries) = Default::default();
+        let mut watch = Watch { name: name.to_owned(), roster: self.0.clone(), polled, queries };
+        let location = watch.primary().await?;
+        let connector = hosts.current().filter(|current| current.address.place == location).unwrap_or_else(|| {
+            let connector = Arc::new(url.with_location(location.clone()));
+            hosts.set_current(connector.clone());
+            connector
+        });
+        let mut moved = Box::pin(watch.until_moved_from(location.clone()));
+        let result = tokio::select! {
+            result = connect_writable(&connector) => result,
+            // A frozen primary keeps the dial waiting.
+            () = &mut moved => Err(BackendError::not_sent("the primary changed while connecting")),
+        };
+        let Connected { connection, driver, protocol, round_trip } = result.map_err(|error| BackendError {
+            cause: format!("the sentinels report the primary at {location}: {}", error.cause),
+            ..error
+        })?;
+        let driver = Box::pin(async {
+            tokio::select! {
+                () = driver => {}
+                () = moved => {}
+            }
+        });
+        Ok(Connected { connection, driver, protocol, round_trip })
+    }
+}
+
+/// Connects to a server unless it is a replica, which a new primary still is until the failover ends.
+async fn connect_writable(connector: &Connector) -> Result<Connected, BackendError> {
+    let mut connected = connector.connect_shared().await?;
+    // A user who may not run INFO finds out at the first write.
+    let is_replica = connected.fetch_role().await?.role == "slave";
+    if is_replica { Err(BackendError::not_sent("the server is a replica")) } else { Ok(connected) }
+}
+
+/// Polls every known sentinel, each at its own pace, so that a slow one delays no other.
+struct Watch {
+    /// The primary's name.
+    name: String,
+    roster: Arc<Mutex<Roster>>,
+    /// The sentinels that have a query in `queries`.
+    polled: Vec<Arc<Connector>>,
+    queries: FuturesUnordered<BoxFuture<'static, (Session, Result<Report, BackendError>)>>,
+}
+
+impl Watch {
+    /// Waits until the sentinels agree on a primary, or all have answered or timed out.
+    async fn primary(&mut self) -> Result<Location, BackendError> {
+        loop {
+            if let Some(location) = self.next_decision().await {
+                return Ok(location);
+            }
+            if let Some(error) = self.roster.locked().explain_undecided(&self.name) {
+                return Err(error);
+            }
+        }
+    }
+
+    /// Waits until the sentinels agree on a primary other than `location`.
+    async fn until_moved_from(mut self, location: Location) {
+        while !self.next_decision().await.is_some_and(|reported| reported != location) {}
+    }
+
+    /// Waits for one more answer, and returns the primary if the answers settle it.
+    async fn next_decision(&mut self) -> Option<Location> {
+        let known: Vec<_> = self.roster.locked().connectors().cloned().collect();
+        for connector in known {
+            if !self.polled.iter().any(|polled| Arc::ptr_eq(polled, &connector)) {
+                self.polled.push(connector.clone());
+                self.schedule(Session::new(connector, &self.name), None);
+            }
+        }
+        let (session, answer) = self.queries.next().await?;
+        let mut roster = self.roster.locked();
+        roster.record(&session.connector, answer);
+        let decision = roster.decide();
+        if roster.connectors().any(|connector| Arc::ptr_eq(connector, &session.connector)) {
+            let delay = if roster.is_dormant(&session.connector) { DORMANT_POLL_INTERVAL } else { POLL_INTERVAL };
+            self.schedule(session, Some(delay));
+        } else {
+            self.polled.retain(|connector| !Arc::ptr_eq(connector, &session.connector));
+        }
+        decision
+    }
+
+    fn schedule(&self, mut session: Session, after: Option<Duration>) {
+        self.queries.push(Box::pin(async move {
+            if let Some(delay) = after {
+                sleep(delay).await;
+            }
+            let answer = session.query().await;
+            (session, answer)
+        }));
+    }
+}

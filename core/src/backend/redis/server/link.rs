@@ -1,0 +1,169 @@
+//! [`Server`], the handle to one Redis server.
+
+use super::state::{Inner, State};
+use crate::backend::redis::connection::{Connector, dedicated::DedicatedConnection};
+use crate::backend::redis::{link::Link, reply::Reply, restart_guard::RestartGuard, scan::scan, script::Call};
+use crate::backend::reply::{Pong, Response, Scanned};
+use crate::backend::setup::Setup;
+use crate::backend::subscriptions::{Subscription, Subscriptions};
+use crate::backend::vote::Vote;
+use crate::error::backend::BackendError;
+use crate::net::url::Location;
+use crate::runtime::clock::Moment;
+use crate::stats::ServerStats;
+use futures_util::future::BoxFuture;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// A member of a quorum, or a node of a cluster. It connects on first use, and closes when it is dropped.
+pub(crate) struct Server(Arc<Inner>);
+
+impl Server {
+    pub(crate) fn new(connector: Connector, setup: &Setup, guard: RestartGuard) -> Server {
+        Server(Arc::new(Inner::new(connector, setup, guard)))
+    }
+
+    /// Starts connecting, if that has not happened yet.
+    pub(crate) fn start(&self) {
+        self.0.start();
+    }
+
+    /// Runs a call within its timeout. Unlike [`Link::run`], it does not count in the statistics.
+    pub(crate) async fn call(&self, call: &Call) -> Result<Reply, BackendError> {
+        self.0.start().run(call).await
+    }
+
+    /// Follows an ASK redirect: sends the call once, preceded by ASKING.
+    pub(crate) async fn call_asking(&self, call: &Call) -> Result<Reply, BackendError> {
+        self.0.start().run_asking(call).await
+    }
+
+    /// See [`Inner::start_delivery`].
+    pub(crate) fn deliver(&self, call: Arc<Call>, retry_for: Duration) -> BoxFuture<'static, Option<BackendError>> {
+        self.0.start_delivery(call, retry_for)
+    }
+
+    pub(crate) fn is_cluster(&self) -> bool {
+        self.0.guard.is_cluster()
+    }
+
+    pub(crate) fn current_location(&self) -> Location {
+        self.0.route.current_location()
+    }
+
+    /// Closes the current connection and dials again.
+    pub(crate) fn reconnect(&self) {
+        if let Some(session) = self.0.session() {
+            self.0.abandon(&session);
+        }
+    }
+
+    /// Calls `observer` when a connection breaks, and when the server has been identified on a new one. Its argument is whether the
+    /// server is a cluster node.
+    pub(crate) fn observe(&self, observer: impl Fn(bool) + Send + Sync + 'static) {
+        let _ = self.0.observer.set(Box::new(observer));
+    }
+
+    pub(crate) fn subscriptions(&self) -> &Arc<Subscriptions> {
+        &self.0.subscriptions
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.close();
+    }
+}
+
+impl Link for Server {
+    fn run(&self, call: Arc<Call>) -> Response<Reply> {
+        let inner = self.0.start().clone();
+        inner.calls.add(1);
+        Box::pin(async move { inner.run(&call).await.inspect_err(|_| inner.failures.add(1)) })
+    }
+
+    fn settle(&self, call: Arc<Call>, retry_for: Duration) {
+        self.0.deliver_in_background(call, retry_for);
+    }
+
+    fn exclusive(&self, _key: &str, fresh: bool, wait: Duration) -> Response<DedicatedConnection> {
+        let inner = self.0.start().clone();
+        Box::pin(async move { inner.dedicated(fresh, wait).await })
+    }
+
+    fn subscribe(&self, channel: &str, _key: &str) -> Subscription {
+        self.0.start().subscriptions.listen(channel)
+    }
+
+    fn join_subscription(&self, channel: &str, _key: &str) -> Option<Subscription> {
+        self.0.subscriptions.join(channel)
+    }
+
+    fn scan(&self, prefix: String) -> Response<Scanned> {
+        let inner = self.0.start().clone();
+        Box::pin(async move {
+            let inner = &inner;
+            scan(&prefix, |call| async move { inner.run(&call).await }).await
+        })
+    }
+
+    fn address(&self) -> &str {
+        &self.0.address
+    }
+
+    fn timeout(&self) -> Duration {
+        self.0.timeouts.healthy()
+    }
+
+    fn ping(&self, timeout: Duration) -> Response<Pong> {
+        let inner = self.0.start().clone();
+        Box::pin(async move { inner.ping(timeout).await })
+    }
+
+    fn stats(&self) -> ServerStats {
+        ServerStats { address: self.0.address.clone(), calls: self.0.calls.get(), failures: self.0.failures.get() }
+    }
+
+    fn flushed(&self) -> BoxFuture<'static, ()> {
+        let inner = self.0.clone();
+        Box::pin(async move { inner.background.over().await })
+    }
+
+    fn unregister(&self) -> BoxFuture<'static, ()> {
+        let (inner, session) = (self.0.clone(), self.0.session());
+        Box::pin(async move {
+            inner.registration.end();
+            let delete = Call::command("DEL", &[inner.registration.key()], Vec::new());
+            let mut changes = inner.state.subscribe();
+            if inner.started.load(Ordering::Relaxed) {
+                tokio::select! {
+                    biased;
+                    _ = inner.deliver(&delete, session, inner.timeouts.call()) => {}
+                    _ = changes.wait_for(|state| matches!(state, State::Down(_))) => {}
+                }
+            }
+        })
+    }
+
+    fn close(&self) {
+        self.0.set_state(State::Closed);
+        self.0.pool.close();
+    }
+
+    fn restarted_at(&self) -> Moment {
+        self.0.guard.changed()
+    }
+
+    fn vote(&self, sent: Moment) -> Vote {
+        self.0.guard.vote(sent)
+    }
+
+    fn is_reachable(&self) -> bool {
+        match &*self.0.state.borrow() {
+            State::Up(session) => !session.is_unresponsive(),
+            State::Down(_) => false,
+            State::Connecting | State::Closed => true,
+        }
+    }
+}

@@ -1,0 +1,218 @@
+//! Sends calls on the shared connection and waits for their replies: timeouts, resending, and the fallback from EVALSHA to EVAL.
+
+use super::state::{Inner, MAX_IN_FLIGHT, Session, State};
+use crate::backend::redis::connection::dedicated::DedicatedConnection;
+use crate::backend::redis::errors::{Outcome, classify, connection_lost};
+use crate::backend::redis::{info, sentinel};
+use crate::backend::redis::{reply::Reply, reply_shape::Shape, script::Call};
+use crate::backend::reply::Pong;
+use crate::error::backend::BackendError;
+use crate::net::adaptive_timeout::FIRST_CONTACT;
+use crate::runtime::timeout::travel;
+use redis::{Pipeline, RedisResult, Value};
+use std::pin::pin;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
+
+const NO_SCRIPTING: &str = "the server does not run Lua scripts";
+
+impl Inner {
+    /// Lets a call that finds no connection wait for the credential provider first, unless the program has set `server_timeout`. A cloud
+    /// SDK can need seconds for its first token.
+    async fn await_credentials(&self) {
+        if let Some(cache) = self.route.credentials.as_ref().filter(|_| !self.timeouts.is_hard())
+            && self.ready().is_none()
+        {
+            let _ = Box::pin(cache.get()).await;
+        }
+    }
+
+    pub(super) async fn run(&self, call: &Call) -> Result<Reply, BackendError> {
+        self.await_credentials().await;
+        let is_unavailable = match &*self.state.borrow() {
+            State::Up(session) => session.is_unresponsive(),
+            State::Down(_) | State::Closed => true,
+            State::Connecting => false,
+        };
+        let _permit = if is_unavailable { None } else { self.in_flight.acquire().await.ok() };
+        let began = Instant::now();
+        let allowance = travel(call.bytes()) + self.timeouts.behind(MAX_IN_FLIGHT - self.in_flight.available_permits());
+        let timeout = self.timeouts.of(call.takes, call.unhurried);
+        let mut deadline = began + timeout + allowance;
+        let (mut sent, mut eval) = (false, self.lacks_evalsha.load(Ordering::Relaxed).then(|| call.full()));
+        // A call that cannot be resent needs a connection that is known to be alive, so a stale one is checked with PING first.
+        let mut is_verified = !call.once;
+        loop {
+            let ready = match self.ready() {
+                Some(ready) => ready,
+                None => {
+                    let ready = self.wait_for_session(began, self.timeouts.connection()).await;
+                    deadline = Instant::now() + self.timeouts.after_connection(began.elapsed()) + allowance;
+                    ready
+                }
+            };
+            let mut session =
+                ready.map_err(|error| BackendError { maybe_applied: error.maybe_applied || sent, ..error })?;
+            self.guard.admit(call.takes).map_err(|error| BackendError { maybe_applied: sent, ..error })?;
+            let replies = session.health.replies();
+            let is_ping = !is_verified && session.is_stale(&self.timeouts);
+            let command = if is_ping { &redis::cmd("PING") } else { eval.as_ref().unwrap_or(call.short()) };
+            match self.exchange(&mut session, command, timeout, deadline).await {
+                None => {
+                    self.note_timeout(&session, began, replies);
+                    let error = self.timeouts.silent(timeout + allowance);
+                    return Err(BackendError { maybe_applied: error.maybe_applied && !is_ping, ..error });
+                }
+                Some(reply) if is_ping => match self.check_reply(&session, Shape::of_command("PING"), reply) {
+                    Outcome::Disconnected => self.note_disconnect(&session),
+                    Outcome::Failed(error) if error.code.is_empty() => {
+                        return Err(BackendError { maybe_applied: false, ..error });
+                    }
+                    _ => {
+                        session.note_reply();
+                        is_verified = true;
+                    }
+                },
+                Some(reply) => match self.check_reply(&session, call.shape(), reply) {
+                    Outcome::Value(value) => {
+                        session.note_reply();
+                        if self.timeouts.far() {
+                            self.timeouts.answered(began.elapsed());
+                        }
+                        return Ok(Reply { value, resent: sent, run: session.run_id });
+                    }
+                    Outcome::NoScript(_) if eval.is_some() => return Err(BackendError::outcome_unknown(NO_SCRIPTING)),
+                    Outcome::NoScript(lacks_evalsha) => {
+                        session.note_reply();
+                        self.lacks_evalsha.fetch_or(lacks_evalsha, Ordering::Relaxed);
+                        eval = Some(call.full());
+                    }
+                    // The token has expired, and the server has kept the connection open: log in on a new one.
+                    Outcome::Failed(error) if error.code == "NOAUTH" && self.route.credentials.is_some() => {
+                        self.abandon(&session);
+                        return Err(BackendError { permanent: false, maybe_applied: sent, ..error });
+                    }
+                    Outcome::Failed(error) => {
+                        session.note_reply();
+                        self.note_error(&error);
+                        let error = sentinel::detect_sentinel(&mut session.connection, error).await;
+                        return Err(BackendError { maybe_applied: error.maybe_applied || sent, ..error });
+                    }
+                    Outcome::Disconnected => {
+                        sent = true;
+                        self.note_disconnect(&session);
+                        if call.once {
+                            return Err(connection_lost());
+                        }
+                        deadline = deadline.max(Instant::now() + self.timeouts.after_connection(began.elapsed()));
+                    }
+                },
+            }
+        }
+    }
+
+    pub(super) async fn run_asking(&self, call: &Call) -> Result<Reply, BackendError> {
+        let mut session = self.wait_for_session(Instant::now(), self.timeouts.connection()).await?;
+        self.guard.admit(call.takes)?;
+        let timeout = self.timeouts.call() + travel(call.bytes());
+        // Both go in one write, because ASKING applies to the next command on the connection, whoever sends it.
+        let mut pipeline = Pipeline::with_capacity(2);
+        pipeline.add_command(redis::cmd("ASKING")).add_command(call.full());
+        let reply = session.connection.send_packed_commands(&pipeline, 0, 2);
+        let Some(reply) = self.process.until(Instant::now() + timeout, reply).await else {
+            return Err(self.timeouts.silent(timeout));
+        };
+        match self.check_reply(&session, call.shape(), reply.map(|mut values| values.pop().unwrap_or(Value::Nil))) {
+            Outcome::Value(value) => {
+                session.note_reply();
+                Ok(Reply { value, resent: false, run: session.run_id })
+            }
+            Outcome::Failed(error) => Err(error),
+            Outcome::NoScript(_) => Err(BackendError::outcome_unknown(NO_SCRIPTING)),
+            Outcome::Disconnected => Err(connection_lost()),
+        }
+    }
+
+    /// Sends a command, and returns `None` if no reply arrives by `deadline`. Replies arrive in order, so the deadline is extended while
+    /// those to earlier calls keep arriving.
+    async fn exchange(
+        &self,
+        session: &mut Session,
+        command: &redis::Cmd,
+        timeout: Duration,
+        mut deadline: Instant,
+    ) -> Option<RedisResult<Value>> {
+        let (began, mut seen) = (Instant::now(), session.health.replies());
+        let is_stale = session.is_stale(&self.timeouts);
+        let overdue_after = if is_stale { Some(self.timeouts.doubt()) } else { self.timeouts.doubt_in_use(timeout) };
+        let mut reply = pin!(session.connection.send_packed_command(command));
+        if let Some(delay) = overdue_after {
+            if let Some(reply) = self.process.until(began + delay, reply.as_mut()).await {
+                return Some(reply);
+            }
+            if session.health.replies() == seen {
+                session.health.suspect.store(true, Ordering::Relaxed);
+                self.probe.notify_one();
+            }
+        }
+        loop {
+            if let Some(reply) = self.process.until(deadline, reply.as_mut()).await {
+                return Some(reply);
+            }
+            let replies = session.health.replies();
+            if replies == seen || !self.timeouts.waits_behind_others(timeout, began.elapsed()) {
+                return None;
+            }
+            seen = replies;
+            deadline = Instant::now() + timeout;
+        }
+    }
+
+    pub(super) async fn dedicated(&self, fresh: bool, wait: Duration) -> Result<DedicatedConnection, BackendError> {
+        self.await_credentials().await;
+        // Fail early if the shared connection shows that the server is unreachable.
+        self.wait_for_session(Instant::now(), self.timeouts.connection()).await?;
+        let timeout = self.timeouts.connection().max(FIRST_CONTACT);
+        let dial = async {
+            let timed_out = |_| BackendError::not_sent(format!("no connection within {} ms", timeout.as_millis()));
+            tokio::time::timeout(timeout, self.route.dial_apart()).await.map_err(timed_out)?
+        };
+        self.pool.take(self.process, &self.timeouts, wait, fresh, dial).await
+    }
+
+    pub(super) async fn ping(&self, timeout: Duration) -> Result<Pong, BackendError> {
+        let began = Instant::now();
+        let deadline = began + timeout;
+        loop {
+            let mut session = self.wait_for_session(began, timeout).await?;
+            let (sent, replies) = (Instant::now(), session.health.replies());
+            let reply = timeout_at(deadline, self.exchange(&mut session, &redis::cmd("PING"), timeout, deadline)).await;
+            if let Ok(Some(Ok(_))) = reply {
+                session.note_reply();
+            }
+            match reply.ok().flatten() {
+                None => {
+                    // This counts like the timeout of a call: a readiness probe alone must be able to detect a dead connection.
+                    if timeout >= self.timeouts.healthy() {
+                        self.note_timeout(&session, sent, replies);
+                    }
+                    return Err(BackendError::timed_out(timeout));
+                }
+                Some(Ok(Value::ServerError(error))) => return Err(classify(&error.into())),
+                Some(Ok(_)) => {
+                    let round_trip = sent.elapsed();
+                    self.timeouts.answered(round_trip);
+                    let info = timeout_at(deadline, info::fetch_role(&session.connection)).await.unwrap_or_default();
+                    self.guard.note_kind(&info);
+                    if info.role == "sentinel" {
+                        return Err(sentinel::not_a_data_server());
+                    }
+                    return Ok(Pong { round_trip, role: info.role, guarded: self.guard.left() });
+                }
+                // A new connection may be ready in time.
+                Some(Err(_)) => self.note_disconnect(&session),
+            }
+        }
+    }
+}

@@ -1,0 +1,267 @@
+//! The state that a server's callers and its connection task share: the current connection and its health.
+
+use super::demotion::Demotion;
+use crate::backend::redis::connection::{dedicated::Pool, dial::Route};
+use crate::backend::redis::reply_shape::{self, Shape};
+use crate::backend::redis::{connection::Connector, errors::Outcome, info::Run, restart_guard::RestartGuard};
+use crate::backend::registration::Registration;
+use crate::backend::setup::Setup;
+use crate::backend::subscriptions::Subscriptions;
+use crate::error::backend::BackendError;
+use crate::net::adaptive_timeout::AdaptiveTimeout;
+use crate::net::credentials::REFRESH_EVERY;
+use crate::runtime::clock::{Clock, Moment, SystemClock};
+use crate::runtime::wait_group::WaitGroup;
+use crate::runtime::{Process, events};
+use crate::stats::Counter;
+use redis::aio::MultiplexedConnection;
+use redis::{RedisResult, Value};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tokio::sync::{Notify, Semaphore, watch};
+use tokio::time::{Instant, timeout_at};
+
+/// After this many consecutive timeouts, a server counts as unresponsive.
+const UNRESPONSIVE_AFTER: u32 = 2;
+pub(super) const MAX_IN_FLIGHT: usize = 512;
+
+pub(super) struct Inner {
+    /// The address for messages.
+    pub address: String,
+    pub route: Route,
+    pub timeouts: AdaptiveTimeout,
+    pub guard: RestartGuard,
+    /// The server runs scripts, but only with EVAL.
+    pub lacks_evalsha: AtomicBool,
+    pub process: &'static Process,
+    pub state: watch::Sender<State>,
+    /// Asks the connection task for a health check.
+    pub probe: Notify,
+    pub demotion: Arc<Demotion>,
+    /// Set by `Server::observe`.
+    pub observer: OnceLock<Box<dyn Fn(bool) + Send + Sync>>,
+    pub started: AtomicBool,
+    pub background: WaitGroup,
+    /// Limits the calls in flight. The others wait here, before their timeout starts. Otherwise a burst of calls would make a healthy
+    /// server look unresponsive, and they would all fail and retry together.
+    pub in_flight: Semaphore,
+    pub subscriptions: Arc<Subscriptions>,
+    pub registration: Arc<Registration>,
+    pub pool: Arc<Pool>,
+    pub calls: Counter,
+    pub failures: Counter,
+}
+
+pub(super) enum State {
+    /// Connecting for the first time, or right after a disconnect. A call may wait for this within its timeout.
+    Connecting,
+    Up(Session),
+    Down(BackendError),
+    Closed,
+}
+
+/// One established connection.
+#[derive(Clone)]
+pub(super) struct Session {
+    pub connection: MultiplexedConnection,
+    pub generation: u64,
+    pub run_id: Option<Run>,
+    opened: Instant,
+    pub health: Arc<Health>,
+}
+
+#[derive(Default)]
+pub(super) struct Health {
+    consecutive_timeouts: AtomicU32,
+    /// When a call last timed out, in µs since the connection was opened.
+    last_timeout_us: AtomicU64,
+    /// The number of replies so far. A server that answers other calls is slow, not unresponsive.
+    replies: AtomicU64,
+    last_reply: AtomicU64,
+    /// A reply is overdue, so the health check opens its first new connection immediately.
+    pub suspect: AtomicBool,
+    /// The connection is being closed, so its replies no longer count.
+    abandoned: AtomicBool,
+    pub abandon: Notify,
+}
+
+impl Health {
+    pub(super) fn replies(&self) -> u64 {
+        self.replies.load(Ordering::Relaxed)
+    }
+}
+
+impl Session {
+    pub(super) fn new(connection: MultiplexedConnection, generation: u64, run_id: Option<Run>) -> Session {
+        let health = Arc::new(Health { last_reply: AtomicU64::new(SystemClock.now().0), ..Health::default() });
+        Session { connection, generation, run_id, opened: Instant::now(), health }
+    }
+
+    pub(super) fn is_unresponsive(&self) -> bool {
+        self.health.consecutive_timeouts.load(Ordering::Relaxed) >= UNRESPONSIVE_AFTER
+    }
+
+    /// Whether the connection has been idle for so long that it may have died unnoticed. This process or machine may have been
+    /// suspended, and a gateway may have dropped the connection.
+    pub(super) fn is_stale(&self, timeouts: &AdaptiveTimeout) -> bool {
+        SystemClock.now().since(Moment(self.health.last_reply.load(Ordering::Relaxed))) > timeouts.rest()
+    }
+
+    pub(super) fn note_reply(&self) {
+        self.health.last_reply.store(SystemClock.now().0, Ordering::Relaxed);
+        self.health.replies.fetch_add(1, Ordering::Relaxed);
+        self.health.consecutive_timeouts.store(0, Ordering::Relaxed);
+    }
+}
+
+impl Inner {
+    pub(super) fn new(mut connector: Connector, setup: &Setup, guard: RestartGuard) -> Inner {
+        let demotion = Arc::new(Demotion::new(&setup.settings.prefix));
+        connector.on_message = demotion.intercept(connector.on_message);
+        // Dedicated connections are not re-authenticated, so they must not outlive a token.
+        let max_age = connector.credentials.as_ref().map(|_| REFRESH_EVERY);
+        Inner {
+            address: connector.address.place.to_string(),
+            process: connector.process,
+            route: Route::new(connector),
+            timeouts: AdaptiveTimeout::new(&setup.settings),
+            guard,
+            lacks_evalsha: AtomicBool::new(false),
+            state: watch::Sender::new(State::Connecting),
+            probe: Notify::new(),
+            demotion: demotion.clone(),
+            observer: OnceLock::new(),
+            started: AtomicBool::new(false),
+            background: WaitGroup::default(),
+            in_flight: Semaphore::new(MAX_IN_FLIGHT),
+            subscriptions: Arc::default(),
+            registration: setup.registration.clone(),
+            pool: Arc::new(Pool::new(demotion.noticed.clone(), max_age)),
+            calls: Counter::default(),
+            failures: Counter::default(),
+        }
+    }
+
+    /// Returns the current session. It remains usable if the link is closed afterwards.
+    pub(super) fn session(&self) -> Option<Session> {
+        match &*self.state.borrow() {
+            State::Up(session) => Some(session.clone()),
+            _ => None,
+        }
+    }
+
+    /// Changes the state and notifies those who wait for it. `Closed` is final.
+    pub(super) fn set_state(&self, next: State) {
+        self.state.send_if_modified(|state| {
+            let open = !matches!(state, State::Closed);
+            if open {
+                *state = next;
+            }
+            open
+        });
+    }
+
+    /// Records that this connection has broken. Calls may wait for the next one.
+    pub(super) fn note_disconnect(&self, session: &Session) {
+        let was_current = self.state.send_if_modified(|state| {
+            let is_current = matches!(state, State::Up(live) if live.generation == session.generation);
+            if is_current {
+                *state = State::Connecting;
+                self.subscriptions.forget_connection();
+                self.guard.disconnected();
+            }
+            is_current
+        });
+        if was_current {
+            self.notify_observer();
+        }
+    }
+
+    pub(super) fn notify_observer(&self) {
+        if let Some(observer) = self.observer.get() {
+            observer(self.guard.is_cluster());
+        }
+    }
+
+    /// Closes a connection that has not broken by itself.
+    pub(super) fn abandon(&self, session: &Session) {
+        session.health.abandoned.store(true, Ordering::Release);
+        session.health.abandon.notify_one();
+        self.note_disconnect(session);
+    }
+
+    /// Classifies a reply. A reply of the wrong shape closes the connection, and no later reply on it counts.
+    pub(super) fn check_reply(&self, session: &Session, shape: Shape, reply: RedisResult<Value>) -> Outcome {
+        match Outcome::of(reply) {
+            _ if session.health.abandoned.load(Ordering::Acquire) => Outcome::Disconnected,
+            Outcome::Value(value) if !shape.fits(&value) => {
+                let reply = reply_shape::describe(&value);
+                events::warn!(server = %self.address, reply, "a reply does not match its request: closing the connection");
+                self.abandon(session);
+                let cause = format!("unexpected reply ({reply}), which may belong to another request");
+                Outcome::Failed(BackendError::outcome_unknown(cause))
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// Records the timeout of a call. `replies` is the reply count from before it was sent.
+    pub(super) fn note_timeout(&self, session: &Session, began: Instant, replies: u64) {
+        let us = |time: Instant| time.saturating_duration_since(session.opened).as_micros() as u64;
+        // Calls that were in flight together count as one timeout.
+        if us(began) < session.health.last_timeout_us.load(Ordering::Relaxed) {
+            return;
+        }
+        session.health.last_timeout_us.store(us(Instant::now()), Ordering::Relaxed);
+        if session.health.replies() == replies
+            && session.health.consecutive_timeouts.fetch_add(1, Ordering::Relaxed) + 1 == UNRESPONSIVE_AFTER
+        {
+            events::debug!(server = %self.address, "the server is not responding: skipping it until it answers a health check");
+            self.probe.notify_one();
+        }
+    }
+
+    /// Returns the session for a call, or why there is none. Returns `None` while connecting.
+    pub(super) fn ready(&self) -> Option<Result<Session, BackendError>> {
+        match &*self.state.borrow() {
+            State::Up(session) if session.is_unresponsive() => {
+                Some(Err(BackendError::not_sent("no answer to the last two requests")))
+            }
+            State::Up(session) => Some(Ok(session.clone())),
+            State::Down(error) => Some(Err(error.clone())),
+            State::Closed => Some(Err(BackendError::not_sent("the client is closed"))),
+            State::Connecting => None,
+        }
+    }
+
+    /// Like [`Inner::ready`], but waits for the connection until `timeout` after `began`.
+    pub(super) async fn wait_for_session(&self, began: Instant, timeout: Duration) -> Result<Session, BackendError> {
+        let mut changes = self.state.subscribe();
+        loop {
+            if let Some(ready) = self.ready() {
+                return ready;
+            }
+            if timeout_at(began + timeout, changes.changed()).await.is_err() {
+                return Err(self.connect_timeout_error(timeout));
+            }
+        }
+    }
+
+    /// Explains why there is no connection after `timeout`.
+    pub(super) fn connect_timeout_error(&self, timeout: Duration) -> BackendError {
+        let delay = self.route.credentials.as_ref().and_then(|cache| cache.delay());
+        delay.unwrap_or_else(|| self.timeouts.unconnected(timeout))
+    }
+
+    /// Records an error reply. If it comes from a replica, the connection task starts to look for the primary.
+    pub(super) fn note_error(&self, error: &BackendError) {
+        self.guard.note_failure(error);
+        if error.read_only() {
+            if !self.demotion.warned.swap(true, Ordering::Relaxed) {
+                events::warn!(server = %self.address, "the server is a replica: looking for the new primary");
+            }
+            self.demotion.noticed.notify_one();
+        }
+    }
+}
