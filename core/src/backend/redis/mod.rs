@@ -4,18 +4,18 @@
 
 mod atomic;
 mod cluster;
-pub(crate) mod connection;
+mod connection;
 mod decode;
 mod errors;
 mod factory;
 mod info;
-pub(crate) mod link;
+mod link;
 #[cfg(feature = "memory")]
 pub(crate) mod memory;
 mod operations;
 mod rate_limiter;
 mod replicas;
-pub(crate) mod reply;
+mod reply;
 mod reply_shape;
 mod restart_guard;
 mod scan;

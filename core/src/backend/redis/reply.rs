@@ -1,6 +1,6 @@
 //! A successful reply from Redis, and access to its elements.
 
-pub(crate) use super::errors::{ACROSS_SLOTS, NODES, answer, classify};
+pub(super) use super::errors::{ACROSS_SLOTS, NODES, answer, classify};
 
 use super::info::Run;
 use crate::error::backend::BackendError;

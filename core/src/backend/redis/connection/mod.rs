@@ -3,7 +3,7 @@
 mod certificate_names;
 mod connect_error;
 mod connector;
-pub(crate) mod dedicated;
+pub(super) mod dedicated;
 pub(super) mod dial;
 mod hosts;
 mod negotiate;
