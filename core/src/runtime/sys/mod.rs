@@ -12,7 +12,7 @@
 //! | unix sockets | yes | no |
 
 #[cfg(any(windows, quorlock_sim))]
-mod bare;
+mod non_unix;
 #[cfg(all(target_os = "linux", not(quorlock_sim)))]
 mod epoll;
 #[cfg(all(target_os = "linux", not(quorlock_sim)))]
@@ -20,7 +20,7 @@ mod linux;
 #[cfg(target_os = "macos")]
 mod macos;
 #[cfg(any(not(target_os = "linux"), quorlock_sim))]
-mod portable;
+mod non_linux;
 #[cfg(all(unix, not(quorlock_sim)))]
 pub(crate) mod signals;
 #[cfg(quorlock_sim)]
@@ -31,11 +31,11 @@ mod unix;
 mod windows;
 
 #[cfg(any(windows, quorlock_sim))]
-pub(crate) use bare::*;
+pub(crate) use non_unix::*;
 #[cfg(target_os = "macos")]
 pub(crate) use macos::*;
 #[cfg(any(not(target_os = "linux"), quorlock_sim))]
-pub(crate) use portable::*;
+pub(crate) use non_linux::*;
 #[cfg(quorlock_sim)]
 pub use simulated::Machine;
 #[cfg(quorlock_sim)]

@@ -1,0 +1,5 @@
+//! Process shutdown.
+
+mod exit;
+
+pub use exit::*;
