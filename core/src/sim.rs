@@ -1,45 +1,45 @@
-//! The door for the simulation (`tests/sim`), which compiles the core with `--cfg quorlock_sim`.
+//! The interface for the deterministic simulation (`tests/sim`), which compiles the core with `--cfg quorlock_sim`.
 
 pub use crate::backend::redis::script::file_of;
 pub use crate::runtime::sys::Machine;
 
 use crate::lease::handle::Lease;
-use crate::runtime::sys::CURRENT;
-use crate::runtime::{self, executor};
+use crate::runtime::{self, executor, sys};
 
-/// A process whose tasks run only when it is told, on the caller's thread and by its tokio runtime's timers.
+/// A simulated process. Its tasks run only when the simulation steps them, on the caller's thread and with its tokio runtime's timers.
 #[derive(Clone, Copy)]
 pub struct Process(&'static runtime::Process, &'static dyn Machine);
 
 impl Process {
-    /// A new one.
+    /// Creates a process on `machine`.
     pub fn on(machine: &'static dyn Machine) -> Process {
-        executor::own_this_thread();
+        executor::mark_runtime_thread();
         let process = runtime::Process::new(None).expect("there is a descriptor");
         Process(Box::leak(Box::new(process)), machine)
     }
 
-    /// Makes `work` one of its tasks.
+    /// Spawns `work` as a task of this process.
     pub fn spawn(self, work: impl Future<Output = ()> + Send + 'static) {
         self.0.spawn(work);
     }
 
-    /// Waits until one of its tasks can go on; gives what polls that once. From then on the core is in this process, until another one's turn.
+    /// Waits until a task is ready, and returns a function that polls it once. That function also makes this the current process.
     pub async fn next_step(self) -> impl FnOnce() {
-        let step = self.0.tasks.next_step().await;
+        let runnable = self.0.tasks.next_runnable().await;
         move || {
-            CURRENT.set(Some((self.0, self.1)));
-            step.run();
+            runtime::SIMULATED.set(Some(self.0));
+            sys::MACHINE.set(Some(self.1));
+            runnable.run();
         }
     }
 }
 
-/// Each lock of a lease: its key, its token, and its deadline by [`Machine::now`]. To look changes nothing.
+/// Returns the key, the token and the deadline (by [`Machine::now`]) of each lock in `lease`, without side effects.
 pub fn locks(lease: &Lease) -> impl Iterator<Item = (&str, &str, u64)> {
-    lease.holds().map(|hold| (hold.key(), hold.token(), hold.deadline().0))
+    lease.holds().map(|held| (held.key(), held.token(), held.deadline().0))
 }
 
-/// A cluster's slot for this key.
+/// Returns the Redis Cluster hash slot of `key`.
 pub fn slot(key: &str) -> u16 {
     crate::backend::hash_tag::hash_slot(key)
 }

@@ -1,32 +1,30 @@
-//! A thread that blocks in a call: it listens for the answer itself, unless another such thread does.
+//! Blocks a thread on a future. The thread polls the sockets for its reply itself, unless another blocked thread already does.
 
-use crate::runtime::executor;
 use crate::runtime::sync::Locked;
-use crate::runtime::sys::{Bell, Sleeper, Slept};
-use crate::runtime::{self, Process};
+use crate::runtime::sys::{Parker, Poller};
+use crate::runtime::{Process, executor};
 use std::cell::Cell;
-use std::convert::Infallible;
-use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
 
-/// Times between looks for what wakes nobody, doubled from the first to the longest: a signal that came just before a sleep, and descriptors that
-/// the program has closed.
-const LOOKS: (Duration, Duration) = (Duration::from_millis(25), Duration::from_secs(1));
+/// Two events wake no thread: a signal that arrives just before it sleeps, and the program closing our descriptors. A blocked thread checks
+/// for them at an interval that doubles from the first value to the second.
+const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(25);
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 thread_local! {
-    static BLOCKED: Cell<bool> = const { Cell::new(false) };
+    static IS_BLOCKING: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Whether this thread is in such a call. Its event loop, if it has one, stands still then.
-pub(crate) fn is_this_thread() -> bool {
-    BLOCKED.get()
+/// Returns whether this thread is in a blocking call. Its event loop, if it has one, is then stalled.
+pub(super) fn is_blocking() -> bool {
+    IS_BLOCKING.get()
 }
 
 /// Blocks the current thread until `future` completes.
 pub fn block_on<F: Future>(future: F) -> F::Output {
-    let Ok(output) = wait_from(LOOKS.1, future, || Ok::<(), Infallible>(()));
+    let Ok(output) = block_with_checks(MAX_CHECK_INTERVAL, future, || Ok::<(), std::convert::Infallible>(()));
     output
 }
 
@@ -35,60 +33,55 @@ pub fn block_on<F: Future>(future: F) -> F::Output {
 /// # Errors
 /// Returns the error of `check`, such as for Ctrl-C in Python. The future is then dropped, which rolls back its work.
 pub fn wait<F: Future, E>(future: F, check: impl FnMut() -> Result<(), E>) -> Result<F::Output, E> {
-    wait_from(LOOKS.0, future, check)
+    block_with_checks(MIN_CHECK_INTERVAL, future, check)
 }
 
-/// `pause`: before the first look.
-fn wait_from<F: Future, E>(
-    mut pause: Duration,
+fn block_with_checks<F: Future, E>(
+    mut interval: Duration,
     future: F,
     mut check: impl FnMut() -> Result<(), E>,
 ) -> Result<F::Output, E> {
-    let caller = Arc::new(Caller::default());
-    let waker = Waker::from(caller.clone());
-    let mut future = pin!(future);
+    let thread = Arc::new(ThreadWaker::default());
+    let waker = Waker::from(thread.clone());
+    let mut future = std::pin::pin!(future);
     loop {
-        let (blocked, look) = (Blocked::begin(), Instant::now() + pause);
+        let (blocking, next_check) = (BlockingGuard::enter(), Instant::now() + interval);
         loop {
-            *caller.state() = State::Awake;
+            *thread.state.locked() = State::Awake;
             if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
                 return Ok(output);
             }
-            if !blocked.woken_before(&caller, look) {
+            if !blocking.sleep_until_woken(&thread, next_check) {
                 break;
             }
         }
-        // That may take long, and make calls of its own.
-        drop(blocked);
+        // `check` may take long and make calls of its own, so this thread must stop driving the reactor first.
+        drop(blocking);
         check()?;
-        pause = (pause * 2).min(LOOKS.1);
+        interval = (interval * 2).min(MAX_CHECK_INTERVAL);
     }
 }
 
-/// Wakes the thread, by a system call only if it sleeps.
+/// Wakes the blocked thread, with a system call only if it is asleep.
 #[derive(Default)]
-struct Caller {
+struct ThreadWaker {
     state: Mutex<State>,
-    sleeper: Sleeper,
+    parker: Parker,
 }
 
 #[derive(Default)]
 enum State {
     #[default]
     Awake,
-    /// By this bell, if it listens.
-    Asleep(Option<&'static Bell>),
+    /// Waiting on this poller if the thread drives the reactor, and otherwise parked.
+    Asleep(Option<&'static Poller>),
     Woken,
 }
 
-impl Caller {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.locked()
-    }
-
-    /// Notes what it does next, unless it was woken; whether it was.
-    fn woken_or(&self, next: State) -> bool {
-        let mut state = self.state();
+impl ThreadWaker {
+    /// Returns true if the thread has been woken. Otherwise moves to the state `next`.
+    fn is_woken_else_set(&self, next: State) -> bool {
+        let mut state = self.state.locked();
         let woken = matches!(*state, State::Woken);
         if !woken {
             *state = next;
@@ -97,57 +90,57 @@ impl Caller {
     }
 }
 
-impl Wake for Caller {
+impl Wake for ThreadWaker {
     fn wake(self: Arc<Self>) {
-        let before = std::mem::replace(&mut *self.state(), State::Woken);
-        match before {
-            State::Asleep(Some(bell)) => bell.ring(),
-            State::Asleep(None) => self.sleeper.wake(),
+        let previous = std::mem::replace(&mut *self.state.locked(), State::Woken);
+        match previous {
+            State::Asleep(Some(poller)) => poller.notify(),
+            State::Asleep(None) => self.parker.unpark(),
             State::Awake | State::Woken => {}
         }
     }
 }
 
-/// This thread does nothing else, as long as this lives.
-struct Blocked {
-    listens: Option<(&'static Process, &'static Bell)>,
-    before: bool,
+/// Marks this thread as blocking, and makes it the reactor's driver if possible.
+struct BlockingGuard {
+    driving: Option<(&'static Process, &'static Poller)>,
+    was_blocking: bool,
 }
 
-impl Blocked {
-    fn begin() -> Blocked {
-        let process = runtime::in_use().filter(|process| process.tasks.may_run_here() && !executor::inside());
-        let listens = process.and_then(|process| Some((process, process.listener.block()?)));
-        Blocked { listens, before: BLOCKED.replace(true) }
+impl BlockingGuard {
+    fn enter() -> BlockingGuard {
+        let process = Process::existing().filter(|p| p.tasks.can_run_on_this_thread() && !executor::inside());
+        let driving = process.and_then(|process| Some((process, process.listener.begin_blocking()?)));
+        BlockingGuard { driving, was_blocking: IS_BLOCKING.replace(true) }
     }
 
-    /// Sleeps until the caller is woken; false if a signal or the `end` comes first.
-    fn woken_before(&self, caller: &Caller, end: Instant) -> bool {
-        let bell = self.listens.map(|(_, bell)| bell);
-        while !caller.woken_or(State::Asleep(bell)) {
-            let left = end.saturating_duration_since(Instant::now());
-            let slept = bell.map_or_else(|| caller.sleeper.sleep(left), |bell| bell.sleep(left));
-            caller.woken_or(State::Awake);
-            if left.is_zero() || !matches!(slept, Slept::Woken) {
+    /// Sleeps until `thread` is woken. Returns false if a signal or the deadline comes first.
+    fn sleep_until_woken(&self, thread: &ThreadWaker, deadline: Instant) -> bool {
+        let poller = self.driving.map(|(_, poller)| poller);
+        while !thread.is_woken_else_set(State::Asleep(poller)) {
+            let timeout = deadline.saturating_duration_since(Instant::now());
+            let notified = poller.map_or_else(|| thread.parker.park(timeout), |poller| poller.wait(timeout));
+            thread.is_woken_else_set(State::Awake);
+            if timeout.is_zero() || !notified {
                 return false;
             }
-            if let Some((process, bell)) = self.listens {
+            if let Some((process, poller)) = self.driving {
                 if !process.lasted_lately() {
                     return false;
                 }
-                bell.hush();
-                process.hear();
+                poller.reset();
+                process.poll_io();
             }
         }
         true
     }
 }
 
-impl Drop for Blocked {
+impl Drop for BlockingGuard {
     fn drop(&mut self) {
-        BLOCKED.set(self.before);
-        if let Some((process, _)) = self.listens.filter(|(process, _)| process.lasted_lately()) {
-            process.listener.unblock();
+        IS_BLOCKING.set(self.was_blocking);
+        if let Some((process, _)) = self.driving.filter(|(process, _)| process.lasted_lately()) {
+            process.listener.end_blocking();
         }
     }
 }

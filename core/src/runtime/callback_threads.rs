@@ -3,38 +3,36 @@
 //! One thread runs them in order. When a callback has waited for [`MAX_DELAY`] behind a slow one, another thread starts. Those extra
 //! threads end when the queue is empty.
 
-use crate::runtime;
-use crate::runtime::sync::Locked;
+use crate::runtime::{sync::Locked, threads};
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 /// How long a callback waits for an earlier one before it gets a thread of its own.
 const MAX_DELAY: Duration = Duration::from_millis(10);
 
 thread_local! {
-    static INSIDE: Cell<bool> = const { Cell::new(false) };
+    static IN_USER_CODE: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Whether this code runs inside a loss callback, a log hook or a subscriber that we called.
+/// Returns whether this code runs inside a loss callback, a log hook or a subscriber that we called.
 pub(crate) fn inside() -> bool {
-    INSIDE.get()
+    IN_USER_CODE.get()
 }
 
 /// Runs user code on a thread of ours, which survives its panic.
 pub(crate) fn run_user_code(code: impl FnOnce()) {
-    INSIDE.set(true);
+    IN_USER_CODE.set(true);
     let _ = catch_unwind(AssertUnwindSafe(code));
-    INSIDE.set(false);
+    IN_USER_CODE.set(false);
 }
 
-/// See the module.
 #[derive(Default)]
-pub(crate) struct Callbacks {
+pub(crate) struct CallbackThreads {
     state: Mutex<State>,
-    filled: Condvar,
+    not_empty: Condvar,
 }
 
 #[derive(Default)]
@@ -46,23 +44,19 @@ struct State {
     idle: usize,
 }
 
-impl Callbacks {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.locked()
-    }
-
+impl CallbackThreads {
     /// Starts the first thread ahead of time: when a lease is lost, the system may have none to spare.
     pub(crate) fn prepare(&'static self) {
-        self.add_thread_if_needed(&mut self.state());
+        self.add_thread_if_needed(&mut self.state.locked());
     }
 
     /// Queues `callback`, and returns when it has started.
     pub(crate) async fn run(&'static self, callback: Box<dyn FnOnce() + Send>) {
-        self.state().queue.push_back((Instant::now(), callback));
-        self.filled.notify_one();
+        self.state.locked().queue.push_back((Instant::now(), callback));
+        self.not_empty.notify_one();
         loop {
             {
-                let mut state = self.state();
+                let mut state = self.state.locked();
                 if state.queue.is_empty() {
                     return;
                 }
@@ -74,28 +68,28 @@ impl Callbacks {
 
     fn add_thread_if_needed(&'static self, state: &mut State) {
         let stuck = state.idle == 0 && state.queue.front().is_some_and(|(queued, _)| queued.elapsed() >= MAX_DELAY);
-        if (state.threads == 0 || stuck) && runtime::thread(|| self.serve()).is_ok() {
+        if (state.threads == 0 || stuck) && threads::thread(|| self.run_worker()).is_ok() {
             state.threads += 1;
             state.idle += 1;
         }
     }
 
-    fn serve(&'static self) {
-        let mut state = self.state();
+    fn run_worker(&'static self) {
+        let mut state = self.state.locked();
         loop {
             if let Some((_, callback)) = state.queue.pop_front() {
                 state.idle -= 1;
                 self.add_thread_if_needed(&mut state);
                 drop(state);
                 run_user_code(callback);
-                state = self.state();
+                state = self.state.locked();
                 state.idle += 1;
             } else if state.idle > 1 {
                 state.threads -= 1;
                 state.idle -= 1;
                 return;
             } else {
-                state = self.filled.wait(state).unwrap_or_else(PoisonError::into_inner);
+                state = self.not_empty.wait(state).unwrap_or_else(PoisonError::into_inner);
             }
         }
     }

@@ -1,7 +1,7 @@
-//! The clock of every deadline: one that runs through suspend, replaceable in the simulation.
+//! The clock for every deadline. It keeps running while the machine is suspended, and the simulation can replace it.
 //!
-//! A lease that was taken before the machine slept is over when it wakes. `std::time::Instant` and tokio's timers
-//! stop in suspend on Linux, so a deadline is a [`Moment`] of `CLOCK_BOOTTIME`; a timer is only a hint to look at it.
+//! A lease can expire during a suspend, but `std::time::Instant` and tokio's timers stop then on Linux. So a deadline is a [`Moment`] of
+//! `CLOCK_BOOTTIME`, and a timer is only a hint to check it.
 
 use crate::runtime::sys;
 use std::time::Duration;
@@ -23,7 +23,7 @@ impl std::ops::Add<Duration> for Moment {
     }
 }
 
-/// What another machine's clock showed at some time after a moment of ours.
+/// A reading of a remote clock, taken at some time after the local moment `taken_after`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Reading {
     pub after: Moment,
@@ -31,8 +31,8 @@ pub(crate) struct Reading {
 }
 
 impl Reading {
-    /// A moment that is not after the one at which the other clock shows `us`, before or after this reading, if nobody sets it
-    /// forward in between. `drift`: by which factor the two may differ in their rates.
+    /// Converts the remote time `us`, before or after this reading, to a local moment that errs on the early side, provided that the remote
+    /// clock is not set forward in between. `drift` is the maximum relative difference between the rates of the two clocks.
     pub(crate) fn moment(self, us: u64, drift: f64) -> Moment {
         let later = Duration::from_micros(us.saturating_sub(self.showed_us)).mul_f64(1.0 - drift);
         let earlier = Duration::from_micros(self.showed_us.saturating_sub(us)).mul_f64(1.0 + drift);
@@ -41,11 +41,11 @@ impl Reading {
     }
 }
 
-/// The seam for time: the simulation moves both clocks.
+/// The source of time. The simulation controls both clocks.
 pub(crate) trait Clock: Send + Sync {
-    /// Monotonic, and running in suspend.
+    /// Returns the monotonic time, which includes suspends.
     fn now(&self) -> Moment;
-    /// Wall clock in µs since 1970: only a proposal for fences, never a deadline.
+    /// Returns the wall clock in µs since 1970. It is only used to propose fencing tokens, never for a deadline.
     fn wall_us(&self) -> u64;
 }
 
@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reading_of_another_clock_never_gives_a_moment_that_is_too_late() {
+    fn converting_a_remote_time_errs_on_the_early_side() {
         let second = 1_000_000_000;
         let reading = Reading { after: Moment(10 * second), showed_us: 50_000_000 };
         assert_eq!(reading.moment(50_000_000, 0.01), Moment(10 * second));
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn it_advances() {
+    fn the_system_clock_is_monotonic() {
         let a = SystemClock.now();
         let b = SystemClock.now();
         assert!(b >= a);

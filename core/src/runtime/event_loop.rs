@@ -1,9 +1,9 @@
-//! A caller's event loop, which sends its calls and hears their answers on its own thread: that of Node, of asyncio, or a tokio runtime.
+//! Lets a caller's event loop (Node, asyncio or a tokio runtime) send its requests and receive the replies on its own thread.
 
 use crate::runtime::executor::Task;
-use crate::runtime::reactor::Ear;
+use crate::runtime::reactor::LoopSource;
 use crate::runtime::sync::Locked;
-use crate::runtime::{self, Process};
+use crate::runtime::{Lasting, PerProcess, Process};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind, set_hook, take_hook};
@@ -11,9 +11,12 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use tokio::runtime::{Handle, Id};
 
-/// Of the calls that a loop begins in one of its turns the first is sent at once, and then so many together: one write costs as much as several
-/// calls do, and the server has something to do meanwhile.
-const TOGETHER: u32 = 16;
+/// The first call in a loop iteration is sent immediately, which keeps the server busy. Later ones are sent in batches of this size,
+/// because one write costs as much as several calls.
+const BATCH_SIZE: u32 = 16;
+
+/// A tokio runtime that makes fewer calls than this is not worth two descriptors and a task.
+const CALLS_BEFORE_ATTACHING: u32 = 8;
 
 /// Lets a foreign event loop receive the replies to its calls directly, without a thread switch.
 ///
@@ -21,131 +24,131 @@ const TOGETHER: u32 = 16;
 /// fails to, quorlock's own thread takes over.
 pub struct EventLoop {
     process: &'static Process,
-    ear: Arc<Ear>,
-    /// Calls since it last heard.
-    begun: AtomicU32,
+    source: Arc<LoopSource>,
+    calls_since_poll: AtomicU32,
 }
 
 impl EventLoop {
-    /// Creates the integration, or returns `None` if the system lacks the required resources.
-    pub fn new() -> Option<EventLoop> {
-        let process = runtime::process().ok().filter(|process| process.tasks.may_run_here())?;
-        let bell = process.listener.sockets.bell().ok()??;
-        let ear = Arc::new(Ear { bell, attentive: AtomicBool::new(false) });
-        Some(EventLoop { process, ear, begun: AtomicU32::new(0) })
+    pub(super) fn for_process(process: &'static Process) -> Option<EventLoop> {
+        if !process.tasks.can_run_on_this_thread() {
+            return None;
+        }
+        let poller = process.listener.sockets.new_poller().ok()??;
+        let source = Arc::new(LoopSource { poller, responsive: AtomicBool::new(false) });
+        Some(EventLoop { process, source, calls_since_poll: AtomicU32::new(0) })
     }
 
     /// Returns the file descriptor to watch for readability. It stays open as long as this value lives.
     pub fn descriptor(&self) -> i32 {
-        self.ear.bell.number()
+        self.source.poller.raw_fd()
     }
 
     /// Reads pending replies and completes their calls, without blocking. Returns false in a forked child, and after
     /// the program has closed all descriptors.
     pub fn hear(&self) -> bool {
-        let lasts = self.process.lasts();
-        if lasts {
-            self.begun.store(0, Ordering::Relaxed);
-            self.ear.attentive.store(true, Ordering::Relaxed);
-            self.ear.bell.hush();
-            self.process.hear();
+        let is_current = self.process.lasts();
+        if is_current {
+            self.calls_since_poll.store(0, Ordering::Relaxed);
+            self.source.responsive.store(true, Ordering::Relaxed);
+            self.source.poller.reset();
+            self.process.poll_io();
         }
-        lasts
+        is_current
     }
 }
 
 impl Drop for EventLoop {
     fn drop(&mut self) {
         if self.process.lasts() {
-            self.process.listener.take_back(&self.ear);
+            self.process.listener.remove_loop(&self.source);
         } else {
-            std::mem::forget(self.ear.clone());
+            std::mem::forget(self.source.clone());
         }
     }
 }
 
-/// Begins a call on the caller's thread, which may be that of an event loop.
+/// Starts a call on the caller's thread, which may be that of `event_loop`.
 pub(crate) fn begin<T: Send + 'static>(
     process: &'static Process,
-    on: Option<&EventLoop>,
+    event_loop: Option<&EventLoop>,
     work: impl Future<Output = T> + Send + 'static,
 ) -> Task<T> {
-    let listens = on.filter(|on| std::ptr::eq(on.process, process) && process.listener.lend(&on.ear));
-    let tasks = &process.tasks;
-    let task = match listens {
-        Some(on) if !on.begun.fetch_add(1, Ordering::Relaxed).is_multiple_of(TOGETHER) => {
-            let task = tasks.postpone(work);
-            on.ear.bell.ring();
+    let driver = event_loop.filter(|l| std::ptr::eq(l.process, process) && process.listener.offer_to_loop(&l.source));
+    let task = match driver {
+        Some(driver) if !driver.calls_since_poll.fetch_add(1, Ordering::Relaxed).is_multiple_of(BATCH_SIZE) => {
+            let task = process.tasks.defer(work);
+            driver.source.poller.notify();
             task
         }
-        _ => tasks.run_after(|| tasks.start(work)),
+        _ => process.tasks.run_after(|| process.tasks.start(work)),
     };
-    if listens.is_some() {
-        process.wake_ticker();
+    if driver.is_some() {
+        process.start_ticker();
     }
     task
 }
 
-/// A runtime that is made for a few calls is not worth two descriptors and a task.
-const CALLS_BEFORE_LISTENING: u32 = 8;
-
-/// The tokio runtimes of callers that listen. A task of each has its [`EventLoop`], which so ends with it.
-#[derive(Default)]
-pub(crate) struct Runtimes(Mutex<HashMap<Id, Weak<EventLoop>>>);
-
-impl Runtimes {
-    /// The one that this thread is in.
-    pub(crate) fn current(&self) -> Option<Arc<EventLoop>> {
-        thread_local! {
-            /// In which runtime this thread has made its last calls, and how many.
-            static CALLS: Cell<(Option<Id>, u32)> = const { Cell::new((None, 0)) };
-            static FOUND: RefCell<Weak<EventLoop>> = const { RefCell::new(Weak::new()) };
+/// Counts a call from this thread's tokio runtime, and returns the runtime's [`EventLoop`] once it has made enough calls.
+pub(super) fn of_current_tokio_runtime(process: &'static Process) -> Option<Arc<EventLoop>> {
+    thread_local! {
+        /// The runtime in which this thread made its latest calls, and their number.
+        static CALLS: Cell<(Option<Id>, u32)> = const { Cell::new((None, 0)) };
+        static CACHED: RefCell<Weak<EventLoop>> = const { RefCell::new(Weak::new()) };
+    }
+    let runtime = Handle::try_current().ok()?;
+    let (last, calls) = CALLS.get();
+    let calls = if last == Some(runtime.id()) { calls.saturating_add(1) } else { 0 };
+    CALLS.set((Some(runtime.id()), calls));
+    let lookup = |cached: &RefCell<Weak<EventLoop>>| {
+        if calls == CALLS_BEFORE_ATTACHING {
+            cached.replace(find_or_attach(process, &runtime).unwrap_or_default());
         }
-        let runtime = Handle::try_current().ok()?;
-        let (last, calls) = CALLS.get();
-        let calls = if last == Some(runtime.id()) { calls.saturating_add(1) } else { 0 };
-        CALLS.set((Some(runtime.id()), calls));
-        let found = |found: &RefCell<Weak<EventLoop>>| {
-            if calls == CALLS_BEFORE_LISTENING {
-                found.replace(self.find(&runtime));
-            }
-            found.borrow().upgrade().filter(|_| calls >= CALLS_BEFORE_LISTENING)
-        };
-        FOUND.try_with(found).ok()?
-    }
+        cached.borrow().upgrade().filter(|_| calls >= CALLS_BEFORE_ATTACHING)
+    };
+    CACHED.try_with(lookup).ok()?
+}
 
-    fn find(&self, runtime: &Handle) -> Weak<EventLoop> {
-        let mut all = self.0.locked();
-        all.retain(|_, on| on.strong_count() > 0);
-        all.entry(runtime.id()).or_insert_with(|| listen(runtime).unwrap_or_default()).clone()
+/// The callers' tokio runtimes. A task on each runtime owns its [`EventLoop`], which is therefore dropped with the runtime.
+struct TokioLoops(&'static Process, Mutex<HashMap<Id, Weak<EventLoop>>>);
+
+impl Lasting for TokioLoops {
+    fn lasts(&self) -> bool {
+        self.0.lasts()
     }
 }
 
-fn listen(runtime: &Handle) -> Option<Weak<EventLoop>> {
-    let on = Arc::new(EventLoop::new()?);
-    let hearing = on.clone();
-    runtime.spawn(unless_it_panics(|| on.ear.bell.watch(move || _ = hearing.hear()))?.ok()?);
-    Some(Arc::downgrade(&on))
+fn find_or_attach(process: &'static Process, runtime: &Handle) -> Option<Weak<EventLoop>> {
+    static LOOPS: PerProcess<TokioLoops> = PerProcess::new();
+    let mut loops = LOOPS.get_or_init(|| Ok(Arc::new(TokioLoops(process, Mutex::default())))).ok()?.1.locked();
+    loops.retain(|_, event_loop| event_loop.strong_count() > 0);
+    Some(loops.entry(runtime.id()).or_insert_with(|| attach(process, runtime).unwrap_or_default()).clone())
 }
 
-/// tokio tells only by a panic that a runtime was built without I/O. That is no fault of the program, whose hook might end it: so the hook does not
-/// hear of it, and where a panic cannot be caught nothing is tried.
-fn unless_it_panics<T>(attempt: impl FnOnce() -> T) -> Option<T> {
+fn attach(process: &'static Process, runtime: &Handle) -> Option<Weak<EventLoop>> {
+    let event_loop = Arc::new(EventLoop::for_process(process)?);
+    let owned = event_loop.clone();
+    runtime.spawn(catch_panic_silently(|| event_loop.source.poller.on_ready(move || _ = owned.hear()))?.ok()?);
+    Some(Arc::downgrade(&event_loop))
+}
+
+/// tokio reports a runtime without I/O only by panicking. That is not the program's fault, and its panic hook might abort, so the hook is
+/// bypassed for this thread. Where a panic cannot be caught, `attempt` is not run.
+fn catch_panic_silently<T>(attempt: impl FnOnce() -> T) -> Option<T> {
     if cfg!(not(panic = "unwind")) || std::thread::panicking() {
         return None;
     }
-    let (hook, asking) = (Arc::new(take_hook()), std::thread::current().id());
-    let for_others = hook.clone();
+    let (hook, this_thread) = (Arc::new(take_hook()), std::thread::current().id());
+    let for_other_threads = hook.clone();
     set_hook(Box::new(move |panic| {
-        if std::thread::current().id() != asking {
-            for_others(panic);
+        if std::thread::current().id() != this_thread {
+            for_other_threads(panic);
         }
     }));
-    let done = catch_unwind(AssertUnwindSafe(attempt));
-    // Another thread may have set a hook meanwhile: that one stays.
+    let result = catch_unwind(AssertUnwindSafe(attempt));
+    // If another thread has set a hook in the meantime, that one stays.
     if Arc::strong_count(&hook) > 1 {
         drop(take_hook());
         set_hook(Arc::try_unwrap(hook).unwrap_or_else(|hook| Box::new(move |panic| hook(panic))));
     }
-    done.ok()
+    result.ok()
 }

@@ -1,21 +1,20 @@
-//! Log events on their way from the executor to the program's `tracing` subscriber or log hook.
+//! Logging macros, and the queue that carries log events from the executor to the program's `tracing` subscriber or log hook.
 //!
 //! A subscriber is user code and may block, for example on a full pipe. On the executor that would stop every renewal and every lost
 //! signal of the process. So the macros here copy an event's fields into a bounded queue, and a thread of its own calls the subscriber.
-//! The core logs through these macros only; `clippy.toml` refuses those of `tracing`.
+//! The core logs through these macros only; `clippy.toml` forbids those of `tracing`.
 
-use crate::runtime::callback_threads;
 use crate::runtime::sync::Locked;
-use crate::runtime::{self, Lasting, PerProcess};
+use crate::runtime::{Lasting, PerProcess, callback_threads, threads};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 use tracing::level_filters::LevelFilter;
 use tracing::subscriber::NoSubscriber;
 use tracing::{Dispatch, Level, dispatcher};
 
-/// The most events that wait for the subscriber. Debug events may use half of it, so that a burst of them displaces no warning.
+/// The capacity of the queue. Debug events may use half of it, so that a burst of them displaces no warning.
 const CAPACITY: usize = 16_384;
 
 /// The lowest [`rank`] that the log hook wants; 0 while events go to the program's own subscriber.
@@ -39,10 +38,10 @@ macro_rules! event {
         $crate::runtime::events::event!($level $copies $fields $name = $name, $($rest)+)
     };
     ($level:ident [$($copies:tt)*] [$($fields:tt)*] $message:literal) => {
-        if $crate::runtime::events::wanted(tracing::Level::$level) {
+        if $crate::runtime::events::enabled(tracing::Level::$level) {
             $($copies)*
             let emit = move || tracing::event!(target: "quorlock", tracing::Level::$level, $($fields)* $message);
-            $crate::runtime::events::send(tracing::Level::$level, emit);
+            $crate::runtime::events::enqueue(tracing::Level::$level, emit);
         }
     };
 }
@@ -53,8 +52,8 @@ macro_rules! warning { ($($event:tt)+) => { $crate::runtime::events::event!(WARN
 macro_rules! error { ($($event:tt)+) => { $crate::runtime::events::event!(ERROR [] [] $($event)+) } }
 pub(crate) use {debug, error, event, info, warning as warn};
 
-/// The number of a level, from 1 for debug to 4 for error.
-pub(crate) fn rank(level: Level) -> i32 {
+/// Returns the number of a level, from 1 for debug to 4 for error.
+fn rank(level: Level) -> i32 {
     match level {
         Level::ERROR => 4,
         Level::WARN => 3,
@@ -63,8 +62,8 @@ pub(crate) fn rank(level: Level) -> i32 {
     }
 }
 
-/// Whether anybody may want events of this level. Calls no user code.
-pub(crate) fn wanted(level: Level) -> bool {
+/// Returns whether events of this level may have a consumer. Calls no user code.
+pub(crate) fn enabled(level: Level) -> bool {
     match HOOK_RANK.load(Ordering::Relaxed) {
         _ if cfg!(quorlock_sim) => false,
         // Without a subscriber, `tracing` may still pass events to the `log` crate.
@@ -74,7 +73,7 @@ pub(crate) fn wanted(level: Level) -> bool {
 }
 
 /// Queues `emit` for the log thread, or counts it as dropped if the queue is full. Never waits for the subscriber.
-pub(crate) fn send(level: Level, emit: impl FnOnce() + Send + 'static) {
+pub(crate) fn enqueue(level: Level, emit: impl FnOnce() + Send + 'static) {
     if HOOK_IS_NONBLOCKING.load(Ordering::Relaxed) {
         return emit();
     }
@@ -82,7 +81,7 @@ pub(crate) fn send(level: Level, emit: impl FnOnce() + Send + 'static) {
     // The calling thread may have a subscriber of its own.
     let subscriber = dispatcher::get_default(|current| (!current.is::<NoSubscriber>()).then(|| current.clone()));
     let entry = Entry { subscriber, emit: Box::new(emit) };
-    let mut state = queue.state();
+    let mut state = queue.state.locked();
     if state.entries.len() < if level <= Level::INFO { CAPACITY } else { CAPACITY / 2 } {
         state.entries.push_back(entry);
         state.queued += 1;
@@ -91,15 +90,15 @@ pub(crate) fn send(level: Level, emit: impl FnOnce() + Send + 'static) {
     }
     if !state.has_thread {
         let queue = queue.clone();
-        state.has_thread = runtime::thread(move || queue.serve()).is_ok();
+        state.has_thread = threads::thread(move || queue.deliver_forever()).is_ok();
     }
-    queue.filled.notify_one();
+    queue.not_empty.notify_one();
 }
 
 /// Waits until the events that are queued now have been delivered, at most for `timeout`. Does not wait twice for the same blocked event.
 pub(crate) fn flush(timeout: Duration) {
     if let Some(queue) = QUEUE.get() {
-        let state = queue.state();
+        let state = queue.state.locked();
         if state.stuck_at == Some(state.delivered) {
             return;
         }
@@ -116,7 +115,7 @@ static QUEUE: PerProcess<Queue> = PerProcess::new();
 #[derive(Default)]
 struct Queue {
     state: Mutex<State>,
-    filled: Condvar,
+    not_empty: Condvar,
     progress: Condvar,
 }
 
@@ -137,21 +136,13 @@ struct Entry {
     emit: Box<dyn FnOnce() + Send>,
 }
 
-impl Lasting for Queue {
-    fn lasts(&self) -> bool {
-        true
-    }
-}
+impl Lasting for Queue {}
 
 impl Queue {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.locked()
-    }
-
-    /// The log thread.
-    fn serve(&self) {
+    /// The main loop of the log thread.
+    fn deliver_forever(&self) {
         loop {
-            let waited = self.filled.wait_while(self.state(), |state| state.entries.is_empty());
+            let waited = self.not_empty.wait_while(self.state.locked(), |state| state.entries.is_empty());
             let mut state = waited.unwrap_or_else(PoisonError::into_inner);
             let Some(Entry { subscriber, emit }) = state.entries.pop_front() else { continue };
             let count = std::mem::take(&mut state.dropped);
@@ -166,7 +157,7 @@ impl Queue {
                 Some(subscriber) => dispatcher::with_default(&subscriber, emit),
                 None => emit(),
             });
-            self.state().delivered += 1;
+            self.state.locked().delivered += 1;
             self.progress.notify_all();
         }
     }

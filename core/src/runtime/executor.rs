@@ -1,9 +1,8 @@
-//! The tasks of the process, and whose turn it is to run them.
+//! The task executor: one FIFO queue that any thread may run, one thread at a time.
 //!
-//! To hand a call to another thread and be woken by it costs more than the network on the same machine. A tokio runtime cannot be run from inside
-//! of another, or for a moment by an event loop. So all our tasks stand in one queue that any thread may run, one thread at a time, in order: a
-//! caller when it begins a call or hears an answer, and the runtime's own thread whatever is left. No task ever waits for a caller to come back.
-//! tokio keeps the timers.
+//! Handing a call to another thread and being woken by it costs more than a round trip to a local server. A tokio runtime cannot be run
+//! from inside another one, or briefly by an event loop. So a caller runs this queue when it starts a call or receives a reply, and the
+//! runtime thread runs whatever remains. No task ever waits for a caller to come back. tokio still provides the timers.
 
 use crate::runtime::sync::Locked;
 use crate::runtime::sys;
@@ -11,191 +10,159 @@ use async_task::Runnable;
 use futures_util::FutureExt;
 use std::cell::Cell;
 use std::collections::VecDeque;
-use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Mutex, MutexGuard};
+use std::sync::Mutex;
 use std::task::Poll;
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::Notify;
 
-/// Steps of tasks in one turn: a caller has its own work, and timers and sockets are looked at in between.
-const STEPS: usize = 256;
+/// Bounds a turn, because a caller has its own work to do, and timers and sockets are only checked between turns.
+const MAX_POLLS_PER_TURN: usize = 256;
 
-/// A task, which ends when this is dropped. It gives `None` if it has panicked.
+/// A handle that cancels its task when dropped. It resolves to `None` if the task panicked.
 pub(crate) type Task<T> = async_task::FallibleTask<T>;
 
-/// See the module.
-pub(crate) struct Tasks {
+pub(crate) struct Executor {
     queue: Mutex<Queue>,
-    /// Tells the runtime's own thread that something is left.
-    left: Notify,
-    pub runtime: Handle,
+    /// Wakes the runtime thread when tasks are ready and no thread is running them.
+    work_available: Notify,
+    pub(super) runtime: Handle,
 }
 
 #[derive(Default)]
 struct Queue {
     ready: VecDeque<Runnable>,
-    /// Whether it is some thread's turn.
-    taken: bool,
+    /// Whether some thread holds the [`Turn`].
+    claimed: bool,
 }
 
 thread_local! {
-    /// Whether this thread is the runtime's own.
-    static OWN: Cell<bool> = const { Cell::new(false) };
-    static RUNNING: Cell<bool> = const { Cell::new(false) };
+    static IS_RUNTIME_THREAD: Cell<bool> = const { Cell::new(false) };
+    static IS_RUNNING_TASKS: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Notes that this thread is the runtime's own.
-pub(crate) fn own_this_thread() {
-    OWN.set(true);
+pub(crate) fn mark_runtime_thread() {
+    IS_RUNTIME_THREAD.set(true);
 }
 
-/// Whether this code runs inside of one of our tasks, where nothing may block.
+/// Returns whether this code runs inside one of our tasks, where nothing may block.
 pub(crate) fn inside() -> bool {
-    RUNNING.get() || OWN.get()
+    IS_RUNNING_TASKS.get() || IS_RUNTIME_THREAD.get()
 }
 
-impl Tasks {
-    pub(crate) fn new(runtime: Handle) -> Tasks {
-        Tasks { queue: Mutex::default(), left: Notify::new(), runtime }
+impl Executor {
+    pub(super) fn new(runtime: Handle) -> Executor {
+        Executor { queue: Mutex::default(), work_available: Notify::new(), runtime }
     }
 
-    /// Whether threads take turns. If the runtime has several of its own, they run all tasks, side by side.
-    pub(crate) fn in_turns(&self) -> bool {
+    /// Returns whether threads take turns on the queue. A multi-threaded tokio runtime instead runs all tasks on its workers, in parallel.
+    pub(super) fn is_single_threaded(&self) -> bool {
         self.runtime.runtime_flavor() == RuntimeFlavor::CurrentThread
     }
 
-    /// Whether this thread may take a turn.
-    pub(crate) fn may_run_here(&self) -> bool {
-        // A thread that is ending can enter no runtime.
-        let ending = || Handle::try_current().is_err_and(|none| none.is_thread_local_destroyed());
-        self.in_turns() && (OWN.get() || (sys::stack_has_room() && !ending()))
+    pub(super) fn can_run_on_this_thread(&self) -> bool {
+        // A thread that is exiting cannot enter a tokio runtime.
+        let exiting = || Handle::try_current().is_err_and(|error| error.is_thread_local_destroyed());
+        self.is_single_threaded() && (IS_RUNTIME_THREAD.get() || (sys::stack_has_room() && !exiting()))
     }
 
-    fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.locked()
-    }
-
-    /// Makes `work` a task, from any thread.
+    /// Spawns `work` as a task. Any thread may call this.
     pub(crate) fn start<T: Send + 'static>(&'static self, work: impl Future<Output = T> + Send + 'static) -> Task<T> {
-        let (step, task) = self.make(work);
-        self.ready(step);
-        task
+        let (runnable, task) = async_task::spawn(work, |runnable| self.schedule(runnable));
+        self.schedule(runnable);
+        task.fallible()
     }
 
-    /// The same, but it wakes nobody: it is run in the next turn, which the caller sees to.
-    pub(crate) fn postpone<T: Send + 'static>(
-        &'static self,
-        work: impl Future<Output = T> + Send + 'static,
-    ) -> Task<T> {
-        let (step, task) = self.make(work);
-        self.queue().ready.push_back(step);
-        task
+    /// Spawns `work` without waking any thread. The caller must make sure that another turn follows.
+    pub(super) fn defer<T: Send + 'static>(&'static self, work: impl Future<Output = T> + Send + 'static) -> Task<T> {
+        let (runnable, task) = async_task::spawn(work, |runnable| self.schedule(runnable));
+        self.queue.locked().ready.push_back(runnable);
+        task.fallible()
     }
 
-    fn make<T: Send + 'static>(&'static self, work: impl Future<Output = T> + Send + 'static) -> (Runnable, Task<T>) {
-        let (step, task) = async_task::spawn(work, move |step| self.ready(step));
-        (step, task.fallible())
-    }
-
-    /// Wakes whoever is to run this step.
-    fn ready(&self, step: Runnable) {
-        if !self.in_turns() {
-            self.runtime.spawn(async move { step.run() });
+    fn schedule(&self, runnable: Runnable) {
+        if !self.is_single_threaded() {
+            self.runtime.spawn(async move { runnable.run() });
             return;
         }
-        let mut queue = self.queue();
-        queue.ready.push_back(step);
-        if !queue.taken {
+        let mut queue = self.queue.locked();
+        queue.ready.push_back(runnable);
+        if !queue.claimed {
             drop(queue);
-            self.left.notify_one();
+            self.work_available.notify_one();
         }
     }
 
-    /// This thread's turn, unless it is another's. As long as it lives, what gets ready wakes nobody.
-    fn turn(&self) -> Option<Turn<'_>> {
-        if !self.may_run_here() {
-            return None;
-        }
-        let mut queue = self.queue();
-        if queue.taken {
-            return None;
-        }
-        queue.taken = true;
-        Some(Turn { tasks: self })
-    }
-
-    /// Does `first`, and runs the tasks that are ready then, unless another thread does.
+    /// Calls `first`, then runs the ready tasks on this thread, unless it cannot or another thread is running them.
     pub(crate) fn run_after<T>(&self, first: impl FnOnce() -> T) -> T {
-        let turn = self.turn();
-        let done = first();
+        let claimed = self.can_run_on_this_thread() && !std::mem::replace(&mut self.queue.locked().claimed, true);
+        let turn = claimed.then(|| Turn(self));
+        let result = first();
         if let Some(turn) = turn {
             turn.run();
         }
-        done
+        result
     }
 
-    /// The next step, once there is one, for the simulation to run when it likes.
+    /// Waits for the next ready task, which the simulation polls when it chooses.
     #[cfg(quorlock_sim)]
-    pub(crate) async fn next_step(&self) -> Runnable {
+    pub(crate) async fn next_runnable(&self) -> Runnable {
         loop {
-            if let Some(step) = self.queue().ready.pop_front() {
-                return step;
+            if let Some(runnable) = self.queue.locked().ready.pop_front() {
+                return runnable;
             }
-            self.left.notified().await;
+            self.work_available.notified().await;
         }
     }
 
-    /// What the runtime's own thread does, for ever.
-    pub(crate) async fn run_what_is_left(&self) {
+    /// The main loop of the runtime thread.
+    pub(super) async fn run_forever(&self) {
         loop {
-            self.left.notified().await;
+            self.work_available.notified().await;
             self.run_after(|| ());
-            if !self.queue().ready.is_empty() {
+            if !self.queue.locked().ready.is_empty() {
                 tokio::task::yield_now().await;
             }
         }
     }
 }
 
-/// See [`Tasks::turn`].
-struct Turn<'a> {
-    tasks: &'a Tasks,
-}
+/// One thread's exclusive right to run the queue. While it exists, a task that becomes ready wakes no other thread.
+struct Turn<'a>(&'a Executor);
 
 impl Turn<'_> {
-    /// Runs what is ready, and what gets ready by that.
+    /// Runs the ready tasks, and those that they wake.
     fn run(self) {
-        let _context = self.tasks.runtime.enter();
-        let next = || self.tasks.queue().ready.pop_front();
-        RUNNING.set(true);
-        let steps = async {
-            for step in std::iter::from_fn(next).take(STEPS) {
-                // Whoever waits for the task is told.
-                let _ = catch_unwind(AssertUnwindSafe(|| step.run()));
+        let _context = self.0.runtime.enter();
+        let next = || self.0.queue.locked().ready.pop_front();
+        IS_RUNNING_TASKS.set(true);
+        let polls = async {
+            for runnable in std::iter::from_fn(next).take(MAX_POLLS_PER_TURN) {
+                // The task's handle reports the panic.
+                let _ = catch_unwind(AssertUnwindSafe(|| runnable.run()));
             }
         };
-        // Out of the budget of a caller's own task, ours would wait for that caller's runtime.
-        tokio::task::coop::unconstrained(steps).now_or_never();
-        RUNNING.set(false);
+        // If our tasks exhausted the cooperative budget of the caller's tokio task, they would have to wait for the caller's runtime.
+        tokio::task::coop::unconstrained(polls).now_or_never();
+        IS_RUNNING_TASKS.set(false);
     }
 }
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
-        let mut queue = self.tasks.queue();
-        queue.taken = false;
+        let mut queue = self.0.queue.locked();
+        queue.claimed = false;
         if !queue.ready.is_empty() {
             drop(queue);
-            self.tasks.left.notify_one();
+            self.0.work_available.notify_one();
         }
     }
 }
 
-/// Lets the tasks go first that are ready.
+/// Lets the other ready tasks run first.
 pub(crate) async fn yield_now() {
     let mut yielded = false;
-    poll_fn(|cx| {
+    std::future::poll_fn(|cx| {
         if std::mem::replace(&mut yielded, true) {
             return Poll::Ready(());
         }

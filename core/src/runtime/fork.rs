@@ -1,56 +1,108 @@
-//! Which process this is, and whether the program has closed our descriptors.
+//! Fork handling: detects state that was inherited from a parent process, or whose file descriptors the program has closed.
 //!
-//! Both change under our feet, and nobody tells us: a fork copies all memory, and a program that becomes a daemon closes
-//! every descriptor that it finds. Numbers are given out again, so whoever went on with ours would read and write what
-//! belongs to others. Asked at every call, so both answers have to be cheap.
+//! A forked child inherits the runtime's memory but not its threads, so a lock call on that runtime would hang forever. All per-process
+//! state therefore records its process ID, and a child creates its own. The parent's is leaked: dropping it would join missing threads.
+//!
+//! A program that daemonizes closes every descriptor, and the system then reuses their numbers. That runtime is replaced and leaked too,
+//! because even waking one of its tasks could write to someone else's file.
+//!
+//! Neither event is announced, so every call checks for both, and the checks must be cheap.
 #![allow(unsafe_code)]
 
+use crate::error::{Error, ErrorKind, Result};
 use crate::runtime::clock::{Clock, Moment, SystemClock};
-use crate::runtime::sys::identity;
-use std::io::PipeReader;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use crate::runtime::sys::{file_identity, pid};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicU64, Ordering};
 use std::time::Duration;
 
-pub(crate) use crate::runtime::sys::pid;
-
-/// How old a look may be where there is no time for one each time.
-const RECENTLY: Duration = Duration::from_millis(1);
-
-/// A descriptor that is there to be missed. Made before all others of a runtime, so it has the lowest number: a program that
-/// closes any range of them closes this one too.
-pub(crate) struct Descriptors {
-    /// Nothing is ever written to it.
-    mark: PipeReader,
-    identity: Option<(u64, u64)>,
-    closed: AtomicBool,
-    looked: AtomicU64,
+/// A value that a [`PerProcess`] can hold.
+pub(crate) trait Lasting {
+    /// Returns whether the value is still usable in the process that created it. A value without descriptors always is.
+    fn lasts(&self) -> bool {
+        true
+    }
 }
 
-impl Descriptors {
-    pub(crate) fn new() -> std::io::Result<Descriptors> {
-        let (mark, _) = std::io::pipe()?;
-        let identity = identity(&mark);
-        Ok(Descriptors { mark, identity, closed: AtomicBool::new(false), looked: AtomicU64::new(0) })
+/// A lazily created value. It is leaked and created again in a forked child, and when it is no longer [current](ProcessLocal::is_current).
+pub(crate) struct PerProcess<T: Lasting>(AtomicPtr<(u32, Arc<T>)>);
+
+impl<T: Lasting> PerProcess<T> {
+    pub(crate) const fn new() -> PerProcess<T> {
+        PerProcess(AtomicPtr::new(std::ptr::null_mut()))
     }
 
-    /// Looks whether ours are still open: one system call. Async-signal-safe.
-    pub(crate) fn open(&self) -> bool {
-        if !self.known_closed() && identity(&self.mark) != self.identity {
+    pub(crate) fn get(&self) -> Option<&Arc<T>> {
+        // SAFETY: a pointer in the slot comes from `Box::into_raw` in `get_or_init` and is freed only by `drop`.
+        let (creator, value) = unsafe { self.0.load(Ordering::Acquire).as_ref() }?;
+        (*creator == pid() && value.lasts()).then_some(value)
+    }
+
+    pub(crate) fn get_or_init(&self, init: impl FnOnce() -> Result<Arc<T>>) -> Result<&Arc<T>> {
+        if let Some(value) = self.get() {
+            return Ok(value);
+        }
+        let old = self.0.load(Ordering::Acquire);
+        let new = Box::into_raw(Box::new((pid(), init()?)));
+        // Another thread may have been faster. A stale value is leaked untouched.
+        if self.get().is_some() || self.0.compare_exchange(old, new, Ordering::AcqRel, Ordering::Acquire).is_err() {
+            // SAFETY: `new` was not published.
+            drop(unsafe { Box::from_raw(new) });
+        }
+        self.get().ok_or_else(|| Error::new(ErrorKind::Internal, "the process forked in the middle of a call"))
+    }
+}
+
+impl<T: Lasting> Drop for PerProcess<T> {
+    fn drop(&mut self) {
+        if self.get().is_some() {
+            // SAFETY: nothing else can reach the slot any more, and the value was created in this process.
+            drop(unsafe { Box::from_raw(*self.0.get_mut()) });
+        }
+    }
+}
+
+/// An unused pipe that reveals whether the program has closed our descriptors. A runtime creates it first, so it has the lowest number,
+/// and a program that closes descriptors in bulk closes this one too.
+pub(crate) struct DescriptorCanary {
+    pipe: std::io::PipeReader,
+    identity: Option<(u64, u64)>,
+    closed: AtomicBool,
+    checked_at: AtomicU64,
+}
+
+impl DescriptorCanary {
+    pub(super) fn new() -> std::io::Result<DescriptorCanary> {
+        let (pipe, _) = std::io::pipe()?;
+        let identity = file_identity(&pipe);
+        Ok(DescriptorCanary { pipe, identity, closed: AtomicBool::new(false), checked_at: AtomicU64::new(0) })
+    }
+
+    /// Checks whether our descriptors are still open, with one system call. Async-signal-safe.
+    pub(super) fn is_open(&self) -> bool {
+        if !self.known_closed() && file_identity(&self.pipe) != self.identity {
             self.closed.store(true, Ordering::Release);
         }
-        self.looked.store(SystemClock.now().0, Ordering::Relaxed);
+        self.checked_at.store(SystemClock.now().0, Ordering::Relaxed);
         !self.known_closed()
     }
 
-    /// The same, unless somebody has looked just now.
-    pub(crate) fn lately_open(&self) -> bool {
-        let looked = Moment(self.looked.load(Ordering::Relaxed));
-        if SystemClock.now().since(looked) < RECENTLY { !self.known_closed() } else { self.open() }
+    /// Like [`Self::is_open`], but reuses a recent result, for paths that cannot afford a system call each time.
+    pub(super) fn is_open_cached(&self) -> bool {
+        const MAX_AGE: Duration = Duration::from_millis(1);
+        let checked_at = Moment(self.checked_at.load(Ordering::Relaxed));
+        if SystemClock.now().since(checked_at) < MAX_AGE { !self.known_closed() } else { self.is_open() }
     }
 
-    /// Whether somebody has found them closed.
-    pub(crate) fn known_closed(&self) -> bool {
+    pub(super) fn known_closed(&self) -> bool {
         self.closed.load(Ordering::Acquire)
+    }
+
+    /// Stops a runtime thread permanently once its descriptors are closed. Those threads call this before and after they sleep.
+    pub(super) fn park_forever_if_closed(&self) {
+        while !self.is_open() {
+            std::thread::park();
+        }
     }
 }
 
@@ -59,31 +111,41 @@ mod tests {
     use super::*;
     use std::os::fd::AsRawFd;
 
+    impl Lasting for i32 {}
+
+    #[test]
+    fn per_process_is_initialized_once() {
+        let cell = PerProcess::new();
+        assert!(cell.get().is_none());
+        let first = Arc::as_ptr(cell.get_or_init(|| Ok(Arc::new(5))).unwrap());
+        assert_eq!(Arc::as_ptr(cell.get_or_init(|| Ok(Arc::new(6))).unwrap()), first);
+    }
+
     #[test]
     fn a_child_has_its_own_process_id() {
         assert_eq!((pid(), pid()), (std::process::id(), std::process::id()));
         // SAFETY: the child calls nothing but `pid` and `_exit`.
         let child = unsafe { libc::fork() };
         if child == 0 {
-            let right = pid() == std::process::id() && pid() == std::process::id();
-            // SAFETY: ends the child without any clean-up of the parent's.
-            unsafe { libc::_exit(i32::from(!right)) }
+            let correct = pid() == std::process::id() && pid() == std::process::id();
+            // SAFETY: ends the child without running the parent's clean-up.
+            unsafe { libc::_exit(i32::from(!correct)) }
         }
         let mut status = -1;
-        // SAFETY: waits for the child that was just made.
+        // SAFETY: waits for the child that was just forked.
         unsafe { libc::waitpid(child, &mut status, 0) };
         assert_eq!(status, 0);
     }
 
     #[test]
-    fn another_file_under_the_same_number_is_not_ours() {
-        let ours = std::mem::ManuallyDrop::new(Descriptors::new().unwrap());
-        assert!(ours.open() && ours.lately_open());
+    fn a_reused_descriptor_number_counts_as_closed() {
+        let canary = std::mem::ManuallyDrop::new(DescriptorCanary::new().unwrap());
+        assert!(canary.is_open() && canary.is_open_cached());
         let (other, _) = std::io::pipe().unwrap();
-        // SAFETY: puts the other pipe in the place of ours, which nobody else uses.
-        unsafe { libc::dup2(other.as_raw_fd(), ours.mark.as_raw_fd()) };
-        assert!(!ours.open() && ours.known_closed() && !ours.lately_open());
-        // SAFETY: what `dup2` has opened.
-        unsafe { libc::close(ours.mark.as_raw_fd()) };
+        // SAFETY: replaces the canary's pipe, which nothing else uses.
+        unsafe { libc::dup2(other.as_raw_fd(), canary.pipe.as_raw_fd()) };
+        assert!(!canary.is_open() && canary.known_closed() && !canary.is_open_cached());
+        // SAFETY: closes the descriptor that `dup2` opened.
+        unsafe { libc::close(canary.pipe.as_raw_fd()) };
     }
 }

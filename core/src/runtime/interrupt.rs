@@ -1,73 +1,72 @@
-//! Ending the waits of the moment: everybody's, or those of one request. A signal handler may do so, too.
+//! Interrupts the waits that are in progress: all of a client's, or those of one request. This also works from a signal handler.
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::runtime::sys::Flag;
+use crate::runtime::{lacking, sys::WakeFlag};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
-/// What ends the waits of a client in one process.
+/// The interrupt state of one client in one process.
 pub(crate) struct Interrupts {
     count: AtomicU64,
-    /// Tells those who wait to look at the counts.
-    notice: Notify,
-    flag: Flag,
+    /// Makes the waiters check whether they were interrupted.
+    changed: Notify,
+    flag: WakeFlag,
 }
 
-/// How often a caller had been interrupted when its call began.
+/// The interrupt state at the start of a call. Only later interrupts affect the call.
 #[derive(Clone)]
 pub(crate) struct Since {
-    all: u64,
-    /// Whether its request is over, if it is one.
-    request: Option<Arc<AtomicBool>>,
+    count: u64,
+    /// The cancellation flag of the call's request, if it belongs to one.
+    cancelled: Option<Arc<AtomicBool>>,
 }
 
 impl Interrupts {
     pub(crate) fn new() -> Result<Interrupts> {
-        Ok(Interrupts { count: AtomicU64::new(0), notice: Notify::new(), flag: Flag::new()? })
+        let flag = WakeFlag::new().map_err(|e| lacking(&e))?;
+        Ok(Interrupts { count: AtomicU64::new(0), changed: Notify::new(), flag })
     }
 
-    /// Ends when there has been one since then, with the error that tells of it.
-    pub(crate) async fn after(&self, since: &Since) -> Error {
-        // The counts tell: one may have come before this began, and a notice may be of one before the call, or of another's.
+    /// Waits for an interrupt after `mark`, and returns the error to report.
+    pub(crate) async fn after(&self, mark: &Since) -> Error {
+        // The state decides, not the notification: an interrupt may precede this wait, and a notification may be old or someone else's.
         loop {
-            let next = self.notice.notified();
-            if since.request.as_ref().is_some_and(|over| over.load(Ordering::Acquire))
-                || self.count.load(Ordering::Acquire) != since.all
-            {
+            let changed = self.changed.notified();
+            let cancelled = mark.cancelled.as_ref().is_some_and(|flag| flag.load(Ordering::Acquire));
+            if cancelled || self.count.load(Ordering::Acquire) != mark.count {
                 return Error::new(ErrorKind::Cancelled, "the wait was interrupted");
             }
-            next.await;
+            changed.await;
         }
     }
 
-    /// Brings the flag to those who wait.
+    /// Spawns the task that forwards the flag to the waiters.
     pub(crate) fn listen(self: &Arc<Interrupts>, runtime: &Handle) {
         let weak = Arc::downgrade(self);
-        let seen = move || weak.upgrade().inspect(|interrupts| interrupts.notice.notify_waiters()).is_some();
-        self.flag.listen(runtime, seen);
+        self.flag.listen(runtime, move || weak.upgrade().inspect(|this| this.changed.notify_waiters()).is_some());
     }
 
-    /// For a call that begins now, and its request, if it is one.
-    pub(crate) fn since(&self, request: Option<Arc<AtomicBool>>) -> Since {
-        Since { all: self.count.load(Ordering::Acquire), request }
+    /// Returns the mark for a call that starts now.
+    pub(crate) fn since(&self, cancelled: Option<Arc<AtomicBool>>) -> Since {
+        Since { count: self.count.load(Ordering::Acquire), cancelled }
     }
 
-    /// Ends all waits of the moment. Async-signal-safe.
+    /// Interrupts all waits that are in progress. Async-signal-safe.
     pub(crate) fn all(&self) {
         self.count.fetch_add(1, Ordering::AcqRel);
         self.raise();
     }
 
-    /// Makes those who wait look. Async-signal-safe.
+    /// Makes the waiters check whether they were interrupted. Async-signal-safe.
     pub(crate) fn raise(&self) {
         self.flag.raise();
     }
 }
 
 impl Drop for Interrupts {
-    /// Lets the task that listens see it.
+    /// Wakes the forwarding task so that it ends.
     fn drop(&mut self) {
         self.raise();
     }

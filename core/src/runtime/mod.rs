@@ -1,22 +1,36 @@
-//! The process-wide runtime: tasks, I/O readiness, clocks, randomness, forks and shutdown.
+//! The process-wide runtime: tasks, I/O readiness, timeouts, clocks, randomness, fork handling and shutdown.
+//!
+//! `sys` is at the bottom and hides the differences between operating systems. [`Process`] owns the executor, the reactor and the timers.
+//! `entry` is at the top and creates all of it on first use.
 
 pub(crate) mod block_on;
+mod call;
 pub(crate) mod callback_threads;
 pub(crate) mod clock;
+mod entry;
 pub(crate) mod event_loop;
 pub(crate) mod events;
 pub(crate) mod executor;
-pub(crate) mod fork;
+mod fork;
 pub(crate) mod interrupt;
 pub(crate) mod owner_thread;
-pub(crate) mod precise_sleep;
-pub(crate) mod process;
-pub(crate) mod reactor;
+mod precise_sleep;
+mod process;
+mod reactor;
 pub(crate) mod rng;
 pub(crate) mod shutdown;
+mod startup;
 pub(crate) mod sync;
 pub(crate) mod sys;
+mod threads;
 pub(crate) mod timeout;
 pub(crate) mod wait_group;
 
-pub use process::*;
+pub(crate) use call::cut_off;
+pub use call::unless_dying;
+pub(crate) use entry::{process, run, run_to_end};
+pub(crate) use fork::{Lasting, PerProcess};
+pub(crate) use process::Process;
+#[cfg(quorlock_sim)]
+pub(crate) use process::SIMULATED;
+pub(crate) use threads::{lacking, on_large_stack, thread};

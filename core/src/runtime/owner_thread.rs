@@ -1,7 +1,7 @@
-//! Which thread took a lease, and whether that thread is still running.
+//! Tracks which thread acquired a lease, and whether that thread is still running.
 //!
 //! When the process exits, a thread that is still running may be in the middle of its work, so its leases are left to their TTL. Any
-//! thread may run the task that acquires a lease; [`carry`] lets that task remember its caller.
+//! thread may run the task that acquires a lease; [`with_current_owner`] lets that task remember its caller.
 #![allow(unsafe_code)]
 
 use crate::runtime::sys;
@@ -11,20 +11,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
-/// A thread of the program. `None` for one that had ended but for its destructors.
+/// A thread of the program. `None` if it was already running its thread-local destructors.
 #[derive(Clone)]
 pub(crate) struct Owner(Option<Arc<Thread>>);
 
 struct Thread {
-    /// `None` if its first call came after [`begin_exit`], which therefore says nothing about it.
+    /// `None` if its first call came after [`begin_exit`], whose list therefore does not cover it.
     id: Option<usize>,
     running: AtomicBool,
 }
 
-/// Set by [`begin_exit`], to the ids of the threads that were at work then, if the host knows them.
-static EXIT: OnceLock<Option<Vec<usize>>> = OnceLock::new();
+/// Set by [`begin_exit`], to the ids of the threads that were still working then, if the host knows them.
+static WORKING_AT_EXIT: OnceLock<Option<Vec<usize>>> = OnceLock::new();
 
-/// Notes the end of its thread.
+/// Marks its thread as ended when it is dropped.
 struct ThisThread(Arc<Thread>);
 
 impl Drop for ThisThread {
@@ -35,15 +35,15 @@ impl Drop for ThisThread {
 
 impl ThisThread {
     fn end_unless_exiting(&self) {
-        if EXIT.get().is_none() {
+        if WORKING_AT_EXIT.get().is_none() {
             self.0.running.store(false, Ordering::Release);
         }
     }
 }
 
 thread_local! {
-    static THIS: ThisThread = ThisThread(Arc::new(Thread {
-        id: EXIT.get().is_none().then(sys::thread_id),
+    static THIS_THREAD: ThisThread = ThisThread(Arc::new(Thread {
+        id: WORKING_AT_EXIT.get().is_none().then(sys::thread_id),
         running: AtomicBool::new(true),
     }));
     /// The caller of the task that this thread is polling.
@@ -51,31 +51,31 @@ thread_local! {
 }
 
 impl Owner {
-    /// The thread on whose behalf this code runs.
+    /// Returns the thread on whose behalf this code runs.
     pub(crate) fn current() -> Owner {
         let caller = CALLER.try_with(|slot| {
             let caller = slot.take();
             slot.set(caller.clone());
             caller
         });
-        caller.ok().flatten().unwrap_or_else(|| Owner(THIS.try_with(|this| this.0.clone()).ok()))
+        caller.ok().flatten().unwrap_or_else(|| Owner(THIS_THREAD.try_with(|this| this.0.clone()).ok()))
     }
 
-    /// Whether it may still be at work.
+    /// Returns whether the thread may still be working.
     pub(crate) fn is_running(&self) -> bool {
-        let at_work = |id| EXIT.get().and_then(Option::as_ref).is_none_or(|ids| ids.contains(&id));
+        let at_work = |id| WORKING_AT_EXIT.get().and_then(Option::as_ref).is_none_or(|ids| ids.contains(&id));
         self.0.as_ref().is_some_and(|thread| thread.running.load(Ordering::Acquire) && thread.id.is_none_or(at_work))
     }
 }
 
-/// Notes that this thread is ending the process, so its work is over.
-pub(crate) fn exit_from_this_thread() {
-    let _ = THIS.try_with(|this| this.0.running.store(false, Ordering::Release));
+/// Records that this thread is ending the process, so its work is over.
+pub(super) fn exit_from_this_thread() {
+    let _ = THIS_THREAD.try_with(|this| this.0.running.store(false, Ordering::Release));
 }
 
-/// Notes that this thread's work is over, unless the exit of the process has cut it short.
+/// Records that this thread's work is over, unless the exit of the process has cut it short.
 pub(crate) fn end_this_thread() {
-    let _ = THIS.try_with(ThisThread::end_unless_exiting);
+    let _ = THIS_THREAD.try_with(ThisThread::end_unless_exiting);
 }
 
 /// Records that an interpreter has started to exit on this thread.
@@ -87,27 +87,26 @@ pub(crate) fn end_this_thread() {
 /// is needed because a thread that Python has joined lives on briefly.
 pub fn begin_exit(at_work: Option<Vec<usize>>) {
     exit_from_this_thread();
-    let _ = EXIT.set(at_work);
+    let _ = WORKING_AT_EXIT.set(at_work);
 }
 
-/// Makes the current owner that of the leases that `work` takes, whichever thread polls it.
-pub(crate) fn carry<F: Future>(work: F) -> Carried<F> {
-    Carried { caller: Some(Owner::current()), work }
+/// Attributes the leases that `work` acquires to the current owner, whichever thread polls it.
+pub(crate) fn carry<F: Future>(work: F) -> WithOwner<F> {
+    WithOwner { caller: Some(Owner::current()), work }
 }
 
-/// See [`carry`].
-pub(crate) struct Carried<F> {
+pub(crate) struct WithOwner<F> {
     caller: Option<Owner>,
     work: F,
 }
 
-impl<F: Future> Future for Carried<F> {
+impl<F: Future> Future for WithOwner<F> {
     type Output = F::Output;
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
         /// Swaps the caller back, also after a panic.
-        struct Swapped<'a>(&'a mut Option<Owner>);
-        impl Drop for Swapped<'_> {
+        struct RestoreOnDrop<'a>(&'a mut Option<Owner>);
+        impl Drop for RestoreOnDrop<'_> {
             fn drop(&mut self) {
                 swap(self.0);
             }
@@ -115,13 +114,13 @@ impl<F: Future> Future for Carried<F> {
         fn swap(caller: &mut Option<Owner>) {
             let _ = CALLER.try_with(|slot| *caller = slot.replace(caller.take()));
         }
-        // SAFETY: `work` is pinned with `self`: nothing moves it, and `Carried` implements neither `Drop` nor `Unpin` by hand.
+        // SAFETY: `work` is pinned with `self`: nothing moves it, and `WithOwner` has no `Drop` and no manual `Unpin`.
         let (caller, work) = unsafe {
             let this = self.get_unchecked_mut();
             (&mut this.caller, Pin::new_unchecked(&mut this.work))
         };
         swap(caller);
-        let _swapped = Swapped(caller);
+        let _restore = RestoreOnDrop(caller);
         work.poll(cx)
     }
 }

@@ -1,34 +1,33 @@
-//! Sleeps that end on time. tokio's timers are up to 2 ms late, and a rate limit without a burst never gives back the time that was overslept.
+//! Sleeps that end on time. tokio's timers are up to 2 ms late, and a rate limit without a burst can never make up for oversleeping.
 
 use crate::runtime::sys;
 use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep_until};
 
-/// How late tokio may be.
-const LATE: Duration = Duration::from_millis(2);
+const MAX_TOKIO_DELAY: Duration = Duration::from_millis(2);
 
-/// The last part of a sleep is the system's. That takes a descriptor, so one has it at a time.
+/// Uses a system timer for the last part of a sleep. That takes a file descriptor, so only one sleep at a time gets it.
 #[derive(Default)]
-pub(crate) struct Punctual(Mutex<()>);
+pub(crate) struct PreciseTimer(Mutex<()>);
 
-impl Punctual {
-    pub(crate) async fn sleep_until(&self, end: Instant) {
-        let left = || end.saturating_duration_since(Instant::now());
-        if left().is_zero() {
+impl PreciseTimer {
+    pub(crate) async fn sleep_until(&self, deadline: Instant) {
+        let remaining = || deadline.saturating_duration_since(Instant::now());
+        if remaining().is_zero() {
             return;
         }
-        if left() > LATE {
-            sleep_until(end - LATE).await;
+        if remaining() > MAX_TOKIO_DELAY {
+            sleep_until(deadline - MAX_TOKIO_DELAY).await;
         }
-        let exactly = async {
-            let _one = self.0.lock().await;
-            left().is_zero() || sys::sleep_exactly(left()).await.is_ok()
+        let precise = async {
+            let _guard = self.0.lock().await;
+            remaining().is_zero() || sys::precise_sleep(remaining()).await.is_ok()
         };
         tokio::select! {
             biased;
-            true = exactly => {}
-            () = sleep_until(end) => {}
+            true = precise => {}
+            () = sleep_until(deadline) => {}
         }
     }
 }

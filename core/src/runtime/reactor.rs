@@ -1,124 +1,123 @@
-//! Which thread is woken when a server answers: the one that waits for the answer, if it can be.
+//! Decides which thread is woken when a server replies: if possible, the one that waits for the reply.
 //!
-//! One listens at a time, for all sockets, and runs the tasks that their news wakes. That is the runtime's own thread, unless
-//! - a thread blocks in a call: then that one, until its call ends;
-//! - an event loop has begun a call lately: then that one, until it begins no more or another does.
+//! One thread at a time is the *driver*: it polls all sockets and runs the tasks that they wake. That is the runtime thread, unless
+//! - a thread blocks in a call: it drives until its call ends;
+//! - an event loop has started a call recently: it drives until it goes idle or another loop starts a call.
 //!
-//! An event loop may be blocked, stopped or gone without a word. So the ticker looks at the sockets, too, and takes them from a loop that
-//! lets news lie: for that an answer is late by one tick, twice at most.
+//! An event loop can block, stop or disappear without notice. So the [ticker](super::timeout) polls the sockets too, and takes them back
+//! from a loop that leaves events unhandled. A reply is then late by one tick, at most twice.
 
-use crate::runtime::Process;
 use crate::runtime::sync::Locked;
-use crate::runtime::sys::{Bell, Sockets};
+use crate::runtime::sys::{Poller, Sockets};
 use futures_util::future::OptionFuture;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
-/// Ticks after its last call for which an event loop listens.
-const TICKS: u32 = 20;
+/// How many ticks an event loop remains the driver after its last call.
+const LOOP_IDLE_TICKS: u32 = 20;
 
-/// See the module.
-pub(crate) struct Listener {
+pub(crate) struct Reactor {
     pub sockets: Sockets,
-    /// That of the runtime's own thread, where the system has bells.
-    own: Option<Bell>,
-    /// That of a thread that blocks. Always on, as nobody else waits for it.
-    blocked: Option<Bell>,
-    who: Mutex<Who>,
+    /// `None` on a platform without pollers.
+    runtime_poller: Option<Poller>,
+    /// For a blocked thread. It always watches the sockets, because no other thread waits on it.
+    blocking_poller: Option<Poller>,
+    driver: Mutex<Driver>,
 }
 
-enum Who {
-    Own,
-    Blocked,
-    Loop { ear: Arc<Ear>, ticks_left: u32 },
+enum Driver {
+    RuntimeThread,
+    BlockedThread,
+    EventLoop { source: Arc<LoopSource>, ticks_left: u32 },
 }
 
-impl Who {
-    fn is(&self, this: &Arc<Ear>) -> bool {
-        matches!(self, Who::Loop { ear, .. } if Arc::ptr_eq(ear, this))
+impl Driver {
+    fn is(&self, other: &Arc<LoopSource>) -> bool {
+        matches!(self, Driver::EventLoop { source, .. } if Arc::ptr_eq(source, other))
     }
 }
 
-/// What an event loop listens with.
-pub(crate) struct Ear {
-    pub bell: Bell,
-    /// Whether it has heard its bell since the ticker last found news.
-    pub attentive: AtomicBool,
+/// The event source that an event loop watches.
+pub(super) struct LoopSource {
+    pub poller: Poller,
+    /// Whether the loop has responded to its poller since the ticker last found unhandled events.
+    pub responsive: AtomicBool,
 }
 
-impl Listener {
-    pub(crate) fn new() -> io::Result<Listener> {
+impl Reactor {
+    pub(super) fn new() -> io::Result<Reactor> {
         let sockets = Sockets::new()?;
-        let (own, blocked) = (sockets.bell()?, sockets.bell()?);
-        own.iter().chain(&blocked).for_each(|bell| bell.switch(true));
-        Ok(Listener { sockets, own, blocked, who: Mutex::new(Who::Own) })
+        let (runtime_poller, blocking_poller) = (sockets.new_poller()?, sockets.new_poller()?);
+        runtime_poller.iter().chain(&blocking_poller).for_each(|poller| poller.watch_sockets(true));
+        Ok(Reactor { sockets, runtime_poller, blocking_poller, driver: Mutex::new(Driver::RuntimeThread) })
     }
 
-    /// The task by which the runtime's own thread listens.
-    pub(crate) fn own(&self, process: &'static Process) -> io::Result<OptionFuture<impl Future<Output = ()> + use<>>> {
-        let _context = process.handle().enter();
-        self.own.as_ref().map(|bell| bell.watch(|| process.hear())).transpose().map(Into::into)
+    /// Returns the tokio task that calls `poll_io` for socket events while the runtime thread is the driver.
+    pub(super) fn io_task<F: Fn() + Send>(
+        &self,
+        runtime: &tokio::runtime::Handle,
+        poll_io: F,
+    ) -> io::Result<OptionFuture<impl Future<Output = ()> + use<F>>> {
+        let _context = runtime.enter();
+        self.runtime_poller.as_ref().map(|poller| poller.on_ready(poll_io)).transpose().map(Into::into)
     }
 
-    fn who(&self) -> MutexGuard<'_, Who> {
-        self.who.locked()
-    }
-
-    fn pass(&self, now: &mut Who, next: Who) {
-        for (who, on) in [(&*now, false), (&next, true)] {
-            match who {
-                Who::Own => self.own.iter().for_each(|bell| bell.switch(on)),
-                Who::Blocked => {}
-                Who::Loop { ear, .. } => ear.bell.switch(on),
+    fn switch(&self, current: &mut Driver, next: Driver) {
+        for (driver, enabled) in [(&*current, false), (&next, true)] {
+            match driver {
+                Driver::RuntimeThread => self.runtime_poller.iter().for_each(|poller| poller.watch_sockets(enabled)),
+                Driver::BlockedThread => {}
+                Driver::EventLoop { source, .. } => source.poller.watch_sockets(enabled),
             }
         }
-        *now = next;
+        *current = next;
     }
 
-    /// Lets this thread listen, by the bell that it gets, until it calls [`Listener::unblock`]; unless another that blocks does.
-    pub(crate) fn block(&self) -> Option<&Bell> {
-        let mut who = self.who();
-        self.blocked.as_ref().filter(|_| !matches!(*who, Who::Blocked)).inspect(|_| self.pass(&mut who, Who::Blocked))
+    /// Makes this thread the driver until [`Reactor::end_blocking`], and returns its poller, unless another blocked thread drives.
+    pub(super) fn begin_blocking(&self) -> Option<&Poller> {
+        let mut driver = self.driver.locked();
+        let poller = self.blocking_poller.as_ref().filter(|_| !matches!(*driver, Driver::BlockedThread))?;
+        self.switch(&mut driver, Driver::BlockedThread);
+        Some(poller)
     }
 
-    pub(crate) fn unblock(&self) {
-        self.pass(&mut self.who(), Who::Own);
+    pub(super) fn end_blocking(&self) {
+        self.switch(&mut self.driver.locked(), Driver::RuntimeThread);
     }
 
-    /// Lets an event loop listen, if it is known to turn; whether it does. Then the ticker must run.
-    pub(crate) fn lend(&self, ear: &Arc<Ear>) -> bool {
-        let (mut who, lent) = (self.who(), Who::Loop { ear: ear.clone(), ticks_left: TICKS });
-        match *who {
-            Who::Blocked => {}
-            _ if who.is(ear) => *who = lent,
-            _ if ear.attentive.load(Ordering::Relaxed) => self.pass(&mut who, lent),
-            _ => ear.bell.ring(),
+    /// Makes an event loop the driver if it is known to be responsive, and else probes it. If this returns true, the ticker must run.
+    pub(super) fn offer_to_loop(&self, source: &Arc<LoopSource>) -> bool {
+        let mut driver = self.driver.locked();
+        let next = Driver::EventLoop { source: source.clone(), ticks_left: LOOP_IDLE_TICKS };
+        match *driver {
+            Driver::BlockedThread => {}
+            _ if driver.is(source) => *driver = next,
+            _ if source.responsive.load(Ordering::Relaxed) => self.switch(&mut driver, next),
+            _ => source.poller.notify(),
         }
-        who.is(ear)
+        driver.is(source)
     }
 
-    /// This event loop is gone.
-    pub(crate) fn take_back(&self, ear: &Arc<Ear>) {
-        let mut who = self.who();
-        if who.is(ear) {
-            self.pass(&mut who, Who::Own);
+    pub(super) fn remove_loop(&self, source: &Arc<LoopSource>) {
+        let mut driver = self.driver.locked();
+        if driver.is(source) {
+            self.switch(&mut driver, Driver::RuntimeThread);
         }
     }
 
-    /// Whether an event loop listens.
-    pub(crate) fn is_lent(&self) -> bool {
-        matches!(*self.who(), Who::Loop { .. })
+    pub(super) fn is_driven_by_loop(&self) -> bool {
+        matches!(*self.driver.locked(), Driver::EventLoop { .. })
     }
 
-    /// What the ticker does before it takes any server for silent.
-    pub(crate) fn tick(&self) {
-        let news = self.sockets.hear();
-        let mut who = self.who();
-        if let Who::Loop { ear, ticks_left } = &mut *who {
+    /// Handles the events that the driver has missed. The ticker calls this before it times out any request.
+    pub(super) fn tick(&self) {
+        let missed_events = self.sockets.dispatch_events();
+        let mut driver = self.driver.locked();
+        if let Driver::EventLoop { source, ticks_left } = &mut *driver {
             *ticks_left -= 1;
-            if *ticks_left == 0 || (news && !ear.attentive.swap(false, Ordering::Relaxed)) {
-                self.pass(&mut who, Who::Own);
+            if *ticks_left == 0 || (missed_events && !source.responsive.swap(false, Ordering::Relaxed)) {
+                self.switch(&mut driver, Driver::RuntimeThread);
             }
         }
     }

@@ -1,30 +1,29 @@
-//! Chance: from the operating system, since a generator in user space would be copied by fork, and parent and child would draw the
-//! same tokens.
+//! Random numbers. They come from the operating system, because a fork would copy a user-space generator, and parent and child would
+//! then draw the same tokens.
 
 use std::time::Duration;
 
-/// The seam for chance: tokens and the jitter of pauses.
+/// The source of randomness for tokens and jitter.
 pub(crate) trait Rng: Send + Sync {
-    /// Fills `bytes` from a source fit for secrets.
+    /// Fills `bytes` from a cryptographically secure source.
     fn fill(&self, bytes: &mut [u8]);
 
-    /// A number from 0 up to, not including, 1.
+    /// Returns a number in `[0, 1)`.
     fn unit(&self) -> f64 {
         let mut bytes = [0; 8];
         self.fill(&mut bytes);
         (u64::from_le_bytes(bytes) >> 11) as f64 / (1u64 << 53) as f64
     }
 
-    /// A name that nobody else has.
     fn uuid(&self) -> uuid::Uuid {
         let mut bytes = [0; 16];
         self.fill(&mut bytes);
         uuid::Builder::from_random_bytes(bytes).into_uuid()
     }
 
-    /// A pause, half of which is chance, so that many who pause fall out of step.
-    fn jitter(&self, pause: Duration) -> Duration {
-        pause.mul_f64(0.5 + 0.5 * self.unit())
+    /// Returns between half and all of `delay`, so that clients that back off together do not retry together.
+    fn jitter(&self, delay: Duration) -> Duration {
+        delay.mul_f64(0.5 + 0.5 * self.unit())
     }
 }
 

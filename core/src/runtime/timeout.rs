@@ -1,72 +1,61 @@
-//! The limit of a call, cheap enough for every command.
+//! Request timeouts that are cheap enough for every command.
 //!
-//! A timer of its own for each call costs two system calls: it is always the earliest, so the runtime's driver has to
-//! be woken to take note of it, and hardly one in a million goes off. Here one ticker serves all calls of the process,
-//! and rests when there are none; a limit is kept to within one tick. It wakes only those whose time has come: thousands may wait for a busy
-//! server, and must leave it the processor.
+//! A tokio timer per request costs two system calls, because it is always the earliest and the driver must be woken to register it, yet
+//! hardly one in a million fires. Instead, one ticker drives a timing wheel for the whole process, and stops when it is idle. A timeout is
+//! accurate to one tick. Only requests that are due are woken: thousands may be waiting for a busy server, which needs the CPU.
 //!
-//! Where this process itself stood still (it was frozen, or had no processor), answers lie unread: that is no silence of the server. So
-//! of a tick that comes late only a part counts.
+//! While this process is frozen or starved of CPU, replies lie unread, which is not the server's fault. So timeouts count *active time*,
+//! to which a late tick adds only [`MAX_TICK`].
 
-use crate::runtime::Process;
-use crate::runtime::reactor::Listener;
-use std::future::Future;
-use std::pin::pin;
+use crate::runtime::reactor::Reactor;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
-/// How late a limit may be noticed.
 const TICK: Duration = Duration::from_millis(5);
 const TICK_US: u64 = TICK.as_micros() as u64;
-/// What a tick that came late counts: less than that is the timers' usual dither.
-const LATE_TICK: Duration = Duration::from_millis(10);
-/// Ticks without a call after which the ticker rests.
-const REST_AFTER: u32 = 20;
+/// The most that one tick adds to the active time. Anything shorter is normal timer jitter.
+const MAX_TICK: Duration = Duration::from_millis(10);
+/// The ticker stops after this many ticks without a request.
+const IDLE_TICKS: u32 = 20;
+/// The size of the wheel. A request with a longer timeout is woken spuriously once per revolution.
+const SLOTS: usize = 64;
 
-/// What a call with so many bytes may take beyond the limit of a small one: a server that receives a large value, at 5 MB a
-/// second or more, is not silent.
+/// Returns the extra time allowed for a request of this size, so that a server that receives at least 5 MB/s does not time out.
 pub(crate) fn travel(bytes: usize) -> Duration {
     Duration::from_nanos(200).saturating_mul(bytes.try_into().unwrap_or(u32::MAX))
 }
 
-/// Ticks until it comes to the same place again: who waits longer is woken too often by so much.
-const TURNS: usize = 64;
-
-/// The ticker and those who wait for it.
-pub(crate) struct Limits {
-    /// By the tick at which they are to be woken.
-    turns: [Notify; TURNS],
-    calls: AtomicUsize,
-    awake: AtomicBool,
-    /// For how long this process has been attentive, in µs.
-    attentive: AtomicU64,
+pub(super) struct Ticker {
+    /// The waiting requests, by the tick at which they are due.
+    wheel: [Notify; SLOTS],
+    in_flight: AtomicUsize,
+    running: AtomicBool,
+    active_us: AtomicU64,
 }
 
-impl Default for Limits {
-    fn default() -> Limits {
-        let (calls, awake, attentive) = Default::default();
-        Limits { turns: std::array::from_fn(|_| Notify::new()), calls, awake, attentive }
+impl Ticker {
+    pub(super) fn new() -> Ticker {
+        let (in_flight, running, active_us) = Default::default();
+        Ticker { wheel: std::array::from_fn(|_| Notify::new()), in_flight, running, active_us }
     }
-}
 
-impl Process {
-    /// Runs `work` until `deadline`; `None` if it takes longer.
-    pub(crate) async fn until<T>(&'static self, deadline: Instant, work: impl Future<Output = T>) -> Option<T> {
-        let limits = &self.limits;
-        let _counted = Counted::new(&limits.calls);
-        // The first tick may have begun before.
-        let patience = (deadline.saturating_duration_since(Instant::now()).saturating_sub(TICK)).as_micros() as u64;
-        let due = limits.attentive.load(Ordering::SeqCst) + patience;
-        self.wake_ticker();
-        let mut work = pin!(work);
+    /// Runs `work`, and returns `None` if it is not done by `end`. `start` must make sure that [`Ticker::run`] is running.
+    pub(super) async fn timeout_at<F: Future>(&self, end: Instant, work: F, start: impl Fn()) -> Option<F::Output> {
+        self.in_flight.fetch_add(1, Ordering::SeqCst);
+        let _in_flight = DecrementOnDrop(&self.in_flight);
+        // One tick is subtracted because the current one may have begun before this request.
+        let timeout_us = end.saturating_duration_since(Instant::now()).saturating_sub(TICK).as_micros() as u64;
+        let due_us = self.active_us.load(Ordering::SeqCst) + timeout_us;
+        start();
+        let mut work = std::pin::pin!(work);
         loop {
             tokio::select! {
                 biased;
-                done = &mut work => return Some(done),
-                () = limits.tick(due) => {
-                    if Instant::now() >= deadline && limits.attentive.load(Ordering::SeqCst) >= due {
+                output = &mut work => return Some(output),
+                () = self.wait_for_tick(due_us) => {
+                    if Instant::now() >= end && self.active_us.load(Ordering::SeqCst) >= due_us {
                         return None;
                     }
                 }
@@ -74,58 +63,47 @@ impl Process {
         }
     }
 
-    pub(crate) fn wake_ticker(&'static self) {
-        if !self.limits.awake.swap(true, Ordering::SeqCst) {
-            self.spawn(self.limits.run(&self.listener));
-        }
-    }
-}
-
-impl Limits {
-    /// The next tick from `due` on, by the time of `attentive`; or an earlier one.
-    async fn tick(&self, due: u64) {
+    /// Waits for the tick in which the active time reaches `due_us`, or for the next tick if that one has passed. May return early.
+    async fn wait_for_tick(&self, due_us: u64) {
         loop {
-            let turn = (due / TICK_US).max(self.attentive.load(Ordering::SeqCst) / TICK_US + 1);
-            let come = self.turns[turn as usize % TURNS].notified();
-            // Unless it came just now, before we waited for it.
-            if self.attentive.load(Ordering::SeqCst) / TICK_US < turn {
-                return come.await;
+            let tick = (due_us / TICK_US).max(self.active_us.load(Ordering::SeqCst) / TICK_US + 1);
+            let notified = self.wheel[tick as usize % SLOTS].notified();
+            // The tick may have passed just before we registered for it.
+            if self.active_us.load(Ordering::SeqCst) / TICK_US < tick {
+                return notified.await;
             }
         }
     }
 
-    async fn run(&self, listener: &Listener) {
+    /// Returns true if the ticker was stopped. The caller must then [run](Ticker::run) it.
+    pub(super) fn claim_start(&self) -> bool {
+        !self.running.swap(true, Ordering::SeqCst)
+    }
+
+    pub(super) async fn run(&self, reactor: &Reactor) {
         let mut idle = 0;
-        while idle < REST_AFTER || listener.is_lent() {
-            let began = Instant::now();
+        while idle < IDLE_TICKS || reactor.is_driven_by_loop() {
+            let started = Instant::now();
             sleep(TICK).await;
-            listener.tick();
-            let passed = began.elapsed().min(LATE_TICK).as_micros() as u64;
-            let before = self.attentive.fetch_add(passed, Ordering::SeqCst);
-            idle = if self.calls.load(Ordering::SeqCst) == 0 { idle + 1 } else { 0 };
-            for turn in before / TICK_US + 1..=(before + passed) / TICK_US {
-                self.turns[turn as usize % TURNS].notify_waiters();
+            reactor.tick();
+            let elapsed_us = started.elapsed().min(MAX_TICK).as_micros() as u64;
+            let before_us = self.active_us.fetch_add(elapsed_us, Ordering::SeqCst);
+            idle = if self.in_flight.load(Ordering::SeqCst) == 0 { idle + 1 } else { 0 };
+            for tick in before_us / TICK_US + 1..=(before_us + elapsed_us) / TICK_US {
+                self.wheel[tick as usize % SLOTS].notify_waiters();
             }
         }
-        self.awake.store(false, Ordering::SeqCst);
-        // A call that came in just now has seen it awake: one of the two sees the other, as all four are ordered.
-        if (self.calls.load(Ordering::SeqCst) > 0 || listener.is_lent()) && !self.awake.swap(true, Ordering::SeqCst) {
-            Box::pin(self.run(listener)).await;
+        self.running.store(false, Ordering::SeqCst);
+        // A request that just arrived may have seen the ticker still running. All four accesses are `SeqCst`, so one side sees the other.
+        if (self.in_flight.load(Ordering::SeqCst) > 0 || reactor.is_driven_by_loop()) && self.claim_start() {
+            Box::pin(self.run(reactor)).await;
         }
     }
 }
 
-/// One more, as long as it lives.
-struct Counted<'a>(&'a AtomicUsize);
+struct DecrementOnDrop<'a>(&'a AtomicUsize);
 
-impl<'a> Counted<'a> {
-    fn new(count: &'a AtomicUsize) -> Counted<'a> {
-        count.fetch_add(1, Ordering::SeqCst);
-        Counted(count)
-    }
-}
-
-impl Drop for Counted<'_> {
+impl Drop for DecrementOnDrop<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::SeqCst);
     }

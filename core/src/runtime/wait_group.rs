@@ -1,47 +1,47 @@
-//! What has been begun in the background, and is to end before whoever has begun it does.
+//! Counts background work, so that its owner can wait for it before closing.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::Notify;
 
 #[derive(Default)]
-pub(crate) struct WaitGroup(Arc<Count>);
+pub(crate) struct WaitGroup(Arc<State>);
 
 #[derive(Default)]
-struct Count {
-    now: AtomicUsize,
-    none: Notify,
+struct State {
+    active: AtomicUsize,
+    idle: Notify,
 }
 
-/// One of it, as long as this lives.
-pub(crate) struct WaitGuard(Arc<Count>);
+/// Counts as one piece of work until it is dropped.
+pub(crate) struct WaitGuard(Arc<State>);
 
 impl WaitGroup {
     pub(crate) fn begin(&self) -> WaitGuard {
-        self.0.now.fetch_add(1, Ordering::AcqRel);
+        self.0.active.fetch_add(1, Ordering::AcqRel);
         WaitGuard(self.0.clone())
     }
 
     pub(crate) fn count(&self) -> usize {
-        self.0.now.load(Ordering::Acquire)
+        self.0.active.load(Ordering::Acquire)
     }
 
-    /// Ends when nothing of it is left.
+    /// Waits until no guard is left.
     pub(crate) async fn over(&self) {
         loop {
-            let none = self.0.none.notified();
+            let idle = self.0.idle.notified();
             if self.count() == 0 {
                 return;
             }
-            none.await;
+            idle.await;
         }
     }
 }
 
 impl Drop for WaitGuard {
     fn drop(&mut self) {
-        if self.0.now.fetch_sub(1, Ordering::AcqRel) == 1 {
-            self.0.none.notify_waiters();
+        if self.0.active.fetch_sub(1, Ordering::AcqRel) == 1 {
+            self.0.idle.notify_waiters();
         }
     }
 }

@@ -1,10 +1,9 @@
-//! Linux: sockets that any thread may listen to.
+//! Linux: sockets that any thread can poll.
 //!
-//! All of them are in one epoll set, which is itself a descriptor that can be read when one of them can. Whoever may listen has a [`Bell`], another
-//! such set with the first one in it: there it is switched on or off by one system call.
+//! All sockets are in one epoll set, whose descriptor is readable when any of them is ready. Each thread or event loop that may drive the
+//! reactor has a [`Poller`]: another epoll set that contains the first, and enables or disables it with one system call.
 #![allow(unsafe_code)]
 
-use super::Slept;
 use crate::runtime::sync::Locked;
 use futures_util::task::AtomicWaker;
 use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
@@ -16,99 +15,94 @@ use std::io;
 use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 
-/// The kernel limits the ways by which one socket wakes sets in sets, to 50 where an event loop is inside of another.
-const MOST_BELLS: usize = 40;
+/// The kernel limits the wake-up paths from one socket through nested epoll sets, to 50 if one event loop is nested in another.
+const MAX_POLLERS: usize = 40;
 
 /// The sockets of the process.
 pub(crate) struct Sockets {
-    /// Each bell has it, too.
+    /// Shared with every poller, so the reference count also counts the pollers.
     set: Arc<OwnedFd>,
-    /// By descriptor.
-    all: Mutex<BTreeMap<u64, Arc<Readiness>>>,
+    /// Keyed by file descriptor.
+    readiness: Mutex<BTreeMap<u64, Arc<Readiness>>>,
 }
 
 #[derive(Default)]
 struct Readiness {
     readable: AtomicBool,
-    /// The peer has closed it, which is told only once.
-    ended: AtomicBool,
+    /// Whether the peer has closed the connection. Edge-triggered epoll reports that only once.
+    closed: AtomicBool,
     reader: AtomicWaker,
     writer: AtomicWaker,
 }
 
 impl Sockets {
     pub(crate) fn new() -> io::Result<Sockets> {
-        Ok(Sockets { set: Arc::new(epoll::create(CreateFlags::CLOEXEC)?), all: Mutex::default() })
+        Ok(Sockets { set: Arc::new(epoll::create(CreateFlags::CLOEXEC)?), readiness: Mutex::default() })
     }
 
-    fn all(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<Readiness>>> {
-        self.all.locked()
-    }
-
-    /// Makes a connection one of them.
+    /// Moves a connection from tokio's reactor into this set.
     pub(crate) fn tcp(&'static self, stream: TcpStream) -> io::Result<Socket> {
         self.add(stream.into_std()?.into())
     }
 
-    /// As [`Sockets::tcp`].
     pub(crate) fn unix(&'static self, stream: UnixStream) -> io::Result<Socket> {
         self.add(stream.into_std()?.into())
     }
 
     fn add(&'static self, fd: OwnedFd) -> io::Result<Socket> {
         let socket = Socket { fd, readiness: Arc::default(), sockets: self };
-        self.all().insert(socket.key(), socket.readiness.clone());
+        self.readiness.locked().insert(socket.key(), socket.readiness.clone());
         let events = EventFlags::IN | EventFlags::OUT | EventFlags::RDHUP | EventFlags::ET;
         epoll::add(&self.set, &socket.fd, EventData::new_u64(socket.key()), events)?;
         Ok(socket)
     }
 
-    /// Wakes the tasks whose sockets have news; whether there was one. Does not wait.
-    pub(crate) fn hear(&self) -> bool {
-        const AT_ONCE: usize = 64;
-        // Held to the end: who finds no news knows that no other thread is still on its way with some.
-        let all = self.all();
+    /// Wakes the tasks whose sockets are ready, and returns whether there were any. Does not block.
+    pub(crate) fn dispatch_events(&self) -> bool {
+        const BATCH_SIZE: usize = 64;
+        // The lock is held throughout, so a thread that finds no events knows that no other thread is still dispatching some.
+        let sockets = self.readiness.locked();
         let mut any = false;
         loop {
-            let mut room = [MaybeUninit::uninit(); AT_ONCE];
-            let Ok((events, _)) = epoll::wait(&self.set, &mut room, Some(&Timespec::default())) else { return any };
+            let mut buffer = [MaybeUninit::uninit(); BATCH_SIZE];
+            let Ok((events, _)) = epoll::wait(&self.set, &mut buffer, Some(&Timespec::default())) else { return any };
             for &epoll::Event { flags, data, .. } in &*events {
-                if let Some(readiness) = all.get(&data.u64()) {
-                    readiness.tell(flags);
+                if let Some(readiness) = sockets.get(&data.u64()) {
+                    readiness.update(flags);
                     any = true;
                 }
             }
-            if events.len() < AT_ONCE {
+            if events.len() < BATCH_SIZE {
                 return any;
             }
         }
     }
 
-    /// A bell that is switched off; `None` if there are too many.
-    pub(crate) fn bell(&self) -> io::Result<Option<Bell>> {
-        if Arc::strong_count(&self.set) > MOST_BELLS {
+    /// Returns a poller that does not watch the sockets yet, or `None` if there are too many pollers.
+    pub(crate) fn new_poller(&self) -> io::Result<Option<Poller>> {
+        if Arc::strong_count(&self.set) > MAX_POLLERS {
             return Ok(None);
         }
         let fd = Arc::new(epoll::create(CreateFlags::CLOEXEC)?);
-        let cord = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
-        epoll::add(&fd, &cord, EventData::new_u64(0), EventFlags::IN)?;
+        let notifier = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
+        epoll::add(&fd, &notifier, EventData::new_u64(0), EventFlags::IN)?;
         epoll::add(&fd, &self.set, EventData::new_u64(0), EventFlags::empty())?;
-        Ok(Some(Bell { fd, sockets: self.set.clone(), cord, rung: Mutex::new(false) }))
+        Ok(Some(Poller { fd, sockets: self.set.clone(), notifier, notified: Mutex::new(false) }))
     }
 }
 
 impl Readiness {
-    fn tell(&self, news: EventFlags) {
-        if news.intersects(EventFlags::RDHUP | EventFlags::HUP | EventFlags::ERR) {
-            self.ended.store(true, Ordering::SeqCst);
+    fn update(&self, events: EventFlags) {
+        if events.intersects(EventFlags::RDHUP | EventFlags::HUP | EventFlags::ERR) {
+            self.closed.store(true, Ordering::SeqCst);
         }
-        if news != EventFlags::OUT {
+        if events != EventFlags::OUT {
             self.readable.store(true, Ordering::SeqCst);
             self.reader.wake();
         }
@@ -116,7 +110,7 @@ impl Readiness {
     }
 }
 
-/// A connection.
+/// A connection in the epoll set.
 pub(crate) struct Socket {
     fd: OwnedFd,
     readiness: Arc<Readiness>,
@@ -129,24 +123,24 @@ impl Socket {
     }
 }
 
-fn unless_blocked<T>(done: rustix::io::Result<T>) -> Poll<io::Result<T>> {
-    match done {
+fn pending_if_would_block<T>(result: rustix::io::Result<T>) -> Poll<io::Result<T>> {
+    match result {
         Err(rustix::io::Errno::AGAIN) => Poll::Pending,
-        done => Poll::Ready(done.map_err(Into::into)),
+        result => Poll::Ready(result.map_err(Into::into)),
     }
 }
 
 impl AsyncRead for Socket {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let Readiness { readable, ended, reader, .. } = &*self.readiness;
+        let Readiness { readable, closed, reader, .. } = &*self.readiness;
         reader.register(cx.waker());
-        if !readable.swap(false, Ordering::SeqCst) && !ended.load(Ordering::SeqCst) {
+        if !readable.swap(false, Ordering::SeqCst) && !closed.load(Ordering::SeqCst) {
             return Poll::Pending;
         }
-        // SAFETY: the kernel only writes there.
+        // SAFETY: the kernel only writes to the unfilled part.
         let read = rustix::net::recv(&self.fd, unsafe { buffer.unfilled_mut() }, RecvFlags::empty());
-        unless_blocked(read.map(|((read, _), _)| read.len())).map_ok(|read| {
-            // SAFETY: it has written so much.
+        pending_if_would_block(read.map(|((read, _), _)| read.len())).map_ok(|read| {
+            // SAFETY: the kernel has initialized `read` bytes.
             unsafe { buffer.assume_init(read) };
             buffer.advance(read);
             readable.fetch_or(buffer.remaining() == 0, Ordering::SeqCst);
@@ -156,8 +150,8 @@ impl AsyncRead for Socket {
 
 impl AsyncWrite for Socket {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        // The threads of a program in C do not ignore SIGPIPE.
-        let send = || unless_blocked(rustix::net::send(&self.fd, bytes, SendFlags::NOSIGNAL));
+        // This may run on a thread of a C program, which does not ignore SIGPIPE.
+        let send = || pending_if_would_block(rustix::net::send(&self.fd, bytes, SendFlags::NOSIGNAL));
         let sent = send();
         if sent.is_ready() {
             return sent;
@@ -171,81 +165,73 @@ impl AsyncWrite for Socket {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        unless_blocked(rustix::net::shutdown(&self.fd, Shutdown::Write))
+        pending_if_would_block(rustix::net::shutdown(&self.fd, Shutdown::Write))
     }
 }
 
 impl Drop for Socket {
     fn drop(&mut self) {
-        // Closing would not do it while a forked child has a copy.
+        // Closing the descriptor would not remove it from the set while a forked child has a copy.
         let _ = epoll::delete(&self.sockets.set, &self.fd);
-        self.sockets.all().remove(&self.key());
+        self.sockets.readiness.locked().remove(&self.key());
     }
 }
 
-/// A descriptor that can be read when it was rung; and, while it is switched on, when a socket has news.
-pub(crate) struct Bell {
+/// A descriptor that is readable after [`Poller::notify`] and, while it watches the sockets, when one of them is ready.
+pub(crate) struct Poller {
     fd: Arc<OwnedFd>,
     sockets: Arc<OwnedFd>,
-    cord: OwnedFd,
-    rung: Mutex<bool>,
+    notifier: OwnedFd,
+    notified: Mutex<bool>,
 }
 
-impl Bell {
-    pub(crate) fn switch(&self, on: bool) {
-        let events = if on { EventFlags::IN } else { EventFlags::empty() };
-        // It needs no memory, so it fails only when the program has closed all descriptors.
+impl Poller {
+    pub(crate) fn watch_sockets(&self, enabled: bool) {
+        let events = if enabled { EventFlags::IN } else { EventFlags::empty() };
+        // This allocates nothing, so it fails only if the program has closed all descriptors.
         let _ = epoll::modify(&self.fd, &self.sockets, EventData::new_u64(0), events);
     }
 
-    /// It rings until it is [hushed](Bell::hush).
-    pub(crate) fn ring(&self) {
-        let mut rung = self.rung.locked();
-        if !std::mem::replace(&mut *rung, true) {
-            let _ = rustix::io::write(&self.cord, &1u64.to_ne_bytes());
+    /// Makes the descriptor readable until [`Poller::reset`].
+    pub(crate) fn notify(&self) {
+        let mut notified = self.notified.locked();
+        if !std::mem::replace(&mut *notified, true) {
+            let _ = rustix::io::write(&self.notifier, &1u64.to_ne_bytes());
         }
     }
 
-    pub(crate) fn hush(&self) {
-        let mut rung = self.rung.locked();
-        if std::mem::take(&mut *rung) {
-            let _ = rustix::io::read(&self.cord, &mut [0; 8]);
+    pub(crate) fn reset(&self) {
+        let mut notified = self.notified.locked();
+        if std::mem::take(&mut *notified) {
+            let _ = rustix::io::read(&self.notifier, &mut [0; 8]);
         }
     }
 
-    /// Blocks this thread until it rings.
-    pub(crate) fn sleep(&self, limit: Duration) -> Slept {
-        let limit = Timespec::try_from(limit).ok();
-        match epoll::wait(&self.fd, &mut [MaybeUninit::uninit()], limit.as_ref()) {
-            Ok(([], _)) => Slept::Limit,
-            Ok(_) => Slept::Woken,
-            Err(_) => Slept::Signal,
-        }
+    /// Blocks until the descriptor is readable. Returns false after a timeout or a signal.
+    pub(crate) fn wait(&self, timeout: Duration) -> bool {
+        let timeout = Timespec::try_from(timeout).ok();
+        epoll::wait(&self.fd, &mut [MaybeUninit::uninit()], timeout.as_ref()).is_ok_and(|(ready, _)| !ready.is_empty())
     }
 
-    /// What calls `hear` whenever it rings, as a task of the tokio runtime of this thread.
-    ///
-    /// # Panics
-    /// If that runtime does no I/O.
-    pub(crate) fn watch<F: Fn() + Send>(&self, hear: F) -> io::Result<impl Future<Output = ()> + Send + use<F>> {
+    /// Returns a task that calls `f` whenever the descriptor is readable. Panics if this thread's tokio runtime has no I/O driver.
+    pub(crate) fn on_ready<F: Fn() + Send>(&self, f: F) -> io::Result<impl Future<Output = ()> + Send + use<F>> {
         let fd = super::readable(self.fd.clone())?;
         Ok(async move {
             while let Ok(mut ready) = fd.readable().await {
                 ready.clear_ready();
-                hear();
+                f();
             }
         })
     }
 
-    /// What an event loop knows it by.
-    pub(crate) fn number(&self) -> i32 {
+    pub(crate) fn raw_fd(&self) -> i32 {
         self.fd.as_raw_fd()
     }
 }
 
-impl Drop for Bell {
+impl Drop for Poller {
     fn drop(&mut self) {
-        // As for a socket.
+        // As for a socket, a forked child may have a copy.
         let _ = epoll::delete(&self.fd, &self.sockets);
     }
 }

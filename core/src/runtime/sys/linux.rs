@@ -1,10 +1,10 @@
-//! Linux: what only its kernel gives.
+//! Linux: clocks and timers, stack bounds, the cached process ID, thread parking and the exit handler.
 #![allow(unsafe_code)]
 
-use super::Slept;
-use crate::runtime::shutdown::at_end;
+use super::ExitHandler;
 use rustix::fd::OwnedFd;
 use rustix::io::Errno;
+use rustix::process::{Resource, getpid, getrlimit};
 use rustix::thread::futex;
 use rustix::time::{ClockId, Timespec, clock_gettime};
 use std::cell::Cell;
@@ -17,59 +17,56 @@ use std::sync::atomic::{AtomicPtr, AtomicU32, Ordering};
 use std::time::Duration;
 use tokio::io::unix::AsyncFd;
 
-/// Nanoseconds of a clock that runs in suspend.
+/// Returns the nanoseconds of a clock that keeps running during a suspend.
 pub(crate) fn now() -> u64 {
-    let t = clock_gettime(ClockId::Boottime);
+    read_clock(ClockId::Boottime)
+}
+
+fn read_clock(clock: ClockId) -> u64 {
+    let t = clock_gettime(clock);
     t.tv_sec as u64 * 1_000_000_000 + t.tv_nsec as u64
 }
 
-/// Timers stand still while the machine is asleep. One on the clock that runs in suspend goes off at once when it wakes: `woke` is
-/// called then, for ever.
-pub(crate) async fn watch_suspend(woke: impl Fn()) {
+/// Calls `on_resume` after every suspend. tokio's timers stop during one, but a `CLOCK_BOOTTIME` timer fires immediately on resume.
+pub(crate) async fn watch_suspend(on_resume: impl Fn()) {
     let Ok(timer) = timer(Duration::from_secs(1)) else { return };
-    let mut asleep = slept();
+    let mut suspended = total_suspended();
     while let Ok(mut ready) = timer.readable().await {
         let _ = rustix::io::read(timer.get_ref(), &mut [0; 8]);
         ready.clear_ready();
-        if slept() > asleep + Duration::from_millis(1) {
-            asleep = slept();
-            woke();
+        if total_suspended() > suspended + Duration::from_millis(1) {
+            suspended = total_suspended();
+            on_resume();
         }
     }
 }
 
-/// Sleeps for less than a timer of the runtime can.
-pub(crate) async fn sleep_exactly(time: Duration) -> io::Result<()> {
+/// Sleeps with a finer resolution than tokio's timers have.
+pub(crate) async fn precise_sleep(time: Duration) -> io::Result<()> {
     timer(time)?.readable().await.map(drop)
 }
 
-/// A descriptor that can be read whenever so much time has passed.
-fn timer(every: Duration) -> io::Result<AsyncFd<Arc<OwnedFd>>> {
+/// Returns a descriptor that becomes readable once per `interval`.
+fn timer(interval: Duration) -> io::Result<AsyncFd<Arc<OwnedFd>>> {
     use rustix::time::{Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, timerfd_create, timerfd_settime};
-
     let timer = timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
-    // Zero would switch it off.
-    let every = Timespec::try_from(every.max(Duration::from_micros(1))).map_err(io::Error::other)?;
-    timerfd_settime(&timer, TimerfdTimerFlags::empty(), &Itimerspec { it_interval: every, it_value: every })?;
+    // Zero would disarm the timer.
+    let interval = Timespec::try_from(interval.max(Duration::from_micros(1))).map_err(io::Error::other)?;
+    timerfd_settime(&timer, TimerfdTimerFlags::empty(), &Itimerspec { it_interval: interval, it_value: interval })?;
     super::readable(Arc::new(timer))
 }
 
-/// How long the machine has been asleep since it was started.
-fn slept() -> Duration {
-    let read = |clock| {
-        let t = clock_gettime(clock);
-        Duration::new(t.tv_sec as u64, t.tv_nsec as u32)
-    };
-    // In this order the reading is never too large.
-    let running = read(ClockId::Boottime);
-    running.saturating_sub(read(ClockId::Monotonic))
+/// Returns how long the machine has been suspended since boot.
+fn total_suspended() -> Duration {
+    // Reading the clocks in this order never overestimates.
+    Duration::from_nanos(now().saturating_sub(read_clock(ClockId::Monotonic)))
 }
 
-/// Whether the current stack has room for any of our tasks, such as a TLS handshake. A coroutine's stack lies outside the thread's own
-/// and has an unknown size, so the answer there is no.
+/// Returns whether the current stack has room for any of our tasks, such as a TLS handshake. Returns false on a coroutine's stack, which
+/// lies outside the thread's own and has an unknown size.
 pub(crate) fn stack_has_room() -> bool {
     /// The free stack that a thread needs to run tasks.
-    const ROOM: usize = 448 * 1024;
+    const MIN_FREE_STACK: usize = 448 * 1024;
     thread_local! {
         static BOUNDS: Cell<Option<(usize, usize)>> = const { Cell::new(None) };
     }
@@ -80,25 +77,23 @@ pub(crate) fn stack_has_room() -> bool {
         BOUNDS.set(Some((stack.start, stack.end)));
         (stack.start, stack.end)
     });
-    (low + ROOM..high).contains(&here)
+    (low + MIN_FREE_STACK..high).contains(&here)
 }
 
-/// The addresses to which the main thread's stack can grow, if this is the main thread. musl reports only the part that is mapped
-/// already, and glibc needs /proc.
+/// Returns the range to which the main thread's stack can grow, if this is the main thread. `pthread_getattr_np` is no use there: musl
+/// reports only the part that is already mapped, and glibc needs /proc.
 fn main_stack() -> Option<Range<usize>> {
     /// Other mappings may lie within a larger limit, if the program has raised it.
     const USUAL_LIMIT: u64 = 8 << 20;
-    if rustix::thread::gettid() != rustix::process::getpid() {
+    if rustix::thread::gettid() != getpid() {
         return None;
     }
     // SAFETY: reads the auxiliary vector. The kernel puts the program's name at the top of the stack.
     let top = unsafe { libc::getauxval(libc::AT_EXECFN) } as usize;
-    let limit =
-        rustix::process::getrlimit(rustix::process::Resource::Stack).current.unwrap_or(u64::MAX).min(USUAL_LIMIT);
+    let limit = getrlimit(Resource::Stack).current.unwrap_or(u64::MAX).min(USUAL_LIMIT);
     Some(top.checked_sub(usize::try_from(limit).ok()?)?..top)
 }
 
-/// The addresses of this thread's stack.
 fn thread_stack() -> Option<Range<usize>> {
     let (mut low, mut size) = (null_mut(), 0);
     // SAFETY: the calls write only to `attributes`, which the first one initializes, and to `low` and `size`.
@@ -114,25 +109,25 @@ fn thread_stack() -> Option<Range<usize>> {
 }
 
 /// Caches the process id in a page that a fork clears. Null before the first use.
-static PAGE: AtomicPtr<AtomicU32> = AtomicPtr::new(null_mut());
+static PID_CACHE: AtomicPtr<AtomicU32> = AtomicPtr::new(null_mut());
 
-/// The process id, mostly without a system call: from a page of memory that the kernel empties in a forked child.
+/// Returns the process ID, usually from the cache and without a system call.
 pub(crate) fn pid() -> u32 {
-    /// In place of a page, where the kernel does not empty one.
-    static NONE: AtomicU32 = AtomicU32::new(0);
+    /// Stands in for the page if the kernel cannot clear one on fork. It stays zero.
+    static NO_CACHE: AtomicU32 = AtomicU32::new(0);
 
-    let page = PAGE.load(Ordering::Acquire);
-    // SAFETY: null, or `NONE`, or a page that is never unmapped.
-    let Some(known) = (unsafe { page.as_ref() }) else {
-        // Two threads may both map one: the other page is then unused.
-        PAGE.store(emptied_by_fork().unwrap_or(from_ref(&NONE).cast_mut()), Ordering::Release);
+    let page = PID_CACHE.load(Ordering::Acquire);
+    // SAFETY: the pointer is null, `NO_CACHE`, or a page that is never unmapped.
+    let Some(cached) = (unsafe { page.as_ref() }) else {
+        // Two threads may both map a page. One of the pages then stays unused.
+        PID_CACHE.store(map_wipe_on_fork_page().unwrap_or(from_ref(&NO_CACHE).cast_mut()), Ordering::Release);
         return std::process::id();
     };
-    match known.load(Ordering::Relaxed) {
+    match cached.load(Ordering::Relaxed) {
         0 => {
             let pid = std::process::id();
-            if !std::ptr::eq(known, &NONE) {
-                known.store(pid, Ordering::Relaxed);
+            if !std::ptr::eq(cached, &NO_CACHE) {
+                cached.store(pid, Ordering::Relaxed);
             }
             pid
         }
@@ -144,17 +139,17 @@ pub(crate) fn pid() -> u32 {
 ///
 /// An emulator such as qemu-user may accept `MADV_WIPEONFORK` and ignore it. So we distrust a system that also accepts an invalid advice,
 /// and clear the page in a fork handler too. The handler alone would miss a raw `clone` or `_Fork`.
-fn emptied_by_fork() -> Option<*mut AtomicU32> {
+fn map_wipe_on_fork_page() -> Option<*mut AtomicU32> {
     const SIZE: usize = 4096;
     const INVALID_ADVICE: libc::c_int = -1;
     extern "C" fn clear() {
         // SAFETY: as in `pid`.
-        if let Some(known) = unsafe { PAGE.load(Ordering::Acquire).as_ref() } {
-            known.store(0, Ordering::Relaxed);
+        if let Some(cached) = unsafe { PID_CACHE.load(Ordering::Acquire).as_ref() } {
+            cached.store(0, Ordering::Relaxed);
         }
     }
     let (access, kind) = (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS);
-    // SAFETY: a mapping of its own, of which nobody else knows; it is aligned to a page and full of zeros.
+    // SAFETY: the mapping is new and private, page-aligned and zeroed.
     unsafe {
         let page = libc::mmap(null_mut(), SIZE, access, kind, -1, 0);
         if page == libc::MAP_FAILED {
@@ -171,47 +166,45 @@ fn emptied_by_fork() -> Option<*mut AtomicU32> {
     }
 }
 
-/// Lets a thread sleep, in a futex, until a future is to be polled again: 0 or 1.
+/// Parks a thread on a futex, whose value is 1 while a wake-up is pending.
 #[derive(Default)]
-pub(crate) struct Sleeper(AtomicU32);
+pub(crate) struct Parker(AtomicU32);
 
-impl Sleeper {
-    pub(crate) fn sleep(&self, limit: Duration) -> Slept {
-        let limit = Timespec { tv_sec: limit.as_secs() as i64, tv_nsec: i64::from(limit.subsec_nanos()) };
-        let slept = futex::wait(&self.0, futex::Flags::PRIVATE, 0, Some(&limit));
+impl Parker {
+    /// Returns false after a timeout or a signal. A signal always interrupts a futex wait that has a timeout, even with `SA_RESTART`.
+    pub(crate) fn park(&self, timeout: Duration) -> bool {
+        let timeout = Timespec { tv_sec: timeout.as_secs() as i64, tv_nsec: i64::from(timeout.subsec_nanos()) };
+        let result = futex::wait(&self.0, futex::Flags::PRIVATE, 0, Some(&timeout));
         self.0.swap(0, Ordering::Acquire);
-        match slept {
-            Ok(()) | Err(Errno::AGAIN) => Slept::Woken,
-            Err(Errno::TIMEDOUT) => Slept::Limit,
-            // A signal ends a futex' wait that has a limit, whatever its handler was set up with.
-            Err(_) => Slept::Signal,
-        }
+        matches!(result, Ok(()) | Err(Errno::AGAIN))
     }
 
-    pub(crate) fn wake(&self) {
+    pub(crate) fn unpark(&self) {
         self.0.store(1, Ordering::Release);
         let _ = futex::wake(&self.0, futex::Flags::PRIVATE, 1);
     }
 }
 
-/// What is written to the second can be read from the first. Neither blocks.
-pub(super) fn wire() -> io::Result<(Arc<OwnedFd>, Arc<OwnedFd>)> {
-    use rustix::event::{EventfdFlags, eventfd};
-    let fd = Arc::new(eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?);
-    Ok((fd.clone(), fd))
+/// Makes the connection fail if sent data stays unacknowledged for `timeout`.
+pub(crate) fn limit_silence(socket: &socket2::Socket, timeout: Duration) -> io::Result<()> {
+    socket.set_tcp_user_timeout(Some(timeout))
 }
 
-/// Ends a connection whose peer has not confirmed what was sent to it for so long.
-pub(crate) fn limit_silence(socket: &socket2::Socket, limit: Duration) -> io::Result<()> {
-    socket.set_tcp_user_timeout(Some(limit))
+static EXIT_HANDLER: AtomicPtr<ExitHandler> = AtomicPtr::new(null_mut());
+
+fn exit_handler() -> Option<&'static ExitHandler> {
+    // SAFETY: the pointer is null or comes from a static reference.
+    unsafe { EXIT_HANDLER.load(Ordering::Acquire).as_ref() }
 }
 
-/// Sees to it that [`at_end`] is called: makes sure that the linker takes [`FINALIZER`], which nobody calls by its name.
-pub(crate) fn hear_end() {
+/// Makes `exit` run `handler` as late as possible.
+pub(crate) fn register_exit_handler(handler: &'static ExitHandler) {
+    EXIT_HANDLER.store(from_ref(handler).cast_mut(), Ordering::Release);
+    // Nothing else refers to the finalizer, so the linker could otherwise leave it out.
     std::hint::black_box(&FINALIZER);
 }
 
-/// `exit` calls it after C++ destructors and `atexit` handlers.
+/// `exit` calls this after C++ destructors and `atexit` handlers.
 #[used]
 // SAFETY: the section holds functions of this type.
 #[unsafe(link_section = ".fini_array")]
@@ -219,25 +212,22 @@ static FINALIZER: extern "C" fn() = finalize;
 
 /// The finalizers of other libraries may follow this one. glibc runs an exit handler that is registered now after all of them.
 extern "C" fn finalize() {
+    let Some(handler) = exit_handler() else { return };
     #[cfg(target_env = "gnu")]
-    if crate::runtime::in_use().is_some() {
+    if (handler.in_use)() {
+        use libc::{c_int, c_void};
         unsafe extern "C" {
-            fn __cxa_atexit(
-                call: extern "C" fn(*mut libc::c_void),
-                argument: *mut libc::c_void,
-                library: *mut libc::c_void,
-            ) -> libc::c_int;
+            fn __cxa_atexit(call: extern "C" fn(*mut c_void), argument: *mut c_void, library: *mut c_void) -> c_int;
         }
-        extern "C" fn last(_: *mut libc::c_void) {
-            at_end();
+        extern "C" fn run(_: *mut c_void) {
+            exit_handler().inspect(|handler| (handler.run)());
         }
-        // SAFETY: this library is not unloaded while it is in use, as its threads run. Naming no library keeps the handler from being run
-        // with this library's own.
-        if unsafe { __cxa_atexit(last, null_mut(), null_mut()) } == 0 {
+        // SAFETY: this library is not unloaded while it is in use. With a null `library`, the handler does not run with this library's own.
+        if unsafe { __cxa_atexit(run, null_mut(), null_mut()) } == 0 {
             return;
         }
     }
-    at_end();
+    (handler.run)();
 }
 
 /// Flushes C's output streams, as `exit` is about to.
@@ -258,43 +248,43 @@ pub(crate) fn flush_streams() {
     }
 }
 
-/// A timer of the kernel that ends the process.
-pub(super) struct Deadline(libc::timer_t);
+/// A kernel timer that sends this process SIGKILL.
+pub(super) struct KillTimer(libc::timer_t);
 
-// SAFETY: a number of the kernel's, whatever its type; every thread may use it.
-unsafe impl Send for Deadline {}
+// SAFETY: despite its pointer type, this is a kernel ID that any thread may use.
+unsafe impl Send for KillTimer {}
 // SAFETY: as above.
-unsafe impl Sync for Deadline {}
+unsafe impl Sync for KillTimer {}
 
-impl Deadline {
-    pub(super) fn new() -> io::Result<Deadline> {
-        // SAFETY: writes only to `timer`; the notice is plain data.
+impl KillTimer {
+    pub(super) fn new() -> io::Result<KillTimer> {
+        // SAFETY: writes only to `timer`; `event` is plain data.
         unsafe {
-            let mut notice: libc::sigevent = zeroed();
-            notice.sigev_notify = libc::SIGEV_SIGNAL;
-            notice.sigev_signo = libc::SIGKILL;
+            let mut event: libc::sigevent = zeroed();
+            event.sigev_notify = libc::SIGEV_SIGNAL;
+            event.sigev_signo = libc::SIGKILL;
             let mut timer = zeroed();
-            match libc::timer_create(libc::CLOCK_BOOTTIME, &mut notice, &mut timer) {
-                0 => Ok(Deadline(timer)),
+            match libc::timer_create(libc::CLOCK_BOOTTIME, &mut event, &mut timer) {
+                0 => Ok(KillTimer(timer)),
                 _ => Err(io::Error::last_os_error()),
             }
         }
     }
 
-    /// Starts it, and returns whether that worked. Async-signal-safe.
-    pub(super) fn set(&self, limit: Duration) -> bool {
+    /// Starts the timer, and returns whether that worked. Async-signal-safe.
+    pub(super) fn start(&self, delay: Duration) -> bool {
         // SAFETY: a timer of this process, which is never deleted.
         unsafe {
             let mut once: libc::itimerspec = zeroed();
-            once.it_value.tv_nsec = limit.subsec_nanos().into();
-            once.it_value.tv_sec = limit.as_secs() as _; // musl is about to change it
+            once.it_value.tv_nsec = delay.subsec_nanos().into();
+            once.it_value.tv_sec = delay.as_secs() as _; // musl is about to change the width of `time_t`.
             libc::timer_settime(self.0, 0, &once, null_mut()) == 0
         }
     }
 }
 
-/// Where this thread's error number is.
+/// Returns the address of this thread's `errno`.
 pub(super) fn errno() -> *mut libc::c_int {
-    // SAFETY: always there.
+    // SAFETY: the call has no preconditions.
     unsafe { libc::__errno_location() }
 }

@@ -1,75 +1,68 @@
-//! What can be done without the help of a system, by looking now and then: for all but Linux.
+//! Portable fallbacks for macOS, Windows and the simulation. They poll where Linux gets a notification from the kernel.
 
-use super::Slept;
-use crate::runtime::clock::{Clock, SystemClock};
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{Thread, current, park_timeout};
 use std::time::Duration;
 
-/// After this time a thread that sleeps looks for signals, which do not wake it.
-const LOOK: Duration = Duration::from_millis(50);
+#[cfg(not(quorlock_sim))]
+pub(crate) use std::process::id as pid;
 
-/// How often a machine is asked whether it was asleep.
-const TICK: Duration = Duration::from_secs(1);
-
-/// Timers may stand still while the machine is asleep. So one that is never long looks at the clock, which does not: `woke` is called
-/// when it was late, for ever.
-pub(crate) async fn watch_suspend(woke: impl Fn()) {
+/// Calls `on_resume` after every suspend. Timers may stop during one but the clock does not, so a short sleep then appears to take long.
+#[cfg(not(quorlock_sim))]
+pub(crate) async fn watch_suspend(on_resume: impl Fn()) {
+    const INTERVAL: Duration = Duration::from_secs(1);
     loop {
-        let began = SystemClock.now();
-        tokio::time::sleep(TICK).await;
-        if SystemClock.now().since(began) > 2 * TICK {
-            woke();
+        let started = super::now();
+        tokio::time::sleep(INTERVAL).await;
+        if Duration::from_nanos(super::now().saturating_sub(started)) > 2 * INTERVAL {
+            on_resume();
         }
     }
 }
 
-/// There are only the timers of the runtime.
-pub(crate) async fn sleep_exactly(_: Duration) -> io::Result<()> {
+/// Always fails, so the caller falls back to tokio's timers.
+pub(crate) async fn precise_sleep(_: Duration) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
-/// It is not known, so the runtime's own thread runs all tasks.
+/// The stack size is unknown, so the runtime thread runs all tasks.
 pub(crate) fn stack_has_room() -> bool {
     false
 }
 
-/// The process id.
-pub(crate) fn pid() -> u32 {
-    std::process::id()
-}
-
-/// Lets the thread that makes it sleep until a future is to be polled again.
-pub(crate) struct Sleeper {
+/// Parks the thread that created it.
+pub(crate) struct Parker {
     thread: Thread,
     woken: AtomicBool,
 }
 
-impl Default for Sleeper {
-    fn default() -> Sleeper {
-        Sleeper { thread: current(), woken: AtomicBool::new(false) }
+impl Default for Parker {
+    fn default() -> Parker {
+        Parker { thread: current(), woken: AtomicBool::new(false) }
     }
 }
 
-impl Sleeper {
-    pub(crate) fn sleep(&self, limit: Duration) -> Slept {
-        park_timeout(limit.min(LOOK));
-        if self.woken.swap(false, Ordering::Acquire) { Slept::Woken } else { Slept::Limit }
+impl Parker {
+    /// Returns whether the thread was unparked. A signal does not wake it, so it returns early to let the caller check for signals.
+    pub(crate) fn park(&self, timeout: Duration) -> bool {
+        const SIGNAL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+        park_timeout(timeout.min(SIGNAL_CHECK_INTERVAL));
+        self.woken.swap(false, Ordering::Acquire)
     }
 
-    pub(crate) fn wake(&self) {
+    pub(crate) fn unpark(&self) {
         self.woken.store(true, Ordering::Release);
         self.thread.unpark();
     }
 }
 
-/// There is no such limit that is the same everywhere; a server that is asked and says nothing is left anyway.
+/// Does nothing: there is no portable option for this, and request timeouts drop an unresponsive connection anyway.
 pub(crate) fn limit_silence(_: &socket2::Socket, _: Duration) -> io::Result<()> {
     Ok(())
 }
 
-/// Sockets stay with tokio, so the runtime's own thread hears them. A broken one sends no signal: on macOS each is told so when it is made.
+/// Sockets stay in tokio's reactor, so the runtime thread polls them. They raise no SIGPIPE: macOS sockets are created with `SO_NOSIGPIPE`.
 pub(crate) struct Sockets;
 
 pub(crate) type Socket = tokio::net::TcpStream;
@@ -87,34 +80,34 @@ impl Sockets {
         Ok(stream)
     }
 
-    pub(crate) fn hear(&self) -> bool {
+    pub(crate) fn dispatch_events(&self) -> bool {
         false
     }
 
-    pub(crate) fn bell(&self) -> io::Result<Option<Bell>> {
+    pub(crate) fn new_poller(&self) -> io::Result<Option<Poller>> {
         Ok(None)
     }
 }
 
-/// There is none.
-pub(crate) struct Bell(std::convert::Infallible);
+/// Cannot be constructed on these platforms.
+pub(crate) struct Poller(std::convert::Infallible);
 
-impl Bell {
-    pub(crate) fn switch(&self, _: bool) {}
+impl Poller {
+    pub(crate) fn watch_sockets(&self, _: bool) {}
 
-    pub(crate) fn ring(&self) {}
+    pub(crate) fn notify(&self) {}
 
-    pub(crate) fn hush(&self) {}
+    pub(crate) fn reset(&self) {}
 
-    pub(crate) fn sleep(&self, _: Duration) -> Slept {
+    pub(crate) fn wait(&self, _: Duration) -> bool {
         match self.0 {}
     }
 
-    pub(crate) fn watch(&self, _: impl Fn()) -> io::Result<std::future::Pending<()>> {
+    pub(crate) fn on_ready(&self, _: impl Fn()) -> io::Result<std::future::Pending<()>> {
         match self.0 {}
     }
 
-    pub(crate) fn number(&self) -> i32 {
+    pub(crate) fn raw_fd(&self) -> i32 {
         match self.0 {}
     }
 }

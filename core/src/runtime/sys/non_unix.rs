@@ -1,6 +1,5 @@
-//! Where there is no fork, no signal that tells whether anybody handles it, and no unix socket: Windows, and the simulation.
+//! Stand-ins for Windows and the simulation, which have no fork, no Unix signals and no Unix sockets.
 
-use crate::error::Result;
 use std::io::{self, PipeReader};
 use std::path::Path;
 use std::sync::Arc;
@@ -8,25 +7,25 @@ use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
-/// What ends waits from other threads.
-pub(crate) struct Flag(Arc<Notify>);
+/// Wakes a task from any thread.
+pub(crate) struct WakeFlag(Arc<Notify>);
 
-impl Flag {
-    pub(crate) fn new() -> Result<Flag> {
-        Ok(Flag(Arc::default()))
+impl WakeFlag {
+    pub(crate) fn new() -> io::Result<WakeFlag> {
+        Ok(WakeFlag(Arc::default()))
     }
 
     pub(crate) fn raise(&self) {
         self.0.notify_one();
     }
 
-    /// Calls `seen` on the runtime when it was raised, until that gives false.
-    pub(crate) fn listen(&self, runtime: &Handle, mut seen: impl FnMut() -> bool + Send + 'static) {
+    /// Calls `on_raised` on `runtime` whenever the flag is raised, until it returns false.
+    pub(crate) fn listen(&self, runtime: &Handle, mut on_raised: impl FnMut() -> bool + Send + 'static) {
         let raised = self.0.clone();
         runtime.spawn(async move {
             loop {
                 raised.notified().await;
-                if !seen() {
+                if !on_raised() {
                     return;
                 }
             }
@@ -34,8 +33,8 @@ impl Flag {
     }
 }
 
-/// No program closes what it has not opened.
-pub(crate) fn identity(_: &PipeReader) -> Option<(u64, u64)> {
+/// Programs on these platforms do not close handles that they did not open, so there is nothing to detect.
+pub(crate) fn file_identity(_: &PipeReader) -> Option<(u64, u64)> {
     None
 }
 
@@ -57,35 +56,39 @@ impl SignalMask {
     }
 }
 
-/// What the process lacks when it is given no thread or no handle.
-pub(crate) fn lacks(_: &io::Error) -> &'static str {
+pub(crate) fn describe_shortage(_: &io::Error) -> &'static str {
     "cannot create a thread or handle"
 }
 
-/// Whether a server can be reached by a path.
 pub(crate) const UNIX_SOCKETS: bool = false;
 
-/// Not called, as no address has a path.
+/// Never called, because URLs with a socket path are refused.
 pub(crate) async fn connect(_: &Path) -> io::Result<TcpStream> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
-/// No signal is handled here: see the table in `system.rs`.
+/// No signal is handled on these platforms.
 pub(crate) mod signals {
-    use crate::error::Result;
-    use crate::runtime::Process;
+    use super::{Handle, io};
+    use std::time::Duration;
 
     #[derive(Default)]
     pub(crate) struct State(());
 
     impl State {
+        pub(crate) fn install(&self, _: &Handle, _: Duration, _: impl Fn() -> bool, _: impl Fn()) -> io::Result<()> {
+            Ok(())
+        }
+
         pub(crate) fn received(&self) -> bool {
             false
         }
-    }
 
-    pub(crate) fn install(_: &'static Process) -> Result<()> {
-        Ok(())
+        pub(crate) fn timer_set_at(&self) -> u64 {
+            0
+        }
+
+        pub(crate) fn resend(&self) {}
     }
 
     pub(crate) fn note_hosts_default(_: i32) {}

@@ -1,30 +1,29 @@
-//! The simulation's system (`--cfg quorlock_sim`): many processes on one thread, each on a machine with clocks, chance and a network of its own.
+//! The simulated platform (`--cfg quorlock_sim`): many processes on one thread, each on a machine with its own clocks, RNG and network.
 
-use crate::runtime::Process;
 use futures_util::future::BoxFuture;
 use std::cell::Cell;
 use std::io;
 use tokio::io::DuplexStream;
 
-/// What the simulation gives a process.
+/// The environment that the simulation provides to a process.
 pub trait Machine {
-    /// The clock of deadlines, in ns.
+    /// Returns the clock for deadlines, in nanoseconds.
     fn now(&self) -> u64;
-    /// The wall clock.
+    /// Returns the wall clock, in microseconds.
     fn wall_us(&self) -> u64;
-    /// Fills these by chance.
+    /// Fills `bytes` with random data.
     fn fill(&self, bytes: &mut [u8]);
-    /// Makes a connection.
+    /// Connects to `host`.
     fn dial(&self, host: &str) -> BoxFuture<'static, io::Result<DuplexStream>>;
 }
 
 thread_local! {
-    /// The process whose turn it is.
-    pub(crate) static CURRENT: Cell<Option<(&'static Process, &'static dyn Machine)>> = const { Cell::new(None) };
+    /// The machine of the process that is running.
+    pub(crate) static MACHINE: Cell<Option<&'static dyn Machine>> = const { Cell::new(None) };
 }
 
 pub(crate) fn machine() -> &'static dyn Machine {
-    CURRENT.get().expect("the core runs only in a process").1
+    MACHINE.get().expect("the core runs only in a process")
 }
 
 pub(crate) fn now() -> u64 {
@@ -35,7 +34,7 @@ pub(crate) fn pid() -> u32 {
     1
 }
 
-pub(crate) fn hear_end() {}
+pub(crate) fn register_exit_handler(_: &super::ExitHandler) {}
 
 pub(crate) fn flush_streams() {}
 
@@ -43,7 +42,7 @@ pub(crate) fn thread_id() -> usize {
     1
 }
 
-/// Timers go on while a process is paused.
+/// Does nothing, because simulated timers keep running while a process is paused.
 pub(crate) async fn watch_suspend(_: impl Fn()) {}
 
 pub(crate) fn host_name() -> String {

@@ -1,8 +1,6 @@
 //! What Linux and macOS have in common.
 #![allow(unsafe_code)]
 
-use crate::error::Result;
-use crate::runtime::lacking;
 use rustix::fd::{AsFd, OwnedFd};
 use std::ffi::CStr;
 use std::io;
@@ -12,16 +10,26 @@ use tokio::io::unix::AsyncFd;
 use tokio::net::UnixStream;
 use tokio::runtime::Handle;
 
-/// A flag that a signal handler may raise: it only writes to a descriptor, which a task of the runtime reads.
-pub(crate) struct Flag {
+/// Wakes a task from any thread or from a signal handler, by writing to a non-blocking descriptor that the task reads.
+pub(crate) struct WakeFlag {
     read: Arc<OwnedFd>,
     write: Arc<OwnedFd>,
 }
 
-impl Flag {
-    pub(crate) fn new() -> Result<Flag> {
-        let (read, write) = super::wire().map_err(|e| lacking(&e))?;
-        Ok(Flag { read, write })
+impl WakeFlag {
+    #[cfg(target_os = "linux")]
+    pub(crate) fn new() -> io::Result<WakeFlag> {
+        use rustix::event::{EventfdFlags, eventfd};
+        let fd = Arc::new(eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?);
+        Ok(WakeFlag { read: fd.clone(), write: fd })
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    pub(crate) fn new() -> io::Result<WakeFlag> {
+        let (read, write) = io::pipe()?;
+        rustix::io::ioctl_fionbio(&read, true)?;
+        rustix::io::ioctl_fionbio(&write, true)?;
+        Ok(WakeFlag { read: Arc::new(read.into()), write: Arc::new(write.into()) })
     }
 
     /// Async-signal-safe.
@@ -29,16 +37,16 @@ impl Flag {
         let _ = rustix::io::write(&self.write, &1u64.to_ne_bytes());
     }
 
-    /// Calls `seen` on the runtime when it was raised, until that gives false.
-    pub(crate) fn listen(&self, runtime: &Handle, mut seen: impl FnMut() -> bool + Send + 'static) {
+    /// Calls `on_raised` on `runtime` whenever the flag is raised, until it returns false.
+    pub(crate) fn listen(&self, runtime: &Handle, mut on_raised: impl FnMut() -> bool + Send + 'static) {
         let read = self.read.clone();
         runtime.spawn(async move {
             let Ok(read) = readable(read) else { return };
             while let Ok(mut ready) = read.readable().await {
-                // Whatever is left, of hundreds at once, is seen now as well.
+                // After hundreds of raises this may not drain the pipe, but the call below covers the unread ones too.
                 let _ = rustix::io::read(read.get_ref(), &mut [0; 1024]);
                 ready.clear_ready();
-                if !seen() {
+                if !on_raised() {
                     return;
                 }
             }
@@ -46,17 +54,17 @@ impl Flag {
     }
 }
 
-/// Lets a task of the runtime wait until `fd` can be read.
+/// Registers `fd` with the current tokio runtime, so that a task can wait until it is readable.
 pub(super) fn readable(fd: Arc<OwnedFd>) -> io::Result<AsyncFd<Arc<OwnedFd>>> {
-    // SAFETY: the descriptor stays open as long as the `Arc` that the result owns, and is always the same.
+    // SAFETY: the descriptor stays open as long as the `Arc` that the result owns, and never changes.
     unsafe { AsyncFd::register(fd) }.map_err(Into::into)
 }
 
-/// What distinguishes a file from all others that may come to be open under its number.
-pub(crate) fn identity(file: impl AsFd) -> Option<(u64, u64)> {
-    let found = rustix::fs::fstat(file).ok()?;
+/// Returns the device and inode, which distinguish a file from any other that later reuses its descriptor number.
+pub(crate) fn file_identity(file: impl AsFd) -> Option<(u64, u64)> {
+    let stat = rustix::fs::fstat(file).ok()?;
     #[allow(clippy::unnecessary_cast, reason = "their types differ between systems")]
-    Some((found.st_dev as u64, found.st_ino as u64))
+    Some((stat.st_dev as u64, stat.st_ino as u64))
 }
 
 /// The signals that a thread blocks.
@@ -64,7 +72,7 @@ pub(crate) fn identity(file: impl AsFd) -> Option<(u64, u64)> {
 pub(crate) struct SignalMask(libc::sigset_t);
 
 impl SignalMask {
-    /// All signals. They are for the program's own threads: a handler of Python or C must not run on ours.
+    /// Blocks all signals. They are meant for the program's own threads: a Python or C handler must not run on ours.
     pub(crate) fn all() -> SignalMask {
         // SAFETY: writes only to `set`.
         unsafe {
@@ -74,12 +82,12 @@ impl SignalMask {
         }
     }
 
-    /// The mask of this thread.
+    /// Returns the mask of this thread.
     pub(crate) fn current() -> SignalMask {
         SignalMask::exchange(std::ptr::null())
     }
 
-    /// Makes it the mask of this thread, and returns the previous one.
+    /// Sets the mask of this thread, and returns the previous one.
     pub(crate) fn apply(&self) -> SignalMask {
         SignalMask::exchange(&self.0)
     }
@@ -94,8 +102,8 @@ impl SignalMask {
     }
 }
 
-/// What the process lacks when it is given no thread or no descriptor, and which limit that may be.
-pub(crate) fn lacks(error: &io::Error) -> &'static str {
+/// Explains why a thread or descriptor could not be created, and names the limit that may be responsible.
+pub(crate) fn describe_shortage(error: &io::Error) -> &'static str {
     match error.raw_os_error() {
         Some(libc::EMFILE) => "this process has reached its limit of open files (ulimit -n)",
         Some(libc::EAGAIN) => "this process has reached its thread limit (ulimit -u, or the container's pids limit)",
@@ -103,26 +111,21 @@ pub(crate) fn lacks(error: &io::Error) -> &'static str {
     }
 }
 
-/// The system's id of this thread.
 pub(crate) fn thread_id() -> usize {
     // SAFETY: always succeeds.
     unsafe { libc::pthread_self() as usize }
 }
 
-/// The machine's name.
 pub(crate) fn host_name() -> String {
     let mut bytes = [0; 256];
-    // SAFETY: it writes at most this many bytes, and leaves the last one, a zero, as it is.
-    unsafe {
-        libc::gethostname(bytes.as_mut_ptr().cast(), bytes.len() - 1);
-    }
+    // SAFETY: the call writes at most the given length, so the last byte stays zero.
+    unsafe { libc::gethostname(bytes.as_mut_ptr().cast(), bytes.len() - 1) };
     CStr::from_bytes_until_nul(&bytes).unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// Whether a server can be reached by a path.
+/// Whether the platform supports Unix domain sockets.
 pub(crate) const UNIX_SOCKETS: bool = true;
 
-/// Connects to a unix socket.
 pub(crate) async fn connect(path: &Path) -> io::Result<UnixStream> {
     UnixStream::connect(path).await
 }

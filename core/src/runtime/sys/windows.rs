@@ -1,13 +1,12 @@
-//! Windows: its clock, and the end of a process.
+//! Windows: the clock, the exit handler, and thread and host names.
 #![allow(unsafe_code)]
 
-use crate::runtime::shutdown::at_end;
 use std::ptr::null;
 use std::sync::atomic::{AtomicBool, Ordering};
 use windows_sys::Win32::System::LibraryLoader::GetModuleHandleW;
 use windows_sys::Win32::System::WindowsProgramming::QueryInterruptTimePrecise;
 
-/// Nanoseconds since the machine was started, with the time that it slept.
+/// Returns the nanoseconds since boot, including suspends.
 pub(crate) fn now() -> u64 {
     let mut ticks = 0;
     // SAFETY: writes only to `ticks`.
@@ -15,21 +14,20 @@ pub(crate) fn now() -> u64 {
     ticks * 100
 }
 
-/// Sees to it that [`at_end`] is called, if this is the program itself. A library is told of the end when all threads have gone, and with
-/// them the runtime.
-pub(crate) fn hear_end() {
+/// Makes `exit` run `handler` if this code is linked into the executable. A DLL is notified only after the runtime thread has been killed.
+pub(crate) fn register_exit_handler(handler: &super::ExitHandler) {
     unsafe extern "C" {
-        /// The linker's name for the beginning of the program or library that this is in.
+        /// The linker's symbol for the base address of the executable or DLL that contains this code.
         static __ImageBase: u8;
         fn atexit(call: extern "C" fn()) -> i32;
     }
-    static HEARD: AtomicBool = AtomicBool::new(false);
-    // SAFETY: both calls are what they are declared to be; of `__ImageBase` only the address is taken.
+    static REGISTERED: AtomicBool = AtomicBool::new(false);
+    // SAFETY: the declarations match the system's, and only the address of `__ImageBase` is used.
     unsafe {
         if GetModuleHandleW(null()).cast_const() == (&raw const __ImageBase).cast()
-            && !HEARD.swap(true, Ordering::Relaxed)
+            && !REGISTERED.swap(true, Ordering::Relaxed)
         {
-            atexit(at_end);
+            atexit(handler.run);
         }
     }
 }
@@ -42,7 +40,6 @@ pub(crate) fn flush_streams() {
     _flushall();
 }
 
-/// The system's id of this thread.
 pub(crate) fn thread_id() -> usize {
     unsafe extern "system" {
         safe fn GetCurrentThreadId() -> u32;
@@ -50,7 +47,6 @@ pub(crate) fn thread_id() -> usize {
     GetCurrentThreadId() as usize
 }
 
-/// The machine's name.
 pub(crate) fn host_name() -> String {
     std::env::var("COMPUTERNAME").unwrap_or_default()
 }

@@ -1,0 +1,97 @@
+//! Runs a caller's operation as a task on quorlock's executor, and passes the result back to the caller's future.
+
+use crate::error::{Error, ErrorKind, Outcome, Result};
+use crate::runtime::executor::{self, Task};
+use crate::runtime::{Process, block_on, event_loop, owner_thread, sys};
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+/// An operation to run. The caller boxes it, because such a future takes kilobytes and would be copied at every step into a task.
+pub(super) type Work<T> = Pin<Box<dyn Future<Output = Result<T>> + Send>>;
+
+/// Runs `work` as a task of the runtime that `process` returns, or inline if this already is a task.
+pub(super) async fn run_on<T: Send + 'static>(
+    process: impl FnOnce() -> Result<&'static Process>,
+    work: Work<T>,
+) -> Result<T> {
+    unless_dying().await;
+    let result = if executor::inside() { work.await } else { Call::start(process()?, work, false).await };
+    unless_dying().await;
+    result
+}
+
+/// Blocks on [`run_on`] for at most `budget`. Does nothing inside a task, where blocking is forbidden.
+pub(super) fn block_with_budget(
+    process: impl FnOnce() -> Result<&'static Process>,
+    budget: Duration,
+    work: impl Future<Output = ()> + Send + 'static,
+) {
+    if !executor::inside() {
+        let work = Box::pin(async move { Ok(tokio::time::timeout(budget, work).await) });
+        let _ = block_on::block_on(run_on(process, work));
+    }
+}
+
+/// Never returns if a signal is ending the process after [`release_on_signal`](crate::release_on_signal). Without that opt-in the program
+/// would be dead already, so it must neither start work nor record work that the signal cut short.
+pub async fn unless_dying() {
+    if Process::latest().is_some_and(|process| process.is_dying() && process.pid == sys::pid()) {
+        std::future::pending().await
+    }
+}
+
+/// A task that a caller awaits. If the runtime becomes stale, the task is leaked and the caller gets an error.
+pub(super) struct Call<T> {
+    process: &'static Process,
+    task: Option<Task<Result<T>>>,
+    detach_on_drop: bool,
+}
+
+impl<T: Send + 'static> Call<T> {
+    pub(super) fn start(
+        process: &'static Process,
+        work: impl Future<Output = Result<T>> + Send + 'static,
+        detach_on_drop: bool,
+    ) -> Self {
+        let work = owner_thread::carry(work);
+        let task = if executor::inside() {
+            process.tasks.start(work)
+        } else {
+            let caller = if block_on::is_blocking() { None } else { event_loop::of_current_tokio_runtime(process) };
+            event_loop::begin(process, caller.as_deref(), work)
+        };
+        Call { process, task: Some(task), detach_on_drop }
+    }
+}
+
+impl<T> Future for Call<T> {
+    type Output = Result<T>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<T>> {
+        // Polling a task touches no descriptor, so a cached check is enough.
+        let is_current = self.process.lasted_lately();
+        let Some(task) = self.task.as_mut().filter(|_| is_current) else {
+            return Poll::Ready(Err(cut_off().with_outcome(Outcome::Unknown)));
+        };
+        let result = std::task::ready!(Pin::new(task).poll(cx));
+        self.task = None;
+        let panicked = || Err(Error::new(ErrorKind::Internal, "a quorlock task panicked; please report this bug"));
+        Poll::Ready(result.unwrap_or_else(panicked))
+    }
+}
+
+impl<T> Drop for Call<T> {
+    fn drop(&mut self) {
+        match self.task.take() {
+            Some(task) if !self.process.lasts() => std::mem::forget(task),
+            Some(task) if self.detach_on_drop => task.detach(),
+            _ => {}
+        }
+    }
+}
+
+/// Returns the error for an operation that was in progress when the program closed all descriptors.
+pub(crate) fn cut_off() -> Error {
+    Error::new(ErrorKind::Unavailable, "the program has closed all descriptors, including quorlock's connections")
+}
