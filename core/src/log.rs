@@ -1,13 +1,14 @@
 //! Log hooks for language bindings. In Rust, use the `tracing` crate instead; the target is `quorlock`.
 
 use crate::runtime::events::{self, HOOK_IS_NONBLOCKING, HOOK_RANK};
-use crate::runtime::{Lasting, PerProcess};
+use crate::runtime::{Lasting, PerProcess, callback_threads};
 use std::fmt::{self, Debug, Write};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock, PoisonError, RwLock};
 use std::time::Duration;
 use tracing::field::{Field, Visit};
-use tracing::span;
+use tracing::subscriber::Interest;
+use tracing::{Metadata, span};
 
 /// The severity of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,15 +50,10 @@ impl fmt::Display for Event {
 
 type Hook = Box<dyn Fn(&Event) + Send + Sync>;
 
-/// Of one process: a forked child has none until it sets its own, and never waits for a lock that the parent's
-/// threads held.
+/// A forked child has no hook until it sets its own, so it never waits for a lock that one of the parent's threads held.
 static HOOK: PerProcess<RwLock<Option<Hook>>> = PerProcess::new();
 
-impl Lasting for RwLock<Option<Hook>> {
-    fn lasts(&self) -> bool {
-        true
-    }
-}
+impl Lasting for RwLock<Option<Hook>> {}
 
 /// How long [`set_hook`] waits for the previous hook to receive the events that are still queued.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -80,7 +76,7 @@ pub fn set_nonblocking_hook(level: Level, hook: Hook) {
 
 /// Waits up to a second until the hook has received the events so far, so that the program can free what the hook uses.
 pub fn flush() {
-    if !crate::runtime::callback_threads::inside() {
+    if !callback_threads::inside() {
         events::flush(FLUSH_TIMEOUT);
     }
 }
@@ -102,28 +98,21 @@ fn install(level: Level, hook: Option<Hook>, nonblocking: bool) {
 struct Subscriber;
 
 impl tracing::Subscriber for Subscriber {
-    fn enabled(&self, metadata: &tracing::Metadata<'_>) -> bool {
-        metadata.is_event()
-            && metadata.target() == "quorlock"
-            && level(metadata) as i32 >= HOOK_RANK.load(Ordering::Relaxed)
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        is_our_event(metadata) && level(metadata) as i32 >= HOOK_RANK.load(Ordering::Relaxed)
     }
 
-    fn register_callsite(&self, metadata: &'static tracing::Metadata<'static>) -> tracing::subscriber::Interest {
+    fn register_callsite(&self, metadata: &'static Metadata<'static>) -> Interest {
         // Never "always": the level may change with the next hook.
-        if metadata.is_event() && metadata.target() == "quorlock" {
-            tracing::subscriber::Interest::sometimes()
-        } else {
-            tracing::subscriber::Interest::never()
-        }
+        if is_our_event(metadata) { Interest::sometimes() } else { Interest::never() }
     }
 
     fn event(&self, event: &tracing::Event<'_>) {
         let Some(slot) = HOOK.get() else { return };
         if let Some(hook) = &*slot.read().unwrap_or_else(PoisonError::into_inner) {
-            let mut fields =
-                Fields(Event { level: level(event.metadata()), message: String::new(), fields: Vec::new() });
-            event.record(&mut fields);
-            hook(&fields.0);
+            let mut copy = Event { level: level(event.metadata()), message: String::new(), fields: Vec::new() };
+            event.record(&mut Fields(&mut copy));
+            hook(&copy);
         }
     }
 
@@ -136,7 +125,11 @@ impl tracing::Subscriber for Subscriber {
     fn exit(&self, _: &span::Id) {}
 }
 
-fn level(metadata: &tracing::Metadata<'_>) -> Level {
+fn is_our_event(metadata: &Metadata<'_>) -> bool {
+    metadata.is_event() && metadata.target() == "quorlock"
+}
+
+fn level(metadata: &Metadata<'_>) -> Level {
     match *metadata.level() {
         tracing::Level::ERROR => Level::Error,
         tracing::Level::WARN => Level::Warn,
@@ -145,9 +138,9 @@ fn level(metadata: &tracing::Metadata<'_>) -> Level {
     }
 }
 
-struct Fields(Event);
+struct Fields<'a>(&'a mut Event);
 
-impl Visit for Fields {
+impl Visit for Fields<'_> {
     fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
         if field.name() == "message" {
             let _ = write!(self.0.message, "{value:?}");
