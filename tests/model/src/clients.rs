@@ -334,7 +334,7 @@ impl Run<'_> {
 
     /// The server forgets what it has, and its own clock has passed the deadline before.
     fn runs_out(&mut self, i: usize) {
-        self.leave(i);
+        self.remove_holder(i);
         let client = self.client(i);
         (client.early, client.in_line) = (false, false);
         if client.phase == Phase::Holds {

@@ -51,7 +51,7 @@ impl Run<'_> {
     }
 
     /// The first waiter that is alive; the dead before it are dropped.
-    fn first(&mut self) -> Option<usize> {
+    fn first_waiter(&mut self) -> Option<usize> {
         loop {
             let head = self.next(0)?;
             if self.state.clients[head].hears {
@@ -61,7 +61,7 @@ impl Run<'_> {
         }
     }
 
-    fn tell_first(&mut self, mut head: usize) {
+    fn notify_first(&mut self, mut head: usize) {
         while !self.state.clients[head].hears {
             self.client(head).queued = false;
             let Some(next) = self.next(0) else { return };
@@ -75,17 +75,17 @@ impl Run<'_> {
         self.state.clients.iter().map(|client| client.taken).sum()
     }
 
-    fn readers_hold(&self) -> bool {
+    fn held_by_readers(&self) -> bool {
         let mut clients = self.model.kinds.iter().zip(&self.state.clients);
         clients.any(|(kind, client)| kind.wants == Wants::Read && client.taken > 0)
     }
 
-    fn room(&self, i: usize) -> bool {
+    fn has_room(&self, i: usize) -> bool {
         let holders = self.holders();
         match self.model.kinds[i].wants {
             Wants::Read if self.state.notes.writer > 0 => false,
             _ if holders == 0 => true,
-            Wants::Read => self.readers_hold(),
+            Wants::Read => self.held_by_readers(),
             Wants::Write => false,
             Wants::Permits { takes, knows } => {
                 let all = self.has(Rule::RoomForAll) && self.has(Rule::AllOrNone);
@@ -94,7 +94,7 @@ impl Run<'_> {
         }
     }
 
-    fn hold(&mut self, i: usize) {
+    fn add_holder(&mut self, i: usize) {
         let (takes, knows) = self.model.kinds[i].permits();
         let takes = match self.old {
             true => 1,
@@ -109,22 +109,22 @@ impl Run<'_> {
     }
 
     /// Ends its hold; whether it had one.
-    pub fn leave(&mut self, i: usize) -> bool {
+    pub fn remove_holder(&mut self, i: usize) -> bool {
         std::mem::take(&mut self.client(i).taken) > 0
     }
 
     /// Whether it holds, and has or can have all its permits: an old client lets it in with one.
-    fn completes(&mut self, i: usize) -> bool {
+    fn validate_grant(&mut self, i: usize) -> bool {
         let (takes, knows) = self.model.kinds[i].permits();
         let taken = self.state.clients[i].taken;
         if (1..takes).contains(&taken) && self.holders() - taken + takes > knows {
-            self.leave(i);
+            self.remove_holder(i);
             self.client(i).in_line = false;
         }
         self.state.clients[i].taken > 0
     }
 
-    fn new_fence(&mut self, i: usize) -> u8 {
+    fn fence_for(&mut self, i: usize) -> u8 {
         match self.model.kinds[i].wants {
             Wants::Write if self.has(Rule::LargerFence) => self.state.fence += 1,
             // Nothing depends on those of permits.
@@ -133,23 +133,23 @@ impl Run<'_> {
         self.state.fence
     }
 
-    fn asleep(&mut self, head: usize, looks: bool) -> bool {
+    fn is_stalled(&mut self, head: usize, looks: bool) -> bool {
         if usize::from(self.state.notes.first) == head + 1 && !looks {
             return self.state.notes.asleep && self.has(Rule::SleeperPassed);
         }
         self.state.notes.first = head as u8 + 1;
         self.state.notes.asleep = false;
         if !looks && self.has(Rule::FirstTold) {
-            self.tell_first(head);
+            self.notify_first(head);
         }
         false
     }
 
-    fn let_in(&mut self, i: usize) {
-        let fence = self.new_fence(i);
+    fn grant(&mut self, i: usize) {
+        let fence = self.fence_for(i);
         self.client(i).queued = false;
         if self.state.clients[i].hears {
-            self.hold(i);
+            self.add_holder(i);
             let client = self.client(i);
             client.fence = fence;
             client.granted[usize::from(client.granted[0] > 0)] = fence;
@@ -158,7 +158,7 @@ impl Run<'_> {
 
     /// Lets in those that know of more permits than the first waiter, which has no room. Whether that one, or one of them, keeps
     /// the newcomer out.
-    fn pass(&mut self, head: usize, newcomer: Option<usize>) -> bool {
+    fn admit_past_head(&mut self, head: usize, newcomer: Option<usize>) -> bool {
         let mut most = self.knows(head);
         let known = self.knows(newcomer.unwrap_or(head));
         if self.old || !self.has(Rule::MorePass) || (known <= most && self.state.notes.permits <= most) {
@@ -172,8 +172,8 @@ impl Run<'_> {
             let passes = knows > most && self.state.clients[i].hears;
             noted |= passes || (knows != most && self.has(Rule::AllNoted));
             if passes {
-                if self.room(i) {
-                    self.let_in(i);
+                if self.has_room(i) {
+                    self.grant(i);
                 } else {
                     most = knows;
                 }
@@ -186,14 +186,14 @@ impl Run<'_> {
     }
 
     /// Lets in the first waiters that have room. Gives the first one that has not, if it keeps `me` out, who looks.
-    fn admit(&mut self, me: Option<usize>) -> Option<usize> {
-        while let Some(head) = self.first() {
-            if self.room(head) {
-                self.let_in(head);
-            } else if self.asleep(head, me == Some(head)) {
+    fn admit_waiters(&mut self, me: Option<usize>) -> Option<usize> {
+        while let Some(head) = self.first_waiter() {
+            if self.has_room(head) {
+                self.grant(head);
+            } else if self.is_stalled(head, me == Some(head)) {
                 self.client(head).queued = false;
             } else {
-                return self.pass(head, me).then_some(head);
+                return self.admit_past_head(head, me).then_some(head);
             }
         }
         self.state.notes.first = 0;
@@ -204,9 +204,9 @@ impl Run<'_> {
     }
 
     /// Lets in those that have room, and tells the first that has not.
-    fn admit_and_tell(&mut self) {
-        if let Some(head) = self.admit(None) {
-            self.tell_first(head);
+    fn admit_and_notify(&mut self) {
+        if let Some(head) = self.admit_waiters(None) {
+            self.notify_first(head);
         }
     }
 
@@ -232,13 +232,13 @@ impl Run<'_> {
         let kind = self.model.kinds[i];
         let writes = kind.wants == Wants::Write;
         self.old = kind.old;
-        let mut blocked = self.admit(Some(i)).is_some() && self.has(Rule::NewcomersQueue);
+        let mut blocked = self.admit_waiters(Some(i)).is_some() && self.has(Rule::NewcomersQueue);
         blocked &= kind.wants != Wants::Read || self.has(Rule::ReadersQueue);
         if writes && otherwise == Otherwise::AskAgain && self.has(Rule::PollerFirst) {
             blocked &= self.holders() > 0;
         }
-        let mut mine = self.state.clients[i].taken > 0 && (!self.has(Rule::TryCompletes) || self.completes(i));
-        if !mine && (blocked || !self.room(i)) {
+        let mut mine = self.state.clients[i].taken > 0 && (!self.has(Rule::TryCompletes) || self.validate_grant(i));
+        if !mine && (blocked || !self.has_room(i)) {
             if self.state.clients[i].ticket == 0 || (!self.has(Rule::OldTicket) && !self.state.clients[i].queued) {
                 let last = self.state.clients.iter().map(|client| client.ticket).max();
                 let client = self.client(i);
@@ -249,16 +249,16 @@ impl Run<'_> {
             }
             match otherwise {
                 Otherwise::Leave => {}
-                Otherwise::AskAgain if writes && self.readers_hold() => self.state.notes.writer = 1,
+                Otherwise::AskAgain if writes && self.held_by_readers() => self.state.notes.writer = 1,
                 Otherwise::AskAgain => self.state.notes.writer = self.state.notes.writer.min(1) * 2,
                 Otherwise::Queue => {
                     self.client(i).queued = true;
                     self.client(i).in_line = true;
                     self.note_permits(i);
                     if self.next(0) == Some(i) {
-                        self.admit(Some(i));
+                        self.admit_waiters(Some(i));
                     }
-                    mine = self.completes(i);
+                    mine = self.validate_grant(i);
                 }
             }
             if !mine {
@@ -267,36 +267,36 @@ impl Run<'_> {
                 return None;
             }
         }
-        let fence = if mine && writes { self.state.fence } else { self.new_fence(i) };
+        let fence = if mine && writes { self.state.fence } else { self.fence_for(i) };
         self.client(i).queued = false;
         if writes {
             self.state.notes.writer = 0;
         }
-        self.hold(i);
+        self.add_holder(i);
         Some(fence)
     }
 
     /// `claim.lua`: `Err` has the larger fence that it is to claim, or 0 if it does not hold.
     pub fn claim(&mut self, i: usize) -> Result<(), u8> {
         self.old = self.model.kinds[i].old;
-        if !self.completes(i) && self.has(Rule::ClaimChecks) {
+        if !self.validate_grant(i) && self.has(Rule::ClaimChecks) {
             return Err(0);
         }
         if self.model.kinds[i].wants == Wants::Write && self.state.fence > self.state.clients[i].claims {
             return Err(self.state.fence);
         }
-        self.hold(i);
+        self.add_holder(i);
         Ok(())
     }
 
     /// `release.lua`
     pub fn release(&mut self, i: usize) {
         self.old = self.model.kinds[i].old;
-        let held = self.leave(i);
+        let held = self.remove_holder(i);
         let queued = std::mem::take(&mut self.client(i).queued);
         if held || queued {
             if self.has(if held { Rule::ReleaseAdmits } else { Rule::CancelAdmits }) {
-                self.admit_and_tell();
+                self.admit_and_notify();
             }
             self.all_let_in();
         }
@@ -309,7 +309,7 @@ impl Run<'_> {
             client.broken |= client.phase == Phase::Holds || client.early;
             client.in_line &= client.taken == 0;
             if self.has(Rule::BreakFrees) {
-                self.leave(i);
+                self.remove_holder(i);
             }
         }
         if !self.has(Rule::BreakKeepsNotes) {
@@ -322,7 +322,7 @@ impl Run<'_> {
     /// `break.lua`
     pub fn break_lock(&mut self) {
         if self.has(Rule::BreakAdmits) {
-            self.admit_and_tell();
+            self.admit_and_notify();
         }
         self.all_let_in();
     }

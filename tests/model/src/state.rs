@@ -157,7 +157,7 @@ impl Client {
     }
 }
 
-/// What `KEYS[3]` notes.
+/// The fields of `metadata_key` in the scripts.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Notes {
     /// Who is the first waiter, counted from 1.

@@ -1,25 +1,27 @@
+-- Helpers for fenced writes. The largest fencing token seen so far is stored in a key beside the value.
 -- include mistyped.lua
--- Stores a fencing token at a key for keep_ms ('' for good) unless a larger one is there. Gives {0, that one} then, or an
--- error; nothing if all is well.
-local function refused(key, fence, keep_ms)
-  local seen = redis.pcall('GET', key)
-  if type(seen) == 'table' then return mistyped(seen, 'NOTAFENCE', key) end
-  if seen and not tonumber(seen) then return redis.error_reply('NOTAFENCE string ' .. key) end
-  if seen and tonumber(seen) > tonumber(fence) then return {0, seen} end
-  local stored
-  if keep_ms == '' then
-    stored = redis.pcall('SET', key, fence)
+
+-- Stores `fence` for ttl_ms ('' means no expiry), unless the key has a larger fence. Returns nothing on success. Otherwise returns the
+-- script's reply: {0, the larger fence}, or an error.
+local function record_fence(key, fence, ttl_ms)
+  local stored = redis.pcall('GET', key)
+  if type(stored) == 'table' then return type_error(stored, 'NOTAFENCE', key) end
+  if stored and not tonumber(stored) then return redis.error_reply('NOTAFENCE string ' .. key) end
+  if stored and tonumber(stored) > tonumber(fence) then return {0, stored} end
+  local reply
+  if ttl_ms == '' then
+    reply = redis.pcall('SET', key, fence)
   else
-    stored = redis.pcall('SET', key, fence, 'PX', keep_ms)
+    reply = redis.pcall('SET', key, fence, 'PX', ttl_ms)
   end
-  return stored.err and stored
+  return reply.err and reply
 end
 
-
--- How long to keep the token of the value at this key: as long as the value, and at least min_ms. Returns '' if the value has no TTL,
--- and nil if there is no value.
-local function guard_ms(key, min_ms)
-  local left = redis.pcall('PTTL', key)
-  if left == -2 then return nil end
-  return type(left) == 'number' and left >= 0 and string.format('%.0f', math.max(left, tonumber(min_ms))) or ''
+-- How long to keep the fence of the value at `key`: as long as the value, and at least min_ms. Returns '' if the value has no TTL, and
+-- nil if there is no value.
+local function fence_ttl_for(key, min_ms)
+  local pttl = redis.pcall('PTTL', key)
+  if pttl == -2 then return nil end
+  return type(pttl) == 'number' and pttl >= 0 and string.format('%.0f', math.max(pttl, tonumber(min_ms))) or ''
 end
+

@@ -1,15 +1,16 @@
--- KEYS lock fence label  ARGV old_token fence token ttl_ms label window_ms prefix
--- Takes over a lock that its holder gives away: `token` takes the place of `old_token`. Never shortens it. Replies {1},
--- {2, fence} (the old token's, but the fence differs: not counted), {0} (free) or {-1} (others hold it).
+-- Takes over a lock that its holder has exported, by replacing old_token with new_token. Never shortens the TTL.
+-- Replies {1}, {2, stored fence} (the token matches but the fence does not, so this is no vote), {0} (free) or {-1} (held by another).
+local lock_key, fence_key, label_key = unpack(KEYS)
+local old_token, fence, new_token, ttl_ms, label = unpack(ARGV)
 -- include fence.lua
-local owner = redis.pcall('GET', KEYS[1])
-if type(owner) == 'table' then return mistyped(owner, 'NOTALOCK', KEYS[1]) end
+local owner = redis.pcall('GET', lock_key)
+if type(owner) == 'table' then return type_error(owner, 'NOTALOCK', lock_key) end
 if not owner then return {0} end
-if owner ~= ARGV[1] and owner ~= ARGV[3] then return {-1} end
-local fence = redis.call('GET', KEYS[2])
-if fence ~= ARGV[2] then return {2, tonumber(fence or '0')} end
-local left = math.max(redis.call('PTTL', KEYS[1]), tonumber(ARGV[4]))
-redis.call('PEXPIRE', KEYS[2], keep_ms(fence, now_us(), left))
-redis.call('SET', KEYS[1], ARGV[3], 'PX', text(left))
-if ARGV[5] ~= '' then redis.pcall('SET', KEYS[3], ARGV[5], 'PX', ARGV[4]) end
+if owner ~= old_token and owner ~= new_token then return {-1} end
+local stored_fence = redis.call('GET', fence_key)
+if stored_fence ~= fence then return {2, tonumber(stored_fence or '0')} end
+local new_ttl_ms = math.max(redis.call('PTTL', lock_key), tonumber(ttl_ms))
+redis.call('PEXPIRE', fence_key, fence_ttl(stored_fence, now_us(), new_ttl_ms))
+redis.call('SET', lock_key, new_token, 'PX', format_int(new_ttl_ms))
+if label ~= '' then redis.pcall('SET', label_key, label, 'PX', ttl_ms) end
 return {1}

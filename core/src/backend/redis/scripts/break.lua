@@ -1,27 +1,30 @@
--- KEYS lock fence label queue delay  ARGV fence window_ms prefix placeholder
--- The second step of a break: takes the lock from whoever has it, lifts the fence to this one, and hands the lock to the
--- first waiter, who gets a larger one. What was granted above this fence is later than the break, and stays. Replies 1, or
--- -1 (too high). If the holder has recorded a delay (keep_delay.lua), the placeholder token holds the lock for that long.
+-- The second step of a forced release, after outdate.lua. Removes the holder, raises the stored fence to `fence`, and hands the lock off
+-- to the first waiter, which gets a larger fence. A lock granted with a fence above `fence` is newer than the forced release, and stays.
+-- If the holder has recorded a lock delay (keep_delay.lua), the placeholder token holds the lock for that long instead.
+-- Replies 1, or -1 if the fence is too high.
+local lock_key, fence_key, label_key, queue_key, delay_key = unpack(KEYS)
+local fence, window_ms, prefix, placeholder = unpack(ARGV)
 -- include fence.lua
 -- include hand_over.lua
-local fence, broken, placeholder = tonumber(redis.call('GET', KEYS[2]) or '0'), tonumber(ARGV[1]), ARGV[4]
-if fence > broken then return 1 end
+local stored_fence, new_fence = tonumber(redis.call('GET', fence_key) or '0'), tonumber(fence)
+if stored_fence > new_fence then return 1 end
 local now = now_us()
-if fence < broken and too_high(broken, now) then return -1 end
-local owner, left, rest = redis.call('GET', KEYS[1]) or '', redis.call('PTTL', KEYS[1]), 0
-local delayed, delay = string.match(redis.call('GET', KEYS[5]) or '', '^(%S+) (%d+)$')
-if owner == delayed then
-  rest = math.min(left, tonumber(delay))
+if stored_fence < new_fence and is_too_high(new_fence, now) then return -1 end
+local owner, pttl, delay_ms = redis.call('GET', lock_key) or '', redis.call('PTTL', lock_key), 0
+local recorded_token, recorded_ms = string.match(redis.call('GET', delay_key) or '', '^(%S+) (%d+)$')
+if owner == recorded_token then
+  delay_ms = math.min(pttl, tonumber(recorded_ms))
 elseif string.sub(owner, 1, 33) == string.sub(placeholder, 1, 33) then
-  rest = left
+  -- The owner is the placeholder of an earlier forced release, whose delay still applies.
+  delay_ms = pttl
 end
--- First, as in outdate.lua.
-redis.call('DEL', KEYS[1], KEYS[3], KEYS[5])
-if fence < broken then redis.call('SET', KEYS[2], ARGV[1], 'PX', keep_ms(broken, now, rest)) end
-if rest > 0 then
-  redis.call('SET', KEYS[1], placeholder, 'PX', text(rest))
-  tell_first(ARGV[3], text(rest))
+-- Delete first: a server that is out of memory lets a script write only after that.
+redis.call('DEL', lock_key, label_key, delay_key)
+if stored_fence < new_fence then redis.call('SET', fence_key, fence, 'PX', fence_ttl(new_fence, now, delay_ms)) end
+if delay_ms > 0 then
+  redis.call('SET', lock_key, placeholder, 'PX', format_int(delay_ms))
+  notify_first(prefix, format_int(delay_ms))
 else
-  hand_over(ARGV[3], ARGV[2])
+  hand_over(prefix, window_ms)
 end
 return 1

@@ -1,4 +1,5 @@
--- KEYS lock fence  ARGV token fence
--- Reads only: 1 if the lock is ours and nobody has taken a larger fence, else 0.
-if redis.call('GET', KEYS[1]) == ARGV[1] and redis.call('GET', KEYS[2]) == ARGV[2] then return 1 end
+-- Read-only. Replies 1 if the token holds the lock and no larger fence has been issued, or 0.
+local lock_key, fence_key = unpack(KEYS)
+local token, fence = unpack(ARGV)
+if redis.call('GET', lock_key) == token and redis.call('GET', fence_key) == fence then return 1 end
 return 0

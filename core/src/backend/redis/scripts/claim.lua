@@ -1,21 +1,23 @@
--- KEYS lock fence label  ARGV token ttl_ms fence label
--- Makes a lock that was handed to us ours for the whole TTL, with this fence. Replies {1}, {2, fence} (ours, but the
--- fence is larger: not counted), {3} (ours, but this fence is too high), {0} (free) or {-1} (others hold it).
+-- Confirms a handoff: extends the lock from the claim window to the full TTL, and sets its fence. label_key is passed only with a label.
+-- Replies {1}, {2, stored fence} (the token matches but the stored fence is larger, so this is no vote), {3} (the token matches but
+-- `fence` is too high), {0} (free) or {-1} (held by another).
+local lock_key, fence_key, label_key = unpack(KEYS)
+local token, ttl_ms, fence, label = unpack(ARGV)
 -- include fence.lua
-local owner = redis.call('GET', KEYS[1])
+local owner = redis.call('GET', lock_key)
 if not owner then return {0} end
-if owner ~= ARGV[1] then return {-1} end
-local claimed = tonumber(ARGV[3])
-local fence = tonumber(redis.call('GET', KEYS[2]) or '0')
-if fence > claimed then return {2, fence} end
-if fence < claimed then
+if owner ~= token then return {-1} end
+local new_fence = tonumber(fence)
+local stored_fence = tonumber(redis.call('GET', fence_key) or '0')
+if stored_fence > new_fence then return {2, stored_fence} end
+if stored_fence < new_fence then
   local now = now_us()
-  if too_high(claimed, now) then return {3} end
-  redis.call('SET', KEYS[2], ARGV[3], 'PX', keep_ms(claimed, now, ARGV[2]))
-elseif redis.call('PTTL', KEYS[2]) < 43200000 + tonumber(ARGV[2]) then
-  redis.call('PEXPIRE', KEYS[2], keep_ms(claimed, now_us(), ARGV[2]))
+  if is_too_high(new_fence, now) then return {3} end
+  redis.call('SET', fence_key, fence, 'PX', fence_ttl(new_fence, now, ttl_ms))
+elseif redis.call('PTTL', fence_key) < FENCE_MARGIN_MS + tonumber(ttl_ms) then
+  redis.call('PEXPIRE', fence_key, fence_ttl(new_fence, now_us(), ttl_ms))
 end
-if redis.call('PTTL', KEYS[1]) < tonumber(ARGV[2]) then redis.call('PEXPIRE', KEYS[1], ARGV[2]) end
--- The label of the holder before is gone since its release.
-if ARGV[4] ~= '' then redis.pcall('SET', KEYS[3], ARGV[4], 'PX', ARGV[2]) end
+if redis.call('PTTL', lock_key) < tonumber(ttl_ms) then redis.call('PEXPIRE', lock_key, ttl_ms) end
+-- The previous holder's label was deleted by its release.
+if label ~= '' then redis.pcall('SET', label_key, label, 'PX', ttl_ms) end
 return {1}

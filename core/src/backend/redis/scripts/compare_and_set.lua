@@ -1,16 +1,17 @@
--- KEYS key
--- ARGV expected [new [ttl_ms]]: without new the key is deleted, without ttl_ms it keeps the TTL that it has. Replies 1 if
--- the value was the expected one.
+-- Sets the key if it has the expected value. Without new_value the key is deleted. Without ttl_ms it keeps its TTL.
+-- Replies 1 if the value was the expected one, or 0.
+local key = unpack(KEYS)
+local expected, new_value, ttl_ms = unpack(ARGV)
 -- include mistyped.lua
-local value = redis.pcall('GET', KEYS[1])
-if type(value) == 'table' then return mistyped(value, 'NOTASTRING', KEYS[1]) end
-if value ~= ARGV[1] then return 0 end
-local done
-if not ARGV[2] then
-  done = redis.pcall('DEL', KEYS[1])
-elseif ARGV[3] then
-  done = redis.pcall('SET', KEYS[1], ARGV[2], 'PX', ARGV[3])
+local value = redis.pcall('GET', key)
+if type(value) == 'table' then return type_error(value, 'NOTASTRING', key) end
+if value ~= expected then return 0 end
+local reply
+if not new_value then
+  reply = redis.pcall('DEL', key)
+elseif ttl_ms then
+  reply = redis.pcall('SET', key, new_value, 'PX', ttl_ms)
 else
-  done = redis.pcall('SET', KEYS[1], ARGV[2], 'KEEPTTL')
+  reply = redis.pcall('SET', key, new_value, 'KEEPTTL')
 end
-return type(done) == 'table' and done.err and done or 1
+return type(reply) == 'table' and reply.err and reply or 1

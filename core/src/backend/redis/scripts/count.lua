@@ -1,20 +1,20 @@
--- KEYS key
--- ARGV verb n limit [start ttl_ms]: DECRBY n if the value is at least the limit, INCRBY n if it is at most the limit; with an
--- empty limit not at all. A key that is not there is made with the value `start`, if that is given, and an empty ttl_ms for good.
--- Replies {1, the new value} or {0}.
+-- Changes a bounded counter. `command` is DECRBY, which runs if the value is at least `bound`, or INCRBY, which runs if it is at most
+-- `bound`. With an empty bound, neither runs. If `initial` is given, a missing key is created with that value and ttl_ms ('' means no
+-- expiry). Replies {1, the new value} or {0}.
+local key = unpack(KEYS)
+local command, amount, bound, initial, ttl_ms = unpack(ARGV)
 -- include integer.lua
-local value, absent = integer(KEYS[1], ARGV[4])
+local value, is_missing = get_integer(key, initial)
 if type(value) == 'table' then return value end
-local limit = ARGV[3]
-local down = ARGV[1] == 'DECRBY'
-if limit == '' or not at_least(down and value or limit, down and limit or value) then return {0} end
-if absent then
-  local made = ARGV[5] == '' and redis.pcall('SET', KEYS[1], value) or redis.pcall('SET', KEYS[1], value, 'PX', ARGV[5])
-  if made.err then return made end
+local decrements = command == 'DECRBY'
+if bound == '' or not at_least(decrements and value or bound, decrements and bound or value) then return {0} end
+if is_missing then
+  local created = ttl_ms == '' and redis.pcall('SET', key, value) or redis.pcall('SET', key, value, 'PX', ttl_ms)
+  if created.err then return created end
 end
-local done = redis.pcall(ARGV[1], KEYS[1], ARGV[2])
-if type(done) == 'table' then
-  if absent then redis.pcall('DEL', KEYS[1]) end
-  return done
+local reply = redis.pcall(command, key, amount)
+if type(reply) == 'table' then
+  if is_missing then redis.pcall('DEL', key) end
+  return reply
 end
-return {1, redis.call('GET', KEYS[1])}
+return {1, redis.call('GET', key)}

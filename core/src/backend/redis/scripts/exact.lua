@@ -1,61 +1,69 @@
--- KEYS those of the wrapped script, then shared_fence twin shared_queue  ARGV those of the wrapped script
--- Runs a lock script for a lock with exact_keys. The same name without the option, its twin, is another lock, so this one has side keys of
--- its own. Earlier versions use the twin's fence and queue for both. To take turns with them, it shares those while the twin is not held.
+-- Wraps a lock script for a lock with exact_keys. The same name without that option is a different lock, called its twin here, so this
+-- lock has its own fence and queue keys. Earlier versions use the twin's fence and queue for both locks. To stay compatible with them,
+-- this wrapper shares those two keys while the twin is not held.
+--
+-- Takes the keys and arguments of the wrapped script, followed by three keys of the twin. script.rs fills in the two placeholders.
+local twin_fence_key, twin_lock_key, twin_queue_key = unpack(KEYS, #KEYS - 2)
+local lock_key, fence_key, label_key, queue_key, delay_key = unpack(KEYS, 1, #KEYS - 3)
+-- Used only for the scripts that take these arguments.
+local token, adopted_fence = unpack(ARGV)
 local script = 'WRAPPED_FILE'
-local shared_queue = table.remove(KEYS)
-local twin = table.remove(KEYS)
-local shared_fence = table.remove(KEYS)
-local function wrapped()
+if script == 'waiters.lua' then lock_key, queue_key = nil, lock_key end
+
+local function wrapped(KEYS)
 -- WRAPPED_TEXT
 end
 
-local alone = redis.call('EXISTS', twin) == 0
-local queue = script == 'waiters.lua' and 1 or 4
-local reads_only = script == 'waiters.lua' or script == 'inspect.lua'
-if KEYS[queue] and KEYS[queue] ~= shared_queue and alone then
-  local left = redis.call('PTTL', KEYS[queue])
-  if left == -2 then
-    KEYS[queue] = shared_queue
-  elseif not reads_only and redis.call('EXISTS', shared_queue) == 1 then
-    -- A waiter of an earlier version would starve behind our own queue, so the two become one again.
-    local waiting = redis.call('ZRANGE', KEYS[queue], 0, -1, 'WITHSCORES')
-    redis.call('DEL', KEYS[queue])
-    for i = 1, #waiting, 2 do redis.call('ZADD', shared_queue, waiting[i + 1], waiting[i]) end
-    if redis.call('PTTL', shared_queue) < left then redis.call('PEXPIRE', shared_queue, string.format('%.0f', left)) end
-    KEYS[queue] = shared_queue
+local twin_is_free = redis.call('EXISTS', twin_lock_key) == 0
+local read_only = script == 'waiters.lua' or script == 'inspect.lua'
+if queue_key and queue_key ~= twin_queue_key and twin_is_free then
+  local pttl = redis.call('PTTL', queue_key)
+  if pttl == -2 then
+    queue_key = twin_queue_key
+  elseif not read_only and redis.call('EXISTS', twin_queue_key) == 1 then
+    -- A waiter of an earlier version would starve behind this lock's own queue, so the two queues are merged.
+    local waiters = redis.call('ZRANGE', queue_key, 0, -1, 'WITHSCORES')
+    redis.call('DEL', queue_key)
+    for i = 1, #waiters, 2 do redis.call('ZADD', twin_queue_key, waiters[i + 1], waiters[i]) end
+    if redis.call('PTTL', twin_queue_key) < pttl then redis.call('PEXPIRE', twin_queue_key, string.format('%.0f', pttl)) end
+    queue_key = twin_queue_key
   end
 end
-if script == 'waiters.lua' or script == 'requeue.lua' then return wrapped() end
+if script == 'waiters.lua' then return wrapped({queue_key}) end
+if script == 'requeue.lua' then return wrapped({lock_key, fence_key, label_key, queue_key}) end
 
--- The fence at this key as a number and as a string; nothing if the key holds something else.
-local function fence_at(key)
+-- Returns the fence at `key` as a number and as a string, or nothing if the key has another type.
+local function get_fence(key)
   local stored = redis.pcall('GET', key) or '0'
   if type(stored) == 'string' then return tonumber(stored), stored end
 end
 
--- Stores a fence at `to` if the one at `from` is larger.
+-- Copies the fence at `from` to `to`, if it is the larger one.
 local function copy_fence(from, to)
-  local fence, written = fence_at(from)
-  local before = fence_at(to)
-  if not fence or not before or fence <= before then return end
-  local left = redis.call('PTTL', from)
-  redis.pcall('SET', to, written, 'PX', string.format('%.0f', left > 0 and left or 86400000))
+  local fence, fence_string = get_fence(from)
+  local previous = get_fence(to)
+  if not fence or not previous or fence <= previous then return end
+  local pttl = redis.call('PTTL', from)
+  redis.pcall('SET', to, fence_string, 'PX', string.format('%.0f', pttl > 0 and pttl or 86400000))
 end
 
 if script == 'inspect.lua' then
-  local of_this_version = string.sub(tostring(redis.pcall('GET', KEYS[1])), 34, 41) == 'e8ac7e8a'
-  if alone and not of_this_version and (fence_at(shared_fence) or 0) >= (fence_at(KEYS[2]) or 0) then KEYS[2] = shared_fence end
-  return wrapped()
+  local held_by_this_version = string.sub(tostring(redis.pcall('GET', lock_key)), 34, 41) == 'e8ac7e8a'
+  if twin_is_free and not held_by_this_version and (get_fence(twin_fence_key) or 0) >= (get_fence(fence_key) or 0) then
+    fence_key = twin_fence_key
+  end
+  return wrapped({lock_key, fence_key, label_key, queue_key})
 end
 
--- An earlier version may have made the last grant. Its fence is taken over, but never under a holder that relies on ours.
-local owner, imports = redis.pcall('GET', KEYS[1])
+-- An earlier version may have made the last grant. Its fence is imported, but never while a holder relies on this lock's own fence.
+local owner, should_import = redis.pcall('GET', lock_key)
 if script == 'adopt.lua' then
-  imports = owner == ARGV[1] and select(2, fence_at(shared_fence)) == ARGV[2]
+  should_import = owner == token and select(2, get_fence(twin_fence_key)) == adopted_fence
 else
-  imports = not owner or script == 'outdate.lua' or (alone and owner == ARGV[1] and script ~= 'raise.lua' and script ~= 'claim.lua')
+  should_import = not owner or script == 'outdate.lua'
+    or (twin_is_free and owner == token and script ~= 'raise.lua' and script ~= 'claim.lua')
 end
-if imports then copy_fence(shared_fence, KEYS[2]) end
-local reply = wrapped()
-if alone then copy_fence(KEYS[2], shared_fence) end
+if should_import then copy_fence(twin_fence_key, fence_key) end
+local reply = wrapped({lock_key, fence_key, label_key, queue_key, delay_key})
+if twin_is_free then copy_fence(fence_key, twin_fence_key) end
 return reply

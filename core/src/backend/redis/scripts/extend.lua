@@ -1,20 +1,20 @@
--- KEYS lock fence label  ARGV token ttl_ms fence restore label
--- Prolongs a lock that is ours while nobody has taken a larger fence; never shortens it. Replies {1},
--- {2, fence} (ours, but the fence differs: not counted), {0} (free) or {-1} (others hold it).
--- restore = 1 (a single server): a fence that has gone is put back instead of not being counted.
+-- Extends the lock if the token holds it and no larger fence has been issued. Never shortens the TTL. With restore_fence = 1 (a single
+-- server), a missing fence is restored. label_key is passed only with a label.
+-- Replies {1}, {2, stored fence} (the token matches but the fence does not, so this is no vote), {0} (free) or {-1} (held by another).
+local lock_key, fence_key, label_key = unpack(KEYS)
+local token, ttl_ms, fence, restore_fence, label = unpack(ARGV)
 -- include fence.lua
-local owner = redis.call('GET', KEYS[1])
+local owner = redis.call('GET', lock_key)
 if not owner then return {0} end
-if owner ~= ARGV[1] then return {-1} end
-local fence = redis.call('GET', KEYS[2])
-if not fence and ARGV[4] == '1' then
-  redis.call('SET', KEYS[2], ARGV[3], 'PX', keep_ms(ARGV[3], now_us(), ARGV[2]))
-elseif fence ~= ARGV[3] then
-  return {2, tonumber(fence or '0')}
-elseif redis.call('PTTL', KEYS[2]) < 43200000 + tonumber(ARGV[2]) then
-  redis.call('PEXPIRE', KEYS[2], keep_ms(ARGV[3], now_us(), ARGV[2]))
+if owner ~= token then return {-1} end
+local stored_fence = redis.call('GET', fence_key)
+if not stored_fence and restore_fence == '1' then
+  redis.call('SET', fence_key, fence, 'PX', fence_ttl(fence, now_us(), ttl_ms))
+elseif stored_fence ~= fence then
+  return {2, tonumber(stored_fence or '0')}
+elseif redis.call('PTTL', fence_key) < FENCE_MARGIN_MS + tonumber(ttl_ms) then
+  redis.call('PEXPIRE', fence_key, fence_ttl(fence, now_us(), ttl_ms))
 end
-local ttl = tonumber(ARGV[2])
-if redis.call('PTTL', KEYS[1]) < ttl then redis.call('PEXPIRE', KEYS[1], ARGV[2]) end
-if ARGV[5] ~= '' then redis.pcall('SET', KEYS[3], ARGV[5], 'PX', ARGV[2]) end
+if redis.call('PTTL', lock_key) < tonumber(ttl_ms) then redis.call('PEXPIRE', lock_key, ttl_ms) end
+if label ~= '' then redis.pcall('SET', label_key, label, 'PX', ttl_ms) end
 return {1}

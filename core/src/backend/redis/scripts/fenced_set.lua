@@ -1,18 +1,19 @@
--- KEYS key fence
--- ARGV value fence min_keep_ms [ttl_ms]: sets the value unless a larger fence has been seen; without ttl_ms the key keeps the
--- TTL that it has. Replies {1}, or {0, that fence}.
+-- Sets the value unless a larger fence has been seen. Without ttl_ms the key keeps its TTL. Replies {1}, or {0, the larger fence}.
+local key, fence_key = unpack(KEYS)
+local value, fence, min_fence_ttl_ms, ttl_ms = unpack(ARGV)
 -- include admit.lua
-local kind = redis.pcall('TYPE', KEYS[1])
-if kind.err then return kind end
-if kind.ok ~= 'none' and kind.ok ~= 'string' then
-  return redis.error_reply('NOTASTRING ' .. kind.ok .. ' ' .. KEYS[1])
+local key_type = redis.pcall('TYPE', key)
+if key_type.err then return key_type end
+if key_type.ok ~= 'none' and key_type.ok ~= 'string' then
+  return redis.error_reply('NOTASTRING ' .. key_type.ok .. ' ' .. key)
 end
-local keep = ARGV[4] and (tonumber(ARGV[4]) > tonumber(ARGV[3]) and ARGV[4] or ARGV[3]) or guard_ms(KEYS[1], ARGV[3]) or ''
-local refusal = refused(KEYS[2], ARGV[2], keep)
-if refusal then return refusal end
-if ARGV[4] then
-  redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[4])
+local fence_ttl_ms = ttl_ms and (tonumber(ttl_ms) > tonumber(min_fence_ttl_ms) and ttl_ms or min_fence_ttl_ms)
+  or fence_ttl_for(key, min_fence_ttl_ms) or ''
+local rejection = record_fence(fence_key, fence, fence_ttl_ms)
+if rejection then return rejection end
+if ttl_ms then
+  redis.call('SET', key, value, 'PX', ttl_ms)
 else
-  redis.call('SET', KEYS[1], ARGV[1], 'KEEPTTL')
+  redis.call('SET', key, value, 'KEEPTTL')
 end
 return {1}

@@ -1,17 +1,17 @@
--- KEYS lock fence label queue
--- Reads only. Replies {ms left, client, fingerprint, fence, label, waiters}, with -1 for no TTL, -2 for a free lock and
--- nil for what there is not. The token stays here: a client's own names it, and equal ones have equal fingerprints.
--- include fence.lua
-local owner = redis.pcall('GET', KEYS[1])
-if type(owner) == 'table' then return mistyped(owner, 'NOTALOCK', KEYS[1]) end
-local fence = redis.pcall('GET', KEYS[2])
-if type(fence) == 'table' then return mistyped(fence, 'NOTAFENCE', KEYS[2]) end
-if fence and not tonumber(fence) then return redis.error_reply('NOTAFENCE string ' .. KEYS[2]) end
-local waiters = redis.pcall('ZCARD', KEYS[4])
-if type(waiters) == 'table' then return mistyped(waiters, 'NOTAQUEUE', KEYS[4]) end
-local label = owner and redis.pcall('GET', KEYS[3])
-local client = owner and #owner == 73 and string.match(owner, '^(' .. string.rep('%x', 32) .. ')%.%x+$')
+-- Read-only. Replies {PTTL, client ID, token fingerprint, fence, label, number of waiters}, with nil for what is missing. The PTTL is -1
+-- without a TTL and -2 for a free lock. The token never leaves the server: the reply has only the client ID in it, and a hash to compare.
+local lock_key, fence_key, label_key, queue_key = unpack(KEYS)
+-- include mistyped.lua
+local owner = redis.pcall('GET', lock_key)
+if type(owner) == 'table' then return type_error(owner, 'NOTALOCK', lock_key) end
+local fence = redis.pcall('GET', fence_key)
+if type(fence) == 'table' then return type_error(fence, 'NOTAFENCE', fence_key) end
+if fence and not tonumber(fence) then return redis.error_reply('NOTAFENCE string ' .. fence_key) end
+local waiters = redis.pcall('ZCARD', queue_key)
+if type(waiters) == 'table' then return type_error(waiters, 'NOTAQUEUE', queue_key) end
+local label = owner and redis.pcall('GET', label_key)
+local client_id = owner and #owner == 73 and string.match(owner, '^(' .. string.rep('%x', 32) .. ')%.%x+$')
 return {
-  redis.call('PTTL', KEYS[1]), client or false, owner and redis.sha1hex(owner), fence and tonumber(fence),
+  redis.call('PTTL', lock_key), client_id or false, owner and redis.sha1hex(owner), fence and tonumber(fence),
   type(label) == 'string' and label, waiters,
 }

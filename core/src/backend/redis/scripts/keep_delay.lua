@@ -1,6 +1,7 @@
--- KEYS lock delay  ARGV token ttl_ms delay_ms
--- Records for break.lua how long the lock stays taken if it is broken while this token holds it. Replies 1, or 0 if it is not ours.
+-- Records a lock delay for break.lua: how long the lock stays unavailable if it is force-released while this token holds it.
+-- Replies 1, or 0 if the token does not hold the lock.
+local lock_key, delay_key = unpack(KEYS)
 local token, ttl_ms, delay_ms = unpack(ARGV)
-if redis.call('GET', KEYS[1]) ~= token then return 0 end
-redis.call('SET', KEYS[2], token .. ' ' .. delay_ms, 'PX', ttl_ms)
+if redis.call('GET', lock_key) ~= token then return 0 end
+redis.call('SET', delay_key, token .. ' ' .. delay_ms, 'PX', ttl_ms)
 return 1

@@ -1,6 +1,7 @@
--- KEYS lock result attempts  ARGV token keep_ms result
--- Keeps what a job gave that runs once, if the lock under which it ran is still ours. Replies 1, or 0.
-if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
-redis.call('SET', KEYS[2], ARGV[3], 'PX', ARGV[2])
-redis.call('DEL', KEYS[3])
+-- Stores the result of a run-once job and deletes its attempt count. Replies 1, or 0 if the token no longer holds the job's lock.
+local lock_key, result_key, attempts_key = unpack(KEYS)
+local token, ttl_ms, result = unpack(ARGV)
+if redis.call('GET', lock_key) ~= token then return 0 end
+redis.call('SET', result_key, result, 'PX', ttl_ms)
+redis.call('DEL', attempts_key)
 return 1

@@ -1,11 +1,12 @@
--- KEYS lock fence label  ARGV proposal_us
--- The first step of a break: whoever holds the lock has an old fence from now on. Replies {fence, the largest fence that
--- this server would accept from others}.
+-- The first step of a forced release, before break.lua. Issues a new fence, which makes the holder's fence stale.
+-- Replies {fence, the largest fence that this server would accept from other servers}.
+local lock_key, fence_key, label_key = unpack(KEYS)
+local proposal_us = unpack(ARGV)
 -- include fence.lua
-local owner = redis.pcall('GET', KEYS[1])
-if type(owner) == 'table' then return mistyped(owner, 'NOTALOCK', KEYS[1]) end
--- First, as a server that is out of memory lets only a script write that has deleted something.
-redis.call('DEL', KEYS[3])
-local fence = next_fence(KEYS[2], ARGV[1], math.max(redis.call('PTTL', KEYS[1]), 0))
+local owner = redis.pcall('GET', lock_key)
+if type(owner) == 'table' then return type_error(owner, 'NOTALOCK', lock_key) end
+-- Delete first: a server that is out of memory lets a script write only after that.
+redis.call('DEL', label_key)
+local fence = next_fence(fence_key, proposal_us, math.max(redis.call('PTTL', lock_key), 0))
 if type(fence) == 'table' then return fence end
 return {fence, math.min(now_us() + 3600000000, 9007199254740991)}

@@ -1,6 +1,8 @@
--- KEYS lock  ARGV token new_token ttl_ms
--- Gives a lock that no lease relies on another token and exactly this TTL; none with 0. Replies 1, or 0 if it has neither token.
-local owner = redis.call('GET', KEYS[1])
-if owner ~= ARGV[1] and owner ~= ARGV[2] then return 0 end
-if ARGV[3] == '0' then redis.call('SET', KEYS[1], ARGV[2]) else redis.call('SET', KEYS[1], ARGV[2], 'PX', ARGV[3]) end
+-- Replaces the token of a lock that no lease relies on, and sets exactly this TTL (0 means no expiry).
+-- Replies 1, or 0 if neither token holds the lock.
+local lock_key = unpack(KEYS)
+local old_token, new_token, ttl_ms = unpack(ARGV)
+local owner = redis.call('GET', lock_key)
+if owner ~= old_token and owner ~= new_token then return 0 end
+if ttl_ms == '0' then redis.call('SET', lock_key, new_token) else redis.call('SET', lock_key, new_token, 'PX', ttl_ms) end
 return 1

@@ -1,75 +1,78 @@
--- The queue of a lock, for scripts whose KEYS are lock fence label queue and that include fence.lua. A member is an owner
--- token, its score the ticket. A waiter listens on the channel of its client, which is named in its token.
-local function channel(prefix, token) return prefix .. 'wake:' .. string.sub(token, 1, 32) end
+-- A lock's wait queue: a sorted set of owner tokens, scored by ticket. Needs fence.lua, and the locals lock_key and queue_key.
 
--- Whether somebody listens. PUBLISH would count those who subscribed to a pattern, too; it is asked where this is refused.
-local function listens(name)
-  local count = redis.pcall('PUBSUB', 'NUMSUB', name)
-  return count.err or count[2] > 0
+-- The channel to which a waiter's client subscribes. A token starts with the client's ID.
+local function channel_of(prefix, token) return prefix .. 'wake:' .. string.sub(token, 1, 32) end
+
+-- PUBLISH would also count pattern subscribers. If PUBSUB is not permitted, this returns true and the reply of PUBLISH decides.
+local function has_subscriber(channel)
+  local reply = redis.pcall('PUBSUB', 'NUMSUB', channel)
+  return reply.err or reply[2] > 0
 end
 
--- Tells a waiter when to look at the lock. Gives how many heard it, or an error.
-local function tell_look(prefix, in_ms, token)
-  return redis.pcall('PUBLISH', channel(prefix, token), 'look ' .. token .. ' ' .. text(in_ms) .. ' ' .. KEYS[1])
+-- Notifies a waiter that it should check the lock in delay_ms. Returns the number of receivers, or an error.
+local function notify_check_in(prefix, delay_ms, token)
+  return redis.pcall('PUBLISH', channel_of(prefix, token), 'look ' .. token .. ' ' .. format_int(delay_ms) .. ' ' .. lock_key)
 end
 
--- Whether it is alive and waits for this lock. One that waits for the same name with exact_keys is sent to that lock's own queue.
-local function waits(prefix, token)
-  if string.sub(token, 34, 41) == 'e8ac7e8a' and KEYS[4] == KEYS[1] .. ':queue' then
-    tell_look(prefix, 0, token)
+-- Whether the waiter is alive and waits for this lock. A waiter for the same name with exact_keys (see exact.lua) is woken instead, so
+-- that it moves to that lock's own queue.
+local function is_waiting(prefix, token)
+  if string.sub(token, 34, 41) == 'e8ac7e8a' and queue_key == lock_key .. ':queue' then
+    notify_check_in(prefix, 0, token)
     return false
   end
-  return listens(channel(prefix, token))
+  return has_subscriber(channel_of(prefix, token))
 end
 
--- The first waiter that is alive, or `me`; the dead before it are dropped.
-local function first(prefix, me)
-  now_us() -- as in hand_over
+-- Returns the first live waiter, and removes the dead ones before it. The token `caller` counts as alive.
+local function first_waiter(prefix, caller)
+  -- Read the clock early, because TTLs count from the start of the script.
+  now_us()
   while true do
-    local head = redis.pcall('ZRANGE', KEYS[4], '0', '0')
+    local head = redis.pcall('ZRANGE', queue_key, '0', '0')
     head = not head.err and head[1]
-    if not head or head == me or waits(prefix, head) then return head end
-    redis.call('ZREM', KEYS[4], head)
+    if not head or head == caller or is_waiting(prefix, head) then return head end
+    redis.call('ZREM', queue_key, head)
   end
 end
 
--- Tells the first waiter (`head`, if it is known) when to look at the lock again. PUBLISH says whether anybody
--- listens; where a subscriber to a pattern hides that the waiter is dead, the next hand-over finds out.
-local function tell_first(prefix, in_ms, head)
-  head = head or redis.call('ZRANGE', KEYS[4], '0', '0')[1]
+-- Notifies the first waiter (`head`, if already known) that it should check the lock in delay_ms. Waiters without a receiver are removed.
+-- If a pattern subscriber hides that a waiter is dead, the next handoff detects it.
+local function notify_first(prefix, delay_ms, head)
+  head = head or redis.call('ZRANGE', queue_key, '0', '0')[1]
   while head do
-    if tell_look(prefix, in_ms, head) ~= 0 then return end
-    redis.call('ZREM', KEYS[4], head)
-    head = redis.call('ZRANGE', KEYS[4], '0', '0')[1]
+    if notify_check_in(prefix, delay_ms, head) ~= 0 then return end
+    redis.call('ZREM', queue_key, head)
+    head = redis.call('ZRANGE', queue_key, '0', '0')[1]
   end
 end
 
--- Tells a waiter that it has the lock, since when by this server's clock, and for how long at least. Gives how many heard
--- it, or an error.
-local function tell_granted(prefix, token, fence, window_ms)
-  local what = text(fence) .. ',' .. text(now_us()) .. ',' .. text(window_ms)
-  return redis.pcall('PUBLISH', channel(prefix, token), 'granted ' .. token .. ' ' .. what .. ' ' .. KEYS[1])
+-- Notifies a waiter that it holds the lock, from now by the server's clock, for at least window_ms. Returns the number of receivers, or
+-- an error.
+local function notify_granted(prefix, token, fence, window_ms)
+  local details = format_int(fence) .. ',' .. format_int(now_us()) .. ',' .. format_int(window_ms)
+  return redis.pcall('PUBLISH', channel_of(prefix, token), 'granted ' .. token .. ' ' .. details .. ' ' .. lock_key)
 end
 
--- Puts a waiter into the queue at its ticket, or with '0' behind all others; one that is there keeps its place. Gives the
--- ticket, or an error.
-local function stand(token, ticket)
-  local has = redis.pcall('ZSCORE', KEYS[4], token)
-  if type(has) == 'table' then return mistyped(has, 'NOTAQUEUE', KEYS[4]) end
-  if has then return has end
+-- Adds a waiter at its ticket, or at the end if the ticket is '0'. A waiter that is already queued keeps its position. Returns the ticket,
+-- or an error.
+local function enqueue(token, ticket)
+  local existing = redis.pcall('ZSCORE', queue_key, token)
+  if type(existing) == 'table' then return type_error(existing, 'NOTAQUEUE', queue_key) end
+  if existing then return existing end
   if ticket == '0' then
-    local last = redis.call('ZRANGE', KEYS[4], '-1', '-1', 'WITHSCORES')[2]
-    ticket = text(math.max(now_us(), tonumber(last or '0') + 1))
+    local last_ticket = redis.call('ZRANGE', queue_key, '-1', '-1', 'WITHSCORES')[2]
+    ticket = format_int(math.max(now_us(), tonumber(last_ticket or '0') + 1))
   end
-  redis.call('ZADD', KEYS[4], ticket, token)
+  redis.call('ZADD', queue_key, ticket, token)
   return ticket
 end
 
--- The reply to a waiter, when the lock may be free in `left` ms; the last number is this server's clock. Every waiter looks,
--- and so prolongs the queue, soon after the lock's known end; without a known end every 10 s.
-local function in_queue(token, ticket, left)
-  local keep = (left < 0 and 10000 or left) + 5000
-  if redis.call('PTTL', KEYS[4]) < keep then redis.call('PEXPIRE', KEYS[4], text(keep)) end
-  return {0, left, redis.call('ZRANK', KEYS[4], token) or -1, tonumber(ticket), now_us()}
+-- Extends the queue's TTL and returns the reply for a queued waiter: {0, free_in_ms, rank, ticket, the server's time}. The queue does not
+-- expire while it is in use, because every waiter checks the lock soon after its known expiry, or every 10 s if none is known.
+local function queued_reply(token, ticket, free_in_ms)
+  local queue_ttl_ms = (free_in_ms < 0 and 10000 or free_in_ms) + 5000
+  if redis.call('PTTL', queue_key) < queue_ttl_ms then redis.call('PEXPIRE', queue_key, format_int(queue_ttl_ms)) end
+  return {0, free_in_ms, redis.call('ZRANK', queue_key, token) or -1, tonumber(ticket), now_us()}
 end
 

@@ -1,13 +1,15 @@
--- KEYS lock fence  ARGV token fence [confirmed]
--- Lifts the fence of a lock that is ours to that of its round. Replies 1, 2 (it is larger: not counted), 0 (not ours) or -1 (too high).
--- A fence that is confirmed already, as that of another lock in `lock_all`, is never too high.
+-- Raises the fence of a held lock to the one that the quorum has chosen. `confirmed` is optional: a fence that a majority has already
+-- confirmed, such as that of another lock in `lock_all`, is never too high.
+-- Replies 1, 2 (the stored fence is larger, so this is no vote), 0 (the token does not hold the lock) or -1 (`fence` is too high).
+local lock_key, fence_key = unpack(KEYS)
+local token, fence, confirmed = unpack(ARGV)
 -- include fence.lua
-if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end
-local raised, now = tonumber(ARGV[2]), now_us()
-if not ARGV[3] and too_high(raised, now) then return -1 end
-local fence = tonumber(redis.call('GET', KEYS[2]) or '0')
-if fence > raised then return 2 end
-if raised > fence then
-  redis.call('SET', KEYS[2], ARGV[2], 'PX', keep_ms(raised, now, redis.call('PTTL', KEYS[1])))
+if redis.call('GET', lock_key) ~= token then return 0 end
+local new_fence, now = tonumber(fence), now_us()
+if not confirmed and is_too_high(new_fence, now) then return -1 end
+local stored_fence = tonumber(redis.call('GET', fence_key) or '0')
+if stored_fence > new_fence then return 2 end
+if new_fence > stored_fence then
+  redis.call('SET', fence_key, fence, 'PX', fence_ttl(new_fence, now, redis.call('PTTL', lock_key)))
 end
 return 1

@@ -1,44 +1,55 @@
--- KEYS (state notes)...
--- ARGV n most patience_us, then for each limit: limit per_us burst mark each
--- As rate.lua, but takes from all these limits or from none, and from each `each` times as many. A burst of 0 marks a strict limit.
--- The sixth number of the reply is the limit that has the fewest left. The place is 0 if there are several limits. The eighth number is
--- the time for which the tokens are taken. To return tokens of a strict limit, pass that time as a negative patience_us.
+-- Like rate.lua, but takes tokens from all of several limits or from none. Each limit is charged n times its `cost`. A burst of 0 means
+-- a strict limit (window.lua). To refund tokens of a strict limit, pass the negated time for which they were taken as max_wait_us.
+-- In the reply, the sixth number is the index of the limit with the fewest tokens left, the position is 0 if there are several limits,
+-- and an eighth number is the time for which the tokens are taken.
+-- Each limit has two keys and five further arguments, which the first loop names.
+local limit_count = #KEYS / 2
+local n, max_n, max_wait_us = unpack(ARGV, 1, 3)
+n, max_wait_us = tonumber(n), tonumber(max_wait_us)
 -- include bucket.lua
 -- include window.lua
-local BUCKET = {missing = missing, there = there, use = use, give_back = give_back, keep = keep_bucket, full = function(b) return b.used end}
+local BUCKET = {
+  wait = bucket_wait, available = bucket_available, take = bucket_take, refund = bucket_refund, store = bucket_store,
+  full_in = function(bucket) return bucket.used end,
+}
 local WINDOW = {
-  missing = window_missing, there = window_there, use = window_use, give_back = window_give_back, keep = keep_window, full = window_full,
+  wait = window_wait, available = window_available, take = window_take, refund = window_refund, store = window_store,
+  full_in = window_full_in,
 }
 
-local n, writes, patience = tonumber(ARGV[1]), ARGV[2] ~= '0', tonumber(ARGV[3])
-local limits, late, crowded = {}, 0, false
-for i = 1, #KEYS / 2 do
-  local key, notes_key = KEYS[2 * i - 1], KEYS[2 * i]
-  local limit, per, burst, mark, each = unpack(ARGV, 5 * i - 1, 5 * i + 3)
+local may_write = max_n ~= '0'
+local states, wait_us, log_is_full = {}, 0, false
+for i = 1, limit_count do
+  local state_key, metadata_key = unpack(KEYS, 2 * i - 1, 2 * i)
+  local limit, period_us, burst, limit_id, cost = unpack(ARGV, 5 * i - 1, 5 * i + 3)
   local strict = burst == '0'
-  local one = strict and window(key, notes_key, limit, per, mark) or bucket(key, notes_key, limit, per, burst, mark)
-  if one.err then return one end
-  one.kind, one.each = strict and WINDOW or BUCKET, tonumber(each)
-  if n * one.each > 0 then late = math.max(late, one.kind.missing(one, n * one.each)) end
-  crowded = crowded or (strict and #one.groups >= MAX_GROUPS)
-  limits[i] = one
+  local state = strict and window_load(state_key, metadata_key, limit, period_us, limit_id)
+    or bucket_load(state_key, metadata_key, limit, period_us, burst, limit_id)
+  if state.err then return state end
+  state.algorithm, state.cost = strict and WINDOW or BUCKET, tonumber(cost)
+  if n * state.cost > 0 then wait_us = math.max(wait_us, state.algorithm.wait(state, n * state.cost)) end
+  log_is_full = log_is_full or (strict and #state.groups >= MAX_GROUPS)
+  states[i] = state
 end
-local fits = n < 0 or late <= (crowded and 0 or patience)
-local taken = (n < 0 or fits and writes) and n or 0
-local left, all, fewest, place = math.huge, 0, 1, 0
-for i, one in ipairs(limits) do
-  local kind, count = one.kind, taken * one.each
+local allowed = n < 0 or wait_us <= (log_is_full and 0 or max_wait_us)
+local taken = (n < 0 or allowed and may_write) and n or 0
+local remaining, full_in_us, tightest, position = math.huge, 0, 1, 0
+for i, state in ipairs(states) do
+  local algorithm, count = state.algorithm, taken * state.cost
   if count < 0 then
-    kind.give_back(one, -count, patience > 0 and patience / 4 - now_us(), patience < 0 and -patience - now_us())
+    algorithm.refund(state, -count, max_wait_us > 0 and max_wait_us / 4 - now_us(), max_wait_us < 0 and -max_wait_us - now_us())
   elseif count > 0 then
-    place = (now_us() + kind.use(one, count, late)) * 4
+    position = (now_us() + algorithm.take(state, count, wait_us)) * 4
   end
-  if count ~= 0 or (one.stale and writes) then
-    local failed = kind.keep(one)
-    if failed then return failed end
+  if count ~= 0 or (state.dirty and may_write) then
+    local err = algorithm.store(state)
+    if err then return err end
   end
-  all = math.max(all, kind.full(one))
-  local own = one.each > 0 and math.floor(kind.there(one) / one.each)
-  if own and own < left then left, fewest = own, i end
+  full_in_us = math.max(full_in_us, algorithm.full_in(state))
+  local available = state.cost > 0 and math.floor(algorithm.available(state) / state.cost)
+  if available and available < remaining then remaining, tightest = available, i end
 end
-return {fits and 1 or 0, taken, left, math.ceil(late), math.ceil(all), fewest, #limits == 1 and place or 0, now_us() + math.floor(late)}
+return {
+  allowed and 1 or 0, taken, remaining, math.ceil(wait_us), math.ceil(full_in_us), tightest, limit_count == 1 and position or 0,
+  now_us() + math.floor(wait_us),
+}

@@ -1,7 +1,7 @@
--- KEYS result attempts tombstone
--- Reads what one server of a quorum has of a job. Replies with the value and the PTTL of each key.
+-- Reads a job's state on one server of a quorum. Replies with the value and the PTTL of each key.
+local result_key, attempts_key, tombstone_key = unpack(KEYS)
 local reply = {}
-for i, key in ipairs(KEYS) do
+for i, key in ipairs({result_key, attempts_key, tombstone_key}) do
   reply[2 * i - 1], reply[2 * i] = redis.call('GET', key), redis.call('PTTL', key)
 end
 return reply

@@ -1,19 +1,19 @@
--- KEYS lock fence label  ARGV token ttl_ms fence label restarted
--- Restores a lock on a server that has lost it. Replies 1, or 0 if the server has a larger fence or another holder. After a restart
--- (restarted = 1), a holder with a smaller fence comes from a snapshot, and is replaced. The reply is never counted as a vote.
+-- Restores a lock on a server that has lost it. After a restart (restarted = 1), a holder with a smaller fence comes from a snapshot, and
+-- is replaced. Replies 1, or 0 if the server has a larger fence or another holder. The reply is never counted as a vote.
+local lock_key, fence_key, label_key = unpack(KEYS)
+local token, ttl_ms, fence, label, restarted = unpack(ARGV)
 -- include fence.lua
-local token, ttl_ms, fence, label, restarted = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5] == '1'
-local stored = tonumber(redis.call('GET', KEYS[2]) or '0')
-if stored > tonumber(fence) then return 0 end
-local owner = redis.pcall('GET', KEYS[1])
+local stored_fence = tonumber(redis.call('GET', fence_key) or '0')
+if stored_fence > tonumber(fence) then return 0 end
+local owner = redis.pcall('GET', lock_key)
 if owner then
-  -- Other libraries take no fence, so nothing shows how old their locks are.
-  local fenced = type(owner) == 'string' and #owner == 73 and string.match(owner, '^%x+%.%x+$')
-  if not (restarted and fenced and stored > 0 and stored < tonumber(fence)) then return 0 end
-  if owner == token then ttl_ms = text(math.max(redis.call('PTTL', KEYS[1]), tonumber(ttl_ms))) end
-  redis.call('DEL', KEYS[3])
+  -- Other libraries issue no fence, so the age of their locks is unknown.
+  local has_fence = type(owner) == 'string' and #owner == 73 and string.match(owner, '^%x+%.%x+$')
+  if not (restarted == '1' and has_fence and stored_fence > 0 and stored_fence < tonumber(fence)) then return 0 end
+  if owner == token then ttl_ms = format_int(math.max(redis.call('PTTL', lock_key), tonumber(ttl_ms))) end
+  redis.call('DEL', label_key)
 end
-redis.call('SET', KEYS[2], fence, 'PX', keep_ms(fence, now_us(), ttl_ms))
-if label ~= '' then redis.call('SET', KEYS[3], label, 'PX', ttl_ms) end
-redis.call('SET', KEYS[1], token, 'PX', ttl_ms)
+redis.call('SET', fence_key, fence, 'PX', fence_ttl(fence, now_us(), ttl_ms))
+if label ~= '' then redis.call('SET', label_key, label, 'PX', ttl_ms) end
+redis.call('SET', lock_key, token, 'PX', ttl_ms)
 return 1

@@ -1,4 +1,5 @@
--- KEYS key
--- Writes a key that has a TTL and changes nothing. Replies 1, or 0 if there is none.
-local left = redis.call('PTTL', KEYS[1])
-return left > 0 and redis.call('PEXPIRE', KEYS[1], left) or 0
+-- Sets a key's TTL to its current value. This changes nothing, but is a write that WAIT can wait for.
+-- Replies 1, or 0 if the key is missing or has no TTL.
+local key = unpack(KEYS)
+local pttl = redis.call('PTTL', key)
+return pttl > 0 and redis.call('PEXPIRE', key, pttl) or 0

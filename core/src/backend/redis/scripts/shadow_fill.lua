@@ -1,15 +1,16 @@
--- KEYS shadow
--- ARGV ttl_ms size_verb size fill_verb part...: adds the parts to a shadow that has this size. Replies {1, its size now},
--- or {0} if it has another: it has run out, was evicted, or somebody else has touched it.
-local size = redis.pcall(ARGV[2], KEYS[1])
+-- Appends items to a shadow key, the temporary copy that shadow_swap.lua later renames. The items follow the named arguments.
+-- Replies {1, the new size}, or {0} if the size was not the expected one: the key has expired, was evicted, or was changed by someone else.
+local shadow_key = unpack(KEYS)
+local ttl_ms, size_command, expected_size, append_command = unpack(ARGV, 1, 4)
+local size = redis.pcall(size_command, shadow_key)
 if type(size) == 'table' then return size end
-if size ~= tonumber(ARGV[3]) then return {0} end
-local done = redis.pcall(ARGV[4], KEYS[1], unpack(ARGV, 5))
-if type(done) == 'table' and done.err then return done end
--- Not before the fill: after one write a server that is out of memory would take the others, too.
-local kept = redis.pcall('PEXPIRE', KEYS[1], ARGV[1])
-if type(kept) == 'table' then
-  redis.pcall('UNLINK', KEYS[1])
-  return kept
+if size ~= tonumber(expected_size) then return {0} end
+local append_reply = redis.pcall(append_command, shadow_key, unpack(ARGV, 5))
+if type(append_reply) == 'table' and append_reply.err then return append_reply end
+-- This must come after the append: once a script has written, a server that is out of memory accepts its other writes too.
+local expire_reply = redis.pcall('PEXPIRE', shadow_key, ttl_ms)
+if type(expire_reply) == 'table' then
+  redis.pcall('UNLINK', shadow_key)
+  return expire_reply
 end
-return {1, redis.call(ARGV[2], KEYS[1])}
+return {1, redis.call(size_command, shadow_key)}

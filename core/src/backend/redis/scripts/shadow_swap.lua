@@ -1,39 +1,39 @@
--- KEYS key shadow nothing
--- ARGV type size_verb size ttl_ms: puts the shadow, if it has this size, in the place of the key; with an empty ttl_ms the
--- key keeps the TTL that it has. Of size 0 there is no shadow: the key is deleted. Replies 1, or 0 for another size.
-local kind = redis.pcall('TYPE', KEYS[1])
-if kind.err then return kind end
-if kind.ok ~= 'none' and kind.ok ~= ARGV[1] then
-  return redis.error_reply('NOTA' .. string.upper(ARGV[1]) .. ' ' .. kind.ok .. ' ' .. KEYS[1])
+-- Replaces the key with its shadow key (see shadow_fill.lua). With an empty ttl_ms the key keeps its TTL. With a size of 0 there is no
+-- shadow key, and the key is deleted. probe_key never exists. Replies 1, or 0 if the shadow key does not have the expected size.
+local key, shadow_key, probe_key = unpack(KEYS)
+local expected_type, size_command, expected_size, ttl_ms = unpack(ARGV)
+local key_type = redis.pcall('TYPE', key)
+if key_type.err then return key_type end
+if key_type.ok ~= 'none' and key_type.ok ~= expected_type then
+  return redis.error_reply('NOTA' .. string.upper(expected_type) .. ' ' .. key_type.ok .. ' ' .. key)
 end
-local size = redis.pcall(ARGV[2], KEYS[2])
+local size = redis.pcall(size_command, shadow_key)
 if type(size) == 'table' then return size end
-if size ~= tonumber(ARGV[3]) then return 0 end
-local left = ARGV[4]
-if left == '' then
-  left = redis.pcall('PTTL', KEYS[1])
-  if type(left) == 'table' then return left end
+if size ~= tonumber(expected_size) then return 0 end
+if ttl_ms == '' then
+  ttl_ms = redis.pcall('PTTL', key)
+  if type(ttl_ms) == 'table' then return ttl_ms end
 end
-left = tonumber(left)
+ttl_ms = tonumber(ttl_ms)
 
--- All that follows is tried first where it changes nothing: a server may forbid one of it, or to write at all.
-local tries = {{'UNLINK', KEYS[3]}}
+-- Try each of the following commands first in a form that changes nothing. The server may forbid one of them, or all writes.
+local probes = {{'UNLINK', probe_key}}
 if size > 0 then
-  tries[2] = left < 0 and {'PERSIST', KEYS[3]} or {'PEXPIRE', KEYS[3], 1}
-  tries[3] = {'RENAME', KEYS[2], KEYS[2]}
+  probes[2] = ttl_ms < 0 and {'PERSIST', probe_key} or {'PEXPIRE', probe_key, 1}
+  probes[3] = {'RENAME', shadow_key, shadow_key}
 end
-for _, command in ipairs(tries) do
-  local done = redis.pcall(unpack(command))
-  if type(done) == 'table' and done.err then return done end
+for _, command in ipairs(probes) do
+  local reply = redis.pcall(unpack(command))
+  if type(reply) == 'table' and reply.err then return reply end
 end
 
--- A large old value is freed in the background; RENAME would free it at once.
-redis.call('UNLINK', KEYS[1])
+-- UNLINK frees a large old value in the background. RENAME would block the server to free it.
+redis.call('UNLINK', key)
 if size == 0 then return 1 end
-redis.call('RENAME', KEYS[2], KEYS[1])
-if left < 0 then
-  redis.call('PERSIST', KEYS[1])
+redis.call('RENAME', shadow_key, key)
+if ttl_ms < 0 then
+  redis.call('PERSIST', key)
 else
-  redis.call('PEXPIRE', KEYS[1], math.max(left, 1))
+  redis.call('PEXPIRE', key, math.max(ttl_ms, 1))
 end
 return 1

@@ -1,23 +1,28 @@
--- KEYS (lock fence label queue)...  ARGV ttl_ms label token... keep_fence_ms
--- Takes several locks with one fence for all, if each is free and nobody waits for it. Replies {1, fence}, or
--- {0, which one is not, its PTTL}, counted from 0; a PTTL of -2 says that it is free, but that somebody waits.
+-- Acquires several locks with one fence, if all are free and have no waiters. Replies {1, fence}, or {0, index from 0 of a busy lock, its
+-- PTTL}. A PTTL of -2 means that the lock is free but has waiters.
+-- Each lock has four keys (lock, fence, label, queue), and a token among the arguments after `label`.
+local lock_count = #KEYS / 4
+local ttl_ms, label = unpack(ARGV, 1, 2)
+local fence_retention_ms = ARGV[3 + lock_count]
 -- include fence.lua
-local ttl, label = ARGV[1], ARGV[2]
-for i = 1, #KEYS, 4 do
-  local owner = redis.pcall('GET', KEYS[i])
-  if type(owner) == 'table' then return mistyped(owner, 'NOTALOCK', KEYS[i]) end
-  local ours = owner == ARGV[3 + (i - 1) / 4] -- the same call sent again on a new connection
-  if not ours and (owner or redis.call('EXISTS', KEYS[i + 3]) == 1) then return {0, (i - 1) / 4, redis.call('PTTL', KEYS[i])} end
+for i = 1, lock_count do
+  local lock_key, queue_key, token = KEYS[4 * i - 3], KEYS[4 * i], ARGV[2 + i]
+  local owner = redis.pcall('GET', lock_key)
+  if type(owner) == 'table' then return type_error(owner, 'NOTALOCK', lock_key) end
+  -- The token already holds the lock if this request was resent on a new connection.
+  if owner ~= token and (owner or redis.call('EXISTS', queue_key) == 1) then return {0, i - 1, redis.call('PTTL', lock_key)} end
 end
 local fence = 0
-for i = 2, #KEYS, 4 do
-  local next = next_fence(KEYS[i], fence, ttl)
-  if type(next) == 'table' then return next end
-  fence = math.max(fence, next)
+for i = 1, lock_count do
+  local fence_key = KEYS[4 * i - 2]
+  local issued = next_fence(fence_key, fence, ttl_ms)
+  if type(issued) == 'table' then return issued end
+  fence = math.max(fence, issued)
 end
-for i = 1, #KEYS, 4 do
-  redis.call('SET', KEYS[i + 1], text(fence), 'PX', keep_ms(fence, now_us(), ttl, ARGV[3 + #KEYS / 4]))
-  if label ~= '' then redis.pcall('SET', KEYS[i + 2], label, 'PX', ttl) else redis.call('DEL', KEYS[i + 2]) end
-  redis.call('SET', KEYS[i], ARGV[3 + (i - 1) / 4], 'PX', ttl)
+for i = 1, lock_count do
+  local lock_key, fence_key, label_key, token = KEYS[4 * i - 3], KEYS[4 * i - 2], KEYS[4 * i - 1], ARGV[2 + i]
+  redis.call('SET', fence_key, format_int(fence), 'PX', fence_ttl(fence, now_us(), ttl_ms, fence_retention_ms))
+  if label ~= '' then redis.pcall('SET', label_key, label, 'PX', ttl_ms) else redis.call('DEL', label_key) end
+  redis.call('SET', lock_key, token, 'PX', ttl_ms)
 end
 return {1, fence}

@@ -1,68 +1,74 @@
--- KEYS lock fence label queue  ARGV token ttl_ms proposal_us label enqueue ticket window_ms prefix inquire fence_ms
--- Takes the lock if it is free and nobody who is alive waits for it longer; else, with enqueue = 1, stands in the
--- queue: at the ticket, or with 0 behind all others. Replies {1, fence}, or {0, PTTL of the holder, rank, ticket, this
--- server's clock} (rank -1: not in the queue). With inquire = 1 (a quorum) the holder is told when an earlier ticket than all others
--- comes, and the reply ends in a fingerprint of the holder's token.
--- Mostly nobody holds it, nobody waits, and the clock is past the last fence. Each call, each function and each number that becomes a text
--- takes the server's time, so that case comes before all of them.
-if ARGV[10] and redis.pcall('EXISTS', KEYS[1], KEYS[3], KEYS[4]) == 0 then
-  local t, written = redis.call('TIME'), ARGV[3]
-  local fence = t[1] * 1000000 + t[2]
-  if written ~= '0' and math.abs(written - fence) <= 500000 then
-    fence = written + 0
+-- Acquires the lock if it is free and no live waiter is ahead. Otherwise, with if_busy = 1, queues the token at `ticket`, or at the end
+-- if that is 0. Replies {1, fence}, or {0, the lock's PTTL, rank in the queue or -1, ticket, the server's time}.
+-- With inquire = 1 (a quorum), the holder is notified when a waiter enters at the head of the queue, and the busy reply ends with a
+-- fingerprint of the holder's token.
+local lock_key, fence_key, label_key, queue_key = unpack(KEYS)
+local token, ttl_ms, proposal_us, label, if_busy, ticket, window_ms, prefix, inquire, fence_ttl_ms = unpack(ARGV)
+
+-- Fast path: the lock is free, nobody waits, and the clock is past the last fence. It comes before the includes, because every command,
+-- function definition and number-to-string conversion costs server time.
+if fence_ttl_ms and redis.pcall('EXISTS', lock_key, label_key, queue_key) == 0 then
+  local time, fence_string = redis.call('TIME'), proposal_us
+  local fence = time[1] * 1000000 + time[2]
+  if fence_string ~= '0' and math.abs(fence_string - fence) <= 500000 then
+    fence = fence_string + 0
   else
-    written = t[1] .. (#t[2] == 6 and t[2] or string.sub('00000' .. t[2], -6))
+    fence_string = time[1] .. (#time[2] == 6 and time[2] or string.sub('00000' .. time[2], -6))
   end
-  local last = redis.pcall('SET', KEYS[2], written, 'PX', ARGV[10], 'GET')
-  if not last or (tonumber(last) or fence) < fence then
-    if ARGV[4] ~= '' then redis.pcall('SET', KEYS[3], ARGV[4], 'PX', ARGV[2]) end
-    redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[2])
+  local previous = redis.pcall('SET', fence_key, fence_string, 'PX', fence_ttl_ms, 'GET')
+  if not previous or (tonumber(previous) or fence) < fence then
+    if label ~= '' then redis.pcall('SET', label_key, label, 'PX', ttl_ms) end
+    redis.call('SET', lock_key, token, 'PX', ttl_ms)
     return {1, fence}
   end
-  -- It gets its TTL below; or it is no fence, and must not run out as one.
-  if type(last) == 'string' then redis.call('SET', KEYS[2], last) end
+  -- Restore the old value without a TTL. If it is a fence, it gets one below. If it is not, it must not expire like one.
+  if type(previous) == 'string' then redis.call('SET', fence_key, previous) end
 end
+
 -- include fence.lua
 -- include hand_over.lua
-local token, ttl, prefix = ARGV[1], ARGV[2], ARGV[8]
-
-local function label()
-  if ARGV[4] ~= '' then redis.pcall('SET', KEYS[3], ARGV[4], 'PX', ttl) else redis.call('DEL', KEYS[3]) end
+local function store_label()
+  if label ~= '' then redis.pcall('SET', label_key, label, 'PX', ttl_ms) else redis.call('DEL', label_key) end
 end
 
-local owner = redis.pcall('GET', KEYS[1])
-if type(owner) == 'table' then return mistyped(owner, 'NOTALOCK', KEYS[1]) end
-if owner == token then -- ours already: handed over, or the same call sent again on a new connection
-  local fence = tonumber(redis.call('GET', KEYS[2]) or '') or next_fence(KEYS[2], ARGV[3], ttl)
+local owner = redis.pcall('GET', lock_key)
+if type(owner) == 'table' then return type_error(owner, 'NOTALOCK', lock_key) end
+-- The token already holds the lock after a handoff, or if this request was resent on a new connection.
+if owner == token then
+  local fence = tonumber(redis.call('GET', fence_key) or '') or next_fence(fence_key, proposal_us, ttl_ms)
   if type(fence) == 'table' then return fence end
-  label()
-  redis.call('PEXPIRE', KEYS[1], math.max(redis.call('PTTL', KEYS[1]), ttl))
-  redis.pcall('ZREM', KEYS[4], token)
+  store_label()
+  redis.call('PEXPIRE', lock_key, math.max(redis.call('PTTL', lock_key), ttl_ms))
+  redis.pcall('ZREM', queue_key, token)
   return {1, fence}
 end
-local ahead = not owner and first(prefix, token)
-if not owner and (not ahead or ahead == token) then
-  local fence = next_fence(KEYS[2], ARGV[3], ttl, ARGV[10] and ARGV[10] - ttl)
+
+local head = not owner and first_waiter(prefix, token)
+if not owner and (not head or head == token) then
+  local fence = next_fence(fence_key, proposal_us, ttl_ms, fence_ttl_ms and fence_ttl_ms - ttl_ms)
   if type(fence) == 'table' then return fence end
-  label()
-  if ahead then redis.call('ZREM', KEYS[4], token) end
-  redis.call('SET', KEYS[1], token, 'PX', ttl)
-  if ahead then tell_first(prefix, ttl) end
+  store_label()
+  if head then redis.call('ZREM', queue_key, token) end
+  redis.call('SET', lock_key, token, 'PX', ttl_ms)
+  if head then notify_first(prefix, ttl_ms) end
   return {1, fence}
 end
-local function busy(reply)
-  local holder = ARGV[9] == '1' and (owner or redis.call('GET', KEYS[1]))
+
+local function with_fingerprint(reply)
+  local holder = inquire == '1' and (owner or redis.call('GET', lock_key))
   if holder then reply[6] = (#holder == 73 and '' or 'foreign ') .. redis.sha1hex(holder) end
   return reply
 end
-if ARGV[5] ~= '1' then
-  if ahead then hand_over(prefix, ARGV[7]) end
-  return busy({0, redis.call('PTTL', KEYS[1]), -1, 0, now_us()})
+
+-- From here on, `head` is set only if the lock is free and another waiter is first.
+if if_busy ~= '1' then
+  if head then hand_over(prefix, window_ms) end
+  return with_fingerprint({0, redis.call('PTTL', lock_key), -1, 0, now_us()})
 end
-local ticket = stand(token, ARGV[6])
+ticket = enqueue(token, ticket)
 if type(ticket) == 'table' then return ticket end
-if ahead then hand_over(prefix, ARGV[7]) end
-if ARGV[9] == '1' and owner and redis.call('ZRANK', KEYS[4], token) == 0 then
-  redis.pcall('PUBLISH', channel(prefix, owner), 'inquire ' .. owner .. ' ' .. ticket .. ' ' .. KEYS[1])
+if head then hand_over(prefix, window_ms) end
+if inquire == '1' and owner and redis.call('ZRANK', queue_key, token) == 0 then
+  redis.pcall('PUBLISH', channel_of(prefix, owner), 'inquire ' .. owner .. ' ' .. ticket .. ' ' .. lock_key)
 end
-return busy(in_queue(token, ticket, redis.call('PTTL', KEYS[1])))
+return with_fingerprint(queued_reply(token, ticket, redis.call('PTTL', lock_key)))

@@ -1,5 +1,6 @@
--- KEYS queue  ARGV last
--- Reads only. Replies {how many wait, then the client of each, up to the place `last`}. The tokens stay here.
-local reply = {redis.call('ZCARD', KEYS[1])}
-for i, token in ipairs(redis.call('ZRANGE', KEYS[1], 0, ARGV[1])) do reply[i + 1] = string.sub(token, 1, 32) end
+-- Read-only. Replies {number of waiters, then the client ID of each waiter up to last_rank}. Tokens never leave the server.
+local queue_key = unpack(KEYS)
+local last_rank = unpack(ARGV)
+local reply = {redis.call('ZCARD', queue_key)}
+for i, token in ipairs(redis.call('ZRANGE', queue_key, 0, last_rank)) do reply[i + 1] = string.sub(token, 1, 32) end
 return reply

@@ -1,3 +1,3 @@
--- KEYS client
--- Replies a client's registration, or nil.
-return {redis.call('GET', KEYS[1])}
+-- Read-only. Replies {a client's registration, or nil}.
+local registration_key = unpack(KEYS)
+return {redis.call('GET', registration_key)}

@@ -1,17 +1,17 @@
--- KEYS lock fence label queue  ARGV token fence ticket window_ms prefix
--- Gives back a lock of which we do not have enough servers, if an earlier ticket waits for it. Only what was granted with
--- this fence: the same call that comes late must not give back a later grant. Replies {1, fence} if we keep it, or
--- as try.lua {0, PTTL, rank, ticket}.
+-- Passes on a grant that has no majority, if a waiter with an earlier ticket is queued, and queues the token again. The fence must match,
+-- so that a delayed copy of this request cannot yield a later grant.
+-- Replies {1, fence} if the token keeps the lock, or {0, PTTL, rank, ticket} like try.lua.
+local lock_key, fence_key, label_key, queue_key = unpack(KEYS)
+local token, fence, ticket, window_ms, prefix = unpack(ARGV)
 -- include fence.lua
 -- include hand_over.lua
-if redis.call('GET', KEYS[1]) ~= ARGV[1] or redis.call('GET', KEYS[2]) ~= ARGV[2] then
-  return {0, redis.call('PTTL', KEYS[1]), -1, 0}
+if redis.call('GET', lock_key) ~= token or redis.call('GET', fence_key) ~= fence then
+  return {0, redis.call('PTTL', lock_key), -1, 0}
 end
-local head = first(ARGV[5])
-local score = head and tonumber(redis.call('ZSCORE', KEYS[4], head))
-local ticket = tonumber(ARGV[3])
-if not head or score > ticket or (score == ticket and head > ARGV[1]) then return {1, tonumber(ARGV[2])} end
-redis.call('DEL', KEYS[1], KEYS[3])
-redis.call('ZADD', KEYS[4], ARGV[3], ARGV[1])
-hand_over(ARGV[5], ARGV[4])
-return in_queue(ARGV[1], ARGV[3], redis.call('PTTL', KEYS[1]))
+local head = first_waiter(prefix)
+local head_ticket, own_ticket = head and tonumber(redis.call('ZSCORE', queue_key, head)), tonumber(ticket)
+if not head or head_ticket > own_ticket or (head_ticket == own_ticket and head > token) then return {1, tonumber(fence)} end
+redis.call('DEL', lock_key, label_key)
+redis.call('ZADD', queue_key, ticket, token)
+hand_over(prefix, window_ms)
+return queued_reply(token, ticket, redis.call('PTTL', lock_key))

@@ -1,13 +1,13 @@
--- KEYS holders fence label queue  ARGV old_token fence token ttl_ms label window_ms prefix
--- As adopt.lua of a lock, where several can hold. A writer that becomes a reader lets others in.
+-- Like ../adopt.lua, for a shared lock. A writer that downgrades to a reader admits waiting readers.
+local lock_key, fence_key, metadata_key, queue_key = unpack(KEYS)
+local old_token, fence, new_token, ttl_ms, label, window_ms, prefix = unpack(ARGV)
 -- include shared/holders.lua
-local wrong = expire()
-if wrong then return wrong end
-local old, token = ARGV[1], ARGV[3]
-if not holds(old) and not holds(token) then return {room(token) and 0 or -1} end
-local fence = redis.call('GET', KEYS[2])
-if mode(old) == 'w' and fence ~= ARGV[2] then return {2, tonumber(fence or '0')} end
-leave(old)
-hold(token, tonumber(ARGV[4]), ARGV[5])
-admit(ARGV[7], ARGV[6])
+local err = remove_expired()
+if err then return err end
+if not is_holder(old_token) and not is_holder(new_token) then return {has_room(new_token) and 0 or -1} end
+local stored_fence = redis.call('GET', fence_key)
+if mode_of(old_token) == 'w' and stored_fence ~= fence then return {2, tonumber(stored_fence or '0')} end
+remove_holder(old_token)
+add_holder(new_token, tonumber(ttl_ms), label)
+admit_waiters(prefix, window_ms)
 return {1}

@@ -1,18 +1,19 @@
--- KEYS holders fence label queue  ARGV fence window_ms prefix
--- As break.lua of a lock, where several can hold. Who came in since the first step stays, unless its fence is lower.
+-- Like ../break.lua, for a shared lock. Holders that were admitted since the first step stay, unless their fence is lower.
+local lock_key, fence_key, metadata_key, queue_key = unpack(KEYS)
+local fence, window_ms, prefix = unpack(ARGV)
 -- include shared/holders.lua
-local fence, broken = tonumber(redis.call('GET', KEYS[2]) or '0'), tonumber(ARGV[1])
-if fence == 0 then return 1 end
-if fence < broken then
+local stored_fence, new_fence = tonumber(redis.call('GET', fence_key) or '0'), tonumber(fence)
+if stored_fence == 0 then return 1 end
+if stored_fence < new_fence then
   local now = now_us()
-  if too_high(broken, now) then return -1 end
-  local left = redis.call('PTTL', type(redis.pcall('HGET', KEYS[3], 'broken')) == 'string' and KEYS[3] or KEYS[1])
-  redis.call('DEL', KEYS[1], KEYS[3])
-  if left > 0 then note('broken', ARGV[1], left) end
-  redis.call('SET', KEYS[2], ARGV[1], 'PX', keep_ms(broken, now, 0))
+  if is_too_high(new_fence, now) then return -1 end
+  local pttl = redis.call('PTTL', type(redis.pcall('HGET', metadata_key, 'broken')) == 'string' and metadata_key or lock_key)
+  redis.call('DEL', lock_key, metadata_key)
+  if pttl > 0 then set_metadata('broken', fence, pttl) end
+  redis.call('SET', fence_key, fence, 'PX', fence_ttl(new_fence, now, 0))
 end
-if redis.call('EXISTS', KEYS[4]) == 0 then return 1 end
-expire()
-local head = admit(ARGV[3], ARGV[2])
-if head then tell_first(ARGV[3], free_in(), head) end
+if redis.call('EXISTS', queue_key) == 0 then return 1 end
+remove_expired()
+local head = admit_waiters(prefix, window_ms)
+if head then notify_first(prefix, next_expiry_ms(), head) end
 return 1

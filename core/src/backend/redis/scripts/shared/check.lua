@@ -1,5 +1,6 @@
--- KEYS holders fence  ARGV token fence
--- As check.lua of a lock, where several can hold.
+-- Like ../check.lua, for a shared lock. Only the first two keys are passed.
+local lock_key, fence_key, metadata_key, queue_key = unpack(KEYS)
+local token, fence = unpack(ARGV)
 -- include shared/holders.lua
-if not holds(ARGV[1]) then return 0 end
-return (mode(ARGV[1]) ~= 'w' or redis.call('GET', KEYS[2]) == ARGV[2]) and 1 or 0
+if not is_holder(token) then return 0 end
+return (mode_of(token) ~= 'w' or redis.call('GET', fence_key) == fence) and 1 or 0

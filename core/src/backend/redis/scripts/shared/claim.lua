@@ -1,15 +1,16 @@
--- KEYS holders fence label  ARGV token ttl_ms fence label
--- As claim.lua of a lock, where several can hold. Only a writer's fence must be the largest.
+-- Like ../claim.lua, for a shared lock. Only a writer's fence must be the largest. queue_key is not passed.
+local lock_key, fence_key, metadata_key, queue_key = unpack(KEYS)
+local token, ttl_ms, fence, label = unpack(ARGV)
 -- include shared/holders.lua
-expire()
-if not completes(ARGV[1]) then return {0} end
-local claimed = tonumber(ARGV[3])
-local fence = tonumber(redis.call('GET', KEYS[2]) or '0')
-if fence > claimed and mode(ARGV[1]) == 'w' then return {2, fence} end
-if fence < claimed then
+remove_expired()
+if not validate_grant(token) then return {0} end
+local new_fence = tonumber(fence)
+local stored_fence = tonumber(redis.call('GET', fence_key) or '0')
+if stored_fence > new_fence and mode_of(token) == 'w' then return {2, stored_fence} end
+if stored_fence < new_fence then
   local now = now_us()
-  if too_high(claimed, now) then return {3} end
-  redis.call('SET', KEYS[2], ARGV[3], 'PX', keep_ms(claimed, now, ARGV[2]))
+  if is_too_high(new_fence, now) then return {3} end
+  redis.call('SET', fence_key, fence, 'PX', fence_ttl(new_fence, now, ttl_ms))
 end
-hold(ARGV[1], tonumber(ARGV[2]), ARGV[4])
+add_holder(token, tonumber(ttl_ms), label)
 return {1}

@@ -1,19 +1,20 @@
--- KEYS holders fence label  ARGV token ttl_ms fence restore label
--- As extend.lua of a lock, where several can hold. Others that came in since may have taken larger fences; beside a writer
--- there are none.
+-- Like ../extend.lua, for a shared lock. The stored fence may be larger because of later holders, unless the token is a writer's.
+-- queue_key is not passed, and metadata_key only with a label.
+local lock_key, fence_key, metadata_key, queue_key = unpack(KEYS)
+local token, ttl_ms, fence, restore_fence, label = unpack(ARGV)
 -- include shared/holders.lua
--- A holder without a label passes no label key. It leaves expired holders to the next script that can delete their labels.
-if KEYS[3] then expire() end
-if not holds(ARGV[1]) then return {room(ARGV[1]) and 0 or -1} end
-local fence, now = redis.call('GET', KEYS[2]), now_us()
-local lower = tonumber(fence or '0') < tonumber(ARGV[3])
--- Whoever put it back before us may have a smaller one.
-if lower and ARGV[4] == '1' then
-  redis.call('SET', KEYS[2], ARGV[3], 'PX', keep_ms(ARGV[3], now, ARGV[2]))
-elseif lower or (mode(ARGV[1]) == 'w' and fence ~= ARGV[3]) then
-  return {2, tonumber(fence or '0')}
-elseif redis.call('PTTL', KEYS[2]) < 43200000 + tonumber(ARGV[2]) then
-  redis.call('PEXPIRE', KEYS[2], keep_ms(fence, now, ARGV[2]))
+-- Without metadata_key, expired holders are left to the next script that can also delete their labels.
+if metadata_key then remove_expired() end
+if not is_holder(token) then return {has_room(token) and 0 or -1} end
+local stored_fence, now = redis.call('GET', fence_key), now_us()
+local stored_is_lower = tonumber(stored_fence or '0') < tonumber(fence)
+-- Another holder may have restored the fence first, with a smaller value.
+if stored_is_lower and restore_fence == '1' then
+  redis.call('SET', fence_key, fence, 'PX', fence_ttl(fence, now, ttl_ms))
+elseif stored_is_lower or (mode_of(token) == 'w' and stored_fence ~= fence) then
+  return {2, tonumber(stored_fence or '0')}
+elseif redis.call('PTTL', fence_key) < FENCE_MARGIN_MS + tonumber(ttl_ms) then
+  redis.call('PEXPIRE', fence_key, fence_ttl(stored_fence, now, ttl_ms))
 end
-hold(ARGV[1], tonumber(ARGV[2]), ARGV[5])
+add_holder(token, tonumber(ttl_ms), label)
 return {1}

@@ -1,185 +1,201 @@
+-- The holders of a shared lock, which is a read-write lock or a semaphore. Needs the locals lock_key, fence_key, metadata_key and
+-- queue_key. tests/model mirrors these functions.
+--
+-- lock_key is a sorted set of owner tokens, scored by their expiry time in ms on the server's clock. The mode follows the first 73
+-- characters of a token:
+--   r    A reader.
+--   w    A writer.
+--   N    One of N permits.
+--   R.n  n of R + n permits. Earlier versions read this as a number, and admit the token while at most R permits are held. Each permit
+--        after the first is one more member: TOKEN+2, TOKEN+3 and so on.
+--
+-- metadata_key is a hash with each holder's label under its token, and these fields:
+--   first     The first waiter, and when it last checked the lock.
+--   permits   The largest capacity among the waiters, if they disagree about it.
+--   writer    Until when a polling writer blocks new readers.
+--   restored  The fence after the last restore.
+--   broken    The fence of the last forced release.
 -- include fence.lua
 -- include queue.lua
--- Who holds a lock that several can hold: KEYS[1] is a sorted set of owner tokens, each with when it runs out, in ms by this
--- server's clock. Behind the 73 characters of a token stands what it may do: `r` reads, `w` writes alone, a number N has one
--- of N permits, and `R.n` has n of R + n: other versions, which read that as a number, let it in while R at most are held. For
--- each permit but the first there is one more member, TOKEN+2 and so on. KEYS[3] has their labels, and notes on those who wait.
-local function mode(token) return string.sub(token, 74) end
 
--- Whether it takes several permits at once.
-local function several(token) return string.find(token, '.', 74, true) end
+local function mode_of(token) return string.sub(token, 74) end
 
--- How many permits it takes, and how many there are, as its program knows.
-local function permits(token)
-  if not several(token) then return 1, tonumber(mode(token)) or 0 end
-  local rest, n = string.match(mode(token), '^(%d+)%.(%d+)')
-  return tonumber(n), rest + n
+local function takes_several(token) return string.find(token, '.', 74, true) end
+
+-- Returns how many permits the token takes, and the semaphore's capacity as its client has configured it.
+local function permits_of(token)
+  if not takes_several(token) then return 1, tonumber(mode_of(token)) or 0 end
+  local others, count = string.match(mode_of(token), '^(%d+)%.(%d+)')
+  return tonumber(count), others + count
 end
 
--- Its members, with what `score` is to stand before each.
-local function members(token, score)
-  local all = {}
-  for i = 1, (permits(token)) do
-    if score then all[#all + 1] = score end
-    all[#all + 1] = i == 1 and token or token .. '+' .. i
+-- Returns the token's members in the sorted set. If `score` is given, it precedes each of them, as ZADD expects.
+local function members_of(token, score)
+  local args = {}
+  for i = 1, (permits_of(token)) do
+    if score then args[#args + 1] = score end
+    args[#args + 1] = i == 1 and token or token .. '+' .. i
   end
-  return unpack(all)
+  return unpack(args)
 end
 
--- Drops the holders that have run out. Gives an error if the key is something else.
-local function expire()
-  local now = text(math.floor(now_us() / 1000))
-  local over = redis.pcall('ZRANGEBYSCORE', KEYS[1], '-inf', now, 'LIMIT', 0, 1000)
-  if over.err then return mistyped(over, 'NOTALOCK', KEYS[1]) end
-  if over[1] then
-    redis.call('ZREM', KEYS[1], unpack(over))
-    redis.pcall('HDEL', KEYS[3], unpack(over))
+-- Removes the holders that have expired. Returns an error if the key has another type.
+local function remove_expired()
+  local now_ms = format_int(math.floor(now_us() / 1000))
+  local expired = redis.pcall('ZRANGEBYSCORE', lock_key, '-inf', now_ms, 'LIMIT', 0, 1000)
+  if expired.err then return type_error(expired, 'NOTALOCK', lock_key) end
+  if expired[1] then
+    redis.call('ZREM', lock_key, unpack(expired))
+    redis.pcall('HDEL', metadata_key, unpack(expired))
   end
 end
 
-local function holds(token)
-  local till = redis.call('ZSCORE', KEYS[1], token)
-  return till and tonumber(till) > now_us() / 1000
+local function is_holder(token)
+  local expiry = redis.call('ZSCORE', lock_key, token)
+  return expiry and tonumber(expiry) > now_us() / 1000
 end
 
--- Keeps something beside the holders, for so long at least.
-local function note(field, what, ms)
-  redis.pcall('HSET', KEYS[3], field, what)
-  if redis.pcall('PTTL', KEYS[3]) <= ms then redis.pcall('PEXPIRE', KEYS[3], text(ms + 1)) end
+-- Sets a metadata field, and keeps it for at least ttl_ms.
+local function set_metadata(field, value, ttl_ms)
+  redis.pcall('HSET', metadata_key, field, value)
+  if redis.pcall('PTTL', metadata_key) <= ttl_ms then redis.pcall('PEXPIRE', metadata_key, format_int(ttl_ms + 1)) end
 end
 
-local function readers_hold() return mode(redis.call('ZRANGE', KEYS[1], 0, 0)[1] or '') == 'r' end
+local function held_by_readers() return mode_of(redis.call('ZRANGE', lock_key, 0, 0)[1] or '') == 'r' end
 
--- Whether it may come in beside those that hold.
-local function room(token)
-  local holders, wants = redis.call('ZCARD', KEYS[1]), mode(token)
-  local writer_until = wants == 'r' and KEYS[3] and tonumber(redis.pcall('HGET', KEYS[3], 'writer'))
-  if writer_until and now_us() / 1000 < writer_until then return false end
-  if holders == 0 then return true end
-  if wants == 'w' then return false end
-  if wants == 'r' then return readers_hold() end
-  if not several(token) then return holders < tonumber(wants) end
-  local takes, all = permits(token)
-  return holders + takes <= all
+-- Whether the token can be admitted alongside the current holders.
+local function has_room(token)
+  local held, mode = redis.call('ZCARD', lock_key), mode_of(token)
+  local blocked_until = mode == 'r' and metadata_key and tonumber(redis.pcall('HGET', metadata_key, 'writer'))
+  if blocked_until and now_us() / 1000 < blocked_until then return false end
+  if held == 0 then return true end
+  if mode == 'w' then return false end
+  if mode == 'r' then return held_by_readers() end
+  if not takes_several(token) then return held < tonumber(mode) end
+  local count, capacity = permits_of(token)
+  return held + count <= capacity
 end
 
--- A writer that no message reaches stands in no queue: until it has asked again no reader comes in, also when the last has left.
-local function keep_readers_out()
-  if not readers_hold() then return end
-  note('writer', text(math.floor(now_us() / 1000) + 1500), 1500)
+-- A writer that cannot receive notifications polls instead of queueing. New readers are blocked until its next attempt, even after the
+-- last reader has left.
+local function block_readers()
+  if not held_by_readers() then return end
+  set_metadata('writer', format_int(math.floor(now_us() / 1000) + 1500), 1500)
 end
 
--- Makes it a holder for at least so long. Never shortens.
-local function hold(token, ttl_ms, label)
-  local till = math.ceil(now_us() / 1000) + ttl_ms
-  if till > tonumber(redis.call('ZSCORE', KEYS[1], token) or '0') then
-    if several(token) then
-      redis.call('ZADD', KEYS[1], members(token, text(till)))
+-- Makes the token a holder for at least ttl_ms. Never shortens its lease.
+local function add_holder(token, ttl_ms, label)
+  local expiry = math.ceil(now_us() / 1000) + ttl_ms
+  if expiry > tonumber(redis.call('ZSCORE', lock_key, token) or '0') then
+    if takes_several(token) then
+      redis.call('ZADD', lock_key, members_of(token, format_int(expiry)))
     else
-      redis.call('ZADD', KEYS[1], text(till), token)
+      redis.call('ZADD', lock_key, format_int(expiry), token)
     end
   end
-  -- Both keys outlive the last holder.
-  if redis.call('PTTL', KEYS[1]) <= ttl_ms then redis.call('PEXPIRE', KEYS[1], text(ttl_ms + 1)) end
-  if label and label ~= '' then note(token, label, ttl_ms) end
+  -- Both keys must outlive the last holder.
+  if redis.call('PTTL', lock_key) <= ttl_ms then redis.call('PEXPIRE', lock_key, format_int(ttl_ms + 1)) end
+  if label and label ~= '' then set_metadata(token, label, ttl_ms) end
 end
 
--- Ends its hold; whether it had one. The notes for repair.lua must not outlive the holders, who are back at work by then.
-local function leave(token)
-  redis.pcall('HDEL', KEYS[3], token, 'restored', 'broken')
-  if several(token) then redis.pcall('ZREM', KEYS[1], select(2, members(token))) end
-  return redis.pcall('ZREM', KEYS[1], token) == 1
+-- Returns whether the token was a holder. Also deletes the fields for repair.lua: they must not outlive the holders, which have been
+-- restored by now.
+local function remove_holder(token)
+  redis.pcall('HDEL', metadata_key, token, 'restored', 'broken')
+  if takes_several(token) then redis.pcall('ZREM', lock_key, select(2, members_of(token))) end
+  return redis.pcall('ZREM', lock_key, token) == 1
 end
 
--- Whether it holds, and has or can have all its permits: an earlier version lets a waiter in that takes several, but holds one
--- for it.
-local function completes(token)
-  if not holds(token) then return false end
-  if not several(token) then return true end
-  local takes, all = permits(token)
-  if redis.call('ZSCORE', KEYS[1], token .. '+' .. takes) or redis.call('ZCARD', KEYS[1]) - 1 + takes <= all then
+-- Whether the token is a holder that has, or can get, all its permits. An earlier version admits a waiter for several permits, but
+-- records only one. If the others are no longer free, that holder is removed.
+local function validate_grant(token)
+  if not is_holder(token) then return false end
+  if not takes_several(token) then return true end
+  local count, capacity = permits_of(token)
+  if redis.call('ZSCORE', lock_key, token .. '+' .. count) or redis.call('ZCARD', lock_key) - 1 + count <= capacity then
     return true
   end
-  leave(token)
+  remove_holder(token)
   return false
 end
 
--- In how many ms the first holder runs out, if it is not renewed; -2 without any.
-local function free_in()
-  local first = redis.call('ZRANGE', KEYS[1], 0, 0, 'WITHSCORES')[2]
-  return first and math.max(0, math.ceil(tonumber(first) - now_us() / 1000)) or -2
+-- The time until the first holder expires unless it is renewed, or -2 if there is no holder.
+local function next_expiry_ms()
+  local expiry = redis.call('ZRANGE', lock_key, 0, 0, 'WITHSCORES')[2]
+  return expiry and math.max(0, math.ceil(tonumber(expiry) - now_us() / 1000)) or -2
 end
 
--- The fence of a new holder, or an error. Readers have that of the last writer.
-local function new_fence(token, proposal, ttl_ms)
-  local last = mode(token) == 'r' and redis.pcall('GET', KEYS[2])
-  last = type(last) == 'string' and tonumber(last)
-  if not last then return next_fence(KEYS[2], proposal, ttl_ms) end
+-- Returns the fence for a new holder, or an error. Readers get the fence of the last writer.
+local function fence_for(token, proposal_us, ttl_ms)
+  local fence = mode_of(token) == 'r' and redis.pcall('GET', fence_key)
+  fence = type(fence) == 'string' and tonumber(fence)
+  if not fence then return next_fence(fence_key, proposal_us, ttl_ms) end
   -- The fence must outlive the reader, whose renewals compare it.
-  if redis.call('PTTL', KEYS[2]) < 43200000 + tonumber(ttl_ms) then
-    redis.pcall('PEXPIRE', KEYS[2], keep_ms(last, now_us(), ttl_ms))
+  if redis.call('PTTL', fence_key) < FENCE_MARGIN_MS + tonumber(ttl_ms) then
+    redis.pcall('PEXPIRE', fence_key, fence_ttl(fence, now_us(), ttl_ms))
   end
-  return last
+  return fence
 end
 
--- Whether the first waiter has not looked for 5 s, as it does every second once it is told that it is first: it must not keep
--- out those who have room. When it goes on it comes back at its ticket. KEYS[3] notes who is first, and when it looked.
-local function asleep(prefix, head, looks)
-  local now = math.floor(now_us() / 1000)
-  local known, looked = string.match(tostring(redis.pcall('HGET', KEYS[3], 'first')), '^(%S+) (%d+)$')
-  if known == head and not looks then return now - tonumber(looked) > 5000 end
-  note('first', head .. ' ' .. text(now), 10000)
-  if not looks then tell_first(prefix, free_in(), head) end
+-- Whether the first waiter has not checked the lock for 5 s. Once notified that it is first, a waiter checks every second. A stalled one
+-- must not block waiters that have room. When it resumes, it queues again at its old ticket.
+local function is_stalled(prefix, head, is_caller)
+  local now_ms = math.floor(now_us() / 1000)
+  local recorded_head, checked_at = string.match(tostring(redis.pcall('HGET', metadata_key, 'first')), '^(%S+) (%d+)$')
+  if recorded_head == head and not is_caller then return now_ms - tonumber(checked_at) > 5000 end
+  set_metadata('first', head .. ' ' .. format_int(now_ms), 10000)
+  if not is_caller then notify_first(prefix, next_expiry_ms(), head) end
   return false
 end
 
--- Lets in a waiter that has room, for as long as it may take to claim it; whether it could.
-local function let_in(prefix, window_ms, waiter)
-  local fence = new_fence(waiter, 0, window_ms)
+-- Admits a waiter that has room, and gives it window_ms to claim the grant. Returns false if no fence could be issued.
+local function grant(prefix, window_ms, waiter)
+  local fence = fence_for(waiter, 0, window_ms)
   if type(fence) ~= 'number' then return false end
-  redis.call('ZREM', KEYS[4], waiter)
-  hold(waiter, tonumber(window_ms))
-  -- Nobody has heard it: it is dead, or may not be told, and asks.
-  local told = tell_granted(prefix, waiter, fence, window_ms)
-  if type(told) ~= 'number' or told == 0 then leave(waiter) end
+  redis.call('ZREM', queue_key, waiter)
+  add_holder(waiter, tonumber(window_ms))
+  local receivers = notify_granted(prefix, waiter, fence, window_ms)
+  -- Either the waiter is dead, or publishing is not permitted and it will poll.
+  if type(receivers) ~= 'number' or receivers == 0 then remove_holder(waiter) end
   return true
 end
 
--- A waiter whose program knows of fewer permits than others keeps out only those that know of no more: it would hold up a
--- deploy that raises them. So these come in past `head`, which has no room. Whether one of them keeps `newcomer` out, which
--- stands in no queue.
-local function pass(prefix, window_ms, head, newcomer)
-  local _, most = permits(head)
-  local _, known = permits(newcomer or head)
-  -- Rarely there are any, so that is noted.
-  local noted = redis.pcall('HGET', KEYS[3], 'permits')
-  if known <= most and (type(noted) ~= 'string' or tonumber(noted) <= most) then return true end
-  local alike = true
-  for _, waiter in ipairs(redis.call('ZRANGE', KEYS[4], 1, 1000)) do
-    local _, knows = permits(waiter)
-    alike = alike and knows == most
-    if knows > most and listens(channel(prefix, waiter)) then
-      if not (room(waiter) and let_in(prefix, window_ms, waiter)) then most = knows end
+-- Admits the waiters behind `head`, which has no room, that are configured with a larger capacity. A waiter blocks only those whose
+-- capacity is no larger than its own. Otherwise it would hold up a deployment that raises the capacity. Returns whether a waiter blocks
+-- `newcomer`, which is not in the queue.
+local function admit_past_head(prefix, window_ms, head, newcomer)
+  local _, blocking_capacity = permits_of(head)
+  local _, newcomer_capacity = permits_of(newcomer or head)
+  -- Capacities rarely differ, so the metadata says whether the queue needs a scan.
+  local largest = redis.pcall('HGET', metadata_key, 'permits')
+  if newcomer_capacity <= blocking_capacity and (type(largest) ~= 'string' or tonumber(largest) <= blocking_capacity) then return true end
+  local all_equal = true
+  for _, waiter in ipairs(redis.call('ZRANGE', queue_key, 1, 1000)) do
+    local _, capacity = permits_of(waiter)
+    all_equal = all_equal and capacity == blocking_capacity
+    if capacity > blocking_capacity and has_subscriber(channel_of(prefix, waiter)) then
+      if not (has_room(waiter) and grant(prefix, window_ms, waiter)) then blocking_capacity = capacity end
     end
   end
-  if alike then redis.pcall('HDEL', KEYS[3], 'permits') end
-  return known <= most
+  if all_equal then redis.pcall('HDEL', metadata_key, 'permits') end
+  return newcomer_capacity <= blocking_capacity
 end
 
--- Lets in the first waiters that have room. Gives the first one that has not, if it keeps `me` out, who looks.
-local function admit(prefix, window_ms, me)
+-- Admits waiters in FIFO order while they have room. Returns the first waiter without room, if it blocks `caller`, the token that is
+-- trying to acquire.
+local function admit_waiters(prefix, window_ms, caller)
   while true do
-    local head = first(prefix)
+    local head = first_waiter(prefix)
     if not head then
-      redis.pcall('HDEL', KEYS[3], 'first', 'permits')
+      redis.pcall('HDEL', metadata_key, 'first', 'permits')
       return
     end
-    if room(head) then
-      if not let_in(prefix, window_ms, head) then return head end
-    elseif asleep(prefix, head, head == me) then
-      redis.call('ZREM', KEYS[4], head)
+    if has_room(head) then
+      if not grant(prefix, window_ms, head) then return head end
+    elseif is_stalled(prefix, head, head == caller) then
+      redis.call('ZREM', queue_key, head)
     else
-      return pass(prefix, window_ms, head, me) and head
+      return admit_past_head(prefix, window_ms, head, caller) and head
     end
   end
 end

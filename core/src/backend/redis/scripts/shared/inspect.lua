@@ -1,18 +1,18 @@
--- KEYS holders fence label queue
--- Reads only. Replies {permits that are taken, then for each holder: client, ms left, label or nil}. The tokens stay here.
+-- Read-only. Replies {permits in use, then for each holder: client ID, ms left, label or nil}. Tokens never leave the server.
+local lock_key, fence_key, metadata_key, queue_key = unpack(KEYS)
 -- include shared/holders.lua
-local now = now_us() / 1000
-local all = redis.pcall('ZRANGE', KEYS[1], 0, -1, 'WITHSCORES')
-if all.err then return mistyped(all, 'NOTALOCK', KEYS[1]) end
+local now_ms = now_us() / 1000
+local members = redis.pcall('ZRANGE', lock_key, 0, -1, 'WITHSCORES')
+if members.err then return type_error(members, 'NOTALOCK', lock_key) end
 local reply = {0}
-for i = 1, #all, 2 do
-  local left = math.ceil(tonumber(all[i + 1]) - now)
-  if left > 0 then reply[1] = reply[1] + 1 end
-  if left > 0 and not string.find(all[i], '+', 74, true) then
-    reply[#reply + 1] = string.sub(all[i], 1, 32)
-    reply[#reply + 1] = left
+for i = 1, #members, 2 do
+  local member, left_ms = members[i], math.ceil(tonumber(members[i + 1]) - now_ms)
+  if left_ms > 0 then reply[1] = reply[1] + 1 end
+  if left_ms > 0 and not string.find(member, '+', 74, true) then
+    reply[#reply + 1] = string.sub(member, 1, 32)
+    reply[#reply + 1] = left_ms
     -- A user with only the permissions for locks sees no labels.
-    local label = redis.pcall('HGET', KEYS[3], all[i])
+    local label = redis.pcall('HGET', metadata_key, member)
     reply[#reply + 1] = type(label) == 'string' and label
   end
 end

@@ -1,17 +1,19 @@
--- KEYS holders fence label  ARGV proposal_us
--- As outdate.lua of a lock, where several can hold: takes it from all of them. Replies {0} where nobody has had it lately.
+-- Like ../outdate.lua, for a shared lock, but also removes all holders. Replies {0} if the lock has not been used recently.
+-- queue_key is not passed.
+local lock_key, fence_key, metadata_key, queue_key = unpack(KEYS)
+local proposal_us = unpack(ARGV)
 -- include shared/holders.lua
-if redis.call('EXISTS', KEYS[1], KEYS[2]) == 0 then return {0} end
-local kind = redis.call('TYPE', KEYS[1]).ok
-if kind ~= 'none' and kind ~= 'zset' then return redis.error_reply('NOTALOCK ' .. kind .. ' ' .. KEYS[1]) end
--- Their labels, but not the notes on those that wait.
-for _, holder in ipairs(kind == 'zset' and redis.call('ZRANGE', KEYS[1], 0, -1) or {}) do
-  redis.pcall('HDEL', KEYS[3], holder)
+if redis.call('EXISTS', lock_key, fence_key) == 0 then return {0} end
+local key_type = redis.call('TYPE', lock_key).ok
+if key_type ~= 'none' and key_type ~= 'zset' then return redis.error_reply('NOTALOCK ' .. key_type .. ' ' .. lock_key) end
+-- Delete the holders' labels, but keep the metadata about waiters.
+for _, holder in ipairs(key_type == 'zset' and redis.call('ZRANGE', lock_key, 0, -1) or {}) do
+  redis.pcall('HDEL', metadata_key, holder)
 end
-local left = redis.call('PTTL', KEYS[1])
-redis.call('DEL', KEYS[1])
-local fence = next_fence(KEYS[2], ARGV[1], 0)
+local pttl = redis.call('PTTL', lock_key)
+redis.call('DEL', lock_key)
+local fence = next_fence(fence_key, proposal_us, 0)
 if type(fence) == 'table' then return fence end
--- So that no broken permit is restored after a restart.
-if left > 0 then note('broken', text(fence), left) end
+-- This keeps repair.lua from restoring a force-released permit after a restart.
+if pttl > 0 then set_metadata('broken', format_int(fence), pttl) end
 return {fence, math.min(now_us() + 3600000000, 9007199254740991)}

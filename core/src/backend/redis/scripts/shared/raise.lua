@@ -1,13 +1,14 @@
--- KEYS holders fence  ARGV token fence
--- As raise.lua of a lock, where several can hold.
+-- Like ../raise.lua, for a shared lock. Only the first two keys are passed.
+local lock_key, fence_key, metadata_key, queue_key = unpack(KEYS)
+local token, fence = unpack(ARGV)
 -- include shared/holders.lua
-if not holds(ARGV[1]) then return 0 end
-local raised, now = tonumber(ARGV[2]), now_us()
-if too_high(raised, now) then return -1 end
-local fence = tonumber(redis.call('GET', KEYS[2]) or '0')
--- Beside anybody but a writer, others may have come in since.
-if fence > raised and mode(ARGV[1]) == 'w' then return 2 end
-if raised > fence then
-  redis.call('SET', KEYS[2], ARGV[2], 'PX', keep_ms(raised, now, redis.call('PTTL', KEYS[1])))
+if not is_holder(token) then return 0 end
+local new_fence, now = tonumber(fence), now_us()
+if is_too_high(new_fence, now) then return -1 end
+local stored_fence = tonumber(redis.call('GET', fence_key) or '0')
+-- Unless the token is a writer's, later holders may have larger fences.
+if stored_fence > new_fence and mode_of(token) == 'w' then return 2 end
+if new_fence > stored_fence then
+  redis.call('SET', fence_key, fence, 'PX', fence_ttl(new_fence, now, redis.call('PTTL', lock_key)))
 end
 return 1

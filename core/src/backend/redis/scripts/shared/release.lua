@@ -1,14 +1,15 @@
--- KEYS holders fence label queue  ARGV token window_ms prefix rest_ms
--- Ends our hold, or our waiting, and lets in those that have room now. With rest_ms our hold runs out after that time
--- instead. Replies 1 if we held, or 0.
+-- Removes the token from the holders or from the queue, and admits the waiters that now have room. With a delay_ms above 0, the holder
+-- expires after that time instead. Replies 1 if the token was a holder, or 0.
+local lock_key, fence_key, metadata_key, queue_key = unpack(KEYS)
+local token, window_ms, prefix, delay_ms = unpack(ARGV)
+delay_ms = tonumber(delay_ms) or 0
 -- include shared/holders.lua
-if expire() then return 0 end
-local rest_ms = tonumber(ARGV[4]) or 0
-local rests = rest_ms > 0 and holds(ARGV[1])
-local held = leave(ARGV[1])
-if rests then hold(ARGV[1], rest_ms) end
-if held or redis.pcall('ZREM', KEYS[4], ARGV[1]) == 1 then
-  local head = admit(ARGV[3], ARGV[2])
-  if head then tell_first(ARGV[3], free_in(), head) end
+if remove_expired() then return 0 end
+local is_delayed = delay_ms > 0 and is_holder(token)
+local was_holder = remove_holder(token)
+if is_delayed then add_holder(token, delay_ms) end
+if was_holder or redis.pcall('ZREM', queue_key, token) == 1 then
+  local head = admit_waiters(prefix, window_ms)
+  if head then notify_first(prefix, next_expiry_ms(), head) end
 end
-return held and 1 or 0
+return was_holder and 1 or 0

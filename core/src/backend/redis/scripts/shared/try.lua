@@ -1,56 +1,60 @@
--- KEYS holders fence label queue  ARGV token ttl_ms proposal_us label enqueue ticket window_ms prefix inquire
--- As try.lua of a lock, where several can hold: comes in if there is room and nobody who is alive waits for it longer. With
--- enqueue = 2 it stands in no queue, as no message reaches it, but asks again soon.
+-- Like ../try.lua, for a shared lock: admits the token if there is room and no live waiter is ahead. With if_busy = 2 the client cannot
+-- receive notifications, so it polls instead of queueing.
+local lock_key, fence_key, metadata_key, queue_key = unpack(KEYS)
+local token, ttl_ms, proposal_us, label, if_busy, ticket, window_ms, prefix, inquire = unpack(ARGV)
+ttl_ms = tonumber(ttl_ms)
 -- include shared/holders.lua
-local token, ttl, window, prefix = ARGV[1], tonumber(ARGV[2]), ARGV[7], ARGV[8]
-local wrong = expire()
-if wrong then return wrong end
-local blocked = admit(prefix, window, token)
--- A writer that polls is not kept out by the readers that it keeps out.
-if ARGV[5] == '2' and mode(token) == 'w' and redis.call('ZCARD', KEYS[1]) == 0 then blocked = nil end
-local mine = completes(token)
+local err = remove_expired()
+if err then return err end
+local blocker = admit_waiters(prefix, window_ms, token)
+-- A polling writer is not blocked by the readers that it blocks itself.
+if if_busy == '2' and mode_of(token) == 'w' and redis.call('ZCARD', lock_key) == 0 then blocker = nil end
+local is_granted = validate_grant(token)
+
 -- Readers do not exclude each other, so they all have the same fingerprint.
-local function busy(reply)
-  if ARGV[9] ~= '1' then return reply end
-  local holder = redis.call('ZRANGE', KEYS[1], 0, 0)[1]
-  reply[6] = holder and mode(holder) == 'w' and redis.sha1hex(holder) or 'readers'
+local function with_fingerprint(reply)
+  if inquire ~= '1' then return reply end
+  local holder = redis.call('ZRANGE', lock_key, 0, 0)[1]
+  reply[6] = holder and mode_of(holder) == 'w' and redis.sha1hex(holder) or 'readers'
   return reply
 end
-if not mine and (blocked or not room(token)) then
-  if ARGV[5] ~= '1' then
-    if ARGV[5] == '2' and mode(token) == 'w' then keep_readers_out() end
-    return busy({0, free_in(), -1, 0, now_us()})
+
+if not is_granted and (blocker or not has_room(token)) then
+  if if_busy ~= '1' then
+    if if_busy == '2' and mode_of(token) == 'w' then block_readers() end
+    return with_fingerprint({0, next_expiry_ms(), -1, 0, now_us()})
   end
-  local ticket = stand(token, ARGV[6])
+  ticket = enqueue(token, ticket)
   if type(ticket) == 'table' then return ticket end
-  -- Whether all that wait know of the same number of permits can be seen by any other.
-  local _, known = permits(token)
-  local others = known > 0 and redis.call('ZRANGE', KEYS[4], 0, 1) or {}
-  local _, other = permits(others[1] == token and others[2] or others[1] or token)
-  if known ~= other then
-    local noted = redis.pcall('HGET', KEYS[3], 'permits')
-    local most = math.max(known, other, type(noted) == 'string' and tonumber(noted) or 0)
-    note('permits', text(most), math.max(free_in(), 0) + 5000)
+  -- Comparing with any one other waiter is enough to detect that the waiters disagree about the capacity.
+  local _, capacity = permits_of(token)
+  local waiters = capacity > 0 and redis.call('ZRANGE', queue_key, 0, 1) or {}
+  local _, other_capacity = permits_of(waiters[1] == token and waiters[2] or waiters[1] or token)
+  if capacity ~= other_capacity then
+    local recorded = redis.pcall('HGET', metadata_key, 'permits')
+    local largest = math.max(capacity, other_capacity, type(recorded) == 'string' and tonumber(recorded) or 0)
+    set_metadata('permits', format_int(largest), math.max(next_expiry_ms(), 0) + 5000)
   end
-  -- An earlier ticket than those that wait may have room.
-  local is_first = redis.call('ZRANK', KEYS[4], token) == 0
-  if is_first then admit(prefix, window, token) end
-  mine = completes(token)
-  if not mine then
-    if is_first and ARGV[9] == '1' then
-      for _, owner in ipairs(redis.call('ZRANGE', KEYS[1], 0, -1)) do
-        redis.pcall('PUBLISH', channel(prefix, owner), 'inquire ' .. owner .. ' ' .. ticket .. ' ' .. KEYS[1])
+  -- With an earlier ticket than all other waiters, the token may have room after all.
+  local is_first = redis.call('ZRANK', queue_key, token) == 0
+  if is_first then admit_waiters(prefix, window_ms, token) end
+  is_granted = validate_grant(token)
+  if not is_granted then
+    if is_first and inquire == '1' then
+      for _, owner in ipairs(redis.call('ZRANGE', lock_key, 0, -1)) do
+        redis.pcall('PUBLISH', channel_of(prefix, owner), 'inquire ' .. owner .. ' ' .. ticket .. ' ' .. lock_key)
       end
     end
-    -- Where only the first keeps it out, that one may be asleep.
-    return busy(in_queue(token, ticket, room(token) and math.min(free_in(), 5000) or free_in()))
+    -- If only the first waiter blocks the token, check again within 5 s, because that waiter may be stalled.
+    return with_fingerprint(queued_reply(token, ticket, has_room(token) and math.min(next_expiry_ms(), 5000) or next_expiry_ms()))
   end
 end
--- A writer that has it already keeps its fence: nobody else can have taken one.
-local fence = mine and mode(token) == 'w' and tonumber(redis.call('GET', KEYS[2]) or '')
-fence = fence or new_fence(token, ARGV[3], ttl)
+
+-- A writer that already holds the lock keeps its fence, because nobody else can have been issued one.
+local fence = is_granted and mode_of(token) == 'w' and tonumber(redis.call('GET', fence_key) or '')
+fence = fence or fence_for(token, proposal_us, ttl_ms)
 if type(fence) == 'table' then return fence end
-redis.pcall('ZREM', KEYS[4], token)
-if mode(token) == 'w' then redis.pcall('HDEL', KEYS[3], 'writer') end
-hold(token, ttl, ARGV[4])
+redis.pcall('ZREM', queue_key, token)
+if mode_of(token) == 'w' then redis.pcall('HDEL', metadata_key, 'writer') end
+add_holder(token, ttl_ms, label)
 return {1, fence}

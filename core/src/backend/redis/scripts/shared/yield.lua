@@ -1,15 +1,15 @@
--- KEYS holders fence label queue  ARGV token fence ticket window_ms prefix
--- As yield.lua of a lock, where several can hold.
+-- Like ../yield.lua, for a shared lock.
+local lock_key, fence_key, metadata_key, queue_key = unpack(KEYS)
+local token, fence, ticket, window_ms, prefix = unpack(ARGV)
 -- include shared/holders.lua
-local token, ticket = ARGV[1], tonumber(ARGV[3])
-expire()
-if not holds(token) or (mode(token) == 'w' and redis.call('GET', KEYS[2]) ~= ARGV[2]) then
-  return {0, free_in(), -1, 0}
+remove_expired()
+if not is_holder(token) or (mode_of(token) == 'w' and redis.call('GET', fence_key) ~= fence) then
+  return {0, next_expiry_ms(), -1, 0}
 end
-local head = admit(ARGV[5], ARGV[4])
-local score = head and tonumber(redis.call('ZSCORE', KEYS[4], head))
-if not head or score > ticket or (score == ticket and head > token) then return {1, tonumber(ARGV[2])} end
-leave(token)
-redis.call('ZADD', KEYS[4], ARGV[3], token)
-admit(ARGV[5], ARGV[4])
-return in_queue(token, ARGV[3], free_in())
+local head = admit_waiters(prefix, window_ms)
+local head_ticket, own_ticket = head and tonumber(redis.call('ZSCORE', queue_key, head)), tonumber(ticket)
+if not head or head_ticket > own_ticket or (head_ticket == own_ticket and head > token) then return {1, tonumber(fence)} end
+remove_holder(token)
+redis.call('ZADD', queue_key, ticket, token)
+admit_waiters(prefix, window_ms)
+return queued_reply(token, ticket, next_expiry_ms())
