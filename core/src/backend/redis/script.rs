@@ -1,4 +1,4 @@
-//! Our Lua scripts, and one call of one of them or of a command.
+//! The Lua scripts in `scripts/`, and [`Call`]: one request to run a script or a command.
 
 use crate::backend::binary_key;
 use crate::backend::redis::reply_shape::Shape;
@@ -7,20 +7,23 @@ use std::ops::Range;
 use std::sync::{LazyLock, OnceLock};
 use std::time::Duration;
 
-/// A script by its file in `scripts/`.
+/// A Lua script with its includes expanded.
 pub(crate) struct Script {
     pub text: String,
     pub sha: String,
-    /// See [`Script::with_exact_keys`].
-    exact: OnceLock<Box<Script>>,
+    file: &'static str,
+    /// Whether it grants or extends a lock, or stores what replaces one. It then replies 1 first, and has written its second key.
+    grants: bool,
     shape: Shape,
+    /// The variant for exact keys, once that has been used.
+    exact: OnceLock<Box<Script>>,
 }
 
 impl Script {
-    /// A line `-- include FILE` stands for that file.
-    fn new(text: &str) -> Script {
-        // In an order in which none includes one before it.
-        let text = text
+    /// Replaces each line `-- include FILE` with that file.
+    fn expand(source: &str) -> Script {
+        // A file may include only files that come later in this list.
+        let text = source
             .replace("-- include shared/holders.lua\n", include_str!("scripts/shared/holders.lua"))
             .replace("-- include bucket.lua\n", include_str!("scripts/bucket.lua"))
             .replace("-- include window.lua\n", include_str!("scripts/window.lua"))
@@ -34,67 +37,51 @@ impl Script {
     }
 
     fn of(text: String) -> Script {
-        Script {
-            sha: redis::Script::new(&text).get_hash().to_owned(),
-            text,
-            shape: Shape::ScriptResult,
-            exact: OnceLock::new(),
-        }
+        let sha = redis::Script::new(&text).get_hash().to_owned();
+        Script { text, sha, file: "", grants: false, shape: Shape::ScriptResult, exact: OnceLock::new() }
     }
 
-    /// This lock script inside `exact.lua`, which takes three more keys.
+    /// Returns this lock script wrapped in `exact.lua`, which takes three more keys.
     fn with_exact_keys(&'static self) -> &'static Script {
         self.exact.get_or_init(|| {
-            let wrapper = include_str!("scripts/exact.lua");
-            let wrapper = wrapper.replace("WRAPPED_FILE", file_of(self.sha.as_bytes()).unwrap_or_default());
-            Box::new(Script { shape: self.shape, ..Script::of(wrapper.replace("-- WRAPPED_TEXT\n", &self.text)) })
+            let wrapper = include_str!("scripts/exact.lua").replace("WRAPPED_FILE", self.file);
+            let wrapped = Script::of(wrapper.replace("-- WRAPPED_TEXT\n", &self.text));
+            Box::new(Script { file: self.file, grants: self.grants, shape: self.shape, ..wrapped })
         })
     }
 
-    /// This script, and its variant for exact keys if that has been used.
-    fn variants(&self) -> impl Iterator<Item = &Script> {
-        [self].into_iter().chain(self.exact.get().map(|exact| &**exact))
-    }
-
-    /// This script behind the caller's own, which it calls as `update(KEYS, ARGV)`. That comes first, so that an error in it
-    /// names the line that the caller knows.
+    /// Prepends the user's script as the function `update(KEYS, ARGV)`. It comes first so that its errors have the user's line numbers.
     pub(crate) fn after(&self, update: &str) -> Script {
         Script::of(format!("local function update(KEYS, ARGV) {update}\nend\n{}", self.text))
     }
 }
 
 macro_rules! scripts {
-    ($($name:ident = $file:literal;)*) => {
-        $(pub(crate) static $name: LazyLock<Script> =
-            LazyLock::new(|| Script {
-                shape: Shape::of_script($file),
-                ..Script::new(include_str!(concat!("scripts/", $file)))
-            });)*
+    ($($name:ident = $file:literal $(, grants: $grants:literal)?;)*) => {
+        $(pub(crate) static $name: LazyLock<Script> = LazyLock::new(|| {
+            let script = Script::expand(include_str!(concat!("scripts/", $file)));
+            Script { file: $file, shape: Shape::of_script($file), $(grants: $grants,)? ..script }
+        });)*
 
         static ALL: &[&LazyLock<Script>] = &[$(&$name),*];
-
-        /// The file of the script with this hash.
-        pub fn file_of(sha: &[u8]) -> Option<&'static str> {
-            ALL.iter().position(|script| script.variants().any(|it| it.sha.as_bytes() == sha)).map(|place| [$($file),*][place])
-        }
     };
 }
 
 scripts! {
-    TRY = "try.lua";
-    CLAIM = "claim.lua";
+    TRY = "try.lua", grants: true;
+    CLAIM = "claim.lua", grants: true;
     YIELD = "yield.lua";
-    RAISE = "raise.lua";
-    EXTEND = "extend.lua";
-    REPAIR = "repair.lua";
+    RAISE = "raise.lua", grants: true;
+    EXTEND = "extend.lua", grants: true;
+    REPAIR = "repair.lua", grants: true;
     CHECK = "check.lua";
     RELEASE = "release.lua";
     INSPECT = "inspect.lua";
-    ADOPT = "adopt.lua";
+    ADOPT = "adopt.lua", grants: true;
     WHO = "who.lua";
     WAITERS = "waiters.lua";
     PLAIN = "plain.lua";
-    BREAK = "break.lua";
+    BREAK = "break.lua", grants: true;
     OUTDATE = "outdate.lua";
     COMPARE_AND_SET = "compare_and_set.lua";
     COUNT = "count.lua";
@@ -105,144 +92,126 @@ scripts! {
     FENCED_UPDATE = "fenced_update.lua";
     RATE = "rate.lua";
     RATE_SEVERAL = "rate_several.lua";
-    TAKE_ALL = "take_all.lua";
+    TAKE_ALL = "take_all.lua", grants: true;
     ATTEMPT = "attempt.lua";
-    KEEP_RESULT = "keep_result.lua";
+    KEEP_RESULT = "keep_result.lua", grants: true;
     READ_JOB = "read_job.lua";
     SYNC_JOB = "sync_job.lua";
     KEEP_DELAY = "keep_delay.lua";
-    SHARED_TRY = "shared/try.lua";
-    SHARED_CLAIM = "shared/claim.lua";
+    SHARED_TRY = "shared/try.lua", grants: true;
+    SHARED_CLAIM = "shared/claim.lua", grants: true;
     SHARED_YIELD = "shared/yield.lua";
-    SHARED_RAISE = "shared/raise.lua";
-    SHARED_EXTEND = "shared/extend.lua";
-    SHARED_REPAIR = "shared/repair.lua";
+    SHARED_RAISE = "shared/raise.lua", grants: true;
+    SHARED_EXTEND = "shared/extend.lua", grants: true;
+    SHARED_REPAIR = "shared/repair.lua", grants: true;
     SHARED_CHECK = "shared/check.lua";
     SHARED_RELEASE = "shared/release.lua";
-    SHARED_ADOPT = "shared/adopt.lua";
+    SHARED_ADOPT = "shared/adopt.lua", grants: true;
     SHARED_INSPECT = "shared/inspect.lua";
     SHARED_OUTDATE = "shared/outdate.lua";
-    SHARED_BREAK = "shared/break.lua";
+    SHARED_BREAK = "shared/break.lua", grants: true;
     REWRITE = "rewrite.lua";
     REQUEUE = "requeue.lua";
 }
 
-/// Those by which somebody gets a lock, keeps it, or leaves what stands in its place. If so they reply 1 first, and have written the second of
-/// their keys.
-static GRANTING: &[&LazyLock<Script>] = &[
-    &TRY,
-    &TAKE_ALL,
-    &CLAIM,
-    &RAISE,
-    &EXTEND,
-    &REPAIR,
-    &ADOPT,
-    &BREAK,
-    &KEEP_RESULT,
-    &SHARED_TRY,
-    &SHARED_CLAIM,
-    &SHARED_RAISE,
-    &SHARED_EXTEND,
-    &SHARED_REPAIR,
-    &SHARED_ADOPT,
-    &SHARED_BREAK,
-];
+fn find_by_sha(sha: &[u8]) -> Option<&'static Script> {
+    let mut variants = ALL.iter().flat_map(|&script| [Some(&**script), script.exact.get().map(Box::as_ref)]).flatten();
+    variants.find(|script| script.sha.as_bytes() == sha)
+}
 
-/// The command that the script with this hash calls in this line (from 1), if it is one only.
+/// Returns the file name of the script with this hash.
+#[cfg(quorlock_sim)]
+pub fn file_of(sha: &[u8]) -> Option<&'static str> {
+    find_by_sha(sha).map(|script| script.file)
+}
+
+/// Returns the command that the script with this hash calls on this line (counted from 1), if there is exactly one.
 pub(crate) fn called_in(sha: &str, line: usize) -> Option<&'static str> {
-    let script: &'static Script = ALL.iter().flat_map(|script| script.variants()).find(|script| script.sha == sha)?;
-    let mut calls = script.text.lines().nth(line.checked_sub(1)?)?.split("call('").skip(1);
+    let mut calls = find_by_sha(sha.as_bytes())?.text.lines().nth(line.checked_sub(1)?)?.split("call('").skip(1);
     let command = calls.next()?.split('\'').next();
     command.filter(|_| calls.next().is_none())
 }
 
-/// What a server is to do.
-enum What {
+enum Operation {
     Script(&'static Script),
-    /// A script that has the caller's own text in it.
-    Composed(Script),
+    /// A script that contains the user's own Lua code.
+    UserScript(Script),
     Command(&'static str),
 }
 
-impl What {
-    /// The script, or the command's name.
+impl Operation {
+    /// Returns the script, or the command's name as the error.
     fn script(&self) -> Result<&Script, &'static str> {
         match self {
-            What::Script(script) => Ok(script),
-            What::Composed(script) => Ok(script),
-            What::Command(name) => Err(name),
+            Operation::Script(script) => Ok(script),
+            Operation::UserScript(script) => Ok(script),
+            Operation::Command(name) => Err(name),
         }
     }
 }
 
-/// One call: what travels to a server.
+/// One request to a server.
 pub(crate) struct Call {
-    what: What,
-    /// With a script by its hash.
+    operation: Operation,
+    /// For a script, this is an `EVALSHA`.
     command: Cmd,
-    /// Which of its words are keys.
+    /// The positions of the keys among the command's arguments.
     keys: Range<usize>,
     /// The encoded form of each key that is not UTF-8, in order.
     binary_keys: Vec<String>,
-    /// Running twice is not as good as once: never sent again when no answer came.
+    /// The call is not idempotent, so it is never resent after a missing reply.
     pub once: bool,
-    /// The TTL of the free lock that it would take.
+    /// The TTL of the new lease, if the call may acquire a free lock.
     pub takes: Option<Duration>,
-    /// Its caller waits anyhow: a late answer is as good, and to ask again would make a busy server later still.
+    /// The caller tolerates a late reply. Retrying would only slow a busy server down further.
     pub unhurried: bool,
 }
 
 impl Call {
-    pub(crate) fn new(
-        script: &'static LazyLock<Script>,
-        keys: impl IntoIterator<Item = impl AsRef<str>> + Clone,
-    ) -> Call {
-        Call { once: false, ..Call::make(What::Script(script), keys, Vec::new()) }
+    /// Calls an idempotent script.
+    pub(crate) fn new(script: &'static Script, keys: impl IntoIterator<Item: AsRef<str>> + Clone) -> Call {
+        Call { once: false, ..Call::build(Operation::Script(script), keys, Vec::new()) }
     }
 
-    /// As [`Call::new`], for a lock with `exact_keys`: `keys` end with those that `exact.lua` takes.
-    pub(crate) fn with_exact_keys(
-        script: &'static LazyLock<Script>,
-        keys: impl IntoIterator<Item = impl AsRef<str>> + Clone,
-    ) -> Call {
-        Call { once: false, ..Call::make(What::Script(script.with_exact_keys()), keys, Vec::new()) }
+    /// Like [`Call::new`], for a lock with `exact_keys`. `keys` must end with the three that `exact.lua` takes.
+    pub(crate) fn with_exact_keys(script: &'static Script, keys: impl IntoIterator<Item: AsRef<str>> + Clone) -> Call {
+        Call::new(script.with_exact_keys(), keys)
     }
 
-    /// The same call with more arguments: one, or a tuple of them.
+    /// Appends one argument, or a tuple of arguments.
     pub(crate) fn with(mut self, args: impl ToRedisArgs) -> Call {
         self.command.arg(args);
         self
     }
 
-    /// The same call, whose caller waits anyhow.
     pub(crate) fn unhurried(self) -> Call {
         Call { unhurried: true, ..self }
     }
 
-    /// A script that is not to run twice.
-    pub(crate) fn once(script: &'static LazyLock<Script>, keys: &[&str], args: Vec<Vec<u8>>) -> Call {
-        Call::make(What::Script(script), keys, args)
+    /// Calls a script that must not run twice.
+    pub(crate) fn once(script: &'static Script, keys: &[&str], args: Vec<Vec<u8>>) -> Call {
+        Call::build(Operation::Script(script), keys, args)
     }
 
-    /// As [`Call::once`], of a script made by [`Script::after`].
+    /// Calls a script from [`Script::with_user_script`], which must not run twice.
     pub(crate) fn composed(script: Script, keys: &[&str], args: Vec<Vec<u8>>) -> Call {
-        Call::make(What::Composed(script), keys, args)
+        Call::build(Operation::UserScript(script), keys, args)
     }
 
-    /// A command that is not to run twice: its keys come first.
+    /// Calls a command that must not run twice. The keys are its first arguments.
     pub(crate) fn command(name: &'static str, keys: &[&str], args: Vec<Vec<u8>>) -> Call {
-        Call::make(What::Command(name), keys, args)
+        Call::build(Operation::Command(name), keys, args)
     }
 
-    /// A command with one argument that only reads, and so may be sent again.
+    /// Calls a read-only command with one argument. It may be resent.
     pub(crate) fn query(name: &'static str, argument: &str) -> Call {
         Call { once: false, ..Call::command(name, &[], Vec::new()).with(argument) }
     }
 
-    fn make(what: What, keys: impl IntoIterator<Item = impl AsRef<str>> + Clone, args: Vec<Vec<u8>>) -> Call {
-        // Room for a try.
+    fn build(operation: Operation, keys: impl IntoIterator<Item: AsRef<str>> + Clone, args: Vec<Vec<u8>>) -> Call {
+        // The capacity is enough for an acquire.
         let (mut command, count) = (Cmd::with_capacity(17, 384), keys.clone().into_iter().count());
-        match what.script() {
+        match operation.script() {
             Ok(script) => command.arg(("EVALSHA", &script.sha, count)),
             Err(name) => command.arg(name),
         };
@@ -257,53 +226,49 @@ impl Call {
             }
         }
         args.into_iter().for_each(|arg| _ = command.arg(arg));
-        Call { what, command, keys: first..first + count, binary_keys, once: true, takes: None, unhurried: false }
+        Call { operation, command, keys: first..first + count, binary_keys, once: true, takes: None, unhurried: false }
     }
 
-    fn words(&self) -> impl Iterator<Item = &[u8]> {
-        self.command.args_iter().filter_map(|word| if let Arg::Simple(bytes) = word { Some(bytes) } else { None })
+    fn args(&self) -> impl Iterator<Item = &[u8]> {
+        self.command.args_iter().filter_map(|arg| if let Arg::Simple(bytes) = arg { Some(bytes) } else { None })
     }
 
     fn keys(&self) -> impl Iterator<Item = &str> {
         let mut encoded = self.binary_keys.iter().map(String::as_str);
-        let keys = self.words().take(self.keys.end).skip(self.keys.start);
+        let keys = self.args().take(self.keys.end).skip(self.keys.start);
         keys.filter_map(move |key| str::from_utf8(key).ok().or_else(|| encoded.next()))
     }
 
-    /// The first of its keys.
     pub(crate) fn key(&self) -> Option<&str> {
         self.keys().next()
     }
 
-    /// The key that it has written if it replies 1 and somebody has a lock by it: its fence.
+    /// For a script that grants a lock: the key that it has written if it replies 1, usually the fence key.
     pub(crate) fn grants(&self) -> Option<&str> {
-        let What::Script(script) = self.what else { return None };
-        let grants =
-            GRANTING.iter().flat_map(|granting| granting.variants()).any(|granting| std::ptr::eq(granting, script));
-        self.keys().nth(1).filter(|_| grants)
+        self.keys().nth(1).filter(|_| self.operation.script().is_ok_and(|script| script.grants))
     }
 
-    /// The shape that its reply must have.
+    /// The shape that the reply must have.
     pub(crate) fn shape(&self) -> Shape {
-        self.what.script().map_or_else(Shape::of_command, |script| script.shape)
+        self.operation.script().map_or_else(Shape::of_command, |script| script.shape)
     }
 
-    /// How many bytes its arguments have.
+    /// The size in bytes of the arguments after the keys.
     pub(crate) fn bytes(&self) -> usize {
-        self.words().skip(self.keys.end).map(<[u8]>::len).sum()
+        self.args().skip(self.keys.end).map(<[u8]>::len).sum()
     }
 
-    /// The command that names the script by its hash.
+    /// The command to send. A script is identified by its hash.
     pub(crate) fn short(&self) -> &Cmd {
         &self.command
     }
 
-    /// The command with the script's full text, for a server that does not have it.
+    /// The command with the script's source, for a server that has not cached it.
     pub(crate) fn full(&self) -> Cmd {
-        let Ok(script) = self.what.script() else { return self.command.clone() };
+        let Ok(script) = self.operation.script() else { return self.command.clone() };
         let mut command = redis::cmd("EVAL");
         command.arg(&script.text);
-        self.words().skip(2).for_each(|word| _ = command.arg(word));
+        self.args().skip(2).for_each(|arg| _ = command.arg(arg));
         command
     }
 }
@@ -314,10 +279,13 @@ mod tests {
 
     #[test]
     fn every_script_names_its_keys_and_arguments_first() {
-        for s in ALL {
-            assert!(s.text.starts_with("-- KEYS "), "{}", s.text);
-            assert!(!s.text.contains("#!lua") && !s.text.contains("-- include"));
-            assert_eq!(s.sha.len(), 40);
+        for Script { file, text, sha, .. } in ALL.iter().map(|script| &***script) {
+            let first_statement = text.lines().find(|line| !line.starts_with("--")).unwrap();
+            assert!(first_statement.starts_with("local ") && first_statement.contains("KEYS"), "{file}");
+            let mut indexed = (1..20).flat_map(|n| [format!("KEYS[{n}]"), format!("ARGV[{n}]")]);
+            assert_eq!(indexed.find(|indexed| text.contains(indexed)), None, "{file}");
+            assert!(!text.contains("#!lua") && !text.contains("-- include"));
+            assert_eq!(sha.len(), 40);
         }
     }
 }
