@@ -1,125 +1,121 @@
 //! The restart guard of one server: identifies it on each new connection, and tracks its grace period.
 
-use crate::backend::vote::Vote;
-use crate::runtime::sync::Locked;
-
+use super::age::Age;
+use super::members::{Identity, Members};
+use super::roster::{self, Roster};
 use crate::backend::redis::connection::dial::Route;
 use crate::backend::redis::info::{self, Info, Run};
 use crate::backend::redis::reply::NODES;
+use crate::backend::vote::Vote;
 use crate::error::backend::BackendError;
 use crate::net::url::Address;
 use crate::options::ClientSettings;
 use crate::runtime::clock::{Clock, Moment, SystemClock};
 use crate::runtime::events;
-use super::members::{Age, Introduction, Members};
+use crate::runtime::sync::Locked;
+use futures_util::future::OptionFuture;
 use redis::aio::MultiplexedConnection;
-use super::roster::{self, Roster};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-/// How long holders come first.
 const GRACE_PERIOD: Duration = Duration::from_secs(2);
-const HOLDERS_FIRST: &str = "grace period after a restart or failover: previous holders restore their locks first";
-/// The timeout for the promotion note, and the pause after a failed update of the roster.
-const BOOKKEEPING: Duration = Duration::from_secs(1);
+const IN_GRACE_PERIOD: &str = "grace period after a restart or failover: previous holders restore their locks first";
+const CANNOT_RECORD_PROMOTION: &str =
+    "cannot record when the server was promoted: the restart guard starts again on each connection";
+/// The timeout for recording a promotion, and the delay after a failed roster update.
+const BOOKKEEPING_TIME: Duration = Duration::from_secs(1);
 
-/// What one client knows of one server's past.
+/// What one client knows about one server's restarts and failovers.
 pub(crate) struct RestartGuard {
-    /// The server's index among those of the client.
-    place: usize,
+    /// The server's index among the client's servers.
+    index: usize,
     members: Arc<Members>,
-    /// Whether its grants are confirmed on other connections, which must lead to the same server.
-    confirmed: bool,
+    /// Whether grants wait for replicas. That uses other connections, which must lead to the same server.
+    confirms_replicas: bool,
     prefix: String,
-    /// When a restart or a replacement was last noticed; 0 for never.
-    changed: AtomicU64,
+    restarted_at: AtomicU64,
     grace: Mutex<Grace>,
-    /// Notified when the grace period starts to wait for the server.
-    unwritable: Notify,
-    /// It is a node of a cluster.
-    cluster: AtomicBool,
+    /// Notified when `grace` becomes pending.
+    grace_pending: Notify,
+    is_cluster: AtomicBool,
     on_change: Arc<dyn Fn() + Send + Sync>,
-    told: AtomicBool,
-    warned_of_eviction: AtomicBool,
-    warned_of_gap: AtomicBool,
+    holders_notified: AtomicBool,
+    warned_eviction: AtomicBool,
+    warned_degraded: AtomicBool,
 }
 
 enum Grace {
-    /// It has not begun, because the server has accepted no write yet. Attempts fail with this.
+    /// The grace period has not begun, because the server has not accepted a write yet. Acquires fail with this error.
     Pending(BackendError),
     Since(Moment),
 }
 
-/// What a server has said about itself on a new connection. It takes effect with [`RestartGuard::adopt`].
+/// The result of identifying a server on a new connection. It takes effect in [`RestartGuard::on_connected`].
 pub(crate) struct Standing {
     pub run: Option<Run>,
-    introduction: Option<Introduction>,
-    /// Why it cannot accept writes yet, if that has shown.
-    unwritable: Option<BackendError>,
+    identity: Option<Identity>,
+    /// Why the server cannot accept writes yet, if a request has revealed that.
+    write_error: Option<BackendError>,
 }
 
 impl RestartGuard {
     /// `on_change` is called when holders should restore their locks.
     pub(crate) fn new(
         settings: &ClientSettings,
-        place: usize,
+        index: usize,
         members: Arc<Members>,
         on_change: Arc<dyn Fn() + Send + Sync>,
     ) -> RestartGuard {
         RestartGuard {
-            place,
+            index,
             members,
-            confirmed: settings.confirm_replicas > 0,
+            confirms_replicas: settings.confirm_replicas > 0,
             prefix: settings.prefix.clone(),
-            changed: AtomicU64::new(0),
+            restarted_at: AtomicU64::new(0),
             grace: Mutex::new(Grace::Since(Moment(0))),
-            unwritable: Notify::new(),
-            cluster: AtomicBool::new(false),
+            grace_pending: Notify::new(),
+            is_cluster: AtomicBool::new(false),
             on_change,
-            told: AtomicBool::new(true),
-            warned_of_eviction: AtomicBool::new(false),
-            warned_of_gap: AtomicBool::new(false),
+            holders_notified: AtomicBool::new(true),
+            warned_eviction: AtomicBool::new(false),
+            warned_degraded: AtomicBool::new(false),
         }
     }
 
-    /// The same for a server that has just taken the place of another, perhaps without the last of its locks.
+    /// Marks the server as one that has just replaced another, and may lack the most recent locks.
     pub(crate) fn of_successor(self) -> RestartGuard {
-        self.note_change(BackendError::not_sent(HOLDERS_FIRST));
+        self.record_restart(BackendError::not_sent(IN_GRACE_PERIOD));
         self
     }
 
-    fn grace(&self) -> MutexGuard<'_, Grace> {
-        self.grace.locked()
-    }
-
-    fn note_change(&self, why: BackendError) {
-        *self.grace() = Grace::Pending(why);
-        self.changed.store(SystemClock.now().0, Ordering::Release);
-        self.told.store(false, Ordering::Release);
-        self.unwritable.notify_waiters();
+    fn record_restart(&self, reason: BackendError) {
+        *self.grace.locked() = Grace::Pending(reason);
+        self.restarted_at.store(SystemClock.now().0, Ordering::Release);
+        self.holders_notified.store(false, Ordering::Release);
+        self.grace_pending.notify_waiters();
     }
 
     /// A server that is loading has restarted, and a replica may be promoted without the latest locks. Both get a grace period.
-    pub(crate) fn note_failure(&self, failure: &BackendError) {
-        if failure.read_only() {
-            self.members.distrust(self.place);
+    pub(crate) fn note_failure(&self, error: &BackendError) {
+        if error.read_only() {
+            self.members.on_replica_detected(self.index);
         }
-        if (failure.read_only() || failure.code == "LOADING") && matches!(*self.grace(), Grace::Since(_)) {
-            self.note_change(BackendError { maybe_applied: false, script_aborted: false, ..failure.clone() });
+        if (error.read_only() || error.code == "LOADING") && matches!(*self.grace.locked(), Grace::Since(_)) {
+            self.record_restart(BackendError { maybe_applied: false, script_aborted: false, ..error.clone() });
         }
     }
 
-    /// Waits until the grace period needs to know whether the server accepts writes.
+    /// Waits until a grace period is pending. The caller then probes the server until it accepts writes.
     pub(crate) async fn awaits_writes(&self) {
         loop {
-            let unwritable = self.unwritable.notified();
-            if matches!(*self.grace(), Grace::Pending(_)) {
+            let notified = self.grace_pending.notified();
+            if matches!(*self.grace.locked(), Grace::Pending(_)) {
                 return;
             }
-            unwritable.await;
+            notified.await;
         }
     }
 
@@ -128,91 +124,87 @@ impl RestartGuard {
         format!("{}boot:probe", self.prefix)
     }
 
-    /// The server has rejected a write for now.
-    pub(crate) fn rejects_writes(&self, failure: BackendError) {
-        *self.grace() = Grace::Pending(BackendError { maybe_applied: false, ..failure });
+    /// Records that the server has temporarily rejected a write.
+    pub(crate) fn rejects_writes(&self, error: BackendError) {
+        *self.grace.locked() = Grace::Pending(BackendError { maybe_applied: false, ..error });
     }
 
-    /// Whether the server must introduce itself again, now that it accepts writes. `late`: it did not at the first probe.
+    /// Whether the server must be identified again, now that it accepts writes. `late` means that it rejected the first probe.
     pub(crate) fn needs_meeting(&self, late: bool) -> bool {
-        self.members.is_guarded() && (late || matches!(&*self.grace(), Grace::Pending(why) if why.is_temporary()))
+        self.members.guarded
+            && (late || matches!(&*self.grace.locked(), Grace::Pending(reason) if reason.is_temporary()))
     }
 
-    /// Begins the grace period. `late`: holders may have tried too early to restore their locks.
+    /// Begins the grace period. If `late`, holders are notified again, because they may have tried to restore their locks too early.
     pub(crate) fn accepts_writes(&self, late: bool) {
         let now = SystemClock.now();
-        *self.grace() = Grace::Since(now);
+        *self.grace.locked() = Grace::Since(now);
         if late {
-            self.changed.store(now.0, Ordering::Release);
-            self.told.store(false, Ordering::Release);
+            self.restarted_at.store(now.0, Ordering::Release);
+            self.holders_notified.store(false, Ordering::Release);
         }
         self.tell();
     }
 
     pub(crate) fn note_kind(&self, info: &Info) {
-        self.cluster.store(info.cluster, Ordering::Relaxed);
+        self.is_cluster.store(info.cluster, Ordering::Relaxed);
     }
 
-    /// Whether the server has said that it is a node of a cluster.
+    /// Whether the server has reported that it is a cluster node.
     pub(crate) fn is_cluster(&self) -> bool {
-        self.cluster.load(Ordering::Relaxed)
+        self.is_cluster.load(Ordering::Relaxed)
     }
 
-    /// Whether a connection may be used only when the server has said who it is. Otherwise the first call need not wait for that.
+    /// Whether the server must be identified before a new connection is used. Otherwise the first request does not wait for that.
     pub(crate) fn asks_first(&self) -> bool {
-        self.members.is_guarded()
-            || self.confirmed
+        self.members.guarded
+            || self.confirms_replicas
             || self.members.is_quorum()
             || self.changed().0 != 0
-            || self.members.has_met(self.place)
+            || self.members.was_identified(self.index)
     }
 
-    /// Asks who answers on a new connection, whose driver has to be polled meanwhile. `route` led there.
+    /// Identifies the server on a new connection, which was opened through `route`. The caller must keep polling the connection's driver.
     pub(crate) async fn meet(
         &self,
         connection: &MultiplexedConnection,
         route: &Route,
         server: &str,
     ) -> Result<Standing, BackendError> {
-        let roster =
-            async { if self.members.keeps_rosters() { Some(self.read_roster(connection).await) } else { None } };
+        let roster = OptionFuture::from(self.members.uses_rosters().then(|| self.read_roster(connection)));
         let (info, roster) = tokio::join!(biased; info::ask(connection), roster);
         let info = match info {
             Ok(info) if !info.run.is_empty() => info,
-            Ok(_) => return self.unknown("the server does not report its uptime", server),
-            Err(failure) if failure.code.is_empty() || failure.is_temporary() => return Err(failure),
-            Err(BackendError { cause, .. }) => return self.unknown(&cause, server),
+            Ok(_) => return self.unidentified("the server does not report its uptime", server),
+            Err(error) if error.code.is_empty() || error.is_temporary() => return Err(error),
+            Err(BackendError { cause, .. }) => return self.unidentified(&cause, server),
         };
-        self.check(&info, server)?;
+        self.validate(&info, server)?;
         let uptime = Age::now(info.up);
-        let (mut whole, mut unwritable) = (uptime, None);
-        if self.members.is_guarded() && info.promoted {
-            whole = match timeout(BOOKKEEPING, self.since_promotion(&info, connection, route)).await {
+        let (mut primary_age, mut write_error) = (uptime, None);
+        if self.members.guarded && info.promoted {
+            primary_age = match timeout(BOOKKEEPING_TIME, self.since_promotion(&info, connection, route)).await {
                 Ok(Ok(age)) => Age::now(age),
-                Ok(Err(failure)) => {
-                    self.note_gap(
-                        &failure,
-                        "cannot record when the server was promoted: the restart guard starts again on each connection",
-                        server,
-                    );
-                    unwritable = Some(failure).filter(BackendError::is_temporary);
+                Ok(Err(error)) => {
+                    self.warn_degraded(&error, CANNOT_RECORD_PROMOTION, server);
+                    write_error = Some(error).filter(BackendError::is_temporary);
                     Age::now(Duration::ZERO)
                 }
                 Err(_) => Age::now(Duration::ZERO),
             };
         }
         let roster = match roster {
-            Some(Ok(text)) => Some(text.of(&info.run)),
-            Some(Err(failure)) if failure.code.is_empty() => return Err(failure),
-            Some(Err(failure)) => {
-                self.note_gap(&failure, roster::UNAVAILABLE, server);
-                unwritable = unwritable.or(Some(failure).filter(BackendError::is_temporary));
+            Some(Ok(roster)) => Some(roster.owned_by(&info.run)),
+            Some(Err(error)) if error.code.is_empty() => return Err(error),
+            Some(Err(error)) => {
+                self.warn_degraded(&error, roster::UNAVAILABLE, server);
+                write_error = write_error.or(Some(error).filter(BackendError::is_temporary));
                 None
             }
             None => None,
         };
         let run = Some(Run::of(&info));
-        Ok(Standing { run, introduction: Some(Introduction { run: info.run, uptime, whole, roster }), unwritable })
+        Ok(Standing { run, identity: Some(Identity { run: info.run, uptime, primary_age, roster }), write_error })
     }
 
     async fn since_promotion(
@@ -222,22 +214,22 @@ impl RestartGuard {
         route: &Route,
     ) -> Result<Duration, BackendError> {
         match info.since_promotion(connection, &self.prefix).await {
-            // In a cluster, another node may keep the note.
+            // In a cluster, another node may own the key that records the promotion.
             Err(BackendError { redirect: Some(to), .. }) => {
                 let place = route.address.place.named(&to.host, to.port);
-                let (keeper, driver) = route.to(Address { place, ..route.address.clone() }).dial_apart().await?;
-                // It ends when the connection is dropped.
+                let (owner, driver) = route.to(Address { place, ..route.address.clone() }).dial_apart().await?;
+                // The driver ends when the connection is dropped.
                 route.process.spawn(driver);
-                info.since_promotion(&keeper, &self.prefix).await
+                info.since_promotion(&owner, &self.prefix).await
             }
-            known => known,
+            result => result,
         }
     }
 
-    /// Refuses a server that cannot be one of this client's.
-    fn check(&self, info: &Info, server: &str) -> Result<(), BackendError> {
+    /// Rejects a server that this client cannot use, and warns if it may evict locks.
+    fn validate(&self, info: &Info, server: &str) -> Result<(), BackendError> {
         if let Some(policy) = &info.evicts
-            && !self.warned_of_eviction.swap(true, Ordering::Relaxed)
+            && !self.warned_eviction.swap(true, Ordering::Relaxed)
         {
             events::warn!(
                 server,
@@ -249,7 +241,7 @@ impl RestartGuard {
             return Err(BackendError::refused(NODES));
         }
         self.note_kind(info);
-        if !self.members.reserve(self.place, &info.run) {
+        if !self.members.reserve(self.index, &info.run) {
             return Err(BackendError::refused(
                 "another URL of this client leads to the same server: a quorum needs independent servers, and the sentinels of one \
                  primary belong in one URL",
@@ -258,95 +250,97 @@ impl RestartGuard {
         Ok(())
     }
 
-    fn unknown(&self, cause: &str, server: &str) -> Result<Standing, BackendError> {
-        if self.members.is_strict() {
+    /// Handles a server that does not allow `INFO`, or reports no run ID.
+    fn unidentified(&self, cause: &str, server: &str) -> Result<Standing, BackendError> {
+        if self.members.strict {
             return Err(BackendError::refused(format!("restart_guard needs INFO (ACL permission +info), but {cause}")));
         }
         let message = "cannot detect restarts of the server: if it restarts without its data, two clients may hold the same lock; allow INFO";
-        self.note_gap(&BackendError::refused(cause), message, server);
-        Ok(Standing { run: None, introduction: None, unwritable: None })
+        self.warn_degraded(&BackendError::refused(cause), message, server);
+        Ok(Standing { run: None, identity: None, write_error: None })
     }
 
-    /// Warns once per client and server of a permanent failure that weakens the guard.
-    fn note_gap(&self, failure: &BackendError, message: &'static str, server: &str) {
-        if failure.permanent && self.members.is_guarded() && !self.warned_of_gap.swap(true, Ordering::Relaxed) {
-            events::warn!(server, cause = %failure.cause, "{message}");
+    /// Warns, once per client and server, about a permanent error that weakens the guard.
+    fn warn_degraded(&self, error: &BackendError, message: &'static str, server: &str) {
+        if error.permanent && self.members.guarded && !self.warned_degraded.swap(true, Ordering::Relaxed) {
+            events::warn!(server, cause = %error.cause, "{message}");
         }
     }
 
-    /// From now on, calls go to the server that has said this.
-    pub(crate) fn adopt(&self, standing: Standing, server: &str) {
-        if self.members.adopt(self.place, standing.introduction) {
+    /// Records that requests now go to the identified server.
+    pub(crate) fn adopt(&self, identification: Standing, server: &str) {
+        if self.members.on_connected(self.index, identification.identity) {
             events::info!(server, "the server restarted or was replaced");
-            self.note_change(BackendError::not_sent(HOLDERS_FIRST));
+            self.record_restart(BackendError::not_sent(IN_GRACE_PERIOD));
         }
-        if let Some(failure) = standing.unwritable {
-            self.note_change(failure);
+        if let Some(error) = identification.write_error {
+            self.record_restart(error);
         }
     }
 
-    /// The server cannot be reached.
     pub(crate) fn disconnected(&self) {
-        self.members.disconnected(self.place);
+        self.members.on_disconnected(self.index);
     }
 
     async fn read_roster(&self, connection: &MultiplexedConnection) -> Result<Roster, BackendError> {
-        Roster::read(connection, &roster::key(&self.prefix, self.members.count())).await
+        Roster::read(connection, &roster::key(&self.prefix, self.members.count)).await
     }
 
-    /// Keeps the roster on this connection's server up to date. Calls `redial` when its address may lead elsewhere by now. Never ends.
-    pub(crate) async fn keep_roster(&self, connection: &MultiplexedConnection, server: &str, redial: impl Fn()) {
-        let (mut changes, mut due) = (self.members.subscribe(), Instant::now() + self.members.read_interval());
-        while self.members.keeps_rosters() {
+    /// Keeps this server's roster up to date, and never returns. Calls `reconnect` when the address may lead to another server by now.
+    pub(crate) async fn keep_roster(&self, connection: &MultiplexedConnection, server: &str, reconnect: impl Fn()) {
+        // Read the roster often enough to notice a replacement well before other clients trust the new server.
+        let interval = self.members.young_period / 4;
+        let (mut changes, mut due) = (self.members.changes.subscribe(), Instant::now() + interval);
+        while self.members.uses_rosters() {
             changes.mark_unchanged();
-            if self.members.take_superseded(self.place) {
-                redial();
+            if self.members.take_superseded(self.index) {
+                reconnect();
             }
             let is_due = Instant::now() >= due;
             if is_due {
-                due = Instant::now() + self.members.read_interval();
+                due = Instant::now() + interval;
             }
             match self.update_roster(connection, is_due).await {
                 Ok(()) => drop(timeout_at(due, changes.changed()).await),
-                Err(failure) if failure.permanent => {
-                    self.note_gap(&failure, roster::UNAVAILABLE, server);
+                Err(error) if error.permanent => {
+                    self.warn_degraded(&error, roster::UNAVAILABLE, server);
                     break;
                 }
-                Err(_) => sleep(BOOKKEEPING).await,
+                Err(_) => sleep(BOOKKEEPING_TIME).await,
             }
         }
         std::future::pending().await
     }
 
     async fn update_roster(&self, connection: &MultiplexedConnection, is_due: bool) -> Result<(), BackendError> {
-        if !is_due && self.members.next_roster(self.place).is_none() {
+        if !is_due && self.members.next_roster(self.index).is_none() {
             return Ok(());
         }
-        // Other clients may have changed it since it was read.
-        self.members.read(self.place, self.read_roster(connection).await?);
-        if let Some(next) = self.members.next_roster(self.place) {
-            next.write(connection, &roster::key(&self.prefix, self.members.count())).await?;
-            self.members.read(self.place, next);
+        // Other clients may have changed the roster since the last read.
+        self.members.set_roster(self.index, self.read_roster(connection).await?);
+        if let Some(next) = self.members.next_roster(self.index) {
+            next.write(connection, &roster::key(&self.prefix, self.members.count)).await?;
+            self.members.set_roster(self.index, next);
         }
         Ok(())
     }
 
-    /// Tells holders of a change, once, when the new connection can be used.
+    /// Notifies holders once per restart. Call it when the new connection is ready for use.
     pub(crate) fn tell(&self) {
-        if !self.told.swap(true, Ordering::AcqRel) {
+        if !self.holders_notified.swap(true, Ordering::AcqRel) {
             (self.on_change)();
         }
     }
 
-    /// When another server, or another start of it, was noticed.
+    /// When a restart or a replacement was last noticed; 0 for never.
     pub(crate) fn changed(&self) -> Moment {
-        Moment(self.changed.load(Ordering::Acquire))
+        Moment(self.restarted_at.load(Ordering::Acquire))
     }
 
-    /// Fails if a call that `takes` a free lock with this TTL must not be sent yet.
-    pub(crate) fn admit(&self, takes: Option<Duration>) -> Result<(), BackendError> {
-        let Some(ttl) = takes else { return Ok(()) };
-        if self.members.is_strict()
+    /// Fails if a request that may acquire a free lock must not be sent yet. Other requests have no `new_lease_ttl`.
+    pub(crate) fn admit(&self, new_lease_ttl: Option<Duration>) -> Result<(), BackendError> {
+        let Some(ttl) = new_lease_ttl else { return Ok(()) };
+        if self.members.strict
             && !self.members.is_quorum()
             && let Some(left) = self.left()
         {
@@ -358,22 +352,22 @@ impl RestartGuard {
         if self.changed().0 == 0 {
             return Ok(());
         }
-        match &*self.grace() {
-            Grace::Pending(why) => Err(why.clone()),
-            Grace::Since(began) if SystemClock.now().since(*began) < GRACE_PERIOD.min(ttl / 2) => {
-                Err(BackendError::not_sent(HOLDERS_FIRST))
+        match &*self.grace.locked() {
+            Grace::Pending(reason) => Err(reason.clone()),
+            Grace::Since(start) if SystemClock.now().since(*start) < GRACE_PERIOD.min(ttl / 2) => {
+                Err(BackendError::not_sent(IN_GRACE_PERIOD))
             }
             Grace::Since(_) => Ok(()),
         }
     }
 
-    /// What the answer to a request is worth that was sent after `asked`, by all that is known now.
-    pub(crate) fn vote(&self, asked: Moment) -> Vote {
-        self.members.vote(self.place, asked)
+    /// See [`Members::vote`].
+    pub(crate) fn vote(&self, sent: Moment) -> Vote {
+        self.members.vote(self.index, sent)
     }
 
     /// How much longer the server is young.
     pub(crate) fn left(&self) -> Option<Duration> {
-        self.members.youth_left(self.place)
+        self.members.young_for(self.index)
     }
 }

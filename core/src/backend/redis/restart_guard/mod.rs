@@ -7,6 +7,7 @@
 //! that, so it counts as *young* until every lease that it may have lost has expired. [`Members`] decides how much a young server's vote
 //! counts, and the quorum layer decides which votes make a majority. With `restart_guard` on, a young server has no vote at all.
 
+mod age;
 mod guard;
 mod members;
 mod roster;

@@ -1,10 +1,11 @@
 //! The roster: each server of a quorum stores the run IDs of the servers that it has been used with.
 //!
-//! A quorum of N servers has room for N run IDs. If a client finds one more, a server was restarted or replaced, even if the client is new and
-//! never saw the old one. Run IDs do not depend on how clients spell addresses. The value is `OWNER WRITTEN RUN RUN@NOTICED RUN@NOTICED!`, with
-//! times in ms by the owner's clock, and `!` for a certain replacement. Clients overwrite it without a lock: what one loses, the next one adds.
+//! A quorum of N servers has room for N run IDs. If a client finds one more, a server was restarted or replaced, even if the client is new
+//! and never saw the old one. Run IDs do not depend on how clients spell addresses. The value is `OWNER WRITTEN RUN RUN@NOTICED
+//! RUN@NOTICED!`, with times in ms on the owner's clock, and `!` for a certain replacement. Clients overwrite it without a lock, because
+//! the next writer adds back what a race has lost.
 
-use super::members::{Age, Replacement};
+use super::age::Age;
 use crate::backend::redis::info;
 use crate::backend::redis::reply::answer;
 use crate::error::backend::BackendError;
@@ -12,29 +13,37 @@ use crate::runtime::clock::{Clock, SystemClock};
 use redis::aio::MultiplexedConnection;
 use std::time::Duration;
 
-/// The warning for a server that will not keep one.
-pub(crate) const UNAVAILABLE: &str =
+/// The warning for a server that refuses to store a roster.
+pub(super) const UNAVAILABLE: &str =
     "cannot store the quorum's member list on the server: a new client may not notice that another server was replaced";
 
 const TTL: Duration = Duration::from_secs(30 * 24 * 3600);
 /// An unchanged roster is written again at this age, so that it does not expire.
 const REWRITE_AFTER: Duration = Duration::from_secs(24 * 3600);
 
-/// It is kept beside the clients' registrations. Quorums of different sizes have different keys, so that servers can be added.
-pub(crate) fn key(prefix: &str, servers: usize) -> String {
+/// The key is next to the client registrations. Quorums of different sizes have different keys, so that servers can be added.
+pub(super) fn key(prefix: &str, servers: usize) -> String {
     format!("{prefix}client:servers:{servers}")
+}
+
+/// Evidence that a server has replaced an earlier run.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Replacement {
+    /// The time since it was first noticed.
+    pub age: Age,
+    /// False if this server is only one of several candidates.
+    pub certain: bool,
 }
 
 /// One run of one server.
 #[derive(Debug, Clone)]
-pub(crate) struct Entry {
+pub(super) struct Entry {
     pub run: String,
     pub replaced: Option<Replacement>,
 }
 
-/// See the module.
 #[derive(Debug, Clone)]
-pub(crate) struct Roster {
+pub(super) struct Roster {
     owner: String,
     pub entries: Vec<Entry>,
     written: Age,
@@ -43,14 +52,14 @@ pub(crate) struct Roster {
 }
 
 impl Roster {
-    pub(crate) async fn read(connection: &MultiplexedConnection, key: &str) -> Result<Roster, BackendError> {
+    pub(super) async fn read(connection: &MultiplexedConnection, key: &str) -> Result<Roster, BackendError> {
         let mut get = redis::cmd("GET");
         let (value, clock) = tokio::join!(biased; answer(connection.clone(), get.arg(key)), info::clock(connection));
         Ok(Roster::parse(&info::text(value?), u64::try_from(clock?.as_millis()).unwrap_or(u64::MAX)))
     }
 
-    /// A time that cannot be read counts as now.
-    pub(crate) fn parse(text: &str, now_ms: u64) -> Roster {
+    /// A malformed time counts as now.
+    pub(super) fn parse(text: &str, now_ms: u64) -> Roster {
         let age = |ms: &str| Age::now(Duration::from_millis(now_ms.saturating_sub(ms.parse().unwrap_or(now_ms))));
         let entry = |word: &str| {
             let (run, noticed) = word.split_once('@').map_or((word, None), |(run, noticed)| (run, Some(noticed)));
@@ -63,16 +72,16 @@ impl Roster {
         Roster { owner, written, entries: words.map(entry).collect(), clock: Age::now(Duration::from_millis(now_ms)) }
     }
 
-    /// The roster of this run. One from an earlier run's snapshot may be of any age, and counts as empty.
-    pub(crate) fn of(mut self, run: &str) -> Roster {
+    /// Makes `run` the owner. A roster from an earlier run's snapshot may be arbitrarily old, so it is emptied.
+    pub(super) fn owned_by(mut self, run: &str) -> Roster {
         if self.owner != run {
             (self.owner, self.entries) = (run.to_owned(), Vec::new());
         }
         self
     }
 
-    /// The same server's roster with these entries, if that is worth writing.
-    pub(crate) fn with(&self, entries: Vec<Entry>) -> Option<Roster> {
+    /// Returns this roster with new entries, or `None` if no write is needed.
+    pub(super) fn updated(&self, entries: Vec<Entry>) -> Option<Roster> {
         let same = |(a, b): (&Entry, &Entry)| a.run == b.run && a.replaced.is_some() == b.replaced.is_some();
         let unchanged = entries.len() == self.entries.len() && entries.iter().zip(&self.entries).all(same);
         (!unchanged || self.written.at(SystemClock.now()) > REWRITE_AFTER).then(|| Roster {
@@ -83,7 +92,7 @@ impl Roster {
         })
     }
 
-    fn text(&self) -> String {
+    fn serialize(&self) -> String {
         let now = SystemClock.now();
         let ms = |age: Age| self.clock.at(now).saturating_sub(age.at(now)).as_millis();
         let entries = self.entries.iter().map(|Entry { run, replaced }| match replaced {
@@ -93,9 +102,9 @@ impl Roster {
         format!("{} {}{}", self.owner, ms(self.written), entries.collect::<String>())
     }
 
-    pub(crate) async fn write(&self, connection: &MultiplexedConnection, key: &str) -> Result<(), BackendError> {
+    pub(super) async fn write(&self, connection: &MultiplexedConnection, key: &str) -> Result<(), BackendError> {
         let mut set = redis::cmd("SET");
-        set.arg(key).arg(self.text()).arg("EX").arg(TTL.as_secs());
+        set.arg(key).arg(self.serialize()).arg("EX").arg(TTL.as_secs());
         answer(connection.clone(), &set).await.map(drop)
     }
 }
@@ -105,16 +114,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_roster_is_written_as_it_was_read() {
+    fn a_roster_survives_a_round_trip() {
         let text = "a 5000 a b@4000 c@4500!";
-        assert_eq!(Roster::parse(text, 9000).of("a").text().split([' ', '@']).count(), 7);
-        let roster = Roster::parse(&Roster::parse(text, 9000).text(), 9000);
+        assert_eq!(Roster::parse(text, 9000).owned_by("a").serialize().split([' ', '@']).count(), 7);
+        let roster = Roster::parse(&Roster::parse(text, 9000).serialize(), 9000);
         let replaced =
             |entry: &Entry| entry.replaced.map(|it| (it.age.at(SystemClock.now()).as_millis() >= 4000, it.certain));
         assert_eq!(
             roster.entries.iter().map(replaced).collect::<Vec<_>>(),
             [None, Some((true, false)), Some((true, true))]
         );
-        assert!(roster.of("another run").entries.is_empty());
+        assert!(roster.owned_by("another run").entries.is_empty());
     }
 }
