@@ -1,4 +1,4 @@
-//! Faults to order, for tests of programs whose clients use `memory://NAME`.
+//! Fault injection for tests whose clients use `memory://NAME`.
 
 use crate::backend::keys;
 use crate::backend::mode::Mode;
@@ -30,10 +30,10 @@ impl MemoryServer {
     /// - [`Invalid`](crate::ErrorKind::Invalid): the name is longer than 1024 characters, or has characters other than
     ///   letters, digits and `-_./`.
     pub fn new(name: &str) -> Result<MemoryServer> {
-        let bare = name.trim().split_once("://").filter(|(scheme, _)| scheme.eq_ignore_ascii_case("memory"));
-        // Another URL may have a password.
-        let wrong = |why| Error::invalid("name", "(not shown)", why);
-        Ok(MemoryServer { name: memory_name(bare.map_or(name, |(_, name)| name)).map_err(wrong)? })
+        let url_parts = name.trim().split_once("://").filter(|(scheme, _)| scheme.eq_ignore_ascii_case("memory"));
+        // The error omits the name, because it may be another kind of URL with a password.
+        let invalid = |reason| Error::invalid("name", "(not shown)", reason);
+        Ok(MemoryServer { name: memory_name(url_parts.map_or(name, |(_, name)| name)).map_err(invalid)? })
     }
 
     /// Returns the URL to pass to a client.
@@ -49,27 +49,27 @@ impl MemoryServer {
     /// # Errors
     /// - [`Invalid`](crate::ErrorKind::Invalid): `name` is invalid.
     pub fn expire(&self, name: &str) -> Result<()> {
-        let (usual, clients) = (ClientOptions::default().resolve()?, self.clients()?);
-        keys::check(name, &usual)?;
-        let settings = clients.iter().map(|client| &*client.settings).chain([&usual]);
+        let (defaults, clients) = (ClientOptions::default().resolve()?, self.clients()?);
+        keys::check(name, &defaults)?;
+        let settings = clients.iter().map(|client| &*client.settings).chain([&defaults]);
         let held: Vec<_> =
-            settings.flat_map(|of| Mode::KINDS.map(|mode| keys::in_mode(name, of, mode))).flatten().collect();
-        self.lose(|key| held.iter().any(|keys| key == keys.lock.as_bytes() || key == keys.label.as_bytes()))
+            settings.flat_map(|it| Mode::KINDS.map(|mode| keys::in_mode(name, it, mode))).flatten().collect();
+        self.delete_keys(|key| held.iter().any(|keys| key == keys.lock.as_bytes() || key == keys.label.as_bytes()))
     }
 
     /// Stops the server from reading and answering requests. Its clock keeps running.
     pub fn freeze(&self) -> Result<()> {
-        self.with(|server| server.frozen = true)
+        self.update(|server| server.frozen = true)
     }
 
     /// Resumes a frozen server, which then processes the requests sent in the meantime.
     pub fn thaw(&self) -> Result<()> {
-        self.with(|server| server.frozen = false)
+        self.update(|server| server.frozen = false)
     }
 
     /// Runs the next `count` calls, but breaks the connection instead of replying. A `count` of 0 cancels this.
     pub fn drop_answers(&self, count: u32) -> Result<()> {
-        self.with(|server| server.answers_to_drop = count)
+        self.update(|server| server.replies_to_drop = count)
     }
 
     /// Moves the server's clock forward, which ages locks, results and rate limits by `by`. Holders notice at their
@@ -88,40 +88,40 @@ impl MemoryServer {
 
     /// Deletes all keys, clears all faults and resets the clock. Leases are lost as with [`MemoryServer::expire`].
     pub fn reset(&self) -> Result<()> {
-        self.with(|server| (server.frozen, server.answers_to_drop, server.clock_ahead_us) = (false, 0, 0))?;
-        self.lose(|_| true)
+        self.update(|server| (server.frozen, server.replies_to_drop, server.clock_ahead_us) = (false, 0, 0))?;
+        self.delete_keys(|_| true)
     }
 
     fn step_clock(&self, by: Duration, direction: i64) -> Result<()> {
         check_duration("by", by)?;
-        self.with(|server| {
-            server.space().sweep();
+        self.update(|server| {
+            server.keyspace().sweep();
             server.clock_ahead_us += direction * by.as_micros() as i64;
         })
     }
 
-    /// Deletes these keys, and ends the leases that rest on them.
-    fn lose(&self, which: impl Fn(&[u8]) -> bool) -> Result<()> {
-        let alone = self.clients()?.into_iter().filter(|client| client.links.len() == 1);
-        // First, as at any expiry: no two hold it.
-        for lease in alone.flat_map(|client| client.leases_where(|lease| which(lease.key().as_bytes()))) {
+    /// Deletes the matching keys, and marks the leases that depend on them as lost.
+    fn delete_keys(&self, matches: impl Fn(&[u8]) -> bool) -> Result<()> {
+        let single_server = self.clients()?.into_iter().filter(|client| client.links.len() == 1);
+        // As with a real expiry, holders lose their leases before the lock is free, so that it never has two holders.
+        for lease in single_server.flat_map(|client| client.leases_where(|lease| matches(lease.key().as_bytes()))) {
             lease.lose(LostReason::Expired);
         }
-        self.with(|server| server.space().keys.retain(|key, _| !which(key)))
+        self.update(|server| server.keyspace().keys.retain(|key, _| !matches(key)))
     }
 
-    /// Those that use it.
+    /// Returns the clients of this server.
     fn clients(&self) -> Result<Vec<Arc<ClientState>>> {
         let (all, url) = (runtime::process()?.clients().into_iter(), self.url());
         let all = all.flat_map(|client| (client as Arc<dyn Any + Send + Sync>).downcast::<ClientState>());
-        Ok(all.filter(|client| client.links.iter().any(|link| link.address() == url)).collect())
+        Ok(all.filter(|client| client.links.iter().any(|backend| backend.address() == url)).collect())
     }
 
-    fn with(&self, work: impl FnOnce(&mut Server)) -> Result<()> {
+    fn update(&self, action: impl FnOnce(&mut Server)) -> Result<()> {
         let process = runtime::process()?;
         let memory = Memory::of(process)?;
-        // Clients hear at once what it answers after a frost.
-        process.tasks.run_after(|| memory.with(&self.name, work));
+        // Run client tasks afterwards, so that they immediately see the replies of a thawed server.
+        process.tasks.run_after(|| memory.with_server(&self.name, action));
         Ok(())
     }
 }

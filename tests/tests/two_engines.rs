@@ -4,7 +4,7 @@
 use crate::fuzz::seeded;
 use proptest::prelude::*;
 use quorlock::memory_parts::{Engine, Interpreter, Said};
-use quorlock_tests::{Connection, Reply, Server, ms};
+use quorlock_tests::{Connection, Reply as JsonReply, Server, ms};
 use serde_json::{Value, json};
 use std::cell::RefCell;
 
@@ -112,7 +112,7 @@ fn text_of(script: &str) -> String {
     text.lines().map(|line| line.strip_prefix("-- include ").map_or_else(|| format!("{line}\n"), text_of)).collect()
 }
 
-fn as_json(said: Said) -> Reply {
+fn as_json(said: Said) -> JsonReply {
     Ok(match said {
         Said::Nil => Value::Null,
         Said::Int(number) => json!(number),
@@ -133,17 +133,17 @@ fn kind(error: String) -> String {
 }
 
 impl Pair {
-    fn simulated(&mut self, words: &[&str]) -> Reply {
+    fn simulated(&mut self, words: &[&str]) -> JsonReply {
         let command: Vec<_> = words.iter().map(|word| word.as_bytes().to_vec()).collect();
         as_json(self.engine.run(&mut self.lua, 0, &command)).map_err(kind)
     }
 
-    fn on_real(&mut self, script: &str, words: &[&str]) -> Reply {
+    fn on_real(&mut self, script: &str, words: &[&str]) -> JsonReply {
         let (script, now) = (format!("{STILL}{script}"), self.engine.space.now_us.to_string());
         self.real.call(&[&["EVAL", &script], words, &[&now]].concat()).unwrap().map_err(kind)
     }
 
-    fn both(&mut self, script: &str, words: &[&str]) -> [Reply; 2] {
+    fn both(&mut self, script: &str, words: &[&str]) -> [JsonReply; 2] {
         [self.on_real(script, words), self.simulated(&[&["EVAL", script], words].concat())]
     }
 

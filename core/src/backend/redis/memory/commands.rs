@@ -1,20 +1,20 @@
-//! The commands of a server in memory: those of our scripts, and the common ones of transactions. `tests/tests/two_engines.rs` compares each with
-//! real servers.
+//! The commands that an in-process server supports: those that the scripts use, and common ones for transactions.
+//! `tests/tests/two_engines.rs` compares each with a real server.
 
 use super::keyspace::{Content, Entry, Space, ranked};
 use super::resp::{Bytes, Said};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
-/// A reply, or the text of an error.
-type Done<T = Said> = Result<T, &'static str>;
+/// A reply, or an error message.
+type Outcome<T = Said> = Result<T, &'static str>;
 
 const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
 const SYNTAX: &str = "ERR syntax error";
-const EXPIRY: &str = "ERR invalid expire time";
+const INVALID_EXPIRY: &str = "ERR invalid expire time";
 
-/// What a command is for, and whether it writes.
-pub(crate) fn about(name: &str) -> Option<(Option<Content>, bool)> {
+/// Returns an empty value of the type that a command operates on, if it is for one type only, and whether the command writes.
+pub(super) fn command_info(name: &str) -> Option<(Option<Content>, bool)> {
     let (text, hash) = (Content::Text(Bytes::new()), Content::Hash(BTreeMap::new()));
     let (list, set) = (Content::List(VecDeque::new()), Content::Set(BTreeSet::new()));
     let sorted = Content::Sorted(BTreeMap::new());
@@ -36,59 +36,59 @@ pub(crate) fn about(name: &str) -> Option<(Option<Content>, bool)> {
     })
 }
 
-pub(crate) fn unknown(name: &str) -> Said {
+pub(super) fn unknown_command(name: &str) -> Said {
     Said::Error(format!("ERR unknown command '{name}': not supported by memory://"))
 }
 
 impl Space {
-    /// Runs a command, whose name is in capitals.
-    pub(crate) fn run(&mut self, name: &str, args: &[Bytes]) -> Said {
-        let Some((kind, writes)) = about(name) else { return unknown(name) };
+    /// Runs a command. Its name must be in upper case.
+    pub(super) fn run(&mut self, name: &str, args: &[Bytes]) -> Said {
+        let Some((kind, writes)) = command_info(name) else { return unknown_command(name) };
         if writes && self.read_only {
             return Said::Error("READONLY You can't write against a read only replica.".to_owned());
         }
         self.writes += u64::from(writes);
-        let done = match (kind, args) {
-            (Some(empty), [key, args @ ..]) => self.on_kind(key, empty, writes, name, args),
-            _ => self.on_keys(name, args),
+        let outcome = match (kind, args) {
+            (Some(empty), [key, args @ ..]) => self.run_typed(key, empty, writes, name, args),
+            _ => self.run_generic(name, args),
         };
-        done.unwrap_or_else(|error| Said::Error(error.to_owned()))
+        outcome.unwrap_or_else(|error| Said::Error(error.to_owned()))
     }
 
-    fn on_keys(&mut self, name: &str, args: &[Bytes]) -> Done {
+    fn run_generic(&mut self, name: &str, args: &[Bytes]) -> Outcome {
         let now = self.now_ms();
         Ok(match (name, args) {
-            ("GET", [key]) => or_nil(self.text(key)?),
-            ("MGET", [_, ..]) => Said::List(args.iter().map(|key| or_nil(self.text(key).ok().flatten())).collect()),
+            ("GET", [key]) => or_nil(self.string(key)?),
+            ("MGET", [_, ..]) => Said::List(args.iter().map(|key| or_nil(self.string(key).ok().flatten())).collect()),
             ("SET", [key, value, options @ ..]) => self.set(key, value, options)?,
             ("MSET", _) => {
                 pairs(args)?.iter().try_for_each(|[key, value]| self.set(key, value, &[]).map(drop))?;
                 Said::ok()
             }
-            ("INCR", [key]) => self.add(key, 1)?,
-            ("DECR", [key]) => self.add(key, -1)?,
-            ("INCRBY", [key, n]) => self.add(key, integer(n)?.into())?,
-            ("DECRBY", [key, n]) => self.add(key, -i128::from(integer(n)?))?,
+            ("INCR", [key]) => self.increment(key, 1)?,
+            ("DECR", [key]) => self.increment(key, -1)?,
+            ("INCRBY", [key, n]) => self.increment(key, parse_int(n)?.into())?,
+            ("DECRBY", [key, n]) => self.increment(key, -i128::from(parse_int(n)?))?,
             ("EXISTS", [_, ..]) => count(args, |key| self.get(key).is_some()),
             ("DEL" | "UNLINK", [_, ..]) => count(args, |key| self.remove(key).is_some()),
-            ("TYPE", [key]) => Said::Status(self.get(key).map_or("none", |entry| entry.content.name()).to_owned()),
+            ("TYPE", [key]) => Said::Status(self.get(key).map_or("none", |entry| entry.content.type_name()).to_owned()),
             ("RENAME", [from, to]) => {
                 let entry = self.remove(from).ok_or("ERR no such key")?;
-                self.put(to, entry);
+                self.insert(to, entry);
                 Said::ok()
             }
             ("PTTL" | "TTL", [key]) => Said::Int(match self.get(key).map(|entry| entry.until_ms) {
                 None => -2,
                 Some(None) => -1,
-                Some(Some(until)) if name == "TTL" => (until - now + 500) / 1000,
-                Some(Some(until)) => until - now,
+                Some(Some(at)) if name == "TTL" => (at - now + 500) / 1000,
+                Some(Some(at)) => at - now,
             }),
-            ("PERSIST", [key]) => Said::Int(self.end_at(key, None).flatten().is_some().into()),
+            ("PERSIST", [key]) => Said::Int(self.set_expiry(key, None).flatten().is_some().into()),
             ("PEXPIRE" | "EXPIRE", [key, time]) => {
-                let until = self.after(time, name == "EXPIRE")?;
-                Said::Int(self.end_at(key, Some(until)).is_some().into())
+                let at = self.expiry_time(time, name == "EXPIRE")?;
+                Said::Int(self.set_expiry(key, Some(at)).is_some().into())
             }
-            ("TIME", []) => texts([self.now_us / 1_000_000, self.now_us % 1_000_000].map(|part| part.to_string())),
+            ("TIME", []) => strings([self.now_us / 1_000_000, self.now_us % 1_000_000].map(|part| part.to_string())),
             ("PING", []) => Said::Status("PONG".to_owned()),
             ("PUBLISH", [channel, message]) => {
                 self.published.push((channel.clone(), message.clone()));
@@ -101,7 +101,7 @@ impl Space {
         })
     }
 
-    fn text(&mut self, key: &[u8]) -> Done<Option<&Bytes>> {
+    fn string(&mut self, key: &[u8]) -> Outcome<Option<&Bytes>> {
         match self.get(key) {
             Some(Entry { content: Content::Text(text), .. }) => Ok(Some(text)),
             Some(_) => Err(WRONG_TYPE),
@@ -109,75 +109,75 @@ impl Space {
         }
     }
 
-    fn set(&mut self, key: &[u8], value: &[u8], options: &[Bytes]) -> Done {
+    fn set(&mut self, key: &[u8], value: &[u8], options: &[Bytes]) -> Outcome {
         let old = self.get(key).map(|entry| entry.until_ms);
-        let (mut until_ms, mut wanted, mut got) = (None, true, None);
+        let (mut expiry, mut should_set, mut old_value) = (None, true, None);
         let mut options = options.iter();
         while let Some(option) = options.next() {
             match &option.to_ascii_uppercase()[..] {
-                b"NX" => wanted = old.is_none(),
-                b"XX" => wanted = old.is_some(),
-                b"KEEPTTL" => until_ms = old.flatten(),
-                b"GET" => got = Some(or_nil(self.text(key)?)),
-                unit @ (b"PX" | b"EX") => match self.after(options.next().ok_or(SYNTAX)?, unit == b"EX")? {
-                    until if until > self.now_ms() => until_ms = Some(until),
-                    _ => return Err(EXPIRY),
+                b"NX" => should_set = old.is_none(),
+                b"XX" => should_set = old.is_some(),
+                b"KEEPTTL" => expiry = old.flatten(),
+                b"GET" => old_value = Some(or_nil(self.string(key)?)),
+                unit @ (b"PX" | b"EX") => match self.expiry_time(options.next().ok_or(SYNTAX)?, unit == b"EX")? {
+                    at if at > self.now_ms() => expiry = Some(at),
+                    _ => return Err(INVALID_EXPIRY),
                 },
                 _ => return Err(SYNTAX),
             }
         }
-        if wanted {
-            self.put(key, Entry { content: Content::Text(value.to_vec()), until_ms });
+        if should_set {
+            self.insert(key, Entry { content: Content::Text(value.to_vec()), until_ms: expiry });
         }
-        Ok(got.unwrap_or_else(|| if wanted { Said::ok() } else { Said::Nil }))
+        Ok(old_value.unwrap_or_else(|| if should_set { Said::ok() } else { Said::Nil }))
     }
 
-    fn add(&mut self, key: &[u8], n: i128) -> Done {
-        let sum = sum(self.text(key)?, n)?;
+    fn increment(&mut self, key: &[u8], n: i128) -> Outcome {
+        let sum = sum(self.string(key)?, n)?;
         self.set(key, sum.to_string().as_bytes(), &[b"KEEPTTL".to_vec()])?;
         Ok(Said::Int(sum))
     }
 
-    /// The millisecond that is so far ahead.
-    fn after(&self, time: &[u8], in_seconds: bool) -> Done<i64> {
-        let ms = integer(time)?.checked_mul(if in_seconds { 1000 } else { 1 });
-        ms.and_then(|ms| ms.checked_add(self.now_ms())).ok_or(EXPIRY)
+    /// Converts a TTL to an expiry time in ms.
+    fn expiry_time(&self, time: &[u8], in_seconds: bool) -> Outcome<i64> {
+        let ms = parse_int(time)?.checked_mul(if in_seconds { 1000 } else { 1 });
+        ms.and_then(|ms| ms.checked_add(self.now_ms())).ok_or(INVALID_EXPIRY)
     }
 
-    /// Gives the key another end, if it is there; and tells the old one.
-    fn end_at(&mut self, key: &[u8], until_ms: Option<i64>) -> Option<Option<i64>> {
+    /// Sets the key's expiry time and returns the old one, or `None` if the key does not exist.
+    fn set_expiry(&mut self, key: &[u8], expiry: Option<i64>) -> Option<Option<i64>> {
         let Entry { content, until_ms: old } = self.remove(key)?;
-        if until_ms.is_none_or(|until| until > self.now_ms()) {
-            self.put(key, Entry { content, until_ms });
+        if expiry.is_none_or(|at| at > self.now_ms()) {
+            self.insert(key, Entry { content, until_ms: expiry });
         }
         Some(old)
     }
 
-    /// Runs a command for one kind of content. A key that is not there is an empty one, and the other way round.
-    fn on_kind(&mut self, key: &[u8], mut empty: Content, writes: bool, name: &str, args: &[Bytes]) -> Done {
-        let kept = |content: &Content| content.size() > 0 || matches!(content, Content::Text(_));
+    /// Runs a command for one type of value. A missing key counts as empty, and a collection that becomes empty is deleted.
+    fn run_typed(&mut self, key: &[u8], mut empty: Content, writes: bool, name: &str, args: &[Bytes]) -> Outcome {
+        let should_exist = |content: &Content| content.size() > 0 || matches!(content, Content::Text(_));
         let Some(Entry { content, .. }) = self.get(key) else {
-            let said = empty.run(name, args)?;
-            if writes && kept(&empty) {
-                self.put(key, Entry { content: empty, until_ms: None });
+            let reply = empty.run(name, args)?;
+            if writes && should_exist(&empty) {
+                self.insert(key, Entry { content: empty, until_ms: None });
             }
-            return Ok(said);
+            return Ok(reply);
         };
-        if content.name() != empty.name() {
+        if content.type_name() != empty.type_name() {
             return Err(WRONG_TYPE);
         }
-        let said = content.run(name, args)?;
-        if !kept(content) {
+        let reply = content.run(name, args)?;
+        if !should_exist(content) {
             self.remove(key);
         } else if writes {
-            self.changed(key);
+            self.mark_modified(key);
         }
-        Ok(said)
+        Ok(reply)
     }
 }
 
 impl Content {
-    fn run(&mut self, name: &str, args: &[Bytes]) -> Done {
+    fn run(&mut self, name: &str, args: &[Bytes]) -> Outcome {
         use Content::{Hash, List, Set, Sorted, Text};
         Ok(match (self, name, args) {
             (any, "STRLEN" | "HLEN" | "LLEN" | "SCARD" | "ZCARD", []) => Said::Int(any.size() as i64),
@@ -187,14 +187,14 @@ impl Content {
             }
             (Hash(hash), "HGET", [field]) => or_nil(hash.get(field)),
             (Hash(hash), "HMGET", [_, ..]) => Said::List(args.iter().map(|field| or_nil(hash.get(field))).collect()),
-            (Hash(hash), "HGETALL", []) => texts(hash.iter().flat_map(|(field, value)| [field, value])),
+            (Hash(hash), "HGETALL", []) => strings(hash.iter().flat_map(|(field, value)| [field, value])),
             (Hash(hash), "HEXISTS", [_]) => count(args, |field| hash.contains_key(field)),
             (Hash(hash), "HSET", _) => {
-                count(pairs(args)?, |[field, to]| hash.insert(field.clone(), to.clone()).is_none())
+                count(pairs(args)?, |[field, value]| hash.insert(field.clone(), value.clone()).is_none())
             }
             (Hash(hash), "HDEL", [_, ..]) => count(args, |field| hash.remove(field).is_some()),
             (Hash(hash), "HINCRBY", [field, n]) => {
-                let sum = sum(hash.get(field), integer(n)?.into())?;
+                let sum = sum(hash.get(field), parse_int(n)?.into())?;
                 hash.insert(field.clone(), sum.to_string().into_bytes());
                 Said::Int(sum)
             }
@@ -205,16 +205,15 @@ impl Content {
             }
             (List(list), "LPOP", []) => or_nil(list.pop_front()),
             (List(list), "RPOP", []) => or_nil(list.pop_back()),
-            (List(list), "LRANGE", [first, last]) => texts(list.range(places(first, last, list.len())?)),
+            (List(list), "LRANGE", [first, last]) => strings(list.range(index_range(first, last, list.len())?)),
             (Set(set), "SADD", [_, ..]) => count(args, |member| set.insert(member.clone())),
             (Set(set), "SREM", [_, ..]) => count(args, |member| set.remove(member)),
             (Set(set), "SISMEMBER", [_]) => count(args, |member| set.contains(member)),
-            (Set(set), "SMEMBERS", []) => texts(&*set),
+            (Set(set), "SMEMBERS", []) => strings(&*set),
             (Sorted(set), "ZADD", _) => {
                 let added = pairs(args)?.iter().map(|[number, member]| Ok((member, score(number)?)));
-                count(&added.collect::<Done<Vec<_>>>()?, |(member, score)| {
-                    set.insert(member.to_vec(), *score).is_none()
-                })
+                let added = added.collect::<Outcome<Vec<_>>>()?;
+                count(&added, |(member, score)| set.insert(member.to_vec(), *score).is_none())
             }
             (Sorted(set), "ZREM", [_, ..]) => count(args, |member| set.remove(member).is_some()),
             (Sorted(set), "ZSCORE", [member]) => or_nil(set.get(member).map(f64::to_string)),
@@ -222,60 +221,60 @@ impl Content {
                 ranked(set).iter().position(|(it, _)| *it == member).map_or(Said::Nil, |rank| Said::Int(rank as i64))
             }
             (Sorted(set), "ZRANGE", [first, last, options @ ..]) => {
-                members(&ranked(set)[places(first, last, set.len())?], options)?
+                range_reply(&ranked(set)[index_range(first, last, set.len())?], options)?
             }
-            (Sorted(set), "ZRANGEBYSCORE", [least, most, options @ ..]) => {
-                let (mut found, scores) = (ranked(set), score(least)?..=score(most)?);
+            (Sorted(set), "ZRANGEBYSCORE", [min, max, options @ ..]) => {
+                let (mut found, scores) = (ranked(set), score(min)?..=score(max)?);
                 found.retain(|(_, score)| scores.contains(score));
-                members(&found, options)?
+                range_reply(&found, options)?
             }
             _ => return Err(SYNTAX),
         })
     }
 }
 
-fn members(found: &[(&Bytes, f64)], options: &[Bytes]) -> Done {
+fn range_reply(found: &[(&Bytes, f64)], options: &[Bytes]) -> Outcome {
     let names = found.iter().map(|(member, _)| member);
     Ok(match options {
-        [] => texts(names),
-        [with] if with.eq_ignore_ascii_case(b"WITHSCORES") => {
-            texts(found.iter().flat_map(|(member, score)| [member.to_vec(), score.to_string().into_bytes()]))
+        [] => strings(names),
+        [option] if option.eq_ignore_ascii_case(b"WITHSCORES") => {
+            strings(found.iter().flat_map(|(member, score)| [member.to_vec(), score.to_string().into_bytes()]))
         }
-        [limit, from, most] if limit.eq_ignore_ascii_case(b"LIMIT") => {
-            texts(names.skip(integer(from)? as usize).take(integer(most)? as usize))
+        [limit, offset, count] if limit.eq_ignore_ascii_case(b"LIMIT") => {
+            strings(names.skip(parse_int(offset)? as usize).take(parse_int(count)? as usize))
         }
         _ => return Err(SYNTAX),
     })
 }
 
-/// From the first to the last of so many; a negative one counts from the end.
-fn places(first: &[u8], last: &[u8], size: usize) -> Done<Range<usize>> {
+/// Converts inclusive indexes to a range within `size` items. A negative index counts from the end.
+fn index_range(first: &[u8], last: &[u8], size: usize) -> Outcome<Range<usize>> {
     let size = size as i64;
-    let [first, last] = [integer(first)?, integer(last)?].map(|at| if at < 0 { at + size } else { at.min(size) });
+    let [first, last] = [parse_int(first)?, parse_int(last)?].map(|at| if at < 0 { at + size } else { at.min(size) });
     let end = (last + 1).clamp(0, size);
     Ok(first.clamp(0, end) as usize..end as usize)
 }
 
-fn pairs(args: &[Bytes]) -> Done<&[[Bytes; 2]]> {
+fn pairs(args: &[Bytes]) -> Outcome<&[[Bytes; 2]]> {
     match args.as_chunks() {
         (pairs @ [_, ..], []) => Ok(pairs),
         _ => Err(SYNTAX),
     }
 }
 
-pub(crate) fn integer(word: &[u8]) -> Done<i64> {
-    let plain = !matches!(word, [b'+', ..] | [b'0', _, ..] | [b'-', b'0', ..]);
-    let number = str::from_utf8(word).ok().and_then(|text| text.parse().ok());
-    number.filter(|_| plain).ok_or("ERR value is not an integer or out of range")
+pub(super) fn parse_int(arg: &[u8]) -> Outcome<i64> {
+    let canonical = !matches!(arg, [b'+', ..] | [b'0', _, ..] | [b'-', b'0', ..]);
+    let number = str::from_utf8(arg).ok().and_then(|text| text.parse().ok());
+    number.filter(|_| canonical).ok_or("ERR value is not an integer or out of range")
 }
 
-fn score(word: &[u8]) -> Done<f64> {
-    let number = str::from_utf8(word).ok().and_then(|text| text.parse::<f64>().ok());
+fn score(arg: &[u8]) -> Outcome<f64> {
+    let number = str::from_utf8(arg).ok().and_then(|text| text.parse::<f64>().ok());
     number.filter(|number| !number.is_nan()).ok_or("ERR value is not a valid float")
 }
 
-fn sum(value: Option<&Bytes>, n: i128) -> Done<i64> {
-    let value = value.map_or(Ok(0), |value| integer(value))?;
+fn sum(value: Option<&Bytes>, n: i128) -> Outcome<i64> {
+    let value = value.map_or(Ok(0), |value| parse_int(value))?;
     i64::try_from(i128::from(value) + n).or(Err("ERR increment or decrement would overflow"))
 }
 
@@ -283,10 +282,10 @@ fn or_nil(text: Option<impl AsRef<[u8]>>) -> Said {
     text.map_or(Said::Nil, Said::text)
 }
 
-fn texts(texts: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Said {
-    Said::List(texts.into_iter().map(Said::text).collect())
+fn strings(strings: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Said {
+    Said::List(strings.into_iter().map(Said::text).collect())
 }
 
-fn count<T>(items: &[T], mut counts: impl FnMut(&T) -> bool) -> Said {
-    Said::Int(items.iter().filter(|item| counts(item)).count() as i64)
+fn count<T>(items: &[T], mut matches: impl FnMut(&T) -> bool) -> Said {
+    Said::Int(items.iter().filter(|item| matches(item)).count() as i64)
 }

@@ -1,44 +1,45 @@
-//! A server without I/O and without a clock: it is given a connection's command, and gives the reply.
+//! Command dispatch, scripts, pub/sub and transactions of an in-process server.
 
-use super::commands::{about, integer, unknown};
+use super::commands::{command_info, parse_int, unknown_command};
 use super::keyspace::Space;
 use super::lua::Interpreter;
 use super::resp::{Bytes, Said};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// See the module. Connections are known by numbers.
+/// A server without I/O or a clock: it takes a command and returns the reply. Connections are identified by numbers.
 #[derive(Default)]
 pub struct Engine {
-    /// Its keys and channels.
+    /// The server's data.
     pub space: Space,
-    /// The hashes of the scripts that it has been sent.
+    /// The hashes of the scripts in the script cache.
     scripts: BTreeSet<Bytes>,
-    /// What each connection has sent since MULTI.
+    /// The commands that each connection has sent since MULTI.
     queued: BTreeMap<u64, Vec<Vec<Bytes>>>,
 }
 
 impl Engine {
-    /// Runs a command, whose name is in capitals.
+    /// Runs a command. Its name must be in upper case.
     pub fn run(&mut self, lua: &mut Interpreter, connection: u64, command: &[Bytes]) -> Said {
         let (name, args) = (&*String::from_utf8_lossy(&command[0]), &command[1..]);
         if let Some(queued) = self.queued.get_mut(&connection).filter(|_| !matches!(name, "EXEC" | "DISCARD")) {
             queued.push(command.to_vec());
-            return if can_be_queued(command) { Said::Status("QUEUED".to_owned()) } else { unknown(name) };
+            return if can_be_queued(command) { Said::Status("QUEUED".to_owned()) } else { unknown_command(name) };
         }
         match (name, args) {
             ("EVAL", [text, rest @ ..]) => match lua.load(text) {
                 Ok(hash) => {
                     self.scripts.insert(hash.clone());
-                    self.script(lua, &hash, rest)
+                    self.run_script(lua, &hash, rest)
                 }
                 Err(error) => error,
             },
-            ("EVALSHA", [hash, rest @ ..]) => self.script(lua, hash, rest),
+            ("EVALSHA", [hash, rest @ ..]) => self.run_script(lua, hash, rest),
             ("SUBSCRIBE" | "UNSUBSCRIBE", [channel]) => {
-                let (listener, on) = ((channel.clone(), connection), name == "SUBSCRIBE");
-                self.space.listeners.retain(|other| *other != listener);
-                self.space.listeners.extend(on.then_some(listener));
-                Said::Push(vec![Said::text(name.to_ascii_lowercase()), Said::text(channel), Said::Int(on.into())])
+                let (subscription, subscribes) = ((channel.clone(), connection), name == "SUBSCRIBE");
+                self.space.listeners.retain(|other| *other != subscription);
+                self.space.listeners.extend(subscribes.then_some(subscription));
+                let kind = Said::text(name.to_ascii_lowercase());
+                Said::Push(vec![kind, Said::text(channel), Said::Int(subscribes.into())])
             }
             ("WATCH", keys) => {
                 for key in keys {
@@ -63,7 +64,7 @@ impl Engine {
                 None => Said::Nil,
             },
             ("COMMAND", [_, name]) => {
-                let known = about(&String::from_utf8_lossy(name).to_ascii_uppercase()).map(|(_, writes)| {
+                let known = command_info(&String::from_utf8_lossy(name).to_ascii_uppercase()).map(|(_, writes)| {
                     let flag = Said::Status(if writes { "write" } else { "readonly" }.to_owned());
                     Said::List(vec![Said::text(name), Said::Int(-1), Said::List(vec![flag])])
                 });
@@ -74,40 +75,40 @@ impl Engine {
         }
     }
 
-    /// `words`: the number of keys, the keys, and the arguments.
-    fn script(&mut self, lua: &Interpreter, hash: &[u8], words: &[Bytes]) -> Said {
+    /// `params` are the number of keys, the keys, and the script's arguments.
+    fn run_script(&mut self, lua: &Interpreter, hash: &[u8], params: &[Bytes]) -> Said {
         if !self.scripts.contains(hash) {
             return Said::Error("NOSCRIPT No matching script. Please use EVAL.".to_owned());
         }
-        match words.split_first().and_then(|(keys, rest)| rest.split_at_checked(integer(keys).ok()? as usize)) {
+        match params.split_first().and_then(|(keys, rest)| rest.split_at_checked(parse_int(keys).ok()? as usize)) {
             Some((keys, args)) => lua.run(hash, keys, args, &mut self.space),
             None => Said::Error("ERR Number of keys can't be greater than number of args".to_owned()),
         }
     }
 
-    /// Gives what was queued, unless a watched key has changed or run out.
+    /// Returns the queued commands, unless a watched key was modified or has expired.
     fn end_transaction(&mut self, connection: u64) -> Option<Vec<Vec<Bytes>>> {
         for key in self.space.watched.clone().into_iter().filter_map(|(key, _)| key) {
             self.space.get(&key);
         }
         let changed = self.space.watched.contains(&(None, connection));
-        self.space.watched.retain(|(_, by)| *by != connection);
+        self.space.watched.retain(|(_, owner)| *owner != connection);
         self.queued.remove(&connection).filter(|_| !changed)
     }
 
-    /// A published message, for each connection that is to get it.
+    /// Returns a push of the message for each subscribed connection.
     pub fn pushes(&self, channel: &[u8], message: &[u8]) -> Vec<(u64, Said)> {
         let push = || Said::Push(vec![Said::text("message"), Said::text(channel), Said::text(message)]);
         self.space.listening(channel).map(|connection| (connection, push())).collect()
     }
 
-    /// Forgets a connection.
+    /// Removes a connection's transaction and subscriptions.
     pub fn hang_up(&mut self, connection: u64) {
         self.end_transaction(connection);
-        self.space.listeners.retain(|(_, by)| *by != connection);
+        self.space.listeners.retain(|(_, owner)| *owner != connection);
     }
 }
 
 fn can_be_queued(command: &[Bytes]) -> bool {
-    command[0] == b"EVAL" || about(&String::from_utf8_lossy(&command[0])).is_some()
+    command[0] == b"EVAL" || command_info(&String::from_utf8_lossy(&command[0])).is_some()
 }

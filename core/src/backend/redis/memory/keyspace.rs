@@ -1,53 +1,49 @@
-//! What a server in memory has: keys that run out by its clock, and who listens to or watches what.
+//! An in-process server's data: keys and their expiry, subscriptions, and watched keys.
 
 use super::resp::Bytes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// What a key holds.
+/// A key's value.
 #[derive(Debug, Clone, PartialEq)]
+#[allow(missing_docs)]
 pub enum Content {
-    /// A string.
     Text(Bytes),
-    /// Values by their fields.
     Hash(BTreeMap<Bytes, Bytes>),
-    /// A list.
     List(VecDeque<Bytes>),
-    /// A set.
     Set(BTreeSet<Bytes>),
-    /// Scores by their members.
     Sorted(BTreeMap<Bytes, f64>),
 }
 
-/// A key's content, and its end.
+/// A key's value and expiry.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Entry {
-    /// What it holds.
+    /// The value.
     pub content: Content,
-    /// The last millisecond in which it is there.
+    /// The last millisecond in which the key exists.
     pub until_ms: Option<i64>,
 }
 
-/// See the module.
+/// The keys and channels of one server.
 #[derive(Default)]
 pub struct Space {
-    /// Also those that have run out, until somebody asks for them.
+    /// Includes expired keys until they are accessed.
     pub keys: BTreeMap<Bytes, Entry>,
-    /// What its clock shows. Whoever runs a command sets it.
+    /// The server's time. The caller sets it before running a command.
     pub now_us: i64,
-    /// Commands so far that may have changed a key.
+    /// The number of write commands so far.
     pub writes: u64,
-    /// It is a replica.
+    /// Whether the server is a replica.
     pub read_only: bool,
-    /// Each channel with a connection that listens to it.
+    /// Pairs of a channel and a subscribed connection.
     pub listeners: Vec<(Bytes, u64)>,
-    /// Channels and messages that have not been passed on yet.
+    /// Pairs of a channel and a message that has not been delivered yet.
     pub published: Vec<(Bytes, Bytes)>,
-    /// Each watched key with its connection; `None` in its place once it has changed.
-    pub(crate) watched: Vec<(Option<Bytes>, u64)>,
+    /// Pairs of a watched key and its connection. The key becomes `None` once it is modified.
+    pub(super) watched: Vec<(Option<Bytes>, u64)>,
 }
 
 impl Content {
-    pub(crate) fn name(&self) -> &'static str {
+    pub(super) fn type_name(&self) -> &'static str {
         match self {
             Content::Text(_) => "string",
             Content::Hash(_) => "hash",
@@ -57,8 +53,8 @@ impl Content {
         }
     }
 
-    /// Its bytes, or its items.
-    pub(crate) fn size(&self) -> usize {
+    /// The number of bytes in a string, or of items in a collection.
+    pub(super) fn size(&self) -> usize {
         match self {
             Content::Text(bytes) => bytes.len(),
             Content::Hash(fields) => fields.len(),
@@ -69,7 +65,7 @@ impl Content {
     }
 }
 
-/// The members of a sorted set, in its order.
+/// Returns the members of a sorted set, ordered by score and then by name.
 pub fn ranked(members: &BTreeMap<Bytes, f64>) -> Vec<(&Bytes, f64)> {
     let mut ranked: Vec<_> = members.iter().map(|(member, score)| (member, *score)).collect();
     ranked.sort_by(|a, b| a.1.total_cmp(&b.1));
@@ -77,46 +73,46 @@ pub fn ranked(members: &BTreeMap<Bytes, f64>) -> Vec<(&Bytes, f64)> {
 }
 
 impl Space {
-    pub(crate) fn now_ms(&self) -> i64 {
+    pub(super) fn now_ms(&self) -> i64 {
         self.now_us / 1000
     }
 
-    /// The key, if it is there now.
+    /// Returns the key's entry, unless it has expired.
     pub fn get(&mut self, key: &[u8]) -> Option<&mut Entry> {
         if self.keys.get(key)?.until_ms.is_some_and(|until| until < self.now_ms()) {
             self.keys.remove(key);
-            self.changed(key);
+            self.mark_modified(key);
         }
         self.keys.get_mut(key)
     }
 
-    /// Deletes the key; gives what it had.
+    /// Deletes the key and returns its entry.
     pub fn remove(&mut self, key: &[u8]) -> Option<Entry> {
         self.get(key)?;
-        self.changed(key);
+        self.mark_modified(key);
         self.keys.remove(key)
     }
 
-    pub(crate) fn put(&mut self, key: &[u8], entry: Entry) {
-        self.changed(key);
+    pub(super) fn insert(&mut self, key: &[u8], entry: Entry) {
+        self.mark_modified(key);
         self.keys.insert(key.to_vec(), entry);
     }
 
-    pub(crate) fn changed(&mut self, key: &[u8]) {
+    pub(super) fn mark_modified(&mut self, key: &[u8]) {
         for (watched, _) in &mut self.watched {
             watched.take_if(|watched| watched == key);
         }
     }
 
-    /// Drops what has run out: a clock that is set back must not bring it up again.
+    /// Deletes all expired keys, so that setting the clock back cannot revive them.
     pub fn sweep(&mut self) {
         for key in self.keys.keys().cloned().collect::<Vec<_>>() {
             self.get(&key);
         }
     }
 
-    /// The connections that listen to a channel.
+    /// Returns the connections that are subscribed to a channel.
     pub fn listening<'a>(&'a self, channel: &'a [u8]) -> impl Iterator<Item = u64> + 'a {
-        self.listeners.iter().filter(move |(to, _)| to == channel).map(|(_, connection)| *connection)
+        self.listeners.iter().filter(move |(name, _)| name == channel).map(|(_, connection)| *connection)
     }
 }

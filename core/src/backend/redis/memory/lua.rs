@@ -1,11 +1,11 @@
-//! Scripts on a server in memory: Lua 5.1 as in Redis, with its rules for what goes in and out.
+//! Runs scripts on an in-process server, with Lua 5.1 and Redis's rules for converting values.
 
 use super::keyspace::Space;
 use super::resp::{Bytes, Said};
 use mlua::{BString, Function, Lua, LuaOptions, StdLib, Value, Variadic};
 use std::collections::BTreeMap;
 
-/// Makes `redis` of the two functions that are in Rust. Gives what runs a script, and tells whether it came to its end.
+/// Builds the `redis` table from two Rust functions. Returns a function that runs a script and reports whether it succeeded.
 const PRELUDE: &str = r#"
 local run, sha1hex = ...
 redis = {pcall = run, sha1hex = sha1hex}
@@ -17,23 +17,23 @@ end
 function redis.error_reply(text) return {err = text} end
 function redis.status_reply(text) return {ok = text} end
 server, KEYS, ARGV, dofile, loadfile = redis, {}, {}, nil, nil
-local function lacking(_, name) error("memory:// has no global variable '" .. name .. "'", 2) end
-setmetatable(_G, {__index = lacking, __newindex = lacking})
+local function undefined(_, name) error("memory:// has no global variable '" .. name .. "'", 2) end
+setmetatable(_G, {__index = undefined, __newindex = undefined})
 return function(script, keys, args)
   KEYS, ARGV = keys, args
-  local ended, given = pcall(script)
-  return ended, ended and given or not ended and (type(given) == 'table' and given.err or 'ERR ' .. tostring(given))
+  local ok, result = pcall(script)
+  return ok, ok and result or not ok and (type(result) == 'table' and result.err or 'ERR ' .. tostring(result))
 end
 "#;
 
-/// A table may contain itself.
-const DEEPEST: usize = 32;
+/// Limits the nesting of a reply, because a table may contain itself.
+const MAX_DEPTH: usize = 32;
 
 /// Runs scripts, for any number of servers.
 pub struct Interpreter {
     lua: Lua,
     run: Function,
-    /// By their texts, each with its hash.
+    /// Each script's hash, by its source.
     hashes: BTreeMap<Bytes, Bytes>,
     compiled: BTreeMap<Bytes, Function>,
 }
@@ -48,13 +48,13 @@ impl Interpreter {
     fn new() -> mlua::Result<Interpreter> {
         let lua = Lua::new_with(StdLib::STRING | StdLib::TABLE | StdLib::MATH, LuaOptions::default())?;
         lua.set_app_data(Space::default());
-        let call = lua.create_function(|lua, words: Variadic<Value>| to_lua(lua, call(lua, &words)))?;
+        let call = lua.create_function(|lua, command: Variadic<Value>| to_lua(lua, call(lua, &command)))?;
         let sha1hex = lua.create_function(|_, text: BString| Ok(BString::from(sha1(&text))))?;
         let run = lua.load(PRELUDE).call((call, sha1hex))?;
         Ok(Interpreter { lua, run, hashes: BTreeMap::new(), compiled: BTreeMap::new() })
     }
 
-    /// Compiles a script; gives its hash.
+    /// Compiles a script and returns its hash.
     pub fn load(&mut self, text: &[u8]) -> Result<Bytes, Said> {
         if !self.hashes.contains_key(text) {
             let script = self.lua.load(text).set_name("@user_script").into_function();
@@ -66,52 +66,52 @@ impl Interpreter {
     }
 
     /// Runs a script that was loaded.
-    pub(crate) fn run(&self, hash: &[u8], keys: &[Bytes], args: &[Bytes], space: &mut Space) -> Said {
-        let list = |words: &[Bytes]| self.lua.create_sequence_from(words.iter().cloned().map(BString::from));
+    pub(super) fn run(&self, hash: &[u8], keys: &[Bytes], args: &[Bytes], keyspace: &mut Space) -> Said {
+        let list = |items: &[Bytes]| self.lua.create_sequence_from(items.iter().cloned().map(BString::from));
         let run = || self.run.call((&self.compiled[hash], list(keys)?, list(args)?));
-        with_space(&self.lua, |lent| std::mem::swap(lent, space));
-        let ended: mlua::Result<(bool, Value)> = run();
-        with_space(&self.lua, |lent| std::mem::swap(lent, space));
-        let why = match ended {
-            Ok((true, given)) => return from_lua(&given, DEEPEST),
-            Ok((false, why)) => why.to_string().unwrap_or_else(|error| format!("ERR {error}")),
+        with_keyspace(&self.lua, |borrowed| std::mem::swap(borrowed, keyspace));
+        let outcome: mlua::Result<(bool, Value)> = run();
+        with_keyspace(&self.lua, |borrowed| std::mem::swap(borrowed, keyspace));
+        let message = match outcome {
+            Ok((true, value)) => return from_lua(&value, MAX_DEPTH),
+            Ok((false, message)) => message.to_string().unwrap_or_else(|error| format!("ERR {error}")),
             Err(error) => format!("ERR {error}"),
         };
-        Said::Error(format!("{why} script: {}", hash.escape_ascii()))
+        Said::Error(format!("{message} script: {}", hash.escape_ascii()))
     }
 }
 
-fn with_space<T>(lua: &Lua, work: impl FnOnce(&mut Space) -> T) -> T {
-    work(&mut lua.app_data_mut().expect("it is there from the start"))
+fn with_keyspace<T>(lua: &Lua, action: impl FnOnce(&mut Space) -> T) -> T {
+    action(&mut lua.app_data_mut().expect("it is there from the start"))
 }
 
 fn sha1(text: &[u8]) -> Bytes {
     sha1_smol::Sha1::from(text).digest().to_string().into_bytes()
 }
 
-/// `redis.pcall`.
-fn call(lua: &Lua, words: &[Value]) -> Said {
-    let word = |word: &Value| match word {
+/// Implements `redis.pcall`.
+fn call(lua: &Lua, command: &[Value]) -> Said {
+    let to_bytes = |value: &Value| match value {
         Value::String(text) => Some(text.as_bytes().to_vec()),
         Value::Integer(number) => Some(number.to_string().into_bytes()),
         Value::Number(number) => Some(number.to_string().into_bytes()),
         _ => None,
     };
-    match words.iter().map(word).collect::<Option<Vec<_>>>().as_deref() {
+    match command.iter().map(to_bytes).collect::<Option<Vec<_>>>().as_deref() {
         Some([name, args @ ..]) => {
-            with_space(lua, |space| space.run(&String::from_utf8_lossy(name).to_ascii_uppercase(), args))
+            with_keyspace(lua, |keyspace| keyspace.run(&String::from_utf8_lossy(name).to_ascii_uppercase(), args))
         }
         _ => Said::Error("ERR Lua redis lib command arguments must be strings or integers".to_owned()),
     }
 }
 
-fn to_lua(lua: &Lua, said: Said) -> mlua::Result<Value> {
-    Ok(match said {
+fn to_lua(lua: &Lua, reply: Said) -> mlua::Result<Value> {
+    Ok(match reply {
         Said::Nil => Value::Boolean(false),
         Said::Int(number) => Value::Number(number as f64),
         Said::Text(text) => Value::String(lua.create_string(text)?),
-        Said::Status(word) => Value::Table(lua.create_table_from([("ok", word)])?),
-        Said::Error(why) => Value::Table(lua.create_table_from([("err", why)])?),
+        Said::Status(status) => Value::Table(lua.create_table_from([("ok", status)])?),
+        Said::Error(message) => Value::Table(lua.create_table_from([("err", message)])?),
         Said::List(items) | Said::Push(items) => {
             let items: mlua::Result<Vec<_>> = items.into_iter().map(|item| to_lua(lua, item)).collect();
             Value::Table(lua.create_sequence_from(items?)?)
@@ -127,8 +127,8 @@ fn from_lua(value: &Value, depth: usize) -> Said {
         Value::String(text) => Said::text(text.as_bytes()),
         Value::Table(_) if depth == 0 => Said::Error("ERR reached lua stack limit".to_owned()),
         Value::Table(table) => match (table.raw_get("err"), table.raw_get("ok")) {
-            (Ok(Value::String(why)), _) => Said::Error(why.to_string_lossy()),
-            (_, Ok(Value::String(word))) => Said::Status(word.to_string_lossy()),
+            (Ok(Value::String(message)), _) => Said::Error(message.to_string_lossy()),
+            (_, Ok(Value::String(status))) => Said::Status(status.to_string_lossy()),
             _ => Said::List(table.sequence_values().flatten().map(|item| from_lua(&item, depth - 1)).collect()),
         },
         _ => Said::Nil,

@@ -1,82 +1,76 @@
-//! The server's side of the protocol: commands in, replies out.
+//! The server side of RESP: parses commands and encodes replies.
 
 use std::io::Write;
 
-/// A key, a value, or a word of a command.
+/// A key, a value, or an argument of a command.
 pub type Bytes = Vec<u8>;
 
-/// What a server says.
+/// A RESP reply, or a pub/sub push message.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[allow(missing_docs)]
 pub enum Said {
-    /// Nothing.
     Nil,
-    /// A whole number.
     Int(i64),
-    /// A value.
     Text(Bytes),
-    /// A word such as `OK`.
     Status(String),
-    /// Its code, and why.
     Error(String),
-    /// Several of these.
     List(Vec<Said>),
-    /// What comes unasked.
     Push(Vec<Said>),
 }
 
 impl Said {
-    /// `OK`.
+    /// The status reply `OK`.
     pub fn ok() -> Said {
         Said::Status("OK".to_owned())
     }
 
-    /// A value.
+    /// A bulk string.
     pub fn text(text: impl AsRef<[u8]>) -> Said {
         Said::Text(text.as_ref().to_vec())
     }
 
-    /// Appends it as it travels. All but a push is RESP2, which RESP3 includes.
-    pub fn write(&self, to: &mut Bytes) {
+    /// Appends the encoded reply. Everything except a push uses RESP2, which is also valid RESP3.
+    pub fn write(&self, out: &mut Bytes) {
         let _ = match self {
-            Said::Nil => write!(to, "$-1\r\n"),
-            Said::Int(number) => write!(to, ":{number}\r\n"),
-            Said::Status(line) => write!(to, "+{}\r\n", line.replace(['\r', '\n'], " ")),
-            Said::Error(line) => write!(to, "-{}\r\n", line.replace(['\r', '\n'], " ")),
-            Said::Text(bytes) => write!(to, "${}\r\n", bytes.len()).and(to.write_all(bytes)).and(write!(to, "\r\n")),
-            Said::List(items) => write!(to, "*{}\r\n", items.len()),
-            Said::Push(items) => write!(to, ">{}\r\n", items.len()),
+            Said::Nil => write!(out, "$-1\r\n"),
+            Said::Int(number) => write!(out, ":{number}\r\n"),
+            Said::Status(line) => write!(out, "+{}\r\n", line.replace(['\r', '\n'], " ")),
+            Said::Error(line) => write!(out, "-{}\r\n", line.replace(['\r', '\n'], " ")),
+            Said::Text(bytes) => write!(out, "${}\r\n", bytes.len()).and(out.write_all(bytes)).and(write!(out, "\r\n")),
+            Said::List(items) => write!(out, "*{}\r\n", items.len()),
+            Said::Push(items) => write!(out, ">{}\r\n", items.len()),
         };
         if let Said::List(items) | Said::Push(items) = self {
-            items.iter().for_each(|item| item.write(to));
+            items.iter().for_each(|item| item.write(out));
         }
     }
 }
 
-/// Takes the commands that are whole out of what has arrived. The name of each is in capitals.
-pub fn commands(arrived: &mut Bytes) -> Vec<Vec<Bytes>> {
-    let (mut found, mut rest) = (Vec::new(), &arrived[..]);
-    while let Some((command, after)) = command(rest) {
-        found.push(command);
+/// Removes the complete commands from the buffer and returns them, with their names in upper case.
+pub fn commands(buffer: &mut Bytes) -> Vec<Vec<Bytes>> {
+    let (mut parsed, mut rest) = (Vec::new(), &buffer[..]);
+    while let Some((command, after)) = parse_command(rest) {
+        parsed.push(command);
         rest = after;
     }
-    arrived.drain(..arrived.len() - rest.len());
-    found
+    buffer.drain(..buffer.len() - rest.len());
+    parsed
 }
 
-fn command(bytes: &[u8]) -> Option<(Vec<Bytes>, &[u8])> {
-    let (count, mut rest) = length(bytes)?;
-    let mut words = Vec::new();
+fn parse_command(bytes: &[u8]) -> Option<(Vec<Bytes>, &[u8])> {
+    let (count, mut rest) = parse_length(bytes)?;
+    let mut args = Vec::new();
     for _ in 0..count {
-        let (size, word) = length(rest)?;
-        rest = word.get(size + 2..)?;
-        words.push(word[..size].to_vec());
+        let (size, arg) = parse_length(rest)?;
+        rest = arg.get(size + 2..)?;
+        args.push(arg[..size].to_vec());
     }
-    words.first_mut()?.make_ascii_uppercase();
-    Some((words, rest))
+    args.first_mut()?.make_ascii_uppercase();
+    Some((args, rest))
 }
 
-/// Reads a line such as `*3` or `$5`.
-fn length(bytes: &[u8]) -> Option<(usize, &[u8])> {
+/// Parses a line such as `*3` or `$5`.
+fn parse_length(bytes: &[u8]) -> Option<(usize, &[u8])> {
     let end = bytes.iter().position(|byte| *byte == b'\r')?;
     Some((str::from_utf8(bytes.get(1..end)?).ok()?.parse().ok()?, bytes.get(end + 2..)?))
 }

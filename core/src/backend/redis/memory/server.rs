@@ -10,30 +10,29 @@ use crate::runtime::clock::{Clock, SystemClock};
 use crate::runtime::sync::Locked;
 use crate::runtime::{Lasting, PerProcess, Process};
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
-/// All servers of one process.
+/// All in-process servers of one process. They share one Lua interpreter.
 pub(crate) struct Memory {
     process: &'static Process,
     all: Mutex<(Interpreter, BTreeMap<String, Server>)>,
 }
 
-/// One of them, and the faults that are ordered for it.
+/// One in-process server, with its injected faults.
 #[derive(Default)]
 pub(crate) struct Server {
     engine: Engine,
-    /// Where each connection's replies go.
+    /// The reply channel of each connection.
     connections: BTreeMap<u64, UnboundedSender<Said>>,
-    accepted: u64,
-    /// Commands that have not been run yet, each with its connection; `None` for the end of that.
-    unread: Vec<(u64, Option<Vec<Bytes>>)>,
-    /// How many keys were left when those that had run out were dropped.
-    swept: usize,
+    last_connection: u64,
+    /// Commands that have not run yet, each with its connection. `None` marks that the connection was closed.
+    pending: Vec<(u64, Option<Vec<Bytes>>)>,
+    /// The number of keys left after expired keys were last deleted.
+    keys_after_cleanup: usize,
     pub frozen: bool,
-    pub answers_to_drop: u32,
+    pub replies_to_drop: u32,
     pub clock_ahead_us: i64,
 }
 
@@ -49,61 +48,58 @@ impl Memory {
         Ok(MEMORY.get_or_init(|| Ok(Arc::new(Memory { process, all: Mutex::default() })))?)
     }
 
-    fn all(&self) -> MutexGuard<'_, (Interpreter, BTreeMap<String, Server>)> {
-        self.all.locked()
-    }
-
-    /// Does something to the server of this name, which then runs what it can.
-    pub(crate) fn with<T>(&self, name: &str, work: impl FnOnce(&mut Server) -> T) -> T {
-        let (lua, servers) = &mut *self.all();
+    /// Applies `action` to the named server, and then runs its pending commands unless it is frozen.
+    pub(crate) fn with_server<T>(&self, name: &str, action: impl FnOnce(&mut Server) -> T) -> T {
+        let (lua, servers) = &mut *self.all.locked();
         let server = servers.entry(name.to_owned()).or_default();
-        let done = work(server);
+        let result = action(server);
         if !server.frozen {
-            for (connection, command) in std::mem::take(&mut server.unread) {
+            for (connection, command) in std::mem::take(&mut server.pending) {
                 match command {
                     Some(command) => server.run(name, lua, connection, &command),
-                    None => server.hang_up(connection),
+                    None => server.disconnect(connection),
                 }
             }
         }
-        done
+        result
     }
 
-    /// A new connection to the server of this name.
+    /// Opens a connection to the named server.
     pub(crate) fn connect(&'static self, name: String) -> DuplexStream {
-        let ((theirs, mut ours), (reply, mut replies)) = (tokio::io::duplex(usize::MAX), unbounded_channel());
-        let connection = self.with(&name, |server| {
-            server.accepted += 1;
-            server.connections.insert(server.accepted, reply);
-            server.accepted
+        let (client_end, mut server_end) = tokio::io::duplex(usize::MAX);
+        let (sender, mut replies) = unbounded_channel();
+        let connection = self.with_server(&name, |server| {
+            server.last_connection += 1;
+            server.connections.insert(server.last_connection, sender);
+            server.last_connection
         });
         self.process.spawn(async move {
-            let mut arrived = Bytes::new();
+            let mut buffer = Bytes::new();
             loop {
                 tokio::select! {
-                    read = ours.read_buf(&mut arrived) => {
+                    read = server_end.read_buf(&mut buffer) => {
                         let Ok(1..) = read else { break };
-                        let commands = resp::commands(&mut arrived).into_iter().map(|it| (connection, Some(it)));
-                        self.with(&name, |server| server.unread.extend(commands));
+                        let commands = resp::commands(&mut buffer).into_iter().map(|it| (connection, Some(it)));
+                        self.with_server(&name, |server| server.pending.extend(commands));
                     }
-                    said = replies.recv() => {
-                        let Some(said) = said else { break };
+                    reply = replies.recv() => {
+                        let Some(reply) = reply else { break };
                         let mut bytes = Bytes::new();
-                        said.write(&mut bytes);
-                        // That the client is gone is read, behind what it has sent.
-                        let _ = ours.write_all(&bytes).await;
+                        reply.write(&mut bytes);
+                        // A closed connection is detected by the read, after the commands that the client has already sent.
+                        let _ = server_end.write_all(&bytes).await;
                     }
                 }
             }
-            self.with(&name, |server| server.unread.push((connection, None)));
+            self.with_server(&name, |server| server.pending.push((connection, None)));
         });
-        theirs
+        client_end
     }
 }
 
 impl Server {
-    /// Its keys, now.
-    pub(crate) fn space(&mut self) -> &mut Space {
+    /// Returns the keyspace, with its clock set to the current time.
+    pub(crate) fn keyspace(&mut self) -> &mut Space {
         self.engine.space.now_us = SystemClock.wall_us() as i64 + self.clock_ahead_us;
         &mut self.engine.space
     }
@@ -112,36 +108,36 @@ impl Server {
         if !self.connections.contains_key(&connection) {
             return;
         }
-        if self.space().keys.len() > 2 * self.swept {
+        if self.keyspace().keys.len() > 2 * self.keys_after_cleanup {
             self.engine.space.sweep();
-            self.swept = self.engine.space.keys.len();
+            self.keys_after_cleanup = self.engine.space.keys.len();
         }
-        let said = match (&command[0][..], &command[1..]) {
-            // It has never restarted, and has all the replicas that a program's options ask for.
+        let reply = match (&command[0][..], &command[1..]) {
+            // The server claims that it has never restarted, and that it has as many replicas as the client asks for.
             (b"INFO", _) => Said::text(format!("run_id:{name:?}\nuptime_in_seconds:{}\nrole:master\n", u32::MAX)),
-            (b"WAIT", [replicas, _]) => Said::Int(commands::integer(replicas).unwrap_or_default()),
+            (b"WAIT", [replicas, _]) => Said::Int(commands::parse_int(replicas).unwrap_or_default()),
             _ => self.engine.run(lua, connection, command),
         };
-        if self.answers_to_drop > 0 && is_a_call(command) && !matches!(said, Said::Error(_) if command[0] == b"EVALSHA")
-        {
-            self.answers_to_drop -= 1;
-            self.hang_up(connection);
+        let evalsha_failed = matches!(reply, Said::Error(_)) && command[0] == b"EVALSHA";
+        if self.replies_to_drop > 0 && is_application_request(command) && !evalsha_failed {
+            self.replies_to_drop -= 1;
+            self.disconnect(connection);
         }
         let published = std::mem::take(&mut self.engine.space.published);
         let pushes = published.iter().flat_map(|(channel, message)| self.engine.pushes(channel, message));
-        for (to, said) in pushes.chain([(connection, said)]) {
-            self.connections.get(&to).map(|replies| replies.send(said));
+        for (to, reply) in pushes.chain([(connection, reply)]) {
+            self.connections.get(&to).map(|sender| sender.send(reply));
         }
     }
 
-    fn hang_up(&mut self, connection: u64) {
+    fn disconnect(&mut self, connection: u64) {
         self.connections.remove(&connection);
         self.engine.hang_up(connection);
     }
 }
 
-/// Whether a program has asked for this, and not the client for the sake of its connection.
-fn is_a_call(command: &[Bytes]) -> bool {
+/// Whether the command comes from an application request, as opposed to connection upkeep.
+fn is_application_request(command: &[Bytes]) -> bool {
     match &command[0][..] {
         b"SET" => command.get(3).is_some_and(|option| option == b"NX"),
         name => matches!(name, b"EVAL" | b"EVALSHA" | b"EXEC"),
