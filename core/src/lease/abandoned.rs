@@ -1,112 +1,86 @@
-//! Leases that the program dropped without releasing them. They run out by their TTL, unless the process ends first.
+//! Leases that the program dropped without a release. They expire with their TTL, unless the process ends first and releases them.
 //!
-//! Only what the release needs is kept, so a client that is dropped too closes its connections. The exit then connects again.
+//! Only the data for that release is kept, so a client that is dropped too can close its connections. The exit then reconnects.
 
-use crate::backend::keys::Keys;
-use crate::backend::request;
-use crate::error::Result;
-use crate::runtime::sync::Locked;
-
-use crate::lease::client_state::ClientState;
-use crate::lease::held_lock::HeldLock;
-use crate::quorum::ballot::Ballot;
-use crate::runtime::Process;
-use crate::runtime::owner_thread::Owner;
+use crate::backend::{keys::Keys, request::Release};
+use crate::quorum::{ballot::Ballot, context::ClientContext};
 use crate::runtime::shutdown::{End, ShutdownHook};
-use futures_util::future::{BoxFuture, join_all};
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Duration;
+use crate::runtime::{Process, owner_thread::Owner, sync::Locked};
+use futures_util::future::BoxFuture;
+use std::sync::{Arc, Mutex};
+use std::{collections::BTreeMap, time::Duration};
 use tokio::sync::Semaphore;
 
-/// Limits how many dropped clients connect again concurrently: there may be more of them than a server accepts.
+/// Limits how many dropped clients reconnect concurrently, because there may be more of them than a server accepts.
 static RECONNECTING: Semaphore = Semaphore::const_new(8);
 
-/// Makes a new client with the same servers and options.
-pub(crate) type Reconnect = Box<dyn Fn() -> Result<Arc<ClientState>> + Send + Sync>;
-
-/// What it takes to release a lock without its lease.
-pub(crate) struct Release {
-    keys: Keys,
-    token: String,
-    rest: Duration,
-    owner: Owner,
+/// What the end of the process needs to release a lock without its lease.
+pub(super) struct ExitRelease {
+    pub keys: Keys,
+    pub token: String,
+    /// How long the lock stays taken after the process has ended.
+    pub delay: Duration,
+    pub owner: Owner,
 }
 
-impl Release {
-    pub(crate) fn of(hold: &HeldLock) -> Release {
-        Release {
-            keys: hold.keys().clone(),
-            token: hold.token().to_owned(),
-            rest: hold.rest_at_exit(),
-            owner: hold.owner.clone(),
-        }
-    }
-
-    /// Sends it to all servers once, and waits for their answers.
-    pub(crate) async fn send(self, client: &ClientState, end: End) {
+impl ExitRelease {
+    /// Sends the release to all servers once, and waits for their replies.
+    pub(super) async fn send(self, context: &ClientContext, end: End) {
         let until_dead = match end {
             End::Exit => Duration::ZERO,
-            End::Signal { dead_by } => dead_by.since(client.clock.now()),
+            End::Signal { dead_by } => dead_by.since(context.clock.now()),
         };
-        let release =
-            request::Release { keys: &self.keys, token: self.token.as_bytes(), delay: self.rest + until_dead };
-        let mut ballot = Ballot::open(client, |backend| backend.release(release, None), |_| true);
+        let release = Release { keys: &self.keys, token: self.token.as_bytes(), delay: self.delay + until_dead };
+        let mut ballot = Ballot::open(context, |backend| backend.release(release, None), |_| true);
         while ballot.next().await {}
     }
 }
 
-/// The abandoned leases of one client. It outlives the client until they have run out.
-pub(crate) struct Abandoned {
-    leases: Mutex<BTreeMap<u64, Release>>,
-    reconnect: Reconnect,
+/// Sends releases through a temporary client with the same servers and options.
+type Reconnect = Box<dyn Fn(Vec<ExitRelease>, End) -> BoxFuture<'static, ()> + Send + Sync>;
+
+/// The abandoned leases of one client. It outlives the client until they have expired.
+pub(super) struct Abandoned {
+    leases: Mutex<BTreeMap<u64, ExitRelease>>,
+    reconnect_and_send: Reconnect,
 }
 
 impl Abandoned {
-    pub(crate) fn new(reconnect: Reconnect) -> Arc<Abandoned> {
-        Arc::new(Abandoned { leases: Mutex::default(), reconnect })
+    pub(super) fn new(reconnect_and_send: Reconnect) -> Abandoned {
+        Abandoned { leases: Mutex::default(), reconnect_and_send }
     }
 
-    fn leases(&self) -> MutexGuard<'_, BTreeMap<u64, Release>> {
-        self.leases.locked()
+    pub(super) fn is_empty(&self) -> bool {
+        self.leases.locked().is_empty()
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.leases().is_empty()
-    }
-
-    /// Remembers a lease until it has run out.
-    pub(crate) fn keep(self: &Arc<Self>, id: u64, hold: &HeldLock) {
-        self.leases().insert(id, Release::of(hold));
-        let (abandoned, left) = (self.clone(), hold.deadline().since(hold.shared.clock.now()));
-        hold.shared.process.spawn(async move {
-            tokio::time::sleep(left).await;
-            abandoned.leases().remove(&id);
+    /// Remembers a lease for the `remaining` time of its validity.
+    pub(super) fn insert(self: Arc<Self>, id: u64, lease: ExitRelease, remaining: Duration, process: &'static Process) {
+        self.leases.locked().insert(id, lease);
+        process.spawn(async move {
+            tokio::time::sleep(remaining).await;
+            self.leases.locked().remove(&id);
         });
     }
 
-    /// Removes and returns those that this end of the process releases.
-    pub(crate) fn take(&self, end: End) -> Vec<Release> {
-        let mut leases = self.leases();
-        let stays = |(_, release): &(u64, Release)| matches!(end, End::Exit) && release.owner.is_running();
+    /// Removes and returns the leases to release at this `end`. A normal exit skips those whose thread is still running.
+    pub(super) fn take(&self, end: End) -> Vec<ExitRelease> {
+        let mut leases = self.leases.locked();
+        let stays = |(_, release): &(u64, ExitRelease)| matches!(end, End::Exit) && release.owner.is_running();
         let (staying, due): (BTreeMap<_, _>, _) = std::mem::take(&mut *leases).into_iter().partition(stays);
         *leases = staying;
         due.into_values().collect()
     }
 }
 
-/// The process knows it only once its client has been dropped.
+/// This hook is registered only when the client is dropped. Until then, the client's own hook covers these leases.
 impl ShutdownHook for Abandoned {
     fn leave(self: Arc<Self>, end: End) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let releases = self.take(end);
-            if releases.is_empty() {
-                return;
-            }
-            let _permit = RECONNECTING.acquire().await;
-            if let Ok(client) = (self.reconnect)() {
-                join_all(releases.into_iter().map(|release| release.send(&client, end))).await;
-                client.close(Duration::ZERO, false).await;
+            if !releases.is_empty() {
+                let _permit = RECONNECTING.acquire().await;
+                (self.reconnect_and_send)(releases, end).await;
             }
         })
     }

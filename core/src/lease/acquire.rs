@@ -1,569 +1,286 @@
-//! Taking a lock, or saying why not.
+//! The retry loop that acquires one lock.
 //!
-//! First a round: it takes the lock in one trip, if it is free and nobody waits. Then a place in the queue, until the
-//! lock is handed over. Where messages cannot reach us (no right to the channel, no RESP3), rounds again, with pauses in between: at least twice
-//! a second, and without a place in the queue.
+//! It starts with a round, which takes the lock in one round trip if it is free and nobody waits. Otherwise the caller joins the FIFO wait
+//! queue until the lock is handed off. If notifications cannot reach the client (no permission for its channel, or no RESP3), it polls
+//! with more rounds instead: at least twice a second, and without a queue entry.
 
-use crate::backend::interface::Backend;
-use crate::backend::keys::Keys;
-use crate::backend::mode::Mode;
-use crate::backend::request::{IfBusy, Release};
-use crate::backend::subscriptions::Subscription;
-use crate::backend::token;
-use crate::error::{self, Error, ErrorKind, Result, ServerReport, summary};
-use crate::lease::client_state::ClientState;
-use crate::lease::contenders::ContenderQueue;
-use crate::lease::handle::Lease;
-use crate::lease::held_lock::HeldLock;
-use crate::lease::round::{Missed, Round};
-use crate::lease::wait_queue::{self, Outcome};
-use crate::options::{LockSettings, Wait};
-use crate::quorum::context::closed;
-use crate::quorum::retry::{FIRST_PAUSE, LONGEST_RETRY, until};
-use crate::quorum::votes;
-use crate::runtime::clock::Moment;
-use crate::runtime::events;
-use crate::runtime::executor;
-use crate::runtime::interrupt::Since;
-use futures_util::future::BoxFuture;
-use std::pin::pin;
-use std::sync::Arc;
+pub(crate) use super::acquire_errors::HELD;
+pub(crate) use super::grant::{Granted, presence};
+pub(crate) use super::rollback::{Tentative, settle, settle_release};
+
+use super::acquire_state::{AcquireState, AttemptFailure};
+use super::round::{FailedRound, Round};
+use super::wait_queue::{self, Outcome};
+use super::{client_state::ClientState, handle::Lease, held_lock::HeldLock};
+use crate::backend::{keys::Keys, mode::Mode, request::IfBusy, subscriptions::Subscription};
+use crate::error::{Error, ErrorKind, Result};
+use crate::options::LockSettings;
+use crate::quorum::retry::{FIRST_PAUSE, MAX_BACKOFF, timeout_at};
+use crate::quorum::{context::closed, votes};
+use crate::runtime::{events, executor, interrupt::Since};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
-/// The longest pause of a waiter that no message reaches.
-const LONGEST_POLL: Duration = Duration::from_millis(500);
-/// No busy machine wakes a waiter so late.
-const OVERSLEPT: Duration = Duration::from_millis(100);
+/// The longest sleep of a waiter that cannot receive notifications.
+const MAX_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// A waiter that wakes later than this was suspended, not just slow.
+const SUSPEND_THRESHOLD: Duration = Duration::from_millis(100);
 
-/// How long a try goes on after a split vote: longer than the default claim window, which ends the grant of a frozen waiter.
+/// How long a non-blocking acquire retries after a split vote. It exceeds the default claim window, which ends a frozen waiter's grant.
 const SPLIT_VOTE_TIMEOUT: Duration = Duration::from_millis(1500);
-/// The same when a wait has ended.
+/// The same for a blocking acquire whose wait has expired.
 const SPLIT_VOTE_OVERTIME: Duration = Duration::from_millis(100);
-/// After that time a try still goes on while its rivals change, up to this many rounds.
+/// After either timeout, retries continue while the rivals keep changing, up to this many rounds.
 const SPLIT_VOTE_ROUNDS: u32 = 20;
 
-/// Not others, but a part of the same program.
-const OWN: &str = "this client already holds it, and the lock is not reentrant";
-/// The usual reason for a Busy error.
-pub(crate) const HELD: &str = "another client holds it";
-
-/// Takes the lock or says why not, as `settings.wait` says. The call began `since`.
+/// Acquires the lock, waiting for up to `settings.wait`. Interrupts after `since` cancel the call.
 pub(crate) async fn acquire(
-    shared: &Arc<ClientState>,
+    client: &Arc<ClientState>,
     name: String,
     keys: Keys,
     settings: LockSettings,
     since: &Since,
 ) -> Result<Lease> {
-    let began = shared.clock.now();
-    warn_of_long_ttl(shared, &settings);
-    let _counted = shared.acquiring();
-    let waiting = shared.counters.waiting(|| shared.clock.now().since(began));
-    let mut work = Acquire {
-        shared,
-        name: &name,
-        keys: &keys,
-        settings: &settings,
-        end: match settings.wait {
-            Wait::For(limit) if !limit.is_zero() => Some(Instant::now() + limit),
-            _ => None,
-        },
-        began,
-        // All servers must order the tickets alike; a single one gives them itself.
-        ticket: if shared.links.len() == 1 { 0 } else { shared.clock.wall_us() as i64 },
-        attempts: 0,
-        known: vec![None; shared.links.len()],
-        unanswered: false,
-        before: AttemptFailure::NoQuorum,
-        saw_holder: shared.links.len() == 1,
-        polling: false,
-        warned: false,
-    };
-    let take = pin!(work.take());
-    let taken = tokio::select! {
+    let started = client.clock.now();
+    warn_of_long_ttl(client, &settings);
+    let _guard = client.acquiring();
+    let waiting = client.counters.waiting(|| client.clock.now().since(started));
+    let mut state = AcquireState::new(client, &name, &keys, &settings, started);
+    let run = pin!(state.run());
+    let result = tokio::select! {
         biased;
-        () = shared.refusing(&settings.caller) => Err(closed()),
-        interrupted = shared.interrupts.after(since) => Err(interrupted),
-        taken = take => taken,
+        () = client.wait_until_refused(&settings.caller) => Err(closed()),
+        interrupted = client.interrupts.after(since) => Err(interrupted),
+        result = run => result,
     };
-    waiting.ends(taken.as_ref().err().map(Error::kind));
-    if let Ok(lease) = &taken {
-        events::debug!(
-            name,
-            label = settings.label,
-            fence = lease.fence(),
-            waited_ms = shared.clock.now().since(began).as_millis() as u64,
-            "acquired"
-        );
-    }
-    if taken.is_err() {
-        // What it gives up is sent before its caller asks again, who must not meet it.
+    waiting.ends(result.as_ref().err().map(Error::kind));
+    if let Ok(lease) = &result {
+        let waited_ms = || client.clock.now().since(started).as_millis() as u64;
+        events::debug!(name, label = settings.label, fence = lease.fence(), waited_ms = waited_ms(), "acquired");
+    } else {
+        // Let the rollback go out first, so that the caller's next attempt does not run into what this one left.
         executor::yield_now().await;
     }
-    // The client may have begun to close in the same moment; it does not know this lease.
-    let taken = taken.and_then(|lease| if shared.refuses(&settings.caller) { Err(closed()) } else { Ok(lease) });
-    taken.map_err(|e| e.with_name(&name).with_label(settings.label.as_deref()))
+    // The client may have started to close just now, without seeing this lease.
+    let result = result.and_then(|lease| if client.refuses(&settings.caller) { Err(closed()) } else { Ok(lease) });
+    result.map_err(|e| e.with_name(&name).with_label(settings.label.as_deref()))
 }
 
-/// Says once that the restart guard of a quorum does not last as long as this lock.
-fn warn_of_long_ttl(shared: &ClientState, settings: &LockSettings) {
-    static TOLD: AtomicBool = AtomicBool::new(false);
-    let of_client = &shared.settings;
-    let guarded = shared.links.len() > 1 && of_client.restart_guard != Some(false);
-    if guarded && settings.ttl > of_client.max_ttl && !TOLD.swap(true, Ordering::Relaxed) {
+/// Warns once per process if a quorum's restart guard is shorter than this lock's TTL.
+fn warn_of_long_ttl(client: &ClientState, settings: &LockSettings) {
+    static WARNED: AtomicBool = AtomicBool::new(false);
+    let guarded = client.links.len() > 1 && client.settings.restart_guard != Some(false);
+    if guarded && settings.ttl > client.settings.max_ttl && !WARNED.swap(true, Ordering::Relaxed) {
         events::warn!(
             ttl_s = settings.ttl.as_secs(),
-            max_ttl_s = of_client.max_ttl.as_secs(),
+            max_ttl_s = client.settings.max_ttl.as_secs(),
             "ttl exceeds max_ttl, so a restarted server may grant this lock twice: raise max_ttl on all clients"
         );
     }
 }
 
-/// One acquire, and what it has learnt.
-pub(crate) struct Acquire<'a> {
-    pub shared: &'a Arc<ClientState>,
-    pub name: &'a str,
-    pub keys: &'a Keys,
-    pub settings: &'a LockSettings,
-    /// When the wait is over, if it has a limit other than zero.
-    pub end: Option<Instant>,
-    began: Moment,
-    /// Its place in the order of arrival, as a time; 0 if the server has not said it yet.
-    pub ticket: i64,
-    pub attempts: u32,
-    /// What each server said last.
-    pub known: Vec<Option<String>>,
-    /// Whether it may yet be granted somewhere, until its undoing gets there.
-    pub unanswered: bool,
-    /// What the last round found that was not cut.
-    pub before: AttemptFailure,
-    /// Whether a Busy error would be true: one rival was seen on a majority.
-    pub saw_holder: bool,
-    /// Whether no messages reach us.
-    polling: bool,
-    warned: bool,
-}
-
-/// Why an attempt gave no lease.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum AttemptFailure {
-    /// Others hold the lock; when enough servers may be free, if they said so.
-    Busy { free_in: Option<Duration> },
-    /// Rivals keep us from a majority, and none of them was seen to have one.
-    SplitVote,
-    /// Too few servers answered usefully.
-    NoQuorum,
-    /// Confirmed, but after the deadline.
-    ConfirmedTooLate,
-    /// They refuse for good.
-    Refused,
-    /// The wait was over before the attempt was.
-    WaitExpired,
-}
-
-impl AttemptFailure {
-    /// Whether too few servers answered in time.
-    pub(crate) fn silent(self) -> bool {
-        matches!(self, AttemptFailure::NoQuorum | AttemptFailure::ConfirmedTooLate)
-    }
-}
-
-impl Acquire<'_> {
-    async fn take(&mut self) -> Result<Lease> {
-        if self.once() {
-            return self.try_once(SPLIT_VOTE_TIMEOUT).await;
+impl AcquireState<'_> {
+    async fn run(&mut self) -> Result<Lease> {
+        if self.is_non_blocking() {
+            return self.try_acquire(SPLIT_VOTE_TIMEOUT).await;
         }
-        if let Some(ended) = self.beside_itself().await {
-            return ended;
+        if let Some(result) = self.check_self_deadlock().await {
+            return result;
         }
-        let ended = self.wait().await;
-        // Frozen beyond the end of its wait, it has not seen whether the lock got free in time.
-        if self.end.take().is_some_and(|end| Instant::now() > end + OVERSLEPT)
-            && matches!(&ended, Err(error) if matches!(error.kind(), ErrorKind::Busy | ErrorKind::Unavailable))
+        let result = self.wait().await;
+        // A process that was suspended past the end of its wait has not seen whether the lock became free in time.
+        if self.wait_deadline.take().is_some_and(|deadline| Instant::now() > deadline + SUSPEND_THRESHOLD)
+            && matches!(&result, Err(error) if matches!(error.kind(), ErrorKind::Busy | ErrorKind::Unavailable))
             && let Ok(lease) = self.round().await
         {
             return Ok(lease);
         }
-        // All contenders may have given up in the same split vote.
-        if !self.saw_holder && matches!(&ended, Err(error) if error.kind() == ErrorKind::Busy) {
-            return self.try_once(SPLIT_VOTE_OVERTIME).await;
+        // All contenders may have timed out in the same split vote, and then nobody would do the work.
+        if !self.saw_holder && matches!(&result, Err(error) if error.kind() == ErrorKind::Busy) {
+            return self.try_acquire(SPLIT_VOTE_OVERTIME).await;
         }
-        ended
+        result
     }
 
-    /// Takes the lock unless somebody holds it. After a split vote nobody does, so it tries again after a random pause.
-    async fn try_once(&mut self, timeout: Duration) -> Result<Lease> {
-        let began = Instant::now();
-        let (mut pause, mut before, mut rounds) = (FIRST_PAUSE, None, 0);
+    /// Acquires the lock unless somebody holds it. After a split vote nobody does, so this retries after a random delay.
+    async fn try_acquire(&mut self, timeout: Duration) -> Result<Lease> {
+        let started = Instant::now();
+        let (mut backoff, mut previous_rivals, mut rounds) = (FIRST_PAUSE, None, 0);
         loop {
-            let asked = Instant::now();
-            let mut missed = match self.round().await {
+            let sent = Instant::now();
+            let mut failed = match self.round().await {
                 Ok(lease) => return Ok(lease),
-                Err(missed) => missed,
+                Err(failed) => failed,
             };
-            if !matches!(missed.why, AttemptFailure::Busy { .. }) || missed.round.finds_holder().await {
-                return Err(self.give_up(missed).await);
+            if !matches!(failed.reason, AttemptFailure::Busy { .. }) || failed.round.finds_holder().await {
+                return Err(self.give_up(failed).await);
             }
-            let (took, rivals) = (asked.elapsed(), Some(missed.round.rivals.clone()));
+            let (took, rivals) = (sent.elapsed(), Some(failed.round.rivals.clone()));
             rounds += 1;
-            if began.elapsed() > timeout.max(4 * took) && (rivals == before || rounds >= SPLIT_VOTE_ROUNDS) {
-                if !missed.round.rivals.are_all_foreign() {
-                    missed.why = AttemptFailure::SplitVote;
+            if started.elapsed() > timeout.max(4 * took) && (rivals == previous_rivals || rounds >= SPLIT_VOTE_ROUNDS) {
+                if !failed.round.rivals.are_all_foreign() {
+                    failed.reason = AttemptFailure::SplitVote;
                 }
-                return Err(self.give_up(missed).await);
+                return Err(self.give_up(failed).await);
             }
-            // Undone before the pause, so that a rival can win meanwhile.
-            drop(missed);
-            // The pause must be long compared with a round, or the same contenders collide again.
-            pause = (2 * pause.max(took)).min(LONGEST_RETRY.max(8 * took));
-            before = rivals;
-            tokio::time::sleep(pause.mul_f64(self.shared.rng.unit())).await;
+            // Roll back before sleeping, so that a rival can win meanwhile.
+            drop(failed);
+            // The backoff must be long compared with a round, or the same contenders collide again.
+            backoff = (2 * backoff.max(took)).min(MAX_BACKOFF.max(8 * took));
+            previous_rivals = rivals;
+            tokio::time::sleep(backoff.mul_f64(self.client.rng.unit())).await;
         }
     }
 
+    /// Waits for the lock: in the servers' queues if possible, and otherwise by repeating rounds.
     async fn wait(&mut self) -> Result<Lease> {
-        let (shared, end) = (self.shared, self.end);
-        let mut turn = shared.turns.enter(&self.keys.lock);
-        let mut queue = self.join(turn.contended());
-        if until(end, turn.behind_first()).await.is_none() {
+        let (client, deadline) = (self.client, self.wait_deadline);
+        let mut contender = client.turns.enter(&self.keys.lock);
+        let mut subscriptions = self.subscribe(contender.is_contended());
+        if timeout_at(deadline, contender.wait_for_first_attempt()).await.is_none() {
             return Err(self.error(AttemptFailure::NoQuorum));
         }
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = FIRST_PAUSE;
         loop {
-            if let Some(listening) = queue.take() {
-                // Nothing is awaited before its own try goes out, so those that stand behind it still come later.
-                turn.first_is_over();
-                // Boxed, so that who does not wait does not copy it.
-                match Box::pin(wait_queue::wait(self, listening)).await {
-                    Outcome::Taken(lease) => return Ok(lease),
-                    Outcome::Missed(why) => return Err(self.error(why)),
-                    Outcome::NoMessages => self.polling = true,
+            if let Some(subscriptions) = subscriptions.take() {
+                // Nothing is awaited before our request goes out, so the callers behind us still arrive later.
+                contender.end_first_attempt();
+                // Boxing keeps this large future out of acquires that never wait.
+                match Box::pin(wait_queue::wait(self, subscriptions)).await {
+                    Outcome::Acquired(lease) => return Ok(lease),
+                    Outcome::Failed(reason) => return Err(self.error(reason)),
+                    Outcome::CannotSubscribe => self.polling = true,
                 }
-                // One contender for each name is enough.
-                if until(end, turn.come()).await.is_none() {
-                    return Err(self.never_came(&turn.place));
+                // One polling caller for each lock is enough.
+                if timeout_at(deadline, contender.come()).await.is_none() {
+                    return Err(self.timed_out_behind(&contender.queue));
                 }
             }
-            let began = shared.clock.now();
-            let round = self.round().await;
-            turn.first_is_over();
-            let mut missed = match round {
+            let started = client.clock.now();
+            let result = self.round().await;
+            contender.end_first_attempt();
+            let mut failed = match result {
                 Ok(lease) => {
-                    turn.place.answered();
+                    contender.queue.record_reachable();
                     return Ok(lease);
                 }
-                Err(missed) => missed,
+                Err(failed) => failed,
             };
-            if missed.why == AttemptFailure::WaitExpired {
-                missed.why = self.before;
-                return Err(self.give_up(missed).await);
+            if failed.reason == AttemptFailure::WaitExpired {
+                failed.reason = self.last_failure;
+                return Err(self.give_up(failed).await);
             }
-            self.before = missed.why;
-            let silent_since = if missed.why.silent() {
-                Some(turn.place.silent_since(began))
+            self.last_failure = failed.reason;
+            let outage_since = if matches!(failed.reason, AttemptFailure::NoQuorum | AttemptFailure::ConfirmedTooLate) {
+                Some(contender.queue.record_outage(started))
             } else {
-                turn.place.answered();
+                contender.queue.record_reachable();
                 None
             };
-            if missed.why == AttemptFailure::Refused || self.outage(silent_since) {
-                return Err(self.give_up(missed).await);
+            if failed.reason == AttemptFailure::Refused || self.outage_is_too_long(outage_since) {
+                return Err(self.give_up(failed).await);
             }
-            self.warn_of_own();
-            let mut rest = shared.rng.jitter(pause);
-            let mut longest = LONGEST_RETRY;
-            if let AttemptFailure::Busy { free_in } = missed.why {
+            self.warn_of_own_lease();
+            let (mut delay, mut max_backoff) = (client.rng.jitter(backoff), MAX_BACKOFF);
+            if let AttemptFailure::Busy { free_in } = failed.reason {
                 if !self.polling {
-                    self.learn(&missed.round);
-                    queue = self.join(true);
+                    self.record(&failed.round);
+                    subscriptions = self.subscribe(true);
                     continue;
                 }
-                // Never longer than the lock is known to last.
-                rest = free_in.map_or(rest, |free_in| rest.min(free_in.max(FIRST_PAUSE)));
-                longest = LONGEST_POLL;
+                // Do not sleep past the lock's known expiry.
+                delay = free_in.map_or(delay, |free_in| delay.min(free_in.max(FIRST_PAUSE)));
+                max_backoff = MAX_POLL_INTERVAL;
             }
-            pause = (pause * 2).min(longest);
-            let next = Instant::now() + rest;
-            let next = end.map_or(next, |end| end.min(next));
-            if missed.why == AttemptFailure::NoQuorum {
-                missed.round.hear_all(Some(next)).await;
+            backoff = (backoff * 2).min(max_backoff);
+            let retry_at = self.within_wait(delay);
+            if failed.reason == AttemptFailure::NoQuorum {
+                failed.round.collect_replies(retry_at).await;
             }
-            self.learn(&missed.round);
-            // Undone before the pause, not after it.
-            drop(missed);
+            self.record(&failed.round);
+            // Roll back before sleeping, not afterwards.
+            drop(failed);
             tokio::select! {
-                () = tokio::time::sleep_until(next) => {}
-                () = turn.place.freed.notified() => {}
+                () = tokio::time::sleep_until(retry_at) => {}
+                () = contender.queue.released.notified() => {}
             }
-            if end.is_some_and(|end| Instant::now() >= end) {
-                return Err(self.error(self.before));
+            if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+                return Err(self.error(self.last_failure));
             }
         }
     }
 
-    /// If its caller holds the lock already, and will until this call returns: it gets in beside itself, or would wait for itself.
-    async fn beside_itself(&mut self) -> Option<Result<Lease>> {
+    /// Handles a caller that already holds the lock, and will until this call returns. It either shares the lock with itself, or gets an
+    /// error instead of a deadlock. Returns `None` if the caller can wait as usual.
+    async fn check_self_deadlock(&mut self) -> Option<Result<Lease>> {
         let (key, blocks) = (&self.keys.lock, &self.settings.caller.blocks);
         if blocks.is_empty() {
             return None;
         }
-        let held = self.shared.leases_where(|lease| lease.key() == key && lease.kept_by(blocks));
+        let held = self.client.leases_where(|lock| lock.key() == key && lock.is_held_throughout(blocks));
         if held.is_empty() {
             return None;
         }
+        let permits = |mode| if let Mode::Permits { take, .. } = mode { take } else { 0 };
         match self.keys.mode {
-            // As long as no writer waits for the first one.
-            Mode::Read if held.iter().all(|lease| lease.keys().mode == Mode::Read) => match self.round().await {
+            // A second read lease is possible, unless a writer is waiting for the first one.
+            Mode::Read if held.iter().all(|lock| lock.keys().mode == Mode::Read) => match self.round().await {
                 Ok(lease) => return Some(Ok(lease)),
-                Err(missed) if matches!(missed.why, AttemptFailure::Busy { .. }) => self.learn(&missed.round),
+                Err(failed) if matches!(failed.reason, AttemptFailure::Busy { .. }) => self.record(&failed.round),
                 Err(_) => return None,
             },
-            Mode::Permits { take, of } => {
-                let taken =
-                    held.iter().map(|lease| if let Mode::Permits { take, .. } = lease.keys().mode { take } else { 0 });
-                if taken.sum::<u32>() + take <= of {
-                    return None;
-                }
+            Mode::Permits { take, of } if held.iter().map(|it| permits(it.keys().mode)).sum::<u32>() + take <= of => {
+                return None;
             }
             _ => {}
         }
-        let why = "the caller already holds it and would wait for itself; the lock is not reentrant";
-        events::warn!(name = self.name, label = self.settings.label, "cannot acquire a lock: {why}");
-        let effort = self.shared.clock.now().since(self.began);
-        Some(Err(Error::cannot(ErrorKind::Busy, "acquire", why).with_effort(self.attempts, effort).of_deadlock()))
+        Some(Err(self.deadlock_error()))
     }
 
-    /// Listens to each server's wake-ups, if others wait or the client does so already.
-    fn join(&self, others: bool) -> Option<Vec<Subscription>> {
-        let key = &self.keys.lock;
-        let links = &self.shared.links;
-        let joined: Vec<_> = links.iter().map(|link| link.join_subscription(key)).collect();
-        let known = joined.iter().flatten().count() >= votes::majority(links.len());
-        let listen =
-            |(joined, link): (Option<Subscription>, &Arc<dyn Backend>)| joined.unwrap_or_else(|| link.subscribe(key));
-        (others || known).then(|| joined.into_iter().zip(links).map(listen).collect())
+    /// Subscribes to each server's notifications, if the lock is `contended` or the client is already subscribed on a majority.
+    fn subscribe(&self, contended: bool) -> Option<Vec<Subscription>> {
+        let (key, backends) = (&self.keys.lock, &self.client.links);
+        let existing: Vec<_> = backends.iter().map(|backend| backend.join_subscription(key)).collect();
+        let subscribed = existing.iter().flatten().count() >= votes::majority(backends.len());
+        let all = existing.into_iter().zip(backends).map(|(it, backend)| it.unwrap_or_else(|| backend.subscribe(key)));
+        (contended || subscribed).then(|| all.collect())
     }
 
-    /// One round, which is cut at the end of the wait.
-    async fn round(&mut self) -> Result<Lease, Missed> {
+    /// Runs one round, which is cancelled when the wait expires.
+    async fn round(&mut self) -> Result<Lease, FailedRound> {
         self.count_attempt();
-        let otherwise = if self.polling { IfBusy::Poll } else { IfBusy::Return };
-        let granted = Round::start(self.shared, self.keys, self.settings, otherwise).run(self.end).await?;
-        Ok(Lease::new(HeldLock::begin(self.shared, self.name, self.keys, self.settings, granted)))
+        let if_busy = if self.polling { IfBusy::Poll } else { IfBusy::Return };
+        let granted = Round::start(self.client, self.keys, self.settings, if_busy).run(self.wait_deadline).await?;
+        Ok(Lease::new(HeldLock::begin(self.client, self.name, self.keys, self.settings, granted)))
     }
 
-    /// Notes that the servers are asked for the lock.
-    pub(crate) fn count_attempt(&mut self) {
-        self.attempts += 1;
-        self.shared.counters.attempts.add(1);
-    }
-
-    async fn give_up(&mut self, missed: Missed) -> Error {
-        let Missed { why, mut round } = missed;
-        if why == AttemptFailure::NoQuorum {
-            // Not as long as a first contact may take: the outcome is known.
-            let soon = Instant::now() + self.shared.settings.server_timeout;
-            round.hear_all(Some(self.end.map_or(soon, |end| end.min(soon)))).await;
+    /// Turns the last round into the caller's error, and rolls it back.
+    async fn give_up(&mut self, failed: FailedRound) -> Error {
+        let FailedRound { reason, mut round } = failed;
+        if reason == AttemptFailure::NoQuorum {
+            // The outcome is known, so do not wait as long as a first connection may take.
+            round.collect_replies(self.within_wait(self.client.settings.server_timeout)).await;
         }
-        self.learn(&round);
-        self.error(why)
+        self.record(&round);
+        self.error(reason)
     }
 
-    /// Keeps what each server said last.
-    fn learn(&mut self, round: &Round) {
-        self.unanswered = round.unanswered();
+    /// Returns the time after `delay`, or the end of the wait if that is earlier.
+    fn within_wait(&self, delay: Duration) -> Instant {
+        let at = Instant::now() + delay;
+        self.wait_deadline.map_or(at, |deadline| deadline.min(at))
+    }
+
+    /// Keeps what a failed round has found, for the queue ticket and the final error.
+    fn record(&mut self, round: &Round) {
+        self.outcome_unknown = round.outcome_unknown();
         self.saw_holder |= round.rivals.has_holder();
         if self.ticket == 0 {
-            self.ticket = round.asked_at;
+            self.ticket = round.server_time_us;
         }
-        for (i, known) in self.known.iter_mut().enumerate() {
-            *known = round.cause(i).or(known.take());
-        }
-    }
-
-    /// Whether it is to try only once.
-    pub(crate) fn once(&self) -> bool {
-        self.settings.wait == Wait::For(Duration::ZERO)
-    }
-
-    /// Whether an outage that began then is to be told: without a limit of the wait, one TTL is enough.
-    pub(crate) fn outage(&self, silent_since: Option<Moment>) -> bool {
-        // One that has come back meanwhile lets its holders come first.
-        let back =
-            self.shared.links.iter().map(|link| link.restarted_at()).max().filter(|_| self.shared.links.len() == 1);
-        let over = |since: Moment| {
-            self.shared.clock.now().since(back.map_or(since, |back| since.max(back))) > self.settings.ttl
-        };
-        self.end.is_none() && silent_since.is_some_and(over)
-    }
-
-    /// Warns once of a wait that may never end.
-    pub(crate) fn warn_of_own(&mut self) {
-        let long = |since| self.shared.clock.now().since(since) > self.settings.ttl;
-        // Not one that a waiter of this process has just been handed.
-        if !self.warned && long(self.began) && self.own().is_some_and(|lease| long(lease.since())) {
-            self.warned = true;
-            events::warn!(
-                name = self.name,
-                label = self.settings.label,
-                "waiting for a lock that this process holds itself: the lock is not reentrant"
-            );
+        for (server, cause) in self.causes.iter_mut().enumerate() {
+            *cause = round.cause(server).or(cause.take());
         }
     }
-
-    /// A lease of this client that keeps it waiting.
-    fn own(&self) -> Option<Arc<HeldLock>> {
-        let shares = matches!(self.keys.mode, Mode::Permits { .. });
-        self.shared.lease(|lease| !shares && lease.key() == self.keys.lock)
-    }
-
-    /// Words an error as a timeout if the lock stayed busy during a wait, and as `cannot acquire` otherwise.
-    fn failure(&self, kind: ErrorKind, reason: &str) -> Error {
-        if kind != ErrorKind::Busy || self.once() {
-            return Error::cannot(kind, "acquire", reason);
-        }
-        let waited = error::measured(self.shared.clock.now().since(self.began));
-        Error::about(kind, format!("timed out after {waited} waiting for"), format_args!(": {reason}"))
-    }
-
-    /// The error of a wait that ended while other callers in this process were polling. It reports what they found.
-    fn never_came(&self, place: &ContenderQueue) -> Error {
-        if place.found_busy() {
-            self.failure(ErrorKind::Busy, "another client holds it, and other callers in this process are waiting too")
-        } else {
-            self.failure(ErrorKind::Unavailable, "timed out behind other callers in this process, who got no answer")
-        }
-    }
-
-    fn error(&self, why: AttemptFailure) -> Error {
-        let servers: Vec<_> = self
-            .shared
-            .links
-            .iter()
-            .zip(&self.known)
-            .map(|(link, cause)| ServerReport {
-                address: link.address().to_owned(),
-                cause: cause.clone().unwrap_or_else(|| "not answered yet".to_owned()),
-            })
-            .collect();
-        let kind = match why {
-            AttemptFailure::Busy { .. } => ErrorKind::Busy,
-            AttemptFailure::Refused => ErrorKind::Refused,
-            AttemptFailure::NoQuorum
-            | AttemptFailure::WaitExpired
-            | AttemptFailure::SplitVote
-            | AttemptFailure::ConfirmedTooLate => ErrorKind::Unavailable,
-        };
-        let reason = match why {
-            AttemptFailure::Busy { .. } if !self.once() && self.own().is_some() => OWN.to_owned(),
-            AttemptFailure::Busy { .. } if matches!(self.keys.mode, Mode::Permits { .. }) => {
-                "not enough permits are free".to_owned()
-            }
-            AttemptFailure::Busy { .. } => HELD.to_owned(),
-            AttemptFailure::NoQuorum | AttemptFailure::WaitExpired | AttemptFailure::Refused => {
-                summary::of_servers(kind, &servers)
-            }
-            AttemptFailure::SplitVote => {
-                "split vote: the lock is taken on some servers, but no holder was found on a majority".to_owned()
-            }
-            AttemptFailure::ConfirmedTooLate => {
-                "the grant was confirmed too late to be valid; raise ttl or max_hold".to_owned()
-            }
-        };
-        let error = self
-            .failure(kind, &reason)
-            .with_servers(servers)
-            .with_effort(self.attempts, self.shared.clock.now().since(self.began));
-        match kind {
-            ErrorKind::Busy => error,
-            _ if self.unanswered => error.with_outcome(error::Outcome::Unknown),
-            _ => error.with_outcome(error::Outcome::NotApplied),
-        }
-    }
-}
-
-/// A lock that has been granted and confirmed, in time.
-pub(crate) struct Granted {
-    /// The rest of the round, if some servers have not answered yet.
-    pub late: Option<BoxFuture<'static, ()>>,
-    pub token: String,
-    pub fence: u64,
-    /// Before the message was sent from which validity counts.
-    pub began: Moment,
-    pub deadline: Moment,
-    /// For each server, whether it may have granted it.
-    pub may_hold: Vec<bool>,
-    /// For each server of a quorum, whether it has confirmed it. `late` may add to that.
-    pub present: Arc<[AtomicBool]>,
-}
-
-/// See [`Granted::present`]. Empty for a single server.
-pub(crate) fn presence(servers: usize, confirms: impl Fn(usize) -> bool) -> Arc<[AtomicBool]> {
-    if servers == 1 { Arc::default() } else { (0..servers).map(|server| confirms(server).into()).collect() }
-}
-
-impl LockSettings {
-    /// How soon after its request a grant must be confirmed, or `max_hold` would be over before the holder begins. A `max_hold` that is
-    /// shorter than a round trip must not make every grant late.
-    pub(crate) fn confirm_within(&self) -> Duration {
-        self.max_hold.map_or(self.ttl, |limit| limit.max(Duration::from_millis(100)))
-    }
-
-    /// How long the servers keep the lock without renewal.
-    pub(crate) fn kept(&self, drift: f64) -> Duration {
-        votes::kept(self.ttl, self.max_hold, drift) + self.linger
-    }
-}
-
-/// Gives up, in the background, whatever `token` has on the servers to which that is `owed`.
-pub(crate) fn settle_release(
-    shared: &ClientState,
-    keys: &Keys,
-    token: &str,
-    keep: Duration,
-    owed: impl Fn(usize) -> bool,
-) {
-    settle(shared, Release { keys, token: token.as_bytes(), delay: Duration::ZERO }, keep, owed);
-}
-
-/// A fresh token that may be granted a lock. Dropping it gives up what it may have got.
-pub(crate) struct Tentative {
-    shared: Arc<ClientState>,
-    keys: Keys,
-    pub token: String,
-    /// How long the servers would keep it.
-    kept: Duration,
-    undo: bool,
-}
-
-impl Tentative {
-    pub(crate) fn new(shared: &Arc<ClientState>, keys: &Keys, kept: Duration) -> Tentative {
-        Tentative::of(shared, keys, token::fresh(&*shared.rng, &shared.uuid, keys), kept)
-    }
-
-    /// The same of a token that has been in use.
-    pub(crate) fn of(shared: &Arc<ClientState>, keys: &Keys, token: String, kept: Duration) -> Tentative {
-        Tentative { shared: shared.clone(), keys: keys.clone(), token, kept, undo: true }
-    }
-
-    /// There is nothing to give up, or a lease has it from here on. Gives the token.
-    pub(crate) fn settled(mut self) -> String {
-        self.undo = false;
-        std::mem::take(&mut self.token)
-    }
-}
-
-impl Drop for Tentative {
-    fn drop(&mut self) {
-        if self.undo {
-            settle_release(&self.shared, &self.keys, &self.token, self.kept, |_| true);
-        }
-    }
-}
-
-/// Sees to it that a release reaches the servers to which it is `owed`, for about `keep`.
-pub(crate) fn settle(shared: &ClientState, release: Release<'_>, keep: Duration, owed: impl Fn(usize) -> bool) {
-    let owed = shared.links.iter().enumerate().filter(|(server, _)| owed(*server));
-    owed.for_each(|(_, backend)| backend.release_in_background(release, keep));
 }

@@ -1,127 +1,110 @@
-//! Who of this client wants a lock. Where waiting has to poll, one contender per name asks and the others queue here.
+//! Orders the callers of one client that want the same lock. If waiting falls back to polling, one of them polls and the others queue here.
 
-use crate::runtime::clock::Moment;
-use crate::runtime::sync::Locked;
+use crate::runtime::{clock::Moment, sync::Locked};
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard};
-use tokio::sync::{Mutex as Queue, Notify, OwnedMutexGuard, OwnedRwLockWriteGuard, RwLock};
+use std::sync::{Arc, Mutex};
+use tokio::sync::{Notify, OwnedMutexGuard, OwnedRwLockWriteGuard, RwLock};
 
-/// Who tries to take which lock now.
+/// The queue of each lock that has contenders, by key.
 #[derive(Default)]
-pub(crate) struct Turns(Mutex<HashMap<String, Arc<ContenderQueue>>>);
+pub(crate) struct Contenders(Mutex<HashMap<String, Arc<ContenderQueue>>>);
 
-/// What the contenders of one lock share.
+/// What the contenders for one lock share.
 #[derive(Default)]
-pub(crate) struct ContenderQueue {
-    /// Served in order of arrival.
-    queue: Arc<Queue<()>>,
-    /// Held by a call that found no other, until it knows whether it has to wait: those that come later stand behind it.
-    first: Arc<RwLock<()>>,
-    /// A lease of this process on this lock has just been released.
-    pub freed: Notify,
-    last: Mutex<Last>,
+pub(super) struct ContenderQueue {
+    /// The right to poll, which is granted in FIFO order.
+    turn: Arc<tokio::sync::Mutex<()>>,
+    /// Locked by a caller that found no other contender, until it knows whether it has to wait. This keeps later callers behind it.
+    first_attempt: Arc<RwLock<()>>,
+    /// Notified when this client releases the lock.
+    pub released: Notify,
+    last_round: Mutex<LastRound>,
 }
 
-/// What the servers said last to whoever had the turn.
+/// Whether enough servers replied to the last round of any contender.
 #[derive(Default, Clone, Copy)]
-enum Last {
+enum LastRound {
     #[default]
-    Nothing,
-    /// Enough of them answered.
-    Answers,
-    /// Too few have answered since then.
-    SilentSince(Moment),
+    None,
+    Reachable,
+    OutageSince(Moment),
 }
 
 impl ContenderQueue {
-    fn last(&self) -> MutexGuard<'_, Last> {
-        self.last.locked()
+    pub(super) fn record_reachable(&self) {
+        *self.last_round.locked() = LastRound::Reachable;
     }
 
-    /// Notes a round that enough servers answered.
-    pub(crate) fn answered(&self) {
-        *self.last() = Last::Answers;
-    }
-
-    /// Notes a round that too few servers answered, and gives since when that is so.
-    pub(crate) fn silent_since(&self, began: Moment) -> Moment {
-        let mut last = self.last();
-        let since = if let Last::SilentSince(since) = *last { since } else { began };
-        *last = Last::SilentSince(since);
+    /// Records a round that too few servers replied to, and returns when the outage started.
+    pub(super) fn record_outage(&self, round_started: Moment) -> Moment {
+        let mut last = self.last_round.locked();
+        let since = if let LastRound::OutageSince(since) = *last { since } else { round_started };
+        *last = LastRound::OutageSince(since);
         since
     }
 
-    /// Whether the last round was answered: then, as nobody else got the turn, others held the lock.
-    pub(crate) fn found_busy(&self) -> bool {
-        matches!(*self.last(), Last::Answers)
+    /// Whether the servers replied to the last round. For a caller that never got its turn, this means that the lock was busy.
+    pub(super) fn found_busy(&self) -> bool {
+        matches!(*self.last_round.locked(), LastRound::Reachable)
     }
 }
 
-/// The right to contend for a lock on behalf of this process, until it is dropped.
-pub(crate) struct Turn<'a> {
-    turns: &'a Turns,
+/// One caller in a [`ContenderQueue`]. Dropping it leaves the queue and passes the turn on.
+pub(crate) struct Contender<'a> {
+    contenders: &'a Contenders,
     key: &'a str,
-    pub place: Arc<ContenderQueue>,
-    guard: Option<OwnedMutexGuard<()>>,
-    first: Option<OwnedRwLockWriteGuard<()>>,
+    pub(super) queue: Arc<ContenderQueue>,
+    turn: Option<OwnedMutexGuard<()>>,
+    first_attempt: Option<OwnedRwLockWriteGuard<()>>,
 }
 
-impl Turns {
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, Arc<ContenderQueue>>> {
-        self.0.locked()
+impl Contenders {
+    pub(crate) fn enter<'a>(&'a self, key: &'a str) -> Contender<'a> {
+        let mut queues = self.0.locked();
+        let existing = queues.get(key).cloned();
+        let queue = existing.unwrap_or_else(|| queues.entry(key.to_owned()).or_default().clone());
+        // One reference is the map's, and one is ours.
+        let alone = Arc::strong_count(&queue) == 2;
+        let first_attempt = alone.then(|| queue.first_attempt.clone().try_write_owned().ok()).flatten();
+        Contender { contenders: self, key, queue, turn: None, first_attempt }
     }
 
-    /// Stands in the queue. What is returned is the turn once [`Turn::come`] has ended; dropping it leaves the queue.
-    pub(crate) fn enter<'a>(&'a self, key: &'a str) -> Turn<'a> {
-        let mut places = self.lock();
-        let known = places.get(key).cloned();
-        let place = known.unwrap_or_else(|| places.entry(key.to_owned()).or_default().clone());
-        // The map's own reference and ours: nobody else.
-        let alone = Arc::strong_count(&place) == 2;
-        let first = place.first.clone();
-        Turn { turns: self, key, place, guard: None, first: alone.then(|| first.try_write_owned().ok()).flatten() }
-    }
-
-    /// Tells the contender of this process, if there is one, that the lock has been released.
+    /// Wakes the contender that polls for this lock, if there is one.
     pub(crate) fn freed(&self, key: &str) {
-        if let Some(place) = self.lock().get(key) {
-            place.freed.notify_one();
-        }
+        self.0.locked().get(key).inspect(|queue| queue.released.notify_one());
     }
 }
 
-impl Turn<'_> {
-    /// Whether others of this client wanted the lock before.
-    pub(crate) fn contended(&self) -> bool {
-        self.first.is_none()
+impl Contender<'_> {
+    /// Whether other callers of this client wanted the lock earlier.
+    pub(super) fn is_contended(&self) -> bool {
+        self.first_attempt.is_none()
     }
 
-    /// Waits until a call that came first knows whether it has to wait.
-    pub(crate) async fn behind_first(&self) {
-        if self.contended() {
-            drop(self.place.first.read().await);
+    /// Waits until the caller that came first knows whether it has to wait.
+    pub(super) async fn wait_for_first_attempt(&self) {
+        if self.is_contended() {
+            drop(self.queue.first_attempt.read().await);
         }
     }
 
-    /// This call knows whether it has to wait.
-    pub(crate) fn first_is_over(&mut self) {
-        self.first = None;
+    pub(super) fn end_first_attempt(&mut self) {
+        self.first_attempt = None;
     }
 
-    /// Waits for the turn, in order of the calls.
     pub(crate) async fn come(&mut self) {
-        self.guard = Some(self.place.queue.clone().lock_owned().await);
+        self.turn = Some(self.queue.turn.clone().lock_owned().await);
     }
 }
 
-impl Drop for Turn<'_> {
+impl Drop for Contender<'_> {
     fn drop(&mut self) {
-        self.guard = None;
-        self.first = None;
-        let mut places = self.turns.lock();
-        // The map's own reference and ours: nobody else is left.
-        if Arc::strong_count(&self.place) == 2 {
-            places.remove(self.key);
+        self.turn = None;
+        self.first_attempt = None;
+        let mut queues = self.contenders.0.locked();
+        // Only the map's reference and ours are left.
+        if Arc::strong_count(&self.queue) == 2 {
+            queues.remove(self.key);
         }
     }
 }
@@ -133,22 +116,22 @@ mod tests {
 
     #[test]
     fn turns_are_taken_in_order_and_nothing_is_left() {
-        let turns = Turns::default();
-        let [mut first, mut second, mut third] = std::array::from_fn(|_| turns.enter("a"));
+        let contenders = Contenders::default();
+        let [mut first, mut second, mut third] = std::array::from_fn(|_| contenders.enter("a"));
         assert!(first.come().now_or_never().is_some());
-        assert!(turns.enter("b").come().now_or_never().is_some(), "another name has its own queue");
+        assert!(contenders.enter("b").come().now_or_never().is_some(), "another name has its own queue");
         {
-            let mut second_comes = Box::pin(second.come());
-            let mut third_comes = Box::pin(third.come());
-            assert!(second_comes.as_mut().now_or_never().is_none());
-            assert!(third_comes.as_mut().now_or_never().is_none());
+            let mut second_turn = Box::pin(second.come());
+            let mut third_turn = Box::pin(third.come());
+            assert!(second_turn.as_mut().now_or_never().is_none());
+            assert!(third_turn.as_mut().now_or_never().is_none());
             drop(first);
-            assert!(third_comes.as_mut().now_or_never().is_none(), "the second comes first");
-            assert!(second_comes.now_or_never().is_some());
+            assert!(third_turn.as_mut().now_or_never().is_none(), "the second comes first");
+            assert!(second_turn.now_or_never().is_some());
         }
         drop(third);
-        assert_eq!(turns.lock().len(), 1);
+        assert_eq!(contenders.0.locked().len(), 1);
         drop(second);
-        assert!(turns.lock().is_empty());
+        assert!(contenders.0.locked().is_empty());
     }
 }

@@ -1,41 +1,41 @@
-//! What travels when a held lease is handed over to another process.
+//! The string format in which a lease is exported to another process.
 
 use crate::backend::mode::Mode;
 use crate::options::{Caller, LockSettings, MAX_DURATION, Wait};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use std::time::Duration;
 
-/// A lease on its way to another process.
+/// What another process needs to adopt a lease.
 #[derive(Clone, PartialEq)]
 pub(crate) struct Export {
     pub name: String,
-    /// The secret.
+    /// The secret owner token.
     pub token: String,
     pub mode: Mode,
     pub fence: u64,
     pub ttl: Duration,
     pub renew: bool,
-    /// What is left of it.
+    /// The time that is left of `max_hold`.
     pub max_hold: Option<Duration>,
     pub linger: Duration,
     pub label: String,
 }
 
-/// What every export begins with; the number is that of the format.
-const MARK: &str = "quorlock1-";
+/// Every export starts with this. The number is the format's version.
+const PREFIX: &str = "quorlock1-";
 
 impl Export {
-    pub(crate) fn to_text(&self) -> String {
+    pub(super) fn encode(&self) -> String {
         let Export { name, token, mode: _, fence, ttl, renew, max_hold, linger, label } = self;
         let (ttl, renew, linger) = (ttl.as_millis(), u8::from(*renew), linger.as_millis());
-        // 0: none. What is left may be less than a millisecond.
+        // 0 means no `max_hold`, so less than a millisecond is rounded up.
         let max_hold = max_hold.map_or(0, |left| left.as_millis().max(1));
         let text = format!("{token} {fence} {ttl} {renew} {max_hold} {linger} {} {label}{name}", label.len());
-        format!("{MARK}{}", BASE64_URL_SAFE_NO_PAD.encode(text))
+        format!("{PREFIX}{}", BASE64_URL_SAFE_NO_PAD.encode(text))
     }
 
     pub(crate) fn from_text(text: &str) -> Option<Export> {
-        let text = BASE64_URL_SAFE_NO_PAD.decode(text.trim().strip_prefix(MARK)?).ok()?;
+        let text = BASE64_URL_SAFE_NO_PAD.decode(text.trim().strip_prefix(PREFIX)?).ok()?;
         let text = String::from_utf8(text).ok()?;
         let mut parts = text.splitn(8, ' ');
         let token = parts.next()?.to_owned();
@@ -62,7 +62,7 @@ impl Export {
             ttl: self.ttl,
             wait: Wait::Forever,
             renew: self.renew,
-            // What is left of it may be shorter than any that could be asked for.
+            // This is not validated, because the remainder may be shorter than a caller could ask for.
             max_hold: self.max_hold,
             label: Some(self.label.clone()).filter(|label| !label.is_empty()),
             linger: self.linger,
@@ -93,20 +93,20 @@ mod tests {
     }
 
     #[test]
-    fn it_is_short_and_safe_in_urls() {
-        let text = export("orders/42", "", None).to_text();
+    fn an_export_is_short_and_url_safe() {
+        let text = export("orders/42", "", None).encode();
         assert!(text.len() < 200, "{text}");
         let mut longest = export(&"n".repeat(options::MAX_NAME_BYTES), &"l".repeat(options::MAX_LABEL_BYTES), None);
         (longest.ttl, longest.max_hold) = (options::MAX_DURATION, Some(options::MAX_DURATION));
         longest.linger = options::MAX_DURATION;
-        assert!(longest.to_text().len() <= options::MAX_EXPORT_BYTES);
+        assert!(longest.encode().len() <= options::MAX_EXPORT_BYTES);
         assert!(text.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_'), "{text}");
     }
 
     #[test]
-    fn what_is_no_export_is_none() {
-        let text = export("orders/42", "ü x", Some(7)).to_text();
-        for end in 0..MARK.len() + 120 {
+    fn invalid_strings_are_rejected() {
+        let text = export("orders/42", "ü x", Some(7)).encode();
+        for end in 0..PREFIX.len() + 120 {
             assert!(Export::from_text(&text[..end]).is_none(), "{end}");
         }
         for text in ["", "quorlock1-", "quorlock2-AAAA", "é", "{}", &text[1..]] {
@@ -116,16 +116,16 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_comes_back_as_it_was(name in ".{1,40}", label in ".{0,20}", max_hold in proptest::option::of(1u64..1000)) {
+        fn encoding_round_trips(name in ".{1,40}", label in ".{0,20}", max_hold in proptest::option::of(1u64..1000)) {
             let export = export(&name, &label, max_hold);
-            prop_assert!(Export::from_text(&export.to_text()) == Some(export.clone()));
-            let pasted = format!(" {}\n", export.to_text());
+            prop_assert!(Export::from_text(&export.encode()) == Some(export.clone()));
+            let pasted = format!(" {}\n", export.encode());
             prop_assert!(Export::from_text(&pasted) == Some(export));
         }
 
         #[test]
-        fn any_text_is_read_without_a_panic(text in ".{0,200}") {
-            let encoded = format!("{MARK}{}", BASE64_URL_SAFE_NO_PAD.encode(&text));
+        fn decoding_never_panics(text in ".{0,200}") {
+            let encoded = format!("{PREFIX}{}", BASE64_URL_SAFE_NO_PAD.encode(&text));
             let _ = (Export::from_text(&text), Export::from_text(&encoded));
         }
     }

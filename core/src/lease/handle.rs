@@ -1,19 +1,13 @@
-//! A lock that is held, as its holder sees it.
+//! [`Lease`], the public handle to one or more held locks.
 
+use super::held_lock::HeldLock;
+use super::loss_callback::{LossFn, RunOn, with_callers_signal_mask};
+use super::reentrancy::{Exit, Level};
 use crate::error::{Error, ErrorKind, LostReason, Result};
-use crate::lease::held_lock::HeldLock;
-use crate::lease::loss_callback::{Function, RunOn, with_callers_signal_mask};
-use crate::lease::reentrancy::{Exit, Level};
-use crate::runtime::events;
-use crate::runtime::executor;
-use crate::runtime::sync::Locked;
-use crate::runtime::{self, Lasting};
+use crate::runtime::{self, Lasting, events, executor, sync::Locked};
 use futures_util::future::{join_all, select, select_all, try_join_all};
-use std::fmt;
-use std::mem::ManuallyDrop;
-use std::pin::pin;
 use std::sync::{Arc, Mutex, OnceLock};
-use std::time::Duration;
+use std::{fmt, mem::ManuallyDrop, pin::pin, time::Duration};
 
 /// A held lock. It stays held until it is released, dropped or lost.
 ///
@@ -24,17 +18,17 @@ use std::time::Duration;
 /// them, and it is lost as soon as any of them is lost.
 #[must_use = "dropping a lease releases it"]
 pub struct Lease {
-    /// Not dropped in a forked child, where nothing that belongs to the parent may be touched.
-    hold: ManuallyDrop<Arc<HeldLock>>,
-    /// The others, if it has several.
+    /// The fields are not dropped in a forked child, which must not touch anything that belongs to its parent.
+    lock: ManuallyDrop<Arc<HeldLock>>,
+    /// The remaining locks of a multi-lock.
     others: ManuallyDrop<Vec<Arc<HeldLock>>>,
-    /// Set if the lease is one entry into a reentrant lock, whose other levels have the same holds.
+    /// Set if the lease is one entry into a reentrant lock, whose other levels have the same locks.
     level: ManuallyDrop<OnceLock<Arc<Level>>>,
 }
 
 impl Lease {
-    pub(crate) fn new(hold: Arc<HeldLock>) -> Lease {
-        Lease { hold: ManuallyDrop::new(hold), others: ManuallyDrop::default(), level: ManuallyDrop::default() }
+    pub(crate) fn new(lock: Arc<HeldLock>) -> Lease {
+        Lease { lock: ManuallyDrop::new(lock), others: ManuallyDrop::default(), level: ManuallyDrop::default() }
     }
 
     /// Creates the lease for an inner level of a reentrant lock.
@@ -63,7 +57,7 @@ impl Lease {
     fn exit_level(&self, abandon: bool) -> Exit {
         let exit = self.level().map_or(Exit::Last, |level| level.exit(abandon));
         if exit == Exit::LastAfterAbandon {
-            self.abandon_holds();
+            self.abandon_locks();
         }
         exit
     }
@@ -73,55 +67,54 @@ impl Lease {
         match self.level().map_or(1, |level| level.open_levels()) {
             0 | 1 => Ok(()),
             levels => {
-                let why = format_args!("cannot {action} a reentrant lock that is held {levels} times");
-                Err(Error::invalid("lease", format_args!("{:?}", self.name()), why))
+                let reason = format_args!("cannot {action} a reentrant lock that is held {levels} times");
+                Err(Error::invalid("lease", format_args!("{:?}", self.name()), reason))
             }
         }
     }
 
-    /// All of these as one.
-    pub(crate) fn together(first: Lease, others: Vec<Lease>) -> Lease {
-        let mut all = first;
-        all.others.extend(others.into_iter().flat_map(Lease::into_holds));
-        let holds: Vec<_> = all.holds().cloned().collect();
-        all.hold.shared.process.spawn(async move {
-            // Nothing renews the others for a holder that has been told to stop.
-            if ended(holds.iter(), None).await.is_some() {
-                holds.iter().for_each(|hold| hold.stop_renewing());
+    /// Combines the leases of a multi-lock into one.
+    pub(crate) fn together(mut lease: Lease, others: Vec<Lease>) -> Lease {
+        lease.others.extend(others.into_iter().flat_map(Lease::into_locks));
+        let locks: Vec<_> = lease.holds().cloned().collect();
+        lease.lock.shared.process.spawn(async move {
+            // Once one lock is lost the holder must stop, so the others are no longer renewed.
+            if ended(locks.iter(), None).await.is_some() {
+                locks.iter().for_each(|lock| lock.stop_renewing());
             }
         });
-        all
+        lease
     }
 
-    /// What is behind it; nothing is released.
-    fn into_holds(self) -> Vec<Arc<HeldLock>> {
+    /// Takes the lease apart without releasing its locks.
+    fn into_locks(self) -> Vec<Arc<HeldLock>> {
         let mut lease = ManuallyDrop::new(self);
-        #[allow(unsafe_code, reason = "fields cannot be moved out of what has a drop of its own")]
+        #[allow(unsafe_code, reason = "fields cannot be moved out of a type that implements Drop")]
         // SAFETY: the lease is neither dropped nor used again, so each field is taken once.
         let (first, mut others) =
-            unsafe { (ManuallyDrop::take(&mut lease.hold), ManuallyDrop::take(&mut lease.others)) };
+            unsafe { (ManuallyDrop::take(&mut lease.lock), ManuallyDrop::take(&mut lease.others)) };
         others.insert(0, first);
         others
     }
 
     pub(crate) fn first(&self) -> &Arc<HeldLock> {
-        &self.hold
+        &self.lock
     }
 
     pub(crate) fn holds(&self) -> impl Iterator<Item = &Arc<HeldLock>> + Clone {
-        std::iter::once(&*self.hold).chain(self.others.iter())
+        std::iter::once(&*self.lock).chain(self.others.iter())
     }
 
     /// Returns the lock's name, or the first name of a multi-lock. See [`Lease::names`].
     pub fn name(&self) -> &str {
-        self.level().map_or(&self.hold.name, |level| &level.names[0])
+        self.level().map_or(&self.lock.name, |level| &level.names[0])
     }
 
     /// Returns the names of all the lease's locks, in the order in which they were passed.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         let names: Vec<_> = match self.level() {
             Some(level) => level.names.iter().collect(),
-            None => self.holds().map(|hold| &hold.name).collect(),
+            None => self.holds().map(|lock| &lock.name).collect(),
         };
         names.into_iter().map(String::as_str)
     }
@@ -131,25 +124,25 @@ impl Lease {
     /// The token is below 2^53, and larger than that of every earlier lease on this name. Pass it to the protected
     /// resource, which must reject smaller tokens. A multi-lock has one token for all its locks.
     pub fn fence(&self) -> u64 {
-        self.hold.fence()
+        self.lock.fence()
     }
 
     /// Returns the TTL with which the lease was acquired or last extended.
     pub fn ttl(&self) -> Duration {
-        self.hold.ttl()
+        self.lock.ttl()
     }
 
     /// Records that the lease is held for the code block `block`, and released at its end. For bindings; see
     /// [`Lock::inside`](crate::Lock::inside).
     pub fn in_block(&self, block: u64) {
         if self.level().is_none_or(|level| level.outermost) {
-            self.holds().for_each(|hold| hold.in_block(block));
+            self.holds().for_each(|lock| lock.set_block(block));
         }
     }
 
     /// Returns whether the lease is still held. This uses the local clock and makes no network call.
     pub fn held(&self) -> bool {
-        !self.foreign() && !self.level_released() && self.holds().all(|hold| hold.held())
+        !self.is_inherited() && !self.level_released() && self.holds().all(|lock| lock.held())
     }
 
     /// Returns how long the lease remains valid without renewal, by the local clock.
@@ -160,8 +153,8 @@ impl Lease {
         if !self.held() {
             return Duration::ZERO;
         }
-        let now = self.hold.shared.clock.now();
-        self.holds().map(|hold| hold.deadline().since(now)).min().unwrap_or_default()
+        let now = self.lock.shared.clock.now();
+        self.holds().map(|lock| lock.deadline().since(now)).min().unwrap_or_default()
     }
 
     /// Checks that the lease is still held. This uses the local clock and makes no network call.
@@ -174,24 +167,24 @@ impl Lease {
         if self.level_released() {
             return Err(Error::new(ErrorKind::Closed, "the lease was already released").with_name(self.name()));
         }
-        self.holds().try_for_each(|hold| hold.ensure_held())
+        self.holds().try_for_each(|lock| lock.ensure_held())
     }
 
     /// Returns why the lease was lost, or `None` if it was not.
     pub fn lost_reason(&self) -> Option<LostReason> {
-        let process = self.hold.shared.process;
+        let process = self.lock.shared.process;
         if self.level_released() || !process.lasts() && !process.was_closed() {
             return None;
         }
-        self.holds().find_map(|hold| {
-            let _ = if process.lasts() { hold.held() } else { hold.cut_off() };
-            hold.lost_reason()
+        self.holds().find_map(|lock| {
+            let _ = if process.lasts() { lock.held() } else { lock.lose_with_runtime() };
+            lock.lost_reason()
         })
     }
 
     /// Returns whether the lease was ended by [`Lease::release`] or [`Lease::export`] while it was still held.
     pub fn released(&self) -> bool {
-        self.level_released() || self.holds().all(|hold| hold.released())
+        self.level_released() || self.holds().all(|lock| lock.released())
     }
 
     /// Verifies with the servers that the lock is still held and that no larger fencing token has been issued.
@@ -205,7 +198,7 @@ impl Lease {
     /// - [`Closed`](crate::ErrorKind::Closed): the lease was released, or belongs to another process.
     pub async fn confirm(&self) -> Result<()> {
         self.ensure_held()?;
-        self.each(|hold| async move { hold.confirm().await }).await.map(drop)
+        self.for_each_lock(|lock| async move { lock.confirm().await.map(drop) }).await.map(drop)
     }
 
     /// Resets the remaining time to `ttl` from now, and returns the new remaining time.
@@ -225,20 +218,20 @@ impl Lease {
     /// of the two deadlines.
     pub async fn extend(&self, ttl: Option<Duration>) -> Result<Duration> {
         if let Some(ttl) = ttl {
-            self.hold.shared.settings.check_ttl("ttl", ttl)?;
+            self.lock.shared.settings.check_ttl("ttl", ttl)?;
         }
         self.ensure_held()?;
-        let left = self.each(move |hold| async move { hold.extend_now(ttl).await }).await?;
+        let left = self.for_each_lock(move |lock| async move { lock.extend_now(ttl).await }).await?;
         Ok(left.into_iter().min().unwrap_or_default())
     }
 
-    /// Runs this on the runtime for the lock, or for each of several at once. Gives what it gave for each.
-    async fn each<T: Send + 'static, F: Future<Output = Result<T>> + Send + 'static>(
+    /// Runs `request` for all locks concurrently, on the runtime.
+    async fn for_each_lock<T: Send + 'static, F: Future<Output = Result<T>> + Send + 'static>(
         &self,
-        ask: impl Fn(Arc<HeldLock>) -> F,
+        request: impl Fn(Arc<HeldLock>) -> F,
     ) -> Result<Vec<T>> {
-        let asked: Vec<_> = self.holds().cloned().map(ask).collect();
-        runtime::run(Box::pin(try_join_all(asked))).await
+        let requests: Vec<_> = self.holds().cloned().map(request).collect();
+        runtime::run(Box::pin(try_join_all(requests))).await
     }
 
     /// Releases the lock. Returns true, or false if the lease was already released.
@@ -260,15 +253,15 @@ impl Lease {
             Exit::Last => {}
             Exit::Repeated => return Ok(false),
             Exit::Inner | Exit::LastAfterAbandon => {
-                return loss(self.holds(), self.level()).map_or_else(|| Ok(self.level_released()), Err);
+                return loss_error(self.holds(), self.level()).map_or_else(|| Ok(self.level_released()), Err);
             }
         }
         if self.others.is_empty() {
-            return release(&self.hold).await;
+            return release(&self.lock).await;
         }
         let released = join_all(self.holds().map(release)).await;
-        // A loss is the worst news, and no answer worse than any.
-        let rank = |answer: &Result<bool>| match answer {
+        // Report the worst result: a loss, and then any other error.
+        let rank = |result: &Result<bool>| match result {
             Err(error) if error.kind() == ErrorKind::Lost => 3,
             Err(_) => 2,
             Ok(released) => i32::from(*released),
@@ -276,8 +269,8 @@ impl Lease {
         released.into_iter().max_by_key(rank).unwrap_or(Ok(false))
     }
 
-    /// Releases what a call has taken on its way and does not give to its caller. A drop would do it later, and who asks after that call
-    /// would be told that others hold the lock. If it fails, it goes on in the background.
+    /// Releases a lease that a call has acquired but does not return. A drop would release it later, and the caller's next attempt could
+    /// find the lock busy. A failed release continues in the background.
     pub(crate) async fn give_back(&self) {
         let _ = self.release().await;
     }
@@ -304,14 +297,11 @@ impl Lease {
         self.ensure_held()?;
         self.ensure_only_level("export")?;
         if !self.others.is_empty() {
-            return Err(Error::invalid(
-                "lease",
-                self.name(),
-                "covers several locks; only a lease on one lock can be exported",
-            ));
+            let reason = "covers several locks; only a lease on one lock can be exported";
+            return Err(Error::invalid("lease", self.name(), reason));
         }
-        let hold = Arc::clone(&self.hold);
-        Ok(runtime::run(Box::pin(async move { hold.export().await })).await?.to_text())
+        let lock = Arc::clone(&self.lock);
+        Ok(runtime::run(Box::pin(async move { lock.export().await })).await?.encode())
     }
 
     /// Waits until the lease is lost, and returns the reason. Never completes if the lease is released first.
@@ -332,7 +322,7 @@ impl Lease {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn ended(&self) -> Option<LostReason> {
-        if self.foreign() { None } else { ended(self.holds(), self.level()).await }
+        if self.is_inherited() { None } else { ended(self.holds(), self.level()).await }
     }
 
     /// Like [`Lease::ended`], but returns a future that does not borrow the lease or keep it alive.
@@ -341,12 +331,12 @@ impl Lease {
     /// - [`Lost`](crate::ErrorKind::Lost): the lease was lost.
     /// - [`Closed`](crate::ErrorKind::Closed): the lease belongs to another process.
     pub fn end(&self) -> impl Future<Output = Result<()>> + Send + use<> {
-        let holds = self.check_process().map(|()| self.holds().cloned().collect::<Vec<_>>());
+        let locks = self.check_process().map(|()| self.holds().cloned().collect::<Vec<_>>());
         let level = self.level().cloned();
         async move {
-            let holds = holds?;
-            ended(holds.iter(), level.as_ref()).await;
-            loss(holds.iter(), level.as_ref()).map_or(Ok(()), Err)
+            let locks = locks?;
+            ended(locks.iter(), level.as_ref()).await;
+            loss_error(locks.iter(), level.as_ref()).map_or(Ok(()), Err)
         }
     }
 
@@ -360,16 +350,16 @@ impl Lease {
     /// This method is cancel safe.
     pub async fn wait_lost(&self, timeout: Option<Duration>) -> Result<Option<LostReason>> {
         self.check_process()?;
-        let holds: Vec<_> = self.holds().cloned().collect();
+        let locks: Vec<_> = self.holds().cloned().collect();
         let level = self.level().cloned();
         let waited = runtime::run(Box::pin(async move {
-            let ended = ended(holds.iter(), level.as_ref());
+            let ended = ended(locks.iter(), level.as_ref());
             match timeout {
                 None => Ok(ended.await),
-                Some(limit) => Ok(tokio::time::timeout(limit, ended).await.unwrap_or(None)),
+                Some(timeout) => Ok(tokio::time::timeout(timeout, ended).await.unwrap_or(None)),
             }
         }));
-        // Fails only when the descriptors are closed, which ends the lease.
+        // This fails only if the program has closed all descriptors, which ends the lease.
         waited.await.or_else(|error| self.lost_reason().map(Some).ok_or(error))
     }
 
@@ -379,35 +369,35 @@ impl Lease {
     /// The callback runs on a thread of the library, with the signal mask of the thread that calls this method. A slow callback delays
     /// neither renewals nor the callbacks of other leases, which may then run concurrently.
     pub fn on_lost(&self, callback: Option<Box<dyn FnOnce(LostReason) + Send>>) {
-        if callback.is_some() && !self.foreign() {
-            self.hold.shared.process.callbacks.prepare();
+        if callback.is_some() && !self.is_inherited() {
+            self.lock.shared.process.callbacks.prepare();
         }
         self.set_callback(callback.map(with_callers_signal_mask), RunOn::CallbackThread);
     }
 
-    pub(crate) fn set_callback(&self, callback: Option<Function>, on: RunOn) {
-        if self.foreign() {
+    pub(crate) fn set_callback(&self, callback: Option<LossFn>, on: RunOn) {
+        if self.is_inherited() {
             return;
         }
         if let Some(level) = self.level() {
             let wanted = callback.is_some();
             level.callback.set(callback.map(|callback| (callback, on)));
             if wanted {
-                self.set_hold_callback(Some(level.broadcast()), on);
+                self.set_lock_callback(Some(level.broadcast()), on);
             }
         } else {
-            self.set_hold_callback(callback, on);
+            self.set_lock_callback(callback, on);
         }
     }
 
-    fn set_hold_callback(&self, callback: Option<Function>, on: RunOn) {
-        let Some(callback) = callback else { return self.holds().for_each(|hold| hold.callback.set(None)) };
+    fn set_lock_callback(&self, callback: Option<LossFn>, on: RunOn) {
+        let Some(callback) = callback else { return self.holds().for_each(|lock| lock.callback.set(None)) };
         if self.others.is_empty() {
-            return call_when_lost(&self.hold, callback, on);
+            return call_when_lost(&self.lock, callback, on);
         }
-        // The first loss runs it.
+        // The first lock that is lost runs the callback.
         let once = Arc::new(Mutex::new(Some(callback)));
-        for hold in self.holds() {
+        for lock in self.holds() {
             let once = once.clone();
             let callback = move |reason| {
                 let callback = once.locked().take();
@@ -415,7 +405,7 @@ impl Lease {
                     callback(reason);
                 }
             };
-            call_when_lost(hold, Box::new(callback), on);
+            call_when_lost(lock, Box::new(callback), on);
         }
     }
 
@@ -424,70 +414,70 @@ impl Lease {
     /// Bindings call this when a lease is garbage-collected. They must not release it, because the program may still
     /// rely on the lock.
     pub fn abandon(&self) {
-        if !self.foreign() && self.exit_level(true) == Exit::Last {
-            self.abandon_holds();
+        if !self.is_inherited() && self.exit_level(true) == Exit::Last {
+            self.abandon_locks();
         }
     }
 
-    fn abandon_holds(&self) {
-        for hold in self.holds().filter(|hold| hold.abandon()) {
-            events::warn!(name = %hold.name, label = hold.label(), "a lease was dropped without release: the lock stays held until its TTL expires");
+    fn abandon_locks(&self) {
+        for lock in self.holds().filter(|lock| lock.abandon()) {
+            events::warn!(name = %lock.name, label = lock.label(), "a lease was dropped without release: the lock stays held until its TTL expires");
         }
     }
 
     /// See [`bridge::keep_until_exit`](crate::bridge::keep_until_exit).
     pub(crate) fn keep_until_exit(&self) {
-        if self.foreign() {
+        if self.is_inherited() {
             return;
         }
-        for hold in self.holds().filter(|hold| hold.abandon()) {
+        for lock in self.holds().filter(|lock| lock.abandon()) {
             // The client stays connected, so the exit need not connect again.
-            let (client, left) = (hold.shared.clone(), hold.deadline().since(hold.shared.clock.now()));
-            hold.shared.process.spawn(async move {
+            let (client, left) = (lock.shared.clone(), lock.remaining());
+            lock.shared.process.spawn(async move {
                 tokio::time::sleep(left).await;
                 drop(client);
             });
         }
     }
 
-    /// Whether it was acquired in another process, before a fork, or before the program closed all descriptors.
-    fn foreign(&self) -> bool {
-        !self.hold.shared.lasts()
+    /// Whether the lease was acquired before a fork, or before the program closed all descriptors.
+    fn is_inherited(&self) -> bool {
+        !self.lock.shared.lasts()
     }
 
     fn check_process(&self) -> Result<()> {
-        let here = self.hold.shared.check_process("the lease was acquired");
+        let here = self.lock.shared.check_process("the lease was acquired");
         here.map_err(|error| match self.lost_reason() {
-            Some(_) => self.hold.lost_error(),
-            None => error.with_name(&self.hold.name),
+            Some(_) => self.lock.lost_error(),
+            None => error.with_name(&self.lock.name),
         })
     }
 }
 
-async fn release(hold: &Arc<HeldLock>) -> Result<bool> {
-    if hold.begin_release() {
+async fn release(lock: &Arc<HeldLock>) -> Result<bool> {
+    if lock.begin_release() {
         if !executor::inside() {
-            // Dropping it here saves the switch to a callback thread.
-            hold.callback.set(None);
+            // Dropping the callback here saves a switch to a callback thread.
+            lock.callback.set(None);
         }
-        let hold = Arc::clone(hold);
-        return runtime::run_to_end(Box::pin(async move { hold.free().await })).await;
+        let lock = Arc::clone(lock);
+        return runtime::run_to_end(Box::pin(async move { lock.free().await })).await;
     }
-    match hold.lost_reason() {
+    match lock.lost_reason() {
         None => Ok(false),
-        // It has run out on the servers too.
-        Some(LostReason::Expired) => Err(hold.lost_error()),
-        // Some servers may hold it still.
+        // The lock has expired on the servers too.
+        Some(LostReason::Expired) => Err(lock.lost_error()),
+        // Some servers may still hold the lock.
         Some(_) => {
-            hold.settle_release();
-            Err(hold.lost_error())
+            lock.settle_release();
+            Err(lock.lost_error())
         }
     }
 }
 
-/// Waits until the first of them ends; gives a loss, if there is one.
-async fn ended(holds: impl Iterator<Item = &Arc<HeldLock>> + Clone, level: Option<&Arc<Level>>) -> Option<LostReason> {
-    let first = select_all(holds.clone().map(|hold| Box::pin(hold.ended())));
+/// Waits until any of the locks ends, or `level` is released. Returns the reason if a lock was lost.
+async fn ended(locks: impl Iterator<Item = &Arc<HeldLock>> + Clone, level: Option<&Arc<Level>>) -> Option<LostReason> {
+    let first = select_all(locks.clone().map(|lock| Box::pin(lock.ended())));
     if let Some(level) = level {
         select(first, pin!(level.wait_released())).await;
         if level.is_released() {
@@ -496,43 +486,43 @@ async fn ended(holds: impl Iterator<Item = &Arc<HeldLock>> + Clone, level: Optio
     } else {
         first.await;
     }
-    holds.into_iter().find_map(|hold| hold.lost_reason())
+    locks.into_iter().find_map(|lock| lock.lost_reason())
 }
 
 /// Returns the error for the first lock that was lost, unless `level` was released before that.
-fn loss<'a>(mut holds: impl Iterator<Item = &'a Arc<HeldLock>>, level: Option<&Arc<Level>>) -> Option<Error> {
+fn loss_error<'a>(mut locks: impl Iterator<Item = &'a Arc<HeldLock>>, level: Option<&Arc<Level>>) -> Option<Error> {
     let released = level.is_some_and(|level| level.is_released());
-    holds.find(|hold| !released && hold.lost_reason().is_some()).map(|hold| hold.lost_error())
+    locks.find(|lock| !released && lock.lost_reason().is_some()).map(|lock| lock.lost_error())
 }
 
-fn call_when_lost(hold: &Arc<HeldLock>, callback: Function, on: RunOn) {
-    hold.callback.set(Some((callback, on)));
-    if hold.lost_reason().is_some() {
-        let hold = Arc::clone(hold);
-        hold.shared.process.spawn(async move { hold.call_back(hold.shared.process).await });
+fn call_when_lost(lock: &Arc<HeldLock>, callback: LossFn, on: RunOn) {
+    lock.callback.set(Some((callback, on)));
+    if lock.lost_reason().is_some() {
+        let lock = Arc::clone(lock);
+        lock.shared.process.spawn(async move { lock.run_callback(lock.shared.process).await });
     }
 }
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        if self.foreign() {
+        if self.is_inherited() {
             return;
         }
         if self.exit_level(false) == Exit::Last {
-            for hold in self.holds() {
-                if hold.begin_release() {
-                    hold.settle_release();
+            for lock in self.holds() {
+                if lock.begin_release() {
+                    lock.settle_release();
                 }
-                hold.callback.set(None);
+                lock.callback.set(None);
             }
         }
         if let Some(level) = self.level() {
             level.callback.set(None);
         }
-        #[allow(unsafe_code, reason = "the only way to drop, or not to drop, by the process")]
-        // SAFETY: this is the end of their owner, so the fields are never touched again.
+        #[allow(unsafe_code, reason = "the fields must be dropped only in the process that owns them")]
+        // SAFETY: the lease is being dropped, so its fields are never used again.
         unsafe {
-            ManuallyDrop::drop(&mut self.hold);
+            ManuallyDrop::drop(&mut self.lock);
             ManuallyDrop::drop(&mut self.others);
             ManuallyDrop::drop(&mut self.level);
         }
@@ -541,8 +531,7 @@ impl Drop for Lease {
 
 impl fmt::Debug for Lease {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut s = f.debug_struct("Lease");
-        s.field("name", &self.name()).field("fence", &self.fence()).field("held", &self.held());
-        s.finish()
+        let (name, fence, held) = (self.name(), self.fence(), self.held());
+        f.debug_struct("Lease").field("name", &name).field("fence", &fence).field("held", &held).finish()
     }
 }

@@ -1,39 +1,36 @@
-//! The function to call when a lease is lost, at most once.
+//! The callback that runs, at most once, when a lease is lost.
 
 use crate::error::LostReason;
-use crate::runtime::events;
-use crate::runtime::sync::Locked;
-use crate::runtime::sys::SignalMask;
+use crate::runtime::{events, sync::Locked, sys::SignalMask};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::ThreadId;
 
-/// What is called with the reason of a loss.
-pub(crate) type Function = Box<dyn FnOnce(LostReason) + Send>;
+pub(crate) type LossFn = Box<dyn FnOnce(LostReason) + Send>;
 
-/// Where a function runs.
+/// Where a callback runs.
 #[derive(Clone, Copy)]
 pub(crate) enum RunOn {
-    /// User code, which may block.
+    /// For user code, which may block.
     CallbackThread,
-    /// A binding's own function, which only queues a message.
+    /// For a binding's own function, which only queues a message.
     Executor,
 }
 
-/// The function to call when the lease is lost, and the thread that is in it.
+/// Holds the callback, and tracks the thread that is running it.
 #[derive(Default)]
-pub(crate) struct Callback {
+pub(super) struct Callback {
     slot: Mutex<Slot>,
     done: Condvar,
 }
 
 #[derive(Default)]
 struct Slot {
-    function: Option<(Function, RunOn)>,
+    function: Option<(LossFn, RunOn)>,
     running: Option<ThreadId>,
 }
 
-/// Makes `function` run with the signal mask of the calling thread. Our threads block all signals, so `raise` would do nothing in it.
-pub(crate) fn with_callers_signal_mask(function: Function) -> Function {
+/// Makes `function` run with the signal mask of the calling thread. Our threads block all signals, so `raise` would do nothing there.
+pub(super) fn with_callers_signal_mask(function: LossFn) -> LossFn {
     struct Restore(SignalMask);
     impl Drop for Restore {
         fn drop(&mut self) {
@@ -48,27 +45,27 @@ pub(crate) fn with_callers_signal_mask(function: Function) -> Function {
 }
 
 impl Callback {
-    /// The slot, once no other thread is inside the function.
+    /// Locks the slot once no other thread is running the callback.
     fn idle_slot(&self) -> MutexGuard<'_, Slot> {
         let slot = self.slot.locked();
         let elsewhere = |slot: &mut Slot| slot.running.is_some_and(|thread| thread != std::thread::current().id());
         self.done.wait_while(slot, elsewhere).unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Replaces the function. When this returns, the previous one runs no more, unless this is called from inside it.
-    pub(crate) fn set(&self, function: Option<(Function, RunOn)>) {
-        // Dropped after the slot is unlocked: it may own the lease.
+    /// Replaces the callback. When this returns, the previous one is no longer running, unless this is called from inside it.
+    pub(super) fn set(&self, function: Option<(LossFn, RunOn)>) {
+        // The previous callback may own the lease, so it is dropped after the slot is unlocked.
         let previous = std::mem::replace(&mut self.idle_slot().function, function);
         drop(previous);
     }
 
-    /// Where the function is to run, if there is one. Does not wait for a running one.
-    pub(crate) fn runs_on(&self) -> Option<RunOn> {
+    /// Returns where the callback must run, if there is one. This does not wait for a running callback.
+    pub(super) fn runs_on(&self) -> Option<RunOn> {
         self.slot.locked().function.as_ref().map(|(_, on)| *on)
     }
 
-    /// Runs the function, if there is one left; without a reason, only drops it.
-    pub(crate) fn run(&self, reason: Option<LostReason>) {
+    /// Runs the callback, unless it has already run. Without a reason, this only drops it.
+    pub(super) fn run(&self, reason: Option<LostReason>) {
         let Some(reason) = reason else { return self.set(None) };
         let function = {
             let mut slot = self.idle_slot();

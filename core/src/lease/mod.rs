@@ -1,17 +1,31 @@
 //! The life of a lease: acquiring, waiting, renewal, loss and release.
+//!
+//! A lease is a lock that is held for a limited time. Its secret *owner token* identifies the holder to the servers. Its *fence* (fencing
+//! token) increases with each holder. Its local *deadline* precedes the lock's expiry on the servers, with a margin for drift.
+//!
+//! [`acquire`] tries a [`round`], and joins the [`wait_queue`] if the lock is busy. Either produces a [`grant`], which becomes a
+//! [`held_lock`] with a watchdog ([`renewal`]). The caller gets a [`handle`] to that.
 
-pub(crate) mod abandoned;
+mod abandoned;
 pub(crate) mod acquire;
+mod acquire_errors;
+mod acquire_state;
+mod client_config;
 pub(crate) mod client_handle;
 pub(crate) mod client_state;
-pub(crate) mod contenders;
+mod contenders;
 pub(crate) mod export;
+mod grant;
 pub(crate) mod handle;
 pub(crate) mod held_lock;
 pub(crate) mod loss_callback;
+mod observer;
+mod recheck;
 pub(crate) mod reentrancy;
-pub(crate) mod renewal;
-pub(crate) mod rivals;
-pub(crate) mod round;
-pub(crate) mod wait_queue;
-pub(crate) mod wakeups;
+mod registry;
+mod renewal;
+mod rivals;
+mod rollback;
+mod round;
+mod wait_queue;
+mod wakeups;

@@ -1,20 +1,19 @@
 //! The levels of a reentrant lease. Each entry is one level, and the last level to exit releases the lock.
 
-use crate::error::LostReason;
-use crate::lease::held_lock::HeldLock;
-use crate::lease::loss_callback::{Callback, Function};
-use crate::runtime::sync::Locked;
+use super::held_lock::HeldLock;
+use super::loss_callback::{Callback, LossFn};
+use crate::{error::LostReason, runtime::sync::Locked};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Mutex, Weak};
 use tokio::sync::Notify;
 
 /// One entry into a reentrant lock.
 pub(crate) struct Level {
     /// The names that this entry asked for. An outer level may hold more.
-    pub names: Vec<String>,
+    pub(super) names: Vec<String>,
     /// Whether this entry acquired the lock from the servers.
-    pub outermost: bool,
-    pub callback: Callback,
+    pub(super) outermost: bool,
+    pub(super) callback: Callback,
     group: Arc<Group>,
     /// Changed only while the group's members are locked.
     exited: AtomicBool,
@@ -25,7 +24,7 @@ pub(crate) struct Level {
 
 /// What all levels of one lease share.
 struct Group {
-    holds: Vec<Arc<HeldLock>>,
+    locks: Vec<Arc<HeldLock>>,
     members: Mutex<Members>,
 }
 
@@ -38,7 +37,7 @@ struct Members {
 
 /// What the caller must do with the lock after a level has exited.
 #[derive(PartialEq, Eq)]
-pub(crate) enum Exit {
+pub(super) enum Exit {
     /// Nothing, because other levels are still inside.
     Inner,
     /// Nothing, because this level had already been released.
@@ -50,10 +49,6 @@ pub(crate) enum Exit {
 }
 
 impl Group {
-    fn members(&self) -> MutexGuard<'_, Members> {
-        self.members.locked()
-    }
-
     fn add(self: &Arc<Self>, members: &mut Members, names: Vec<String>) -> Arc<Level> {
         let level = Arc::new(Level {
             names,
@@ -73,19 +68,19 @@ impl Group {
 
 impl Level {
     /// Creates the outermost level for locks that were just acquired.
-    pub(crate) fn first(holds: Vec<Arc<HeldLock>>) -> Arc<Level> {
-        let names = holds.iter().map(|hold| hold.name.clone()).collect();
-        let group = Arc::new(Group { holds, members: Mutex::default() });
-        group.add(&mut group.members(), names)
+    pub(super) fn first(locks: Vec<Arc<HeldLock>>) -> Arc<Level> {
+        let names = locks.iter().map(|lock| lock.name.clone()).collect();
+        let group = Arc::new(Group { locks, members: Mutex::default() });
+        group.add(&mut group.members.locked(), names)
     }
 
     pub(crate) fn holds(&self) -> &[Arc<HeldLock>] {
-        &self.group.holds
+        &self.group.locks
     }
 
     /// Adds a level, unless this one has exited.
     pub(crate) fn enter(&self, names: Vec<String>) -> Option<Arc<Level>> {
-        let mut members = self.group.members();
+        let mut members = self.group.members.locked();
         self.is_open().then(|| self.group.add(&mut members, names))
     }
 
@@ -93,18 +88,18 @@ impl Level {
         !self.exited.load(Ordering::Acquire)
     }
 
-    pub(crate) fn is_released(&self) -> bool {
+    pub(super) fn is_released(&self) -> bool {
         self.released.load(Ordering::Acquire)
     }
 
-    pub(crate) fn open_levels(&self) -> usize {
-        self.group.members().open
+    pub(super) fn open_levels(&self) -> usize {
+        self.group.members.locked().open
     }
 
     /// Leaves this level. With `abandon`, the lock is left to expire after the last exit.
-    pub(crate) fn exit(&self, abandon: bool) -> Exit {
-        let held = self.holds().iter().all(|hold| hold.held());
-        let mut members = self.group.members();
+    pub(super) fn exit(&self, abandon: bool) -> Exit {
+        let held = self.holds().iter().all(|lock| lock.held());
+        let mut members = self.group.members.locked();
         if self.is_released() {
             return Exit::Repeated;
         }
@@ -123,7 +118,7 @@ impl Level {
     }
 
     /// Waits until [`Level::is_released`] is true.
-    pub(crate) async fn wait_released(&self) {
+    pub(super) async fn wait_released(&self) {
         loop {
             let notified = self.on_release.notified();
             if self.is_released() {
@@ -134,10 +129,10 @@ impl Level {
     }
 
     /// Returns the loss callback for the lock itself, which runs the callback of every level.
-    pub(crate) fn broadcast(&self) -> Function {
+    pub(super) fn broadcast(&self) -> LossFn {
         let group = Arc::downgrade(&self.group);
         Box::new(move |reason: LostReason| {
-            let levels = group.upgrade().map(|group| group.members().levels.clone()).unwrap_or_default();
+            let levels = group.upgrade().map(|group| group.members.locked().levels.clone()).unwrap_or_default();
             for level in levels.iter().rev().filter_map(Weak::upgrade).filter(|level| !level.is_released()) {
                 level.callback.run(Some(reason));
             }

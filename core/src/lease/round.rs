@@ -1,261 +1,246 @@
-//! One attempt on all servers, with a fresh owner token.
+//! A round: one attempt to acquire a lock on all servers, with a fresh owner token.
 //!
-//! It reads the clock and sends `try.lua` everywhere at once, which takes the lock where it is free and nobody waits. When a majority has
-//! granted it, F is the largest of their fences, and `raise.lua` lifts the others to F. The round is complete when a majority holds exactly F
-//! *and* the clock, read at that step, is before the deadline: start of the round + TTL - drift.
+//! The round reads the clock and sends the acquire to all servers concurrently. Each grants the lock if it is free and nobody waits. The
+//! round succeeds when a majority agrees on one fence (see [`FenceAgreement`]) *and* the clock, read at that point, is before the
+//! deadline: the start of the round + TTL - drift.
 //!
-//! A round that does not end in a lease is undone on every server that may have granted it, or may yet do so, whatever ended it: this
-//! is [`Round`]'s drop, so that a dropped future, a lost vote and an error all take the same way.
+//! A round that does not produce a lease is rolled back on every server that may have granted the lock, or may still do so. [`Round`]'s
+//! `Drop` does that, so cancellation, a lost vote and an error all take the same path.
 
-use crate::backend::keys::Keys;
+use super::grant::{Granted, presence};
+use super::{acquire_state::AttemptFailure, client_state::ClientState, rivals::Rivals, rollback::settle_release};
 use crate::backend::reply::{AcquireReply, Expiry, Ownership};
 use crate::backend::request::{Acquire, Grant, IfBusy};
-use crate::backend::token;
-use crate::error::backend::BackendError;
-use crate::lease::acquire::{AttemptFailure, Granted, presence, settle_release};
-use crate::lease::client_state::ClientState;
-use crate::lease::rivals::Rivals;
-use crate::options::LockSettings;
-use crate::quorum::in_flight::InFlight;
-use crate::quorum::retry::until;
-use crate::quorum::votes::{self, Step};
-use crate::runtime::clock::Moment;
-use crate::runtime::events;
-use futures_util::future::BoxFuture;
-use std::sync::Arc;
+use crate::backend::{interface::Backend, keys::Keys, token};
+use crate::quorum::fence_agreement::{FenceAgreement, Step};
+use crate::quorum::{in_flight::InFlight, retry::timeout_at, votes};
+use crate::runtime::{clock::Moment, events};
+use crate::{error::backend::BackendError, options::LockSettings};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
-/// A round that gave no lease. Dropping it undoes it.
-pub(crate) struct Missed {
-    pub why: AttemptFailure,
+// Reasons why a server's grant does not count, for error messages.
+const RESTARTED: &str = "restarted recently, perhaps without its locks: its vote does not count yet (restart_guard)";
+pub(super) const FENCE_AHEAD: &str = "its fencing token is far ahead of the other servers': synchronize the clocks";
+
+/// A round that produced no lease. Dropping it rolls the round back.
+pub(super) struct FailedRound {
+    pub reason: AttemptFailure,
     pub round: Round,
 }
 
-/// Why a server's yes does not count.
-pub(crate) const LATELY: &str =
-    "restarted recently, perhaps without its locks: its vote does not count yet (restart_guard)";
-
-enum Said {
+enum Reply {
     Acquire(Result<AcquireReply, BackendError>),
+    /// The reply to raising the server to this fence.
     Raise(u64, Result<Ownership, BackendError>),
 }
 
-/// One attempt on all servers, with a token of its own.
-pub(crate) struct Round {
-    shared: Arc<ClientState>,
+pub(super) struct Round {
+    client: Arc<ClientState>,
     keys: Keys,
     ttl: Duration,
-    /// How long the servers are to keep the lock.
-    kept: Duration,
+    server_ttl: Duration,
     confirm_within: Duration,
     token: String,
-    began: Moment,
-    votes: votes::Round,
-    said: Vec<Option<Result<(), BackendError>>>,
-    /// Who has the lock on the servers that are busy.
+    started: Moment,
+    agreement: FenceAgreement,
+    /// Each server's last result, or `None` before its first.
+    results: Vec<Option<Result<(), BackendError>>>,
     pub rivals: Rivals,
-    /// When a busy server was asked, by its clock, in µs; 0 if none has said so.
-    pub asked_at: i64,
+    /// When a busy server handled the request, by its own clock. It is 0 if none has reported that.
+    pub server_time_us: i64,
     acquires: InFlight<Result<AcquireReply, BackendError>>,
-    raises: InFlight<Said>,
-    /// Whether dropping it gives up what it may have been granted.
-    undo: bool,
+    raises: InFlight<Reply>,
+    needs_rollback: bool,
 }
 
 impl Round {
-    pub(crate) fn start(shared: &Arc<ClientState>, keys: &Keys, settings: &LockSettings, otherwise: IfBusy) -> Round {
-        let n = shared.links.len();
-        let token = token::fresh(&*shared.rng, &shared.uuid, keys);
-        let began = shared.clock.now();
-        // One server's own clock decides; several need one proposal to agree on in one trip.
-        let proposal = if n == 1 { 0 } else { shared.clock.wall_us() };
-        let label = settings.label.as_deref().unwrap_or_default();
-        let kept = settings.kept(shared.settings.drift);
+    pub(super) fn start(client: &Arc<ClientState>, keys: &Keys, settings: &LockSettings, if_busy: IfBusy) -> Round {
+        let n = client.links.len();
+        let token = token::fresh(&*client.rng, &client.uuid, keys);
+        let (started, server_ttl) = (client.clock.now(), settings.kept(client.settings.drift));
         let request = Acquire {
             keys,
             token: &token,
-            ttl: kept,
-            proposal_us: proposal,
-            label,
-            if_busy: otherwise,
+            ttl: server_ttl,
+            // A single server takes the fence from its own clock. A quorum needs a common proposal to agree in one round trip.
+            proposal_us: if n == 1 { 0 } else { client.clock.wall_us() },
+            label: settings.label.as_deref().unwrap_or_default(),
+            if_busy,
             new_lease_ttl: Some(settings.ttl),
             background: false,
         };
         let mut acquires = InFlight::new();
-        for (i, backend) in shared.links.iter().enumerate() {
-            acquires.push(i, backend.acquire(&request));
+        for (server, backend) in client.links.iter().enumerate() {
+            acquires.push(server, backend.acquire(&request));
         }
         Round {
-            shared: shared.clone(),
+            client: client.clone(),
             keys: keys.clone(),
             ttl: settings.ttl,
-            kept,
+            server_ttl,
             confirm_within: settings.confirm_within(),
             token,
-            began,
-            votes: votes::Round::new(n),
-            said: vec![None; n],
+            started,
+            agreement: FenceAgreement::new(n),
+            results: vec![None; n],
             rivals: Rivals::new(n),
-            asked_at: 0,
+            server_time_us: 0,
             acquires,
             raises: InFlight::new(),
-            undo: true,
+            needs_rollback: true,
         }
     }
 
-    pub(crate) async fn run(mut self, end: Option<Instant>) -> Result<Granted, Missed> {
-        let deadline = self.began + votes::validity(self.ttl, self.shared.settings.drift);
-        let why = loop {
-            self.raise();
-            match self.votes.step() {
-                Step::Open if self.shared.clock.now() >= deadline => break AttemptFailure::ConfirmedTooLate,
-                Step::Open => {}
-                // This reading of the clock is the completion: the lock is ours from here, if it is in time.
-                Step::Confirmed { .. } if self.shared.clock.now() >= deadline => {
+    /// Handles replies until the outcome is decided, or until `wait_deadline`.
+    pub(super) async fn run(mut self, wait_deadline: Option<Instant>) -> Result<Granted, FailedRound> {
+        let deadline = self.started + votes::validity(self.ttl, self.client.settings.drift);
+        let reason = loop {
+            self.send_raises();
+            let is_past = |moment| self.client.clock.now() >= moment;
+            match self.agreement.step() {
+                Step::Pending if is_past(deadline) => break AttemptFailure::ConfirmedTooLate,
+                Step::Pending => {}
+                // This clock reading is the commit point: if it is in time, the lock is ours from here on.
+                Step::Confirmed { .. } if is_past(deadline) || is_past(self.started + self.confirm_within) => {
                     break AttemptFailure::ConfirmedTooLate;
                 }
-                Step::Confirmed { .. } if self.is_past_max_hold() => break AttemptFailure::ConfirmedTooLate,
-                Step::Confirmed { fence } => {
-                    self.undo = false;
-                    let (token, began) = (self.token.clone(), self.began);
-                    let may_hold = (0..self.said.len()).map(|i| self.may_hold(i)).collect();
-                    let present = presence(self.said.len(), |i| self.votes.confirms(i));
-                    let late = (!self.acquires.is_empty() || !self.raises.is_empty())
-                        .then(|| Box::pin(self.finish(present.clone())) as BoxFuture<'static, ()>);
-                    return Ok(Granted { late, token, fence, began, deadline, may_hold, present });
-                }
+                Step::Confirmed { fence } => return Ok(self.into_grant(fence, deadline)),
                 Step::Busy { free_in } => break AttemptFailure::Busy { free_in },
-                Step::Short => break AttemptFailure::NoQuorum,
+                Step::NoQuorum => break AttemptFailure::NoQuorum,
                 Step::Refused => break AttemptFailure::Refused,
             }
-            match until(end, self.next()).await {
-                Some(Some((i, said))) => self.hear(i, said),
+            match timeout_at(wait_deadline, self.next()).await {
+                Some(Some(_)) => {}
                 Some(None) => break AttemptFailure::NoQuorum,
                 None => break AttemptFailure::WaitExpired,
             }
         };
-        Err(Missed { why, round: self })
+        Err(FailedRound { reason, round: self })
     }
 
-    /// Returns the next reply with its server, or `None` if no request is left.
-    async fn next(&mut self) -> Option<(usize, Said)> {
-        tokio::select! {
-            biased;
-            Some((server, reply)) = self.acquires.next() => Some((server, Said::Acquire(reply))),
-            Some(raised) = self.raises.next() => Some(raised),
-            else => None,
-        }
+    fn into_grant(mut self, fence: u64, deadline: Moment) -> Granted {
+        self.needs_rollback = false;
+        let (token, started, n) = (self.token.clone(), self.started, self.results.len());
+        let may_hold = (0..n).map(|server| self.may_hold(server)).collect();
+        let present = presence(n, |server| self.agreement.confirms(server));
+        let pending = !self.acquires.is_empty() || !self.raises.is_empty();
+        let pending_replies = pending.then(|| Box::pin(self.finish(present.clone())) as _);
+        Granted { late: pending_replies, token, fence, began: started, deadline, may_hold, present }
     }
 
-    fn is_past_max_hold(&self) -> bool {
-        self.shared.clock.now() >= self.began + self.confirm_within
-    }
-
-    /// Servers that answer after the completion are still raised to the fence of the round.
+    /// Raises the servers that reply after the round has succeeded to its fence too.
     async fn finish(mut self, present: Arc<[AtomicBool]>) {
-        let fence = self.votes.fence();
-        while let Some((i, said)) = self.next().await {
-            self.hear(i, said);
-            present[i].store(self.votes.confirms(i) && self.votes.fence() == fence, Ordering::Release);
-            self.raise();
+        let fence = self.agreement.fence();
+        while let Some(server) = self.next().await {
+            let confirmed = self.agreement.confirms(server) && self.agreement.fence() == fence;
+            present[server].store(confirmed, Ordering::Release);
+            self.send_raises();
         }
     }
 
-    /// When the outcome is known: what the others say, within their limits, may help whoever reads the error.
-    pub(crate) async fn hear_all(&mut self, end: Option<Instant>) {
-        while let Some(Some((i, said))) = until(end, self.next()).await {
-            self.hear(i, said);
-        }
+    /// Waits for the remaining replies of a failed round, because they make its error more useful.
+    pub(super) async fn collect_replies(&mut self, deadline: Instant) {
+        while let Ok(Some(_)) = tokio::time::timeout_at(deadline, self.next()).await {}
     }
 
-    /// Whether one rival has a majority. Waits for as many answers as it takes to know.
-    pub(crate) async fn finds_holder(&mut self) -> bool {
-        while !self.rivals.has_holder()
-            && let Some((i, said)) = self.next().await
-        {
-            self.hear(i, said);
-        }
+    /// Returns whether one rival has a majority, and waits for as many replies as it takes to know.
+    pub(super) async fn finds_holder(&mut self) -> bool {
+        while !self.rivals.has_holder() && self.next().await.is_some() {}
         self.rivals.has_holder()
     }
 
-    fn hear(&mut self, i: usize, said: Said) {
-        // A server that has just connected may have evidence about the others.
-        for (server, link) in self.shared.links.iter().enumerate() {
-            self.votes.votes_with(server, link.vote(self.began));
+    /// Waits for the next reply and records it. Returns its server, or `None` if no request is left.
+    async fn next(&mut self) -> Option<usize> {
+        let (server, reply) = tokio::select! {
+            biased;
+            Some((server, result)) = self.acquires.next() => (server, Reply::Acquire(result)),
+            Some(raised) = self.raises.next() => raised,
+            else => return None,
+        };
+        self.on_reply(server, reply);
+        Some(server)
+    }
+
+    fn on_reply(&mut self, server: usize, reply: Reply) {
+        // Refresh every vote, because a server that has just connected may have evidence about the others.
+        for (i, backend) in self.client.links.iter().enumerate() {
+            self.agreement.set_vote(i, backend.vote(self.started));
         }
-        match said {
-            Said::Acquire(Ok(AcquireReply::Granted { fence })) => {
-                self.said[i] = Some(Ok(()));
-                self.votes.granted(i, fence);
+        match reply {
+            Reply::Acquire(Ok(AcquireReply::Granted { fence })) => {
+                self.results[server] = Some(Ok(()));
+                self.agreement.granted(server, fence);
             }
-            Said::Acquire(Ok(AcquireReply::Busy(busy))) => {
-                self.said[i] = Some(Ok(()));
-                self.rivals.note(i, &busy);
-                self.asked_at = busy.server_time_us.unwrap_or_default();
-                self.votes.busy(i, if let Expiry::In(left) = busy.expiry { Some(left) } else { None });
+            Reply::Acquire(Ok(AcquireReply::Busy(busy))) => {
+                self.results[server] = Some(Ok(()));
+                self.rivals.record(server, &busy);
+                self.server_time_us = busy.server_time_us.unwrap_or_default();
+                self.agreement.busy(server, if let Expiry::In(left) = busy.expiry { Some(left) } else { None });
             }
-            Said::Raise(fence, Ok(reply)) => match reply {
-                Ownership::Confirmed => self.votes.granted(i, fence),
-                Ownership::FenceTooHigh => {
-                    events::warn!(
-                        fence,
-                        server = self.shared.links[i].address(),
-                        "a server returned a fencing token far in the future: its clock is ahead; synchronize the clocks"
-                    );
-                    self.votes.too_high(i, fence);
-                }
-                _ => self.failed(i, BackendError::outcome_unknown("the server lost the lock before confirming it")),
-            },
-            Said::Acquire(Err(failure)) => self.failed(i, failure),
-            // It granted before, so it may hold the lock still.
-            Said::Raise(_, Err(failure)) => self.failed(i, BackendError { maybe_applied: true, ..failure }),
+            Reply::Acquire(Err(error)) => self.on_error(server, error),
+            Reply::Raise(fence, Ok(Ownership::Confirmed)) => self.agreement.granted(server, fence),
+            Reply::Raise(fence, Ok(Ownership::FenceTooHigh)) => {
+                warn_of_clock_skew(&*self.client.links[server], fence);
+                self.agreement.too_high(server, fence);
+            }
+            Reply::Raise(_, Ok(_)) => {
+                self.on_error(server, BackendError::outcome_unknown("the server lost the lock before confirming it"));
+            }
+            // The server granted the lock earlier, so it may still hold it.
+            Reply::Raise(_, Err(error)) => self.on_error(server, BackendError { maybe_applied: true, ..error }),
         }
     }
 
-    fn failed(&mut self, i: usize, failure: BackendError) {
-        self.votes.failed(i, failure.permanent);
-        self.said[i] = Some(Err(failure));
+    fn on_error(&mut self, server: usize, error: BackendError) {
+        self.agreement.failed(server, error.permanent);
+        self.results[server] = Some(Err(error));
     }
 
-    fn raise(&mut self) {
-        for (i, fence) in self.votes.raises() {
-            let answer = self.shared.links[i]
-                .raise_fence(Grant { keys: &self.keys, token: &self.token, fence, label: "" }, false);
-            self.raises.push(i, Box::pin(async move { Said::Raise(fence, answer.await) }));
+    fn send_raises(&mut self) {
+        for (server, fence) in self.agreement.take_raises() {
+            let grant = Grant { keys: &self.keys, token: &self.token, fence, label: "" };
+            let response = self.client.links[server].raise_fence(grant, false);
+            self.raises.push(server, Box::pin(async move { Reply::Raise(fence, response.await) }));
         }
     }
 
-    /// Whether a server may yet do what it was asked, until the undoing reaches it.
-    pub(crate) fn unanswered(&self) -> bool {
-        self.said.iter().any(|said| !matches!(said, Some(Ok(()))) && !matches!(said, Some(Err(f)) if !f.maybe_applied))
+    /// Whether a server may still apply its request, until the rollback reaches it.
+    pub(super) fn outcome_unknown(&self) -> bool {
+        self.results.iter().any(|result| matches!(result, None | Some(Err(BackendError { maybe_applied: true, .. }))))
     }
 
-    /// Whether this server may hold the lock for us, now or when a late message gets there.
+    /// Whether the server may hold our lock, now or once a delayed request arrives.
     fn may_hold(&self, server: usize) -> bool {
-        let maybe = matches!(&self.said[server], Some(Err(failure)) if failure.maybe_applied);
-        self.votes.may_hold(server, maybe)
+        self.agreement.may_hold(server, matches!(&self.results[server], Some(Err(error)) if error.maybe_applied))
     }
 
-    /// What this server said, if it has.
-    pub(crate) fn cause(&self, server: usize) -> Option<String> {
-        Some(match self.said[server].as_ref()? {
-            Ok(()) if self.votes.is_busy(server) => "held by others".to_owned(),
-            Ok(()) if self.votes.is_ahead(server) => {
-                "its fencing token is far ahead of the other servers': synchronize the clocks".to_owned()
-            }
-            Ok(()) if self.votes.apart(server) => LATELY.to_owned(),
-            Ok(()) => "granted".to_owned(),
-            Err(failure) => failure.cause.clone(),
-        })
+    /// Words the server's reply for an error, if there was one.
+    pub(super) fn cause(&self, server: usize) -> Option<String> {
+        Some(String::from(match self.results[server].as_ref()? {
+            Ok(()) if self.agreement.is_busy(server) => "held by others",
+            Ok(()) if self.agreement.is_ahead(server) => FENCE_AHEAD,
+            Ok(()) if self.agreement.is_guarded(server) => RESTARTED,
+            Ok(()) => "granted",
+            Err(error) => &error.cause,
+        }))
     }
 }
 
 impl Drop for Round {
     fn drop(&mut self) {
-        if self.undo {
-            settle_release(&self.shared, &self.keys, &self.token, self.kept, |server| self.may_hold(server));
+        if self.needs_rollback {
+            settle_release(&self.client, &self.keys, &self.token, self.server_ttl, |server| self.may_hold(server));
         }
     }
+}
+
+/// Logs that `backend` has refused `fence` as too high.
+pub(super) fn warn_of_clock_skew(backend: &dyn Backend, fence: u64) {
+    events::warn!(
+        fence,
+        server = backend.address(),
+        "a server returned a fencing token far in the future: its clock is ahead; synchronize the clocks"
+    );
 }

@@ -1,171 +1,156 @@
-//! One question to every server, and the answers so far.
+//! One request that is sent to every server, and the replies so far.
 
-use crate::backend::interface::Backend;
-use crate::backend::reply::Response;
-use crate::error::backend::BackendError;
-use crate::error::{self, Error, ErrorKind, Outcome, ServerReport, summary};
-use crate::quorum::context::ClientContext;
-use crate::quorum::in_flight::InFlight;
+use crate::backend::{interface::Backend, reply::Response};
+use crate::error::{self, Error, ErrorKind, Outcome, backend::BackendError, summary};
 use crate::quorum::votes::{Others, Tally, Verdict, elected, majority};
+use crate::quorum::{context::ClientContext, in_flight::InFlight};
 use crate::runtime::clock::Moment;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 
-/// A request that runs on all servers at once. Dropping it stops waiting for the answers.
+/// A request that runs on all servers concurrently. Dropping the ballot stops waiting for the replies.
 pub(crate) struct Ballot<R> {
     pub tally: Tally,
+    /// Each server's result, or `None` while it is pending.
     pub answers: Vec<Option<Result<R, BackendError>>>,
-    asked: InFlight<Result<R, BackendError>>,
-    count: fn(&R) -> bool,
-    guarded: Option<Guarded>,
+    in_flight: InFlight<Result<R, BackendError>>,
+    is_yes: fn(&R) -> bool,
+    guard: Option<RestartGuard>,
 }
 
-/// What a ballot needs that asks who holds a lock: a young server may not know.
-struct Guarded {
-    links: Vec<Arc<dyn Backend>>,
-    asked: Moment,
-    /// The servers whose yes shows only that they do not object.
+/// What a ballot needs to discount the votes of servers that may have lost their locks in a restart.
+struct RestartGuard {
+    backends: Vec<Arc<dyn Backend>>,
+    sent_at: Moment,
+    /// For each server, whether its yes only shows that it does not object.
     provisional: Vec<bool>,
 }
 
 impl<R: Send + 'static> Ballot<R> {
-    /// Sends a request to every server. `count` decides which replies mean yes.
+    /// Sends a request to every server. `is_yes` decides which replies count as yes.
     pub(crate) fn open(
-        base: &ClientContext,
+        context: &ClientContext,
         send: impl Fn(&dyn Backend) -> Response<R>,
-        count: fn(&R) -> bool,
-    ) -> Ballot<R> {
-        Ballot::each(base, |_, backend| send(backend), count)
+        is_yes: fn(&R) -> bool,
+    ) -> Self {
+        Ballot::each(context, |_, backend| send(backend), is_yes)
     }
 
-    /// Like [`Ballot::open`], for a request about who holds a lock, which a restarted server may have forgotten.
+    /// Like [`Ballot::send`], for a request about who holds a lock, which a restarted server may have forgotten.
     pub(crate) fn guarded(
-        base: &ClientContext,
+        context: &ClientContext,
         send: impl Fn(&dyn Backend) -> Response<R>,
-        count: fn(&R) -> bool,
-    ) -> Ballot<R> {
-        Ballot::guard(base, Vec::new(), || Ballot::open(base, send, count))
+        is_yes: fn(&R) -> bool,
+    ) -> Self {
+        Ballot::with_guard(context, Vec::new(), || Ballot::open(context, send, is_yes))
     }
 
-    /// Applies the restart guard to the ballot that `open` makes. The `provisional` servers have no vote, but can agree with the others.
-    pub(crate) fn guard(base: &ClientContext, provisional: Vec<bool>, open: impl FnOnce() -> Ballot<R>) -> Ballot<R> {
-        let guarded = (base.links.len() > 1).then(|| Guarded {
-            links: base.links.to_vec(),
-            asked: base.clock.now(),
-            provisional,
-        });
-        Ballot { guarded, ..open() }
+    /// Applies the restart guard to the ballot that `send` creates. `provisional` servers have no vote, but can agree with the others.
+    pub(crate) fn with_guard(context: &ClientContext, provisional: Vec<bool>, send: impl FnOnce() -> Self) -> Self {
+        let guard = || RestartGuard { backends: context.links.to_vec(), sent_at: context.clock.now(), provisional };
+        Ballot { guard: (context.links.len() > 1).then(guard), ..send() }
     }
 
-    /// Like [`Ballot::open`], but `send` also gets the server's index.
+    /// Like [`Ballot::send`], but `send` also gets the server's index.
     pub(crate) fn each(
-        base: &ClientContext,
+        context: &ClientContext,
         send: impl Fn(usize, &dyn Backend) -> Response<R>,
-        count: fn(&R) -> bool,
-    ) -> Ballot<R> {
-        let (n, mut asked) = (base.links.len(), InFlight::new());
-        for (i, backend) in base.links.iter().enumerate() {
-            asked.push(i, send(i, &**backend));
+        is_yes: fn(&R) -> bool,
+    ) -> Self {
+        let (n, mut in_flight) = (context.links.len(), InFlight::new());
+        for (server, backend) in context.links.iter().enumerate() {
+            in_flight.push(server, send(server, &**backend));
         }
-        Ballot { tally: Tally::new(n), answers: (0..n).map(|_| None).collect(), asked, count, guarded: None }
+        Ballot { tally: Tally::new(n), answers: (0..n).map(|_| None).collect(), in_flight, is_yes, guard: None }
     }
 
-    /// The replies so far.
+    /// Returns the successful replies so far.
     pub(crate) fn replies(&self) -> impl Iterator<Item = &R> + Clone {
         self.answers.iter().flatten().flatten()
     }
 
-    /// Whether every server has answered or failed.
+    /// Whether every server has replied or failed.
     pub(crate) fn complete(&self) -> bool {
-        self.asked.is_empty()
+        self.in_flight.is_empty()
     }
 
-    /// Takes the next answer; false when there is none to come.
+    /// Waits for the next result and counts it. Returns false if none is pending.
     pub(crate) async fn next(&mut self) -> bool {
-        let Some((i, answer)) = self.asked.next().await else { return false };
-        match &answer {
-            Ok(reply) if (self.count)(reply) && self.guarded.is_some() => self.tally.apart += 1,
-            Ok(reply) if (self.count)(reply) => self.tally.yes += 1,
+        let Some((server, result)) = self.in_flight.next().await else { return false };
+        match &result {
+            Ok(reply) if (self.is_yes)(reply) && self.guard.is_some() => self.tally.withheld += 1,
+            Ok(reply) if (self.is_yes)(reply) => self.tally.yes += 1,
             Ok(_) => self.tally.no += 1,
             Err(_) => self.tally.failed += 1,
         }
-        self.answers[i] = Some(answer);
-        if let Some(Guarded { links, asked, .. }) = &self.guarded {
-            // A holder needs no other server's consent: a waiter may have been granted the rest.
-            let others = if self.tally.apart == links.len() { Others::Agree } else { Others::Absent };
-            if elected(links.len(), self.in_favour().map(|i| links[i].vote(*asked)), others) {
-                self.tally.yes += std::mem::take(&mut self.tally.apart);
+        self.answers[server] = Some(result);
+        if let Some(RestartGuard { backends, sent_at, .. }) = &self.guard {
+            // A no is not an objection here: a holder needs only its majority, and the other servers may have been granted to a waiter.
+            let others = if self.tally.withheld == backends.len() { Others::Agree } else { Others::Absent };
+            if elected(backends.len(), self.in_favour().map(|i| backends[i].vote(*sent_at)), others) {
+                self.tally.yes += std::mem::take(&mut self.tally.withheld);
             }
         }
         true
     }
 
-    /// The servers that have voted yes, whatever their age.
+    /// Returns the servers that have voted yes, however recently they restarted.
     pub(crate) fn in_favour(&self) -> impl Iterator<Item = usize> + Clone {
-        let provisional = |i: usize| self.guarded.as_ref().is_some_and(|it| it.provisional.get(i) == Some(&true));
-        let yes = |i: usize| matches!(&self.answers[i], Some(Ok(reply)) if (self.count)(reply));
+        let provisional = |i: usize| self.guard.as_ref().is_some_and(|guard| guard.provisional.get(i) == Some(&true));
+        let yes = |i: usize| matches!(&self.answers[i], Some(Ok(reply)) if (self.is_yes)(reply));
         (0..self.answers.len()).filter(move |i| yes(*i) && !provisional(*i))
     }
 
-    /// Waits until the answers decide it.
+    /// Waits until the replies decide the outcome, which may be before all have arrived.
     pub(crate) async fn decide(&mut self) -> Verdict {
         while self.tally.verdict() == Verdict::Undecided && self.next().await {}
         self.tally.verdict()
     }
 
-    /// See [`InFlight::rest`].
+    /// See [`InFlight::into_remaining`].
     pub(crate) fn rest(self) -> Option<BoxFuture<'static, ()>> {
-        self.asked.rest()
+        self.in_flight.into_remaining()
     }
 
-    /// Lets those that have not answered yet go on in the background.
-    pub(crate) fn go_on(self, base: &ClientContext) {
-        if let Some(rest) = self.rest() {
-            base.process.spawn(rest);
+    /// Lets the pending requests finish in the background.
+    pub(crate) fn go_on(self, context: &ClientContext) {
+        if let Some(remaining) = self.rest() {
+            context.process.spawn(remaining);
         }
     }
 
-    /// The Unavailable error `cannot WHAT "NAME": …`.
-    pub(crate) fn short(&self, base: &ClientContext, what: &str, began: Moment) -> Error {
-        self.error(ErrorKind::Unavailable, what, base, began)
+    /// Returns the Unavailable error `cannot ACTION "NAME": …`.
+    pub(crate) fn short(&self, context: &ClientContext, action: &str, started: Moment) -> Error {
+        self.error_of_kind(ErrorKind::Unavailable, action, context, started)
     }
 
-    /// As [`Ballot::short`], or Refused if a majority has rejected the request permanently.
-    pub(crate) fn failed(&self, base: &ClientContext, what: &str, began: Moment) -> Error {
-        let refusals = self.answers.iter().flatten().flat_map(|answer| answer.as_ref().err()).filter(|f| f.permanent);
-        if refusals.count() < majority(self.answers.len()) {
-            return self.short(base, what, began);
-        }
-        self.error(ErrorKind::Refused, what, base, began)
+    /// Like [`Ballot::unavailable`], but the kind is Refused if a majority has rejected the request permanently.
+    pub(crate) fn failed(&self, context: &ClientContext, action: &str, started: Moment) -> Error {
+        let refusals = self.answers.iter().filter(|result| matches!(result, Some(Err(e)) if e.permanent)).count();
+        let kind = if refusals < majority(self.answers.len()) { ErrorKind::Unavailable } else { ErrorKind::Refused };
+        self.error_of_kind(kind, action, context, started)
     }
 
-    fn error(&self, kind: ErrorKind, what: &str, base: &ClientContext, began: Moment) -> Error {
-        let report = |(answer, link): (&Option<Result<R, BackendError>>, &Arc<dyn Backend>)| ServerReport {
-            address: link.address().to_owned(),
-            cause: match answer {
-                None => "not answered yet".to_owned(),
-                Some(Ok(_)) => "answered".to_owned(),
-                Some(Err(failure)) => failure.cause.clone(),
-            },
-        };
-        let unknown = self.answers.iter().any(|answer| !matches!(answer, Some(Err(f)) if !f.maybe_applied));
-        let servers: Vec<_> = self.answers.iter().zip(&base.links).map(report).collect();
-        Error::cannot(kind, what, summary::of_servers(kind, &servers))
+    fn error_of_kind(&self, kind: ErrorKind, action: &str, context: &ClientContext, started: Moment) -> Error {
+        let servers = context.server_reports(|server| match self.answers[server].as_ref()? {
+            Ok(_) => Some("answered".to_owned()),
+            Err(error) => Some(error.cause.clone()),
+        });
+        let maybe_applied = self.answers.iter().any(|result| !matches!(result, Some(Err(e)) if !e.maybe_applied));
+        Error::cannot(kind, action, summary::of_servers(kind, &servers))
             .with_servers(servers)
-            .with_effort(1, base.clock.now().since(began))
-            .with_outcome(if unknown { Outcome::Unknown } else { Outcome::NotApplied })
+            .with_effort(1, context.clock.now().since(started))
+            .with_outcome(if maybe_applied { Outcome::Unknown } else { Outcome::NotApplied })
     }
 }
 
-/// Deletes a key on a majority of the servers at least. `what` says what that is for.
-pub(crate) async fn delete(base: &ClientContext, key: &str, what: &str) -> error::Result<()> {
-    let began = base.clock.now();
-    let mut ballot = Ballot::open(base, |backend| backend.delete(key), |_| true);
-    match ballot.decide().await {
-        Verdict::Yes => {
-            ballot.go_on(base);
-            Ok(())
-        }
-        _ => Err(ballot.failed(base, what, began)),
+/// Deletes a key on at least a majority of the servers. `action` names the operation in an error.
+pub(crate) async fn delete(context: &ClientContext, key: &str, action: &str) -> error::Result<()> {
+    let started = context.clock.now();
+    let mut ballot = Ballot::open(context, |backend| backend.delete(key), |_| true);
+    if ballot.decide().await != Verdict::Yes {
+        return Err(ballot.failed(context, action, started));
     }
+    ballot.go_on(context);
+    Ok(())
 }

@@ -1,26 +1,23 @@
-//! What a client has in one process for whatever it asks its servers: the servers, and what time, chance and the process give.
+//! What every operation needs of its client: the backends, the clock, the RNG, the counters and the shutdown stage.
 
 use crate::backend::interface::Backend;
-use crate::error::{Error, ErrorKind, Result};
-use crate::options::ClientSettings;
-use crate::runtime::clock::Clock;
+use crate::error::{Error, ErrorKind, Result, ServerReport};
 use crate::runtime::interrupt::{Interrupts, Since};
-use crate::runtime::rng::Rng;
-use crate::runtime::{self, Lasting, Process};
-use crate::stats::Counters;
+use crate::runtime::{self, Lasting, Process, clock::Clock, rng::Rng};
+use crate::{options::ClientSettings, stats::Counters};
 use std::any::Any;
 use std::sync::{Arc, OnceLock};
-
 use tokio::sync::watch;
 
-/// See the module.
+/// The part of a client's per-process state that knows nothing about leases.
 pub(crate) struct ClientContext {
     pub settings: Arc<ClientSettings>,
+    /// One for each URL. A `server` in this layer and above is an index into this list.
     pub links: Vec<Arc<dyn Backend>>,
     pub clock: Arc<dyn Clock>,
     pub rng: Arc<dyn Rng>,
     pub counters: Counters,
-    /// Names this client instance: in tokens, in its wake-up channel and in its registration.
+    /// Identifies this client instance in owner tokens, in its notification channel and in its registration.
     pub uuid: uuid::Uuid,
     pub process: &'static Process,
     pub interrupts: Arc<Interrupts>,
@@ -29,11 +26,11 @@ pub(crate) struct ClientContext {
     pub atomic_state: Slot,
 }
 
-/// How far closing has come.
+/// How far the client's shutdown has progressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stage {
     Open,
-    /// Nobody gets a lock but who holds one already: that work goes on to its end.
+    /// Only callers that already hold a lock can acquire another, so that their work can finish.
     Draining,
     Closed,
 }
@@ -56,25 +53,23 @@ impl Lasting for ClientContext {
 }
 
 impl ClientContext {
-    /// Fails for what was begun (`what`) in another process, or before the program closed all descriptors.
-    pub(crate) fn check_process(&self, what: &str) -> Result<()> {
+    /// Fails after a fork, or after the program has closed all descriptors. `subject` starts the message: "the lease was acquired".
+    pub(crate) fn check_process(&self, subject: &str) -> Result<()> {
         if self.lasts() {
             return Ok(());
         }
         if self.process.was_closed() {
             return Err(runtime::cut_off());
         }
-        Err(Error::new(
-            ErrorKind::Closed,
-            format!("{what} in process {}, and cannot be used after a fork", self.process.pid),
-        ))
+        let message = format!("{subject} in process {}, and cannot be used after a fork", self.process.pid);
+        Err(Error::new(ErrorKind::Closed, message))
     }
 
+    /// Advances the shutdown to `stage`. It never goes back.
     pub(crate) fn reach(&self, stage: Stage) {
-        self.stage.send_if_modified(|now| std::mem::replace(now, stage.max(*now)) < stage);
+        self.stage.send_if_modified(|current| std::mem::replace(current, stage.max(*current)) < stage);
     }
 
-    /// Ends when the client serves nobody any more.
     pub(crate) async fn closing(&self) {
         let _ = self.stage.subscribe().wait_for(|stage| *stage == Stage::Closed).await;
     }
@@ -83,14 +78,23 @@ impl ClientContext {
         *self.stage.borrow() == Stage::Closed
     }
 
-    /// Runs `work`, unless the client is closed before, or its caller interrupted.
+    /// Runs `work`, and cancels it if the client is closed or the caller is interrupted.
     pub(crate) async fn unless_ended<T>(&self, since: &Since, work: impl Future<Output = Result<T>>) -> Result<T> {
         tokio::select! {
             biased;
             () = self.closing() => Err(closed()),
             interrupted = self.interrupts.after(since) => Err(interrupted),
-            done = work => done,
+            result = work => result,
         }
+    }
+
+    /// Builds an error's report on each server. `cause` returns `None` for a server that has not replied.
+    pub(crate) fn server_reports(&self, cause: impl Fn(usize) -> Option<String>) -> Vec<ServerReport> {
+        let report = |server: usize| ServerReport {
+            address: self.links[server].address().to_owned(),
+            cause: cause(server).unwrap_or_else(|| "not answered yet".to_owned()),
+        };
+        (0..self.links.len()).map(report).collect()
     }
 }
 

@@ -1,14 +1,13 @@
 //! Requests in flight to several servers.
 
 use futures_util::future::BoxFuture;
-use std::future::poll_fn;
-use std::task::Poll;
+use std::{future::poll_fn, task::Poll};
 
 /// The requests, each with its server's index. There are few, so all are polled each time: `FuturesUnordered` is made for thousands, and
 /// costs its task one more wake-up.
 pub(crate) struct InFlight<T>(Vec<(usize, BoxFuture<'static, T>)>);
 
-impl<T> InFlight<T> {
+impl<T: Send + 'static> InFlight<T> {
     pub(crate) fn new() -> InFlight<T> {
         InFlight(Vec::new())
     }
@@ -34,11 +33,9 @@ impl<T> InFlight<T> {
         })
         .await
     }
-}
 
-impl<T: Send + 'static> InFlight<T> {
     /// Returns a future that completes the remaining requests and discards their results, or `None` if none is left.
-    pub(crate) fn rest(mut self) -> Option<BoxFuture<'static, ()>> {
+    pub(crate) fn into_remaining(mut self) -> Option<BoxFuture<'static, ()>> {
         (!self.is_empty()).then(|| Box::pin(async move { while self.next().await.is_some() {} }) as _)
     }
 }

@@ -1,4 +1,4 @@
-//! Trying on while too few servers answer, as long as the caller waits: what an acquire does, for all else that waits.
+//! Retry with backoff while the servers are unavailable, for as long as the caller waits. Acquiring a lock has a loop of its own.
 
 use crate::error::{Error, ErrorKind, Outcome, Result, ServerReport, summary};
 use crate::options::{MAX_DURATION, Wait};
@@ -6,96 +6,84 @@ use crate::quorum::context::ClientContext;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The first pause before asking again; it doubles each time.
+/// The delay before the first retry. It doubles with each one.
 pub(crate) const FIRST_PAUSE: Duration = Duration::from_millis(2);
-/// The longest pause while too few servers answer.
-pub(crate) const LONGEST_RETRY: Duration = Duration::from_millis(200);
+pub(crate) const MAX_BACKOFF: Duration = Duration::from_millis(200);
 
-/// How long a caller waits, counted from when this was made.
+/// A caller's wait timeout, which starts when this is created.
 pub(crate) struct Retry<'a> {
-    base: &'a ClientContext,
-    /// `None`: without a limit.
-    end: Option<Instant>,
-    /// Whether the end of the wait also ends an attempt. A wait of zero means one whole attempt.
-    cuts_attempts: bool,
-    /// Without a limit an outage of this length is told.
-    ttl: Duration,
+    context: &'a ClientContext,
+    /// `None` if the caller waits indefinitely.
+    deadline: Option<Instant>,
+    /// Whether the deadline also cancels a running attempt. A wait of zero allows one complete attempt.
+    cancels_attempts: bool,
+    /// Without a deadline, an outage of this length is reported as an error.
+    max_outage: Duration,
 }
 
 impl<'a> Retry<'a> {
-    pub(crate) fn new(base: &'a ClientContext, wait: Wait, ttl: Duration) -> Retry<'a> {
-        let end = match wait {
-            Wait::Forever => None,
-            Wait::For(limit) => Some(Instant::now() + limit),
-        };
-        let cuts_attempts = base.settings.waits_out_stalls() && wait != Wait::For(Duration::ZERO);
-        Retry { base, end, cuts_attempts, ttl }
+    pub(crate) fn new(context: &'a ClientContext, wait: Wait, max_outage: Duration) -> Retry<'a> {
+        let deadline = if let Wait::For(timeout) = wait { Some(Instant::now() + timeout) } else { None };
+        let cancels_attempts = context.settings.waits_out_stalls() && wait != Wait::For(Duration::ZERO);
+        Retry { context, deadline, cancels_attempts, max_outage }
     }
 
-    /// What is left of the wait.
     pub(crate) fn left(&self) -> Wait {
-        self.end.map_or(Wait::Forever, |end| Wait::For(end.saturating_duration_since(Instant::now())))
+        self.deadline.map_or(Wait::Forever, |_| Wait::For(self.time_left()))
     }
 
-    /// The same as a time.
     pub(crate) fn time_left(&self) -> Duration {
-        match self.left() {
-            Wait::Forever => MAX_DURATION,
-            Wait::For(left) => left,
-        }
+        self.deadline.map_or(MAX_DURATION, |deadline| deadline.saturating_duration_since(Instant::now()))
     }
 
-    /// Runs `work` until the wait is over; `None` if it takes longer.
+    /// Runs `work`. Returns `None` if the wait expires first.
     pub(crate) async fn until_end<T>(&self, work: impl Future<Output = T>) -> Option<T> {
-        until(self.end, work).await
+        timeout_at(self.deadline, work).await
     }
 
-    /// Does it, and does it again while too few servers answer. At least once.
+    /// Runs `attempt` at least once, and repeats it while it fails with Unavailable.
     pub(crate) async fn persist<T, F: Future<Output = Result<T>>>(&self, mut attempt: impl FnMut() -> F) -> Result<T> {
-        let (began, mut pause) = (Instant::now(), FIRST_PAUSE);
+        let (started, mut backoff) = (Instant::now(), FIRST_PAUSE);
         loop {
-            let ended = self.within_wait(attempt()).await;
-            let end = self.end.unwrap_or(began + self.ttl);
-            match ended {
-                Err(error) if error.kind() == ErrorKind::Unavailable && Instant::now() < end => {}
-                ended => return ended,
+            let result = self.run_attempt(attempt()).await;
+            let deadline = self.deadline.unwrap_or(started + self.max_outage);
+            match result {
+                Err(error) if error.kind() == ErrorKind::Unavailable && Instant::now() < deadline => {}
+                result => return result,
             }
-            let rest = self.base.rng.jitter(pause);
-            pause = (pause * 2).min(LONGEST_RETRY);
-            tokio::time::sleep_until(end.min(Instant::now() + rest)).await;
+            let delay = self.context.rng.jitter(backoff);
+            backoff = (backoff * 2).min(MAX_BACKOFF);
+            tokio::time::sleep_until(deadline.min(Instant::now() + delay)).await;
         }
     }
 
-    /// Runs one attempt. A single server that stalls is waited for only until the wait is over, but a healthy one always has time
-    /// to answer.
-    async fn within_wait<T>(&self, attempt: impl Future<Output = Result<T>>) -> Result<T> {
-        let Some(end) = self.end.filter(|_| self.cuts_attempts) else { return attempt.await };
-        let (link, began) = (&self.base.links[0], Instant::now());
-        // One call's time for a new connection, and one for the answer.
-        let end = end.max(began + link.timeout() * 2);
-        self.base.process.until(end, attempt).await.unwrap_or_else(|| {
-            let cause = format!("no answer within {} ms", end.duration_since(began).as_millis());
-            let report = ServerReport { address: link.address().to_owned(), cause };
+    /// Runs one attempt. A single server that stalls is awaited only until the deadline, but a healthy one always has time to reply.
+    async fn run_attempt<T>(&self, attempt: impl Future<Output = Result<T>>) -> Result<T> {
+        let Some(deadline) = self.deadline.filter(|_| self.cancels_attempts) else { return attempt.await };
+        let (backend, started) = (&self.context.links[0], Instant::now());
+        // One timeout is for a new connection, and one for the reply.
+        let deadline = deadline.max(started + backend.timeout() * 2);
+        self.context.process.until(deadline, attempt).await.unwrap_or_else(|| {
+            let cause = format!("no answer within {} ms", deadline.duration_since(started).as_millis());
+            let report = ServerReport { address: backend.address().to_owned(), cause };
             Err(Error::new(ErrorKind::Unavailable, format!("timed out waiting for {}", summary::of_server(&report)))
                 .with_servers(vec![report])
-                .with_effort(1, began.elapsed())
+                .with_effort(1, started.elapsed())
                 .with_outcome(Outcome::Unknown))
         })
     }
 }
 
-/// Ends at `end`, if there is one.
-pub(crate) async fn over(end: Option<Instant>) {
-    match end {
-        Some(end) => tokio::time::sleep_until(end).await,
+/// Completes at `deadline`, or never if there is none.
+pub(crate) async fn expired(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => tokio::time::sleep_until(deadline).await,
         None => std::future::pending().await,
     }
 }
 
-/// Runs `work` until `end`, if there is one; `None` if it takes longer.
-pub(crate) async fn until<T>(end: Option<Instant>, work: impl Future<Output = T>) -> Option<T> {
-    match end {
-        None => Some(work.await),
-        Some(end) => tokio::time::timeout_at(end, work).await.ok(),
-    }
+/// Runs `work`. Returns `None` if there is a deadline and it passes first.
+pub(crate) async fn timeout_at<T>(deadline: Option<Instant>, work: impl Future<Output = T>) -> Option<T> {
+    let Some(deadline) = deadline else { return Some(work.await) };
+    tokio::time::timeout_at(deadline, work).await.ok()
 }

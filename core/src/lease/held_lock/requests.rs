@@ -1,154 +1,149 @@
-//! What a lease asks the servers, in order: nothing overtakes the round that took the lock, and nothing follows its release.
+//! The requests of a held lock: confirm, extend, export and release.
 //!
-//! An extension counts only if a majority confirms it before the deadline in force. Servers that lack the lock get it back (`restore.rs`).
+//! They are ordered: a release never overtakes the acquire, and nothing follows the release. An extension counts only if a majority
+//! confirms it before the current deadline.
 
-use super::{EXPORTED, HeldLock, earlier};
-use crate::backend::interface::Backend;
-use crate::backend::reply::Ownership;
+use super::state::{EXPORTED, HeldLock, earlier};
 use crate::backend::request::{Grant, Release};
-use crate::error::{ErrorKind, Result};
-use crate::lease::acquire::settle;
-use crate::lease::export::Export;
+use crate::backend::{interface::Backend, reply::Ownership};
+use crate::error::{ErrorKind, LostReason, Result};
+use crate::lease::{export::Export, rollback::settle};
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::{self, Verdict};
-use crate::runtime::events;
-use crate::runtime::executor;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use crate::runtime::{clock::Moment, events, executor};
+use std::sync::{Arc, atomic::Ordering};
 use std::time::Duration;
+use tokio::sync::MutexGuard;
 
 impl HeldLock {
-    pub(crate) async fn confirm(&self) -> Result<()> {
-        self.check().await.map(drop)
-    }
-
-    /// As [`HeldLock::confirm`], and then restores the lock on the servers that lack it.
-    pub(crate) async fn confirm_and_restore(&self) -> Result<()> {
-        let work = async {
-            let _sending = self.sending.lock().await;
-            let mut ballot = self.check().await?;
-            self.restore(&mut ballot, self.kept_until_deadline()).await;
-            Ok(())
-        };
-        self.until_ended(work).await.unwrap_or(Ok(()))
-    }
-
-    async fn check(&self) -> Result<Ballot<Ownership>> {
-        let began = self.shared.clock.now();
-        let ballot = self.ask(&|backend, grant| backend.check(grant)).await;
+    /// Verifies with the servers that the lock is still ours, and returns their replies.
+    pub(in crate::lease) async fn confirm(&self) -> Result<Ballot<Ownership>> {
+        let started = self.shared.clock.now();
+        let ballot = self.vote(&|backend, grant| backend.check(grant)).await;
         match ballot.tally.verdict() {
-            Verdict::Yes => _ = self.confirmed.fetch_max(began.0, Ordering::AcqRel),
-            Verdict::No => self.gone(began),
+            Verdict::Yes => _ = self.confirmed_at.fetch_max(started.0, Ordering::AcqRel),
+            Verdict::No => self.on_missing(started),
             Verdict::NoQuorum | Verdict::Undecided => {
-                return Err(self.named(ballot.short(&self.shared, "confirm the lease on", began)));
+                return Err(self.named(ballot.short(&self.shared, "confirm the lease on", started)));
             }
         }
         self.ensure_held().map(|()| ballot)
     }
 
-    /// [`Lease::extend`](crate::Lease::extend), on the runtime.
-    pub(crate) async fn extend_now(self: &Arc<Self>, ttl: Option<Duration>) -> Result<Duration> {
-        let sending = self.sending.clone().lock_owned().await;
-        let (mut ballot, kept) = self.extend(ttl, false).await?;
-        self.changed.notify_one();
-        // Servers that have lost the lock get it back behind the caller's back, unless the lease ends first. A slow one must not hold
-        // up the next renewal.
-        let hold = self.clone();
-        self.shared.process.spawn(async move {
-            hold.until_ended(tokio::time::timeout(hold.ttl() / 3, hold.restore(&mut ballot, kept))).await;
-            drop(sending);
-        });
-        Ok(self.deadline().since(self.shared.clock.now()))
-    }
-
-    /// One renewal, as [`HeldLock::extend`], with the repair that follows; ends early if the lease does.
-    pub(crate) async fn renew_now(&self) -> Result<()> {
-        let renewal = async {
+    /// Confirms the lock, and then restores it on the servers that lack it. Returns early if the lease ends.
+    pub(in crate::lease) async fn confirm_and_restore(&self) -> Result<()> {
+        let work = async {
             let _sending = self.sending.lock().await;
-            let (mut ballot, kept) = self.extend(None, true).await?;
-            self.restore(&mut ballot, kept).await;
+            let mut ballot = self.confirm().await?;
+            self.restore(&mut ballot, self.server_ttl_until_deadline()).await;
             Ok(())
         };
-        self.until_ended(renewal).await.unwrap_or(Ok(()))
+        self.until_ended(work).await.unwrap_or(Ok(()))
     }
 
-    /// Claims a server that hands the lock to us when we have it already. It counts from the next extension on.
-    pub(crate) fn claim_more(self: Arc<Self>, server: usize) {
-        let answer = self.shared.links[server].claim(self.grant(), self.kept(), None);
+    /// Extends the lock for the watchdog, and then restores it on the servers that lack it. Returns early if the lease ends.
+    pub(in crate::lease) async fn renew(&self) -> Result<()> {
+        let work = async {
+            let _sending = self.sending.lock().await;
+            let (mut ballot, server_ttl) = self.send_extend(None, true).await?;
+            self.restore(&mut ballot, server_ttl).await;
+            Ok(())
+        };
+        self.until_ended(work).await.unwrap_or(Ok(()))
+    }
+
+    /// Implements [`Lease::extend`](crate::Lease::extend). It must run on the runtime.
+    pub(crate) async fn extend_now(self: &Arc<Self>, ttl: Option<Duration>) -> Result<Duration> {
+        let sending = self.sending.clone().lock_owned().await;
+        let (mut ballot, server_ttl) = self.send_extend(ttl, false).await?;
+        self.wake_watchdog.notify_one();
+        // The caller does not wait while the lock is restored. The timeout keeps a slow server from delaying the next renewal.
+        let lock = self.clone();
         self.shared.process.spawn(async move {
-            if let Some(Ok(reply)) = self.until_ended(answer).await {
-                self.note_handoff(server, reply);
-            }
+            lock.until_ended(tokio::time::timeout(lock.ttl() / 3, lock.restore(&mut ballot, server_ttl))).await;
+            drop(sending);
         });
+        Ok(self.remaining())
     }
 
-    /// One round of extension (ARCHITECTURE.md, "The protocol"). Returns the answers, and how long the servers keep the lock.
-    /// The caller holds `sending`.
-    async fn extend(&self, ttl: Option<Duration>, background: bool) -> Result<(Ballot<Ownership>, Duration)> {
+    /// Sends one extension. Returns the replies, and how long the servers keep the lock. The caller must hold `sending`.
+    async fn send_extend(&self, ttl: Option<Duration>, background: bool) -> Result<(Ballot<Ownership>, Duration)> {
         self.ensure_held()?;
-        let began = self.shared.clock.now();
-        let old = self.deadline();
+        let (started, old_deadline) = (self.shared.clock.now(), self.deadline());
         let ttl = ttl.map_or_else(|| self.ttl(), |ttl| Duration::from_millis(ttl.as_millis() as u64));
-        let new = earlier(began + votes::validity(ttl, self.shared.settings.drift), self.max_hold());
-        if new < old {
-            // Servers never shorten; so the local deadline comes first.
-            self.deadline.store(new.0, Ordering::Release);
-            self.changed.notify_one();
+        let new_deadline = earlier(started + votes::validity(ttl, self.shared.settings.drift), self.max_hold_end());
+        if new_deadline < old_deadline {
+            // Servers never shorten a lock, so a shorter TTL takes effect locally, before it is sent.
+            self.deadline.store(new_deadline.0, Ordering::Release);
+            self.wake_watchdog.notify_one();
         }
-
-        let kept = self.kept_for(ttl);
-        self.unsettled.store(true, Ordering::Release);
-        let ballot = self.ask(&|backend, grant| backend.extend(grant, kept, background)).await;
+        let server_ttl = self.server_ttl(ttl);
+        self.expiry_unknown.store(true, Ordering::Release);
+        let ballot = self.vote(&|backend, grant| backend.extend(grant, server_ttl, background)).await;
         match ballot.tally.verdict() {
             Verdict::Yes => {}
             Verdict::No => {
-                self.gone(began);
+                self.on_missing(started);
                 return Err(self.lost_error());
             }
             Verdict::NoQuorum | Verdict::Undecided => {
-                return Err(self.named(ballot.short(&self.shared, "extend the lease on", began)));
+                return Err(self.named(ballot.short(&self.shared, "extend the lease on", started)));
             }
         }
-        // Confirmed only before the deadline that was in force, by the clock read now.
+        // The extension counts only if the current deadline has not passed yet.
         self.ensure_held()?;
-        self.unsettled.store(false, Ordering::Release);
+        self.expiry_unknown.store(false, Ordering::Release);
         self.ttl_ms.store(ttl.as_millis() as u64, Ordering::Release);
-        self.deadline.store(new.0, Ordering::Release);
-        self.confirmed.fetch_max(began.0, Ordering::AcqRel);
-        Ok((ballot, kept))
+        self.deadline.store(new_deadline.0, Ordering::Release);
+        self.confirmed_at.fetch_max(started.0, Ordering::AcqRel);
+        Ok((ballot, server_ttl))
     }
 
-    /// Takes a larger fence, which then guards this lock too.
+    /// Ends the lease because a request sent at `sent` found that the lock is no longer ours.
+    fn on_missing(&self, sent: Moment) {
+        self.lose(LostReason::Taken);
+        self.shared.recheck.lock_missing(sent);
+    }
+
+    /// Claims a server that hands us the lock after the lease has started. It counts from the next extension on.
+    pub(in crate::lease) fn claim_late_handoff(self: Arc<Self>, server: usize) {
+        let response = self.shared.links[server].claim(self.grant(), self.server_ttl(self.ttl()), None);
+        self.shared.process.spawn(async move {
+            if let Some(Ok(reply)) = self.until_ended(response).await {
+                self.on_late_claim_reply(server, reply);
+            }
+        });
+    }
+
+    /// Raises the lock's fence to the common fence of a multi-lock.
     pub(crate) async fn lift(&self, fence: u64) -> Result<()> {
         if fence == self.fence() {
             return Ok(());
         }
-        let _alone = self.alone().await;
-        let began = self.shared.clock.now();
+        let _exclusive = self.send_exclusively().await;
+        let started = self.shared.clock.now();
         // A majority has confirmed this fence for another lock, so it counts however far it is ahead of the clock.
         let raise = |backend: &dyn Backend| backend.raise_fence(Grant { fence, ..self.grant() }, true);
         let mut ballot = Ballot::guarded(&self.shared, raise, Ownership::is_confirmed);
         if ballot.decide().await != Verdict::Yes {
-            return Err(self.named(ballot.short(&self.shared, "set the common fencing token on", began)));
+            return Err(self.named(ballot.short(&self.shared, "set the common fencing token on", started)));
         }
-        // The slowest server needs it too, or its vote would be lost.
+        // The slowest server needs the fence too, or its vote would be lost.
         ballot.go_on(&self.shared);
         self.fence.store(fence, Ordering::Release);
         self.ensure_held()
     }
 
-    /// Ends a held lease here, once it is confirmed for a whole TTL and nothing more is being sent for it: whoever has the
-    /// export goes on.
+    /// Extends the lock by a full TTL and ends the lease here, so that whoever has the export can take over.
     pub(crate) async fn export(&self) -> Result<Export> {
-        let _alone = self.alone().await;
-        // What is left to mend would be sent behind the back of whoever goes on.
-        drop(self.extend(None, false).await?);
+        let _exclusive = self.send_exclusively().await;
+        // The lock is not restored on the servers that lack it, because those requests would race with the new owner's.
+        drop(self.send_extend(None, false).await?);
         let now = self.shared.clock.now();
-        if !self.held() || !self.change(EXPORTED) {
+        if !self.held() || !self.end_as(EXPORTED) {
             self.ensure_held()?;
         }
-        self.ended.notify_waiters();
-        self.leave_taken();
+        self.detach();
         events::debug!(name = %self.name, label = self.label(), fence = self.fence(), "exported");
         Ok(Export {
             name: self.name.clone(),
@@ -157,65 +152,72 @@ impl HeldLock {
             fence: self.fence(),
             ttl: self.ttl(),
             renew: self.renews(),
-            max_hold: self.max_hold().map(|limit| limit.since(now)),
+            max_hold: self.max_hold_end().map(|end| end.since(now)),
             linger: self.linger,
             label: self.label.clone(),
         })
     }
 
-    /// Releases on every server, and says what came of it. The lease has ended before.
+    /// Releases the lock on every server, and returns when the outcome is decided. The lease must have ended already.
     pub(crate) async fn free(self: &Arc<Self>) -> Result<bool> {
-        let began = self.shared.clock.now();
+        let (client, started) = (&self.shared, self.shared.clock.now());
         self.ended.notify_waiters();
-        let _alone = self.alone().await;
-        let majority = votes::majority(self.shared.links.len());
-        let release =
-            |server, backend: &dyn Backend| backend.release(self.release(), self.holds(server).then(|| self.kept()));
-        let mut ballot = Ballot::each(&self.shared, release, |released| *released);
+        let _exclusive = self.send_exclusively().await;
+        let majority = votes::majority(client.links.len());
+        let retry_for = |server| self.may_hold(server).then(|| self.server_ttl(self.ttl()));
+        let release = |server, backend: &dyn Backend| backend.release(self.release_request(), retry_for(server));
+        let mut ballot = Ballot::each(client, release, |released| *released);
         while ballot.tally.yes < majority && ballot.next().await {}
-        self.shared.turns.freed(&self.keys.lock);
-        let outcome = match ballot.tally.verdict() {
+        client.turns.freed(&self.keys.lock);
+        let result = match ballot.tally.verdict() {
             Verdict::Yes => Ok(true),
             Verdict::No => Err(self.lease_error(ErrorKind::Lost, "was lost: the lock was no longer held at release")),
-            // A majority is known to be free of it.
+            // A majority is known not to hold our lock any more.
             Verdict::NoQuorum if ballot.tally.yes + ballot.tally.no >= majority => Ok(true),
-            Verdict::NoQuorum | Verdict::Undecided => Err(self.named(ballot.short(&self.shared, "release", began))),
+            Verdict::NoQuorum | Verdict::Undecided => Err(self.named(ballot.short(client, "release", started))),
         };
-        // The client knows the lease until every server has been told, so that closing it does not cut that off.
+        // The lease stays registered until every server has replied, so that closing the client does not cut off the release.
         if ballot.complete() {
-            self.shared.forget(self.id);
+            client.unregister(self.id);
         } else {
-            let hold = self.clone();
-            self.shared.process.spawn(async move {
+            let lock = self.clone();
+            client.process.spawn(async move {
                 while ballot.next().await {}
-                hold.shared.forget(hold.id);
+                lock.shared.unregister(lock.id);
             });
         }
-        // A waiter of this process that has just been given the lock sends its claim before our caller is woken.
+        // If the lock was handed to a waiter in this process, let it send its claim before our caller is woken.
         executor::yield_now().await;
-        outcome
+        result
     }
 
-    /// Releases on every server in the background.
+    /// Like [`HeldLock::release`], but does not wait for the outcome.
     pub(crate) fn settle_release(self: &Arc<Self>) {
-        let (hold, begun) = (self.clone(), self.shared.process.pending.begin());
+        let (lock, pending) = (self.clone(), self.shared.process.pending.begin());
         self.shared.process.spawn(async move {
-            let _begun = begun;
-            hold.ended.notify_waiters();
-            let _alone = hold.alone().await;
-            settle(&hold.shared, hold.release(), hold.kept(), |server| hold.holds(server));
-            hold.shared.forget(hold.id);
-            hold.shared.turns.freed(&hold.keys.lock);
+            let _pending = pending;
+            lock.ended.notify_waiters();
+            let _exclusive = lock.send_exclusively().await;
+            settle(&lock.shared, lock.release_request(), lock.server_ttl(lock.ttl()), |server| lock.may_hold(server));
+            lock.shared.unregister(lock.id);
+            lock.shared.turns.freed(&lock.keys.lock);
         });
     }
 
-    /// Waits until nothing else is being sent for a lease that has ended: what is under way is dropped by its end, and
-    /// what was sent goes first on each connection.
-    async fn alone(&self) -> (tokio::sync::MutexGuard<'_, ()>, tokio::sync::MutexGuard<'_, ()>) {
-        (self.sending.lock().await, self.late.lock().await)
+    /// Releases the lock of an expired lease if the servers may have extended it without our knowledge.
+    pub(in crate::lease) fn clean_up_after_expiry(self: &Arc<Self>) {
+        if self.lost_reason() == Some(LostReason::Expired) && self.expiry_unknown.load(Ordering::Acquire) {
+            self.settle_release();
+        }
     }
 
-    fn release(&self) -> Release<'_> {
-        Release { keys: &self.keys, token: self.token.as_bytes(), delay: self.resting() }
+    /// Waits until nothing else is being sent for this lock. The end of the lease cancels such work, and what was already sent stays ahead
+    /// on its connection.
+    async fn send_exclusively(&self) -> (MutexGuard<'_, ()>, MutexGuard<'_, ()>) {
+        (self.sending.lock().await, self.pending_acquire.lock().await)
+    }
+
+    fn release_request(&self) -> Release<'_> {
+        Release { keys: &self.keys, token: self.token.as_bytes(), delay: self.release_delay() }
     }
 }

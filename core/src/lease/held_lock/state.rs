@@ -1,158 +1,138 @@
-//! What is behind a lease: its state and its deadline.
+//! The local state of a held lock, and its deadline.
 //!
-//! It relies only on the local clock: when the deadline has passed the lease is lost, whatever the servers say or fail
-//! to say. Its state changes once, from held to released, abandoned or lost, and never back.
+//! Only the local clock decides: once the deadline has passed, the lease is lost, whatever the servers reply or fail to reply. The state
+//! changes exactly once, from held to released, exported, abandoned or lost.
 
-mod requests;
-mod restore;
-
-use crate::backend::keys::Keys;
-use crate::backend::request::Grant;
+use super::quorum_view::QuorumView;
+use crate::backend::{keys::Keys, request::Grant};
 use crate::error::{Error, ErrorKind, LostReason, Result};
-use crate::lease::acquire::Granted;
-use crate::lease::client_state::ClientState;
 use crate::lease::loss_callback::{Callback, RunOn};
-use crate::lease::renewal;
+use crate::lease::{abandoned::ExitRelease, grant::Granted, registry::Registry};
 use crate::options::{Caller, LockSettings, SOME_BLOCK};
 use crate::quorum::votes;
-use crate::runtime::Process;
-use crate::runtime::clock::Moment;
-use crate::runtime::events;
-use crate::runtime::owner_thread::Owner;
-use restore::Restoring;
+use crate::runtime::{Process, clock::Moment, events, owner_thread::Owner};
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tokio::sync::Notify;
+use tokio::sync::{Mutex, Notify};
 
-/// What the lease, its keeper and the client share.
-pub(crate) struct HeldLock {
-    pub shared: Arc<ClientState>,
-    id: u64,
-    pub name: String,
-    keys: Keys,
-    token: String,
-    fence: AtomicU64,
-    label: String,
-    /// For each server, whether it may hold the lock for us: a release is owed to these.
-    holders: Arc<[AtomicBool]>,
-    restoring: Restoring,
-    renew: AtomicBool,
-    /// In ms; a later extension may change it, and then governs renewal too.
-    ttl_ms: AtomicU64,
-    /// How long the servers keep it beyond that if it is lost.
-    linger: Duration,
-    /// In ms: how long the lock stays taken after its release.
-    rest_ms: AtomicU64,
-    /// In ns of the lease's clock.
-    deadline: AtomicU64,
-    /// When the servers were asked that had it last, likewise.
-    confirmed: AtomicU64,
-    max_hold: OnceLock<Moment>,
-    /// The block of code for which it is held; 0 if it is not so.
-    block: AtomicU64,
-    /// The request for which it was taken; 0 if that is not known.
-    request: usize,
-    /// The thread that took it.
-    pub owner: Owner,
-    /// When it was taken.
-    since: Moment,
-    state: AtomicI32,
-    /// Whether the servers may keep the lock for another time than it says here: the last extension has not been confirmed, or
-    /// the lease has begun before it was claimed.
-    unsettled: AtomicBool,
-    /// Wakes whoever waits for the end of the lease.
-    pub ended: Notify,
-    /// Tells the keeper of another deadline.
-    pub changed: Notify,
-    /// Held by what is left of the round that took the lock: a release must not overtake it.
-    late: Arc<tokio::sync::Mutex<()>>,
-    /// Serialises what is sent for this lease: extensions, and the release after them.
-    sending: Arc<tokio::sync::Mutex<()>>,
-    pub callback: Callback,
-}
+/// The longest time that a handoff notification is expected to be delayed.
+const MAX_NOTIFICATION_DELAY: Duration = Duration::from_secs(30);
 
-/// For so long at most the token of a lease is remembered that has left its lock taken.
-const LATEST_MESSAGE: Duration = Duration::from_secs(30);
-
+// The values of `HeldLock::state`. Positive values are the numbers of `LostReason`.
 const HELD: i32 = 0;
-/// Positive states are the numbers of [`LostReason`].
 const RELEASED: i32 = -1;
 const ABANDONED: i32 = -2;
-/// Given away: another process goes on with it.
-const EXPORTED: i32 = -3;
+/// The lock stays taken, and whoever knows its token is responsible for it.
+pub(super) const EXPORTED: i32 = -3;
 
-fn earlier(a: Moment, b: Option<Moment>) -> Moment {
-    b.map_or(a, |b| a.min(b))
+/// The state that a `Lease`, its watchdog and its client share.
+pub(crate) struct HeldLock {
+    pub shared: Arc<Registry<HeldLock>>,
+    pub(super) id: u64,
+    pub name: String,
+    pub(super) keys: Keys,
+    pub(super) token: String,
+    pub(super) fence: AtomicU64,
+    pub(super) label: String,
+    /// For each server, whether it may hold our lock, so that the release must reach it.
+    pub(super) may_hold: Arc<[AtomicBool]>,
+    pub(super) quorum: QuorumView,
+    renew: AtomicBool,
+    /// An extension may change the TTL, which then applies to renewals too.
+    pub(super) ttl_ms: AtomicU64,
+    /// How long the servers keep the lock beyond its TTL if the lease is lost.
+    pub(super) linger: Duration,
+    /// How long the lock stays taken after its release.
+    release_delay_ms: AtomicU64,
+    /// A [`Moment`].
+    pub(super) deadline: AtomicU64,
+    /// The [`Moment`] at which the last request that a majority confirmed was sent.
+    pub(super) confirmed_at: AtomicU64,
+    max_hold_end: OnceLock<Moment>,
+    /// The code block for which the lock is held, or 0.
+    block: AtomicU64,
+    /// The request for which the lock was acquired, or 0 if that is unknown.
+    request: usize,
+    /// The thread that acquired the lock.
+    pub(in crate::lease) owner: Owner,
+    pub(super) acquired_at: Moment,
+    state: AtomicI32,
+    /// Whether the expiry on the servers may not match `deadline`: the last extension is unconfirmed, or the lock is not claimed yet.
+    pub(super) expiry_unknown: AtomicBool,
+    pub ended: Notify,
+    /// Notified when the deadline or the watchdog's schedule changes.
+    pub(in crate::lease) wake_watchdog: Notify,
+    /// Locked while requests of the acquire are still in flight, because a release must not overtake them.
+    pub(super) pending_acquire: Arc<Mutex<()>>,
+    /// Serializes the extensions of this lock, and the release after them.
+    pub(super) sending: Arc<Mutex<()>>,
+    pub(in crate::lease) callback: Callback,
 }
 
 impl HeldLock {
-    /// Begins with a round that has completed.
-    pub(crate) fn begin(
-        shared: &Arc<ClientState>,
+    /// Creates the state for a confirmed grant, and adds it to the client. [`HeldLock::start`] also starts the watchdog.
+    pub(in crate::lease) fn register(
+        client: &Arc<Registry<HeldLock>>,
         name: &str,
         keys: &Keys,
         settings: &LockSettings,
         granted: Granted,
     ) -> Arc<HeldLock> {
-        let max_hold = settings.max_hold.map(|limit| granted.began + limit);
-        let whole = granted.began + votes::validity(settings.ttl, shared.settings.drift);
-        let hold = shared.register(|id| {
-            Arc::new(HeldLock {
-                shared: shared.clone(),
-                id,
-                name: name.to_owned(),
-                keys: keys.clone(),
-                token: granted.token,
-                fence: AtomicU64::new(granted.fence),
-                label: settings.label.clone().unwrap_or_default(),
-                holders: granted.may_hold.into_iter().map(AtomicBool::new).collect(),
-                restoring: Restoring::new(granted.present),
-                renew: AtomicBool::new(settings.renew),
-                ttl_ms: AtomicU64::new(settings.ttl.as_millis() as u64),
-                linger: settings.linger,
-                rest_ms: AtomicU64::new(0),
-                deadline: AtomicU64::new(earlier(granted.deadline, max_hold).0),
-                confirmed: AtomicU64::new(granted.began.0),
-                max_hold: max_hold.map_or_else(OnceLock::new, OnceLock::from),
-                block: AtomicU64::new(0),
-                request: settings.caller.request,
-                owner: Owner::current(),
-                since: shared.clock.now(),
-                state: AtomicI32::new(HELD),
-                unsettled: AtomicBool::new(granted.deadline < whole),
-                ended: Notify::new(),
-                changed: Notify::new(),
-                late: Arc::default(),
-                sending: Arc::default(),
-                callback: Callback::default(),
-            })
+        let max_hold_end = settings.max_hold.map(|max_hold| granted.began + max_hold);
+        let full_deadline = granted.began + votes::validity(settings.ttl, client.settings.drift);
+        let lock = client.register(|id| HeldLock {
+            shared: client.clone(),
+            id,
+            name: name.to_owned(),
+            keys: keys.clone(),
+            token: granted.token,
+            fence: AtomicU64::new(granted.fence),
+            label: settings.label.clone().unwrap_or_default(),
+            may_hold: granted.may_hold.into_iter().map(AtomicBool::new).collect(),
+            quorum: QuorumView::new(granted.present),
+            renew: AtomicBool::new(settings.renew),
+            ttl_ms: AtomicU64::new(settings.ttl.as_millis() as u64),
+            linger: settings.linger,
+            release_delay_ms: AtomicU64::new(0),
+            deadline: AtomicU64::new(earlier(granted.deadline, max_hold_end).0),
+            confirmed_at: AtomicU64::new(granted.began.0),
+            max_hold_end: max_hold_end.map_or_else(OnceLock::new, OnceLock::from),
+            block: AtomicU64::new(0),
+            request: settings.caller.request,
+            owner: Owner::current(),
+            acquired_at: client.clock.now(),
+            state: AtomicI32::new(HELD),
+            expiry_unknown: AtomicBool::new(granted.deadline < full_deadline),
+            ended: Notify::new(),
+            wake_watchdog: Notify::new(),
+            pending_acquire: Arc::default(),
+            sending: Arc::default(),
+            callback: Callback::default(),
         });
-        if let Some(late) = granted.late
-            && let Ok(guard) = hold.late.clone().try_lock_owned()
+        if let Some(pending_replies) = granted.late
+            && let Ok(guard) = lock.pending_acquire.clone().try_lock_owned()
         {
-            let hold = hold.clone();
-            shared.process.spawn(async move {
-                hold.until_ended(late).await;
+            let lock = lock.clone();
+            client.process.spawn(async move {
+                lock.until_ended(pending_replies).await;
                 drop(guard);
             });
         }
-        shared.counters.holding();
-        renewal::start(&hold, granted.deadline);
-        hold
+        client.counters.holding();
+        lock
     }
 
-    pub(crate) fn ttl(&self) -> Duration {
-        Duration::from_millis(self.ttl_ms.load(Ordering::Acquire))
+    pub(crate) fn keys(&self) -> &Keys {
+        &self.keys
     }
 
-    fn max_hold(&self) -> Option<Moment> {
-        self.max_hold.get().copied()
+    pub(crate) fn key(&self) -> &str {
+        &self.keys.lock
     }
 
-    /// Sets when `max_hold` is over, for a lease that began without one. It takes effect with the next extension.
-    pub(crate) fn limit_to(&self, end: Moment) {
-        self.max_hold.get_or_init(|| end);
+    pub(crate) fn token(&self) -> &str {
+        &self.token
     }
 
     pub(crate) fn fence(&self) -> u64 {
@@ -163,84 +143,93 @@ impl HeldLock {
         Grant { keys: &self.keys, token: &self.token, fence: self.fence(), label: &self.label }
     }
 
-    /// What the servers have of it.
-    pub(crate) fn keys(&self) -> &Keys {
-        &self.keys
+    /// The label as a log field, which is omitted if there is none.
+    pub(crate) fn label(&self) -> Option<String> {
+        (!self.label.is_empty()).then(|| self.label.clone())
     }
 
-    /// Lets the lock stay taken for so long after its release.
-    pub(crate) fn rest(&self, rest: Duration) {
-        self.rest_ms.store(rest.as_millis() as u64, Ordering::Release);
+    pub(crate) fn ttl(&self) -> Duration {
+        Duration::from_millis(self.ttl_ms.load(Ordering::Acquire))
     }
 
-    /// See [`HeldLock::rest`].
-    pub(crate) fn resting(&self) -> Duration {
-        Duration::from_millis(self.rest_ms.load(Ordering::Acquire))
-    }
-
-    /// How long the lock stays taken if the end of the process releases it. Its holder has not resigned, so `lock_delay` applies.
-    pub(crate) fn rest_at_exit(&self) -> Duration {
-        self.resting().max(self.linger)
-    }
-
-    /// How long the servers keep it without renewal.
-    fn kept(&self) -> Duration {
-        self.kept_for(self.ttl())
-    }
-
-    /// The same with another TTL.
-    fn kept_for(&self, ttl: Duration) -> Duration {
-        let left = self.max_hold().map(|limit| limit.since(self.shared.clock.now()));
-        votes::kept(ttl, left, self.shared.settings.drift) + self.linger
-    }
-
-    /// Whether its keeper renews it.
-    pub(crate) fn renews(&self) -> bool {
-        self.renew.load(Ordering::Acquire)
-    }
-
-    /// Renews it no more: it runs out, unless it is released before.
-    pub(crate) fn stop_renewing(&self) {
-        self.renew.store(false, Ordering::Release);
-        self.changed.notify_one();
-    }
-
-    pub(crate) fn key(&self) -> &str {
-        &self.keys.lock
-    }
-
-    /// Notes that it is held for this block of code.
-    pub(crate) fn in_block(&self, block: u64) {
-        self.block.store(block, Ordering::Release);
-    }
-
-    /// Whether it is held for one of these blocks of code, and does not run out before.
-    pub(crate) fn kept_by(&self, blocks: &[u64]) -> bool {
-        let block = self.block.load(Ordering::Acquire);
-        blocks.contains(&block) && self.max_hold().is_none() && self.renews() && self.held()
-    }
-
-    /// Whether this caller holds it.
-    pub(crate) fn is_of(&self, caller: &Caller) -> bool {
-        let request = caller.request != 0 && caller.request == self.request;
-        let block = self.block.load(Ordering::Acquire);
-        (request || caller.blocks.iter().any(|in_it| *in_it == block || *in_it == SOME_BLOCK)) && self.held()
-    }
-
-    /// Since when it is held.
     pub(crate) fn since(&self) -> Moment {
-        self.since
-    }
-
-    pub(crate) fn token(&self) -> &str {
-        &self.token
+        self.acquired_at
     }
 
     pub(crate) fn deadline(&self) -> Moment {
         Moment(self.deadline.load(Ordering::Acquire))
     }
 
-    /// Looks at the clock: a lease whose deadline has passed is lost from that moment on.
+    /// The time until the deadline, even if the lease has ended.
+    pub(crate) fn remaining(&self) -> Duration {
+        self.deadline().since(self.shared.clock.now())
+    }
+
+    pub(super) fn max_hold_end(&self) -> Option<Moment> {
+        self.max_hold_end.get().copied()
+    }
+
+    /// Sets when `max_hold` is over, for a lease that started without one. It takes effect with the next extension.
+    pub(crate) fn limit_to(&self, end: Moment) {
+        self.max_hold_end.get_or_init(|| end);
+    }
+
+    /// Makes the lock stay taken for `delay` after its release.
+    pub(crate) fn rest(&self, delay: Duration) {
+        self.release_delay_ms.store(delay.as_millis() as u64, Ordering::Release);
+    }
+
+    pub(super) fn release_delay(&self) -> Duration {
+        Duration::from_millis(self.release_delay_ms.load(Ordering::Acquire))
+    }
+
+    /// The release delay if the end of the process releases the lock. Its holder has not resigned, so `lock_delay` applies.
+    pub(crate) fn rest_at_exit(&self) -> Duration {
+        self.release_delay().max(self.linger)
+    }
+
+    pub(in crate::lease) fn exit_release(&self) -> ExitRelease {
+        let (keys, token) = (self.keys.clone(), self.token.clone());
+        ExitRelease { keys, token, delay: self.rest_at_exit(), owner: self.owner.clone() }
+    }
+
+    /// How long the servers must keep the lock from now for a lease of `ttl`.
+    pub(super) fn server_ttl(&self, ttl: Duration) -> Duration {
+        let max_validity = self.max_hold_end().map(|end| end.since(self.shared.clock.now()));
+        votes::server_ttl(ttl, max_validity, self.shared.settings.drift) + self.linger
+    }
+
+    pub(super) fn may_hold(&self, server: usize) -> bool {
+        self.may_hold[server].load(Ordering::Acquire)
+    }
+
+    pub(crate) fn renews(&self) -> bool {
+        self.renew.load(Ordering::Acquire)
+    }
+
+    /// Lets the lease expire, unless it is released first.
+    pub(crate) fn stop_renewing(&self) {
+        self.renew.store(false, Ordering::Release);
+        self.wake_watchdog.notify_one();
+    }
+
+    pub(in crate::lease) fn set_block(&self, block: u64) {
+        self.block.store(block, Ordering::Release);
+    }
+
+    /// Whether the lock is held for one of these code blocks, and will not expire before that block ends.
+    pub(in crate::lease) fn is_held_throughout(&self, blocks: &[u64]) -> bool {
+        let block = self.block.load(Ordering::Acquire);
+        blocks.contains(&block) && self.max_hold_end().is_none() && self.renews() && self.held()
+    }
+
+    pub(in crate::lease) fn is_held_by(&self, caller: &Caller) -> bool {
+        let same_request = caller.request != 0 && caller.request == self.request;
+        let block = self.block.load(Ordering::Acquire);
+        (same_request || caller.blocks.iter().any(|it| *it == block || *it == SOME_BLOCK)) && self.held()
+    }
+
+    /// Returns whether the lease is still held. If its deadline has passed, this marks it as lost.
     pub(crate) fn held(&self) -> bool {
         if self.state.load(Ordering::Acquire) != HELD {
             return false;
@@ -249,11 +238,12 @@ impl HeldLock {
         if now < self.deadline() {
             return true;
         }
-        let over = self.max_hold().is_some_and(|limit| now >= limit);
-        self.lose(if over { LostReason::MaxHold } else { LostReason::Expired });
+        let max_hold_over = self.max_hold_end().is_some_and(|end| now >= end);
+        self.lose(if max_hold_over { LostReason::MaxHold } else { LostReason::Expired });
         false
     }
 
+    /// Waits until the lease ends. Returns the reason if it was lost.
     pub(crate) async fn ended(&self) -> Option<LostReason> {
         loop {
             let ended = self.ended.notified();
@@ -261,6 +251,19 @@ impl HeldLock {
                 return self.lost_reason();
             }
             ended.await;
+        }
+    }
+
+    /// Runs `work`. Returns `None` if the lease ends first.
+    pub(super) async fn until_ended<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        let ended = self.ended.notified();
+        if self.state.load(Ordering::Acquire) != HELD {
+            return None;
+        }
+        tokio::select! {
+            biased;
+            () = ended => None,
+            result = work => Some(result),
         }
     }
 
@@ -278,7 +281,8 @@ impl HeldLock {
         matches!(self.state.load(Ordering::Acquire), RELEASED | EXPORTED)
     }
 
-    fn change(&self, state: i32) -> bool {
+    /// Leaves the held state. Like the methods below that call it, it returns false if the lease has already ended.
+    pub(super) fn end_as(&self, state: i32) -> bool {
         let changed = self.state.compare_exchange(HELD, state, Ordering::AcqRel, Ordering::Acquire).is_ok();
         if changed {
             let counters = &self.shared.counters;
@@ -287,118 +291,115 @@ impl HeldLock {
                 None if matches!(state, RELEASED | EXPORTED) => ("released", &counters.released),
                 None => ("abandoned", &counters.abandoned),
             };
-            let held = self.shared.clock.now().since(self.since);
+            let held = self.shared.clock.now().since(self.acquired_at);
             counters.held(held, counter);
             events::debug!(name = %self.name, label = self.label(), fence = self.fence(), end, held_us = held.as_micros() as u64, "ended");
         }
         changed
     }
 
-    /// Ends a held lease as released; false if it has ended before, or its deadline has passed. [`HeldLock::free`] or
-    /// [`HeldLock::settle_release`] must follow, on the runtime, where waking the keeper costs no system call: they tell
-    /// those who wait for the end, and let the client forget the lease.
+    /// Marks the lease as released, unless its deadline has passed. [`HeldLock::release`] or [`HeldLock::release_in_background`] must
+    /// follow. They wake the tasks that wait for the end and unregister the lease, on the runtime, where waking costs no system call.
     pub(crate) fn begin_release(&self) -> bool {
-        let released = self.held() && self.change(RELEASED);
+        let released = self.held() && self.end_as(RELEASED);
         if released {
             events::debug!(name = %self.name, label = self.label(), fence = self.fence(),
-                held_ms = self.shared.clock.now().since(self.since).as_millis() as u64, "released");
+                held_ms = self.shared.clock.now().since(self.acquired_at).as_millis() as u64, "released");
         }
         released
     }
 
-    /// Ends a held lease without releasing it; false if it has ended before.
-    pub(crate) fn abandon(self: &Arc<Self>) -> bool {
-        let abandoned = self.held() && self.change(ABANDONED);
+    /// Ends the lease without a release, so that the lock expires with its TTL.
+    pub(in crate::lease) fn abandon(&self) -> bool {
+        let (abandoned, client) = (self.held() && self.end_as(ABANDONED), &self.shared);
         if abandoned {
-            if self.unsettled.load(Ordering::Acquire) {
-                // It is to run out by its TTL, and not before.
-                let keep = self.shared.settings.claim_window;
-                for (_, backend) in self.shared.links.iter().enumerate().filter(|(server, _)| self.holds(*server)) {
-                    backend.claim_in_background(self.grant(), self.kept(), keep);
+            if self.expiry_unknown.load(Ordering::Acquire) {
+                // The lock must last for its TTL, and not only for the claim window.
+                let retry_for = client.settings.claim_window;
+                for (_, backend) in client.links.iter().enumerate().filter(|(server, _)| self.may_hold(*server)) {
+                    backend.claim_in_background(self.grant(), self.server_ttl(self.ttl()), retry_for);
                 }
             }
-            self.ended.notify_waiters();
-            self.leave_taken();
-            self.shared.abandoned.keep(self.id, self);
+            self.detach();
+            client.abandoned.clone().insert(self.id, self.exit_release(), self.remaining(), client.process);
         }
         abandoned
     }
 
-    /// Ends a held lease whose lock goes on without it, under a token that the program knows.
+    /// Ends the lease, but leaves its lock taken under a token that the program knows.
     pub(crate) fn give_away(&self) {
-        if self.change(EXPORTED) {
-            self.ended.notify_waiters();
-            self.leave_taken();
+        if self.end_as(EXPORTED) {
+            self.detach();
         }
     }
 
-    /// Lets the client forget a lease whose lock is to stay taken. The message of its grant may yet come, and must not be taken for that of a wait that
-    /// has ended, which is given back.
-    fn leave_taken(&self) {
-        let (unread, left) =
-            (self.shared.wakeups.enter(&self.token, &self.keys), self.deadline().since(self.shared.clock.now()));
-        self.shared.forget(self.id);
+    /// Signals the end of a lease whose lock stays taken, and unregisters it.
+    pub(super) fn detach(&self) {
+        self.ended.notify_waiters();
+        // This mailbox swallows a delayed handoff notification. The client would take it for that of a finished wait, and release the lock.
+        let (mailbox, remaining) = (self.shared.wakeups.register(&self.token, &self.keys), self.remaining());
+        self.shared.unregister(self.id);
         self.shared.process.spawn(async move {
-            tokio::time::sleep(left.min(LATEST_MESSAGE)).await;
-            drop(unread);
+            tokio::time::sleep(remaining.min(MAX_NOTIFICATION_DELAY)).await;
+            drop(mailbox);
         });
     }
 
-    /// Ends a held lease as lost; false if it has ended before.
-    pub(crate) fn lose(&self, reason: LostReason) -> bool {
-        // Before anybody can see the loss, and exit.
+    /// Marks the lease as lost, unless it has already ended.
+    pub(crate) fn lose(&self, reason: LostReason) {
+        // The exit reads `last_loss`, so it must be set before anybody can see the loss and exit.
         if self.state.load(Ordering::Acquire) == HELD {
             self.shared.process.last_loss.store(self.shared.clock.now().0, Ordering::Relaxed);
         }
-        let lost = self.lose_silently(reason);
-        if lost {
+        if self.lose_silently(reason) {
             self.warn_of_loss(reason);
         }
-        lost
     }
 
-    pub(crate) fn warn_of_loss(&self, reason: LostReason) {
+    pub(in crate::lease) fn warn_of_loss(&self, reason: LostReason) {
         events::warn!(name = %self.name, label = self.label(), fence = self.fence(), reason = reason.name(), "lease lost");
     }
 
-    /// As [`HeldLock::lose`], without the warning.
-    pub(crate) fn lose_silently(&self, reason: LostReason) -> bool {
-        let lost = self.change(reason as i32);
+    pub(in crate::lease) fn lose_silently(&self, reason: LostReason) -> bool {
+        let lost = self.end_as(reason as i32);
         if lost {
-            // A release that still follows must not cut it short.
+            // A release that still follows must not cut the linger time short.
             self.rest(self.linger);
             self.ended.notify_waiters();
-            self.shared.forget(self.id);
+            self.shared.unregister(self.id);
         }
         lost
     }
 
-    /// The servers, asked at that moment, did not have it any more.
-    fn gone(&self, asked: Moment) {
-        self.lose(LostReason::Taken);
-        self.shared.doubt.raise(asked);
-    }
-
-    /// Ends a held lease whose runtime [does not last](crate::runtime::Process::lasts): so those who wait for its end, on that
-    /// runtime, are not told.
-    pub(crate) fn cut_off(&self) -> bool {
-        let lost = self.change(LostReason::Closed as i32);
+    /// Marks the lease as lost after the program has closed all descriptors. This wakes nobody, because the old runtime is unusable.
+    pub(in crate::lease) fn lose_with_runtime(&self) -> bool {
+        let lost = self.end_as(LostReason::Closed as i32);
         if lost {
             events::warn!(name = %self.name, label = self.label(), fence = self.fence(), "lease lost: the program has closed all descriptors");
         }
         lost
     }
 
+    /// Runs the callback if the lease was lost, and drops it otherwise. For user code, a callback thread of `process` does either.
+    pub(in crate::lease) async fn run_callback(self: &Arc<Self>, process: &'static Process) {
+        match self.callback.runs_on() {
+            None => {}
+            Some(RunOn::Executor) => self.callback.run(self.lost_reason()),
+            Some(RunOn::CallbackThread) => {
+                let lock = self.clone();
+                process.callbacks.run(Box::new(move || lock.callback.run(lock.lost_reason()))).await;
+            }
+        }
+    }
+
     pub(crate) fn ensure_held(&self) -> Result<()> {
         if self.held() {
             return Ok(());
         }
-        Err(match self.lost_reason() {
-            Some(_) => self.lost_error(),
-            None => {
-                let exported = self.state.load(Ordering::Acquire) == EXPORTED;
-                self.lease_error(ErrorKind::Closed, if exported { "was exported" } else { "was already released" })
-            }
+        Err(match self.state.load(Ordering::Acquire) {
+            EXPORTED => self.lease_error(ErrorKind::Closed, "was exported"),
+            RELEASED | ABANDONED => self.lease_error(ErrorKind::Closed, "was already released"),
+            _ => self.lost_error(),
         })
     }
 
@@ -421,53 +422,16 @@ impl HeldLock {
     }
 
     /// Creates the error `lease on "NAME" WHAT`.
-    fn lease_error(&self, kind: ErrorKind, what: &str) -> Error {
+    pub(super) fn lease_error(&self, kind: ErrorKind, what: &str) -> Error {
         self.named(Error::about(kind, "lease on".to_owned(), format_args!(" {what}")))
     }
 
     /// Adds the lock's name and label to an error.
-    fn named(&self, error: Error) -> Error {
+    pub(super) fn named(&self, error: Error) -> Error {
         error.with_name(&self.name).with_label(Some(&self.label))
     }
+}
 
-    /// The label as a log field, which is omitted if there is none.
-    pub(crate) fn label(&self) -> Option<String> {
-        (!self.label.is_empty()).then(|| self.label.clone())
-    }
-
-    /// Whether this server may have the lock for us.
-    fn holds(&self, server: usize) -> bool {
-        self.holders[server].load(Ordering::Acquire)
-    }
-
-    /// When it has run out here: frees the lock on servers that may have prolonged it without our knowing.
-    pub(crate) fn tidy(self: &Arc<Self>) {
-        if self.lost_reason() == Some(LostReason::Expired) && self.unsettled.load(Ordering::Acquire) {
-            self.settle_release();
-        }
-    }
-
-    /// Runs the callback if the lease was lost, and drops it if it ended otherwise. For user code, a thread of `process` does either.
-    pub(crate) async fn call_back(self: &Arc<Self>, process: &'static Process) {
-        match self.callback.runs_on() {
-            None => {}
-            Some(RunOn::Executor) => self.callback.run(self.lost_reason()),
-            Some(RunOn::CallbackThread) => {
-                let hold = self.clone();
-                process.callbacks.run(Box::new(move || hold.callback.run(hold.lost_reason()))).await;
-            }
-        }
-    }
-
-    async fn until_ended<T>(&self, work: impl Future<Output = T>) -> Option<T> {
-        let ended = self.ended.notified();
-        if self.state.load(Ordering::Acquire) != HELD {
-            return None;
-        }
-        tokio::select! {
-            biased;
-            () = ended => None,
-            done = work => Some(done),
-        }
-    }
+pub(super) fn earlier(a: Moment, b: Option<Moment>) -> Moment {
+    b.map_or(a, |b| a.min(b))
 }

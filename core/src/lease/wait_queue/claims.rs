@@ -1,218 +1,177 @@
-//! When the lock is a waiter's own: claiming what servers gave it, and giving back what it cannot complete.
+//! Turns a waiter's grants into a lease: it claims them if they are a majority, and otherwise yields them to earlier waiters.
 //!
-//! **On a quorum** tickets do not reach all servers at once, so they may hand over to different waiters, none of whom has a majority. So a
-//! ticket that comes later, but is earlier, asks (inquire) whoever was given the lock meanwhile. A waiter with a later ticket and no majority
-//! gives that server back (`yield.lua`), which hands it to the earliest. The earliest ticket is never asked, and so collects all servers:
-//! Maekawa's algorithm. An owner that is complete ignores the question. A yield names the fence that it gives back, so that one that comes late
-//! cannot give back a later grant; and if it is not known to have run, the waiter goes on under a fresh token, with the same ticket.
+//! On a quorum, tickets do not reach all servers simultaneously. So the servers may hand the lock to different waiters, none of which has a
+//! majority. Maekawa's algorithm resolves this. When an earlier ticket arrives late, the server *inquires* of the waiter that it has
+//! granted meanwhile. If that waiter has no majority, it *yields*, and the server hands the lock to the earliest ticket. The earliest
+//! ticket is never asked to yield, so it collects all servers. A waiter that has a majority ignores the inquiry.
+//!
+//! A yield names the fence that it gives up, so a delayed yield cannot give up a later grant. If it is unknown whether a yield has run, the
+//! waiter continues with a fresh token and the same ticket.
 
-use super::entry::{Asked, QueueEntry, State};
-use super::{QueuedWaiter, Reply};
+use super::entry::{QueueEntry, Request, State};
+use super::waiter::{Claim, Reply, Waiter};
 use crate::backend::interface::{Backend, using};
-use crate::backend::reply::Ownership;
-use crate::backend::request::Grant;
-use futures_util::TryFutureExt;
-
-use crate::backend::mode::Mode;
+use crate::backend::{mode::Mode, reply::Ownership, request::Grant};
 use crate::quorum::votes::{self, Others};
-use crate::runtime::clock::Moment;
-use crate::runtime::events;
+use crate::{lease::round::warn_of_clock_skew, runtime::clock::Moment};
+use futures_util::TryFutureExt;
 use std::sync::Arc;
-
 use tokio::time::Instant;
 
-/// A proposed fence is no further above those that servers gave.
-const NEAR_US: u64 = 500_000;
-/// How far ahead of the clock it is: servers that hand over only now should not give a larger one.
-const AHEAD_US: u64 = 10_000;
+/// How far a proposed fence may be above the largest one that the servers have granted.
+const MAX_PROPOSAL_GAP_US: u64 = 500_000;
+/// How far a proposed fence is ahead of the clock, so that a server that hands off just now does not grant a larger one.
+const PROPOSAL_LEAD_US: u64 = 10_000;
 
-/// What makes a lease once a majority has confirmed the fence.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Claim {
-    pub fence: u64,
-    /// Before the message was sent, or the grant read, from which validity counts.
-    pub began: Moment,
-    pub deadline: Moment,
-}
-
-/// What to do next.
+/// What the wait loop must do next.
 pub(super) enum Step {
-    Open,
-    /// The clock, read now, is before the deadline: the lock is ours from here.
-    Taken(Claim),
-    /// With another token.
-    Renew,
-    NoMessages,
+    Pending,
+    /// A majority has confirmed the claim before its deadline.
+    Acquired(Claim),
+    /// The token must not be used further.
+    ReplaceToken,
+    CannotSubscribe,
     Refused,
 }
 
-impl QueuedWaiter {
-    /// Claims, completes or yields, as the servers' answers and messages allow.
+impl Waiter<'_> {
+    /// Completes the claim, or sends the claims or yields that the replies and messages so far call for.
     pub(super) fn step(&mut self) -> Step {
-        let need = votes::majority(self.seats.len());
-        let count = |is: fn(&QueueEntry) -> bool| self.seats.iter().filter(|seat| is(seat)).count();
-        if count(QueueEntry::refuses) >= need {
+        let (n, need) = (self.entries.len(), votes::majority(self.entries.len()));
+        if self.count(QueueEntry::failed_permanently) >= need {
             return Step::Refused;
         }
-        let too_many = |useless: usize| useless > self.seats.len() - need;
-        let failing = count(|seat| !seat.deaf() && matches!(seat.said, Some(Err(_))));
-        let deaf = count(QueueEntry::deaf);
-        if deaf > 0 && too_many(deaf + failing) {
-            return Step::NoMessages;
+        let failing = self.count(|entry| !entry.cannot_subscribe() && matches!(entry.last_result, Some(Err(_))));
+        let unsubscribed = self.count(QueueEntry::cannot_subscribe);
+        if unsubscribed > 0 && unsubscribed + failing > n - need {
+            return Step::CannotSubscribe;
         }
-        let silent = too_many(failing);
-        self.silent_since = silent.then(|| self.silent_since.unwrap_or_else(|| self.shared.clock.now()));
-        if self.spent {
-            return Step::Renew;
+        self.outage_since = (failing > n - need).then(|| self.outage_since.unwrap_or_else(|| self.client.clock.now()));
+        if self.token_spent {
+            return Step::ReplaceToken;
         }
-        if let Some(claim @ Claim { fence, began, deadline }) = self.claim {
-            let claimed =
-                |seat: &QueueEntry| seat.state == State::Claimed { fence } && seat.calling != Some(Asked::Yield);
-            if self.elected(began, claimed) {
-                // This reading of the clock is the completion.
-                let late = self.shared.clock.now() >= deadline.min(began + self.confirm_within);
-                return if late { Step::Renew } else { Step::Taken(claim) };
-            }
+        if let Some(claim @ Claim { fence, started, deadline }) = self.claim
+            && self.elected(started, |it| it.state == State::Claimed(fence) && it.in_flight != Some(Request::Yield))
+        {
+            // This clock reading is the commit point: if it is in time, the lock is ours from here on.
+            let too_late = self.client.clock.now() >= deadline.min(started + self.settings.confirm_within());
+            return if too_late { Step::ReplaceToken } else { Step::Acquired(claim) };
         }
         self.send_claims();
         if self.claim.is_none() {
             self.send_yields();
         }
-        Step::Open
+        Step::Pending
     }
 
-    /// Whether these servers make a majority for a claim that is sent after `asked`.
-    fn elected(&self, asked: Moment, are: impl Fn(&QueueEntry) -> bool) -> bool {
-        let absent = |(seat, link): (&QueueEntry, &Arc<dyn Backend>)| match seat.said {
+    /// Whether the servers that `votes_yes` selects are a majority under the restart guard, for a claim that is sent after `sent`.
+    fn elected(&self, sent: Moment, votes_yes: impl Fn(&QueueEntry) -> bool) -> bool {
+        let is_absent = |(entry, backend): (&QueueEntry, &Arc<dyn Backend>)| match entry.last_result {
             Some(Err(_)) => true,
-            Some(Ok(())) => seat.state == State::Ahead || seat.deaf(),
-            None => seat.deaf() || !link.is_reachable(),
+            Some(Ok(())) => entry.state == State::Ahead || entry.cannot_subscribe(),
+            None => entry.cannot_subscribe() || !backend.is_reachable(),
         };
-        let rest = self.seats.iter().zip(&self.shared.links).filter(|(seat, _)| !are(seat));
+        let servers = self.entries.iter().zip(&self.client.links);
+        let mut rest = servers.clone().filter(|(entry, _)| !votes_yes(entry));
         let others = match rest.clone().next() {
             None => Others::Agree,
-            Some(_) if rest.clone().all(absent) => Others::Absent,
+            Some(_) if rest.all(is_absent) => Others::Absent,
             Some(_) => Others::Object,
         };
-        let votes = self.seats.iter().zip(&self.shared.links).filter(|(seat, _)| are(seat));
-        votes::elected(self.seats.len(), votes.map(|(_, link)| link.vote(asked)), others)
+        let votes = servers.filter(|(entry, _)| votes_yes(entry)).map(|(_, backend)| backend.vote(sent));
+        votes::elected(self.entries.len(), votes, others)
     }
 
-    /// A claim for the whole TTL, counted from `began`.
-    pub(super) fn claim(&self, fence: u64, began: Moment) -> Claim {
-        Claim { fence, began, deadline: began + votes::validity(self.ttl, self.shared.settings.drift) }
+    /// Starts a claim for the full TTL, counted from `started`.
+    pub(super) fn start_claim(&mut self, fence: u64, started: Moment) {
+        let deadline = started + votes::validity(self.settings.ttl, self.client.settings.drift);
+        self.claim = Some(Claim { fence, started, deadline });
     }
 
-    /// Claims what we were given, once it is a majority; and what is given meanwhile.
+    /// Claims our grants once they are a majority, and those that arrive while that claim is in flight.
     fn send_claims(&mut self) {
-        let claiming = |seat: &QueueEntry| matches!(seat.calling, Some(Asked::Claim { .. }));
         if let Some(Claim { fence, .. }) = self.claim {
-            for server in 0..self.seats.len() {
-                let seat = &self.seats[server];
-                if seat.calling.is_none() && matches!(seat.state, State::Granted { fence: given } if given <= fence) {
+            for server in 0..self.entries.len() {
+                let entry = &self.entries[server];
+                if entry.in_flight.is_none() && matches!(entry.state, State::Granted(granted) if granted <= fence) {
                     self.send_claim(server, fence);
                 }
             }
-            if !self.seats.iter().any(claiming) {
+            if self.count(|entry| entry.in_flight == Some(Request::Claim)) == 0 {
                 self.claim = None;
             }
         }
-        let given = |seat: &QueueEntry| match seat.state {
-            State::Granted { fence } | State::Claimed { fence } if seat.calling.is_none() => Some(fence),
-            _ => None,
-        };
-        if self.claim.is_some() || !self.elected(self.shared.clock.now(), |seat| given(seat).is_some()) {
+        if self.claim.is_some() || !self.elected(self.client.clock.now(), |entry| entry.stable_fence().is_some()) {
             return;
         }
-        let highest = self.seats.iter().filter_map(given).max().unwrap_or_default();
-        let fence = match self.shared.clock.wall_us() + AHEAD_US {
-            // Readers have the fence of the last writer, as far as they know it.
-            ahead
-                if self.seats.len() > 1
-                    && self.keys.mode != Mode::Read
-                    && ahead > highest
-                    && ahead - highest <= NEAR_US =>
-            {
-                ahead
-            }
-            _ => highest,
-        };
-        self.claim = Some(self.claim(fence, self.shared.clock.now()));
-        for server in 0..self.seats.len() {
-            if let Some(fence) = given(&self.seats[server]) {
-                // What was claimed before counts from before, and does not count here.
-                self.seats[server].state = State::Granted { fence };
-            }
-        }
-        for server in 0..self.seats.len() {
-            if given(&self.seats[server]).is_some() {
+        let highest = self.entries.iter().filter_map(QueueEntry::stable_fence).max().unwrap_or_default();
+        let proposal = self.client.clock.wall_us() + PROPOSAL_LEAD_US;
+        // Readers propose nothing, because they keep the fence of the last writer, as far as they know it.
+        let proposes = self.entries.len() > 1 && self.keys.mode != Mode::Read;
+        let is_near = proposal > highest && proposal - highest <= MAX_PROPOSAL_GAP_US;
+        let fence = if proposes && is_near { proposal } else { highest };
+        self.start_claim(fence, self.client.clock.now());
+        for server in 0..self.entries.len() {
+            if let Some(granted) = self.entries[server].stable_fence() {
+                // An earlier claim on this server is valid from an earlier time, so it must not count for this one.
+                self.entries[server].state = State::Granted(granted);
                 self.send_claim(server, fence);
             }
         }
     }
 
     fn send_claim(&mut self, server: usize, fence: u64) {
-        let answer =
-            self.shared.links[server].claim(self.grant(fence), self.kept, self.claim_is_guarded().then_some(self.ttl));
-        self.call(server, Asked::Claim { fence }, answer.map_ok(move |ownership| Reply::Claim(fence, ownership)));
+        let as_acquire = self.claim_is_guarded().then_some(self.settings.ttl);
+        let response = self.client.links[server].claim(self.grant(fence), self.server_ttl, as_acquire);
+        self.send(server, Request::Claim, response.map_ok(move |ownership| Reply::Claim(fence, ownership)));
     }
 
     fn grant(&self, fence: u64) -> Grant<'_> {
-        Grant { keys: &self.keys, token: &self.token, fence, label: &self.label }
+        Grant { keys: self.keys, token: &self.token, fence, label: self.label() }
     }
 
-    /// Whether the restart guard must admit a handoff as it does a try. A single server that has lost its data can hand over a shared lock
-    /// when one holder releases it, although it has forgotten another.
+    /// Whether the restart guard must treat a claim like an acquire. A single server that has lost its data can hand off a shared lock when
+    /// one holder releases it, although it has forgotten another.
     pub(super) fn claim_is_guarded(&self) -> bool {
-        let [link] = &self.shared.links[..] else { return false };
-        self.shared.settings.restart_guard == Some(true)
-            || (self.keys.mode != Mode::Exclusive && link.restarted_at().0 != 0)
+        let [backend] = &self.client.links[..] else { return false };
+        self.client.settings.restart_guard == Some(true)
+            || (self.keys.mode != Mode::Exclusive && backend.restarted_at().0 != 0)
     }
 
-    /// Gives back what an earlier ticket waits for.
+    /// Yields the grants that an earlier ticket is waiting for.
     fn send_yields(&mut self) {
-        for server in 0..self.seats.len() {
-            let seat = &self.seats[server];
-            let (State::Granted { fence } | State::Claimed { fence }) = seat.state else { continue };
-            if !seat.inquired || seat.calling.is_some() {
-                continue;
-            }
-            let answer =
-                using(self.shared.links[server].reconciliation(), |it| it.yield_grant(self.grant(fence), self.ticket));
-            self.call(server, Asked::Yield, answer.map_ok(|(reply, resent)| Reply::Position(reply, resent)));
+        for (server, backend) in self.client.links.iter().enumerate() {
+            let entry = &self.entries[server];
+            let Some(fence) = entry.stable_fence().filter(|_| entry.inquired) else { continue };
+            let response = using(backend.reconciliation(), |it| it.yield_grant(self.grant(fence), self.ticket));
+            self.send(server, Request::Yield, response.map_ok(|(reply, resent)| Reply::Position(reply, resent)));
         }
     }
 
-    pub(super) fn hear_claim(&mut self, server: usize, fence: u64, ownership: Ownership) {
+    pub(super) fn on_claim_reply(&mut self, server: usize, fence: u64, ownership: Ownership) {
+        let entry = &mut self.entries[server];
         match ownership {
-            Ownership::Confirmed if fence < self.limit => self.seats[server].state = State::Claimed { fence },
-            Ownership::Confirmed => self.seats[server].state = State::Ahead,
-            Ownership::OtherFence(larger) => self.given(server, larger),
+            Ownership::Confirmed if fence < self.fence_limit => entry.state = State::Claimed(fence),
+            Ownership::Confirmed => entry.state = State::Ahead,
+            Ownership::NotHeld => (entry.state, entry.next_check) = (State::Absent, Instant::now()),
+            Ownership::OtherFence(larger) => self.on_granted(server, larger),
             Ownership::FenceTooHigh => {
-                events::warn!(
-                    fence,
-                    server = self.shared.links[server].address(),
-                    "a server returned a fencing token far in the future: its clock is ahead; synchronize the clocks"
-                );
-                self.limit = self.limit.min(fence.saturating_sub(NEAR_US));
-                self.claim = self.claim.filter(|claim| claim.fence < self.limit);
-                for server in 0..self.seats.len() {
-                    if let State::Granted { fence } | State::Claimed { fence } = self.seats[server].state {
-                        self.given(server, fence);
+                warn_of_clock_skew(&*self.client.links[server], fence);
+                self.fence_limit = self.fence_limit.min(fence.saturating_sub(MAX_PROPOSAL_GAP_US));
+                self.claim = self.claim.filter(|claim| claim.fence < self.fence_limit);
+                for server in 0..self.entries.len() {
+                    if let State::Granted(fence) | State::Claimed(fence) = self.entries[server].state {
+                        self.on_granted(server, fence);
                     }
                 }
             }
-            Ownership::NotHeld => {
-                self.seats[server].state = State::Out;
-                self.seats[server].due = Instant::now();
-            }
         }
     }
 
-    /// The server gave us the lock.
-    pub(super) fn given(&mut self, server: usize, fence: u64) {
-        let seat = &mut self.seats[server];
-        seat.state = if fence < self.limit { State::Granted { fence } } else { State::Ahead };
-        seat.due = Instant::now() + self.shared.settings.claim_window;
+    /// Records that the server has granted us the lock for the claim window.
+    pub(super) fn on_granted(&mut self, server: usize, fence: u64) {
+        let entry = &mut self.entries[server];
+        entry.state = if fence < self.fence_limit { State::Granted(fence) } else { State::Ahead };
+        entry.next_check = Instant::now() + self.client.settings.claim_window;
     }
 }

@@ -1,22 +1,20 @@
-//! What a waiter has on one server, and what it knows of it.
+//! A waiter's state on one server.
 
 use crate::backend::subscriptions::{Subscription, SubscriptionState};
-use crate::error::backend::BackendError;
-use crate::lease::wakeups::Message;
-use crate::quorum::votes;
+use crate::quorum::{retry::FIRST_PAUSE, votes};
 use crate::runtime::clock::{Moment, Reading};
+use crate::{error::backend::BackendError, lease::wakeups::Message};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// What a lease must have left to begin before the lock is claimed. Half of the window, too: the claim may take as long as the
-/// grant did.
-const TIME_TO_CLAIM: Duration = Duration::from_millis(250);
+/// The validity that must be left for a lease to start before its claim. Half of the window must be left too, because the claim may take
+/// as long as the notification did.
+const MIN_TIME_TO_CLAIM: Duration = Duration::from_millis(250);
 
-/// What a server was asked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Asked {
-    Try,
-    Claim { fence: u64 },
+pub(super) enum Request {
+    Acquire,
+    Claim,
     Yield,
 }
 
@@ -24,61 +22,84 @@ pub(super) enum Asked {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum State {
     /// Nothing, as far as we know.
-    Out,
+    Absent,
     Queued,
-    /// The lock, for the claim window.
-    Granted {
-        fence: u64,
-    },
-    /// The lock, for the whole TTL.
-    Claimed {
-        fence: u64,
-    },
-    /// The lock, with a fence so far ahead that it cannot be counted.
+    /// The lock with this fence, for the claim window.
+    Granted(u64),
+    /// The lock with this fence, for the full TTL.
+    Claimed(u64),
+    /// The lock, with a fence that is too far ahead of the other servers' clocks to count.
     Ahead,
 }
 
-/// Our place on one server.
 pub(super) struct QueueEntry {
-    pub listening: Subscription,
+    pub subscription: Subscription,
     pub state: State,
     /// Whether the server has ever replied that others have the lock.
     pub was_busy: bool,
-    /// The connection on which we asked last, if messages reach us on it.
-    pub asked_on: Option<u64>,
-    /// The connection on which our place in the queue was last restored.
+    /// The connection on which the last acquire was sent, if we were subscribed on it.
+    pub sent_on: Option<u64>,
+    /// The connection on which our queue entry was last restored.
     pub requeued_on: Option<u64>,
-    /// When to ask again.
-    pub due: Instant,
-    pub pause: Duration,
-    /// An answer is awaited. Messages wait until it is read: they may be older or newer than it.
-    pub calling: Option<Asked>,
-    pub messages: Vec<Message>,
-    /// An earlier ticket than ours waits here.
+    /// When to send the next acquire.
+    pub next_check: Instant,
+    pub backoff: Duration,
+    pub in_flight: Option<Request>,
+    /// Messages that arrived during a request. They are handled after its reply, because they may be older or newer than that.
+    pub deferred: Vec<Message>,
+    /// Whether a waiter with an earlier ticket wants this server.
     pub inquired: bool,
-    /// Before the last try was sent.
-    pub tried: Moment,
-    /// What the server's clock showed when it answered a try.
-    pub clock: Option<Reading>,
-    /// Whether the server may have something of ours.
-    pub owed: bool,
-    pub said: Option<Result<(), BackendError>>,
+    /// Read just before the last acquire was sent.
+    pub sent_at: Moment,
+    /// The server's time in its reply to an acquire.
+    pub server_clock: Option<Reading>,
+    /// The server may hold our queue entry or grant, so cancelling must release there.
+    pub needs_release: bool,
+    pub last_result: Option<Result<(), BackendError>>,
 }
 
 impl QueueEntry {
-    /// Whether no messages reach us from there.
-    pub(super) fn deaf(&self) -> bool {
-        matches!(self.listening.peek(), SubscriptionState::Refused(_))
+    pub(super) fn new(subscription: Subscription, now: Moment, first_check: Instant) -> QueueEntry {
+        QueueEntry {
+            subscription,
+            state: State::Absent,
+            was_busy: false,
+            sent_on: None,
+            requeued_on: None,
+            next_check: first_check,
+            backoff: FIRST_PAUSE,
+            in_flight: None,
+            deferred: Vec::new(),
+            inquired: false,
+            sent_at: now,
+            server_clock: None,
+            needs_release: false,
+            last_result: None,
+        }
     }
 
-    /// Whether it said no for good.
-    pub(super) fn refuses(&self) -> bool {
-        matches!(&self.said, Some(Err(failure)) if failure.permanent)
+    pub(super) fn cannot_subscribe(&self) -> bool {
+        matches!(self.subscription.peek(), SubscriptionState::Refused(_))
     }
 
-    /// Until when a grant is ours without a claim, if there is time enough to claim it. `at_us`: when it was made, by the server's
-    /// clock.
-    pub(super) fn granted_until(
+    pub(super) fn failed_permanently(&self) -> bool {
+        matches!(&self.last_result, Some(Err(error)) if error.permanent)
+    }
+
+    pub(super) fn can_send(&self) -> bool {
+        self.in_flight.is_none() && !self.cannot_subscribe() && !self.failed_permanently()
+    }
+
+    /// Returns the fence with which we have the lock here, unless a request in flight may change that.
+    pub(super) fn stable_fence(&self) -> Option<u64> {
+        match self.state {
+            State::Granted(fence) | State::Claimed(fence) if self.in_flight.is_none() => Some(fence),
+            _ => None,
+        }
+    }
+
+    /// Returns until when a handoff is valid without a claim, if that leaves time to claim it. `at_us` is its time by the server's clock.
+    pub(super) fn unclaimed_deadline(
         &self,
         at_us: u64,
         window: Duration,
@@ -86,16 +107,10 @@ impl QueueEntry {
         now: Moment,
         drift: f64,
     ) -> Option<Moment> {
-        // Another connection may lead to another machine.
-        let same =
-            matches!(self.listening.peek(), SubscriptionState::On(generation) if self.asked_on == Some(generation));
-        let granted = self.clock.filter(|_| same)?.moment(at_us, drift).min(now);
-        let until = granted + votes::validity(window.min(ttl), drift);
-        (until.since(now) >= TIME_TO_CLAIM.max(window / 2)).then_some(until)
-    }
-
-    /// Whether it may be asked.
-    pub(super) fn idle(&self) -> bool {
-        self.calling.is_none() && !self.deaf() && !self.refuses()
+        // Another connection may lead to another machine, with another clock.
+        let same_connection = matches!(self.subscription.peek(), SubscriptionState::On(id) if self.sent_on == Some(id));
+        let granted_at = self.server_clock.filter(|_| same_connection)?.moment(at_us, drift).min(now);
+        let deadline = granted_at + votes::validity(window.min(ttl), drift);
+        (deadline.since(now) >= MIN_TIME_TO_CLAIM.max(window / 2)).then_some(deadline)
     }
 }

@@ -1,0 +1,120 @@
+//! The state of one acquire call, which the retry loop and the wait queue share.
+
+use super::{client_state::ClientState, held_lock::HeldLock};
+use crate::backend::{keys::Keys, mode::Mode};
+use crate::options::{LockSettings, Wait};
+use crate::runtime::{clock::Moment, events};
+use std::{sync::Arc, time::Duration};
+use tokio::time::Instant;
+
+/// Why an attempt did not produce a lease.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum AttemptFailure {
+    /// Others hold the lock. `free_in` is when enough servers may be free, if they reported that.
+    Busy { free_in: Option<Duration> },
+    /// Rivals keep us from a majority, but none of them was seen to have one.
+    SplitVote,
+    /// Too few servers gave a usable reply.
+    NoQuorum,
+    /// The lease would already have been over when the grant was confirmed.
+    ConfirmedTooLate,
+    /// A majority rejected the request permanently.
+    Refused,
+    /// The wait expired during the attempt.
+    WaitExpired,
+}
+
+pub(super) struct AcquireState<'a> {
+    pub client: &'a Arc<ClientState>,
+    pub name: &'a str,
+    pub keys: &'a Keys,
+    pub settings: &'a LockSettings,
+    /// `None` if the wait is unlimited or zero.
+    pub wait_deadline: Option<Instant>,
+    pub started: Moment,
+    /// The arrival time in µs, which orders the wait queue. It is 0 until a single server has reported its time.
+    pub ticket: i64,
+    pub attempts: u32,
+    /// Each server's last reply, worded for an error.
+    pub causes: Vec<Option<String>>,
+    /// Whether a server may still grant the lock, until the rollback reaches it.
+    pub outcome_unknown: bool,
+    /// The result of the last round that was not cancelled by the end of the wait.
+    pub last_failure: AttemptFailure,
+    /// Whether one rival was seen on a majority, so that a Busy error would be true.
+    pub saw_holder: bool,
+    /// Whether notifications cannot reach this client.
+    pub polling: bool,
+    warned: bool,
+}
+
+impl<'a> AcquireState<'a> {
+    pub(super) fn new(
+        client: &'a Arc<ClientState>,
+        name: &'a str,
+        keys: &'a Keys,
+        settings: &'a LockSettings,
+        started: Moment,
+    ) -> Self {
+        AcquireState {
+            client,
+            name,
+            keys,
+            settings,
+            wait_deadline: match settings.wait {
+                Wait::For(timeout) if !timeout.is_zero() => Some(Instant::now() + timeout),
+                _ => None,
+            },
+            started,
+            // All servers of a quorum must order waiters alike, so the client picks the ticket. A single server assigns it.
+            ticket: if client.links.len() == 1 { 0 } else { client.clock.wall_us() as i64 },
+            attempts: 0,
+            causes: vec![None; client.links.len()],
+            outcome_unknown: false,
+            last_failure: AttemptFailure::NoQuorum,
+            saw_holder: client.links.len() == 1,
+            polling: false,
+            warned: false,
+        }
+    }
+
+    pub(super) fn count_attempt(&mut self) {
+        self.attempts += 1;
+        self.client.counters.attempts.add(1);
+    }
+
+    pub(super) fn is_non_blocking(&self) -> bool {
+        self.settings.wait == Wait::For(Duration::ZERO)
+    }
+
+    /// Whether to report an outage that started at `since`. A wait without a timeout tolerates one for one TTL.
+    pub(super) fn outage_is_too_long(&self, since: Option<Moment>) -> bool {
+        // A single server that has restarted lets its holders go first, so the outage counts from the restart.
+        let restarted_at = if let [single] = &self.client.links[..] { single.restarted_at() } else { Moment(0) };
+        self.wait_deadline.is_none() && since.is_some_and(|since| self.is_older_than_ttl(since.max(restarted_at)))
+    }
+
+    /// Warns once if the wait may never end, because this client holds the lock itself.
+    pub(super) fn warn_of_own_lease(&mut self) {
+        // A recent lease does not count: the lock may just have been handed to another waiter in this process.
+        let is_old = |lock: Arc<HeldLock>| self.is_older_than_ttl(lock.since());
+        if !self.warned && self.is_older_than_ttl(self.started) && self.own_lease().is_some_and(is_old) {
+            self.warned = true;
+            events::warn!(
+                name = self.name,
+                label = self.settings.label,
+                "waiting for a lock that this process holds itself: the lock is not reentrant"
+            );
+        }
+    }
+
+    /// Returns a lease of this client that blocks this call.
+    pub(super) fn own_lease(&self) -> Option<Arc<HeldLock>> {
+        let is_semaphore = matches!(self.keys.mode, Mode::Permits { .. });
+        self.client.find_lease(|lock| !is_semaphore && lock.key() == self.keys.lock)
+    }
+
+    fn is_older_than_ttl(&self, moment: Moment) -> bool {
+        self.client.clock.now().since(moment) > self.settings.ttl
+    }
+}

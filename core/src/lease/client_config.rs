@@ -1,0 +1,178 @@
+//! Validates a client's URLs and options, and creates its backends from them.
+
+use super::abandoned::{Abandoned, ExitRelease};
+use super::{client_state::ClientState, observer::ClientObserver};
+use crate::backend::{connect, registration::Registration, setup::Setup};
+use crate::error::{Error, ErrorKind, Result};
+use crate::limits::{MAX_URL_BYTES, MAX_URLS, check_count};
+#[cfg(feature = "_tls")]
+use crate::net::tls::{Tls, TlsConfig};
+use crate::net::url::{Address, Kind, Location, TlsMode};
+use crate::net::{credentials::CredentialCache, endpoint::Endpoint};
+use crate::options::{ClientOptions, ClientSettings};
+use crate::quorum::context::{ClientContext, Slot, Stage};
+use crate::runtime::clock::{Clock, SystemClock};
+use crate::runtime::rng::{Rng, SystemRng};
+use crate::runtime::{self, events, interrupt::Interrupts, shutdown::End};
+use crate::stats::Counters;
+use futures_util::future::{BoxFuture, join_all};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::{collections::HashSet, sync::Arc, time::Duration};
+
+pub(super) struct ClientConfig {
+    pub addresses: Vec<Address>,
+    pub settings: Arc<ClientSettings>,
+    /// One for each address, or `None` if it does not use TLS.
+    #[cfg(feature = "_tls")]
+    tls: Vec<Option<Arc<TlsConfig>>>,
+    warned_of_unverified_tls: AtomicBool,
+}
+
+impl ClientConfig {
+    pub(super) fn new(urls: &[String], options: ClientOptions) -> Result<ClientConfig> {
+        let mut settings = options.resolve()?;
+        if urls.is_empty() {
+            return Err(Error::invalid("urls", "[]", "at least one server is needed"));
+        }
+        check_count("urls", urls.len(), MAX_URLS)?;
+        if let Some(i) = urls.iter().position(|url| url.len() > MAX_URL_BYTES) {
+            return Err(Error::invalid(&format!("urls[{i}]"), "(not shown)", "must be at most 64 KiB"));
+        }
+        let mut addresses = Address::parse_all(urls, &settings)?;
+        settings.one_url = addresses.len() == 1;
+        check_database(&addresses, &settings)?;
+        if let Location::Store(url) = &mut addresses[0].place {
+            url.merge_certificates(&mut settings);
+        }
+        let mut seen = HashSet::new();
+        for location in addresses.iter().map(|address| &address.place) {
+            let servers = location.servers();
+            if servers.iter().any(|server| seen.contains(server)) {
+                return Err(Error::invalid("urls", location, "is given twice; a quorum needs independent servers"));
+            }
+            seen.extend(servers);
+        }
+        if addresses.len() > 1 && settings.confirm_replicas > 0 {
+            let reason = "cannot be used with a quorum, whose servers have no replicas";
+            return Err(Error::invalid("confirm_replicas", settings.confirm_replicas, reason));
+        }
+        Ok(ClientConfig {
+            #[cfg(feature = "_tls")]
+            tls: tls_configs(&addresses, &settings)?,
+            addresses,
+            settings: Arc::new(settings),
+            warned_of_unverified_tls: AtomicBool::new(false),
+        })
+    }
+
+    /// Creates a client instance in this process, with its own UUID and backends.
+    pub(super) fn connect(self: &Arc<Self>) -> Result<Arc<ClientState>> {
+        let process = runtime::process()?;
+        let uuid = SystemRng.uuid();
+        let registration = Arc::new(Registration::new(&self.settings, &uuid, SystemClock.wall_us()));
+        let observer = Arc::new(ClientObserver::default());
+        let credentials = self.settings.provider.clone().map(|provider| CredentialCache::new(provider, process));
+        self.warn_of_unverified_tls();
+        let endpoints = (0..self.addresses.len()).map(|i| Endpoint {
+            address: self.addresses[i].clone(),
+            process,
+            credentials: credentials.clone().filter(|_| !matches!(self.addresses[i].place, Location::Memory(_))),
+            #[cfg(feature = "_tls")]
+            tls: self.tls[i].clone().map(|config| Tls::new(config, process)),
+        });
+        let channel = format!("{}wake:{}", self.settings.prefix, uuid.simple());
+        let setup = Setup { settings: self.settings.clone(), registration, observer: observer.clone(), channel };
+        let context = ClientContext {
+            settings: self.settings.clone(),
+            links: connect::backends(endpoints.collect(), &setup),
+            clock: Arc::new(SystemClock),
+            rng: Arc::new(SystemRng),
+            counters: Counters::default(),
+            uuid,
+            process,
+            interrupts: Arc::new(Interrupts::new()?),
+            stage: tokio::sync::watch::Sender::new(Stage::Open),
+            rate_limit_state: Slot::default(),
+            atomic_state: Slot::default(),
+        };
+        let config = self.clone();
+        let abandoned = Abandoned::new(Box::new(move |releases, end| config.clone().reconnect_and_send(releases, end)));
+        let client = Arc::new(ClientState::new(context, abandoned));
+        let _ = observer.0.set(Arc::downgrade(&client));
+        client.interrupts.listen(process.handle());
+        Ok(client)
+    }
+
+    /// Releases the abandoned leases of a client whose connections are gone.
+    fn reconnect_and_send(self: Arc<Self>, releases: Vec<ExitRelease>, end: End) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let Ok(client) = self.connect() else { return };
+            join_all(releases.into_iter().map(|release| release.send(&client, end))).await;
+            client.close(Duration::ZERO, false).await;
+        })
+    }
+
+    /// This runs at first use rather than at construction, because the program has set up its logging by then.
+    fn warn_of_unverified_tls(&self) {
+        let unverified = self.addresses.iter().filter(|it| it.tls() && !verifies_tls(it, &self.settings));
+        let server = unverified.map(|address| address.place.to_string()).collect::<Vec<_>>().join(", ");
+        if !server.is_empty() && !self.warned_of_unverified_tls.swap(true, Ordering::Relaxed) {
+            events::warn!(%server, "TLS certificate verification is off: anybody on the network path can impersonate the server");
+        }
+    }
+}
+
+/// Whether the certificate of the server at `address` is verified. The option wins over the URL.
+fn verifies_tls(address: &Address, settings: &ClientSettings) -> bool {
+    settings.tls_verify.unwrap_or(address.tls_verify)
+}
+
+/// Returns each address's TLS configuration. They are shared, because loading the system's CAs is slow.
+#[cfg(feature = "_tls")]
+fn tls_configs(addresses: &[Address], settings: &ClientSettings) -> Result<Vec<Option<Arc<TlsConfig>>>> {
+    let mut cache = [None, None];
+    let config = |address: &Address| {
+        let verifies = verifies_tls(address, settings);
+        let config = &mut cache[usize::from(verifies)];
+        if address.tls() && config.is_none() {
+            let load = || TlsConfig::new(settings, &address.place, verifies).map(Arc::new);
+            *config = Some(runtime::on_large_stack(load)?);
+        }
+        Ok(config.clone().filter(|_| address.tls()))
+    };
+    addresses.iter().map(config).collect()
+}
+
+/// Rejects the URLs and options that cannot be combined with PostgreSQL, MySQL or etcd.
+fn check_database(addresses: &[Address], settings: &ClientSettings) -> Result<()> {
+    let database = addresses.iter().find_map(|address| match &address.place {
+        Location::Store(url) => Some((address, &address.place, url)),
+        _ => None,
+    });
+    let Some((address, location, url)) = database else { return Ok(()) };
+    if addresses.len() > 1 {
+        let reason = "only Redis servers can form a quorum; list the hosts of other backends in one URL";
+        return Err(Error::invalid("urls", location, reason));
+    }
+    if !address.tls() && (settings.ca_file.is_some() || settings.client_cert.is_some()) {
+        let reason = "does not use TLS, but certificates are configured: write ?sslmode=require, or etcds://";
+        return Err(Error::invalid("url", location, reason));
+    }
+    if url.tls == TlsMode::VerifyFull && settings.tls_verify == Some(false) {
+        let reason = "contradicts the URL, which asks for full verification: use sslmode=require";
+        return Err(Error::invalid("tls_verify", false, reason));
+    }
+    if url.kind == Kind::Etcd && settings.password.is_some() && address.username.is_none() {
+        return Err(Error::invalid("password", "(not shown)", "needs a username on etcd"));
+    }
+    let redis_only = [
+        ("exact_keys", settings.exact_keys),
+        ("confirm_replicas", settings.confirm_replicas > 0),
+        ("restart_guard", settings.restart_guard == Some(true)),
+    ];
+    redis_only.iter().find(|(_, set)| *set).map_or(Ok(()), |(option, _)| Err(unsupported(location, option, "Redis")))
+}
+
+pub(super) fn unsupported(database: &Location, feature: &str, needs: &str) -> Error {
+    Error::new(ErrorKind::Invalid, format!("{feature} needs {needs}, but this client uses {database}"))
+}

@@ -1,0 +1,39 @@
+//! A confirmed grant, from which a lease starts, and the times that a grant must respect.
+
+use crate::{options::LockSettings, quorum::votes, runtime::clock::Moment};
+use futures_util::future::BoxFuture;
+use std::sync::{Arc, atomic::AtomicBool};
+use std::time::Duration;
+
+/// A lock that a majority has granted and confirmed before its deadline.
+pub(crate) struct Granted {
+    /// Handles the replies of the servers that have not replied yet.
+    pub late: Option<BoxFuture<'static, ()>>,
+    pub token: String,
+    pub fence: u64,
+    /// The start of the lease's validity, read before the request was sent.
+    pub began: Moment,
+    pub deadline: Moment,
+    /// For each server, whether it may have granted the lock.
+    pub may_hold: Vec<bool>,
+    /// For each server of a quorum, whether it has confirmed the grant. `pending_replies` may set more.
+    pub present: Arc<[AtomicBool]>,
+}
+
+/// Builds [`Granted::present`], which is empty for a single server.
+pub(crate) fn presence(servers: usize, confirms: impl Fn(usize) -> bool) -> Arc<[AtomicBool]> {
+    if servers == 1 { Arc::default() } else { (0..servers).map(|server| confirms(server).into()).collect() }
+}
+
+impl LockSettings {
+    /// How soon after its request a grant must be confirmed, or `max_hold` would be over before the holder starts. The minimum keeps a
+    /// `max_hold` that is shorter than a round trip from making every grant late.
+    pub(crate) fn confirm_within(&self) -> Duration {
+        self.max_hold.map_or(self.ttl, |max_hold| max_hold.max(Duration::from_millis(100)))
+    }
+
+    /// How long the servers keep the lock without renewal.
+    pub(crate) fn kept(&self, drift: f64) -> Duration {
+        votes::server_ttl(self.ttl, self.max_hold, drift) + self.linger
+    }
+}

@@ -1,0 +1,8 @@
+//! One lock of a lease: its local state, the requests that it sends, and its restoration on servers that have lost it.
+
+mod quorum_view;
+mod requests;
+mod restore;
+mod state;
+
+pub(crate) use state::HeldLock;

@@ -1,0 +1,29 @@
+//! What a held lock knows about each server of a quorum. Both lists are empty for a single server.
+
+use crate::backend::subscriptions::Subscription;
+use std::sync::{Arc, Mutex, atomic::AtomicBool};
+
+pub(super) struct QuorumView {
+    pub servers: Mutex<Vec<ServerView>>,
+    /// Whether each server was last seen to have the lock, with a fence that counts.
+    pub present: Arc<[AtomicBool]>,
+    /// Whether the watchdog should ask the servers now, so that a reported fence is accepted.
+    pub needs_recheck: AtomicBool,
+}
+
+#[derive(Default)]
+pub(super) struct ServerView {
+    /// The fence with which the server last had our lock, if that is not the lease's own. Otherwise 0.
+    pub reported: u64,
+    /// The reported fence, once it counts.
+    pub accepted: u64,
+    /// Kept while the lease is in the server's queue, which drops waiters that are not subscribed.
+    pub subscription: Option<Subscription>,
+}
+
+impl QuorumView {
+    pub(super) fn new(present: Arc<[AtomicBool]>) -> QuorumView {
+        let servers = present.iter().map(|_| ServerView::default()).collect();
+        QuorumView { servers: Mutex::new(servers), present, needs_recheck: AtomicBool::new(false) }
+    }
+}

@@ -1,0 +1,57 @@
+//! Routes the events of a client's backends to its waiters and leases.
+
+use super::{client_state::ClientState, held_lock::HeldLock, wakeups::Message};
+use crate::backend::{interface::Observer, keys, mode::Mode, reply::Notification, request::Release};
+use crate::runtime::sync::Locked;
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+
+/// The reference is weak and is set afterwards, because the client owns the backends that own this.
+#[derive(Default)]
+pub(super) struct ClientObserver(pub OnceLock<Weak<ClientState>>);
+
+impl ClientObserver {
+    fn client(&self) -> Option<Arc<ClientState>> {
+        self.0.get()?.upgrade()
+    }
+}
+
+impl Observer for ClientObserver {
+    fn server_changed(&self) {
+        self.client().inspect(|client| client.recheck.server_changed(client.clock.now()));
+    }
+
+    fn holds_leases(&self) -> bool {
+        self.client().is_some_and(|client| client.find_lease(HeldLock::held).is_some())
+    }
+
+    fn notify(&self, server: usize, token: &str, key: Option<&str>, notification: Notification) {
+        let Some(client) = self.client() else { return };
+        let waiter = client.wakeups.waiters.locked().get(token).cloned();
+        let message = match notification {
+            Notification::Granted { fence, at_us, window } => Message::Granted { fence, at_us, window },
+            Notification::CheckIn(delay) => Message::CheckAt(client.clock.now() + delay),
+            Notification::Inquire { ticket } => Message::Inquire { ticket },
+        };
+        if let Some((keys, sender)) = waiter {
+            // A notification without a key, as databases send it, means "check now" whatever its delay. So does one for another key: a
+            // name with and without `exact_keys` is two locks, whose waiters can meet in one queue, and this waiter has lost its entry.
+            let message = if key == Some(&keys.lock) { message } else { Message::CheckAt(client.clock.now()) };
+            // This fails only if the wait is ending right now, and then the waiter rolls back anyway.
+            let _ = sender.send((server, message));
+        } else if let (Message::Granted { .. }, Some(key)) = (message, key) {
+            match client.find_lease(|lock| lock.token() == token) {
+                // The lease has a majority without this server, but is safer with it.
+                Some(lock) if lock.key() == key => lock.claim_late_handoff(server),
+                Some(_) => {}
+                // A delayed request has put a finished wait back in the queue. Release its grant, so that the next waiter is not held up.
+                None => {
+                    if let Some(keys) = Mode::of(token).and_then(|mode| keys::at(key, &client.settings, mode)) {
+                        let release = Release { keys: &keys, token: token.as_bytes(), delay: Duration::ZERO };
+                        client.links[server].release_in_background(release, client.settings.claim_window);
+                    }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! Keeps track of a client's leases and waiters in one process.
+
+use super::{abandoned::Abandoned, contenders::Contenders, recheck::RecheckSignal, wakeups::Wakeups};
+use crate::quorum::context::ClientContext;
+use crate::runtime::{Lasting, sync::Locked};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, Weak};
+use std::{collections::BTreeMap, ops::Deref};
+use tokio::sync::Notify;
+
+/// Owns a client's connections, and closes them when it is dropped. Each lease keeps it alive.
+///
+/// It is generic over the lease type only because that type depends on it. `ClientState` is the one instantiation.
+pub(crate) struct Registry<L> {
+    context: ClientContext,
+    pub(super) recheck: RecheckSignal,
+    pub turns: Contenders,
+    pub(super) wakeups: Arc<Wakeups>,
+    leases: Mutex<BTreeMap<u64, Weak<L>>>,
+    /// Notified when a lease is removed, and when an acquire ends during shutdown.
+    pub(super) work_ended: Notify,
+    pub(super) abandoned: Arc<Abandoned>,
+    pub(super) running_acquires: AtomicUsize,
+    next_id: AtomicU64,
+}
+
+impl<L> Registry<L> {
+    pub(super) fn new(context: ClientContext, abandoned: Abandoned) -> Self {
+        Registry {
+            context,
+            recheck: RecheckSignal::default(),
+            turns: Contenders::default(),
+            wakeups: Arc::default(),
+            leases: Mutex::default(),
+            work_ended: Notify::new(),
+            abandoned: Arc::new(abandoned),
+            running_acquires: AtomicUsize::new(0),
+            next_id: AtomicU64::new(0),
+        }
+    }
+
+    /// Adds the lease that `create` builds from a new ID.
+    pub(super) fn register(&self, create: impl FnOnce(u64) -> L) -> Arc<L> {
+        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
+        let lease = Arc::new(create(id));
+        self.leases.locked().insert(id, Arc::downgrade(&lease));
+        lease
+    }
+
+    pub(super) fn unregister(&self, id: u64) {
+        self.leases.locked().remove(&id);
+        self.work_ended.notify_waiters();
+    }
+
+    pub(super) fn find_lease(&self, matches: impl Fn(&L) -> bool) -> Option<Arc<L>> {
+        self.leases_where(matches).pop()
+    }
+
+    pub(crate) fn leases_where(&self, matches: impl Fn(&L) -> bool) -> Vec<Arc<L>> {
+        // Unlock the map before filtering. `matches` may end a lease, or its last reference may be dropped here, and that needs the map.
+        let leases: Vec<_> = self.leases.locked().values().filter_map(Weak::upgrade).collect();
+        leases.into_iter().filter(|lease| matches(lease)).collect()
+    }
+
+    /// Waits until no acquire is running, and at most `max_leases` leases are left.
+    pub(super) async fn wait_idle(&self, max_leases: usize) {
+        loop {
+            let work_ended = self.work_ended.notified();
+            if self.leases.locked().len() <= max_leases && self.running_acquires.load(Ordering::Acquire) == 0 {
+                break;
+            }
+            work_ended.await;
+        }
+    }
+}
+
+impl<L> Deref for Registry<L> {
+    type Target = ClientContext;
+
+    fn deref(&self) -> &ClientContext {
+        &self.context
+    }
+}
+
+impl<L> Lasting for Registry<L> {
+    fn lasts(&self) -> bool {
+        self.context.lasts()
+    }
+}
+
+impl<L> Drop for Registry<L> {
+    fn drop(&mut self) {
+        // This never runs in a forked child, which leaks its parent's state instead of touching it.
+        for backend in &self.links {
+            self.process.spawn(backend.unregister());
+            backend.close();
+        }
+        if !self.abandoned.is_empty() {
+            self.process.register(self.abandoned.clone());
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! Background releases, which undo whatever a failed or cancelled attempt may have left on the servers.
+
+use super::client_state::ClientState;
+use crate::backend::{keys::Keys, request::Release, token};
+use crate::quorum::context::ClientContext;
+use std::{sync::Arc, time::Duration};
+
+/// Sends `release` in the background to the servers that `needs` selects, and retries it for about `retry_for`.
+pub(crate) fn settle(client: &ClientContext, release: Release, retry_for: Duration, needs: impl Fn(usize) -> bool) {
+    let backends = client.links.iter().enumerate().filter(|(server, _)| needs(*server));
+    backends.for_each(|(_, backend)| backend.release_in_background(release, retry_for));
+}
+
+/// Removes the grant or queue entry of `token`, with [`release_in_background`].
+pub(crate) fn settle_release(
+    client: &ClientContext,
+    keys: &Keys,
+    token: &str,
+    retry_for: Duration,
+    needs: impl Fn(usize) -> bool,
+) {
+    settle(client, Release { keys, token: token.as_bytes(), delay: Duration::ZERO }, retry_for, needs);
+}
+
+/// An owner token that may have been granted a lock. Dropping it rolls that back on every server.
+pub(crate) struct Tentative {
+    client: Arc<ClientState>,
+    keys: Keys,
+    pub token: String,
+    server_ttl: Duration,
+    needs_rollback: bool,
+}
+
+impl Tentative {
+    /// Generates a fresh token.
+    pub(crate) fn new(client: &Arc<ClientState>, keys: &Keys, server_ttl: Duration) -> Self {
+        Self::of(client, keys, token::fresh(&*client.rng, &client.uuid, keys), server_ttl)
+    }
+
+    pub(crate) fn of(client: &Arc<ClientState>, keys: &Keys, token: String, server_ttl: Duration) -> Self {
+        Self { client: client.clone(), keys: keys.clone(), token, server_ttl, needs_rollback: true }
+    }
+
+    /// Returns the token without a rollback, because it was granted nothing or a lease takes it over.
+    pub(crate) fn settled(mut self) -> String {
+        self.needs_rollback = false;
+        std::mem::take(&mut self.token)
+    }
+}
+
+impl Drop for Tentative {
+    fn drop(&mut self) {
+        if self.needs_rollback {
+            settle_release(&self.client, &self.keys, &self.token, self.server_ttl, |_| true);
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! Keeps a waiter's position in the queues: sends its acquires, handles replies and notifications, and schedules the next check.
+
+use super::entry::{Request, State};
+use super::waiter::{Claim, Reply, ReplyResult, Waiter};
+use crate::backend::reply::{AcquireReply, Busy, Expiry};
+use crate::backend::request::{Acquire, IfBusy};
+use crate::backend::{mode::Mode, subscriptions::SubscriptionState};
+use crate::quorum::retry::{FIRST_PAUSE, MAX_BACKOFF};
+use crate::{lease::wakeups::Message, runtime::clock::Reading};
+use futures_util::TryFutureExt;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How often the first waiter checks the lock, which can disappear without a notification. Each further waiter sleeps this much longer.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest sleep of any waiter, because all those ahead of it may be frozen.
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The time between the checks of neighbouring waiters when a lock expires, up to the rank `MAX_STAGGERED`.
+const STAGGER: Duration = Duration::from_millis(50);
+const MAX_STAGGERED: u32 = 20;
+/// How long a restored queue is kept at least. The next acquire that reaches the server extends it.
+const REQUEUE_TTL: Duration = Duration::from_secs(5);
+
+impl Waiter<'_> {
+    /// Sends an acquire to each server whose check is due, or that is newly subscribed on its connection. Returns whether it sent any.
+    pub(super) fn send_due_acquires(&mut self) -> bool {
+        let (client, now, mut sent) = (self.client, Instant::now(), false);
+        // A server of a quorum grants only the claim window, because a rival may have the other servers.
+        let ttl = if self.entries.len() == 1 { self.server_ttl } else { client.settings.claim_window };
+        for (server, backend) in client.links.iter().enumerate() {
+            let entry = &mut self.entries[server];
+            if let Some(moved) = backend.move_subscription(&entry.subscription, &self.keys.lock) {
+                entry.subscription = moved;
+            }
+            let connection = if let SubscriptionState::On(id) = entry.subscription.now() { Some(id) } else { None };
+            if !entry.can_send() || (now < entry.next_check && (connection.is_none() || connection == entry.sent_on)) {
+                continue;
+            }
+            sent = true;
+            entry.sent_on = connection;
+            entry.sent_at = client.clock.now();
+            // The server may grant the lock before we see its reply.
+            entry.needs_release = true;
+            let response = backend.acquire(&Acquire {
+                keys: self.keys,
+                token: &self.token,
+                ttl,
+                proposal_us: 0,
+                label: self.label(),
+                // Joining the queue before the subscription is confirmed could lose the wake-up.
+                if_busy: connection.map_or(IfBusy::Return, |_| IfBusy::Queue(self.ticket)),
+                new_lease_ttl: Some(self.settings.ttl),
+                background: true,
+            });
+            self.send(server, Request::Acquire, response.map_ok(|reply| Reply::Position(reply, false)));
+        }
+        sent
+    }
+
+    pub(super) fn next_check(&self) -> Instant {
+        let checks = self.entries.iter().filter(|entry| entry.can_send()).map(|entry| entry.next_check);
+        checks.min().unwrap_or_else(|| Instant::now() + CHECK_INTERVAL)
+    }
+
+    pub(super) fn on_result(&mut self, server: usize, request: Request, result: ReplyResult) {
+        let entry = &mut self.entries[server];
+        entry.in_flight = None;
+        if result.is_ok() {
+            (entry.last_result, entry.backoff) = (Some(Ok(())), FIRST_PAUSE);
+        }
+        match result {
+            Ok(Reply::Claim(fence, ownership)) => self.on_claim_reply(server, fence, ownership),
+            Ok(Reply::Position(reply, resent)) => {
+                // The first copy of a resent yield may still run, after the lock has been granted to us again.
+                self.token_spent |= resent;
+                entry.inquired &= request != Request::Yield || matches!(reply, AcquireReply::Busy(_));
+                match reply {
+                    // A single server grants the full TTL, and no other server has to confirm it.
+                    AcquireReply::Granted { fence } if self.client.links.len() == 1 => {
+                        entry.state = State::Claimed(fence);
+                        self.start_claim(fence, self.entries[server].sent_at);
+                    }
+                    AcquireReply::Granted { fence } => self.on_granted(server, fence),
+                    AcquireReply::Busy(busy) => self.on_busy(server, &busy),
+                }
+            }
+            Err(error) => {
+                self.token_spent |= request == Request::Yield && error.maybe_applied;
+                if request == Request::Acquire && !error.maybe_applied {
+                    self.requeue(server);
+                }
+                let entry = &mut self.entries[server];
+                entry.state = State::Absent;
+                entry.next_check = Instant::now() + self.client.rng.jitter(entry.backoff);
+                entry.backoff = (entry.backoff * 2).min(MAX_BACKOFF);
+                entry.last_result = Some(Err(error));
+            }
+        }
+        for message in std::mem::take(&mut self.entries[server].deferred) {
+            self.on_message(server, message);
+        }
+    }
+
+    /// Restores our entry in the queue of a new primary, once per connection. No acquire reaches that server while it lets holders go
+    /// first. Without the entry, whichever waiter happened to retry first afterwards would get the lock.
+    fn requeue(&mut self, server: usize) {
+        if self.claim_is_guarded() {
+            // A handoff would keep out the holders that have yet to restore their locks.
+            return;
+        }
+        let (backend, entry) = (&self.client.links[server], &mut self.entries[server]);
+        let was_replaced = self.client.links.len() == 1 && backend.restarted_at().0 != 0;
+        if was_replaced && self.ticket != 0 && entry.sent_on.is_some() && entry.sent_on != entry.requeued_on {
+            entry.requeued_on = entry.sent_on;
+            backend.reconciliation().inspect(|it| it.requeue(self.keys, &self.token, self.ticket, REQUEUE_TTL));
+        }
+    }
+
+    /// Records our position from the reply to an acquire or a yield, and schedules the next check.
+    fn on_busy(&mut self, server: usize, busy: &Busy) {
+        let (queued, rank) = (busy.rank.is_some(), busy.rank.unwrap_or_default());
+        self.rivals.record(server, busy);
+        if queued && self.entries.len() == 1 {
+            self.ticket = busy.ticket;
+        }
+        let max_delay = match rank {
+            0 => self.first_check_interval(),
+            _ => CHECK_INTERVAL.saturating_mul(rank.saturating_add(1)).min(MAX_CHECK_INTERVAL),
+        };
+        let entry = &mut self.entries[server];
+        // A yield that named an outdated fence has not put us back in the queue, and the inquiry may apply to the newer grant.
+        entry.inquired &= !queued;
+        entry.state = if queued { State::Queued } else { State::Absent };
+        entry.was_busy = true;
+        entry.server_clock = busy.server_time_us.map(|us| Reading { after: entry.sent_at, showed_us: us as u64 });
+        let delay = match busy.expiry {
+            // Notifications do not reach us yet, so poll.
+            _ if !queued && entry.sent_on.is_none() => MAX_BACKOFF,
+            // The grant that we yielded was no longer ours.
+            _ if !queued => Duration::ZERO,
+            // The lock is free, but could not be handed off.
+            Expiry::Free => MAX_BACKOFF,
+            Expiry::Never => MAX_CHECK_INTERVAL,
+            // The reported TTL is rounded, so the key may outlive it by a millisecond.
+            Expiry::In(left) => left + FIRST_PAUSE,
+        };
+        entry.next_check = Instant::now() + delay.min(max_delay) + STAGGER * rank.min(MAX_STAGGERED);
+    }
+
+    pub(super) fn on_message(&mut self, server: usize, message: Message) {
+        let (client, interval) = (self.client, self.first_check_interval());
+        let entry = &mut self.entries[server];
+        match message {
+            _ if entry.in_flight.is_some() => entry.deferred.push(message),
+            Message::Granted { fence, .. } if matches!(entry.state, State::Claimed(claimed) if claimed >= fence) => {}
+            Message::Granted { fence, at_us, window } => {
+                let now = client.clock.now();
+                let deadline = entry.unclaimed_deadline(at_us, window, self.settings.ttl, now, client.settings.drift);
+                self.on_granted(server, fence);
+                if let Some(deadline) = deadline.filter(|_| self.can_start_unclaimed()) {
+                    // The lock is ours already, and the lease's watchdog will claim it.
+                    self.entries[server].state = State::Claimed(fence);
+                    self.claim = Some(Claim { fence, started: now, deadline });
+                }
+            }
+            Message::CheckAt(at) if entry.state == State::Queued => {
+                let delay = at.since(client.clock.now());
+                // A delay of zero gets no margin, because it is how a database signals our turn.
+                let delay = if delay.is_zero() { delay } else { delay + FIRST_PAUSE };
+                let at = Instant::now() + delay.min(interval);
+                // Every holder that leaves a shared lock sends this. If it postponed our check, the server would consider us frozen.
+                entry.next_check = if self.keys.mode == Mode::Exclusive { at } else { at.min(entry.next_check) };
+            }
+            Message::Inquire { ticket } if ticket <= self.ticket => entry.inquired = true,
+            _ => {}
+        }
+    }
+
+    /// How often we check the lock while we are first in the queue.
+    fn first_check_interval(&self) -> Duration {
+        self.settings.look_every.map_or(CHECK_INTERVAL, |interval| interval.min(CHECK_INTERVAL))
+    }
+
+    /// Whether the lease may start on a handoff, and leave the claim to its watchdog.
+    fn can_start_unclaimed(&self) -> bool {
+        self.entries.len() == 1
+            && self.client.settings.confirm_replicas == 0
+            && self.settings.renew
+            // With `exact_keys`, an older quorlock hands the lock off without writing its fence key. The claim writes it.
+            && self.keys.default_keys.is_none()
+            && self.settings.linger.is_zero()
+            // An older quorlock hands off only one permit. The claim takes the others.
+            && !matches!(self.keys.mode, Mode::Permits { take: 2.., .. })
+            && self.settings.label.is_none()
+            && !self.claim_is_guarded()
+    }
+}

@@ -1,0 +1,187 @@
+//! A waiter's state across all servers, and how its wait ends: in a lease, an error or a rollback.
+
+use super::entry::{QueueEntry, Request, State};
+use crate::backend::reply::{AcquireReply, Ownership};
+use crate::backend::subscriptions::{Subscription, SubscriptionState};
+use crate::backend::{keys::Keys, token};
+use crate::lease::acquire_state::{AcquireState, AttemptFailure};
+use crate::lease::grant::{Granted, presence};
+use crate::lease::wakeups::{Mailbox, Message};
+use crate::lease::{client_state::ClientState, handle::Lease, held_lock::HeldLock};
+use crate::lease::{rivals::Rivals, rollback::settle_release, round::FENCE_AHEAD};
+use crate::quorum::{in_flight::InFlight, votes};
+use crate::runtime::{clock::Moment, events};
+use crate::{error::backend::BackendError, options::LockSettings};
+use std::sync::{Arc, atomic::Ordering};
+use std::time::Duration;
+use tokio::time::Instant;
+
+pub(super) enum Reply {
+    /// The reply to an acquire or a yield, and whether a yield was resent.
+    Position(AcquireReply, bool),
+    /// The reply to a claim with this fence.
+    Claim(u64, Ownership),
+}
+
+pub(super) type ReplyResult = Result<Reply, BackendError>;
+
+/// The terms of the lease that starts once a majority has confirmed the fence.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Claim {
+    pub fence: u64,
+    /// The start of the lease's validity, read before the request was sent or when the handoff was received.
+    pub started: Moment,
+    pub deadline: Moment,
+}
+
+/// One owner token in the servers' queues. Dropping it leaves the queues, and releases the lock wherever it was granted.
+pub(super) struct Waiter<'a> {
+    pub client: &'a Arc<ClientState>,
+    pub keys: &'a Keys,
+    pub settings: &'a LockSettings,
+    pub server_ttl: Duration,
+    pub token: String,
+    pub mailbox: Mailbox,
+    /// Sent with every acquire, because a handoff removes our entry from the queue.
+    pub ticket: i64,
+    pub entries: Vec<QueueEntry>,
+    pub in_flight: InFlight<(Request, ReplyResult)>,
+    pub claim: Option<Claim>,
+    pub rivals: Rivals,
+    /// Only smaller fences can be confirmed, because a server has refused one as too high.
+    pub fence_limit: u64,
+    /// Set while too few servers reply.
+    pub outage_since: Option<Moment>,
+    /// A yield may still run on a server, so this token must not be granted anything more.
+    pub token_spent: bool,
+}
+
+impl<'a> Waiter<'a> {
+    pub(super) fn new(acquire: &AcquireState<'a>, subscriptions: Vec<Subscription>, ticket: i64) -> Self {
+        let AcquireState { client, keys, settings, .. } = *acquire;
+        let token = token::fresh(&*client.rng, &client.uuid, keys);
+        let now = Instant::now();
+        let entries = subscriptions.into_iter().zip(&client.links).map(|(subscription, backend)| {
+            // The first acquire waits for the subscription, but one that is not confirmed within the timeout may never be.
+            QueueEntry::new(subscription, client.clock.now(), now + backend.timeout())
+        });
+        Waiter {
+            client,
+            keys,
+            settings,
+            server_ttl: settings.kept(client.settings.drift),
+            mailbox: client.wakeups.register(&token, keys),
+            token,
+            ticket,
+            entries: entries.collect(),
+            in_flight: InFlight::new(),
+            claim: None,
+            rivals: Rivals::new(client.links.len()),
+            fence_limit: u64::MAX,
+            outage_since: None,
+            token_spent: false,
+        }
+    }
+
+    /// Keeps the position in the queue under a fresh token, and rolls back the old one.
+    pub(super) fn with_fresh_token(self, acquire: &AcquireState<'a>) -> Self {
+        let subscriptions = self.client.links.iter().map(|backend| backend.subscribe(&self.keys.lock)).collect();
+        let mut waiter = Waiter::new(acquire, subscriptions, self.ticket);
+        waiter.outage_since = self.outage_since;
+        waiter
+    }
+
+    pub(super) fn label(&self) -> &str {
+        self.settings.label.as_deref().unwrap_or_default()
+    }
+
+    pub(super) fn count(&self, matches: impl Fn(&QueueEntry) -> bool) -> usize {
+        self.entries.iter().filter(|entry| matches(entry)).count()
+    }
+
+    pub(super) fn send<F>(&mut self, server: usize, request: Request, response: F)
+    where
+        F: Future<Output = ReplyResult> + Send + 'static,
+    {
+        self.entries[server].in_flight = Some(request);
+        self.in_flight.push(server, Box::pin(async move { (request, response.await) }));
+    }
+
+    /// Returns why the wait expired without a lease. The failure from `before` the wait stands for servers that have not replied since.
+    pub(super) fn timeout_reason(&self, before: AttemptFailure) -> AttemptFailure {
+        let (was_busy, need) = (matches!(before, AttemptFailure::Busy { .. }), votes::majority(self.entries.len()));
+        if !was_busy && self.count(|entry| matches!(entry.last_result, Some(Ok(()))) && !entry.was_busy) >= need {
+            // Nobody else had the lock, but the wait expired before the claim was confirmed.
+            AttemptFailure::ConfirmedTooLate
+        } else if self.count(|entry| entry.last_result.as_ref().map_or(was_busy, Result::is_ok)) >= need {
+            AttemptFailure::Busy { free_in: None }
+        } else {
+            AttemptFailure::NoQuorum
+        }
+    }
+
+    /// Records each server's last reply for the error.
+    pub(super) fn record_causes(&self, acquire: &mut AcquireState<'_>) {
+        let maybe_applied = |entry: &QueueEntry| matches!(&entry.last_result, Some(Err(error)) if error.maybe_applied);
+        acquire.outcome_unknown = self.entries.iter().any(|entry| entry.in_flight.is_some() || maybe_applied(entry));
+        for (entry, cause) in self.entries.iter().zip(&mut acquire.causes) {
+            *cause = Some(String::from(match (&entry.last_result, entry.state) {
+                (Some(Ok(())), State::Ahead) => FENCE_AHEAD,
+                (Some(Ok(())), State::Granted(_) | State::Claimed(_)) => "granted",
+                (Some(Ok(())), _) => "held by others",
+                (Some(Err(error)), _) => &error.cause,
+                (None, _) if entry.cannot_subscribe() => "cannot subscribe to notifications",
+                (None, _) => continue,
+            }));
+        }
+    }
+
+    pub(super) fn into_lease(mut self, name: &str, Claim { fence, started, deadline }: Claim) -> Lease {
+        let may_hold = self.entries.iter_mut().map(|entry| std::mem::take(&mut entry.needs_release)).collect();
+        let present = presence(self.entries.len(), |server| self.entries[server].state == State::Claimed(fence));
+        // The claims on the other servers continue.
+        let (mut in_flight, confirmed) = (std::mem::replace(&mut self.in_flight, InFlight::new()), present.clone());
+        let pending_replies = (!in_flight.is_empty()).then(|| {
+            Box::pin(async move {
+                while let Some((server, (_, result))) = in_flight.next().await {
+                    if matches!(result, Ok(Reply::Claim(claimed, Ownership::Confirmed)) if claimed == fence) {
+                        confirmed[server].store(true, Ordering::Release);
+                    }
+                }
+            }) as _
+        });
+        let token = self.token.clone();
+        let granted = Granted { late: pending_replies, token, fence, began: started, deadline, may_hold, present };
+        let lock = HeldLock::begin(self.client, name, self.keys, self.settings, granted);
+        // Unread handoffs go to the lease, as later ones will.
+        for (server, message) in self.mailbox.close() {
+            if let Message::Granted { .. } = message {
+                lock.clone().claim_late_handoff(server);
+            }
+        }
+        Lease::new(lock)
+    }
+
+    /// Warns once per client that waiting falls back to polling.
+    pub(super) fn warn_of_polling(&self) {
+        if self.client.wakeups.warned_of_polling.swap(true, Ordering::Relaxed) {
+            return;
+        }
+        for (entry, backend) in self.entries.iter().zip(&self.client.links) {
+            if let SubscriptionState::Refused(cause) = entry.subscription.peek() {
+                events::warn!(
+                    server = backend.address(),
+                    cause,
+                    "cannot subscribe to notifications: waiters fall back to polling at least every 0.5 s, and are not served in FIFO order"
+                );
+                return;
+            }
+        }
+    }
+}
+
+impl Drop for Waiter<'_> {
+    fn drop(&mut self) {
+        settle_release(self.client, self.keys, &self.token, self.server_ttl, |i| self.entries[i].needs_release);
+    }
+}
