@@ -259,6 +259,7 @@ test-lint: setup-sqlite lint-python lint-node
 	cargo clippy --quiet --profile ci --workspace --lib --bins --tests --examples $(RING) -- -D warnings
 	$(PYTHON) tests/lint.py
 	$(PYTHON) tools/layers.py
+	$(PYTHON) tests/layers.py
 	$(PYTHON) tools/circles.py
 	$(PYTHON) tests/sim/mutants.py --check
 	cargo tree -p quorlock -e normal --prefix none | awk '/^ring /{ ring = 1 } /^aws-lc-rs /{ aws = 1 } END { exit ring || !aws }'

@@ -125,7 +125,7 @@ def violations(root: Path) -> Iterator[str]:
                 yield f"{file.name}: imports {files[target].name} instead of using the Backend trait"
         if module[:2] != ("backend", "redis"):
             imports_backend = any(path[:2] == ("backend", "redis") for path in file.imports)
-            if re.search(r"\buse (::)?redis\b" if imports_backend else r"(?<![\w:])(::)?redis::|\buse redis\b", file.code):
+            if re.search(r"\buse redis\b|(?<!\w)::redis\b" if imports_backend else r"(?<![\w:])(::)?redis::|\buse redis\b", file.code):
                 yield f"{file.name}: uses the redis crate outside backend/redis"
             if re.search(r"\w\.lua\b", (root / file.name).read_text()):
                 yield f"{file.name}: names a Lua script outside backend/redis"
