@@ -4,7 +4,7 @@ use crate::client::Client;
 use crate::error::{LostReason, Result};
 use crate::lease::handle::Lease;
 use crate::lease::loss_callback::RunOn;
-use crate::runtime::shutdown::within;
+use crate::runtime::block_with_budget;
 use crate::runtime::sync::Locked;
 use crate::runtime::sys::signals;
 use crate::runtime::{self, Process, callback_threads, event_loop, executor, owner_thread};
@@ -42,7 +42,7 @@ impl Here {
     /// Returns whether this is still the same process. If not, resources created in it must not be used, dropped or
     /// closed.
     pub fn lasts(&self) -> bool {
-        self.0.lasts()
+        self.0.is_current()
     }
 }
 
@@ -53,7 +53,7 @@ impl Task {
     /// Cancels the future by dropping it, which rolls back its work. Its `done` is not called afterwards, unless it is
     /// already running.
     pub fn cancel(&self) {
-        drop(self.take(Process::lasts));
+        drop(self.take(Process::is_current));
     }
 
     fn take(&self, is_current: fn(&Process) -> bool) -> Option<executor::Task<()>> {
@@ -65,7 +65,7 @@ impl Task {
 
 impl Drop for Task {
     fn drop(&mut self) {
-        if let Some(task) = self.take(Process::lasted_lately) {
+        if let Some(task) = self.take(Process::is_current_cached) {
             task.detach();
         }
     }
@@ -80,7 +80,9 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    launch(owner_thread::carry(async move { done(future.await) }), |process, work| process.tasks.start(work))
+    launch(owner_thread::with_current_owner(async move { done(future.await) }), |process, work| {
+        process.executor.spawn(work)
+    })
 }
 
 /// Like [`spawn`], but starts the future on the calling thread, so `done` may run before this returns. If that is the
@@ -90,7 +92,9 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    launch(owner_thread::carry(async move { done(future.await) }), |process, work| event_loop::begin(process, on, work))
+    launch(owner_thread::with_current_owner(async move { done(future.await) }), |process, work| {
+        event_loop::start_call(process, on, work)
+    })
 }
 
 fn launch<F: Future<Output = ()>>(work: F, start: impl FnOnce(&'static Process, F) -> executor::Task<()>) -> Task {
@@ -103,7 +107,7 @@ fn launch<F: Future<Output = ()>>(work: F, start: impl FnOnce(&'static Process, 
 
 /// Returns whether the caller is inside a quorlock task or callback, where blocking calls fail.
 pub fn on_runtime_thread() -> bool {
-    executor::inside() || callback_threads::inside()
+    executor::in_task() || callback_threads::in_user_code()
 }
 
 /// Like [`Lease::on_lost`], but runs `notify` on the executor, which saves a thread. It must only queue a message, and
@@ -117,8 +121,8 @@ pub fn notify_on_lost(lease: &Lease, notify: Box<dyn FnOnce(LostReason) + Send>)
 pub fn close_clients(clients: &[Client], budget: Duration) {
     owner_thread::end_this_thread();
     let clients = clients.to_vec();
-    within(budget, async move {
-        let open = clients.iter().filter_map(|client| client.handle.shut());
+    block_with_budget(budget, async move {
+        let open = clients.iter().filter_map(|client| client.handle.mark_closed());
         join_all(open.map(|client| async move { client.close(Duration::ZERO, true).await })).await;
     });
 }
@@ -132,11 +136,11 @@ pub fn keep_until_exit(lease: &Lease) {
 /// Makes the release of `lease` observe an election's `lock_delay`. Call it when the handle is freed because its
 /// interpreter has ended.
 pub fn apply_lock_delay(lease: &Lease) {
-    lease.holds().for_each(|held| held.rest(held.rest_at_exit()));
+    lease.locks().for_each(|held| held.set_release_delay(held.exit_delay()));
 }
 
 /// Notifies [`release_on_signal`](crate::release_on_signal) that the current one-shot handler of this signal only ends the process, as
 /// Node's own does, and may be replaced. Installs nothing without that opt-in.
 pub fn take_over_signal(signal: i32) {
-    signals::note_hosts_default(signal);
+    signals::allow_replacing_host_handler(signal);
 }

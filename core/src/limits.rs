@@ -34,7 +34,7 @@ pub fn check_count(parameter: &str, count: usize, most: usize) -> Result<()> {
 }
 
 /// Collects up to `max` strings. It stops reading at the first one beyond that, so the iterator may be endless.
-pub(crate) fn collect_texts(
+pub(crate) fn collect_strings(
     parameter: &str,
     items: impl IntoIterator<Item = impl Into<String>>,
     max: usize,

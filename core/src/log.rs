@@ -1,7 +1,7 @@
 //! Log hooks for language bindings. In Rust, use the `tracing` crate instead; the target is `quorlock`.
 
 use crate::runtime::events::{self, HOOK_IS_NONBLOCKING, HOOK_RANK};
-use crate::runtime::{Lasting, PerProcess, callback_threads};
+use crate::runtime::{PerProcess, ProcessLocal, callback_threads};
 use std::fmt::{self, Debug, Write};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock, PoisonError, RwLock};
@@ -53,7 +53,7 @@ type Hook = Box<dyn Fn(&Event) + Send + Sync>;
 /// A forked child has no hook until it sets its own, so it never waits for a lock that one of the parent's threads held.
 static HOOK: PerProcess<RwLock<Option<Hook>>> = PerProcess::new();
 
-impl Lasting for RwLock<Option<Hook>> {}
+impl ProcessLocal for RwLock<Option<Hook>> {}
 
 /// How long [`set_hook`] waits for the previous hook to receive the events that are still queued.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -76,7 +76,7 @@ pub fn set_nonblocking_hook(level: Level, hook: Hook) {
 
 /// Waits up to a second until the hook has received the events so far, so that the program can free what the hook uses.
 pub fn flush() {
-    if !callback_threads::inside() {
+    if !callback_threads::in_user_code() {
         events::flush(FLUSH_TIMEOUT);
     }
 }

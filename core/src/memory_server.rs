@@ -2,10 +2,10 @@
 
 use crate::backend::keys;
 use crate::backend::mode::Mode;
-use crate::backend::redis::memory::{Memory, Server};
+use crate::backend::redis::memory::{MemoryServers, Server};
 use crate::error::{Error, LostReason, Result};
 use crate::lease::client_state::ClientState;
-use crate::net::url::{Location, memory_name};
+use crate::net::url::{Location, parse_memory_name};
 use crate::options::{ClientOptions, check_duration};
 use crate::runtime;
 use std::any::Any;
@@ -33,7 +33,7 @@ impl MemoryServer {
         let url_parts = name.trim().split_once("://").filter(|(scheme, _)| scheme.eq_ignore_ascii_case("memory"));
         // The error omits the name, because it may be another kind of URL with a password.
         let invalid = |reason| Error::invalid("name", "(not shown)", reason);
-        Ok(MemoryServer { name: memory_name(url_parts.map_or(name, |(_, name)| name)).map_err(invalid)? })
+        Ok(MemoryServer { name: parse_memory_name(url_parts.map_or(name, |(_, name)| name)).map_err(invalid)? })
     }
 
     /// Returns the URL to pass to a client.
@@ -50,10 +50,10 @@ impl MemoryServer {
     /// - [`Invalid`](crate::ErrorKind::Invalid): `name` is invalid.
     pub fn expire(&self, name: &str) -> Result<()> {
         let (defaults, clients) = (ClientOptions::default().resolve()?, self.clients()?);
-        keys::check(name, &defaults)?;
+        keys::validate_name(name, &defaults)?;
         let settings = clients.iter().map(|client| &*client.settings).chain([&defaults]);
         let held: Vec<_> =
-            settings.flat_map(|it| Mode::KINDS.map(|mode| keys::in_mode(name, it, mode))).flatten().collect();
+            settings.flat_map(|it| Mode::KINDS.map(|mode| keys::for_mode(name, it, mode))).flatten().collect();
         self.delete_keys(|key| held.iter().any(|keys| key == keys.lock.as_bytes() || key == keys.label.as_bytes()))
     }
 
@@ -95,14 +95,14 @@ impl MemoryServer {
     fn step_clock(&self, by: Duration, direction: i64) -> Result<()> {
         check_duration("by", by)?;
         self.update(|server| {
-            server.keyspace().sweep();
+            server.keyspace().remove_expired();
             server.clock_ahead_us += direction * by.as_micros() as i64;
         })
     }
 
     /// Deletes the matching keys, and marks the leases that depend on them as lost.
     fn delete_keys(&self, matches: impl Fn(&[u8]) -> bool) -> Result<()> {
-        let single_server = self.clients()?.into_iter().filter(|client| client.links.len() == 1);
+        let single_server = self.clients()?.into_iter().filter(|client| client.backends.len() == 1);
         // As with a real expiry, holders lose their leases before the lock is free, so that it never has two holders.
         for lease in single_server.flat_map(|client| client.leases_where(|lease| matches(lease.key().as_bytes()))) {
             lease.lose(LostReason::Expired);
@@ -114,14 +114,14 @@ impl MemoryServer {
     fn clients(&self) -> Result<Vec<Arc<ClientState>>> {
         let (all, url) = (runtime::process()?.clients().into_iter(), self.url());
         let all = all.flat_map(|client| (client as Arc<dyn Any + Send + Sync>).downcast::<ClientState>());
-        Ok(all.filter(|client| client.links.iter().any(|backend| backend.address() == url)).collect())
+        Ok(all.filter(|client| client.backends.iter().any(|backend| backend.address() == url)).collect())
     }
 
     fn update(&self, action: impl FnOnce(&mut Server)) -> Result<()> {
         let process = runtime::process()?;
-        let memory = Memory::of(process)?;
+        let memory = MemoryServers::of(process)?;
         // Run client tasks afterwards, so that they immediately see the replies of a thawed server.
-        process.tasks.run_after(|| memory.with_server(&self.name, action));
+        process.executor.run_after(|| memory.with_server(&self.name, action));
         Ok(())
     }
 }

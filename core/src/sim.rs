@@ -25,7 +25,7 @@ impl Process {
 
     /// Waits until a task is ready, and returns a function that polls it once. That function also makes this the current process.
     pub async fn next_step(self) -> impl FnOnce() {
-        let runnable = self.0.tasks.next_runnable().await;
+        let runnable = self.0.executor.next_runnable().await;
         move || {
             runtime::SIMULATED.set(Some(self.0));
             sys::MACHINE.set(Some(self.1));
@@ -36,7 +36,7 @@ impl Process {
 
 /// Returns the key, the token and the deadline (by [`Machine::now`]) of each lock in `lease`, without side effects.
 pub fn locks(lease: &Lease) -> impl Iterator<Item = (&str, &str, u64)> {
-    lease.holds().map(|held| (held.key(), held.token(), held.deadline().0))
+    lease.locks().map(|held| (held.key(), held.token(), held.deadline().0))
 }
 
 /// Returns the Redis Cluster hash slot of `key`.

@@ -3,7 +3,7 @@
 
 use crate::fuzz::seeded;
 use proptest::prelude::*;
-use quorlock::memory_parts::{Engine, Interpreter, Said};
+use quorlock::memory_parts::{Engine, Interpreter, Reply};
 use quorlock_tests::{Connection, Reply as JsonReply, Server, ms};
 use serde_json::{Value, json};
 use std::cell::RefCell;
@@ -112,14 +112,14 @@ fn text_of(script: &str) -> String {
     text.lines().map(|line| line.strip_prefix("-- include ").map_or_else(|| format!("{line}\n"), text_of)).collect()
 }
 
-fn as_json(said: Said) -> JsonReply {
+fn as_json(said: Reply) -> JsonReply {
     Ok(match said {
-        Said::Nil => Value::Null,
-        Said::Int(number) => json!(number),
-        Said::Text(text) => json!(String::from_utf8_lossy(&text)),
-        Said::Status(word) => json!(word),
-        Said::Error(why) => return Err(why),
-        Said::List(items) | Said::Push(items) => items.into_iter().map(as_json).collect::<Result<_, _>>()?,
+        Reply::Nil => Value::Null,
+        Reply::Int(number) => json!(number),
+        Reply::Text(text) => json!(String::from_utf8_lossy(&text)),
+        Reply::Status(word) => json!(word),
+        Reply::Error(why) => return Err(why),
+        Reply::List(items) | Reply::Push(items) => items.into_iter().map(as_json).collect::<Result<_, _>>()?,
     })
 }
 
@@ -139,7 +139,7 @@ impl Pair {
     }
 
     fn on_real(&mut self, script: &str, words: &[&str]) -> JsonReply {
-        let (script, now) = (format!("{STILL}{script}"), self.engine.space.now_us.to_string());
+        let (script, now) = (format!("{STILL}{script}"), self.engine.keyspace.now_us.to_string());
         self.real.call(&[&["EVAL", &script], words, &[&now]].concat()).unwrap().map_err(kind)
     }
 
@@ -149,7 +149,7 @@ impl Pair {
 
     /// `modes`: what stands behind the tokens. The client of the last one does not listen.
     fn word(&mut self, word: &str, chance: usize, modes: &[&str; 4]) -> String {
-        let (choices, now) = (word.split('|').collect::<Vec<_>>(), self.engine.space.now_us);
+        let (choices, now) = (word.split('|').collect::<Vec<_>>(), self.engine.keyspace.now_us);
         let (word, chance) = (choices[chance % choices.len()], chance / choices.len());
         match word {
             "_" => String::new(),
@@ -170,7 +170,7 @@ impl Pair {
         let all: Vec<_> = ["8"].into_iter().chain(KEYS.split(' ')).collect();
         if let ["pass", time] = words {
             self.on_real(PASS, &[&all[..], &[time]].concat()).unwrap();
-            self.engine.space.now_us += time.parse::<i64>().unwrap() * 1000;
+            self.engine.keyspace.now_us += time.parse::<i64>().unwrap() * 1000;
         } else {
             let [real, simulated] = match words[0].starts_with(char::is_uppercase) {
                 true => self.both("return redis.pcall(unpack(ARGV))", &[&["0"], words].concat()),
@@ -198,15 +198,15 @@ fn compare(folder: &str, modes: [&str; 4], steps: Vec<&'static str>) {
     seeded(40, traces, |trace| {
         let pair = &mut *pair.borrow_mut();
         pair.real.call(&["FLUSHALL"]).unwrap().unwrap();
-        let space = &mut pair.engine.space;
+        let space = &mut pair.engine.keyspace;
         (space.keys, space.published, space.now_us) = (Default::default(), vec![], 1_800_000_000_000_123);
         for (step, chances) in trace {
             let words = step.split(' ').zip(chances.into_iter().cycle());
             let words: Vec<_> = words.map(|(word, chance)| pair.word(word, chance.into(), &modes)).collect();
             pair.step(folder, &words.iter().map(String::as_str).collect::<Vec<_>>())?;
         }
-        let published = pair.engine.space.published.iter().flat_map(|(channel, text)| [channel, text]);
-        let published = as_json(Said::List(published.map(Said::text).collect()));
+        let published = pair.engine.keyspace.published.iter().flat_map(|(channel, text)| [channel, text]);
+        let published = as_json(Reply::List(published.map(Reply::text).collect()));
         prop_assert_eq!(pair.real.call(&["LRANGE", "published", "0", "-1"]).unwrap(), published);
         Ok(())
     });

@@ -4,7 +4,7 @@ use super::fence_gate::{MAX_FENCE, check_fence};
 use super::handle::{Atomic, backend, check_key, check_keys, check_ttl};
 use crate::backend::atomic::FencedReply;
 use crate::backend::value::Value;
-use crate::error::{Error, ErrorKind, Outcome, Result, abridge};
+use crate::error::{Error, ErrorKind, Outcome, Result, truncate_middle};
 use crate::limits::{MAX_ARGUMENTS, check_count};
 use std::time::Duration;
 
@@ -56,7 +56,7 @@ impl Atomic {
         }
         match self.run("update", keys[0], |context| backend(context).fenced_update(keys, fence, script, args)).await? {
             FencedReply::Admitted(result) => result.map_err(|cause| {
-                let message = format!("the script failed: {}", abridge(cause));
+                let message = format!("the script failed: {}", truncate_middle(cause));
                 Error::new(ErrorKind::Refused, message).with_name(keys[0]).with_outcome(Outcome::Unknown)
             }),
             FencedReply::Stale(current) => Err(stale(keys[0], fence, current)),

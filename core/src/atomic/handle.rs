@@ -2,11 +2,11 @@
 
 use super::transaction::KeyQueues;
 use crate::backend::atomic::{AtomicUpdates, UnsupportedCommands, Update, UpdateError};
-use crate::error::{Error, Result, ServerReport, abridge, summary};
-use crate::lease::client_handle::{ClientHandle, Open};
+use crate::error::{Error, Result, ServerReport, summary, truncate_middle};
+use crate::lease::client_handle::{ClientHandle, ContextRef};
 use crate::limits::{MAX_KEY_BYTES, MAX_KEYS, check_count};
 use crate::options::check_duration;
-use crate::quorum::context::{ClientContext, closed};
+use crate::quorum::context::{ClientContext, closed_error};
 use crate::runtime::{self, clock::Moment};
 use std::collections::HashSet;
 use std::fmt;
@@ -55,14 +55,14 @@ pub(super) struct LocalState {
 
 impl Atomic {
     /// Returns the client's state in this process, unless the client is a quorum or does not use Redis.
-    pub(super) fn context(&self) -> Result<Open> {
-        self.client.needs_redis("an atomic update")?;
-        let servers = self.client.servers();
+    pub(super) fn context(&self) -> Result<ContextRef> {
+        self.client.require_redis("an atomic update")?;
+        let servers = self.client.server_count();
         if servers > 1 {
             let why = "atomic updates need a single-server client: the servers of a quorum do not share data";
             return Err(Error::invalid("servers", servers, why));
         }
-        self.client.base()
+        self.client.context()
     }
 
     /// Sends a request from the runtime. Its error reads `cannot OPERATION "KEY"`.
@@ -79,7 +79,7 @@ impl Atomic {
 }
 
 pub(super) fn backend(context: &ClientContext) -> &dyn AtomicUpdates {
-    context.links[0].atomic_updates().expect("the client uses Redis")
+    context.backends[0].atomic_updates().expect("the client uses Redis")
 }
 
 /// Like [`Atomic::run`], for a caller that is on the runtime already.
@@ -100,18 +100,18 @@ pub(super) fn to_error(
         UpdateError::Other(error) => return error,
     };
     // The server's message may quote a long key or argument.
-    let report = ServerReport { address: context.links[0].address().to_owned(), cause: abridge(cause) };
-    Error::cannot(kind, operation, summary::of_server(&report))
+    let report = ServerReport { address: context.backends[0].address().to_owned(), cause: truncate_middle(cause) };
+    Error::cannot(kind, operation, summary::describe_server(&report))
         .with_name(key)
         .with_servers(vec![report])
-        .with_effort(1, context.clock.now().since(began))
+        .with_attempts(1, context.clock.now().since(began))
         .with_outcome(outcome)
 }
 
 /// Fails if the client is closed, or if `event` happened in another process, whose connections are useless here.
 pub(super) fn check_usable(context: &ClientContext, event: &str) -> Result<()> {
     context.check_process(event)?;
-    if context.is_closed() { Err(closed()) } else { Ok(()) }
+    if context.is_closed() { Err(closed_error()) } else { Ok(()) }
 }
 
 pub(super) fn check_key(parameter: &str, key: &str) -> Result<()> {

@@ -5,8 +5,8 @@
 use super::handle::{Atomic, backend, check_key, check_ttl, check_usable, send, to_error};
 use crate::backend::atomic::{Kind, Shadow, UpdateError};
 use crate::error::{Error, ErrorKind, Outcome, Result};
-use crate::lease::client_handle::Open;
-use crate::runtime::{self, Lasting};
+use crate::lease::client_handle::ContextRef;
+use crate::runtime::{self, ProcessLocal};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,7 +25,7 @@ pub struct Replacement {
 }
 
 struct State {
-    context: Open,
+    context: ContextRef,
     shadow: Shadow,
     ttl: Option<Duration>,
     /// The size of what has been added so far. `None` once the replacement is committed or aborted.
@@ -208,7 +208,7 @@ impl State {
 
 impl Drop for State {
     fn drop(&mut self) {
-        if self.context.lasts() {
+        if self.context.is_current() {
             self.delete_shadow();
         }
     }

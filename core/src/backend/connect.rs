@@ -7,21 +7,21 @@ use crate::net::endpoint::Endpoint;
 #[cfg(feature = "_stores")]
 use crate::{
     backend::database::Adapter,
-    net::url::{Kind, Location},
+    net::url::{DatabaseKind, Location},
 };
 use std::sync::Arc;
 
 /// Creates one backend for each endpoint. They connect on first use.
 pub(crate) fn backends(endpoints: Vec<Endpoint>, setup: &Setup) -> Vec<Arc<dyn Backend>> {
     #[cfg(feature = "_stores")]
-    if let Location::Store(url) = &endpoints[0].address.place {
+    if let Location::Database(url) = &endpoints[0].address.location {
         let create = match url.kind {
             #[cfg(feature = "postgresql")]
-            Kind::PostgreSql => Adapter::<super::postgres::PostgreSql>::create,
+            DatabaseKind::PostgreSql => Adapter::<super::postgres::PostgreSql>::create,
             #[cfg(feature = "etcd")]
-            Kind::Etcd => Adapter::<super::etcd::Etcd>::create,
+            DatabaseKind::Etcd => Adapter::<super::etcd::Etcd>::create,
             #[cfg(feature = "mysql")]
-            Kind::MySql => Adapter::<super::mysql::MySql>::create,
+            DatabaseKind::MySql => Adapter::<super::mysql::MySql>::create,
             #[allow(unreachable_patterns, reason = "unreachable with all features")]
             _ => unreachable!("the URL of a disabled backend is refused"),
         };

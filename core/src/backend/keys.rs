@@ -34,30 +34,30 @@ pub(crate) struct KeyNames {
 const RESERVED_SUFFIXES: [&str; 7] = [":fence", ":queue", ":label", ":rate", ":semaphore", ":rw", ":result"];
 
 /// Validates `name` and returns its key for something other than an exclusive lock, such as a rate limit.
-pub(crate) fn side(name: &str, settings: &ClientSettings, suffix: &str) -> Result<String> {
-    check(name, settings)?;
+pub(crate) fn side_key(name: &str, settings: &ClientSettings, suffix: &str) -> Result<String> {
+    validate_name(name, settings)?;
     Ok(format!("{}:{suffix}", base(name, settings)))
 }
 
 /// Validates `name` and returns the keys of its exclusive lock.
-pub(crate) fn of(name: &str, settings: &ClientSettings) -> Result<Keys> {
-    check(name, settings)?;
+pub(crate) fn for_lock(name: &str, settings: &ClientSettings) -> Result<Keys> {
+    validate_name(name, settings)?;
     Ok(Keys::exclusive(name, settings))
 }
 
 /// Like [`for_lock`], but with `exact_keys` it accepts any name, as do the libraries that the drop-ins replace.
-pub(crate) fn of_drop_in(name: &str, settings: &ClientSettings) -> Result<Keys> {
-    if settings.exact_keys { Ok(Keys::exclusive(name, settings)) } else { of(name, settings) }
+pub(crate) fn for_drop_in(name: &str, settings: &ClientSettings) -> Result<Keys> {
+    if settings.exact_keys { Ok(Keys::exclusive(name, settings)) } else { for_lock(name, settings) }
 }
 
-pub(crate) fn check(name: &str, settings: &ClientSettings) -> Result<()> {
+pub(crate) fn validate_name(name: &str, settings: &ClientSettings) -> Result<()> {
     let Some(reason) = unusable_in_keys(name, settings) else { return Ok(()) };
     // With `exact_keys` such a name is hashed. It must still not be a key that belongs to another lock.
     let could_be_side_key = name.starts_with(&settings.prefix) && has_reserved_suffix(name);
     if settings.exact_keys && (1..=MAX_NAME_BYTES).contains(&name.len()) && !could_be_side_key {
         return Ok(());
     }
-    Err(Error::invalid("name", format_args!("{:?}", shorten(name)), &reason))
+    Err(Error::invalid("name", format_args!("{:?}", truncate(name)), &reason))
 }
 
 /// Returns the reason why this name cannot be part of a side key, if there is one.
@@ -83,15 +83,15 @@ fn has_reserved_suffix(name: &str) -> bool {
 }
 
 /// Validates `name` and returns its keys in this mode.
-pub(crate) fn in_mode(name: &str, settings: &ClientSettings, mode: Mode) -> Result<Keys> {
+pub(crate) fn for_mode(name: &str, settings: &ClientSettings, mode: Mode) -> Result<Keys> {
     match mode.key_suffix() {
-        None => of(name, settings),
-        Some(suffix) => Ok(Keys::new(&side(name, settings, suffix)?, None, mode)),
+        None => for_lock(name, settings),
+        Some(suffix) => Ok(Keys::new(&side_key(name, settings, suffix)?, None, mode)),
     }
 }
 
 /// Returns the keys of the lock at `key`, or `None` if this client could not have used that key.
-pub(crate) fn at(key: &str, settings: &ClientSettings, mode: Mode) -> Option<Keys> {
+pub(crate) fn from_lock_key(key: &str, settings: &ClientSettings, mode: Mode) -> Option<Keys> {
     if settings.exact_keys && mode == Mode::Exclusive {
         Some(Keys::exclusive(key, settings))
     } else {
@@ -100,7 +100,7 @@ pub(crate) fn at(key: &str, settings: &ClientSettings, mode: Mode) -> Option<Key
 }
 
 /// Returns the name of the lock that `key` belongs to, if the key's existence suggests that the lock has holders or waiters.
-pub(crate) fn name_in<'a>(key: &'a str, settings: &ClientSettings) -> Option<&'a str> {
+pub(crate) fn name_from_key<'a>(key: &'a str, settings: &ClientSettings) -> Option<&'a str> {
     let strip = |key: &'a str, any_of: &[&str]| any_of.iter().find_map(|end| key.strip_suffix(end)).unwrap_or(key);
     // With `exact_keys`, the lock's own key has no prefix, so a scan finds only its side keys.
     let suffixes = if settings.exact_keys { &[":queue", ":fence"][..] } else { &[":queue"] };
@@ -155,13 +155,13 @@ fn base(name: &str, settings: &ClientSettings) -> String {
 }
 
 /// Returns the start of a name that may be too long for a message.
-pub(crate) fn shorten(text: &str) -> String {
+pub(crate) fn truncate(text: &str) -> String {
     text.char_indices().nth(64).map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::of as keys;
+    use super::for_lock as keys;
     use super::*;
     use crate::error::ErrorKind;
     use crate::options::ClientOptions;
@@ -185,12 +185,12 @@ mod tests {
     fn name_is_recovered_from_its_keys() {
         let s = settings();
         for name in ["a", "a:fence", "a:queue", "x{y}z", "{a}{b}", "{}x", "a}b", "client:1"] {
-            for keys in Mode::KINDS.map(|mode| in_mode(name, &s, mode).unwrap()) {
-                assert_eq!(keys.all().map(|key| name_in(key, &s)), [Some(name), None, None, Some(name)]);
+            for keys in Mode::KINDS.map(|mode| for_mode(name, &s, mode).unwrap()) {
+                assert_eq!(keys.all().map(|key| name_from_key(key, &s)), [Some(name), None, None, Some(name)]);
             }
         }
         for other in ["lock:client:12", "lock:{a}:rate:queue", "lock:{a}:result", "{a}"] {
-            assert_eq!(name_in(other, &s), None);
+            assert_eq!(name_from_key(other, &s), None);
         }
     }
 
@@ -208,9 +208,9 @@ mod tests {
         let s = ClientOptions { exact_keys: Some(true), ..Default::default() }.resolve().unwrap();
         let mut seen = std::collections::HashSet::new();
         for name in ["", "}", "a}b", "a{}", "{a}", "{a}:queue", "{a}:fence", "lock:{b}:queue", &"x".repeat(5000)] {
-            let k = of_drop_in(name, &s).unwrap();
+            let k = for_drop_in(name, &s).unwrap();
             assert_eq!(k.lock, name);
-            assert_eq!(at(name, &s, Mode::Exclusive), Some(k.clone()));
+            assert_eq!(from_lock_key(name, &s, Mode::Exclusive), Some(k.clone()));
             for key in k.all().into_iter().chain(k.default_keys.iter().flatten().map(String::as_str)) {
                 assert_eq!(hash_slot(key), hash_slot(name), "{key}");
             }

@@ -20,8 +20,8 @@ pub(crate) enum Mode {
     Exclusive,
     /// `count` of a semaphore's `total` permits.
     Permits {
-        take: u32,
-        of: u32,
+        count: u32,
+        total: u32,
     },
     Read,
     Write,
@@ -32,7 +32,7 @@ const BASE_TOKEN_LEN: usize = 73;
 
 impl Mode {
     /// One mode for each set of keys that a name can have, starting with the exclusive lock.
-    pub(crate) const KINDS: [Mode; 3] = [Mode::Exclusive, Mode::Write, Mode::Permits { take: 1, of: 1 }];
+    pub(crate) const KINDS: [Mode; 3] = [Mode::Exclusive, Mode::Write, Mode::Permits { count: 1, total: 1 }];
 
     /// The suffix of the keys in this mode. An exclusive lock has none.
     pub(crate) fn key_suffix(self) -> Option<&'static str> {
@@ -47,25 +47,25 @@ impl Mode {
     pub(crate) fn append_to(self, token: &mut String) {
         match self {
             Mode::Exclusive => {}
-            Mode::Permits { take: 1, of: total } => token.push_str(&total.to_string()),
+            Mode::Permits { count: 1, total } => token.push_str(&total.to_string()),
             // Versions that support only one permit per lease read this as a decimal number.
-            Mode::Permits { take: count, of: total } => token.push_str(&format!("{}.{count}", total - count)),
+            Mode::Permits { count, total } => token.push_str(&format!("{}.{count}", total - count)),
             Mode::Read => token.push('r'),
             Mode::Write => token.push('w'),
         }
     }
 
     /// Returns the mode of a token, or `None` if the token is malformed.
-    pub(crate) fn of(token: &str) -> Option<Mode> {
+    pub(crate) fn from_token(token: &str) -> Option<Mode> {
         match token.split_at_checked(BASE_TOKEN_LEN)?.1 {
             "" => Some(Mode::Exclusive),
             "r" => Some(Mode::Read),
             "w" => Some(Mode::Write),
             permits => match permits.split_once('.') {
-                None => Some(Mode::Permits { take: 1, of: permits.parse().ok()? }),
+                None => Some(Mode::Permits { count: 1, total: permits.parse().ok()? }),
                 Some((others, count)) => {
                     let (others, count) = (others.parse::<u32>().ok()?, count.parse().ok()?);
-                    Some(Mode::Permits { take: count, of: others.checked_add(count)? })
+                    Some(Mode::Permits { count, total: others.checked_add(count)? })
                 }
             },
         }
@@ -79,17 +79,17 @@ mod tests {
     #[test]
     fn mode_round_trips_through_a_token() {
         let permits = [(1, 1), (1, u32::MAX), (3, 4), (4, 4), (10, 20), (100, 101)];
-        let permits = permits.map(|(count, total)| Mode::Permits { take: count, of: total });
+        let permits = permits.map(|(count, total)| Mode::Permits { count, total });
         for mode in [Mode::Exclusive, Mode::Read, Mode::Write].into_iter().chain(permits) {
             let mut token = "a".repeat(BASE_TOKEN_LEN);
             mode.append_to(&mut token);
-            assert_eq!(Mode::of(&token), Some(mode));
+            assert_eq!(Mode::from_token(&token), Some(mode));
         }
         let malformed = ["x", "1.", "4294967295.1"].map(|suffix| format!("{}{suffix}", "a".repeat(BASE_TOKEN_LEN)));
         for invalid in
             ["", "a", &"a".repeat(BASE_TOKEN_LEN - 1)].into_iter().chain(malformed.iter().map(String::as_str))
         {
-            assert_eq!(Mode::of(invalid), None, "{invalid}");
+            assert_eq!(Mode::from_token(invalid), None, "{invalid}");
         }
     }
 }

@@ -66,7 +66,7 @@ impl Registration {
     }
 
     /// Writes the registration on a new connection, and then every hour. The first poll queues the first write. Never returns.
-    pub(crate) async fn keep<T, F>(&self, server: &str, write: impl Fn() -> F)
+    pub(crate) async fn maintain<T, F>(&self, server: &str, write: impl Fn() -> F)
     where
         F: Future<Output = Result<T, BackendError>>,
     {
@@ -85,13 +85,13 @@ impl Registration {
     }
 
     /// Stops further writes.
-    pub(crate) fn end(&self) {
+    pub(crate) fn stop(&self) {
         self.stopped.store(true, Ordering::Release);
     }
 }
 
 /// Parses a registration of any version or language. Missing and malformed fields are `None`.
-pub(crate) fn read(text: &str) -> Holder {
+pub(crate) fn parse(text: &str) -> Holder {
     let field = |name| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
     let since = field("since").and_then(|ms| ms.parse().ok()).map(Duration::from_millis);
     Holder {
@@ -123,7 +123,7 @@ mod tests {
         let uuid = uuid::Uuid::new_v4();
         let registration = Registration::new(&settings(), &uuid, 1_764_547_200_123_456);
         assert_eq!(registration.key, format!("lock:client:{}", uuid.simple()));
-        let holder = read(&registration.text);
+        let holder = parse(&registration.text);
         assert_eq!(holder.host, Some(host_name()));
         assert_eq!(holder.pid, Some(std::process::id()));
         assert_eq!(holder.language.as_deref(), Some("python"));
@@ -136,10 +136,10 @@ mod tests {
     #[test]
     fn malformed_and_unknown_fields_are_ignored() {
         for text in ["", "nonsense", "host", "pid=x\nsince=-1\n", "since=18446744073709551615", "hostname=a"] {
-            let holder = read(text);
+            let holder = parse(text);
             assert_eq!((holder.host, holder.pid), (None, None), "{text}");
         }
-        let newer = read("shoe=9\nhost=a=b\r\npid=7\nsince=1000");
+        let newer = parse("shoe=9\nhost=a=b\r\npid=7\nsince=1000");
         assert_eq!((newer.host.as_deref(), newer.pid), (Some("a=b"), Some(7)));
         assert_eq!(newer.since, Some(UNIX_EPOCH + Duration::from_secs(1)));
         assert_eq!(newer.language, None);

@@ -17,7 +17,7 @@ const LINGER: Duration = Duration::from_secs(5);
 const IDLE_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
 /// Returns a process-wide unique ID for a connection. Waiters compare it to notice that their messages now come over another connection.
-pub(crate) fn generation() -> u64 {
+pub(crate) fn next_generation() -> u64 {
     static NEXT: AtomicU64 = AtomicU64::new(1);
     NEXT.fetch_add(1, Ordering::Relaxed)
 }
@@ -28,7 +28,7 @@ pub(crate) enum SubscriptionState {
     #[default]
     Pending,
     /// Confirmed on the connection with this generation.
-    On(u64),
+    Confirmed(u64),
     /// Refused on this connection: missing permission, no RESP3, or no push messages.
     Refused(String),
 }
@@ -79,7 +79,7 @@ pub(crate) struct Subscription {
 
 impl Subscriptions {
     /// Subscribes to a channel, unless it is subscribed already.
-    pub(crate) fn listen(self: &Arc<Subscriptions>, name: &str) -> Subscription {
+    pub(crate) fn add_subscriber(self: &Arc<Subscriptions>, name: &str) -> Subscription {
         let mut channels = self.channels.locked();
         let channel = channels.entry(name.to_owned()).or_insert_with(|| {
             self.changed.notify_one();
@@ -89,10 +89,10 @@ impl Subscriptions {
     }
 
     /// Like [`Subscriptions::add_subscriber`], but only if the server has already confirmed the subscription.
-    pub(crate) fn join(self: &Arc<Subscriptions>, name: &str) -> Option<Subscription> {
+    pub(crate) fn join_if_confirmed(self: &Arc<Subscriptions>, name: &str) -> Option<Subscription> {
         let mut channels = self.channels.locked();
         let channel = channels.get_mut(name)?;
-        let is_confirmed = matches!(channel.cell.current.locked().state, SubscriptionState::On(_));
+        let is_confirmed = matches!(channel.cell.current.locked().state, SubscriptionState::Confirmed(_));
         is_confirmed.then(|| self.join_channel(name, channel))
     }
 
@@ -102,7 +102,7 @@ impl Subscriptions {
         Subscription { subscriptions: self.clone(), name: name.to_owned(), cell, seen_version: u64::MAX }
     }
 
-    pub(super) fn set(&self, name: &str, state: SubscriptionState) {
+    pub(super) fn set_state(&self, name: &str, state: SubscriptionState) {
         if let Some(channel) = self.channels.locked().get(name) {
             channel.cell.set(state);
         }
@@ -111,7 +111,7 @@ impl Subscriptions {
     /// Waits until a subscription is pending.
     #[cfg(feature = "_stores")]
     pub(crate) async fn subscription_needed(&self) {
-        while self.plan().0.is_empty() {
+        while self.pending_changes().0.is_empty() {
             self.changed.notified().await;
         }
     }
@@ -120,7 +120,7 @@ impl Subscriptions {
     #[cfg(feature = "_stores")]
     pub(crate) async fn hold_state(&self, state: SubscriptionState) {
         loop {
-            let (.., next) = self.plan();
+            let (.., next) = self.pending_changes();
             self.channels.locked().values().for_each(|channel| channel.cell.set(state.clone()));
             if self.channels.locked().is_empty() {
                 return;
@@ -131,7 +131,7 @@ impl Subscriptions {
 
     /// Returns the channels to subscribe to, those to unsubscribe from, and when to call again. A channel that becomes idle meanwhile
     /// lingers longer.
-    pub(super) fn plan(&self) -> (Vec<String>, Vec<String>, Instant) {
+    pub(super) fn pending_changes(&self) -> (Vec<String>, Vec<String>, Instant) {
         let now = Instant::now();
         let mut channels = self.channels.locked();
         let interval = if channels.is_empty() { IDLE_INTERVAL } else { LINGER };
@@ -143,7 +143,7 @@ impl Subscriptions {
                 next = next.min(expiry);
             }
             match channel.cell.current.locked().state {
-                SubscriptionState::On(_) if !keep => idle.push(name.clone()),
+                SubscriptionState::Confirmed(_) if !keep => idle.push(name.clone()),
                 SubscriptionState::Pending if keep => pending.push(name.clone()),
                 _ => {}
             }
@@ -159,19 +159,19 @@ impl Subscriptions {
 
     /// Wakes all subscribers, because their messages may now come from another node. With `missed_messages`, it also changes the
     /// generation, as if the connection had been replaced.
-    pub(crate) fn stir(&self, missed_messages: bool) {
+    pub(crate) fn wake_all(&self, missed_messages: bool) {
         for channel in self.channels.locked().values() {
             let mut current = channel.cell.current.locked();
             current.version += 1;
-            if missed_messages && let SubscriptionState::On(id) = &mut current.state {
-                *id = generation();
+            if missed_messages && let SubscriptionState::Confirmed(id) = &mut current.state {
+                *id = next_generation();
             }
             channel.cell.changed.notify_waiters();
         }
     }
 
     /// Resets all subscriptions to pending after the connection is lost, and drops the idle ones.
-    pub(crate) fn forget_connection(&self) {
+    pub(crate) fn connection_lost(&self) {
         self.channels.locked().retain(|_, channel| {
             channel.cell.set(SubscriptionState::Pending);
             channel.subscribers > 0
@@ -180,7 +180,7 @@ impl Subscriptions {
 }
 
 impl Subscription {
-    pub(crate) fn is_on(&self, subscriptions: &Arc<Subscriptions>) -> bool {
+    pub(crate) fn belongs_to(&self, subscriptions: &Arc<Subscriptions>) -> bool {
         Arc::ptr_eq(&self.subscriptions, subscriptions)
     }
 
@@ -189,14 +189,14 @@ impl Subscription {
     }
 
     /// Returns the state, and marks it as seen for [`Subscription::changed`].
-    pub(crate) fn now(&mut self) -> SubscriptionState {
+    pub(crate) fn observe(&mut self) -> SubscriptionState {
         let current = self.cell.current.locked();
         self.seen_version = current.version;
         current.state.clone()
     }
 
     /// Returns the state without marking it as seen.
-    pub(crate) fn peek(&self) -> SubscriptionState {
+    pub(crate) fn state(&self) -> SubscriptionState {
         self.cell.current.locked().state.clone()
     }
 

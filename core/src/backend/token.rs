@@ -10,7 +10,7 @@ const EXACT_KEYS_MARKER: [u8; 4] = [0xe8, 0xac, 0x7e, 0x8a];
 pub(crate) const NO_CLIENT: &str = "00000000000000000000000000000000";
 
 /// Returns `CLIENT.RANDOM` followed by the lock's mode. `RANDOM` is 20 bytes in hex. The server derives a waiter's channel from `CLIENT`.
-pub(crate) fn fresh(rng: &dyn Rng, client: &uuid::Uuid, keys: &Keys) -> String {
+pub(crate) fn generate(rng: &dyn Rng, client: &uuid::Uuid, keys: &Keys) -> String {
     let mut bytes = [0; 20];
     rng.fill(&mut bytes);
     if keys.default_keys.is_some() {
@@ -29,7 +29,7 @@ pub(crate) fn fresh(rng: &dyn Rng, client: &uuid::Uuid, keys: &Keys) -> String {
 }
 
 /// Whether this client generated the token.
-pub(crate) fn is_of(token: &[u8], client: &uuid::Uuid) -> bool {
+pub(crate) fn belongs_to(token: &[u8], client: &uuid::Uuid) -> bool {
     token.starts_with(client.simple().encode_lower(&mut [0; 32]).as_bytes())
 }
 
@@ -41,11 +41,11 @@ mod tests {
     #[test]
     fn tokens_are_long_and_unique() {
         let client = uuid::Uuid::new_v4();
-        let keys = crate::backend::keys::of("a", &crate::ClientOptions::default().resolve().unwrap()).unwrap();
-        let a = fresh(&SystemRng, &client, &keys);
+        let keys = crate::backend::keys::for_lock("a", &crate::ClientOptions::default().resolve().unwrap()).unwrap();
+        let a = generate(&SystemRng, &client, &keys);
         assert_eq!(a.len(), 32 + 1 + 40);
         assert!(a.starts_with(&client.simple().to_string()));
-        assert_ne!(a, fresh(&SystemRng, &client, &keys));
-        assert!((0.0..1.0).contains(&SystemRng.unit()));
+        assert_ne!(a, generate(&SystemRng, &client, &keys));
+        assert!((0.0..1.0).contains(&SystemRng.fraction()));
     }
 }

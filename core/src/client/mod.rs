@@ -106,9 +106,9 @@ impl Client {
     /// a year. An unreachable server is not an error: its status has the cause.
     pub async fn ping(&self, timeout: Duration) -> Result<Vec<ServerStatus>> {
         options::check_duration("timeout", timeout)?;
-        let client = self.handle.shared()?.clone();
+        let client = self.handle.state()?.clone();
         runtime::run(Box::pin(async move {
-            let pings = client.links.iter().map(|backend| async {
+            let pings = client.backends.iter().map(|backend| async {
                 let (answer, role, guarded) = match backend.ping(timeout).await {
                     Ok(Pong { round_trip, role, guarded }) => (Ok(round_trip), role, guarded),
                     Err(BackendError { cause, code, .. }) => (Err(cause), code, None),
@@ -137,9 +137,9 @@ impl Client {
     /// # Cancel safety
     /// Dropping the future does not stop the shutdown.
     pub async fn close(&self, drain: Duration) -> Result<()> {
-        let Some(client) = self.handle.shut() else { return Ok(()) };
-        client.reach(if drain.is_zero() { Stage::Closed } else { Stage::Draining });
-        runtime::run_to_end(Box::pin(async move {
+        let Some(client) = self.handle.mark_closed() else { return Ok(()) };
+        client.advance_to(if drain.is_zero() { Stage::Closed } else { Stage::Draining });
+        runtime::run_to_completion(Box::pin(async move {
             client.close(drain.min(options::MAX_DURATION), false).await;
             Ok(())
         }))
@@ -149,8 +149,8 @@ impl Client {
     /// Returns this client's counters and histograms for the current process. This makes no network call, and also works on a closed
     /// client. The result has no lock names, so its size is bounded.
     pub fn stats(&self) -> Stats {
-        match self.handle.used() {
-            Some(client) => client.counters.snapshot(client.links.iter().map(|backend| backend.stats()).collect()),
+        match self.handle.existing_state() {
+            Some(client) => client.counters.snapshot(client.backends.iter().map(|backend| backend.stats()).collect()),
             None => {
                 let server = |address| ServerStats { address, ..ServerStats::default() };
                 Stats { servers: self.addresses().into_iter().map(server).collect(), ..Stats::default() }
@@ -165,7 +165,7 @@ impl Client {
 
     /// Returns whether [`Client::close`] has been called.
     pub fn closed(&self) -> bool {
-        self.handle.closed()
+        self.handle.is_closed()
     }
 
     /// Returns a handle to this client that is scoped to one request.

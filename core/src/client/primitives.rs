@@ -5,7 +5,7 @@ use crate::atomic::Atomic;
 use crate::backend::{keys, mode::Mode};
 use crate::error::Result;
 use crate::lease::handle::Lease;
-use crate::limits::{MAX_NAMES, collect_texts};
+use crate::limits::{MAX_NAMES, collect_strings};
 use crate::options::{LockOptions, Wait};
 use crate::primitives::admin::inspect::{self, LockInfo};
 use crate::primitives::admin::status::{self, Names, Status};
@@ -63,7 +63,7 @@ impl Client {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn inspect(&self, name: &str) -> Result<LockInfo> {
-        let keys = keys::of(name, self.handle.settings())?;
+        let keys = keys::for_lock(name, self.handle.settings())?;
         self.handle.run(name, |client| async move { Ok(inspect::inspect(&client, &keys).await?.0) }).await
     }
 
@@ -71,7 +71,7 @@ impl Client {
     ///
     /// Errors and cancel safety are as for [`Client::inspect`].
     pub async fn status(&self, name: &str) -> Result<Status> {
-        let [lock, rw, permits] = Mode::KINDS.map(|mode| keys::in_mode(name, self.handle.settings(), mode));
+        let [lock, rw, permits] = Mode::KINDS.map(|mode| keys::for_mode(name, self.handle.settings(), mode));
         let keys = [lock?, rw?, permits?];
         self.handle.run(name, |client| async move { status::status(&client, &keys).await }).await
     }
@@ -87,7 +87,7 @@ impl Client {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn names(&self, beginning: &str) -> Result<Names> {
-        let (client, prefix) = (self.handle.shared()?.clone(), beginning.to_owned());
+        let (client, prefix) = (self.handle.state()?.clone(), beginning.to_owned());
         runtime::run(Box::pin(async move { status::names(&client, &prefix).await })).await
     }
 
@@ -144,7 +144,7 @@ impl Client {
     /// - [`Invalid`](crate::ErrorKind::Invalid): `names` is empty, has over 1000 entries or names a lock twice, or a
     ///   name or option is invalid.
     pub fn lock_all(&self, names: impl IntoIterator<Item = impl Into<String>>, options: LockOptions) -> Result<Lock> {
-        Lock::all(&self.handle, collect_texts("names", names, MAX_NAMES)?, options)
+        Lock::all(&self.handle, collect_strings("names", names, MAX_NAMES)?, options)
     }
 
     /// Creates a handle for the token bucket `name`, without a network call.

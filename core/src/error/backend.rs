@@ -27,7 +27,7 @@ pub(crate) struct Redirect {
     pub host: String,
     pub port: u16,
     /// An `ASK` redirect applies only to this request, because the slot is still migrating.
-    pub once: bool,
+    pub is_ask: bool,
 }
 
 impl BackendError {

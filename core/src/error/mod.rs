@@ -205,7 +205,7 @@ impl Error {
         self
     }
 
-    pub(crate) fn with_effort(mut self, attempts: u32, elapsed: Duration) -> Error {
+    pub(crate) fn with_attempts(mut self, attempts: u32, elapsed: Duration) -> Error {
         self.0.attempts = attempts;
         self.0.elapsed = elapsed;
         self
@@ -216,7 +216,7 @@ impl Error {
         self
     }
 
-    pub(crate) fn of_deadlock(mut self) -> Error {
+    pub(crate) fn with_deadlock(mut self) -> Error {
         self.0.deadlock = true;
         self
     }
@@ -294,7 +294,7 @@ pub(crate) fn excerpt(input: impl fmt::Display) -> String {
 }
 
 /// Keeps the first and the last [`MAX_QUOTED`] characters of a server's message, because the reason may precede or follow a long quote.
-pub(crate) fn abridge(text: String) -> String {
+pub(crate) fn truncate_middle(text: String) -> String {
     let mut starts = text.char_indices().map(|(start, _)| start);
     match (starts.nth(MAX_QUOTED), starts.nth_back(MAX_QUOTED - 1)) {
         (Some(head), Some(tail)) => format!("{}…{}", &text[..head], &text[tail..]),
@@ -303,7 +303,7 @@ pub(crate) fn abridge(text: String) -> String {
 }
 
 /// Formats a measured time: `3 ms`, `1.0 s`.
-pub(crate) fn measured(time: Duration) -> String {
+pub(crate) fn format_elapsed(time: Duration) -> String {
     match time.as_millis() {
         ms @ ..100 => format!("{ms} ms"),
         _ => format!("{:.1} s", time.as_secs_f64()),
@@ -333,7 +333,7 @@ impl Error {
             && d.servers.iter().all(|it| it.cause == "held by others");
         if d.attempts > 0 && !is_just_held {
             let plural = if d.attempts == 1 { "attempt" } else { "attempts" };
-            text += &format!(" ({} {plural} in {}", d.attempts, measured(d.elapsed));
+            text += &format!(" ({} {plural} in {}", d.attempts, format_elapsed(d.elapsed));
             for server in d.servers.iter().filter(|it| d.servers.len() > 1 || !d.message.contains(&it.address)) {
                 text += &format!("; {}: {}", server.address, server.cause);
             }

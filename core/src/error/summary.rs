@@ -35,16 +35,16 @@ pub(crate) fn connect_failure(address: &str, cause: &str) -> String {
 }
 
 /// Explains an Unavailable or Refused error. `servers` has a report for each of the client's servers.
-pub(crate) fn of_servers(kind: ErrorKind, servers: &[ServerReport]) -> String {
+pub(crate) fn describe_servers(kind: ErrorKind, servers: &[ServerReport]) -> String {
     match servers {
-        [only] => of_server(only),
+        [only] => describe_server(only),
         _ if kind == ErrorKind::Refused => "a majority of the servers rejected the request".to_owned(),
         _ => of_quorum(servers),
     }
 }
 
 /// Describes what went wrong with one server.
-pub(crate) fn of_server(ServerReport { address, cause }: &ServerReport) -> String {
+pub(crate) fn describe_server(ServerReport { address, cause }: &ServerReport) -> String {
     match cause.as_str() {
         PENDING => format!("no answer from {address}"),
         _ if ANSWERED.contains(&cause.as_str()) => format!("{address} did not confirm the request"),
@@ -89,7 +89,10 @@ mod tests {
             ),
         ] {
             let report = |cause: &&str| ServerReport { address: "a:1".to_owned(), cause: (*cause).to_owned() };
-            assert_eq!(of_servers(ErrorKind::Unavailable, &causes.iter().map(report).collect::<Vec<_>>()), expected);
+            assert_eq!(
+                describe_servers(ErrorKind::Unavailable, &causes.iter().map(report).collect::<Vec<_>>()),
+                expected
+            );
         }
     }
 }

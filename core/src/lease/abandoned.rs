@@ -4,8 +4,8 @@
 
 use crate::backend::{keys::Keys, request::Release};
 use crate::quorum::{ballot::Ballot, context::ClientContext};
-use crate::runtime::shutdown::{End, ShutdownHook};
-use crate::runtime::{Process, owner_thread::Owner, sync::Locked};
+use crate::runtime::{Process, owner_thread::OwnerThread, sync::Locked};
+use crate::runtime::{ShutdownCause, ShutdownHook};
 use futures_util::future::BoxFuture;
 use std::sync::{Arc, Mutex};
 use std::{collections::BTreeMap, time::Duration};
@@ -20,24 +20,24 @@ pub(super) struct ExitRelease {
     pub token: String,
     /// How long the lock stays taken after the process has ended.
     pub delay: Duration,
-    pub owner: Owner,
+    pub owner: OwnerThread,
 }
 
 impl ExitRelease {
     /// Sends the release to all servers once, and waits for their replies.
-    pub(super) async fn send(self, context: &ClientContext, end: End) {
+    pub(super) async fn send(self, context: &ClientContext, end: ShutdownCause) {
         let until_dead = match end {
-            End::Exit => Duration::ZERO,
-            End::Signal { dead_by } => dead_by.since(context.clock.now()),
+            ShutdownCause::Exit => Duration::ZERO,
+            ShutdownCause::Signal { dead_by } => dead_by.since(context.clock.now()),
         };
         let release = Release { keys: &self.keys, token: self.token.as_bytes(), delay: self.delay + until_dead };
-        let mut ballot = Ballot::open(context, |backend| backend.release(release, None), |_| true);
+        let mut ballot = Ballot::send(context, |backend| backend.release(release, None), |_| true);
         while ballot.next().await {}
     }
 }
 
 /// Sends releases through a temporary client with the same servers and options.
-type Reconnect = Box<dyn Fn(Vec<ExitRelease>, End) -> BoxFuture<'static, ()> + Send + Sync>;
+type Reconnect = Box<dyn Fn(Vec<ExitRelease>, ShutdownCause) -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// The abandoned leases of one client. It outlives the client until they have expired.
 pub(super) struct Abandoned {
@@ -64,9 +64,10 @@ impl Abandoned {
     }
 
     /// Removes and returns the leases to release at this `end`. A normal exit skips those whose thread is still running.
-    pub(super) fn take(&self, end: End) -> Vec<ExitRelease> {
+    pub(super) fn take(&self, end: ShutdownCause) -> Vec<ExitRelease> {
         let mut leases = self.leases.locked();
-        let stays = |(_, release): &(u64, ExitRelease)| matches!(end, End::Exit) && release.owner.is_running();
+        let stays =
+            |(_, release): &(u64, ExitRelease)| matches!(end, ShutdownCause::Exit) && release.owner.is_running();
         let (staying, due): (BTreeMap<_, _>, _) = std::mem::take(&mut *leases).into_iter().partition(stays);
         *leases = staying;
         due.into_values().collect()
@@ -75,7 +76,7 @@ impl Abandoned {
 
 /// This hook is registered only when the client is dropped. Until then, the client's own hook covers these leases.
 impl ShutdownHook for Abandoned {
-    fn leave(self: Arc<Self>, end: End) -> BoxFuture<'static, ()> {
+    fn on_shutdown(self: Arc<Self>, end: ShutdownCause) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let releases = self.take(end);
             if !releases.is_empty() {
@@ -85,5 +86,5 @@ impl ShutdownHook for Abandoned {
         })
     }
 
-    fn cut_off(&self, _: &'static Process) {}
+    fn on_descriptors_closed(&self, _: &'static Process) {}
 }

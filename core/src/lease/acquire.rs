@@ -4,10 +4,6 @@
 //! queue until the lock is handed off. If notifications cannot reach the client (no permission for its channel, or no RESP3), it polls
 //! with more rounds instead: at least twice a second, and without a queue entry.
 
-pub(crate) use super::acquire_errors::HELD;
-pub(crate) use super::grant::{Granted, presence};
-pub(crate) use super::rollback::{Tentative, settle, settle_release};
-
 use super::acquire_state::{AcquireState, AttemptFailure};
 use super::round::{FailedRound, Round};
 use super::wait_queue::{self, Outcome};
@@ -15,9 +11,9 @@ use super::{client_state::ClientState, handle::Lease, held_lock::HeldLock};
 use crate::backend::{keys::Keys, mode::Mode, request::IfBusy, subscriptions::Subscription};
 use crate::error::{Error, ErrorKind, Result};
 use crate::options::LockSettings;
-use crate::quorum::retry::{FIRST_PAUSE, MAX_BACKOFF, timeout_at};
-use crate::quorum::{context::closed, votes};
-use crate::runtime::{events, executor, interrupt::Since};
+use crate::quorum::retry::{INITIAL_BACKOFF, MAX_BACKOFF, timeout_at};
+use crate::quorum::{context::closed_error, votes};
+use crate::runtime::{events, executor, interrupt::InterruptMark};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::time::Instant;
@@ -40,21 +36,21 @@ pub(crate) async fn acquire(
     name: String,
     keys: Keys,
     settings: LockSettings,
-    since: &Since,
+    since: &InterruptMark,
 ) -> Result<Lease> {
     let started = client.clock.now();
     warn_of_long_ttl(client, &settings);
-    let _guard = client.acquiring();
-    let waiting = client.counters.waiting(|| client.clock.now().since(started));
+    let _guard = client.track_acquire();
+    let waiting = client.counters.start_acquire(|| client.clock.now().since(started));
     let mut state = AcquireState::new(client, &name, &keys, &settings, started);
     let run = pin!(state.run());
     let result = tokio::select! {
         biased;
-        () = client.wait_until_refused(&settings.caller) => Err(closed()),
-        interrupted = client.interrupts.after(since) => Err(interrupted),
+        () = client.wait_until_refused(&settings.caller) => Err(closed_error()),
+        interrupted = client.interrupts.wait(since) => Err(interrupted),
         result = run => result,
     };
-    waiting.ends(result.as_ref().err().map(Error::kind));
+    waiting.finish(result.as_ref().err().map(Error::kind));
     if let Ok(lease) = &result {
         let waited_ms = || client.clock.now().since(started).as_millis() as u64;
         events::debug!(name, label = settings.label, fence = lease.fence(), waited_ms = waited_ms(), "acquired");
@@ -63,14 +59,15 @@ pub(crate) async fn acquire(
         executor::yield_now().await;
     }
     // The client may have started to close just now, without seeing this lease.
-    let result = result.and_then(|lease| if client.refuses(&settings.caller) { Err(closed()) } else { Ok(lease) });
+    let result =
+        result.and_then(|lease| if client.refuses(&settings.caller) { Err(closed_error()) } else { Ok(lease) });
     result.map_err(|e| e.with_name(&name).with_label(settings.label.as_deref()))
 }
 
 /// Warns once per process if a quorum's restart guard is shorter than this lock's TTL.
 fn warn_of_long_ttl(client: &ClientState, settings: &LockSettings) {
     static WARNED: AtomicBool = AtomicBool::new(false);
-    let guarded = client.links.len() > 1 && client.settings.restart_guard != Some(false);
+    let guarded = client.backends.len() > 1 && client.settings.restart_guard != Some(false);
     if guarded && settings.ttl > client.settings.max_ttl && !WARNED.swap(true, Ordering::Relaxed) {
         events::warn!(
             ttl_s = settings.ttl.as_secs(),
@@ -106,7 +103,7 @@ impl AcquireState<'_> {
     /// Acquires the lock unless somebody holds it. After a split vote nobody does, so this retries after a random delay.
     async fn try_acquire(&mut self, timeout: Duration) -> Result<Lease> {
         let started = Instant::now();
-        let (mut backoff, mut previous_rivals, mut rounds) = (FIRST_PAUSE, None, 0);
+        let (mut backoff, mut previous_rivals, mut rounds) = (INITIAL_BACKOFF, None, 0);
         loop {
             let sent = Instant::now();
             let mut failed = match self.round().await {
@@ -129,19 +126,19 @@ impl AcquireState<'_> {
             // The backoff must be long compared with a round, or the same contenders collide again.
             backoff = (2 * backoff.max(took)).min(MAX_BACKOFF.max(8 * took));
             previous_rivals = rivals;
-            tokio::time::sleep(backoff.mul_f64(self.client.rng.unit())).await;
+            tokio::time::sleep(backoff.mul_f64(self.client.rng.fraction())).await;
         }
     }
 
     /// Waits for the lock: in the servers' queues if possible, and otherwise by repeating rounds.
     async fn wait(&mut self) -> Result<Lease> {
         let (client, deadline) = (self.client, self.wait_deadline);
-        let mut contender = client.turns.enter(&self.keys.lock);
+        let mut contender = client.contenders.enter(&self.keys.lock);
         let mut subscriptions = self.subscribe(contender.is_contended());
         if timeout_at(deadline, contender.wait_for_first_attempt()).await.is_none() {
             return Err(self.error(AttemptFailure::NoQuorum));
         }
-        let mut backoff = FIRST_PAUSE;
+        let mut backoff = INITIAL_BACKOFF;
         loop {
             if let Some(subscriptions) = subscriptions.take() {
                 // Nothing is awaited before our request goes out, so the callers behind us still arrive later.
@@ -153,7 +150,7 @@ impl AcquireState<'_> {
                     Outcome::CannotSubscribe => self.polling = true,
                 }
                 // One polling caller for each lock is enough.
-                if timeout_at(deadline, contender.come()).await.is_none() {
+                if timeout_at(deadline, contender.wait_turn()).await.is_none() {
                     return Err(self.timed_out_behind(&contender.queue));
                 }
             }
@@ -190,7 +187,7 @@ impl AcquireState<'_> {
                     continue;
                 }
                 // Do not sleep past the lock's known expiry.
-                delay = free_in.map_or(delay, |free_in| delay.min(free_in.max(FIRST_PAUSE)));
+                delay = free_in.map_or(delay, |free_in| delay.min(free_in.max(INITIAL_BACKOFF)));
                 max_backoff = MAX_POLL_INTERVAL;
             }
             backoff = (backoff * 2).min(max_backoff);
@@ -222,7 +219,7 @@ impl AcquireState<'_> {
         if held.is_empty() {
             return None;
         }
-        let permits = |mode| if let Mode::Permits { take, .. } = mode { take } else { 0 };
+        let permits = |mode| if let Mode::Permits { count: take, .. } = mode { take } else { 0 };
         match self.keys.mode {
             // A second read lease is possible, unless a writer is waiting for the first one.
             Mode::Read if held.iter().all(|lock| lock.keys().mode == Mode::Read) => match self.round().await {
@@ -230,7 +227,9 @@ impl AcquireState<'_> {
                 Err(failed) if matches!(failed.reason, AttemptFailure::Busy { .. }) => self.record(&failed.round),
                 Err(_) => return None,
             },
-            Mode::Permits { take, of } if held.iter().map(|it| permits(it.keys().mode)).sum::<u32>() + take <= of => {
+            Mode::Permits { count: take, total: of }
+                if held.iter().map(|it| permits(it.keys().mode)).sum::<u32>() + take <= of =>
+            {
                 return None;
             }
             _ => {}
@@ -240,7 +239,7 @@ impl AcquireState<'_> {
 
     /// Subscribes to each server's notifications, if the lock is `contended` or the client is already subscribed on a majority.
     fn subscribe(&self, contended: bool) -> Option<Vec<Subscription>> {
-        let (key, backends) = (&self.keys.lock, &self.client.links);
+        let (key, backends) = (&self.keys.lock, &self.client.backends);
         let existing: Vec<_> = backends.iter().map(|backend| backend.join_subscription(key)).collect();
         let subscribed = existing.iter().flatten().count() >= votes::majority(backends.len());
         let all = existing.into_iter().zip(backends).map(|(it, backend)| it.unwrap_or_else(|| backend.subscribe(key)));
@@ -252,7 +251,7 @@ impl AcquireState<'_> {
         self.count_attempt();
         let if_busy = if self.polling { IfBusy::Poll } else { IfBusy::Return };
         let granted = Round::start(self.client, self.keys, self.settings, if_busy).run(self.wait_deadline).await?;
-        Ok(Lease::new(HeldLock::begin(self.client, self.name, self.keys, self.settings, granted)))
+        Ok(Lease::new(HeldLock::start(self.client, self.name, self.keys, self.settings, granted)))
     }
 
     /// Turns the last round into the caller's error, and rolls it back.

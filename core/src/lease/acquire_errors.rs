@@ -6,7 +6,7 @@ use crate::error::{self, Error, ErrorKind, Outcome, summary};
 use crate::{backend::mode::Mode, runtime::events};
 
 /// The usual reason for a Busy error.
-pub(crate) const HELD: &str = "another client holds it";
+pub(crate) const HELD_BY_OTHER: &str = "another client holds it";
 
 impl AcquireState<'_> {
     pub(super) fn error(&self, failure: AttemptFailure) -> Error {
@@ -22,13 +22,13 @@ impl AcquireState<'_> {
                 "this client already holds it, and the lock is not reentrant"
             }
             Busy { .. } if matches!(self.keys.mode, Mode::Permits { .. }) => "not enough permits are free",
-            Busy { .. } => HELD,
-            NoQuorum | WaitExpired | Refused => &summary::of_servers(kind, &servers),
+            Busy { .. } => HELD_BY_OTHER,
+            NoQuorum | WaitExpired | Refused => &summary::describe_servers(kind, &servers),
             SplitVote => "split vote: the lock is taken on some servers, but no holder was found on a majority",
             ConfirmedTooLate => "the grant was confirmed too late to be valid; raise ttl or max_hold",
         };
         let error = self.new_error(kind, reason).with_servers(servers);
-        let error = error.with_effort(self.attempts, self.client.clock.now().since(self.started));
+        let error = error.with_attempts(self.attempts, self.client.clock.now().since(self.started));
         let outcome = if self.outcome_unknown { Outcome::Unknown } else { Outcome::NotApplied };
         if kind == ErrorKind::Busy { error } else { error.with_outcome(outcome) }
     }
@@ -47,7 +47,7 @@ impl AcquireState<'_> {
         let reason = "the caller already holds it and would wait for itself; the lock is not reentrant";
         events::warn!(name = self.name, label = self.settings.label, "cannot acquire a lock: {reason}");
         let elapsed = self.client.clock.now().since(self.started);
-        Error::cannot(ErrorKind::Busy, "acquire", reason).with_effort(self.attempts, elapsed).of_deadlock()
+        Error::cannot(ErrorKind::Busy, "acquire", reason).with_attempts(self.attempts, elapsed).with_deadlock()
     }
 
     /// Words an error as a timeout if the lock stayed busy during a wait, and as `cannot acquire` otherwise.
@@ -55,7 +55,7 @@ impl AcquireState<'_> {
         if kind != ErrorKind::Busy || self.is_non_blocking() {
             return Error::cannot(kind, "acquire", reason);
         }
-        let waited = error::measured(self.client.clock.now().since(self.started));
+        let waited = error::format_elapsed(self.client.clock.now().since(self.started));
         Error::about(kind, format!("timed out after {waited} waiting for"), format_args!(": {reason}"))
     }
 }

@@ -67,12 +67,12 @@ impl<'a> AcquireState<'a> {
             },
             started,
             // All servers of a quorum must order waiters alike, so the client picks the ticket. A single server assigns it.
-            ticket: if client.links.len() == 1 { 0 } else { client.clock.wall_us() as i64 },
+            ticket: if client.backends.len() == 1 { 0 } else { client.clock.wall_us() as i64 },
             attempts: 0,
-            causes: vec![None; client.links.len()],
+            causes: vec![None; client.backends.len()],
             outcome_unknown: false,
             last_failure: AttemptFailure::NoQuorum,
-            saw_holder: client.links.len() == 1,
+            saw_holder: client.backends.len() == 1,
             polling: false,
             warned: false,
         }
@@ -90,14 +90,14 @@ impl<'a> AcquireState<'a> {
     /// Whether to report an outage that started at `since`. A wait without a timeout tolerates one for one TTL.
     pub(super) fn outage_is_too_long(&self, since: Option<Moment>) -> bool {
         // A single server that has restarted lets its holders go first, so the outage counts from the restart.
-        let restarted_at = if let [single] = &self.client.links[..] { single.restarted_at() } else { Moment(0) };
+        let restarted_at = if let [single] = &self.client.backends[..] { single.restarted_at() } else { Moment(0) };
         self.wait_deadline.is_none() && since.is_some_and(|since| self.is_older_than_ttl(since.max(restarted_at)))
     }
 
     /// Warns once if the wait may never end, because this client holds the lock itself.
     pub(super) fn warn_of_own_lease(&mut self) {
         // A recent lease does not count: the lock may just have been handed to another waiter in this process.
-        let is_old = |lock: Arc<HeldLock>| self.is_older_than_ttl(lock.since());
+        let is_old = |lock: Arc<HeldLock>| self.is_older_than_ttl(lock.acquired_at());
         if !self.warned && self.is_older_than_ttl(self.started) && self.own_lease().is_some_and(is_old) {
             self.warned = true;
             events::warn!(

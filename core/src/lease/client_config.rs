@@ -6,14 +6,15 @@ use crate::backend::{connect, registration::Registration, setup::Setup};
 use crate::error::{Error, ErrorKind, Result};
 use crate::limits::{MAX_URL_BYTES, MAX_URLS, check_count};
 #[cfg(feature = "_tls")]
-use crate::net::tls::{Tls, TlsConfig};
-use crate::net::url::{Address, Kind, Location, TlsMode};
+use crate::net::tls::{TlsConfig, TlsReloader};
+use crate::net::url::{Address, DatabaseKind, Location, TlsMode};
 use crate::net::{credentials::CredentialCache, endpoint::Endpoint};
 use crate::options::{ClientOptions, ClientSettings};
 use crate::quorum::context::{ClientContext, Slot, Stage};
 use crate::runtime::clock::{Clock, SystemClock};
+use crate::runtime::interrupt::Interrupts;
 use crate::runtime::rng::{Rng, SystemRng};
-use crate::runtime::{self, events, interrupt::Interrupts, shutdown::End};
+use crate::runtime::{self, ShutdownCause, events};
 use crate::stats::Counters;
 use futures_util::future::{BoxFuture, join_all};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -41,12 +42,12 @@ impl ClientConfig {
         let mut addresses = Address::parse_all(urls, &settings)?;
         settings.one_url = addresses.len() == 1;
         check_database(&addresses, &settings)?;
-        if let Location::Store(url) = &mut addresses[0].place {
+        if let Location::Database(url) = &mut addresses[0].location {
             url.merge_certificates(&mut settings);
         }
         let mut seen = HashSet::new();
-        for location in addresses.iter().map(|address| &address.place) {
-            let servers = location.servers();
+        for location in addresses.iter().map(|address| &address.location) {
+            let servers = location.server_ids();
             if servers.iter().any(|server| seen.contains(server)) {
                 return Err(Error::invalid("urls", location, "is given twice; a quorum needs independent servers"));
             }
@@ -76,15 +77,15 @@ impl ClientConfig {
         let endpoints = (0..self.addresses.len()).map(|i| Endpoint {
             address: self.addresses[i].clone(),
             process,
-            credentials: credentials.clone().filter(|_| !matches!(self.addresses[i].place, Location::Memory(_))),
+            credentials: credentials.clone().filter(|_| !matches!(self.addresses[i].location, Location::Memory(_))),
             #[cfg(feature = "_tls")]
-            tls: self.tls[i].clone().map(|config| Tls::new(config, process)),
+            tls: self.tls[i].clone().map(|config| TlsReloader::new(config, process)),
         });
         let channel = format!("{}wake:{}", self.settings.prefix, uuid.simple());
         let setup = Setup { settings: self.settings.clone(), registration, observer: observer.clone(), channel };
         let context = ClientContext {
             settings: self.settings.clone(),
-            links: connect::backends(endpoints.collect(), &setup),
+            backends: connect::backends(endpoints.collect(), &setup),
             clock: Arc::new(SystemClock),
             rng: Arc::new(SystemRng),
             counters: Counters::default(),
@@ -99,12 +100,12 @@ impl ClientConfig {
         let abandoned = Abandoned::new(Box::new(move |releases, end| config.clone().reconnect_and_send(releases, end)));
         let client = Arc::new(ClientState::new(context, abandoned));
         let _ = observer.0.set(Arc::downgrade(&client));
-        client.interrupts.listen(process.handle());
+        client.interrupts.spawn_forwarder(process.handle());
         Ok(client)
     }
 
     /// Releases the abandoned leases of a client whose connections are gone.
-    fn reconnect_and_send(self: Arc<Self>, releases: Vec<ExitRelease>, end: End) -> BoxFuture<'static, ()> {
+    fn reconnect_and_send(self: Arc<Self>, releases: Vec<ExitRelease>, end: ShutdownCause) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let Ok(client) = self.connect() else { return };
             join_all(releases.into_iter().map(|release| release.send(&client, end))).await;
@@ -114,8 +115,8 @@ impl ClientConfig {
 
     /// This runs at first use rather than at construction, because the program has set up its logging by then.
     fn warn_of_unverified_tls(&self) {
-        let unverified = self.addresses.iter().filter(|it| it.tls() && !verifies_tls(it, &self.settings));
-        let server = unverified.map(|address| address.place.to_string()).collect::<Vec<_>>().join(", ");
+        let unverified = self.addresses.iter().filter(|it| it.uses_tls() && !verifies_tls(it, &self.settings));
+        let server = unverified.map(|address| address.location.to_string()).collect::<Vec<_>>().join(", ");
         if !server.is_empty() && !self.warned_of_unverified_tls.swap(true, Ordering::Relaxed) {
             events::warn!(%server, "TLS certificate verification is off: anybody on the network path can impersonate the server");
         }
@@ -134,19 +135,19 @@ fn tls_configs(addresses: &[Address], settings: &ClientSettings) -> Result<Vec<O
     let config = |address: &Address| {
         let verifies = verifies_tls(address, settings);
         let config = &mut cache[usize::from(verifies)];
-        if address.tls() && config.is_none() {
-            let load = || TlsConfig::new(settings, &address.place, verifies).map(Arc::new);
+        if address.uses_tls() && config.is_none() {
+            let load = || TlsConfig::new(settings, &address.location, verifies).map(Arc::new);
             *config = Some(runtime::on_large_stack(load)?);
         }
-        Ok(config.clone().filter(|_| address.tls()))
+        Ok(config.clone().filter(|_| address.uses_tls()))
     };
     addresses.iter().map(config).collect()
 }
 
 /// Rejects the URLs and options that cannot be combined with PostgreSQL, MySQL or etcd.
 fn check_database(addresses: &[Address], settings: &ClientSettings) -> Result<()> {
-    let database = addresses.iter().find_map(|address| match &address.place {
-        Location::Store(url) => Some((address, &address.place, url)),
+    let database = addresses.iter().find_map(|address| match &address.location {
+        Location::Database(url) => Some((address, &address.location, url)),
         _ => None,
     });
     let Some((address, location, url)) = database else { return Ok(()) };
@@ -154,7 +155,7 @@ fn check_database(addresses: &[Address], settings: &ClientSettings) -> Result<()
         let reason = "only Redis servers can form a quorum; list the hosts of other backends in one URL";
         return Err(Error::invalid("urls", location, reason));
     }
-    if !address.tls() && (settings.ca_file.is_some() || settings.client_cert.is_some()) {
+    if !address.uses_tls() && (settings.ca_file.is_some() || settings.client_cert.is_some()) {
         let reason = "does not use TLS, but certificates are configured: write ?sslmode=require, or etcds://";
         return Err(Error::invalid("url", location, reason));
     }
@@ -162,7 +163,7 @@ fn check_database(addresses: &[Address], settings: &ClientSettings) -> Result<()
         let reason = "contradicts the URL, which asks for full verification: use sslmode=require";
         return Err(Error::invalid("tls_verify", false, reason));
     }
-    if url.kind == Kind::Etcd && settings.password.is_some() && address.username.is_none() {
+    if url.kind == DatabaseKind::Etcd && settings.password.is_some() && address.username.is_none() {
         return Err(Error::invalid("password", "(not shown)", "needs a username on etcd"));
     }
     let redis_only = [

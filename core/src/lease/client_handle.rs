@@ -3,10 +3,10 @@
 use super::client_config::{ClientConfig, unsupported};
 use super::client_state::ClientState;
 use crate::error::{Error, ErrorKind, Result};
-use crate::net::url::{Kind, Location};
+use crate::net::url::{DatabaseKind, Location};
 use crate::options::{ClientOptions, ClientSettings};
-use crate::quorum::context::{ClientContext, closed};
-use crate::runtime::{self, PerProcess, interrupt::Since};
+use crate::quorum::context::{ClientContext, closed_error};
+use crate::runtime::{self, PerProcess, interrupt::InterruptMark};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fmt, ops::Deref, sync::Arc};
 
@@ -32,10 +32,10 @@ impl ClientHandle {
     }
 
     pub(crate) fn addresses(&self) -> Vec<String> {
-        self.inner.config.addresses.iter().map(|address| address.place.to_string()).collect()
+        self.inner.config.addresses.iter().map(|address| address.location.to_string()).collect()
     }
 
-    pub(crate) fn servers(&self) -> usize {
+    pub(crate) fn server_count(&self) -> usize {
         self.inner.config.addresses.len()
     }
 
@@ -43,11 +43,11 @@ impl ClientHandle {
         &self.inner.config.settings
     }
 
-    pub(crate) fn closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.inner.closed.load(Ordering::Acquire)
     }
 
-    pub(crate) fn is(&self, other: &ClientHandle) -> bool {
+    pub(crate) fn is_same_client(&self, other: &ClientHandle) -> bool {
         Arc::ptr_eq(&self.inner, &other.inner)
     }
 
@@ -58,21 +58,21 @@ impl ClientHandle {
     /// Interrupts the waits of this handle's request, or all current waits if it has none.
     pub(crate) fn interrupt(&self) {
         self.request.as_ref().inspect(|interrupted| interrupted.store(true, Ordering::Release));
-        match self.used() {
-            Some(state) if self.request.is_some() => state.interrupts.raise(),
-            Some(state) => state.interrupts.all(),
+        match self.existing_state() {
+            Some(state) if self.request.is_some() => state.interrupts.wake_waiters(),
+            Some(state) => state.interrupts.interrupt_all(),
             None => {}
         }
     }
 
     /// Identifies the request that the handle is scoped to, or returns 0.
-    pub(crate) fn request_number(&self) -> usize {
+    pub(crate) fn request_id(&self) -> usize {
         self.request.as_ref().map_or(0, |request| Arc::as_ptr(request) as usize)
     }
 
     /// Marks the start of a call, so that it can recognize the interrupts that apply to it.
-    pub(crate) fn since(&self, state: &ClientState) -> Since {
-        state.interrupts.since(self.request.clone())
+    pub(crate) fn interrupt_mark(&self, state: &ClientState) -> InterruptMark {
+        state.interrupts.mark(self.request.clone())
     }
 
     /// Runs `work` on the runtime, and adds `name` to its error.
@@ -81,21 +81,21 @@ impl ClientHandle {
         T: Send + 'static,
         F: Future<Output = Result<T>> + Send + 'static,
     {
-        let state = self.shared().map_err(|e| e.with_name(name))?.clone();
+        let state = self.state().map_err(|e| e.with_name(name))?.clone();
         runtime::run(Box::pin(work(state))).await.map_err(|e| e.with_name(name))
     }
 
-    pub(crate) fn needs_redis(&self, feature: &str) -> Result<()> {
-        match &self.inner.config.addresses[0].place {
-            database @ Location::Store(_) => Err(unsupported(database, feature, "Redis")),
+    pub(crate) fn require_redis(&self, feature: &str) -> Result<()> {
+        match &self.inner.config.addresses[0].location {
+            database @ Location::Database(_) => Err(unsupported(database, feature, "Redis")),
             _ => Ok(()),
         }
     }
 
     /// Rejects `feature` if the backend allows only one holder per name.
-    pub(crate) fn needs_sharing(&self, feature: &str) -> Result<()> {
-        match &self.inner.config.addresses[0].place {
-            database @ Location::Store(url) if url.kind == Kind::MySql => {
+    pub(crate) fn require_shared_locks(&self, feature: &str) -> Result<()> {
+        match &self.inner.config.addresses[0].location {
+            database @ Location::Database(url) if url.kind == DatabaseKind::MySql => {
                 Err(unsupported(database, feature, "Redis, PostgreSQL or etcd"))
             }
             _ => Ok(()),
@@ -103,25 +103,25 @@ impl ClientHandle {
     }
 
     /// Rejects new calls, and returns the state that is left to close in this process.
-    pub(crate) fn shut(&self) -> Option<Arc<ClientState>> {
+    pub(crate) fn mark_closed(&self) -> Option<Arc<ClientState>> {
         self.inner.closed.store(true, Ordering::Release);
-        self.used().cloned()
+        self.existing_state().cloned()
     }
 
     /// Returns this process's state, if the client has been used here.
-    pub(crate) fn used(&self) -> Option<&Arc<ClientState>> {
+    pub(crate) fn existing_state(&self) -> Option<&Arc<ClientState>> {
         self.inner.state.get()
     }
 
     /// Returns this process's state, and creates it on first use. A client that is draining still returns it.
-    pub(crate) fn shared(&self) -> Result<&Arc<ClientState>> {
-        if self.closed() {
-            return self.used().filter(|state| !state.is_closed()).ok_or_else(closed);
+    pub(crate) fn state(&self) -> Result<&Arc<ClientState>> {
+        if self.is_closed() {
+            return self.existing_state().filter(|state| !state.is_closed()).ok_or_else(closed_error);
         }
         self.inner.state.get_or_init(|| {
             let state = self.inner.config.connect()?;
             // A process that a signal is ending refuses locks anyway, and an error must not end the program before the signal does.
-            if !state.process.register(state.clone()) && !state.process.is_dying() {
+            if !state.process.register(state.clone()) && !state.process.is_terminating() {
                 return Err(Error::new(ErrorKind::Closed, "the interpreter is shutting down"));
             }
             Ok(state)
@@ -129,22 +129,22 @@ impl ClientHandle {
     }
 
     /// Like [`ClientHandle::state`], for operations that do not involve locks.
-    pub(crate) fn base(&self) -> Result<Open> {
-        self.shared().cloned().map(Open)
+    pub(crate) fn context(&self) -> Result<ContextRef> {
+        self.state().cloned().map(ContextRef)
     }
 }
 
 impl fmt::Debug for ClientHandle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Client").field("servers", &self.addresses()).field("closed", &self.closed()).finish()
+        f.debug_struct("Client").field("servers", &self.addresses()).field("closed", &self.is_closed()).finish()
     }
 }
 
 /// Keeps a client's connections open, and exposes only its [`ClientContext`].
 #[derive(Clone)]
-pub(crate) struct Open(Arc<ClientState>);
+pub(crate) struct ContextRef(Arc<ClientState>);
 
-impl Deref for Open {
+impl Deref for ContextRef {
     type Target = ClientContext;
 
     fn deref(&self) -> &ClientContext {

@@ -70,7 +70,7 @@ impl Contenders {
     }
 
     /// Wakes the contender that polls for this lock, if there is one.
-    pub(crate) fn freed(&self, key: &str) {
+    pub(crate) fn notify_released(&self, key: &str) {
         self.0.locked().get(key).inspect(|queue| queue.released.notify_one());
     }
 }
@@ -92,7 +92,7 @@ impl Contender<'_> {
         self.first_attempt = None;
     }
 
-    pub(crate) async fn come(&mut self) {
+    pub(crate) async fn wait_turn(&mut self) {
         self.turn = Some(self.queue.turn.clone().lock_owned().await);
     }
 }
@@ -118,11 +118,11 @@ mod tests {
     fn turns_are_taken_in_order_and_nothing_is_left() {
         let contenders = Contenders::default();
         let [mut first, mut second, mut third] = std::array::from_fn(|_| contenders.enter("a"));
-        assert!(first.come().now_or_never().is_some());
-        assert!(contenders.enter("b").come().now_or_never().is_some(), "another name has its own queue");
+        assert!(first.wait_turn().now_or_never().is_some());
+        assert!(contenders.enter("b").wait_turn().now_or_never().is_some(), "another name has its own queue");
         {
-            let mut second_turn = Box::pin(second.come());
-            let mut third_turn = Box::pin(third.come());
+            let mut second_turn = Box::pin(second.wait_turn());
+            let mut third_turn = Box::pin(third.wait_turn());
             assert!(second_turn.as_mut().now_or_never().is_none());
             assert!(third_turn.as_mut().now_or_never().is_none());
             drop(first);

@@ -34,12 +34,12 @@ impl Export {
         format!("{PREFIX}{}", BASE64_URL_SAFE_NO_PAD.encode(text))
     }
 
-    pub(crate) fn from_text(text: &str) -> Option<Export> {
+    pub(crate) fn decode(text: &str) -> Option<Export> {
         let text = BASE64_URL_SAFE_NO_PAD.decode(text.trim().strip_prefix(PREFIX)?).ok()?;
         let text = String::from_utf8(text).ok()?;
         let mut parts = text.splitn(8, ' ');
         let token = parts.next()?.to_owned();
-        let mode = Mode::of(&token)?;
+        let mode = Mode::from_token(&token)?;
         let fence = parts.next()?.parse().ok()?;
         let mut number = || parts.next()?.parse::<u64>().ok();
         let [ttl, renew, max_hold, linger, label_len] = [number()?, number()?, number()?, number()?, number()?];
@@ -65,8 +65,8 @@ impl Export {
             // This is not validated, because the remainder may be shorter than a caller could ask for.
             max_hold: self.max_hold,
             label: Some(self.label.clone()).filter(|label| !label.is_empty()),
-            linger: self.linger,
-            look_every: None,
+            lock_delay: self.linger,
+            poll_interval: None,
             caller: Caller::default(),
         }
     }
@@ -107,10 +107,10 @@ mod tests {
     fn invalid_strings_are_rejected() {
         let text = export("orders/42", "ü x", Some(7)).encode();
         for end in 0..PREFIX.len() + 120 {
-            assert!(Export::from_text(&text[..end]).is_none(), "{end}");
+            assert!(Export::decode(&text[..end]).is_none(), "{end}");
         }
         for text in ["", "quorlock1-", "quorlock2-AAAA", "é", "{}", &text[1..]] {
-            assert!(Export::from_text(text).is_none(), "{text}");
+            assert!(Export::decode(text).is_none(), "{text}");
         }
     }
 
@@ -118,15 +118,15 @@ mod tests {
         #[test]
         fn encoding_round_trips(name in ".{1,40}", label in ".{0,20}", max_hold in proptest::option::of(1u64..1000)) {
             let export = export(&name, &label, max_hold);
-            prop_assert!(Export::from_text(&export.encode()) == Some(export.clone()));
+            prop_assert!(Export::decode(&export.encode()) == Some(export.clone()));
             let pasted = format!(" {}\n", export.encode());
-            prop_assert!(Export::from_text(&pasted) == Some(export));
+            prop_assert!(Export::decode(&pasted) == Some(export));
         }
 
         #[test]
         fn decoding_never_panics(text in ".{0,200}") {
             let encoded = format!("{PREFIX}{}", BASE64_URL_SAFE_NO_PAD.encode(&text));
-            let _ = (Export::from_text(&text), Export::from_text(&encoded));
+            let _ = (Export::decode(&text), Export::decode(&encoded));
         }
     }
 }

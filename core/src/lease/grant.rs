@@ -8,11 +8,11 @@ use std::time::Duration;
 /// A lock that a majority has granted and confirmed before its deadline.
 pub(crate) struct Granted {
     /// Handles the replies of the servers that have not replied yet.
-    pub late: Option<BoxFuture<'static, ()>>,
+    pub pending_replies: Option<BoxFuture<'static, ()>>,
     pub token: String,
     pub fence: u64,
     /// The start of the lease's validity, read before the request was sent.
-    pub began: Moment,
+    pub started: Moment,
     pub deadline: Moment,
     /// For each server, whether it may have granted the lock.
     pub may_hold: Vec<bool>,
@@ -21,7 +21,7 @@ pub(crate) struct Granted {
 }
 
 /// Builds [`Granted::present`], which is empty for a single server.
-pub(crate) fn presence(servers: usize, confirms: impl Fn(usize) -> bool) -> Arc<[AtomicBool]> {
+pub(crate) fn presence_flags(servers: usize, confirms: impl Fn(usize) -> bool) -> Arc<[AtomicBool]> {
     if servers == 1 { Arc::default() } else { (0..servers).map(|server| confirms(server).into()).collect() }
 }
 
@@ -33,7 +33,7 @@ impl LockSettings {
     }
 
     /// How long the servers keep the lock without renewal.
-    pub(crate) fn kept(&self, drift: f64) -> Duration {
-        votes::server_ttl(self.ttl, self.max_hold, drift) + self.linger
+    pub(crate) fn server_ttl(&self, drift: f64) -> Duration {
+        votes::server_ttl(self.ttl, self.max_hold, drift) + self.lock_delay
     }
 }

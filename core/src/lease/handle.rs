@@ -4,7 +4,7 @@ use super::held_lock::HeldLock;
 use super::loss_callback::{LossFn, RunOn, with_callers_signal_mask};
 use super::reentrancy::{Exit, Level};
 use crate::error::{Error, ErrorKind, LostReason, Result};
-use crate::runtime::{self, Lasting, events, executor, sync::Locked};
+use crate::runtime::{self, ProcessLocal, events, executor, sync::Locked};
 use futures_util::future::{join_all, select, select_all, try_join_all};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::{fmt, mem::ManuallyDrop, pin::pin, time::Duration};
@@ -32,16 +32,16 @@ impl Lease {
     }
 
     /// Creates the lease for an inner level of a reentrant lock.
-    pub(crate) fn of_level(level: Arc<Level>) -> Lease {
-        let mut lease = Lease::new(level.holds()[0].clone());
-        lease.others.extend_from_slice(&level.holds()[1..]);
+    pub(crate) fn from_level(level: Arc<Level>) -> Lease {
+        let mut lease = Lease::new(level.locks()[0].clone());
+        lease.others.extend_from_slice(&level.locks()[1..]);
         *lease.level = level.into();
         lease
     }
 
     /// Returns the lease's level, and makes it an outermost one if it has none.
     pub(crate) fn make_reentrant(&self) -> &Arc<Level> {
-        self.level.get_or_init(|| Level::first(self.holds().cloned().collect()))
+        self.level.get_or_init(|| Level::first(self.locks().cloned().collect()))
     }
 
     pub(crate) fn level(&self) -> Option<&Arc<Level>> {
@@ -74,10 +74,10 @@ impl Lease {
     }
 
     /// Combines the leases of a multi-lock into one.
-    pub(crate) fn together(mut lease: Lease, others: Vec<Lease>) -> Lease {
+    pub(crate) fn combine(mut lease: Lease, others: Vec<Lease>) -> Lease {
         lease.others.extend(others.into_iter().flat_map(Lease::into_locks));
-        let locks: Vec<_> = lease.holds().cloned().collect();
-        lease.lock.shared.process.spawn(async move {
+        let locks: Vec<_> = lease.locks().cloned().collect();
+        lease.lock.client.process.spawn(async move {
             // Once one lock is lost the holder must stop, so the others are no longer renewed.
             if ended(locks.iter(), None).await.is_some() {
                 locks.iter().for_each(|lock| lock.stop_renewing());
@@ -97,11 +97,11 @@ impl Lease {
         others
     }
 
-    pub(crate) fn first(&self) -> &Arc<HeldLock> {
+    pub(crate) fn first_lock(&self) -> &Arc<HeldLock> {
         &self.lock
     }
 
-    pub(crate) fn holds(&self) -> impl Iterator<Item = &Arc<HeldLock>> + Clone {
+    pub(crate) fn locks(&self) -> impl Iterator<Item = &Arc<HeldLock>> + Clone {
         std::iter::once(&*self.lock).chain(self.others.iter())
     }
 
@@ -114,7 +114,7 @@ impl Lease {
     pub fn names(&self) -> impl Iterator<Item = &str> {
         let names: Vec<_> = match self.level() {
             Some(level) => level.names.iter().collect(),
-            None => self.holds().map(|lock| &lock.name).collect(),
+            None => self.locks().map(|lock| &lock.name).collect(),
         };
         names.into_iter().map(String::as_str)
     }
@@ -136,13 +136,13 @@ impl Lease {
     /// [`Lock::inside`](crate::Lock::inside).
     pub fn in_block(&self, block: u64) {
         if self.level().is_none_or(|level| level.outermost) {
-            self.holds().for_each(|lock| lock.set_block(block));
+            self.locks().for_each(|lock| lock.set_block(block));
         }
     }
 
     /// Returns whether the lease is still held. This uses the local clock and makes no network call.
     pub fn held(&self) -> bool {
-        !self.is_inherited() && !self.level_released() && self.holds().all(|lock| lock.held())
+        !self.is_inherited() && !self.level_released() && self.locks().all(|lock| lock.held())
     }
 
     /// Returns how long the lease remains valid without renewal, by the local clock.
@@ -153,8 +153,8 @@ impl Lease {
         if !self.held() {
             return Duration::ZERO;
         }
-        let now = self.lock.shared.clock.now();
-        self.holds().map(|lock| lock.deadline().since(now)).min().unwrap_or_default()
+        let now = self.lock.client.clock.now();
+        self.locks().map(|lock| lock.deadline().since(now)).min().unwrap_or_default()
     }
 
     /// Checks that the lease is still held. This uses the local clock and makes no network call.
@@ -167,24 +167,24 @@ impl Lease {
         if self.level_released() {
             return Err(Error::new(ErrorKind::Closed, "the lease was already released").with_name(self.name()));
         }
-        self.holds().try_for_each(|lock| lock.ensure_held())
+        self.locks().try_for_each(|lock| lock.ensure_held())
     }
 
     /// Returns why the lease was lost, or `None` if it was not.
     pub fn lost_reason(&self) -> Option<LostReason> {
-        let process = self.lock.shared.process;
-        if self.level_released() || !process.lasts() && !process.was_closed() {
+        let process = self.lock.client.process;
+        if self.level_released() || !process.is_current() && !process.descriptors_closed() {
             return None;
         }
-        self.holds().find_map(|lock| {
-            let _ = if process.lasts() { lock.held() } else { lock.lose_with_runtime() };
+        self.locks().find_map(|lock| {
+            let _ = if process.is_current() { lock.held() } else { lock.lose_with_runtime() };
             lock.lost_reason()
         })
     }
 
     /// Returns whether the lease was ended by [`Lease::release`] or [`Lease::export`] while it was still held.
     pub fn released(&self) -> bool {
-        self.level_released() || self.holds().all(|lock| lock.released())
+        self.level_released() || self.locks().all(|lock| lock.released())
     }
 
     /// Verifies with the servers that the lock is still held and that no larger fencing token has been issued.
@@ -218,10 +218,10 @@ impl Lease {
     /// of the two deadlines.
     pub async fn extend(&self, ttl: Option<Duration>) -> Result<Duration> {
         if let Some(ttl) = ttl {
-            self.lock.shared.settings.check_ttl("ttl", ttl)?;
+            self.lock.client.settings.check_ttl("ttl", ttl)?;
         }
         self.ensure_held()?;
-        let left = self.for_each_lock(move |lock| async move { lock.extend_now(ttl).await }).await?;
+        let left = self.for_each_lock(move |lock| async move { lock.extend(ttl).await }).await?;
         Ok(left.into_iter().min().unwrap_or_default())
     }
 
@@ -230,7 +230,7 @@ impl Lease {
         &self,
         request: impl Fn(Arc<HeldLock>) -> F,
     ) -> Result<Vec<T>> {
-        let requests: Vec<_> = self.holds().cloned().map(request).collect();
+        let requests: Vec<_> = self.locks().cloned().map(request).collect();
         runtime::run(Box::pin(try_join_all(requests))).await
     }
 
@@ -253,13 +253,13 @@ impl Lease {
             Exit::Last => {}
             Exit::Repeated => return Ok(false),
             Exit::Inner | Exit::LastAfterAbandon => {
-                return loss_error(self.holds(), self.level()).map_or_else(|| Ok(self.level_released()), Err);
+                return loss_error(self.locks(), self.level()).map_or_else(|| Ok(self.level_released()), Err);
             }
         }
         if self.others.is_empty() {
             return release(&self.lock).await;
         }
-        let released = join_all(self.holds().map(release)).await;
+        let released = join_all(self.locks().map(release)).await;
         // Report the worst result: a loss, and then any other error.
         let rank = |result: &Result<bool>| match result {
             Err(error) if error.kind() == ErrorKind::Lost => 3,
@@ -271,7 +271,7 @@ impl Lease {
 
     /// Releases a lease that a call has acquired but does not return. A drop would release it later, and the caller's next attempt could
     /// find the lock busy. A failed release continues in the background.
-    pub(crate) async fn give_back(&self) {
+    pub(crate) async fn release_quietly(&self) {
         let _ = self.release().await;
     }
 
@@ -322,7 +322,7 @@ impl Lease {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn ended(&self) -> Option<LostReason> {
-        if self.is_inherited() { None } else { ended(self.holds(), self.level()).await }
+        if self.is_inherited() { None } else { ended(self.locks(), self.level()).await }
     }
 
     /// Like [`Lease::ended`], but returns a future that does not borrow the lease or keep it alive.
@@ -331,7 +331,7 @@ impl Lease {
     /// - [`Lost`](crate::ErrorKind::Lost): the lease was lost.
     /// - [`Closed`](crate::ErrorKind::Closed): the lease belongs to another process.
     pub fn end(&self) -> impl Future<Output = Result<()>> + Send + use<> {
-        let locks = self.check_process().map(|()| self.holds().cloned().collect::<Vec<_>>());
+        let locks = self.check_process().map(|()| self.locks().cloned().collect::<Vec<_>>());
         let level = self.level().cloned();
         async move {
             let locks = locks?;
@@ -350,7 +350,7 @@ impl Lease {
     /// This method is cancel safe.
     pub async fn wait_lost(&self, timeout: Option<Duration>) -> Result<Option<LostReason>> {
         self.check_process()?;
-        let locks: Vec<_> = self.holds().cloned().collect();
+        let locks: Vec<_> = self.locks().cloned().collect();
         let level = self.level().cloned();
         let waited = runtime::run(Box::pin(async move {
             let ended = ended(locks.iter(), level.as_ref());
@@ -370,7 +370,7 @@ impl Lease {
     /// neither renewals nor the callbacks of other leases, which may then run concurrently.
     pub fn on_lost(&self, callback: Option<Box<dyn FnOnce(LostReason) + Send>>) {
         if callback.is_some() && !self.is_inherited() {
-            self.lock.shared.process.callbacks.prepare();
+            self.lock.client.process.callbacks.prepare();
         }
         self.set_callback(callback.map(with_callers_signal_mask), RunOn::CallbackThread);
     }
@@ -391,13 +391,13 @@ impl Lease {
     }
 
     fn set_lock_callback(&self, callback: Option<LossFn>, on: RunOn) {
-        let Some(callback) = callback else { return self.holds().for_each(|lock| lock.callback.set(None)) };
+        let Some(callback) = callback else { return self.locks().for_each(|lock| lock.callback.set(None)) };
         if self.others.is_empty() {
             return call_when_lost(&self.lock, callback, on);
         }
         // The first lock that is lost runs the callback.
         let once = Arc::new(Mutex::new(Some(callback)));
-        for lock in self.holds() {
+        for lock in self.locks() {
             let once = once.clone();
             let callback = move |reason| {
                 let callback = once.locked().take();
@@ -420,7 +420,7 @@ impl Lease {
     }
 
     fn abandon_locks(&self) {
-        for lock in self.holds().filter(|lock| lock.abandon()) {
+        for lock in self.locks().filter(|lock| lock.abandon()) {
             events::warn!(name = %lock.name, label = lock.label(), "a lease was dropped without release: the lock stays held until its TTL expires");
         }
     }
@@ -430,10 +430,10 @@ impl Lease {
         if self.is_inherited() {
             return;
         }
-        for lock in self.holds().filter(|lock| lock.abandon()) {
+        for lock in self.locks().filter(|lock| lock.abandon()) {
             // The client stays connected, so the exit need not connect again.
-            let (client, left) = (lock.shared.clone(), lock.remaining());
-            lock.shared.process.spawn(async move {
+            let (client, left) = (lock.client.clone(), lock.remaining());
+            lock.client.process.spawn(async move {
                 tokio::time::sleep(left).await;
                 drop(client);
             });
@@ -442,11 +442,11 @@ impl Lease {
 
     /// Whether the lease was acquired before a fork, or before the program closed all descriptors.
     fn is_inherited(&self) -> bool {
-        !self.lock.shared.lasts()
+        !self.lock.client.is_current()
     }
 
     fn check_process(&self) -> Result<()> {
-        let here = self.lock.shared.check_process("the lease was acquired");
+        let here = self.lock.client.check_process("the lease was acquired");
         here.map_err(|error| match self.lost_reason() {
             Some(_) => self.lock.lost_error(),
             None => error.with_name(&self.lock.name),
@@ -456,12 +456,12 @@ impl Lease {
 
 async fn release(lock: &Arc<HeldLock>) -> Result<bool> {
     if lock.begin_release() {
-        if !executor::inside() {
+        if !executor::in_task() {
             // Dropping the callback here saves a switch to a callback thread.
             lock.callback.set(None);
         }
         let lock = Arc::clone(lock);
-        return runtime::run_to_end(Box::pin(async move { lock.free().await })).await;
+        return runtime::run_to_completion(Box::pin(async move { lock.release().await })).await;
     }
     match lock.lost_reason() {
         None => Ok(false),
@@ -469,7 +469,7 @@ async fn release(lock: &Arc<HeldLock>) -> Result<bool> {
         Some(LostReason::Expired) => Err(lock.lost_error()),
         // Some servers may still hold the lock.
         Some(_) => {
-            lock.settle_release();
+            lock.release_in_background();
             Err(lock.lost_error())
         }
     }
@@ -499,7 +499,7 @@ fn call_when_lost(lock: &Arc<HeldLock>, callback: LossFn, on: RunOn) {
     lock.callback.set(Some((callback, on)));
     if lock.lost_reason().is_some() {
         let lock = Arc::clone(lock);
-        lock.shared.process.spawn(async move { lock.run_callback(lock.shared.process).await });
+        lock.client.process.spawn(async move { lock.run_callback(lock.client.process).await });
     }
 }
 
@@ -509,9 +509,9 @@ impl Drop for Lease {
             return;
         }
         if self.exit_level(false) == Exit::Last {
-            for lock in self.holds() {
+            for lock in self.locks() {
                 if lock.begin_release() {
-                    lock.settle_release();
+                    lock.release_in_background();
                 }
                 lock.callback.set(None);
             }

@@ -8,14 +8,14 @@
 
 mod abandoned;
 pub(crate) mod acquire;
-mod acquire_errors;
+pub(crate) mod acquire_errors;
 mod acquire_state;
 mod client_config;
 pub(crate) mod client_handle;
 pub(crate) mod client_state;
 mod contenders;
 pub(crate) mod export;
-mod grant;
+pub(crate) mod grant;
 pub(crate) mod handle;
 pub(crate) mod held_lock;
 pub(crate) mod loss_callback;
@@ -25,7 +25,7 @@ pub(crate) mod reentrancy;
 mod registry;
 mod renewal;
 mod rivals;
-mod rollback;
+pub(crate) mod rollback;
 mod round;
 mod wait_queue;
 mod wakeups;

@@ -46,9 +46,11 @@ impl Observer for ClientObserver {
                 Some(_) => {}
                 // A delayed request has put a finished wait back in the queue. Release its grant, so that the next waiter is not held up.
                 None => {
-                    if let Some(keys) = Mode::of(token).and_then(|mode| keys::at(key, &client.settings, mode)) {
+                    if let Some(keys) =
+                        Mode::from_token(token).and_then(|mode| keys::from_lock_key(key, &client.settings, mode))
+                    {
                         let release = Release { keys: &keys, token: token.as_bytes(), delay: Duration::ZERO };
-                        client.links[server].release_in_background(release, client.settings.claim_window);
+                        client.backends[server].release_in_background(release, client.settings.claim_window);
                     }
                 }
             }

@@ -74,7 +74,7 @@ impl Level {
         group.add(&mut group.members.locked(), names)
     }
 
-    pub(crate) fn holds(&self) -> &[Arc<HeldLock>] {
+    pub(crate) fn locks(&self) -> &[Arc<HeldLock>] {
         &self.group.locks
     }
 
@@ -98,7 +98,7 @@ impl Level {
 
     /// Leaves this level. With `abandon`, the lock is left to expire after the last exit.
     pub(super) fn exit(&self, abandon: bool) -> Exit {
-        let held = self.holds().iter().all(|lock| lock.held());
+        let held = self.locks().iter().all(|lock| lock.held());
         let mut members = self.group.members.locked();
         if self.is_released() {
             return Exit::Repeated;

@@ -2,7 +2,7 @@
 
 use super::{abandoned::Abandoned, contenders::Contenders, recheck::RecheckSignal, wakeups::Wakeups};
 use crate::quorum::context::ClientContext;
-use crate::runtime::{Lasting, sync::Locked};
+use crate::runtime::{ProcessLocal, sync::Locked};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::{collections::BTreeMap, ops::Deref};
@@ -14,7 +14,7 @@ use tokio::sync::Notify;
 pub(crate) struct Registry<L> {
     context: ClientContext,
     pub(super) recheck: RecheckSignal,
-    pub turns: Contenders,
+    pub contenders: Contenders,
     pub(super) wakeups: Arc<Wakeups>,
     leases: Mutex<BTreeMap<u64, Weak<L>>>,
     /// Notified when a lease is removed, and when an acquire ends during shutdown.
@@ -29,7 +29,7 @@ impl<L> Registry<L> {
         Registry {
             context,
             recheck: RecheckSignal::default(),
-            turns: Contenders::default(),
+            contenders: Contenders::default(),
             wakeups: Arc::default(),
             leases: Mutex::default(),
             work_ended: Notify::new(),
@@ -82,16 +82,16 @@ impl<L> Deref for Registry<L> {
     }
 }
 
-impl<L> Lasting for Registry<L> {
-    fn lasts(&self) -> bool {
-        self.context.lasts()
+impl<L> ProcessLocal for Registry<L> {
+    fn is_current(&self) -> bool {
+        self.context.is_current()
     }
 }
 
 impl<L> Drop for Registry<L> {
     fn drop(&mut self) {
         // This never runs in a forked child, which leaks its parent's state instead of touching it.
-        for backend in &self.links {
+        for backend in &self.backends {
             self.process.spawn(backend.unregister());
             backend.close();
         }

@@ -20,7 +20,7 @@ const RESTORE_DELAY: Duration = Duration::from_millis(250);
 
 impl HeldLock {
     /// Starts a lease and its watchdog from a confirmed grant.
-    pub(crate) fn begin(
+    pub(crate) fn start(
         client: &Arc<ClientState>,
         name: &str,
         keys: &Keys,
@@ -34,7 +34,7 @@ impl HeldLock {
         client.process.spawn(async move {
             watchdog(&lock, grant_deadline).await;
             lock.clean_up_after_expiry();
-            lock.run_callback(lock.shared.process).await;
+            lock.run_callback(lock.client.process).await;
         });
         held
     }
@@ -42,7 +42,7 @@ impl HeldLock {
 
 /// Runs until the lease ends.
 async fn watchdog(lock: &HeldLock, grant_deadline: Moment) {
-    let (client, clock) = (&lock.shared, &lock.shared.clock);
+    let (client, clock) = (&lock.client, &lock.client.clock);
     let started = clock.now();
     // When we last asked the servers about the lock.
     let mut checked_at = started;
@@ -51,7 +51,7 @@ async fn watchdog(lock: &HeldLock, grant_deadline: Moment) {
     let (mut restore_at, mut restore_delay) = (started + RESTORE_DELAY, RESTORE_DELAY);
     let mut renew_at = started + grant_deadline.since(started).saturating_sub(lock.ttl() * 2 / 3).max(CLAIM_DELAY);
     loop {
-        let ended = lock.ended.notified();
+        let ended = lock.on_end.notified();
         let resumed = client.process.resumed.notified();
         let recheck_requested = client.recheck.requested.notified();
         if !lock.held() {
@@ -114,7 +114,7 @@ async fn while_valid<T>(lock: &HeldLock, mut work: BoxFuture<'_, T>) -> Option<T
         tokio::select! {
             biased;
             result = &mut work => return Some(result),
-            () = sleep(deadline.since(lock.shared.clock.now())) => return None,
+            () = sleep(deadline.since(lock.client.clock.now())) => return None,
             () = lock.wake_watchdog.notified() => deadline = deadline.min(lock.deadline()),
         }
     }

@@ -6,24 +6,29 @@ use crate::quorum::context::ClientContext;
 use std::{sync::Arc, time::Duration};
 
 /// Sends `release` in the background to the servers that `needs` selects, and retries it for about `retry_for`.
-pub(crate) fn settle(client: &ClientContext, release: Release, retry_for: Duration, needs: impl Fn(usize) -> bool) {
-    let backends = client.links.iter().enumerate().filter(|(server, _)| needs(*server));
+pub(crate) fn release_in_background(
+    client: &ClientContext,
+    release: Release,
+    retry_for: Duration,
+    needs: impl Fn(usize) -> bool,
+) {
+    let backends = client.backends.iter().enumerate().filter(|(server, _)| needs(*server));
     backends.for_each(|(_, backend)| backend.release_in_background(release, retry_for));
 }
 
 /// Removes the grant or queue entry of `token`, with [`release_in_background`].
-pub(crate) fn settle_release(
+pub(crate) fn roll_back(
     client: &ClientContext,
     keys: &Keys,
     token: &str,
     retry_for: Duration,
     needs: impl Fn(usize) -> bool,
 ) {
-    settle(client, Release { keys, token: token.as_bytes(), delay: Duration::ZERO }, retry_for, needs);
+    release_in_background(client, Release { keys, token: token.as_bytes(), delay: Duration::ZERO }, retry_for, needs);
 }
 
 /// An owner token that may have been granted a lock. Dropping it rolls that back on every server.
-pub(crate) struct Tentative {
+pub(crate) struct TentativeToken {
     client: Arc<ClientState>,
     keys: Keys,
     pub token: String,
@@ -31,27 +36,27 @@ pub(crate) struct Tentative {
     needs_rollback: bool,
 }
 
-impl Tentative {
+impl TentativeToken {
     /// Generates a fresh token.
     pub(crate) fn new(client: &Arc<ClientState>, keys: &Keys, server_ttl: Duration) -> Self {
-        Self::of(client, keys, token::fresh(&*client.rng, &client.uuid, keys), server_ttl)
+        Self::from_token(client, keys, token::generate(&*client.rng, &client.uuid, keys), server_ttl)
     }
 
-    pub(crate) fn of(client: &Arc<ClientState>, keys: &Keys, token: String, server_ttl: Duration) -> Self {
+    pub(crate) fn from_token(client: &Arc<ClientState>, keys: &Keys, token: String, server_ttl: Duration) -> Self {
         Self { client: client.clone(), keys: keys.clone(), token, server_ttl, needs_rollback: true }
     }
 
     /// Returns the token without a rollback, because it was granted nothing or a lease takes it over.
-    pub(crate) fn settled(mut self) -> String {
+    pub(crate) fn into_token(mut self) -> String {
         self.needs_rollback = false;
         std::mem::take(&mut self.token)
     }
 }
 
-impl Drop for Tentative {
+impl Drop for TentativeToken {
     fn drop(&mut self) {
         if self.needs_rollback {
-            settle_release(&self.client, &self.keys, &self.token, self.server_ttl, |_| true);
+            roll_back(&self.client, &self.keys, &self.token, self.server_ttl, |_| true);
         }
     }
 }

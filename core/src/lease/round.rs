@@ -7,8 +7,8 @@
 //! A round that does not produce a lease is rolled back on every server that may have granted the lock, or may still do so. [`Round`]'s
 //! `Drop` does that, so cancellation, a lost vote and an error all take the same path.
 
-use super::grant::{Granted, presence};
-use super::{acquire_state::AttemptFailure, client_state::ClientState, rivals::Rivals, rollback::settle_release};
+use super::grant::{Granted, presence_flags};
+use super::{acquire_state::AttemptFailure, client_state::ClientState, rivals::Rivals, rollback::roll_back};
 use crate::backend::reply::{AcquireReply, Expiry, Ownership};
 use crate::backend::request::{Acquire, Grant, IfBusy};
 use crate::backend::{interface::Backend, keys::Keys, token};
@@ -57,9 +57,9 @@ pub(super) struct Round {
 
 impl Round {
     pub(super) fn start(client: &Arc<ClientState>, keys: &Keys, settings: &LockSettings, if_busy: IfBusy) -> Round {
-        let n = client.links.len();
-        let token = token::fresh(&*client.rng, &client.uuid, keys);
-        let (started, server_ttl) = (client.clock.now(), settings.kept(client.settings.drift));
+        let n = client.backends.len();
+        let token = token::generate(&*client.rng, &client.uuid, keys);
+        let (started, server_ttl) = (client.clock.now(), settings.server_ttl(client.settings.drift));
         let request = Acquire {
             keys,
             token: &token,
@@ -72,7 +72,7 @@ impl Round {
             background: false,
         };
         let mut acquires = InFlight::new();
-        for (server, backend) in client.links.iter().enumerate() {
+        for (server, backend) in client.backends.iter().enumerate() {
             acquires.push(server, backend.acquire(&request));
         }
         Round {
@@ -124,10 +124,10 @@ impl Round {
         self.needs_rollback = false;
         let (token, started, n) = (self.token.clone(), self.started, self.results.len());
         let may_hold = (0..n).map(|server| self.may_hold(server)).collect();
-        let present = presence(n, |server| self.agreement.confirms(server));
+        let present = presence_flags(n, |server| self.agreement.confirms(server));
         let pending = !self.acquires.is_empty() || !self.raises.is_empty();
         let pending_replies = pending.then(|| Box::pin(self.finish(present.clone())) as _);
-        Granted { late: pending_replies, token, fence, began: started, deadline, may_hold, present }
+        Granted { pending_replies, token, fence, started, deadline, may_hold, present }
     }
 
     /// Raises the servers that reply after the round has succeeded to its fence too.
@@ -165,7 +165,7 @@ impl Round {
 
     fn on_reply(&mut self, server: usize, reply: Reply) {
         // Refresh every vote, because a server that has just connected may have evidence about the others.
-        for (i, backend) in self.client.links.iter().enumerate() {
+        for (i, backend) in self.client.backends.iter().enumerate() {
             self.agreement.set_vote(i, backend.vote(self.started));
         }
         match reply {
@@ -182,7 +182,7 @@ impl Round {
             Reply::Acquire(Err(error)) => self.on_error(server, error),
             Reply::Raise(fence, Ok(Ownership::Confirmed)) => self.agreement.granted(server, fence),
             Reply::Raise(fence, Ok(Ownership::FenceTooHigh)) => {
-                warn_of_clock_skew(&*self.client.links[server], fence);
+                warn_of_clock_skew(&*self.client.backends[server], fence);
                 self.agreement.too_high(server, fence);
             }
             Reply::Raise(_, Ok(_)) => {
@@ -201,7 +201,7 @@ impl Round {
     fn send_raises(&mut self) {
         for (server, fence) in self.agreement.take_raises() {
             let grant = Grant { keys: &self.keys, token: &self.token, fence, label: "" };
-            let response = self.client.links[server].raise_fence(grant, false);
+            let response = self.client.backends[server].raise_fence(grant, false);
             self.raises.push(server, Box::pin(async move { Reply::Raise(fence, response.await) }));
         }
     }
@@ -231,7 +231,7 @@ impl Round {
 impl Drop for Round {
     fn drop(&mut self) {
         if self.needs_rollback {
-            settle_release(&self.client, &self.keys, &self.token, self.server_ttl, |server| self.may_hold(server));
+            roll_back(&self.client, &self.keys, &self.token, self.server_ttl, |server| self.may_hold(server));
         }
     }
 }

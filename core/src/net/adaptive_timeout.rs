@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// The shortest idle time after which a connection may be dead.
-pub(crate) const REST: Duration = Duration::from_millis(100);
+pub(crate) const MIN_IDLE_THRESHOLD: Duration = Duration::from_millis(100);
 /// One round trip for the request, one more if the server lacks the script, and twice that for jitter.
 const REQUEST_ROUND_TRIPS: u32 = 4;
 /// For a request that needs a new connection: TCP, TLS and the handshake come first.
@@ -20,9 +20,9 @@ const CONNECT_ROUND_TRIPS: u32 = 8;
 /// Extra time allowed for each other request in flight: about ten times a script's run time.
 const PER_IN_FLIGHT_REQUEST: Duration = Duration::from_micros(200);
 /// The timeout for the first connection to a server, whose round-trip time is still unknown.
-pub(crate) const FIRST_CONTACT: Duration = Duration::from_secs(1);
+pub(crate) const FIRST_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The default timeout of a client that has only one URL.
-pub(crate) const STALL: Duration = Duration::from_secs(1);
+pub(crate) const SINGLE_SERVER_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) struct AdaptiveTimeout {
     /// `server_timeout`: the exact timeout if `fixed`, otherwise the minimum.
@@ -38,14 +38,14 @@ impl AdaptiveTimeout {
     pub(crate) fn new(settings: &ClientSettings) -> AdaptiveTimeout {
         AdaptiveTimeout {
             configured: settings.server_timeout,
-            fixed: !settings.patient,
+            fixed: !settings.adaptive_timeout,
             waits_out_stalls: settings.waits_out_stalls(),
             round_trip_us: AtomicU64::new(0),
         }
     }
 
     /// Whether the program has set `server_timeout`.
-    pub(crate) fn is_hard(&self) -> bool {
+    pub(crate) fn is_fixed(&self) -> bool {
         self.fixed
     }
 
@@ -54,90 +54,90 @@ impl AdaptiveTimeout {
     }
 
     /// How long a request takes at most while the server is healthy.
-    pub(crate) fn healthy(&self) -> Duration {
+    pub(crate) fn when_healthy(&self) -> Duration {
         match self.round_trips(REQUEST_ROUND_TRIPS) {
             _ if self.fixed => self.configured,
-            Duration::ZERO if self.waits_out_stalls => FIRST_CONTACT,
+            Duration::ZERO if self.waits_out_stalls => FIRST_CONNECT_TIMEOUT,
             needed => self.configured.max(needed),
         }
     }
 
     /// The timeout for a request on an open connection.
-    pub(crate) fn call(&self) -> Duration {
-        if self.waits_out_stalls { self.healthy().max(STALL) } else { self.healthy() }
+    pub(crate) fn request(&self) -> Duration {
+        if self.waits_out_stalls { self.when_healthy().max(SINGLE_SERVER_TIMEOUT) } else { self.when_healthy() }
     }
 
     /// The timeout for a specific request. A `background` request tolerates a late reply.
-    pub(crate) fn of(&self, acquire_ttl: Option<Duration>, background: bool) -> Duration {
+    pub(crate) fn for_request(&self, acquire_ttl: Option<Duration>, background: bool) -> Duration {
         match acquire_ttl {
-            _ if background && !self.fixed => self.call().max(FIRST_CONTACT),
+            _ if background && !self.fixed => self.request().max(FIRST_CONNECT_TIMEOUT),
             // A grant that arrives after its TTL is useless.
-            Some(ttl) => self.call().min(self.healthy().max(ttl)),
-            None => self.call(),
+            Some(ttl) => self.request().min(self.when_healthy().max(ttl)),
+            None => self.request(),
         }
     }
 
     /// How long a request may wait for a connection.
-    pub(crate) fn connection(&self) -> Duration {
+    pub(crate) fn connect(&self) -> Duration {
         match self.round_trips(CONNECT_ROUND_TRIPS) {
             _ if self.fixed => self.configured,
-            Duration::ZERO => self.configured.max(FIRST_CONTACT),
-            needed => self.call().max(needed),
+            Duration::ZERO => self.configured.max(FIRST_CONNECT_TIMEOUT),
+            needed => self.request().max(needed),
         }
     }
 
     /// The timeout for a request that has waited `elapsed` for its connection. A fixed timeout covers both steps.
-    pub(crate) fn after_connection(&self, elapsed: Duration) -> Duration {
-        if self.fixed { self.configured.saturating_sub(elapsed) } else { self.call() }
+    pub(crate) fn after_connect(&self, elapsed: Duration) -> Duration {
+        if self.fixed { self.configured.saturating_sub(elapsed) } else { self.request() }
     }
 
     /// How long a connection may be idle before it needs a liveness check. The check costs one round trip, which is small in comparison.
-    pub(crate) fn rest(&self) -> Duration {
-        REST.max(self.round_trips(20))
+    pub(crate) fn idle_threshold(&self) -> Duration {
+        MIN_IDLE_THRESHOLD.max(self.round_trips(20))
     }
 
     /// How long the first request after an idle period waits before a second connection is opened beside the old one.
-    pub(crate) fn doubt(&self) -> Duration {
-        self.healthy() / 2
+    pub(crate) fn probe_delay(&self) -> Duration {
+        self.when_healthy() / 2
     }
 
     /// The same delay for a busy connection. `None` if `timeout` is so short that the next requests will detect a dead connection.
-    pub(crate) fn doubt_in_use(&self, timeout: Duration) -> Option<Duration> {
-        (self.waits_out_stalls && timeout >= STALL).then(|| self.call() / 2)
+    pub(crate) fn probe_delay_when_busy(&self, timeout: Duration) -> Option<Duration> {
+        (self.waits_out_stalls && timeout >= SINGLE_SERVER_TIMEOUT).then(|| self.request() / 2)
     }
 
     /// Extra time for a request while `in_flight` requests are pending, because a healthy server has to answer all of them.
-    pub(crate) fn behind(&self, in_flight: usize) -> Duration {
+    pub(crate) fn in_flight_allowance(&self, in_flight: usize) -> Duration {
         if self.fixed { Duration::ZERO } else { PER_IN_FLIGHT_REQUEST * in_flight.saturating_sub(1) as u32 }
     }
 
     /// Whether a request that has timed out may keep waiting, given that the requests ahead of it are being answered.
-    pub(crate) fn waits_behind_others(&self, timeout: Duration, elapsed: Duration) -> bool {
-        !self.fixed && elapsed < timeout.max(FIRST_CONTACT / 10) * 10
+    pub(crate) fn may_keep_waiting(&self, timeout: Duration, elapsed: Duration) -> bool {
+        !self.fixed && elapsed < timeout.max(FIRST_CONNECT_TIMEOUT / 10) * 10
     }
 
     /// Sets the round-trip time, as measured on a new connection or on one that had stopped responding.
-    pub(crate) fn measured(&self, round_trip: Duration) {
+    pub(crate) fn set_round_trip(&self, round_trip: Duration) {
         self.round_trip_us.store(micros(round_trip), Ordering::Relaxed);
     }
 
     /// Lowers the round-trip time if this reply was faster. The first measurement may have been taken under load.
-    pub(crate) fn answered(&self, elapsed: Duration) {
+    pub(crate) fn record_reply(&self, elapsed: Duration) {
         self.round_trip_us.fetch_min(micros(elapsed), Ordering::Relaxed);
     }
 
     /// Whether the round trip is long enough to affect any of these timeouts.
-    pub(crate) fn far(&self) -> bool {
-        self.rest() > REST
+    pub(crate) fn is_distant(&self) -> bool {
+        self.idle_threshold() > MIN_IDLE_THRESHOLD
     }
 
     /// The error for a request that was sent and timed out.
-    pub(crate) fn silent(&self, timeout: Duration) -> BackendError {
+    pub(crate) fn no_reply_error(&self, timeout: Duration) -> BackendError {
         BackendError::outcome_unknown(format!("no answer within {}", self.describe(timeout)))
     }
 
     /// The error for a request that timed out waiting for a connection.
-    pub(crate) fn unconnected(&self, timeout: Duration) -> BackendError {
+    pub(crate) fn not_connected_error(&self, timeout: Duration) -> BackendError {
         BackendError::not_sent(format!("not connected within {}", self.describe(timeout)))
     }
 
@@ -169,17 +169,17 @@ mod tests {
     #[test]
     fn timeouts_grow_with_the_round_trip() {
         let t = with_server_timeout(None);
-        assert_eq!((t.call(), t.connection()), (ms(50), FIRST_CONTACT), "before the first connection");
+        assert_eq!((t.request(), t.connect()), (ms(50), FIRST_CONNECT_TIMEOUT), "before the first connection");
         for (round_trip, call, connection) in
             [(0, 50, 50), (5, 50, 50), (12, 50, 96), (60, 240, 480), (250, 1000, 2000)]
         {
-            t.measured(ms(round_trip));
-            assert_eq!((t.call(), t.connection()), (ms(call), ms(connection)), "{round_trip} ms");
+            t.set_round_trip(ms(round_trip));
+            assert_eq!((t.request(), t.connect()), (ms(call), ms(connection)), "{round_trip} ms");
         }
-        t.answered(ms(3));
-        assert_eq!(t.call(), ms(50), "the first measurement was taken under load");
-        t.answered(ms(100));
-        assert_eq!(t.call(), ms(50), "a slow reply says nothing about the distance");
+        t.record_reply(ms(3));
+        assert_eq!(t.request(), ms(50), "the first measurement was taken under load");
+        t.record_reply(ms(100));
+        assert_eq!(t.request(), ms(50), "a slow reply says nothing about the distance");
     }
 
     #[test]
@@ -187,23 +187,29 @@ mod tests {
         let single = |server_timeout| {
             let settings = ClientOptions { server_timeout, ..Default::default() }.resolve().unwrap();
             let timeouts = AdaptiveTimeout::new(&ClientSettings { one_url: true, ..settings });
-            timeouts.measured(ms(1));
+            timeouts.set_round_trip(ms(1));
             timeouts
         };
         let t = single(None);
-        assert_eq!((t.call(), t.connection(), t.healthy()), (STALL, STALL, ms(50)));
-        assert_eq!((t.of(Some(ms(30_000)), false), t.of(Some(ms(300)), false)), (STALL, ms(300)));
+        assert_eq!(
+            (t.request(), t.connect(), t.when_healthy()),
+            (SINGLE_SERVER_TIMEOUT, SINGLE_SERVER_TIMEOUT, ms(50))
+        );
+        assert_eq!(
+            (t.for_request(Some(ms(30_000)), false), t.for_request(Some(ms(300)), false)),
+            (SINGLE_SERVER_TIMEOUT, ms(300))
+        );
         let t = single(Some(ms(70)));
-        assert_eq!((t.call(), t.connection(), t.of(Some(ms(30_000)), false)), (ms(70), ms(70), ms(70)));
+        assert_eq!((t.request(), t.connect(), t.for_request(Some(ms(30_000)), false)), (ms(70), ms(70), ms(70)));
     }
 
     #[test]
     fn an_explicit_timeout_never_adapts() {
         let t = with_server_timeout(Some(ms(70)));
         for round_trip in [None, Some(ms(1)), Some(ms(500))] {
-            round_trip.inspect(|trip| t.measured(*trip));
-            assert_eq!((t.call(), t.connection(), t.after_connection(ms(30))), (ms(70), ms(70), ms(40)));
+            round_trip.inspect(|trip| t.set_round_trip(*trip));
+            assert_eq!((t.request(), t.connect(), t.after_connect(ms(30))), (ms(70), ms(70), ms(40)));
         }
-        assert!(t.silent(ms(0)).cause.contains("server_timeout"));
+        assert!(t.no_reply_error(ms(0)).cause.contains("server_timeout"));
     }
 }

@@ -115,7 +115,7 @@ impl CredentialCache {
     }
 
     /// Returns the error to report for a missing connection, if it is waiting for the provider.
-    pub(crate) fn delay(&self) -> Option<BackendError> {
+    pub(crate) fn pending_error(&self) -> Option<BackendError> {
         let state = self.state.borrow();
         (state.is_calling && state.fallback().is_none()).then(|| self.no_result_error(&state))
     }
@@ -143,11 +143,11 @@ impl CredentialCache {
             return;
         }
         let (cache, provider) = (self.clone(), self.provider.clone());
-        let started = runtime::thread(move || {
+        let started = runtime::spawn_thread(move || {
             (provider.call)(CredentialsRequest::new(move |result| {
                 // A forked child may inherit the request, and must not touch its parent's state.
                 let cache = ManuallyDrop::new(cache);
-                if cache.process.lasts() {
+                if cache.process.is_current() {
                     ManuallyDrop::into_inner(cache).record(now, result);
                 }
             }));
@@ -187,7 +187,7 @@ impl CredentialCache {
     }
 
     /// Records whether a server accepted `used`.
-    pub(crate) fn judge(&self, used: &Credentials, is_accepted: bool) {
+    pub(crate) fn record_login(&self, used: &Credentials, is_accepted: bool) {
         self.state.send_modify(|state| {
             state.has_retried &= !is_accepted;
             if let Some(latest) = state.latest.as_mut().filter(|latest| latest.credentials == *used) {
@@ -197,7 +197,7 @@ impl CredentialCache {
     }
 
     /// Returns the credentials to try after `used` was refused. Only the first refusal in a row calls the provider immediately.
-    pub(crate) async fn after_refusal(self: &Arc<Self>, used: &Credentials) -> Result<Credentials, BackendError> {
+    pub(crate) async fn after_rejection(self: &Arc<Self>, used: &Credentials) -> Result<Credentials, BackendError> {
         self.state.send_modify(|state| {
             if let Some(latest) = state.latest.as_mut().filter(|latest| latest.credentials == *used)
                 && !std::mem::replace(&mut state.has_retried, true)

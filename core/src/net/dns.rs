@@ -5,7 +5,7 @@
 
 use crate::error::backend::BackendError;
 use crate::runtime::sync::Locked;
-use crate::runtime::{lacking, thread};
+use crate::runtime::{resource_error, spawn_thread};
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::sync::Mutex;
@@ -21,7 +21,7 @@ const MAX_LOOKUP_AGE: Duration = Duration::from_secs(30);
 const NO_ADDRESS: &str = "cannot resolve host";
 
 /// Whether a connection attempt failed because the host name could not be resolved.
-pub(crate) fn is_unknown(error: &BackendError) -> bool {
+pub(crate) fn is_unresolved(error: &BackendError) -> bool {
     error.cause.starts_with(NO_ADDRESS)
 }
 
@@ -97,9 +97,10 @@ impl HostResolver {
         let (sender, answer) = watch::channel(None);
         let (resolve, host) = (self.resolve, host.to_owned());
         let on_spawn_error = sender.clone();
-        let spawned = thread(move || _ = sender.send_replace(Some(resolve(&host, port).map_err(|e| e.to_string()))));
+        let spawned =
+            spawn_thread(move || _ = sender.send_replace(Some(resolve(&host, port).map_err(|e| e.to_string()))));
         if let Err(error) = spawned {
-            on_spawn_error.send_replace(Some(Err(lacking(&error).to_string())));
+            on_spawn_error.send_replace(Some(Err(resource_error(&error).to_string())));
         }
         state.lookup.insert(Lookup { started: Instant::now(), answer }).clone()
     }
@@ -109,7 +110,7 @@ impl HostResolver {
     }
 
     /// Records whether an address that accepted a connection had a usable server.
-    pub(crate) fn judge(&self, address: SocketAddr, is_usable: bool) {
+    pub(crate) fn record_outcome(&self, address: SocketAddr, is_usable: bool) {
         let mut state = self.state.locked();
         state.unusable.retain(|unusable| *unusable != address);
         if is_usable {
@@ -179,12 +180,12 @@ mod tests {
         let resolver = HostResolver::new(|_, _| Ok(addresses(&["[::1]:1", "[::2]:1", "[::3]:1", "1.0.0.1:1"])));
         let all = addresses(&["[::1]:1", "1.0.0.1:1", "[::2]:1", "[::3]:1"]);
         assert_eq!(answer(&resolver).await.unwrap(), all);
-        resolver.judge(all[0], false);
-        resolver.judge(all[2], false);
+        resolver.record_outcome(all[0], false);
+        resolver.record_outcome(all[2], false);
         assert_eq!(answer(&resolver).await.unwrap(), [all[1], all[3], all[0], all[2]]);
-        resolver.judge(all[0], false);
+        resolver.record_outcome(all[0], false);
         assert_eq!(answer(&resolver).await.unwrap(), [all[1], all[3], all[2], all[0]]);
-        resolver.judge(all[1], true);
+        resolver.record_outcome(all[1], true);
         assert_eq!(answer(&resolver).await.unwrap(), all);
         assert_eq!(resolver.last_good(), Some(all[1]));
     }

@@ -14,7 +14,7 @@ pub(crate) struct Endpoint {
     /// The provider's credentials, which replace the address's password.
     pub credentials: Option<Arc<CredentialCache>>,
     #[cfg(feature = "_tls")]
-    pub tls: Option<Arc<crate::net::tls::Tls>>,
+    pub tls: Option<Arc<crate::net::tls::TlsReloader>>,
 }
 
 impl Endpoint {
@@ -35,13 +35,13 @@ impl Endpoint {
         loop {
             let rejection = match attempt(self.login(Some(&credentials))).await {
                 Err(error) if error.permanent => error,
-                result => return result.inspect(|_| cache.judge(&credentials, true)),
+                result => return result.inspect(|_| cache.record_login(&credentials, true)),
             };
-            cache.judge(&credentials, false);
+            cache.record_login(&credentials, false);
             if !std::mem::take(&mut may_retry) {
                 return Err(rejection);
             }
-            match cache.after_refusal(&credentials).await {
+            match cache.after_rejection(&credentials).await {
                 Ok(newer) if newer != credentials => credentials = newer,
                 Ok(_) => return Err(rejection),
                 // The provider may still recover, and return what the server accepts.

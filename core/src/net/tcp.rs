@@ -18,11 +18,11 @@ const REFUSED: &str = "connection refused";
 
 /// Connects to one of `addresses`, which must not be empty.
 pub(crate) async fn connect(addresses: &[SocketAddr]) -> Result<TcpStream, BackendError> {
-    first_of(addresses.iter().map(|&address| connect_to(address))).await
+    first_success(addresses.iter().map(|&address| connect_to(address))).await
 }
 
 /// Starts `attempts` at intervals, and returns the first success or else the last error. The other attempts are dropped.
-pub(crate) async fn first_of<T, F: Future<Output = Result<T, BackendError>>>(
+pub(crate) async fn first_success<T, F: Future<Output = Result<T, BackendError>>>(
     mut attempts: impl ExactSizeIterator<Item = F>,
 ) -> Result<T, BackendError> {
     let mut in_flight = FuturesUnordered::new();
@@ -47,13 +47,13 @@ async fn connect_to(address: SocketAddr) -> Result<TcpStream, BackendError> {
         Ok(stream)
     };
     match timeout(CONNECT_TIMEOUT, connect).await {
-        Ok(result) => result.map_err(|error| unreached(&error)),
+        Ok(result) => result.map_err(|error| connect_error(&error)),
         Err(_) => Err(BackendError::not_sent(format!("no connection within {} ms", CONNECT_TIMEOUT.as_millis()))),
     }
 }
 
 /// Converts the I/O error of a connection attempt.
-pub(crate) fn unreached(error: &io::Error) -> BackendError {
+pub(crate) fn connect_error(error: &io::Error) -> BackendError {
     BackendError::not_sent(match error.kind() {
         // `NotFound` means that no server has created the Unix socket yet.
         io::ErrorKind::ConnectionRefused | io::ErrorKind::NotFound => REFUSED.to_owned(),
@@ -73,7 +73,7 @@ fn configure(stream: &TcpStream) -> io::Result<()> {
     let keepalive =
         socket2::TcpKeepalive::new().with_time(Duration::from_secs(5)).with_interval(Duration::from_secs(2));
     socket.set_tcp_keepalive(&keepalive)?;
-    sys::limit_silence(&socket, Duration::from_secs(5))
+    sys::set_tcp_user_timeout(&socket, Duration::from_secs(5))
 }
 
 #[cfg(test)]

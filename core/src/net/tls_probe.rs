@@ -13,23 +13,23 @@ const CLIENT_HELLO: &[u8] = b"\x16\x03\x01\x00\x2f\x01\x00\x00\x2b\x03\x03\
     quorlock asks if you speak TLS..\x00\x00\x04\xc0\x2f\xc0\x30\x01\x00";
 
 pub(crate) async fn speaks_tls(address: SocketAddr) -> bool {
-    probe(address, CLIENT_HELLO).await.is_some_and(is_tls)
+    probe(address, CLIENT_HELLO).await.is_some_and(is_tls_record)
 }
 
 /// Like [`speaks_tls`], but on an unused connection that the caller has opened, and without a timeout.
 #[cfg(feature = "etcd")]
-pub(crate) async fn answers_tls(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> bool {
-    exchange(stream, CLIENT_HELLO).await.is_some_and(is_tls)
+pub(crate) async fn stream_speaks_tls(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> bool {
+    exchange(stream, CLIENT_HELLO).await.is_some_and(is_tls_record)
 }
 
 /// Whether the server replies to a Redis PING without TLS.
 #[cfg(feature = "_tls")]
-pub(crate) async fn speaks_plainly(address: SocketAddr) -> bool {
+pub(crate) async fn speaks_plain_redis(address: SocketAddr) -> bool {
     probe(address, b"PING\r\n").await.is_some_and(|first_byte| matches!(first_byte, b'+' | b'-'))
 }
 
 /// Whether `first_byte` starts a TLS handshake or alert record.
-pub(crate) fn is_tls(first_byte: u8) -> bool {
+pub(crate) fn is_tls_record(first_byte: u8) -> bool {
     matches!(first_byte, 0x15 | 0x16)
 }
 

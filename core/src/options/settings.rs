@@ -26,7 +26,7 @@ pub(crate) struct ClientSettings {
     pub lock: LockOptions,
     pub server_timeout: Duration,
     /// `server_timeout` is not set, so the timeout grows for a server that needs longer.
-    pub patient: bool,
+    pub adaptive_timeout: bool,
     /// The client has one URL, so no other server can answer in place of a slow one.
     pub one_url: bool,
     pub drift: f64,
@@ -59,9 +59,9 @@ pub(crate) struct LockSettings {
     pub max_hold: Option<Duration>,
     pub label: Option<String>,
     /// How long the servers keep a lost lock beyond its TTL. Nobody can acquire it during that time.
-    pub linger: Duration,
+    pub lock_delay: Duration,
     /// How often the first waiter polls, if more often than the default.
-    pub look_every: Option<Duration>,
+    pub poll_interval: Option<Duration>,
     pub caller: Caller,
 }
 
@@ -128,7 +128,7 @@ impl ClientOptions {
         let settings = ClientSettings {
             lock: LockOptions { ttl: self.ttl, wait: self.wait, label: self.label, ..LockOptions::default() },
             server_timeout,
-            patient: self.server_timeout.is_none(),
+            adaptive_timeout: self.server_timeout.is_none(),
             one_url: false,
             drift,
             prefix,
@@ -160,7 +160,7 @@ impl ClientOptions {
 impl ClientSettings {
     /// Whether requests wait for a server that stalls, instead of timing out after the 50 ms that suit a quorum.
     pub(crate) fn waits_out_stalls(&self) -> bool {
-        self.patient && self.one_url
+        self.adaptive_timeout && self.one_url
     }
 
     /// Fills `options` from the client's defaults and checks them.
@@ -184,8 +184,8 @@ impl ClientSettings {
             renew: options.renew.unwrap_or(true),
             max_hold: options.max_hold,
             label,
-            linger: Duration::ZERO,
-            look_every: None,
+            lock_delay: Duration::ZERO,
+            poll_interval: None,
             caller: Caller::default(),
         })
     }

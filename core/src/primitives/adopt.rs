@@ -9,34 +9,35 @@ use crate::backend::keys::{self, Keys};
 use crate::backend::mode::Mode;
 use crate::backend::request::{Adopt, Grant};
 use crate::error::{Error, ErrorKind, Result};
-use crate::lease::acquire::{Granted, Tentative, presence};
 use crate::lease::client_handle::ClientHandle;
 use crate::lease::client_state::ClientState;
 use crate::lease::export::Export;
+use crate::lease::grant::{Granted, presence_flags};
 use crate::lease::handle::Lease;
 use crate::lease::held_lock::HeldLock;
+use crate::lease::rollback::TentativeToken;
 use crate::options::LockOptions;
 use crate::primitives::lock_delay;
 use crate::quorum::ballot::Ballot;
-use crate::quorum::context::closed;
+use crate::quorum::context::closed_error;
 use crate::quorum::votes::{self, Verdict};
 use crate::runtime::events;
 use futures_util::FutureExt;
 use std::sync::Arc;
 
 pub(crate) async fn adopt(handle: &ClientHandle, export: &str) -> Result<Lease> {
-    let Some(export) = Export::from_text(export) else {
+    let Some(export) = Export::decode(export) else {
         // The value is a secret, or may be part of one.
         return Err(Error::invalid("export", "(not shown)", "is not an exported lease"));
     };
     let (name, settings) = (export.name.clone(), handle.settings());
-    let keys = keys::in_mode(&name, settings, export.mode)?;
+    let keys = keys::for_mode(&name, settings, export.mode)?;
     let label = Some(export.label.clone());
     settings.lock_settings(&LockOptions { ttl: Some(export.ttl), label, ..LockOptions::default() })?;
     let adopt = |client: Arc<ClientState>| async move {
         let lease = replace_token(&client, &export, keys).await?;
         if export.mode == Mode::Exclusive && !export.linger.is_zero() {
-            lock_delay::record(lease.first(), export.linger).await?;
+            lock_delay::record(lease.first_lock(), export.linger).await?;
         }
         Ok(lease)
     };
@@ -46,17 +47,17 @@ pub(crate) async fn adopt(handle: &ClientHandle, export: &str) -> Result<Lease> 
 /// Replaces the exported token with a new one. The new lease has the mode of `keys`.
 pub(super) async fn replace_token(client: &Arc<ClientState>, export: &Export, keys: Keys) -> Result<Lease> {
     let settings = &export.settings();
-    let server_ttl = settings.kept(client.settings.drift);
-    let _in_progress = client.acquiring();
-    let adoption = Tentative::new(client, &keys, server_ttl);
+    let server_ttl = settings.server_ttl(client.settings.drift);
+    let _in_progress = client.track_acquire();
+    let adoption = TentativeToken::new(client, &keys, server_ttl);
     let started = client.clock.now();
     let grant = Grant { keys: &keys, token: &export.token, fence: export.fence, label: &export.label };
     let request = Adopt { grant, new_token: &adoption.token, ttl: server_ttl };
-    let mut ballot = Ballot::guarded(client, |backend| backend.adopt(&request), |adopted| *adopted);
+    let mut ballot = Ballot::send_guarded(client, |backend| backend.adopt(&request), |adopted| *adopted);
     match ballot.decide().await {
         Verdict::Yes => {}
         Verdict::No => return Err(lost_error("it expired, or another client holds the lock")),
-        Verdict::NoQuorum | Verdict::Undecided => return Err(ballot.failed(client, "adopt the lease on", started)),
+        Verdict::NoQuorum | Verdict::Undecided => return Err(ballot.error(client, "adopt the lease on", started)),
     }
     let deadline = started + votes::validity(settings.ttl, client.settings.drift);
     // The adoption takes effect at this reading of the clock.
@@ -64,17 +65,25 @@ pub(super) async fn replace_token(client: &Arc<ClientState>, export: &Export, ke
         return Err(lost_error("it expired before the adoption was confirmed"));
     }
     if client.refuses(&settings.caller) {
-        return Err(closed());
+        return Err(closed_error());
     }
     // A server that has not replied may still apply the request. Only one that refused is known to hold nothing.
-    let may_hold = ballot.answers.iter().map(|answer| *answer != Some(Ok(false))).collect();
-    let present = presence(client.links.len(), |server| ballot.in_favour().any(|voter| voter == server));
+    let may_hold = ballot.results.iter().map(|answer| *answer != Some(Ok(false))).collect();
+    let present = presence_flags(client.backends.len(), |server| ballot.yes_voters().any(|voter| voter == server));
     // A minority may have the old token in its queue, or with another fence. It is released once all servers have replied.
-    let old_grant = (client.links.len() > 1).then(|| Tentative::of(client, &keys, export.token.clone(), server_ttl));
-    let late = ballot.rest().map(|rest| rest.map(|()| drop(old_grant)).boxed());
-    let granted =
-        Granted { late, token: adoption.settled(), fence: export.fence, began: started, deadline, may_hold, present };
-    let lock = HeldLock::begin(client, &export.name, &keys, settings, granted);
+    let old_grant = (client.backends.len() > 1)
+        .then(|| TentativeToken::from_token(client, &keys, export.token.clone(), server_ttl));
+    let late = ballot.into_remaining().map(|rest| rest.map(|()| drop(old_grant)).boxed());
+    let granted = Granted {
+        pending_replies: late,
+        token: adoption.into_token(),
+        fence: export.fence,
+        started,
+        deadline,
+        may_hold,
+        present,
+    };
+    let lock = HeldLock::start(client, &export.name, &keys, settings, granted);
     events::debug!(name = %export.name, fence = export.fence, "adopted");
     Ok(Lease::new(lock))
 }

@@ -73,7 +73,7 @@ impl Election {
             if delay.is_zero() {
                 return Ok(lease);
             }
-            let held = lease.first().clone();
+            let held = lease.first_lock().clone();
             match lock.handle.run(self.name(), |_| async move { lock_delay::record(&held, delay).await }).await {
                 // The lease was lost before the term began, so campaign again.
                 Err(error) if error.kind() == ErrorKind::Lost => {}
@@ -137,7 +137,7 @@ impl Election {
     /// # Cancel safety
     /// This method is cancel safe.
     pub async fn leader(&self) -> Result<Option<LockInfo>> {
-        let keys = keys::of(self.name(), self.lock.handle.settings())?;
+        let keys = keys::for_lock(self.name(), self.lock.handle.settings())?;
         let inspect = |client: Arc<ClientState>| async move { inspect::inspect(&client, &keys).await };
         let (info, owner) = self.lock.handle.run(self.name(), inspect).await?;
         if owner.as_deref() == Some(NO_CLIENT) {
@@ -201,14 +201,14 @@ impl LeaderWatch {
     /// This method is cancel safe.
     pub async fn next(&self) -> Result<Option<LockInfo>> {
         let (watch, handle) = (self.clone(), &self.election.lock.handle);
-        let client = handle.shared()?.clone();
-        let since = handle.since(&client);
+        let client = handle.state()?.clone();
+        let since = handle.interrupt_mark(&client);
         let (leader, term) = runtime::run(Box::pin(async move {
             loop {
                 let (polled_at, now) = (watch.state.polled_at.load(Ordering::Relaxed), client.clock.now());
                 if polled_at != 0 {
                     let sleep = tokio::time::sleep((Moment(polled_at) + POLL_INTERVAL).since(now));
-                    client.unless_ended(&since, sleep.map(Ok)).await?;
+                    client.cancellable(&since, sleep.map(Ok)).await?;
                 }
                 watch.state.polled_at.store(client.clock.now().0, Ordering::Relaxed);
                 match watch.election.leader().await {

@@ -8,8 +8,8 @@ use crate::lease::client_handle::ClientHandle;
 use crate::lease::handle::Lease;
 use crate::options::{Caller, LockOptions, LockSettings, Wait};
 use crate::primitives::multi_lock;
-use crate::quorum::context::closed;
-use crate::runtime::interrupt::Since;
+use crate::quorum::context::closed_error;
+use crate::runtime::interrupt::InterruptMark;
 use crate::runtime::{self, executor};
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,7 +80,7 @@ impl Lock {
 
     pub(crate) fn validated(self) -> Result<Lock> {
         let settings = self.handle.settings();
-        self.names().try_for_each(|name| keys::check(name, settings))?;
+        self.names().try_for_each(|name| keys::validate_name(name, settings))?;
         settings.lock_settings(&self.options)?;
         Ok(self)
     }
@@ -128,10 +128,10 @@ impl Lock {
     /// Validates the lock, and returns each name with its keys, and the options with their defaults filled in.
     pub(super) fn resolve(&self) -> Result<(Vec<(String, Keys)>, LockSettings)> {
         let settings = self.handle.settings();
-        let with_keys = |name: &String| Ok((name.clone(), keys::in_mode(name, settings, self.mode)?));
+        let with_keys = |name: &String| Ok((name.clone(), keys::for_mode(name, settings, self.mode)?));
         let locks = self.names.iter().map(with_keys).collect::<Result<_>>()?;
-        let caller = Caller { blocks: self.blocks.clone(), request: self.handle.request_number() };
-        Ok((locks, LockSettings { linger: self.release_delay, caller, ..settings.lock_settings(&self.options)? }))
+        let caller = Caller { blocks: self.blocks.clone(), request: self.handle.request_id() };
+        Ok((locks, LockSettings { lock_delay: self.release_delay, caller, ..settings.lock_settings(&self.options)? }))
     }
 
     /// Acquires the lock, waiting up to its `wait` timeout. Waiters are served in FIFO order.
@@ -156,7 +156,7 @@ impl Lock {
     }
 
     /// Like [`Lock::acquire`], as part of a call that began at `since`. An interrupt after that point cancels it.
-    pub(super) async fn acquire_since(&self, since: Since) -> Result<Lease> {
+    pub(super) async fn acquire_since(&self, since: InterruptMark) -> Result<Lease> {
         let (locks, settings) = self.resolve()?;
         self.acquire_with(locks, settings, Some(since)).await
     }
@@ -180,17 +180,17 @@ impl Lock {
         &self,
         mut locks: Vec<(String, Keys)>,
         settings: LockSettings,
-        since: Option<Since>,
+        since: Option<InterruptMark>,
     ) -> Result<Lease> {
         let named = |e: Error| e.with_name(self.name());
-        let client = self.handle.shared().map_err(named)?.clone();
+        let client = self.handle.state().map_err(named)?.clone();
         if client.refuses(&settings.caller) {
             runtime::unless_dying().await;
-            return Err(named(closed()));
+            return Err(named(closed_error()));
         }
-        let since = since.unwrap_or_else(|| self.handle.since(&client));
+        let since = since.unwrap_or_else(|| self.handle.interrupt_mark(&client));
         // A span calls the subscriber, which must not run on the executor.
-        let span = match executor::inside() {
+        let span = match executor::in_task() {
             true => tracing::Span::none(),
             false => tracing::info_span!(target: "quorlock", "quorlock.acquire", quorlock.name = self.name()),
         };

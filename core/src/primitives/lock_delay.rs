@@ -29,7 +29,7 @@ pub(super) fn placeholder(fence: u64) -> String {
 
 /// Records `delay` on a majority of the servers, and keeps it there while the lease is held. Fails as Lost if the lease ends first.
 pub(super) async fn record(lock: &Arc<HeldLock>, delay: Duration) -> Result<()> {
-    let (client, started) = (&lock.shared, lock.shared.clock.now());
+    let (client, started) = (&lock.client, lock.client.clock.now());
     let send = move |lock: &HeldLock, backend: &dyn Backend| {
         // The delay begins when the holder learns of the break: at its next renewal, or else at its deadline.
         let until_noticed = if lock.renews() { lock.ttl() / 3 } else { side_key::lifetime(lock) };
@@ -37,18 +37,18 @@ pub(super) async fn record(lock: &Arc<HeldLock>, delay: Duration) -> Result<()> 
         backend.record_lock_delay(&LockDelay { grant: lock.grant(), key, ttl, delay: until_noticed + delay })
     };
     let write = || async {
-        let mut ballot = Ballot::open(client, |backend| send(lock, backend), |held| *held);
+        let mut ballot = Ballot::send(client, |backend| send(lock, backend), |held| *held);
         match ballot.decide().await {
             Verdict::Yes => {
-                ballot.go_on(client);
+                ballot.detach(client);
                 Ok(())
             }
             Verdict::No => Err(Error::new(ErrorKind::Lost, "the lease was lost immediately after it was granted")),
-            Verdict::NoQuorum | Verdict::Undecided => Err(ballot.failed(client, "record lock_delay for", started)),
+            Verdict::NoQuorum | Verdict::Undecided => Err(ballot.error(client, "record lock_delay for", started)),
         }
     };
     let remaining = lock.deadline().since(started);
-    Retry::new(client, Wait::For(remaining), remaining).persist(write).await?;
+    Retry::new(client, Wait::For(remaining), remaining).run(write).await?;
     side_key::refresh_while_held(lock, send);
     lock.ensure_held()
 }

@@ -11,14 +11,17 @@ use crate::backend::keys::Keys;
 use crate::backend::reply::AcquireAllReply;
 use crate::backend::request::AcquireAll;
 use crate::error::{Error, ErrorKind, Result};
-use crate::lease::acquire::{self, Granted, Tentative};
+use crate::lease::acquire;
+use crate::lease::acquire_errors::HELD_BY_OTHER;
 use crate::lease::client_state::ClientState;
+use crate::lease::grant::Granted;
 use crate::lease::handle::Lease;
 use crate::lease::held_lock::HeldLock;
+use crate::lease::rollback::TentativeToken;
 use crate::options::{LockSettings, Wait};
 use crate::quorum::votes;
 use crate::runtime::executor;
-use crate::runtime::interrupt::Since;
+use crate::runtime::interrupt::InterruptMark;
 use futures_util::future::{join_all, try_join_all};
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,14 +32,14 @@ pub(super) async fn acquire(
     client: &Arc<ClientState>,
     locks: Vec<(String, Keys)>,
     settings: &LockSettings,
-    since: &Since,
+    since: &InterruptMark,
 ) -> Result<Lease> {
     let wait_deadline = match settings.wait {
         Wait::For(timeout) => Some(Instant::now() + timeout),
         Wait::Forever => None,
     };
     let keys: Vec<_> = locks.iter().map(|(_, keys)| keys.lock.as_str()).collect();
-    if let [backend] = &client.links[..]
+    if let [backend] = &client.backends[..]
         && backend.multi_lock(&keys).is_some()
         && let Some(lease) = try_acquire_atomically(client, &locks, &keys, settings).await?
     {
@@ -56,7 +59,7 @@ pub(super) async fn acquire(
                 acquire::acquire(client, name.clone(), keys.clone(), settings, since)
             };
             let remaining = wait_deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
-            let too_short = |time: Duration| !time.is_zero() && client.links.iter().any(|it| time < it.timeout());
+            let too_short = |time: Duration| !time.is_zero() && client.backends.iter().any(|it| time < it.timeout());
             let used_up = || i != order[0] && remaining.is_some_and(too_short);
             let result = match acquire_one(remaining.map_or(Wait::Forever, Wait::For)).await {
                 // The earlier locks have used up the timeout, so this error does not show that the servers are down.
@@ -66,14 +69,14 @@ pub(super) async fn acquire(
                 result => result,
             };
             if result.as_ref().is_err_and(|error| error.kind() == ErrorKind::Busy) {
-                join_all(acquired.iter().flatten().map(Lease::give_back)).await;
+                join_all(acquired.iter().flatten().map(Lease::release_quietly)).await;
             }
             // An error drops the other leases, which releases them.
             acquired[i] = Some(result?);
         }
         let mut acquired = acquired.into_iter().flatten();
         let first = acquired.next().expect("there is at least one name");
-        let lease = Lease::together(first, acquired.collect());
+        let lease = Lease::combine(first, acquired.collect());
         let result = start_lease(client, &lease, settings).await;
         let lost = match &result {
             Ok(_) => !lease.held(),
@@ -88,21 +91,21 @@ pub(super) async fn acquire(
 
 /// Raises locks that were acquired one by one to a common fence, and starts their TTL and `max_hold`.
 async fn start_lease(client: &ClientState, lease: &Lease, settings: &LockSettings) -> Result<()> {
-    let fence = lease.holds().map(|lock| lock.fence()).max().unwrap_or_default();
-    try_join_all(lease.holds().map(|lock| lock.lift(fence))).await?;
+    let fence = lease.locks().map(|lock| lock.fence()).max().unwrap_or_default();
+    try_join_all(lease.locks().map(|lock| lock.raise_fence(fence))).await?;
     if settings.renew && settings.max_hold.is_none() {
         return Ok(());
     }
     let now = client.clock.now();
-    for lock in lease.holds() {
+    for lock in lease.locks() {
         if let Some(max_hold) = settings.max_hold {
-            lock.limit_to(now + max_hold);
+            lock.set_max_hold_end(now + max_hold);
         }
         if !settings.renew {
             lock.stop_renewing();
         }
     }
-    try_join_all(lease.holds().map(|lock| lock.extend_now(Some(settings.ttl)))).await.map(drop)
+    try_join_all(lease.locks().map(|lock| lock.extend(Some(settings.ttl)))).await.map(drop)
 }
 
 /// Acquires all locks with one request to a single server, if all are free. Returns `None` if they must be acquired one by one, which also
@@ -113,25 +116,25 @@ async fn try_acquire_atomically(
     keys: &[&str],
     settings: &LockSettings,
 ) -> Result<Option<Lease>> {
-    let server_ttl = settings.kept(client.settings.drift);
-    let mut attempts: Vec<_> = locks.iter().map(|(_, keys)| Tentative::new(client, keys, server_ttl)).collect();
-    let _in_progress = client.acquiring();
+    let server_ttl = settings.server_ttl(client.settings.drift);
+    let mut attempts: Vec<_> = locks.iter().map(|(_, keys)| TentativeToken::new(client, keys, server_ttl)).collect();
+    let _in_progress = client.track_acquire();
     let started = client.clock.now();
     let tokens: Vec<_> = locks.iter().zip(&attempts).map(|((_, keys), attempt)| (keys, &*attempt.token)).collect();
     let label = settings.label.as_deref().unwrap_or_default();
     let request = AcquireAll { locks: &tokens, ttl: server_ttl, label, new_lease_ttl: settings.ttl };
     client.counters.attempts.add(1);
-    let fence = match using(client.links[0].multi_lock(keys), |it| it.acquire_all(&request)).await {
+    let fence = match using(client.backends[0].multi_lock(keys), |it| it.acquire_all(&request)).await {
         Ok(AcquireAllReply::Granted { fence }) => fence,
         Ok(AcquireAllReply::Busy { index, is_held, resent }) => {
             if !resent {
-                attempts.drain(..).for_each(|attempt| drop(attempt.settled()));
+                attempts.drain(..).for_each(|attempt| drop(attempt.into_token()));
             }
             return match locks.get(index) {
                 Some((name, _)) if is_held && settings.wait == Wait::For(Duration::ZERO) => {
                     let elapsed = client.clock.now().since(started);
-                    Err(Error::cannot(ErrorKind::Busy, "acquire", acquire::HELD)
-                        .with_effort(1, elapsed)
+                    Err(Error::cannot(ErrorKind::Busy, "acquire", HELD_BY_OTHER)
+                        .with_attempts(1, elapsed)
                         .with_name(name)
                         .with_label(settings.label.as_deref()))
                 }
@@ -151,10 +154,10 @@ async fn try_acquire_atomically(
         return Ok(None);
     }
     let mut leases = locks.iter().zip(attempts).map(|((name, keys), attempt)| {
-        let (token, may_hold, present) = (attempt.settled(), vec![true], Arc::default());
-        let granted = Granted { late: None, token, fence, began: started, deadline, may_hold, present };
-        Lease::new(HeldLock::begin(client, name, keys, settings, granted))
+        let (token, may_hold, present) = (attempt.into_token(), vec![true], Arc::default());
+        let granted = Granted { pending_replies: None, token, fence, started, deadline, may_hold, present };
+        Lease::new(HeldLock::start(client, name, keys, settings, granted))
     });
     let first = leases.next().expect("there is at least one name");
-    Ok(Some(Lease::together(first, leases.collect())))
+    Ok(Some(Lease::combine(first, leases.collect())))
 }

@@ -9,18 +9,18 @@ use crate::backend::keys::{self, Keys};
 use crate::backend::request::Release;
 use crate::backend::token;
 use crate::error::{Error, ErrorKind, Result};
-use crate::lease::acquire::settle;
 use crate::lease::client_handle::ClientHandle;
 use crate::lease::client_state::ClientState;
 use crate::lease::handle::Lease;
+use crate::lease::rollback::release_in_background;
 use crate::limits::MAX_NAMES;
 use crate::options::{LockOptions, LockSettings, MAX_DURATION, MAX_NAME_BYTES, Wait};
 use crate::primitives::lock::Lock;
 use crate::quorum::ballot::Ballot;
-use crate::quorum::retry::{FIRST_PAUSE, Retry};
+use crate::quorum::retry::{INITIAL_BACKOFF, Retry};
 use crate::quorum::votes::{self, Verdict};
 use crate::runtime::clock::Moment;
-use crate::runtime::{self, Lasting};
+use crate::runtime::{self, ProcessLocal};
 use futures_util::future::{join_all, try_join_all};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -63,16 +63,16 @@ impl PlainLock {
         }
         let mut locks: Vec<(String, Keys)> = Vec::new();
         for name in names.iter().map(AsRef::as_ref) {
-            let keys = keys::of_drop_in(&binary_key::encode(name), handle.settings())?;
+            let keys = keys::for_drop_in(&binary_key::encode(name), handle.settings())?;
             if locks.iter().all(|(_, other)| other.lock != keys.lock) {
                 let text = String::from_utf8_lossy(name);
-                locks.push((if name.len() > MAX_NAME_BYTES { keys::shorten(&text) } else { text.into() }, keys));
+                locks.push((if name.len() > MAX_NAME_BYTES { keys::truncate(&text) } else { text.into() }, keys));
             }
         }
         let options = LockOptions { wait, ..LockOptions::default() };
         let settings = handle.settings().lock_settings(&options)?;
         let lock = Lock::new(handle.clone(), [locks[0].0.clone()], options);
-        Ok(PlainLock { lock, locks, settings, poll_interval: poll_interval.max(FIRST_PAUSE) })
+        Ok(PlainLock { lock, locks, settings, poll_interval: poll_interval.max(INITIAL_BACKOFF) })
     }
 
     /// Acquires the lock as a lease that is renewed automatically. Errors and cancel safety are as for
@@ -84,7 +84,7 @@ impl PlainLock {
     async fn acquire_lease(&self, ttl: Option<Duration>, renew: bool) -> Result<Lease> {
         let ttl = ttl.unwrap_or(self.settings.ttl);
         let settings =
-            |wait| LockSettings { ttl, wait, renew, look_every: Some(self.poll_interval), ..self.settings.clone() };
+            |wait| LockSettings { ttl, wait, renew, poll_interval: Some(self.poll_interval), ..self.settings.clone() };
         let acquire = |wait| self.lock.acquire_with(self.locks.clone(), settings(wait), None);
         let (wait, no_wait) = (self.settings.wait, Wait::For(Duration::ZERO));
         match acquire(wait).await {
@@ -100,18 +100,18 @@ impl PlainLock {
     pub async fn acquire(&self, token: Option<Vec<u8>>, ttl: Option<Duration>) -> Result<Grant> {
         let initial_ttl = ttl.map(check_ttl).transpose()?.filter(|ttl| (MIN_INITIAL_TTL..=MAX_DURATION).contains(ttl));
         let lease = self.acquire_lease(initial_ttl, false).await?;
-        let needs_no_rewrite = initial_ttl.is_some() && token.is_none() && lease.holds().count() == 1;
-        let token = token.unwrap_or_else(|| lease.first().token().into());
-        let (fence, deadline) = (lease.fence(), lease.first().deadline());
+        let needs_no_rewrite = initial_ttl.is_some() && token.is_none() && lease.locks().count() == 1;
+        let token = token.unwrap_or_else(|| lease.first_lock().token().into());
+        let (fence, deadline) = (lease.fence(), lease.first_lock().deadline());
         let mut grant = Grant { token, fence, lease, kept: AtomicBool::new(false), deadline };
         if needs_no_rewrite {
             return Ok(grant);
         }
         runtime::run(Box::pin(async move {
-            let client = &grant.lease.first().shared;
+            let client = &grant.lease.first_lock().client;
             let started = client.clock.now();
             let mut requests = Vec::new();
-            for lock in grant.lease.holds() {
+            for lock in grant.lease.locks() {
                 requests.push(rewrite(client, lock.keys(), lock.token().as_bytes(), &grant.token, ttl));
             }
             try_join_all(requests).await?;
@@ -131,7 +131,7 @@ impl PlainLock {
         let extend = |client: Arc<ClientState>| async move {
             let (started, retry) = (client.clock.now(), Retry::new(&client, settings.wait, settings.ttl));
             for (_, keys) in &locks {
-                retry.persist(|| rewrite(&client, keys, &token, &token, Some(ttl))).await?;
+                retry.run(|| rewrite(&client, keys, &token, &token, Some(ttl))).await?;
             }
             Ok((started + validity(&client, ttl)).since(client.clock.now()))
         };
@@ -150,12 +150,12 @@ impl PlainLock {
     /// Dropping the future does not stop the release.
     pub async fn release(&self, token: Vec<u8>) -> Result<()> {
         let (locks, settings) = (self.locks.clone(), self.settings.clone());
-        let client = self.lock.handle.shared()?.clone();
+        let client = self.lock.handle.state()?.clone();
         let all = async move {
             let requests: Vec<_> = locks.iter().map(|(_, keys)| release(&client, keys, &token, &settings)).collect();
             join_all(requests).await.into_iter().collect()
         };
-        runtime::run_to_end(Box::pin(all)).await.map_err(|error| error.with_name(self.lock.name()))
+        runtime::run_to_completion(Box::pin(all)).await.map_err(|error| error.with_name(self.lock.name()))
     }
 }
 
@@ -163,8 +163,8 @@ impl Grant {
     /// Makes the caller responsible for the release. Returns how long the lock is valid, at most a year.
     pub fn keep(&self) -> Duration {
         self.kept.store(true, Ordering::Relaxed);
-        self.lease.holds().for_each(|lock| lock.give_away());
-        self.deadline.since(self.lease.first().shared.clock.now())
+        self.lease.locks().for_each(|lock| lock.mark_exported());
+        self.deadline.since(self.lease.first_lock().client.clock.now())
     }
 }
 
@@ -174,9 +174,14 @@ impl Drop for Grant {
             return;
         }
         // The lease itself only releases the keys that still have its original token.
-        for lock in self.lease.holds().filter(|lock| lock.shared.lasts()) {
+        for lock in self.lease.locks().filter(|lock| lock.client.is_current()) {
             let release = Release { keys: lock.keys(), token: &self.token, delay: Duration::ZERO };
-            settle(&lock.shared, release, release_retry_time(&lock.shared, &self.token, lock.ttl()), |_| true);
+            release_in_background(
+                &lock.client,
+                release,
+                release_retry_time(&lock.client, &self.token, lock.ttl()),
+                |_| true,
+            );
         }
     }
 }
@@ -191,12 +196,12 @@ fn validity(client: &ClientState, ttl: Duration) -> Duration {
 
 /// Returns how long to retry a release in the background: not at all for a caller's own token, which its next lock may reuse.
 fn release_retry_time(client: &ClientState, token: &[u8], ttl: Duration) -> Duration {
-    if token::is_of(token, &client.uuid) { ttl } else { Duration::ZERO }
+    if token::belongs_to(token, &client.uuid) { ttl } else { Duration::ZERO }
 }
 
 async fn rewrite(client: &ClientState, keys: &Keys, old: &[u8], new: &[u8], ttl: Option<Duration>) -> Result<()> {
     let call = |backend: &dyn Backend| using(backend.exact_keys(), |it| it.rewrite(keys, old, new, ttl));
-    await_majority(client, Ballot::guarded(client, call, |held| *held), "set the TTL of").await
+    await_majority(client, Ballot::send_guarded(client, call, |held| *held), "set the TTL of").await
 }
 
 async fn release(client: &ClientState, keys: &Keys, token: &[u8], settings: &LockSettings) -> Result<()> {
@@ -205,13 +210,13 @@ async fn release(client: &ClientState, keys: &Keys, token: &[u8], settings: &Loc
         attempts += 1;
         let release = Release { keys, token, delay: Duration::ZERO };
         let ballot = match attempts {
-            1 => Ballot::open(client, |backend| backend.release(release, Some(retry_for)), |released| *released),
+            1 => Ballot::send(client, |backend| backend.release(release, Some(retry_for)), |released| *released),
             // If a retry finds no lock, an earlier attempt has released it.
-            _ => Ballot::open(client, |backend| backend.release(release, None), |_| true),
+            _ => Ballot::send(client, |backend| backend.release(release, None), |_| true),
         };
         await_majority(client, ballot, "release")
     };
-    Retry::new(client, settings.wait, settings.ttl).persist(send).await
+    Retry::new(client, settings.wait, settings.ttl).run(send).await
 }
 
 async fn await_majority(client: &ClientState, mut ballot: Ballot<bool>, action: &str) -> Result<()> {
@@ -219,8 +224,8 @@ async fn await_majority(client: &ClientState, mut ballot: Ballot<bool>, action: 
     let outcome = match ballot.decide().await {
         Verdict::Yes => Ok(()),
         Verdict::No => Err(Error::new(ErrorKind::Lost, "the lock expired, or another client holds it")),
-        Verdict::NoQuorum | Verdict::Undecided => Err(ballot.failed(client, action, started)),
+        Verdict::NoQuorum | Verdict::Undecided => Err(ballot.error(client, action, started)),
     };
-    ballot.go_on(client);
+    ballot.detach(client);
     outcome
 }

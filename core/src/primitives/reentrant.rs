@@ -30,7 +30,7 @@ pub fn reenter(lock: &Lock, lease: &Lease) -> Option<Lease> {
 }
 
 fn enter(lock: &Lock, outer: &Level) -> Option<Lease> {
-    outer.enter(lock.names().map(str::to_owned).collect()).map(Lease::of_level)
+    outer.enter(lock.names().map(str::to_owned).collect()).map(Lease::from_level)
 }
 
 fn find<'a>(lock: &Lock, levels: impl Iterator<Item = Option<&'a Level>>) -> Result<Option<usize>> {
@@ -39,14 +39,14 @@ fn find<'a>(lock: &Lock, levels: impl Iterator<Item = Option<&'a Level>>) -> Res
         let reason = "a semaphore cannot be reentrant, because each acquire takes more permits";
         return Err(Error::invalid("reentrant", true, reason));
     }
-    let client = lock.handle.shared().map_err(|error| error.with_name(lock.name()))?;
+    let client = lock.handle.state().map_err(|error| error.with_name(lock.name()))?;
     let mut deadlock = None;
     for (index, level) in levels.enumerate() {
         // A forked child has its own `ClientState`, so this also skips the leases of its parent.
-        let Some(level) = level.filter(|level| level.is_open() && Arc::ptr_eq(&level.holds()[0].shared, client)) else {
+        let Some(level) = level.filter(|level| level.is_open() && Arc::ptr_eq(&level.locks()[0].client, client)) else {
             continue;
         };
-        let held_locks = level.holds();
+        let held_locks = level.locks();
         let held_lock = |key: &str| held_locks.iter().find(|held| held.key() == key);
         let Some(common) = wanted.iter().find_map(|(_, keys)| held_lock(&keys.lock)) else { continue };
         let is_held = held_locks.iter().all(|held| held.held());
@@ -65,7 +65,7 @@ fn find<'a>(lock: &Lock, levels: impl Iterator<Item = Option<&'a Level>>) -> Res
             }
         };
         if is_held {
-            deadlock = Some(Error::new(ErrorKind::Busy, reason).with_name(&common.name).of_deadlock());
+            deadlock = Some(Error::new(ErrorKind::Busy, reason).with_name(&common.name).with_deadlock());
         }
     }
     deadlock.map_or(Ok(None), Err)

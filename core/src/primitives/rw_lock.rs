@@ -3,9 +3,9 @@
 use crate::backend::keys;
 use crate::backend::mode::Mode;
 use crate::error::{Error, Result};
-use crate::lease::acquire::settle_release;
 use crate::lease::client_handle::ClientHandle;
 use crate::lease::handle::Lease;
+use crate::lease::rollback::roll_back;
 use crate::options::LockOptions;
 use crate::primitives::adopt::replace_token;
 use crate::primitives::lock::Lock;
@@ -20,7 +20,7 @@ pub struct RwLock(Lock);
 
 impl RwLock {
     pub(crate) fn new(handle: &ClientHandle, name: String) -> Result<RwLock> {
-        handle.needs_sharing("a read-write lock")?;
+        handle.require_shared_locks("a read-write lock")?;
         let lock = Lock::new(handle.clone(), vec![name], LockOptions::default()).in_mode(Mode::Read);
         lock.resolve()?;
         Ok(RwLock(lock))
@@ -75,19 +75,19 @@ impl Lease {
     pub async fn downgrade(&self) -> Result<Lease> {
         self.ensure_held()?;
         self.ensure_only_level("downgrade")?;
-        let held = self.first().clone();
+        let held = self.first_lock().clone();
         if held.keys().mode != Mode::Write {
             return Err(Error::invalid("lease", format_args!("{:?}", held.name), "is not a write lease"));
         }
         // This must not be cancelled, because no lease owns the lock between the export and the adoption. If the caller has gone, the new
         // lease is dropped, which releases it.
-        runtime::run_to_end(Box::pin(async move {
-            let client = &held.shared;
+        runtime::run_to_completion(Box::pin(async move {
+            let client = &held.client;
             let export = held.export().await?;
-            let keys = keys::in_mode(&export.name, &client.settings, Mode::Read)?;
+            let keys = keys::for_mode(&export.name, &client.settings, Mode::Read)?;
             let lease = replace_token(client, &export, keys).await;
             if lease.is_err() {
-                settle_release(client, held.keys(), &export.token, export.ttl, |_| true);
+                roll_back(client, held.keys(), &export.token, export.ttl, |_| true);
             }
             lease.map_err(|e| e.with_name(&export.name))
         }))

@@ -29,15 +29,15 @@ const MAX_PERMITS_PER_LEASE: u32 = 1000;
 
 impl Semaphore {
     pub(crate) fn new(handle: &ClientHandle, name: String, permits: u32) -> Result<Semaphore> {
-        handle.needs_sharing("a semaphore")?;
+        handle.require_shared_locks("a semaphore")?;
         if permits == 0 {
             return Err(Error::invalid("permits", permits, "must be at least 1"));
         }
-        if handle.servers() > 1 {
+        if handle.server_count() > 1 {
             let reason = "needs a client of one server: on a quorum of three, a semaphore with two permits could admit three holders";
             return Err(Error::invalid("semaphore", format_args!("{name:?}"), reason));
         }
-        let mode = Mode::Permits { take: 1, of: permits };
+        let mode = Mode::Permits { count: 1, total: permits };
         let lock = Lock::new(handle.clone(), vec![name], LockOptions::default()).in_mode(mode);
         lock.resolve()?;
         Ok(Semaphore { lock, permits })
@@ -54,7 +54,7 @@ impl Semaphore {
         if !(1..=max).contains(&n) {
             return Err(Error::invalid("n", n, format_args!("must be from 1 to {max}")));
         }
-        let mode = Mode::Permits { take: n, of: self.permits };
+        let mode = Mode::Permits { count: n, total: self.permits };
         Ok(Semaphore { lock: self.lock.clone().in_mode(mode), permits: self.permits })
     }
 
@@ -100,13 +100,13 @@ impl Semaphore {
         convert: impl FnOnce(Arc<ClientState>, Holders) -> F + Send + 'static,
     ) -> Result<T> {
         let (handle, name) = (&self.lock.handle, self.lock.name());
-        let keys = keys::in_mode(name, handle.settings(), Mode::Permits { take: 1, of: self.permits })?;
+        let keys = keys::for_mode(name, handle.settings(), Mode::Permits { count: 1, total: self.permits })?;
         let query = |client: Arc<ClientState>| async move {
             let started = client.clock.now();
-            let mut ballot = Ballot::open(&client, |backend| backend.holders(&keys), |_| true);
+            let mut ballot = Ballot::send(&client, |backend| backend.holders(&keys), |_| true);
             ballot.next().await;
-            let Some(Ok(reply)) = ballot.answers[0].take_if(|answer| answer.is_ok()) else {
-                return Err(ballot.failed(&client, "list the holders of", started));
+            let Some(Ok(reply)) = ballot.results[0].take_if(|answer| answer.is_ok()) else {
+                return Err(ballot.error(&client, "list the holders of", started));
             };
             Ok(convert(client, reply).await)
         };

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 /// Returns the TTL that a key written now needs to outlast the lease, even if the holder crashes just before the next refresh.
 pub(super) fn lifetime(lock: &HeldLock) -> Duration {
-    lock.deadline().since(lock.shared.clock.now()).max(lock.ttl()) + lock.ttl() / 2
+    lock.deadline().since(lock.client.clock.now()).max(lock.ttl()) + lock.ttl() / 2
 }
 
 /// Calls `send` for every server after each third of the TTL, until the lease ends.
@@ -18,14 +18,14 @@ pub(super) fn refresh_while_held<R: Send + 'static>(
     send: impl Fn(&HeldLock, &dyn Backend) -> Response<R> + Send + 'static,
 ) {
     let lock = lock.clone();
-    lock.shared.process.spawn(async move {
+    lock.client.process.spawn(async move {
         loop {
             tokio::select! {
                 biased;
                 _ = lock.ended() => return,
                 () = tokio::time::sleep(lock.ttl() / 3) => {}
             }
-            Ballot::open(&lock.shared, |backend| send(&lock, backend), |_| true).go_on(&lock.shared);
+            Ballot::send(&lock.client, |backend| send(&lock, backend), |_| true).detach(&lock.client);
         }
     });
 }

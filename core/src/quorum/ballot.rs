@@ -12,7 +12,7 @@ use std::sync::Arc;
 pub(crate) struct Ballot<R> {
     pub tally: Tally,
     /// Each server's result, or `None` while it is pending.
-    pub answers: Vec<Option<Result<R, BackendError>>>,
+    pub results: Vec<Option<Result<R, BackendError>>>,
     in_flight: InFlight<Result<R, BackendError>>,
     is_yes: fn(&R) -> bool,
     guard: Option<RestartGuard>,
@@ -28,49 +28,49 @@ struct RestartGuard {
 
 impl<R: Send + 'static> Ballot<R> {
     /// Sends a request to every server. `is_yes` decides which replies count as yes.
-    pub(crate) fn open(
+    pub(crate) fn send(
         context: &ClientContext,
         send: impl Fn(&dyn Backend) -> Response<R>,
         is_yes: fn(&R) -> bool,
     ) -> Self {
-        Ballot::each(context, |_, backend| send(backend), is_yes)
+        Ballot::send_each(context, |_, backend| send(backend), is_yes)
     }
 
     /// Like [`Ballot::send`], for a request about who holds a lock, which a restarted server may have forgotten.
-    pub(crate) fn guarded(
+    pub(crate) fn send_guarded(
         context: &ClientContext,
         send: impl Fn(&dyn Backend) -> Response<R>,
         is_yes: fn(&R) -> bool,
     ) -> Self {
-        Ballot::with_guard(context, Vec::new(), || Ballot::open(context, send, is_yes))
+        Ballot::with_guard(context, Vec::new(), || Ballot::send(context, send, is_yes))
     }
 
     /// Applies the restart guard to the ballot that `send` creates. `provisional` servers have no vote, but can agree with the others.
     pub(crate) fn with_guard(context: &ClientContext, provisional: Vec<bool>, send: impl FnOnce() -> Self) -> Self {
-        let guard = || RestartGuard { backends: context.links.to_vec(), sent_at: context.clock.now(), provisional };
-        Ballot { guard: (context.links.len() > 1).then(guard), ..send() }
+        let guard = || RestartGuard { backends: context.backends.to_vec(), sent_at: context.clock.now(), provisional };
+        Ballot { guard: (context.backends.len() > 1).then(guard), ..send() }
     }
 
     /// Like [`Ballot::send`], but `send` also gets the server's index.
-    pub(crate) fn each(
+    pub(crate) fn send_each(
         context: &ClientContext,
         send: impl Fn(usize, &dyn Backend) -> Response<R>,
         is_yes: fn(&R) -> bool,
     ) -> Self {
-        let (n, mut in_flight) = (context.links.len(), InFlight::new());
-        for (server, backend) in context.links.iter().enumerate() {
+        let (n, mut in_flight) = (context.backends.len(), InFlight::new());
+        for (server, backend) in context.backends.iter().enumerate() {
             in_flight.push(server, send(server, &**backend));
         }
-        Ballot { tally: Tally::new(n), answers: (0..n).map(|_| None).collect(), in_flight, is_yes, guard: None }
+        Ballot { tally: Tally::new(n), results: (0..n).map(|_| None).collect(), in_flight, is_yes, guard: None }
     }
 
     /// Returns the successful replies so far.
     pub(crate) fn replies(&self) -> impl Iterator<Item = &R> + Clone {
-        self.answers.iter().flatten().flatten()
+        self.results.iter().flatten().flatten()
     }
 
     /// Whether every server has replied or failed.
-    pub(crate) fn complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         self.in_flight.is_empty()
     }
 
@@ -83,11 +83,11 @@ impl<R: Send + 'static> Ballot<R> {
             Ok(_) => self.tally.no += 1,
             Err(_) => self.tally.failed += 1,
         }
-        self.answers[server] = Some(result);
+        self.results[server] = Some(result);
         if let Some(RestartGuard { backends, sent_at, .. }) = &self.guard {
             // A no is not an objection here: a holder needs only its majority, and the other servers may have been granted to a waiter.
             let others = if self.tally.withheld == backends.len() { Others::Agree } else { Others::Absent };
-            if elected(backends.len(), self.in_favour().map(|i| backends[i].vote(*sent_at)), others) {
+            if elected(backends.len(), self.yes_voters().map(|i| backends[i].vote(*sent_at)), others) {
                 self.tally.yes += std::mem::take(&mut self.tally.withheld);
             }
         }
@@ -95,10 +95,10 @@ impl<R: Send + 'static> Ballot<R> {
     }
 
     /// Returns the servers that have voted yes, however recently they restarted.
-    pub(crate) fn in_favour(&self) -> impl Iterator<Item = usize> + Clone {
+    pub(crate) fn yes_voters(&self) -> impl Iterator<Item = usize> + Clone {
         let provisional = |i: usize| self.guard.as_ref().is_some_and(|guard| guard.provisional.get(i) == Some(&true));
-        let yes = |i: usize| matches!(&self.answers[i], Some(Ok(reply)) if (self.is_yes)(reply));
-        (0..self.answers.len()).filter(move |i| yes(*i) && !provisional(*i))
+        let yes = |i: usize| matches!(&self.results[i], Some(Ok(reply)) if (self.is_yes)(reply));
+        (0..self.results.len()).filter(move |i| yes(*i) && !provisional(*i))
     }
 
     /// Waits until the replies decide the outcome, which may be before all have arrived.
@@ -108,38 +108,38 @@ impl<R: Send + 'static> Ballot<R> {
     }
 
     /// See [`InFlight::into_remaining`].
-    pub(crate) fn rest(self) -> Option<BoxFuture<'static, ()>> {
+    pub(crate) fn into_remaining(self) -> Option<BoxFuture<'static, ()>> {
         self.in_flight.into_remaining()
     }
 
     /// Lets the pending requests finish in the background.
-    pub(crate) fn go_on(self, context: &ClientContext) {
-        if let Some(remaining) = self.rest() {
+    pub(crate) fn detach(self, context: &ClientContext) {
+        if let Some(remaining) = self.into_remaining() {
             context.process.spawn(remaining);
         }
     }
 
     /// Returns the Unavailable error `cannot ACTION "NAME": …`.
-    pub(crate) fn short(&self, context: &ClientContext, action: &str, started: Moment) -> Error {
+    pub(crate) fn unavailable(&self, context: &ClientContext, action: &str, started: Moment) -> Error {
         self.error_of_kind(ErrorKind::Unavailable, action, context, started)
     }
 
     /// Like [`Ballot::unavailable`], but the kind is Refused if a majority has rejected the request permanently.
-    pub(crate) fn failed(&self, context: &ClientContext, action: &str, started: Moment) -> Error {
-        let refusals = self.answers.iter().filter(|result| matches!(result, Some(Err(e)) if e.permanent)).count();
-        let kind = if refusals < majority(self.answers.len()) { ErrorKind::Unavailable } else { ErrorKind::Refused };
+    pub(crate) fn error(&self, context: &ClientContext, action: &str, started: Moment) -> Error {
+        let refusals = self.results.iter().filter(|result| matches!(result, Some(Err(e)) if e.permanent)).count();
+        let kind = if refusals < majority(self.results.len()) { ErrorKind::Unavailable } else { ErrorKind::Refused };
         self.error_of_kind(kind, action, context, started)
     }
 
     fn error_of_kind(&self, kind: ErrorKind, action: &str, context: &ClientContext, started: Moment) -> Error {
-        let servers = context.server_reports(|server| match self.answers[server].as_ref()? {
+        let servers = context.server_reports(|server| match self.results[server].as_ref()? {
             Ok(_) => Some("answered".to_owned()),
             Err(error) => Some(error.cause.clone()),
         });
-        let maybe_applied = self.answers.iter().any(|result| !matches!(result, Some(Err(e)) if !e.maybe_applied));
-        Error::cannot(kind, action, summary::of_servers(kind, &servers))
+        let maybe_applied = self.results.iter().any(|result| !matches!(result, Some(Err(e)) if !e.maybe_applied));
+        Error::cannot(kind, action, summary::describe_servers(kind, &servers))
             .with_servers(servers)
-            .with_effort(1, context.clock.now().since(started))
+            .with_attempts(1, context.clock.now().since(started))
             .with_outcome(if maybe_applied { Outcome::Unknown } else { Outcome::NotApplied })
     }
 }
@@ -147,10 +147,10 @@ impl<R: Send + 'static> Ballot<R> {
 /// Deletes a key on at least a majority of the servers. `action` names the operation in an error.
 pub(crate) async fn delete(context: &ClientContext, key: &str, action: &str) -> error::Result<()> {
     let started = context.clock.now();
-    let mut ballot = Ballot::open(context, |backend| backend.delete(key), |_| true);
+    let mut ballot = Ballot::send(context, |backend| backend.delete(key), |_| true);
     if ballot.decide().await != Verdict::Yes {
-        return Err(ballot.failed(context, action, started));
+        return Err(ballot.error(context, action, started));
     }
-    ballot.go_on(context);
+    ballot.detach(context);
     Ok(())
 }

@@ -2,8 +2,8 @@
 
 use crate::backend::interface::Backend;
 use crate::error::{Error, ErrorKind, Result, ServerReport};
-use crate::runtime::interrupt::{Interrupts, Since};
-use crate::runtime::{self, Lasting, Process, clock::Clock, rng::Rng};
+use crate::runtime::interrupt::{InterruptMark, Interrupts};
+use crate::runtime::{self, Process, ProcessLocal, clock::Clock, rng::Rng};
 use crate::{options::ClientSettings, stats::Counters};
 use std::any::Any;
 use std::sync::{Arc, OnceLock};
@@ -13,7 +13,7 @@ use tokio::sync::watch;
 pub(crate) struct ClientContext {
     pub settings: Arc<ClientSettings>,
     /// One for each URL. A `server` in this layer and above is an index into this list.
-    pub links: Vec<Arc<dyn Backend>>,
+    pub backends: Vec<Arc<dyn Backend>>,
     pub clock: Arc<dyn Clock>,
     pub rng: Arc<dyn Rng>,
     pub counters: Counters,
@@ -46,31 +46,31 @@ impl Slot {
     }
 }
 
-impl Lasting for ClientContext {
-    fn lasts(&self) -> bool {
-        self.process.lasts()
+impl ProcessLocal for ClientContext {
+    fn is_current(&self) -> bool {
+        self.process.is_current()
     }
 }
 
 impl ClientContext {
     /// Fails after a fork, or after the program has closed all descriptors. `subject` starts the message: "the lease was acquired".
     pub(crate) fn check_process(&self, subject: &str) -> Result<()> {
-        if self.lasts() {
+        if self.is_current() {
             return Ok(());
         }
-        if self.process.was_closed() {
-            return Err(runtime::cut_off());
+        if self.process.descriptors_closed() {
+            return Err(runtime::descriptors_closed_error());
         }
         let message = format!("{subject} in process {}, and cannot be used after a fork", self.process.pid);
         Err(Error::new(ErrorKind::Closed, message))
     }
 
     /// Advances the shutdown to `stage`. It never goes back.
-    pub(crate) fn reach(&self, stage: Stage) {
+    pub(crate) fn advance_to(&self, stage: Stage) {
         self.stage.send_if_modified(|current| std::mem::replace(current, stage.max(*current)) < stage);
     }
 
-    pub(crate) async fn closing(&self) {
+    pub(crate) async fn wait_closed(&self) {
         let _ = self.stage.subscribe().wait_for(|stage| *stage == Stage::Closed).await;
     }
 
@@ -79,11 +79,15 @@ impl ClientContext {
     }
 
     /// Runs `work`, and cancels it if the client is closed or the caller is interrupted.
-    pub(crate) async fn unless_ended<T>(&self, since: &Since, work: impl Future<Output = Result<T>>) -> Result<T> {
+    pub(crate) async fn cancellable<T>(
+        &self,
+        since: &InterruptMark,
+        work: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
         tokio::select! {
             biased;
-            () = self.closing() => Err(closed()),
-            interrupted = self.interrupts.after(since) => Err(interrupted),
+            () = self.wait_closed() => Err(closed_error()),
+            interrupted = self.interrupts.wait(since) => Err(interrupted),
             result = work => result,
         }
     }
@@ -91,13 +95,13 @@ impl ClientContext {
     /// Builds an error's report on each server. `cause` returns `None` for a server that has not replied.
     pub(crate) fn server_reports(&self, cause: impl Fn(usize) -> Option<String>) -> Vec<ServerReport> {
         let report = |server: usize| ServerReport {
-            address: self.links[server].address().to_owned(),
+            address: self.backends[server].address().to_owned(),
             cause: cause(server).unwrap_or_else(|| "not answered yet".to_owned()),
         };
-        (0..self.links.len()).map(report).collect()
+        (0..self.backends.len()).map(report).collect()
     }
 }
 
-pub(crate) fn closed() -> Error {
+pub(crate) fn closed_error() -> Error {
     Error::new(ErrorKind::Closed, "the client is closed")
 }

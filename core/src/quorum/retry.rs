@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The delay before the first retry. It doubles with each one.
-pub(crate) const FIRST_PAUSE: Duration = Duration::from_millis(2);
+pub(crate) const INITIAL_BACKOFF: Duration = Duration::from_millis(2);
 pub(crate) const MAX_BACKOFF: Duration = Duration::from_millis(200);
 
 /// A caller's wait timeout, which starts when this is created.
@@ -28,7 +28,7 @@ impl<'a> Retry<'a> {
         Retry { context, deadline, cancels_attempts, max_outage }
     }
 
-    pub(crate) fn left(&self) -> Wait {
+    pub(crate) fn remaining_wait(&self) -> Wait {
         self.deadline.map_or(Wait::Forever, |_| Wait::For(self.time_left()))
     }
 
@@ -37,13 +37,13 @@ impl<'a> Retry<'a> {
     }
 
     /// Runs `work`. Returns `None` if the wait expires first.
-    pub(crate) async fn until_end<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+    pub(crate) async fn within_wait<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         timeout_at(self.deadline, work).await
     }
 
     /// Runs `attempt` at least once, and repeats it while it fails with Unavailable.
-    pub(crate) async fn persist<T, F: Future<Output = Result<T>>>(&self, mut attempt: impl FnMut() -> F) -> Result<T> {
-        let (started, mut backoff) = (Instant::now(), FIRST_PAUSE);
+    pub(crate) async fn run<T, F: Future<Output = Result<T>>>(&self, mut attempt: impl FnMut() -> F) -> Result<T> {
+        let (started, mut backoff) = (Instant::now(), INITIAL_BACKOFF);
         loop {
             let result = self.run_attempt(attempt()).await;
             let deadline = self.deadline.unwrap_or(started + self.max_outage);
@@ -60,16 +60,19 @@ impl<'a> Retry<'a> {
     /// Runs one attempt. A single server that stalls is awaited only until the deadline, but a healthy one always has time to reply.
     async fn run_attempt<T>(&self, attempt: impl Future<Output = Result<T>>) -> Result<T> {
         let Some(deadline) = self.deadline.filter(|_| self.cancels_attempts) else { return attempt.await };
-        let (backend, started) = (&self.context.links[0], Instant::now());
+        let (backend, started) = (&self.context.backends[0], Instant::now());
         // One timeout is for a new connection, and one for the reply.
         let deadline = deadline.max(started + backend.timeout() * 2);
-        self.context.process.until(deadline, attempt).await.unwrap_or_else(|| {
+        self.context.process.timeout_at(deadline, attempt).await.unwrap_or_else(|| {
             let cause = format!("no answer within {} ms", deadline.duration_since(started).as_millis());
             let report = ServerReport { address: backend.address().to_owned(), cause };
-            Err(Error::new(ErrorKind::Unavailable, format!("timed out waiting for {}", summary::of_server(&report)))
-                .with_servers(vec![report])
-                .with_effort(1, started.elapsed())
-                .with_outcome(Outcome::Unknown))
+            Err(Error::new(
+                ErrorKind::Unavailable,
+                format!("timed out waiting for {}", summary::describe_server(&report)),
+            )
+            .with_servers(vec![report])
+            .with_attempts(1, started.elapsed())
+            .with_outcome(Outcome::Unknown))
         })
     }
 }

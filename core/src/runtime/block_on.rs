@@ -109,8 +109,8 @@ struct BlockingGuard {
 
 impl BlockingGuard {
     fn enter() -> BlockingGuard {
-        let process = Process::existing().filter(|p| p.tasks.can_run_on_this_thread() && !executor::inside());
-        let driving = process.and_then(|process| Some((process, process.listener.begin_blocking()?)));
+        let process = Process::existing().filter(|p| p.executor.can_run_on_this_thread() && !executor::in_task());
+        let driving = process.and_then(|process| Some((process, process.reactor.begin_blocking()?)));
         BlockingGuard { driving, was_blocking: IS_BLOCKING.replace(true) }
     }
 
@@ -125,7 +125,7 @@ impl BlockingGuard {
                 return false;
             }
             if let Some((process, poller)) = self.driving {
-                if !process.lasted_lately() {
+                if !process.is_current_cached() {
                     return false;
                 }
                 poller.reset();
@@ -139,8 +139,8 @@ impl BlockingGuard {
 impl Drop for BlockingGuard {
     fn drop(&mut self) {
         IS_BLOCKING.set(self.was_blocking);
-        if let Some((process, _)) = self.driving.filter(|(process, _)| process.lasted_lately()) {
-            process.listener.end_blocking();
+        if let Some((process, _)) = self.driving.filter(|(process, _)| process.is_current_cached()) {
+            process.reactor.end_blocking();
         }
     }
 }

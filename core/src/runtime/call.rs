@@ -16,7 +16,7 @@ pub(super) async fn run_on<T: Send + 'static>(
     work: Work<T>,
 ) -> Result<T> {
     unless_dying().await;
-    let result = if executor::inside() { work.await } else { Call::start(process()?, work, false).await };
+    let result = if executor::in_task() { work.await } else { Call::start(process()?, work, false).await };
     unless_dying().await;
     result
 }
@@ -27,7 +27,7 @@ pub(super) fn block_with_budget(
     budget: Duration,
     work: impl Future<Output = ()> + Send + 'static,
 ) {
-    if !executor::inside() {
+    if !executor::in_task() {
         let work = Box::pin(async move { Ok(tokio::time::timeout(budget, work).await) });
         let _ = block_on::block_on(run_on(process, work));
     }
@@ -36,7 +36,7 @@ pub(super) fn block_with_budget(
 /// Never returns if a signal is ending the process after [`release_on_signal`](crate::release_on_signal). Without that opt-in the program
 /// would be dead already, so it must neither start work nor record work that the signal cut short.
 pub async fn unless_dying() {
-    if Process::latest().is_some_and(|process| process.is_dying() && process.pid == sys::pid()) {
+    if Process::latest().is_some_and(|process| process.is_terminating() && process.pid == sys::pid()) {
         std::future::pending().await
     }
 }
@@ -54,12 +54,12 @@ impl<T: Send + 'static> Call<T> {
         work: impl Future<Output = Result<T>> + Send + 'static,
         detach_on_drop: bool,
     ) -> Self {
-        let work = owner_thread::carry(work);
-        let task = if executor::inside() {
-            process.tasks.start(work)
+        let work = owner_thread::with_current_owner(work);
+        let task = if executor::in_task() {
+            process.executor.spawn(work)
         } else {
             let caller = if block_on::is_blocking() { None } else { event_loop::of_current_tokio_runtime(process) };
-            event_loop::begin(process, caller.as_deref(), work)
+            event_loop::start_call(process, caller.as_deref(), work)
         };
         Call { process, task: Some(task), detach_on_drop }
     }
@@ -70,9 +70,9 @@ impl<T> Future for Call<T> {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<T>> {
         // Polling a task touches no descriptor, so a cached check is enough.
-        let is_current = self.process.lasted_lately();
+        let is_current = self.process.is_current_cached();
         let Some(task) = self.task.as_mut().filter(|_| is_current) else {
-            return Poll::Ready(Err(cut_off().with_outcome(Outcome::Unknown)));
+            return Poll::Ready(Err(descriptors_closed_error().with_outcome(Outcome::Unknown)));
         };
         let result = std::task::ready!(Pin::new(task).poll(cx));
         self.task = None;
@@ -84,7 +84,7 @@ impl<T> Future for Call<T> {
 impl<T> Drop for Call<T> {
     fn drop(&mut self) {
         match self.task.take() {
-            Some(task) if !self.process.lasts() => std::mem::forget(task),
+            Some(task) if !self.process.is_current() => std::mem::forget(task),
             Some(task) if self.detach_on_drop => task.detach(),
             _ => {}
         }
@@ -92,6 +92,6 @@ impl<T> Drop for Call<T> {
 }
 
 /// Returns the error for an operation that was in progress when the program closed all descriptors.
-pub(crate) fn cut_off() -> Error {
+pub(crate) fn descriptors_closed_error() -> Error {
     Error::new(ErrorKind::Unavailable, "the program has closed all descriptors, including quorlock's connections")
 }

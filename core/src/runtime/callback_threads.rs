@@ -18,7 +18,7 @@ thread_local! {
 }
 
 /// Returns whether this code runs inside a loss callback, a log hook or a subscriber that we called.
-pub(crate) fn inside() -> bool {
+pub(crate) fn in_user_code() -> bool {
     IN_USER_CODE.get()
 }
 
@@ -68,7 +68,7 @@ impl CallbackThreads {
 
     fn add_thread_if_needed(&'static self, state: &mut State) {
         let stuck = state.idle == 0 && state.queue.front().is_some_and(|(queued, _)| queued.elapsed() >= MAX_DELAY);
-        if (state.threads == 0 || stuck) && threads::thread(|| self.run_worker()).is_ok() {
+        if (state.threads == 0 || stuck) && threads::spawn_thread(|| self.run_worker()).is_ok() {
             state.threads += 1;
             state.idle += 1;
         }

@@ -14,7 +14,7 @@ pub(crate) fn process() -> Result<&'static Process> {
         return Ok(process);
     }
     match Process::latest() {
-        Some(process) if process.lasts() => startup::ensure_started(process),
+        Some(process) if process.is_current() => startup::ensure_started(process),
         stale => replace(stale),
     }
 }
@@ -35,9 +35,9 @@ pub(crate) fn run<T: Send + 'static>(work: Work<T>) -> impl Future<Output = Resu
 }
 
 /// Runs `work` as a task that completes even if the returned future is dropped. Shutdown waits for it.
-pub(crate) async fn run_to_end<T: Send + 'static>(work: Work<T>) -> Result<T> {
+pub(crate) async fn run_to_completion<T: Send + 'static>(work: Work<T>) -> Result<T> {
     let process = process()?;
-    let guard = process.pending.begin();
+    let guard = process.background.enter();
     let work = async move {
         let _guard = guard;
         work.await
@@ -46,7 +46,7 @@ pub(crate) async fn run_to_end<T: Send + 'static>(work: Work<T>) -> Result<T> {
 }
 
 /// Blocks on `work` for at most `budget`. Does nothing inside a task, where blocking is forbidden.
-pub(crate) fn within(budget: Duration, work: impl Future<Output = ()> + Send + 'static) {
+pub(crate) fn block_with_budget(budget: Duration, work: impl Future<Output = ()> + Send + 'static) {
     call::block_with_budget(process, budget, work);
 }
 

@@ -3,7 +3,7 @@
 use crate::runtime::executor::Task;
 use crate::runtime::reactor::LoopSource;
 use crate::runtime::sync::Locked;
-use crate::runtime::{Lasting, PerProcess, Process};
+use crate::runtime::{PerProcess, Process, ProcessLocal};
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind, set_hook, take_hook};
@@ -30,10 +30,10 @@ pub struct EventLoop {
 
 impl EventLoop {
     pub(super) fn for_process(process: &'static Process) -> Option<EventLoop> {
-        if !process.tasks.can_run_on_this_thread() {
+        if !process.executor.can_run_on_this_thread() {
             return None;
         }
-        let poller = process.listener.sockets.new_poller().ok()??;
+        let poller = process.reactor.sockets.new_poller().ok()??;
         let source = Arc::new(LoopSource { poller, responsive: AtomicBool::new(false) });
         Some(EventLoop { process, source, calls_since_poll: AtomicU32::new(0) })
     }
@@ -46,7 +46,7 @@ impl EventLoop {
     /// Reads pending replies and completes their calls, without blocking. Returns false in a forked child, and after
     /// the program has closed all descriptors.
     pub fn hear(&self) -> bool {
-        let is_current = self.process.lasts();
+        let is_current = self.process.is_current();
         if is_current {
             self.calls_since_poll.store(0, Ordering::Relaxed);
             self.source.responsive.store(true, Ordering::Relaxed);
@@ -59,8 +59,8 @@ impl EventLoop {
 
 impl Drop for EventLoop {
     fn drop(&mut self) {
-        if self.process.lasts() {
-            self.process.listener.remove_loop(&self.source);
+        if self.process.is_current() {
+            self.process.reactor.remove_loop(&self.source);
         } else {
             std::mem::forget(self.source.clone());
         }
@@ -68,19 +68,19 @@ impl Drop for EventLoop {
 }
 
 /// Starts a call on the caller's thread, which may be that of `event_loop`.
-pub(crate) fn begin<T: Send + 'static>(
+pub(crate) fn start_call<T: Send + 'static>(
     process: &'static Process,
     event_loop: Option<&EventLoop>,
     work: impl Future<Output = T> + Send + 'static,
 ) -> Task<T> {
-    let driver = event_loop.filter(|l| std::ptr::eq(l.process, process) && process.listener.offer_to_loop(&l.source));
+    let driver = event_loop.filter(|l| std::ptr::eq(l.process, process) && process.reactor.offer_to_loop(&l.source));
     let task = match driver {
         Some(driver) if !driver.calls_since_poll.fetch_add(1, Ordering::Relaxed).is_multiple_of(BATCH_SIZE) => {
-            let task = process.tasks.defer(work);
+            let task = process.executor.defer(work);
             driver.source.poller.notify();
             task
         }
-        _ => process.tasks.run_after(|| process.tasks.start(work)),
+        _ => process.executor.run_after(|| process.executor.spawn(work)),
     };
     if driver.is_some() {
         process.start_ticker();
@@ -111,9 +111,9 @@ pub(super) fn of_current_tokio_runtime(process: &'static Process) -> Option<Arc<
 /// The callers' tokio runtimes. A task on each runtime owns its [`EventLoop`], which is therefore dropped with the runtime.
 struct TokioLoops(&'static Process, Mutex<HashMap<Id, Weak<EventLoop>>>);
 
-impl Lasting for TokioLoops {
-    fn lasts(&self) -> bool {
-        self.0.lasts()
+impl ProcessLocal for TokioLoops {
+    fn is_current(&self) -> bool {
+        self.0.is_current()
     }
 }
 

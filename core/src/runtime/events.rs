@@ -5,7 +5,7 @@
 //! The core logs through these macros only; `clippy.toml` forbids those of `tracing`.
 
 use crate::runtime::sync::Locked;
-use crate::runtime::{Lasting, PerProcess, callback_threads, threads};
+use crate::runtime::{PerProcess, ProcessLocal, callback_threads, threads};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
@@ -90,7 +90,7 @@ pub(crate) fn enqueue(level: Level, emit: impl FnOnce() + Send + 'static) {
     }
     if !state.has_thread {
         let queue = queue.clone();
-        state.has_thread = threads::thread(move || queue.deliver_forever()).is_ok();
+        state.has_thread = threads::spawn_thread(move || queue.deliver_forever()).is_ok();
     }
     queue.not_empty.notify_one();
 }
@@ -136,7 +136,7 @@ struct Entry {
     emit: Box<dyn FnOnce() + Send>,
 }
 
-impl Lasting for Queue {}
+impl ProcessLocal for Queue {}
 
 impl Queue {
     /// The main loop of the log thread.

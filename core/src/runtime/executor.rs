@@ -46,7 +46,7 @@ pub(crate) fn mark_runtime_thread() {
 }
 
 /// Returns whether this code runs inside one of our tasks, where nothing may block.
-pub(crate) fn inside() -> bool {
+pub(crate) fn in_task() -> bool {
     IS_RUNNING_TASKS.get() || IS_RUNTIME_THREAD.get()
 }
 
@@ -67,7 +67,7 @@ impl Executor {
     }
 
     /// Spawns `work` as a task. Any thread may call this.
-    pub(crate) fn start<T: Send + 'static>(&'static self, work: impl Future<Output = T> + Send + 'static) -> Task<T> {
+    pub(crate) fn spawn<T: Send + 'static>(&'static self, work: impl Future<Output = T> + Send + 'static) -> Task<T> {
         let (runnable, task) = async_task::spawn(work, |runnable| self.schedule(runnable));
         self.schedule(runnable);
         task.fallible()

@@ -17,17 +17,17 @@ use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicU64, Ordering};
 use std::time::Duration;
 
 /// A value that a [`PerProcess`] can hold.
-pub(crate) trait Lasting {
+pub(crate) trait ProcessLocal {
     /// Returns whether the value is still usable in the process that created it. A value without descriptors always is.
-    fn lasts(&self) -> bool {
+    fn is_current(&self) -> bool {
         true
     }
 }
 
 /// A lazily created value. It is leaked and created again in a forked child, and when it is no longer [current](ProcessLocal::is_current).
-pub(crate) struct PerProcess<T: Lasting>(AtomicPtr<(u32, Arc<T>)>);
+pub(crate) struct PerProcess<T: ProcessLocal>(AtomicPtr<(u32, Arc<T>)>);
 
-impl<T: Lasting> PerProcess<T> {
+impl<T: ProcessLocal> PerProcess<T> {
     pub(crate) const fn new() -> PerProcess<T> {
         PerProcess(AtomicPtr::new(std::ptr::null_mut()))
     }
@@ -35,7 +35,7 @@ impl<T: Lasting> PerProcess<T> {
     pub(crate) fn get(&self) -> Option<&Arc<T>> {
         // SAFETY: a pointer in the slot comes from `Box::into_raw` in `get_or_init` and is freed only by `drop`.
         let (creator, value) = unsafe { self.0.load(Ordering::Acquire).as_ref() }?;
-        (*creator == pid() && value.lasts()).then_some(value)
+        (*creator == pid() && value.is_current()).then_some(value)
     }
 
     pub(crate) fn get_or_init(&self, init: impl FnOnce() -> Result<Arc<T>>) -> Result<&Arc<T>> {
@@ -53,7 +53,7 @@ impl<T: Lasting> PerProcess<T> {
     }
 }
 
-impl<T: Lasting> Drop for PerProcess<T> {
+impl<T: ProcessLocal> Drop for PerProcess<T> {
     fn drop(&mut self) {
         if self.get().is_some() {
             // SAFETY: nothing else can reach the slot any more, and the value was created in this process.
@@ -111,7 +111,7 @@ mod tests {
     use super::*;
     use std::os::fd::AsRawFd;
 
-    impl Lasting for i32 {}
+    impl ProcessLocal for i32 {}
 
     #[test]
     fn per_process_is_initialized_once() {

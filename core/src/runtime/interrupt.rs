@@ -1,7 +1,7 @@
 //! Interrupts the waits that are in progress: all of a client's, or those of one request. This also works from a signal handler.
 
 use crate::error::{Error, ErrorKind, Result};
-use crate::runtime::{lacking, sys::WakeFlag};
+use crate::runtime::{resource_error, sys::WakeFlag};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::runtime::Handle;
@@ -17,7 +17,7 @@ pub(crate) struct Interrupts {
 
 /// The interrupt state at the start of a call. Only later interrupts affect the call.
 #[derive(Clone)]
-pub(crate) struct Since {
+pub(crate) struct InterruptMark {
     count: u64,
     /// The cancellation flag of the call's request, if it belongs to one.
     cancelled: Option<Arc<AtomicBool>>,
@@ -25,12 +25,12 @@ pub(crate) struct Since {
 
 impl Interrupts {
     pub(crate) fn new() -> Result<Interrupts> {
-        let flag = WakeFlag::new().map_err(|e| lacking(&e))?;
+        let flag = WakeFlag::new().map_err(|e| resource_error(&e))?;
         Ok(Interrupts { count: AtomicU64::new(0), changed: Notify::new(), flag })
     }
 
     /// Waits for an interrupt after `mark`, and returns the error to report.
-    pub(crate) async fn after(&self, mark: &Since) -> Error {
+    pub(crate) async fn wait(&self, mark: &InterruptMark) -> Error {
         // The state decides, not the notification: an interrupt may precede this wait, and a notification may be old or someone else's.
         loop {
             let changed = self.changed.notified();
@@ -43,24 +43,24 @@ impl Interrupts {
     }
 
     /// Spawns the task that forwards the flag to the waiters.
-    pub(crate) fn listen(self: &Arc<Interrupts>, runtime: &Handle) {
+    pub(crate) fn spawn_forwarder(self: &Arc<Interrupts>, runtime: &Handle) {
         let weak = Arc::downgrade(self);
         self.flag.listen(runtime, move || weak.upgrade().inspect(|this| this.changed.notify_waiters()).is_some());
     }
 
     /// Returns the mark for a call that starts now.
-    pub(crate) fn since(&self, cancelled: Option<Arc<AtomicBool>>) -> Since {
-        Since { count: self.count.load(Ordering::Acquire), cancelled }
+    pub(crate) fn mark(&self, cancelled: Option<Arc<AtomicBool>>) -> InterruptMark {
+        InterruptMark { count: self.count.load(Ordering::Acquire), cancelled }
     }
 
     /// Interrupts all waits that are in progress. Async-signal-safe.
-    pub(crate) fn all(&self) {
+    pub(crate) fn interrupt_all(&self) {
         self.count.fetch_add(1, Ordering::AcqRel);
-        self.raise();
+        self.wake_waiters();
     }
 
     /// Makes the waiters check whether they were interrupted. Async-signal-safe.
-    pub(crate) fn raise(&self) {
+    pub(crate) fn wake_waiters(&self) {
         self.flag.raise();
     }
 }
@@ -68,6 +68,6 @@ impl Interrupts {
 impl Drop for Interrupts {
     /// Wakes the forwarding task so that it ends.
     fn drop(&mut self) {
-        self.raise();
+        self.wake_waiters();
     }
 }

@@ -26,11 +26,12 @@ mod threads;
 pub(crate) mod timeout;
 pub(crate) mod wait_group;
 
-pub(crate) use call::cut_off;
+pub(crate) use call::descriptors_closed_error;
 pub use call::unless_dying;
-pub(crate) use entry::{process, run, run_to_end};
-pub(crate) use fork::{Lasting, PerProcess};
-pub(crate) use process::Process;
+pub use entry::release_on_signal;
+pub(crate) use entry::{block_with_budget, process, run, run_to_completion};
+pub(crate) use fork::{PerProcess, ProcessLocal};
 #[cfg(quorlock_sim)]
 pub(crate) use process::SIMULATED;
-pub(crate) use threads::{lacking, on_large_stack, thread};
+pub(crate) use process::{Process, ShutdownCause, ShutdownHook};
+pub(crate) use threads::{on_large_stack, resource_error, spawn_thread};

@@ -13,7 +13,7 @@ use std::task::{Context, Poll};
 
 /// A thread of the program. `None` if it was already running its thread-local destructors.
 #[derive(Clone)]
-pub(crate) struct Owner(Option<Arc<Thread>>);
+pub(crate) struct OwnerThread(Option<Arc<Thread>>);
 
 struct Thread {
     /// `None` if its first call came after [`begin_exit`], whose list therefore does not cover it.
@@ -47,18 +47,18 @@ thread_local! {
         running: AtomicBool::new(true),
     }));
     /// The caller of the task that this thread is polling.
-    static CALLER: Cell<Option<Owner>> = const { Cell::new(None) };
+    static CALLER: Cell<Option<OwnerThread>> = const { Cell::new(None) };
 }
 
-impl Owner {
+impl OwnerThread {
     /// Returns the thread on whose behalf this code runs.
-    pub(crate) fn current() -> Owner {
+    pub(crate) fn current() -> OwnerThread {
         let caller = CALLER.try_with(|slot| {
             let caller = slot.take();
             slot.set(caller.clone());
             caller
         });
-        caller.ok().flatten().unwrap_or_else(|| Owner(THIS_THREAD.try_with(|this| this.0.clone()).ok()))
+        caller.ok().flatten().unwrap_or_else(|| OwnerThread(THIS_THREAD.try_with(|this| this.0.clone()).ok()))
     }
 
     /// Returns whether the thread may still be working.
@@ -91,12 +91,12 @@ pub fn begin_exit(at_work: Option<Vec<usize>>) {
 }
 
 /// Attributes the leases that `work` acquires to the current owner, whichever thread polls it.
-pub(crate) fn carry<F: Future>(work: F) -> WithOwner<F> {
-    WithOwner { caller: Some(Owner::current()), work }
+pub(crate) fn with_current_owner<F: Future>(work: F) -> WithOwner<F> {
+    WithOwner { caller: Some(OwnerThread::current()), work }
 }
 
 pub(crate) struct WithOwner<F> {
-    caller: Option<Owner>,
+    caller: Option<OwnerThread>,
     work: F,
 }
 
@@ -105,13 +105,13 @@ impl<F: Future> Future for WithOwner<F> {
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
         /// Swaps the caller back, also after a panic.
-        struct RestoreOnDrop<'a>(&'a mut Option<Owner>);
+        struct RestoreOnDrop<'a>(&'a mut Option<OwnerThread>);
         impl Drop for RestoreOnDrop<'_> {
             fn drop(&mut self) {
                 swap(self.0);
             }
         }
-        fn swap(caller: &mut Option<Owner>) {
+        fn swap(caller: &mut Option<OwnerThread>) {
             let _ = CALLER.try_with(|slot| *caller = slot.replace(caller.take()));
         }
         // SAFETY: `work` is pinned with `self`: nothing moves it, and `WithOwner` has no `Drop` and no manual `Unpin`.

@@ -13,7 +13,7 @@ use crate::runtime::reactor::Reactor;
 use crate::runtime::sync::Locked;
 use crate::runtime::timeout::Ticker;
 use crate::runtime::wait_group::WaitGroup;
-use crate::runtime::{lacking, sys};
+use crate::runtime::{resource_error, sys};
 use futures_util::future::BoxFuture;
 use std::sync::atomic::{AtomicBool, AtomicPtr, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
@@ -30,16 +30,16 @@ pub(crate) struct Process {
     /// Whether the runtime thread has started. The first attempts can fail if the system is out of threads.
     pub(super) started: AtomicBool,
     pub(super) start_lock: Mutex<()>,
-    pub tasks: Executor,
-    pub listener: Reactor,
+    pub executor: Executor,
+    pub reactor: Reactor,
     pub callbacks: CallbackThreads,
     ticker: Ticker,
-    pub punctual: PreciseTimer,
+    pub precise_timer: PreciseTimer,
     /// Notifies the watchdogs when the machine resumes from suspend.
     pub resumed: Notify,
     pub watching_suspend: AtomicBool,
     /// Background work that shutdown waits for, such as releases.
-    pub pending: WaitGroup,
+    pub background: WaitGroup,
     pub(super) signals: sys::signals::State,
     /// When a lease was last lost, in nanoseconds of the system clock, or 0 if none was.
     pub last_loss: AtomicU64,
@@ -49,7 +49,7 @@ pub(crate) struct Process {
 
 /// Why the process is shutting down.
 #[derive(Clone, Copy)]
-pub(crate) enum End {
+pub(crate) enum ShutdownCause {
     /// A normal exit. Only the leases of threads that no longer run are released.
     Exit,
     /// A signal, after `release_on_signal`. The threads keep running for a moment, so the servers must keep each lock until `dead_by`.
@@ -59,9 +59,9 @@ pub(crate) enum End {
 /// How the process notifies a client that it has to stop.
 pub(crate) trait ShutdownHook: std::any::Any + Send + Sync {
     /// Releases the leases that are safe to release for this `cause`, and refuses further acquires.
-    fn leave(self: Arc<Self>, cause: End) -> BoxFuture<'static, ()>;
+    fn on_shutdown(self: Arc<Self>, cause: ShutdownCause) -> BoxFuture<'static, ()>;
     /// Marks the leases as lost after the program has closed all descriptors, and runs their callbacks on `replacement`. Drops nothing.
-    fn cut_off(&self, replacement: &'static Process);
+    fn on_descriptors_closed(&self, replacement: &'static Process);
 }
 
 /// Not a mutex, because another thread could hold one during a fork, and the child would then hang.
@@ -78,23 +78,23 @@ type BuildRuntime = fn(&Arc<DescriptorCanary>) -> Result<Runtime>;
 impl Process {
     /// Creates the state with the tokio runtime that `build` returns, or else with the caller's.
     pub(crate) fn new(build: Option<BuildRuntime>) -> Result<Process> {
-        let canary = Arc::new(DescriptorCanary::new().map_err(|e| lacking(&e))?);
-        let reactor = Reactor::new().map_err(|e| lacking(&e))?;
+        let canary = Arc::new(DescriptorCanary::new().map_err(|e| resource_error(&e))?);
+        let reactor = Reactor::new().map_err(|e| resource_error(&e))?;
         let runtime = build.map(|build| build(&canary)).transpose()?;
         Ok(Process {
             pid: sys::pid(),
-            tasks: Executor::new(runtime.as_ref().map_or_else(Handle::current, |own| own.handle().clone())),
+            executor: Executor::new(runtime.as_ref().map_or_else(Handle::current, |own| own.handle().clone())),
             runtime,
             canary,
             started: AtomicBool::new(false),
             start_lock: Mutex::default(),
-            listener: reactor,
+            reactor,
             callbacks: CallbackThreads::default(),
             ticker: Ticker::new(),
-            punctual: PreciseTimer::default(),
+            precise_timer: PreciseTimer::default(),
             resumed: Notify::new(),
             watching_suspend: AtomicBool::new(false),
-            pending: WaitGroup::default(),
+            background: WaitGroup::default(),
             signals: Default::default(),
             last_loss: AtomicU64::new(0),
             clients: Mutex::new(Some(Vec::new())),
@@ -109,7 +109,7 @@ impl Process {
 
     /// Returns the state if the runtime has been used and is still usable. Never creates it.
     pub(super) fn existing() -> Option<&'static Process> {
-        Process::latest().filter(|process| process.lasts())
+        Process::latest().filter(|process| process.is_current())
     }
 
     /// Puts this state in the global slot in place of `stale`. If another thread was faster, returns that thread's state as the error.
@@ -124,9 +124,9 @@ impl Process {
         }
         // SAFETY: `new` is valid, and leaked from here on.
         let process = unsafe { &*new };
-        if let Some(stale) = stale.filter(|stale| stale.was_closed()) {
+        if let Some(stale) = stale.filter(|stale| stale.descriptors_closed()) {
             let clients = std::mem::ManuallyDrop::new(stale.take_clients());
-            clients.iter().for_each(|client| client.cut_off(process));
+            clients.iter().for_each(|client| client.on_descriptors_closed(process));
         }
         Ok(process)
     }
@@ -153,49 +153,53 @@ impl Process {
     }
 
     pub(crate) fn handle(&self) -> &Handle {
-        &self.tasks.runtime
+        &self.executor.runtime
     }
 
     /// Returns false in a forked child, and after the program has closed all descriptors. Nothing that belongs to this state may then be
     /// used, dropped or closed.
-    pub(crate) fn lasts(&self) -> bool {
+    pub(crate) fn is_current(&self) -> bool {
         // A thread checks the descriptors before it runs tasks, so a task can skip the system call.
-        self.pid == sys::pid() && if executor::inside() { !self.canary.known_closed() } else { self.canary.is_open() }
+        self.pid == sys::pid() && if executor::in_task() { !self.canary.known_closed() } else { self.canary.is_open() }
     }
 
     /// Like [`Process::is_current`], but accepts a result up to a millisecond old. Meant for the middle of a call.
-    pub(crate) fn lasted_lately(&self) -> bool {
+    pub(crate) fn is_current_cached(&self) -> bool {
         self.pid == sys::pid() && self.canary.is_open_cached()
     }
 
     /// Returns whether this state is stale because the program closed all descriptors, as opposed to a fork.
-    pub(crate) fn was_closed(&self) -> bool {
-        self.pid == sys::pid() && !self.lasts()
+    pub(crate) fn descriptors_closed(&self) -> bool {
+        self.pid == sys::pid() && !self.is_current()
     }
 
     /// Returns whether a signal is about to end the process: see [`release_on_signal`](crate::release_on_signal).
-    pub(crate) fn is_dying(&self) -> bool {
+    pub(crate) fn is_terminating(&self) -> bool {
         self.signals.received()
     }
 
     /// Runs `work` to completion in the background. Any thread may call this.
     pub(crate) fn spawn<T: Send + 'static>(&'static self, work: impl Future<Output = T> + Send + 'static) {
-        self.tasks.start(work).detach();
+        self.executor.spawn(work).detach();
     }
 
     /// Runs `work`, and returns `None` if it is not done by `end`. See [`timeout`](super::timeout) for the precision.
-    pub(crate) fn until<F: Future>(&'static self, end: Instant, work: F) -> impl Future<Output = Option<F::Output>> {
+    pub(crate) fn timeout_at<F: Future>(
+        &'static self,
+        end: Instant,
+        work: F,
+    ) -> impl Future<Output = Option<F::Output>> {
         self.ticker.timeout_at(end, work, move || self.start_ticker())
     }
 
     pub(super) fn start_ticker(&'static self) {
         if self.ticker.claim_start() {
-            self.spawn(self.ticker.run(&self.listener));
+            self.spawn(self.ticker.run(&self.reactor));
         }
     }
 
     /// Runs the tasks whose sockets are ready.
     pub(super) fn poll_io(&self) {
-        self.tasks.run_after(|| self.listener.sockets.dispatch_events());
+        self.executor.run_after(|| self.reactor.sockets.dispatch_events());
     }
 }

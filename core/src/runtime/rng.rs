@@ -9,7 +9,7 @@ pub(crate) trait Rng: Send + Sync {
     fn fill(&self, bytes: &mut [u8]);
 
     /// Returns a number in `[0, 1)`.
-    fn unit(&self) -> f64 {
+    fn fraction(&self) -> f64 {
         let mut bytes = [0; 8];
         self.fill(&mut bytes);
         (u64::from_le_bytes(bytes) >> 11) as f64 / (1u64 << 53) as f64
@@ -23,7 +23,7 @@ pub(crate) trait Rng: Send + Sync {
 
     /// Returns between half and all of `delay`, so that clients that back off together do not retry together.
     fn jitter(&self, delay: Duration) -> Duration {
-        delay.mul_f64(0.5 + 0.5 * self.unit())
+        delay.mul_f64(0.5 + 0.5 * self.fraction())
     }
 }
 

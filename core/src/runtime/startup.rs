@@ -7,7 +7,7 @@ use crate::error::{Error, Result};
 use crate::runtime::fork::DescriptorCanary;
 use crate::runtime::shutdown::signal;
 use crate::runtime::sync::Locked;
-use crate::runtime::{Process, executor, lacking, sys, threads};
+use crate::runtime::{Process, executor, resource_error, sys, threads};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::runtime::{Builder, Runtime};
@@ -31,7 +31,7 @@ pub(super) fn build_runtime(canary: &Arc<DescriptorCanary>) -> Result<Runtime> {
         })
         .on_thread_park(move || on_park.park_forever_if_closed())
         .on_thread_unpark(move || on_unpark.park_forever_if_closed());
-    threads::with_signals_blocked(|| builder.build()).map_err(|e| lacking(&e))
+    threads::with_signals_blocked(|| builder.build()).map_err(|e| resource_error(&e))
 }
 
 /// Starts the runtime thread unless it is running. After a failure, the next call tries again.
@@ -42,9 +42,10 @@ pub(super) fn ensure_started(process: &'static Process) -> Result<&'static Proce
             if signal::is_opted_in()? {
                 signal::install(process)?;
             }
-            let io_task = process.listener.io_task(process.handle(), || process.poll_io()).map_err(|e| lacking(&e))?;
-            if process.tasks.is_single_threaded() {
-                threads::thread(|| runtime_thread(process)).map_err(|e| lacking(&e))?;
+            let io_task =
+                process.reactor.io_task(process.handle(), || process.poll_io()).map_err(|e| resource_error(&e))?;
+            if process.executor.is_single_threaded() {
+                threads::spawn_thread(|| runtime_thread(process)).map_err(|e| resource_error(&e))?;
             }
             process.handle().spawn(io_task);
             process.started.store(true, Ordering::Release);
@@ -56,5 +57,5 @@ pub(super) fn ensure_started(process: &'static Process) -> Result<&'static Proce
 fn runtime_thread(process: &Process) {
     executor::mark_runtime_thread();
     process.canary.park_forever_if_closed();
-    process.runtime.iter().for_each(|runtime| runtime.block_on(process.tasks.run_forever()));
+    process.runtime.iter().for_each(|runtime| runtime.block_on(process.executor.run_forever()));
 }

@@ -5,7 +5,7 @@ use crate::runtime::sys::{self, SignalMask};
 use std::thread::Builder;
 
 /// Runs `work` on a new, detached thread.
-pub(crate) fn thread(work: impl FnOnce() + Send + 'static) -> std::io::Result<()> {
+pub(crate) fn spawn_thread(work: impl FnOnce() + Send + 'static) -> std::io::Result<()> {
     with_signals_blocked(|| Builder::new().name("quorlock".to_owned()).spawn(work).map(drop))
 }
 
@@ -34,7 +34,7 @@ pub(super) fn with_signals_blocked<T>(spawn: impl FnOnce() -> T) -> T {
 }
 
 /// Returns the error for a thread, descriptor or timer that the system could not create.
-pub(crate) fn lacking(error: &std::io::Error) -> Error {
+pub(crate) fn resource_error(error: &std::io::Error) -> Error {
     let message = format!("{}: {error}", sys::describe_shortage(error));
     Error::new(ErrorKind::Unavailable, message).with_outcome(Outcome::NotApplied)
 }

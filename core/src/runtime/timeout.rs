@@ -23,7 +23,7 @@ const IDLE_TICKS: u32 = 20;
 const SLOTS: usize = 64;
 
 /// Returns the extra time allowed for a request of this size, so that a server that receives at least 5 MB/s does not time out.
-pub(crate) fn travel(bytes: usize) -> Duration {
+pub(crate) fn transfer_time(bytes: usize) -> Duration {
     Duration::from_nanos(200).saturating_mul(bytes.try_into().unwrap_or(u32::MAX))
 }
 

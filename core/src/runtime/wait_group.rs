@@ -17,7 +17,7 @@ struct State {
 pub(crate) struct WaitGuard(Arc<State>);
 
 impl WaitGroup {
-    pub(crate) fn begin(&self) -> WaitGuard {
+    pub(crate) fn enter(&self) -> WaitGuard {
         self.0.active.fetch_add(1, Ordering::AcqRel);
         WaitGuard(self.0.clone())
     }
@@ -27,7 +27,7 @@ impl WaitGroup {
     }
 
     /// Waits until no guard is left.
-    pub(crate) async fn over(&self) {
+    pub(crate) async fn wait(&self) {
         loop {
             let idle = self.0.idle.notified();
             if self.count() == 0 {

@@ -148,17 +148,17 @@ impl Buckets {
 
 impl Counters {
     /// Counts the start of an acquire. `elapsed` returns how long it has taken so far.
-    pub(crate) fn waiting<F: Fn() -> Duration>(&self, elapsed: F) -> AcquireGuard<'_, F> {
+    pub(crate) fn start_acquire<F: Fn() -> Duration>(&self, elapsed: F) -> AcquireGuard<'_, F> {
         self.started.add(1);
         AcquireGuard { counters: self, elapsed, outcome: &self.cancelled }
     }
 
-    pub(crate) fn holding(&self) {
+    pub(crate) fn record_grant(&self) {
         self.granted.add(1);
     }
 
     /// Counts the end of a lease. `outcome` is `released`, `abandoned` or the result of [`Counters::lost`].
-    pub(crate) fn held(&self, duration: Duration, outcome: &Counter) {
+    pub(crate) fn record_lease_end(&self, duration: Duration, outcome: &Counter) {
         self.hold.add(duration);
         outcome.add(1);
     }
@@ -199,7 +199,7 @@ pub(crate) struct AcquireGuard<'a, F: Fn() -> Duration> {
 
 impl<F: Fn() -> Duration> AcquireGuard<'_, F> {
     /// Counts the outcome. `None` means that the acquire returned a lease.
-    pub(crate) fn ends(mut self, error: Option<ErrorKind>) {
+    pub(crate) fn finish(mut self, error: Option<ErrorKind>) {
         self.outcome = match error {
             None => &self.counters.acquired,
             Some(ErrorKind::Busy) => &self.counters.busy,
@@ -240,11 +240,11 @@ mod tests {
     #[test]
     fn each_outcome_is_counted_once_and_a_dropped_acquire_as_cancelled() {
         let counters = Counters::default();
-        let begin = || counters.waiting(|| Duration::ZERO);
+        let begin = || counters.start_acquire(|| Duration::ZERO);
         for kind in ErrorKind::ALL {
-            begin().ends(Some(kind));
+            begin().finish(Some(kind));
         }
-        begin().ends(None);
+        begin().finish(None);
         drop(begin());
         let counts =
             [&counters.acquired, &counters.busy, &counters.unavailable, &counters.refused, &counters.cancelled];

@@ -4,7 +4,7 @@ use crate::clock::Us;
 use crate::plan::Servers;
 use crate::servers::of_script;
 use crate::world::{World, after};
-use quorlock::memory_parts::{Bytes, Said};
+use quorlock::memory_parts::{Bytes, Reply};
 use quorlock::sim::slot;
 
 /// Each primary has one half. Only that of the name `a`, which is in the second, ever moves.
@@ -35,22 +35,22 @@ impl World {
     }
 
     /// The answer, if it is not that of a server on its own.
-    pub fn as_a_cluster(&mut self, id: usize, command: &[Bytes]) -> Option<Said> {
+    pub fn as_a_cluster(&mut self, id: usize, command: &[Bytes]) -> Option<Reply> {
         let asking = std::mem::replace(&mut self.connections[id].asking, command[0] == b"ASKING");
         let keys = match &command[0][..] {
             _ if !self.is_cluster() => return None,
-            b"ASKING" => return Some(Said::ok()),
+            b"ASKING" => return Some(Reply::ok()),
             b"CLUSTER" if command[1] == b"SLOTS" => return Some(self.table()),
-            b"CLUSTER" => return Some(Said::text(format!("cluster_current_epoch:{}\n", self.slots.epoch))),
+            b"CLUSTER" => return Some(Reply::text(format!("cluster_current_epoch:{}\n", self.slots.epoch))),
             b"EVAL" | b"EVALSHA" => of_script(command).0,
             b"GET" | b"SET" | b"DEL" | b"EXPIRE" | b"EXISTS" => &command[1..2],
             _ => return None,
         };
         let (node, of) = (self.connections[id].node, slot_of(&keys[0]));
         let ((owner, next), moving) = (self.owner(of), self.slots.moving && of == slot("a"));
-        let missing = keys.iter().filter(|key| self.nodes[node].space().get(key).is_none()).count();
+        let missing = keys.iter().filter(|key| self.nodes[node].keyspace().get(key).is_none()).count();
         let guest = moving && node == next && asking;
-        Some(Said::Error(if keys.iter().any(|key| slot_of(key) != of) {
+        Some(Reply::Error(if keys.iter().any(|key| slot_of(key) != of) {
             "CROSSSLOT Keys in request don't hash to the same slot".to_owned()
         } else if node != owner && !guest {
             format!("MOVED {of} n{owner}:6379")
@@ -63,13 +63,13 @@ impl World {
         }))
     }
 
-    fn table(&self) -> Said {
-        let place = |node: usize| Said::List(vec![Said::text(format!("n{node}")), Said::Int(6379)]);
+    fn table(&self) -> Reply {
+        let place = |node: usize| Reply::List(vec![Reply::text(format!("n{node}")), Reply::Int(6379)]);
         let range = |bounds: &[u16]| {
             let (owner, last) = (self.owner(bounds[0]).0, bounds[1] - 1);
-            Said::List(vec![Said::Int(bounds[0].into()), Said::Int(last.into()), place(owner), place(owner ^ 1)])
+            Reply::List(vec![Reply::Int(bounds[0].into()), Reply::Int(last.into()), place(owner), place(owner ^ 1)])
         };
-        Said::List([0, 8192, slot("a"), slot("a") + 1, 16384].windows(2).map(range).collect())
+        Reply::List([0, 8192, slot("a"), slot("a") + 1, 16384].windows(2).map(range).collect())
     }
 
     /// Its keys go over together, when half of the time has passed.
@@ -86,13 +86,13 @@ impl World {
 
     fn move_keys(&mut self) {
         let (from, to) = self.owner(slot("a"));
-        let keys = std::mem::take(&mut self.nodes[from].space().keys);
+        let keys = std::mem::take(&mut self.nodes[from].keyspace().keys);
         for (key, entry) in keys {
             let node = if slot_of(&key) == slot("a") { to } else { from };
-            self.nodes[node].space().keys.insert(key, entry);
+            self.nodes[node].keyspace().keys.insert(key, entry);
         }
         for node in [from, to] {
-            self.nodes[node].space().writes += 1;
+            self.nodes[node].keyspace().writes += 1;
             self.replicate(node);
         }
     }

@@ -91,7 +91,7 @@ impl World {
     }
 
     pub fn evict(&mut self, node: usize, chance: u32) {
-        let ours: Vec<_> = self.nodes[node].space().keys.keys().filter(|key| key.contains(&b'{')).cloned().collect();
+        let ours: Vec<_> = self.nodes[node].keyspace().keys.keys().filter(|key| key.contains(&b'{')).cloned().collect();
         if let Some(evicted) = ours.get(chance as usize % ours.len().max(1)) {
             self.drop_keys(node, |key| key == evicted);
         }
@@ -99,7 +99,7 @@ impl World {
 
     fn drop_keys(&mut self, node: usize, drops: impl Fn(&[u8]) -> bool) {
         let before = self.holders(node);
-        self.nodes[node].space().keys.retain(|key, _| !drops(key));
+        self.nodes[node].keyspace().keys.retain(|key, _| !drops(key));
         self.replicate(node);
         self.forget_holders(&before, node, false);
         self.forget(0, false);
@@ -113,7 +113,7 @@ impl World {
         let others: Vec<_> = (0..self.plan.voters()).filter(|other| *other != node).collect();
         let lists = |other: usize| {
             let owner = self.run_id(other);
-            let Some(Content::Text(roster)) = self.nodes[other].space().get(key.as_bytes()).map(|it| &it.content)
+            let Some(Content::Text(roster)) = self.nodes[other].keyspace().get(key.as_bytes()).map(|it| &it.content)
             else {
                 return false;
             };
@@ -146,14 +146,14 @@ impl World {
         self.connections_where(|it| it.node == node).into_iter().for_each(|id| self.close(id));
         let server = &mut self.nodes[node];
         server.save();
-        let old = std::mem::take::<Engine>(&mut server.engine).space;
-        server.engine.space.read_only = old.read_only;
-        server.engine.space.keys = match kind {
+        let old = std::mem::take::<Engine>(&mut server.engine).keyspace;
+        server.engine.keyspace.read_only = old.read_only;
+        server.engine.keyspace.keys = match kind {
             Kind::RestartWithAll => old.keys,
             Kind::RestartWithoutLastSecond => server.saved.0.clone(),
             _ => Keys::new(),
         };
-        server.saved.0 = server.engine.space.keys.clone();
+        server.saved.0 = server.engine.keyspace.keys.clone();
         (server.started, server.promoted, server.replicated) = (server.started.max(now() + takes), 0, None);
         (server.restarted, server.loading_until) = (Some(server.started), 0);
         after(server.started - now(), move |world| {
@@ -215,7 +215,7 @@ impl World {
 
     pub fn step_clock(&mut self, node: usize, by: Us) {
         for node in if self.has_replicas() { 0..self.nodes.len() } else { node..node + 1 } {
-            self.nodes[node].space().sweep();
+            self.nodes[node].keyspace().sweep();
             let before = self.holders(node);
             self.nodes[node].clock.ahead += by;
             self.forget_holders(&before, node, false);
@@ -240,7 +240,7 @@ impl World {
         let (new, before) = (old ^ 1, self.holders(old));
         (self.primaries[old / 2], self.nodes[new].promoted) = (new, now());
         (self.nodes[old].replicated, self.nodes[new].replicated) = (None, None);
-        self.nodes[new].engine.space.read_only = false;
+        self.nodes[new].engine.keyspace.read_only = false;
         self.slots.epoch += 1;
         self.note(Event::Started { node: new });
         let both = match (chance % 3, self.plan.servers) {
@@ -251,9 +251,9 @@ impl World {
         if chance % 3 == 1 {
             self.restart(old, Kind::RestartWithAll, lasts);
         }
-        self.nodes[old].engine.space.read_only = both == 0;
+        self.nodes[old].engine.keyspace.read_only = both == 0;
         after(both, move |world| {
-            world.nodes[old].engine.space.read_only = true;
+            world.nodes[old].engine.keyspace.read_only = true;
             world.replicate(new);
         });
         if self.plan.confirm_replicas {

@@ -198,8 +198,8 @@ impl World {
             Kind::ClockForward => self.step_clock(node, lasts),
             Kind::ClockBack => self.step_clock(node, -lasts),
             Kind::ReadOnly => {
-                server.engine.space.read_only = true;
-                after(lasts, move |world| world.nodes[node].engine.space.read_only = false);
+                server.engine.keyspace.read_only = true;
+                after(lasts, move |world| world.nodes[node].engine.keyspace.read_only = false);
             }
             Kind::ReplicaLag => server.lags_until = server.lags_until.max(end),
             Kind::Failover => self.fail_over(node, lasts, chance),

@@ -4,7 +4,7 @@ use crate::clock::Us;
 use crate::faults::Fault;
 use crate::reports::Report;
 use quorlock::ErrorKind;
-use quorlock::memory_parts::Said;
+use quorlock::memory_parts::Reply;
 
 /// One call of a program, and the lease that it gives.
 pub type Call = usize;
@@ -133,7 +133,7 @@ pub struct Ran {
     pub script: &'static str,
     pub name: Name,
     pub token: Token,
-    pub said: Said,
+    pub said: Reply,
     pub before: Lock,
     pub after: Lock,
     /// Who was sent a message.

@@ -7,7 +7,7 @@ use crate::nonsense;
 use crate::plan::chance;
 use crate::world::{World, note, until, with};
 use fastrand::Rng;
-use quorlock::memory_parts::{Bytes, Said, commands};
+use quorlock::memory_parts::{Bytes, Reply, parse_commands};
 use std::io;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
@@ -92,7 +92,7 @@ impl World {
         self.machines[process].apart[node]
     }
 
-    pub fn reply(&mut self, id: usize, said: Said) {
+    pub fn reply(&mut self, id: usize, said: Reply) {
         let (due, mut bytes) = (self.arrival(id, 0), Bytes::new());
         let rng = &mut chance(self.plan.seed, "", self.history.len() + due as usize);
         if self.plan.nonsense && now() < self.plan.end && rng.u8(..12) == 0 {
@@ -110,7 +110,7 @@ impl World {
     pub fn close(&mut self, id: usize) {
         let connection = &mut self.connections[id];
         (connection.heard, connection.replies) = (false, None);
-        self.nodes[connection.node].engine.hang_up(id as u64);
+        self.nodes[connection.node].engine.disconnect(id as u64);
     }
 
     pub fn connections_where(&self, is: impl Fn(&Connection) -> bool) -> Vec<usize> {
@@ -121,7 +121,7 @@ impl World {
 async fn send(id: usize, mut from: ReadHalf<DuplexStream>, sent: UnboundedSender<Packet>) {
     let mut written = Bytes::with_capacity(1 << 16);
     while let Ok(1..) = from.read_buf(&mut written).await {
-        let commands = commands(&mut written);
+        let commands = parse_commands(&mut written);
         if written.is_empty() && commands.last().is_some_and(|last| last[0] == b"ASKING") {
             note(Event::Wrong("asking: ASKING is sent apart from its call, and another may come between".to_owned()));
         }
@@ -147,7 +147,7 @@ async fn serve(id: usize, mut packets: UnboundedReceiver<Packet>) {
                 let limit = now() + String::from_utf8_lossy(&command[2]).parse::<Us>().expect("a time") * MS;
                 // Redis ends a WAIT when the server becomes a replica.
                 while now() < limit
-                    && !with(|world| world.is_replicated(id) || world.nodes[node].engine.space.read_only)
+                    && !with(|world| world.is_replicated(id) || world.nodes[node].engine.keyspace.read_only)
                 {
                     sleep(MS).await;
                 }

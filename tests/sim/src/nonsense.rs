@@ -2,7 +2,7 @@
 
 use crate::plan::pick;
 use fastrand::Rng;
-use quorlock::memory_parts::{Bytes, Said};
+use quorlock::memory_parts::{Bytes, Reply};
 
 const NUMBERS: [i64; 12] = [i64::MIN, -3, -2, -1, 0, 1, 2, 3, 1 << 32, 1 << 53, i64::MAX - 1, i64::MAX];
 const ERRORS: [&str; 10] = [
@@ -29,7 +29,7 @@ const BYTES: [&str; 9] = [
     ":1\r\n:1\r\n",
 ];
 
-pub fn instead_of(mut said: Said, rng: &mut Rng) -> Bytes {
+pub fn instead_of(mut said: Reply, rng: &mut Rng) -> Bytes {
     let mut bytes = Bytes::new();
     match rng.u8(..40) {
         0 => bytes.extend(pick(rng, &BYTES).bytes()),
@@ -42,16 +42,18 @@ pub fn instead_of(mut said: Said, rng: &mut Rng) -> Bytes {
     bytes
 }
 
-fn spoil(said: &mut Said, rng: &mut Rng) {
+fn spoil(said: &mut Reply, rng: &mut Rng) {
     match (rng.u8(..10), &mut *said) {
-        (0, _) => *said = Said::Error(pick(rng, &ERRORS).to_owned()),
-        (1, _) => *said = rng.choice([Said::Nil, Said::ok(), Said::List(vec![]), Said::text(b"\xff")]).expect("one"),
-        (2, Said::List(items) | Said::Push(items)) => drop(items.pop()),
-        (_, Said::List(items) | Said::Push(items)) if !items.is_empty() => {
+        (0, _) => *said = Reply::Error(pick(rng, &ERRORS).to_owned()),
+        (1, _) => {
+            *said = rng.choice([Reply::Nil, Reply::ok(), Reply::List(vec![]), Reply::text(b"\xff")]).expect("one")
+        }
+        (2, Reply::List(items) | Reply::Push(items)) => drop(items.pop()),
+        (_, Reply::List(items) | Reply::Push(items)) if !items.is_empty() => {
             let place = rng.usize(..items.len());
             spoil(&mut items[place], rng);
         }
-        (_, Said::Text(text)) => {
+        (_, Reply::Text(text)) => {
             let mut words: Vec<_> = text.chunk_by(|a, b| b" ,:\n".contains(a) == b" ,:\n".contains(b)).collect();
             let number = (pick(rng, &NUMBERS) as u64).to_string();
             let numbers: Vec<_> = words.iter_mut().filter(|word| word.iter().all(u8::is_ascii_digit)).collect();
@@ -60,6 +62,6 @@ fn spoil(said: &mut Said, rng: &mut Rng) {
             }
             *text = words.concat();
         }
-        _ => *said = Said::Int(pick(rng, &NUMBERS)),
+        _ => *said = Reply::Int(pick(rng, &NUMBERS)),
     }
 }

@@ -7,7 +7,7 @@ use crate::clock::{MS, SECOND, now, sleep};
 use crate::plan::{Plan, Servers, chance};
 use crate::world::{World, with};
 use fastrand::Rng;
-use quorlock::memory_parts::{Bytes, Said};
+use quorlock::memory_parts::{Bytes, Reply};
 use std::ops::Range;
 use tokio::task::spawn_local;
 
@@ -87,22 +87,22 @@ fn hang(world: &mut World) {
 
 impl World {
     /// The reply of the sentinel `node` to a SENTINEL command.
-    pub fn as_a_sentinel(&self, node: usize, command: &[Bytes]) -> Said {
+    pub fn as_a_sentinel(&self, node: usize, command: &[Bytes]) -> Reply {
         let (primary, epoch) = match self.sentinels.stale {
             Some((stale, primary, epoch)) if stale == node => (primary, epoch),
             _ => (self.primaries[0], self.slots.epoch),
         };
-        let list = |words: &[&str]| Said::List(words.iter().map(Said::text).collect());
+        let list = |words: &[&str]| Reply::List(words.iter().map(Reply::text).collect());
         let blank = self.sentinels.only_informed.is_some_and(|informed| informed != node);
         match &command[1][..] {
-            b"MYID" => Said::text(format!("id{node}")),
-            b"GET-MASTER-ADDR-BY-NAME" if blank => Said::Nil,
-            _ if blank => Said::Error("ERR No such master with that name".to_owned()),
+            b"MYID" => Reply::text(format!("id{node}")),
+            b"GET-MASTER-ADDR-BY-NAME" if blank => Reply::Nil,
+            _ if blank => Reply::Error("ERR No such master with that name".to_owned()),
             b"GET-MASTER-ADDR-BY-NAME" => list(&[&format!("n{primary}"), "6379"]),
             b"MASTER" => list(&["config-epoch", &epoch.to_string(), "num-other-sentinels", "2"]),
             _ => {
                 let peer = |peer| list(&["ip", &format!("n{peer}"), "port", "26379", "runid", &format!("id{peer}")]);
-                Said::List(NODES.filter(|peer| *peer != node).map(peer).collect())
+                Reply::List(NODES.filter(|peer| *peer != node).map(peer).collect())
             }
         }
     }

@@ -4,7 +4,7 @@ use crate::clock::{Clock, MS, SECOND, Us, now};
 use crate::history::{Event, Lock, Ran, Token, name_of};
 use crate::plan::{Plan, Servers, chance};
 use crate::world::{World, after};
-use quorlock::memory_parts::{Bytes, Content, Engine, Entry, Said, Space, ranked};
+use quorlock::memory_parts::{Bytes, Content, Engine, Entry, Keyspace, Reply, by_score};
 use std::collections::BTreeMap;
 
 pub type Keys = BTreeMap<Bytes, Entry>;
@@ -43,7 +43,7 @@ impl Node {
             let alone = matches!(plan.servers, Servers::Quorum(_));
             let clock = plan.clock(&mut chance(plan.seed, "server", if alone { node } else { 0 }));
             let mut engine = Engine::default();
-            engine.space.read_only = !alone && node % 2 == 1;
+            engine.keyspace.read_only = !alone && node % 2 == 1;
             let (restarted, loading_until, frozen_until, promoted, saved, lags_until, last_sent) = Default::default();
             let started =
                 plan.new_deployment.map_or(-LONG_UPTIME, |apart| chance(plan.seed, "start", node).i64(0..=apart));
@@ -66,14 +66,14 @@ impl Node {
         (0..plan.nodes() + sentinels).map(node).collect()
     }
 
-    pub fn space(&mut self) -> &mut Space {
-        self.engine.space.now_us = self.clock.shows();
-        &mut self.engine.space
+    pub fn keyspace(&mut self) -> &mut Keyspace {
+        self.engine.keyspace.now_us = self.clock.shows();
+        &mut self.engine.keyspace
     }
 
     pub fn save(&mut self) {
         if self.saved.1 < now() / SECOND {
-            self.saved = (self.engine.space.keys.clone(), now() / SECOND);
+            self.saved = (self.engine.keyspace.keys.clone(), now() / SECOND);
         }
     }
 }
@@ -100,13 +100,13 @@ impl World {
     pub fn serve(&mut self, id: usize, command: &[Bytes]) {
         let node = self.connections[id].node;
         self.nodes[node].save();
-        let (writes, loading) = (self.nodes[node].space().writes, now() < self.nodes[node].loading_until);
+        let (writes, loading) = (self.nodes[node].keyspace().writes, now() < self.nodes[node].loading_until);
         let said = self.as_a_cluster(id, command).unwrap_or_else(|| match &command[0][..] {
             b"INFO" => self.info(node),
             name if loading && !matches!(name, b"HELLO" | b"CLIENT" | b"SUBSCRIBE" | b"UNSUBSCRIBE") => {
-                Said::Error("LOADING Redis is loading the dataset in memory".to_owned())
+                Reply::Error("LOADING Redis is loading the dataset in memory".to_owned())
             }
-            b"WAIT" => Said::Int(self.is_replicated(id).into()),
+            b"WAIT" => Reply::Int(self.is_replicated(id).into()),
             b"SENTINEL" => self.as_a_sentinel(node, command),
             b"EVAL" | b"EVALSHA" => self.script(id, command),
             _ => self.nodes[node].engine.run(&mut self.lua, id as u64, command),
@@ -117,7 +117,7 @@ impl World {
         // Redis 7.2 and later send a connection's own message behind the reply, earlier ones before it.
         let (before, behind) = if self.plan.seed.is_multiple_of(2) { (Some(said), None) } else { (None, Some(said)) };
         before.into_iter().for_each(|said| self.reply(id, said));
-        for (channel, message) in std::mem::take(&mut self.nodes[node].engine.space.published) {
+        for (channel, message) in std::mem::take(&mut self.nodes[node].engine.keyspace.published) {
             for at in if self.is_cluster() { 0..self.nodes.len() } else { node..node + 1 } {
                 for (to, push) in self.nodes[at].engine.pushes(&channel, &message) {
                     self.reply(to as usize, push);
@@ -125,8 +125,8 @@ impl World {
             }
         }
         behind.into_iter().for_each(|said| self.reply(id, said));
-        if self.nodes[node].engine.space.writes > writes {
-            self.connections[id].wrote = self.nodes[node].engine.space.writes;
+        if self.nodes[node].engine.keyspace.writes > writes {
+            self.connections[id].wrote = self.nodes[node].engine.keyspace.writes;
             self.replicate(node);
         }
     }
@@ -135,12 +135,12 @@ impl World {
         format!("{node}/{}/{}", self.nodes[node].started, self.nodes[node].started_at)
     }
 
-    fn info(&self, node: usize) -> Said {
+    fn info(&self, node: usize) -> Reply {
         let Node { engine, clock, started, started_at, promoted, .. } = &self.nodes[node];
         let mode = if self.is_cluster() { "cluster" } else { "standalone" };
-        let role = if engine.space.read_only { "slave" } else { "master" };
+        let role = if engine.keyspace.read_only { "slave" } else { "master" };
         let (run, up) = (self.run_id(node), clock.shows() / SECOND - started_at / SECOND);
-        Said::text(format!(
+        Reply::text(format!(
             "redis_mode:{mode}\nrun_id:{run}\nuptime_in_seconds:{up}\nrole:{role}\n\
              master_replid:{node}/{started}/{promoted}\nmaster_replid2:{promoted}\nserver_time_usec:{}\n",
             clock.shows()
@@ -153,14 +153,17 @@ impl World {
             return;
         }
         let Node { ref engine, started, promoted, lags_until, .. } = self.nodes[node];
-        let (keys, writes) = (engine.space.keys.clone(), engine.space.writes);
+        let (keys, writes) = (engine.keyspace.keys.clone(), engine.keyspace.writes);
         after(self.plan.latency.max(lags_until - now()), move |world| {
             let [primary, replica] = world.nodes.get_disjoint_mut([node, node ^ 1]).expect("two");
             let same = (primary.started, primary.promoted) == (started, promoted) && world.primaries.contains(&node);
-            if same && replica.engine.space.read_only && replica.started <= now() && primary.replicated <= Some(writes)
+            if same
+                && replica.engine.keyspace.read_only
+                && replica.started <= now()
+                && primary.replicated <= Some(writes)
             {
                 // A transaction that watches a key on the replica has to notice that it is replaced.
-                let space = replica.space();
+                let space = replica.keyspace();
                 space.keys.clone().keys().for_each(|key| _ = space.remove(key));
                 (space.keys, primary.replicated) = (keys, Some(writes));
                 if world.plan.confirm_replicas {
@@ -180,7 +183,7 @@ impl World {
         self.nodes[self.connections[id].node].replicated >= Some(self.connections[id].wrote)
     }
 
-    fn script(&mut self, id: usize, command: &[Bytes]) -> Said {
+    fn script(&mut self, id: usize, command: &[Bytes]) -> Reply {
         let (node, process, (keys, args)) =
             (self.connections[id].node, self.connections[id].process, of_script(command));
         let hash = if command[0] == b"EVAL" { self.lua.load(&command[1]).expect("Lua") } else { command[1].clone() };
@@ -196,19 +199,19 @@ impl World {
         let before: Vec<_> = locks.iter().map(|(key, _)| self.lock(node, key)).collect();
         let said = self.nodes[node].engine.run(&mut self.lua, id as u64, command);
         match &said {
-            Said::Error(why) if why.starts_with("NOSCRIPT") => return said,
+            Reply::Error(why) if why.starts_with("NOSCRIPT") => return said,
             // An account was evicted.
-            Said::Error(why) if script == "transfer" && !why.starts_with("READONLY") && !why.starts_with("ERR") => {}
-            Said::Error(why) if !why.starts_with("READONLY") => {
+            Reply::Error(why) if script == "transfer" && !why.starts_with("READONLY") && !why.starts_with("ERR") => {}
+            Reply::Error(why) if !why.starts_with("READONLY") => {
                 self.note(Event::Wrong(format!("script: {script}: {why}")))
             }
             // Behind a name a failover is noticed only by a write.
-            Said::Error(_) if !std::mem::replace(&mut self.connections[id].met_a_replica, true) => self.trouble(0),
+            Reply::Error(_) if !std::mem::replace(&mut self.connections[id].met_a_replica, true) => self.trouble(0),
             _ => {}
         }
         for ((key, token), before) in locks.into_iter().zip(before) {
-            let Space { published, listeners, .. } = &self.nodes[node].engine.space;
-            let listens = listeners.iter().any(|(_, by)| *by == id as u64);
+            let Keyspace { published, subscriptions, .. } = &self.nodes[node].engine.keyspace;
+            let listens = subscriptions.iter().any(|(_, by)| *by == id as u64);
             let told: Vec<_> = published
                 .iter()
                 .flat_map(|(_, text)| text.split(|byte| *byte == b' ').nth(1))
@@ -222,7 +225,9 @@ impl World {
                 Ran { node, process, connection: id, script, name, token, said, before, after, told, listens, deposed };
             self.note(Event::Ran(Box::new(ran)));
         }
-        if let Some((key, _)) = self.nodes[node].engine.space.keys.iter().find(|(_, entry)| entry.until_ms.is_none()) {
+        if let Some((key, _)) =
+            self.nodes[node].engine.keyspace.keys.iter().find(|(_, entry)| entry.expires_at_ms.is_none())
+        {
             self.note(Event::Wrong(format!("leftovers: {} has no TTL after {script}", key.escape_ascii())));
         }
         said
@@ -232,18 +237,18 @@ impl World {
     pub fn holders(&mut self, node: usize) -> Vec<(Token, Us)> {
         let is_lock =
             |key: &&Bytes| *key == b"a" || [&b"}"[..], b":rw", b":semaphore"].iter().any(|end| key.ends_with(end));
-        let keys: Vec<_> = self.nodes[node].space().keys.keys().filter(is_lock).cloned().collect();
+        let keys: Vec<_> = self.nodes[node].keyspace().keys.keys().filter(is_lock).cloned().collect();
         keys.iter().flat_map(|key| self.lock(node, key).holders).collect()
     }
 
     fn lock(&mut self, node: usize, key: &[u8]) -> Lock {
         let (Node { engine, clock, .. }, mut lock) = (&mut self.nodes[node], Lock::default());
-        let (clock, shown) = (*clock, engine.space.now_us);
+        let (clock, shown) = (*clock, engine.keyspace.now_us);
         let sides: &[u8] = if key == b"a" { b"lock:{a}:fence" } else { key };
         let [holders, fence, queue] = [key.to_vec(), [sides, b":fence"].concat(), [sides, b":queue"].concat()]
-            .map(|key| engine.space.get(&key).cloned());
-        if let Some(Entry { content, until_ms }) = holders {
-            let end = until_ms.unwrap_or_default().saturating_add(1).saturating_mul(MS);
+            .map(|key| engine.keyspace.get(&key).cloned());
+        if let Some(Entry { content, expires_at_ms }) = holders {
+            let end = expires_at_ms.unwrap_or_default().saturating_add(1).saturating_mul(MS);
             let holders = match content {
                 Content::Sorted(all) => all.into_iter().map(|(token, ms)| (token, end.min(ms as Us * MS))).collect(),
                 Content::Text(token) => vec![(token, end)],
@@ -257,7 +262,7 @@ impl World {
             lock.fence = number(&fence);
         }
         if let Some(Entry { content: Content::Sorted(queue), .. }) = queue {
-            lock.queue = ranked(&queue).iter().map(|(token, _)| self.token(token)).collect();
+            lock.queue = by_score(&queue).iter().map(|(token, _)| self.token(token)).collect();
         }
         lock
     }
@@ -265,9 +270,9 @@ impl World {
     /// When all work is done and all faults are over.
     pub fn look_for_leftovers(&mut self) {
         for node in 0..self.plan.nodes() {
-            self.nodes[node].space().sweep();
+            self.nodes[node].keyspace().sweep();
             let mut left: Vec<_> =
-                self.nodes[node].engine.space.keys.keys().map(|key| key.escape_ascii().to_string()).collect();
+                self.nodes[node].engine.keyspace.keys.keys().map(|key| key.escape_ascii().to_string()).collect();
             // Of several holders, one that has run out stays in their keys as long as those last.
             let meant = [":rw:label", ":semaphore:label", ":fence", ":result", ":rate", ":client:", ":boot:"];
             let meant = [&meant[..], &[":queue:label", ":data:"]].concat();

@@ -6,10 +6,10 @@ use crate::atomic::handle::{LocalState, backend, check_key_length, to_error};
 use crate::backend::atomic::{Command, CommitReply, TransactionConnection, UpdateError};
 use crate::backend::value::Value;
 use crate::error::{Error, ErrorKind, Outcome, Result};
-use crate::lease::client_handle::Open;
+use crate::lease::client_handle::ContextRef;
 use crate::limits::{MAX_QUEUED_COMMANDS, MAX_WATCHED_KEYS, check_count};
-use crate::quorum::context::closed;
-use crate::runtime::{Lasting, clock::Moment, sync::Locked};
+use crate::quorum::context::closed_error;
+use crate::runtime::{ProcessLocal, clock::Moment, sync::Locked};
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
@@ -21,7 +21,7 @@ const MAX_BACKOFF: Duration = Duration::from_millis(64);
 
 /// What the clones of a transaction share. Its async methods run on the runtime.
 pub(super) struct State {
-    pub context: Open,
+    pub context: ContextRef,
     pub keys: Arc<[String]>,
     max_attempts: u32,
     wait: Duration,
@@ -45,7 +45,7 @@ struct Progress {
 }
 
 impl State {
-    pub(super) fn new(context: Open, keys: Vec<String>, max_attempts: u32, wait: Duration) -> State {
+    pub(super) fn new(context: ContextRef, keys: Vec<String>, max_attempts: u32, wait: Duration) -> State {
         let (attempts, progress, connection) = Default::default();
         State { context, keys: keys.into(), max_attempts, wait, attempts, progress, connection }
     }
@@ -63,27 +63,28 @@ impl State {
         let conflict = |why: String| {
             Error::new(ErrorKind::Conflict, format!("transaction conflict: the watched keys kept changing; {why}"))
                 .with_name(&self.keys[0])
-                .with_effort(attempts, now.since(began))
+                .with_attempts(attempts, now.since(began))
                 .with_outcome(Outcome::NotApplied)
         };
         if attempts >= self.max_attempts {
             return Err(conflict(format!("gave up after {attempts} attempts (max_attempts)")));
         }
         if attempts > 0 {
-            let backoff = MAX_BACKOFF.min(BASE_BACKOFF * 2_u32.saturating_pow(attempts)).mul_f64(context.rng.unit());
+            let backoff =
+                MAX_BACKOFF.min(BASE_BACKOFF * 2_u32.saturating_pow(attempts)).mul_f64(context.rng.fraction());
             if now.since(began) + backoff > self.wait {
                 return Err(conflict(format!("timed out after {} ms (wait)", self.wait.as_millis())));
             }
             tokio::select! {
                 () = tokio::time::sleep(backoff) => {}
-                () = context.closing() => return Err(closed()),
+                () = context.wait_closed() => return Err(closed_error()),
             }
         }
         if self.progress.locked().turns.is_none() {
             let queues = &context.atomic_state.get::<LocalState>().key_queues;
             tokio::select! {
                 turns = queues.wait(&self.keys, time_left()) => self.progress.locked().turns = Some(turns),
-                () = context.closing() => return Err(closed()),
+                () = context.wait_closed() => return Err(closed_error()),
             }
         }
         self.attempts.fetch_add(1, Ordering::Relaxed);
@@ -193,7 +194,7 @@ impl State {
 impl Drop for State {
     fn drop(&mut self) {
         // A forked child must not touch its parent's connection or queues.
-        if !self.context.lasts() {
+        if !self.context.is_current() {
             std::mem::forget(self.connection.get_mut().take());
             std::mem::forget(self.progress.get_mut().map(|progress| progress.turns.take()));
         }

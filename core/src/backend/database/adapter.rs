@@ -16,7 +16,7 @@ use crate::backend::subscriptions::Subscription;
 use crate::backend::token::NO_CLIENT;
 use crate::error::backend::BackendError;
 use crate::net::endpoint::Endpoint;
-use crate::net::url::StoreUrl;
+use crate::net::url::DatabaseUrl;
 use crate::stats::ServerStats;
 use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
@@ -26,7 +26,7 @@ use std::time::Duration;
 pub(crate) struct Adapter<S: DatabaseSession>(Arc<Executor<S>>);
 
 impl<S: DatabaseSession> Adapter<S> {
-    pub(crate) fn create(url: StoreUrl, endpoint: Endpoint, setup: &Setup) -> Arc<dyn Backend> {
+    pub(crate) fn create(url: DatabaseUrl, endpoint: Endpoint, setup: &Setup) -> Arc<dyn Backend> {
         Arc::new(Adapter::<S>(Executor::new(Database::new(url, endpoint, setup.clone()))))
     }
 
@@ -222,11 +222,11 @@ impl<S: DatabaseSession> Backend for Adapter<S> {
     }
 
     fn subscribe(&self, _key: &str) -> Subscription {
-        self.0.started().connector.subscriptions.listen(&self.0.database.setup.channel)
+        self.0.started().connector.subscriptions.add_subscriber(&self.0.database.setup.channel)
     }
 
     fn join_subscription(&self, _key: &str) -> Option<Subscription> {
-        self.0.connector.subscriptions.join(&self.0.database.setup.channel)
+        self.0.connector.subscriptions.join_if_confirmed(&self.0.database.setup.channel)
     }
 
     fn address(&self) -> &str {
@@ -250,12 +250,12 @@ impl<S: DatabaseSession> Backend for Adapter<S> {
 
     fn flushed(&self) -> BoxFuture<'static, ()> {
         let executor = self.0.clone();
-        Box::pin(async move { executor.background.over().await })
+        Box::pin(async move { executor.background.wait().await })
     }
 
     fn unregister(&self) -> BoxFuture<'static, ()> {
         let executor = self.0.clone();
-        executor.database.setup.registration.end();
+        executor.database.setup.registration.stop();
         Box::pin(async move {
             if executor.connector.current().is_some() {
                 let _ = executor.write_registration(Duration::ZERO).await;

@@ -2,9 +2,9 @@
 
 use super::login_backoff::{AFTER_FAILURE, LOGIN_TIMEOUT, LoginBackoff, not_connected};
 use super::{CALL_TIMEOUT, Database, DatabaseSession, DbResult, Driver};
-use crate::backend::subscriptions::{SubscriptionState, Subscriptions, generation};
+use crate::backend::subscriptions::{SubscriptionState, Subscriptions, next_generation};
 use crate::error::backend::BackendError;
-use crate::net::tcp::first_of;
+use crate::net::tcp::first_success;
 use crate::runtime::events;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -123,7 +123,7 @@ impl<S: DatabaseSession> Connector<S> {
     pub(super) async fn give_up_if_user_changed(&self, session: &Arc<Connected<S>>) -> bool {
         let Some(cache) = &self.database.endpoint.credentials else { return false };
         if let Some(used) = cache.latest().filter(|_| self.database.username() == session.username) {
-            let _ = cache.after_refusal(&used).await;
+            let _ = cache.after_rejection(&used).await;
         }
         let has_changed = self.database.username() != session.username;
         if has_changed {
@@ -150,7 +150,7 @@ impl<S: DatabaseSession> Connector<S> {
                 State::Down(error) => return Err(error.clone()),
                 State::Closed => return Err(BackendError::not_sent("the client is closed")),
             };
-            let changed = self.database.endpoint.process.until(began + wait, changes.changed()).await;
+            let changed = self.database.endpoint.process.timeout_at(began + wait, changes.changed()).await;
             changed.map(drop).ok_or_else(|| not_connected(wait))?;
         }
     }
@@ -165,7 +165,7 @@ impl<S: DatabaseSession> Connector<S> {
                 Err(last) => {
                     let (error, retry_at) = self.combined_error(last_used).unwrap_or((last, Instant::now()));
                     if !std::mem::replace(&mut warned, true) {
-                        let server = self.database.endpoint.address.place.to_string();
+                        let server = self.database.endpoint.address.location.to_string();
                         let message = crate::error::summary::connect_failure(&server, &error.cause);
                         events::warn!(%server, cause = %error.cause, "{message}");
                     }
@@ -187,12 +187,12 @@ impl<S: DatabaseSession> Connector<S> {
                 () = self.wake_waiters(&session) => {}
             }
             self.give_up(&session, false);
-            self.subscriptions.forget_connection();
+            self.subscriptions.connection_lost();
             // A node that only closed an idle connection is tried first again.
             let lasted = since.elapsed() > AFTER_FAILURE.1;
             let is_suspect = !lasted || session.timed_out.get() == Some(&true);
             (first, last_used, warned) = (node + usize::from(is_suspect), Some(node), false);
-            let closing = self.database.endpoint.process.pending.begin();
+            let closing = self.database.endpoint.process.background.enter();
             self.database.endpoint.process.spawn(async move {
                 let _ = timeout(CALL_TIMEOUT, session.close()).await;
                 drop((driver, closing));
@@ -219,7 +219,7 @@ impl<S: DatabaseSession> Connector<S> {
     /// Connects to whichever node accepts, beginning with `first`.
     async fn connect(&self, first: usize) -> DbResult<(usize, S, Driver)> {
         let count = self.database.url.nodes.len();
-        first_of((first..first + count).map(|node| async move {
+        first_success((first..first + count).map(|node| async move {
             let node = node % count;
             let (session, driver) = self.database.backoffs[node].attempt(S::connect(&self.database, node)).await?;
             Ok((node, session, driver))
@@ -237,7 +237,7 @@ impl<S: DatabaseSession> Connector<S> {
         let mut error = nodes[decisive].error.clone();
         if nodes.iter().any(|node| node.error.cause != error.cause) {
             let pairs = self.database.url.nodes.iter().zip(&nodes);
-            let causes = pairs.map(|(address, node)| format!("{}: {}", address.place, node.error.cause));
+            let causes = pairs.map(|(address, node)| format!("{}: {}", address.location, node.error.cause));
             error.cause = causes.collect::<Vec<_>>().join("; ");
         }
         Some((error, retry_at))
@@ -248,8 +248,8 @@ impl<S: DatabaseSession> Connector<S> {
             self.subscriptions.subscription_needed().await;
             match timeout(LOGIN_TIMEOUT, session.listen()).await {
                 Ok(Ok(listener)) => tokio::select! {
-                    () = self.subscriptions.hold_state(SubscriptionState::On(generation())) => {}
-                    () = listener => self.subscriptions.forget_connection(),
+                    () = self.subscriptions.hold_state(SubscriptionState::Confirmed(next_generation())) => {}
+                    () = listener => self.subscriptions.connection_lost(),
                 },
                 Ok(Err(error)) if error.permanent => {
                     self.subscriptions.hold_state(SubscriptionState::Refused(error.cause)).await

@@ -117,7 +117,7 @@ pub(super) struct Executor<S> {
 impl<S: DatabaseSession> Executor<S> {
     pub(super) fn new(database: Arc<Database>) -> Arc<Executor<S>> {
         Arc::new(Executor {
-            address: database.endpoint.address.place.to_string(),
+            address: database.endpoint.address.location.to_string(),
             connector: Connector::new(database.clone()),
             database,
             connector_task: Mutex::default(),
@@ -138,7 +138,7 @@ impl<S: DatabaseSession> Executor<S> {
             let this = self.clone();
             *task = Some(self.database.start(async move {
                 let write = || this.write_registration(registration::TTL);
-                this.connector.run(|| this.database.setup.registration.keep(&this.address, write)).await;
+                this.connector.run(|| this.database.setup.registration.maintain(&this.address, write)).await;
             }));
         }
         self.clone()
@@ -162,7 +162,7 @@ impl<S: DatabaseSession> Executor<S> {
             return;
         }
         let of_key = self.background_by_key.get_or_default(&job.operation.key);
-        let guards = (self.background.begin(), process.pending.begin(), of_key.begin(), of_key);
+        let guards = (self.background.enter(), process.background.enter(), of_key.enter(), of_key);
         process.spawn(async move {
             let _guards = guards;
             while self.call(&job).await.is_err_and(|error| !error.permanent)
@@ -198,9 +198,9 @@ impl<S: DatabaseSession> Executor<S> {
     pub(super) fn close(self: Arc<Self>) {
         let process = self.database.endpoint.process;
         // An exiting process waits for the connection to be closed properly, or MySQL would log it as aborted.
-        let closing = (self.background.count() == 0).then(|| process.pending.begin());
+        let closing = (self.background.count() == 0).then(|| process.background.enter());
         process.spawn(async move {
-            let _ = timeout(self.database.abandon_after(), self.background.over()).await;
+            let _ = timeout(self.database.abandon_after(), self.background.wait()).await;
             self.connector.close().await;
             self.connector_task.locked().take();
             drop(closing);
@@ -210,7 +210,7 @@ impl<S: DatabaseSession> Executor<S> {
     async fn call_or_spawn(self: Arc<Self>, job: Arc<Job<S>>, retry_for: Option<Duration>) -> DbResult<Output> {
         if matches!(job.operation.priority, Priority::AfterReleases) && self.background.count() > 0 {
             let releases = self.background_by_key.get_or_default(&job.operation.key);
-            let _ = timeout(self.database.call_timeout() / 4, releases.over()).await;
+            let _ = timeout(self.database.call_timeout() / 4, releases.wait()).await;
         }
         self.call(&job).await.inspect_err(|_| {
             self.failures.add(1);
@@ -252,7 +252,7 @@ impl<S: DatabaseSession> Executor<S> {
         let ((sender, receiver), call_timeout) = (oneshot::channel(), self.database.call_timeout());
         let (running, used) = (body(session.clone(), Operation { resent, ..operation.clone() }), session.clone());
         process.spawn(async move {
-            let result = process.until(began + this.database.abandon_after(), running).await;
+            let result = process.timeout_at(began + this.database.abandon_after(), running).await;
             let timed_out = result.is_none();
             let result = result.unwrap_or_else(|| Err(BackendError::timed_out(call_timeout)));
             if result.as_ref().is_err_and(|error| error.code.is_empty()) {
@@ -260,7 +260,7 @@ impl<S: DatabaseSession> Executor<S> {
             }
             drop((turn, sender.send(result)));
         });
-        let result = process.until(began + call_timeout, receiver).await.and_then(Result::ok);
+        let result = process.timeout_at(began + call_timeout, receiver).await.and_then(Result::ok);
         match result.ok_or_else(|| BackendError::timed_out(call_timeout))? {
             Err(refusal) if refusal.permanent && Box::pin(self.connector.give_up_if_user_changed(&used)).await => {
                 Ok(Err(BackendError::not_sent(refusal.cause)))

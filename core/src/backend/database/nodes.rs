@@ -8,7 +8,7 @@ use crate::error::backend::BackendError;
 use crate::net::dns::HostResolver;
 use crate::net::endpoint::Endpoint;
 use crate::net::tcp;
-use crate::net::url::{Location, StoreUrl, TlsMode};
+use crate::net::url::{DatabaseUrl, Location, TlsMode};
 use crate::runtime::executor::Task;
 use crate::runtime::sys;
 use std::io;
@@ -27,7 +27,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> AsyncStream for S {}
 pub(crate) type Stream = Box<dyn AsyncStream>;
 
 pub(crate) struct Database {
-    pub url: StoreUrl,
+    pub url: DatabaseUrl,
     /// One for each node.
     resolvers: Vec<HostResolver>,
     /// One for each node. Every connection that authenticates goes through it.
@@ -37,7 +37,7 @@ pub(crate) struct Database {
 }
 
 impl Database {
-    pub(crate) fn new(url: StoreUrl, endpoint: Endpoint, setup: Setup) -> Arc<Database> {
+    pub(crate) fn new(url: DatabaseUrl, endpoint: Endpoint, setup: Setup) -> Arc<Database> {
         let (resolvers, backoffs) = url.nodes.iter().map(|_| Default::default()).unzip();
         Arc::new(Database { url, resolvers, backoffs, endpoint, setup })
     }
@@ -55,7 +55,7 @@ impl Database {
 
     /// How long a caller waits for a reply.
     pub(crate) fn call_timeout(&self) -> Duration {
-        if self.setup.settings.patient { CALL_TIMEOUT } else { self.setup.settings.server_timeout }
+        if self.setup.settings.adaptive_timeout { CALL_TIMEOUT } else { self.setup.settings.server_timeout }
     }
 
     /// How long a call may run before its connection is given up.
@@ -75,13 +75,13 @@ impl Database {
 
     /// Runs `work` until the returned task is dropped.
     pub(crate) fn start(&self, work: impl Future<Output = ()> + Send + 'static) -> Task<()> {
-        self.endpoint.process.tasks.start(work)
+        self.endpoint.process.executor.spawn(work)
     }
 
     /// Connects to a node, without TLS.
     pub(crate) async fn open_stream(&self, node: usize) -> DbResult<Stream> {
-        let (sockets, unreached) = (&self.endpoint.process.listener.sockets, |error| tcp::unreached(&error));
-        match &self.url.nodes[node].place {
+        let (sockets, unreached) = (&self.endpoint.process.reactor.sockets, |error| tcp::connect_error(&error));
+        match &self.url.nodes[node].location {
             Location::Tcp { host, port, .. } => {
                 let stream = tcp::connect(&self.resolvers[node].addresses(host, *port).await?).await?;
                 Ok(Box::new(sockets.tcp(stream).map_err(unreached)?))
@@ -95,7 +95,7 @@ impl Database {
 
     /// A Unix socket never has TLS.
     pub(crate) fn tls_mode(&self, node: usize) -> TlsMode {
-        if self.url.nodes[node].tls() { self.url.tls } else { TlsMode::Disable }
+        if self.url.nodes[node].uses_tls() { self.url.tls } else { TlsMode::Disable }
     }
 
     /// Calls `login` with whether to ask for TLS. Where TLS is optional, it falls back to the other transport.
@@ -118,7 +118,7 @@ impl Database {
     /// The name that a node's certificate must have.
     #[cfg(feature = "_tls")]
     fn server_name(&self, node: usize) -> &str {
-        match (self.url.server_names.get(node), &self.url.nodes[node].place) {
+        match (self.url.server_names.get(node), &self.url.nodes[node].location) {
             (Some(name), _) | (None, Location::Tcp { host: name, .. }) => name,
             _ => "localhost",
         }
@@ -151,7 +151,7 @@ impl Database {
     #[cfg_attr(not(feature = "_tls"), allow(unused_variables))]
     pub(crate) fn tls_refusal(&self, node: usize, error: &io::Error) -> Option<BackendError> {
         #[cfg(feature = "_tls")]
-        return crate::net::tls::refusal(error, self.server_name(node)).map(BackendError::refused);
+        return crate::net::tls::describe_certificate_error(error, self.server_name(node)).map(BackendError::refused);
         #[cfg(not(feature = "_tls"))]
         None
     }

@@ -39,8 +39,8 @@ pub(crate) struct Demand {
 
 pub(crate) fn demand(token: &str) -> Demand {
     const ALL: u64 = 1 << 32;
-    match Mode::of(token) {
-        Some(Mode::Permits { take: count, of: total }) => Demand { weight: count.into(), capacity: total.into() },
+    match Mode::from_token(token) {
+        Some(Mode::Permits { count, total }) => Demand { weight: count.into(), capacity: total.into() },
         Some(Mode::Read) => Demand { weight: 1, capacity: ALL },
         Some(Mode::Write | Mode::Exclusive) | None => Demand { weight: ALL, capacity: ALL },
     }

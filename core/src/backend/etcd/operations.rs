@@ -47,7 +47,7 @@ fn lease_id(key: &str) -> u64 {
 }
 
 fn is_reader(token: &str) -> bool {
-    Mode::of(token) == Some(Mode::Read)
+    Mode::from_token(token) == Some(Mode::Read)
 }
 
 impl Etcd {
@@ -117,7 +117,7 @@ impl Etcd {
         let txn = txn.if_unchanged_since(&self.conflicting_holders(new), state.revision);
         let mut txn = txn.delete(&self.waiter_key(new));
         let mut entry = Entry { value: holder_value(format!("+{epoch}"), label), ..Entry::default() };
-        if matches!(Mode::of(new.token), Some(Mode::Read | Mode::Write)) {
+        if matches!(Mode::from_token(new.token), Some(Mode::Read | Mode::Write)) {
             let last = state.last_writer.clone().unwrap_or(Entry { key: self.path(new.key, "f"), ..Entry::default() });
             txn = txn.if_unchanged(&last);
             if is_reader(new.token) && state.last_writer.is_some() {

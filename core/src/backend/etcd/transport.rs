@@ -48,7 +48,7 @@ impl Transport {
         }
         let (requests, connection) = h2::client::handshake(stream).await.map_err(broken)?;
         let driver = database.start(async { _ = connection.await });
-        let origin = format!("{}://{}", if tls { "https" } else { "http" }, database.url.nodes[node].place);
+        let origin = format!("{}://{}", if tls { "https" } else { "http" }, database.url.nodes[node].location);
         let mut transport = Transport { requests, origin, token: Bytes::new(), skipped_login: false };
         if let Some(user) = &login.username {
             let login = Message::default().with(1, user).with(2, login.password.as_deref().unwrap_or_default());
@@ -144,7 +144,7 @@ pub(super) async fn diagnose(database: &Database, node: usize) -> Option<Backend
     let uses_tls = database.tls_mode(node) != TlsMode::Disable;
     let mut stream = database.open_stream(node).await.ok()?;
     if !uses_tls {
-        let speaks_tls = crate::net::tls_probe::answers_tls(&mut stream).await;
+        let speaks_tls = crate::net::tls_probe::stream_speaks_tls(&mut stream).await;
         return speaks_tls.then(|| BackendError::refused("the server expects TLS: write etcds:// in place of etcd://"));
     }
     if let Ok(mut encrypted) = database.encrypt(node, stream, Some("h2")).await {

@@ -47,7 +47,7 @@ pub(super) async fn login(database: &Database, node: usize, user: &Login, ask_fo
     } else if is_verified {
         return Err(no_tls_on_server());
     }
-    let is_socket = matches!(database.url.nodes[node].place, Location::Unix(_));
+    let is_socket = matches!(database.url.nodes[node].location, Location::Unix(_));
     let mut authentication = Authentication {
         password: user.password.as_deref().unwrap_or_default(),
         plugin: match greeting.auth_plugin() {

@@ -6,7 +6,7 @@ use crate::backend::database::{
 };
 use crate::error::backend::BackendError;
 use crate::net::credentials::Login;
-use crate::net::tcp::unreached;
+use crate::net::tcp::connect_error;
 use crate::net::url::TlsMode;
 use std::error::Error as _;
 use std::future::poll_fn;
@@ -99,8 +99,8 @@ async fn transport(database: &Database, node: usize, ask_for_tls: bool) -> DbRes
     if !ask_for_tls {
         return Ok((stream, false));
     }
-    stream.write_all(&SSL_REQUEST).await.map_err(|error| unreached(&error))?;
-    match stream.read_u8().await.map_err(|error| unreached(&error))? {
+    stream.write_all(&SSL_REQUEST).await.map_err(|error| connect_error(&error))?;
+    match stream.read_u8().await.map_err(|error| connect_error(&error))? {
         b'S' => Ok((database.encrypt(node, stream, Some("postgresql")).await?, true)),
         b'N' if database.tls_mode(node) < TlsMode::Require => Ok((stream, false)),
         b'N' => Err(no_tls_on_server()),

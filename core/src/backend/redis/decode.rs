@@ -24,13 +24,13 @@ pub(super) fn released(reply: Reply) -> Decoded<bool> {
 }
 
 pub(super) fn acquire(reply: Reply) -> Decoded<AcquireReply> {
-    match [0, 1, 2, 3].map(|index| reply.number(index)) {
+    match [0, 1, 2, 3].map(|index| reply.integer(index)) {
         [Some(1), Some(fence @ 1..), ..] => Ok(AcquireReply::Granted { fence: fence as u64 }),
         [Some(0), Some(pttl), Some(rank), Some(ticket)] => Ok(AcquireReply::Busy(Busy {
             expiry: expiry(pttl),
             rank: (rank >= 0).then(|| u32::try_from(rank).unwrap_or_default()),
             ticket,
-            server_time_us: reply.number(4),
+            server_time_us: reply.integer(4),
             holder: reply.text(5).map(|hash| Fingerprint { is_foreign: hash.starts_with("foreign "), hash }),
         })),
         _ => Err(BackendError::unexpected(&reply)),
@@ -49,7 +49,7 @@ pub(super) fn acquire_all(reply: Reply) -> Decoded<AcquireAllReply> {
     match (reply.code(), reply.unsigned(1)) {
         (1, Some(fence)) => Ok(AcquireAllReply::Granted { fence }),
         (0, Some(index)) => {
-            let is_held = reply.number(2).is_some_and(|pttl| expiry(pttl) != Expiry::Free);
+            let is_held = reply.integer(2).is_some_and(|pttl| expiry(pttl) != Expiry::Free);
             Ok(AcquireAllReply::Busy { index: index as usize, is_held, resent: reply.resent })
         }
         _ => Err(BackendError::unexpected(&reply)),
@@ -57,7 +57,7 @@ pub(super) fn acquire_all(reply: Reply) -> Decoded<AcquireAllReply> {
 }
 
 pub(super) fn ownership(reply: Reply) -> Decoded<Ownership> {
-    Ok(match (reply.code(), reply.number(1)) {
+    Ok(match (reply.code(), reply.integer(1)) {
         (2, Some(fence)) => Ownership::OtherFence(fence as u64),
         (3, _) => Ownership::FenceTooHigh,
         (code, _) => Ownership::of(code == 1),
@@ -69,11 +69,11 @@ pub(super) fn raised(reply: Reply) -> Decoded<Ownership> {
 }
 
 pub(super) fn new_fence(reply: Reply) -> Decoded<NewFence> {
-    Ok(NewFence { fence: count(&reply)?, max_accepted: reply.number(1).map_or(u64::MAX, i64::unsigned_abs) })
+    Ok(NewFence { fence: count(&reply)?, max_accepted: reply.integer(1).map_or(u64::MAX, i64::unsigned_abs) })
 }
 
 pub(super) fn lock_state(reply: Reply) -> Decoded<LockState> {
-    let remaining = match expiry(reply.number(0).ok_or_else(|| BackendError::unexpected(&reply))?) {
+    let remaining = match expiry(reply.integer(0).ok_or_else(|| BackendError::unexpected(&reply))?) {
         Expiry::Free => Duration::ZERO,
         Expiry::Never => MAX_DURATION,
         Expiry::In(left) => left.min(MAX_DURATION),
@@ -109,7 +109,7 @@ pub(super) fn bytes(value: &Value) -> Option<Vec<u8>> {
 
 pub(super) fn job_state(reply: &Reply) -> Option<JobState> {
     let Value::Array(items) = &reply.value else { return None };
-    let left = |index| Some(Duration::from_millis(reply.number(index)?.try_into().unwrap_or(0)).min(MAX_DURATION));
+    let left = |index| Some(Duration::from_millis(reply.integer(index)?.try_into().unwrap_or(0)).min(MAX_DURATION));
     let pair = |index| {
         let text = reply.text(index)?;
         let (first, second) = text.split_once(' ')?;

@@ -15,13 +15,13 @@ impl Redirect {
             "ASK" => true,
             _ => return None,
         };
-        Some(Redirect { slot: slot.parse().ok()?, host: host.to_owned(), port: port.parse().ok()?, once })
+        Some(Redirect { slot: slot.parse().ok()?, host: host.to_owned(), port: port.parse().ok()?, is_ask: once })
     }
 }
 
 impl BackendError {
     /// Whether the error comes from a replica. The host name or address may lead to another primary by now.
-    pub(crate) fn read_only(&self) -> bool {
+    pub(crate) fn is_from_replica(&self) -> bool {
         self.code == "READONLY"
     }
 
@@ -88,10 +88,10 @@ fn is_from_our_script(code: &str) -> bool {
 }
 
 /// The error for a quorum whose URLs lead to a cluster: all votes would come from the slot's owner.
-pub(crate) const NODES: &str = "a list of URLs means a quorum of independent servers; for a Redis Cluster, write its nodes in one URL, redis://a,b,c";
+pub(crate) const CLUSTER_NODES_AS_QUORUM: &str = "a list of URLs means a quorum of independent servers; for a Redis Cluster, write its nodes in one URL, redis://a,b,c";
 
 /// The error for a call whose keys are in several cluster slots.
-pub(crate) const ACROSS_SLOTS: &str = "CROSSSLOT: the keys of one call must be in the same Redis Cluster slot: give them a common hash tag, as in {42}:a and {42}:b";
+pub(crate) const CROSS_SLOT_ERROR: &str = "CROSSSLOT: the keys of one call must be in the same Redis Cluster slot: give them a common hash tag, as in {42}:a and {42}:b";
 
 /// Whether an error with this code is non-retryable.
 pub(super) fn is_permanent(code: &str) -> bool {
@@ -115,11 +115,14 @@ fn unwrap_script_error(detail: &str) -> Option<(&str, &str)> {
 fn failed_command(message: &str) -> Option<&'static str> {
     let sha = message.split(|c: char| !c.is_ascii_alphanumeric()).find(|word| word.len() == 40)?;
     let line = message.split("@user_script:").nth(1)?.split(|c: char| !c.is_ascii_digit()).next()?;
-    script::called_in(sha, line.parse().ok()?)
+    script::command_on_line(sha, line.parse().ok()?)
 }
 
 /// Sends a command once, without a timeout.
-pub(crate) async fn answer(mut connection: MultiplexedConnection, command: &redis::Cmd) -> Result<Value, BackendError> {
+pub(crate) async fn send_command(
+    mut connection: MultiplexedConnection,
+    command: &redis::Cmd,
+) -> Result<Value, BackendError> {
     match connection.send_packed_command(command).await {
         Ok(Value::ServerError(error)) => Err(classify(&RedisError::from(error))),
         Ok(value) => Ok(value),
@@ -155,8 +158,8 @@ pub(crate) fn classify(error: &RedisError) -> BackendError {
         (Some("TOOLARGE"), _) => format!("key {detail:?} would exceed 64 bits"),
         (Some("FENCEEXHAUSTED"), _) => format!("fence exhausted: key {detail:?} has reached 2^53 - 1"),
         // A cluster link follows redirects, so the user sees this only in a quorum.
-        (Some(code @ ("MOVED" | "ASK")), _) => format!("cluster redirect ({code} {detail}): {NODES}"),
-        (Some("CROSSSLOT"), _) => ACROSS_SLOTS.to_owned(),
+        (Some(code @ ("MOVED" | "ASK")), _) => format!("cluster redirect ({code} {detail}): {CLUSTER_NODES_AS_QUORUM}"),
+        (Some("CROSSSLOT"), _) => CROSS_SLOT_ERROR.to_owned(),
         (Some("READONLY"), _) => "READONLY: the server is a replica; connect to the primary".to_owned(),
         (Some("WRONGPASS"), _) => "wrong user or password".to_owned(),
         (Some("NOAUTH"), _) => "a password is needed".to_owned(),

@@ -2,7 +2,7 @@
 //! evict locks. A client that may not run INFO, or gets no useful reply, continues without this.
 
 use super::connection::proxy;
-use super::errors::answer;
+use super::errors::send_command;
 use crate::error::backend::BackendError;
 use futures_util::future::try_join_all;
 use redis::Value;
@@ -17,37 +17,37 @@ const PROMOTION_KEY_TTL: Duration = Duration::from_secs(30 * 24 * 3600);
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Info {
     /// Changes with each restart.
-    pub run: String,
+    pub run_id: String,
     /// Changes with each restart and each promotion.
     replication_id: String,
     /// The server was a replica before, or has loaded the snapshot of a server that had one.
-    pub promoted: bool,
+    pub was_promoted: bool,
     /// `master`, `slave` or `sentinel`; empty if the server does not report it.
     pub role: String,
-    pub cluster: bool,
+    pub is_cluster: bool,
     /// A lower bound, because the server reports whole seconds.
-    pub up: Duration,
+    pub uptime: Duration,
     /// `maxmemory-policy`, if the server evicts keys when it is full.
-    pub evicts: Option<String>,
+    pub eviction_policy: Option<String>,
 }
 
 /// A hash of `run_id`, which identifies one start of one server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Run(u64);
+pub(crate) struct RunId(u64);
 
-impl Run {
-    pub(crate) fn of(info: &Info) -> Run {
-        Run(BuildHasherDefault::<DefaultHasher>::new().hash_one(&info.run))
+impl RunId {
+    pub(crate) fn of(info: &Info) -> RunId {
+        RunId(BuildHasherDefault::<DefaultHasher>::new().hash_one(&info.run_id))
     }
 
     /// Parses the reply to `INFO server`.
-    pub(super) fn from_reply(reply: Value) -> Run {
-        Run::of(&parse(&text(reply)))
+    pub(super) fn from_reply(reply: Value) -> RunId {
+        RunId::of(&parse(&into_string(reply)))
     }
 }
 
 /// Reads all fields. The caller must keep polling the connection's driver.
-pub(crate) async fn ask(connection: &MultiplexedConnection) -> Result<Info, BackendError> {
+pub(crate) async fn fetch(connection: &MultiplexedConnection) -> Result<Info, BackendError> {
     Ok(confirm_cluster(read_sections(connection, &["server", "replication", "memory"]).await?, connection).await)
 }
 
@@ -57,24 +57,26 @@ pub(super) async fn fetch_role(connection: &MultiplexedConnection) -> Info {
 }
 
 async fn read_sections(connection: &MultiplexedConnection, sections: &[&str]) -> Result<Info, BackendError> {
-    let read_one = |section| async move { answer(connection.clone(), redis::cmd("INFO").arg(section)).await.map(text) };
+    let read_one = |section| async move {
+        send_command(connection.clone(), redis::cmd("INFO").arg(section)).await.map(into_string)
+    };
     Ok(parse(&try_join_all(sections.iter().map(read_one)).await?.concat()))
 }
 
 /// Envoy reports `redis_mode:cluster` whatever is behind it. Unlike a node, it reports no role, or cannot answer CLUSTER INFO.
 async fn confirm_cluster(mut info: Info, connection: &MultiplexedConnection) -> Info {
-    info.cluster &= !info.role.is_empty();
-    if info.cluster
-        && let Err(error) = answer(connection.clone(), redis::cmd("CLUSTER").arg("INFO")).await
+    info.is_cluster &= !info.role.is_empty();
+    if info.is_cluster
+        && let Err(error) = send_command(connection.clone(), redis::cmd("CLUSTER").arg("INFO")).await
     {
-        info.cluster = !proxy::denies_cluster(&error, true);
+        info.is_cluster = !proxy::denies_cluster(&error, true);
     }
     info
 }
 
 /// Whether this reply to `INFO replication` comes from a primary.
 pub(super) fn is_primary(reply: Value) -> bool {
-    parse(&text(reply)).role == "master"
+    parse(&into_string(reply)).role == "master"
 }
 
 impl Info {
@@ -85,30 +87,32 @@ impl Info {
         connection: &MultiplexedConnection,
         prefix: &str,
     ) -> Result<Duration, BackendError> {
-        let (key, now) = (format!("{prefix}boot:{}", self.replication_id), clock(connection).await?.as_secs());
+        let (key, now) = (format!("{prefix}boot:{}", self.replication_id), server_time(connection).await?.as_secs());
         let (mut set, mut renew, mut get) = (redis::cmd("SET"), redis::cmd("PEXPIRE"), redis::cmd("GET"));
         set.arg(&key).arg(now).arg("NX").arg("EX").arg(PROMOTION_KEY_TTL.as_secs());
-        answer(connection.clone(), &set).await?;
-        answer(connection.clone(), renew.arg(&key).arg(PROMOTION_KEY_TTL.as_millis())).await?;
-        let recorded = text(answer(connection.clone(), get.arg(&key)).await?);
+        send_command(connection.clone(), &set).await?;
+        send_command(connection.clone(), renew.arg(&key).arg(PROMOTION_KEY_TTL.as_millis())).await?;
+        let recorded = into_string(send_command(connection.clone(), get.arg(&key)).await?);
         let since = Duration::from_secs(now.saturating_sub(recorded.parse().unwrap_or(now)).saturating_sub(1));
-        Ok(since.min(self.up))
+        Ok(since.min(self.uptime))
     }
 }
 
 /// The server's clock, or zero if its reply makes no sense.
-pub(crate) async fn clock(connection: &MultiplexedConnection) -> Result<Duration, BackendError> {
-    let reply = text(answer(connection.clone(), redis::cmd("INFO").arg("server")).await?);
+pub(crate) async fn server_time(connection: &MultiplexedConnection) -> Result<Duration, BackendError> {
+    let reply = into_string(send_command(connection.clone(), redis::cmd("INFO").arg("server")).await?);
     if let Some(us) = reply.lines().find_map(|line| line.strip_prefix("server_time_usec:")?.trim().parse().ok()) {
         return Ok(Duration::from_micros(us));
     }
-    let Value::Array(time) = answer(connection.clone(), &redis::cmd("TIME")).await? else { return Ok(Duration::ZERO) };
-    let mut parts = time.into_iter().map(|part| text(part).parse().unwrap_or(0));
+    let Value::Array(time) = send_command(connection.clone(), &redis::cmd("TIME")).await? else {
+        return Ok(Duration::ZERO);
+    };
+    let mut parts = time.into_iter().map(|part| into_string(part).parse().unwrap_or(0));
     let seconds = Duration::from_secs(parts.next().unwrap_or(0));
     Ok(seconds.saturating_add(Duration::from_micros(parts.next().unwrap_or(0))))
 }
 
-pub(crate) fn text(value: Value) -> String {
+pub(crate) fn into_string(value: Value) -> String {
     match value {
         Value::BulkString(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
         Value::VerbatimString { text, .. } => text,
@@ -124,13 +128,13 @@ fn parse(reply: &str) -> Info {
     let uptime = field("uptime_in_seconds").parse().unwrap_or(0_u64);
     let evicts = Some(field("maxmemory_policy")).filter(|policy| !["", "noeviction"].contains(&policy.as_str()));
     Info {
-        run: field("run_id"),
+        run_id: field("run_id"),
         replication_id: field("master_replid"),
-        promoted: field("master_replid2").contains(|digit| digit != '0'),
-        cluster: reply.contains("_mode:cluster"),
+        was_promoted: field("master_replid2").contains(|digit| digit != '0'),
+        is_cluster: reply.contains("_mode:cluster"),
         role: if reply.contains("_mode:sentinel") { "sentinel".to_owned() } else { field("role") },
-        up: Duration::from_secs(uptime.saturating_sub(1)),
-        evicts: evicts.filter(|_| field("maxmemory") != "0"),
+        uptime: Duration::from_secs(uptime.saturating_sub(1)),
+        eviction_policy: evicts.filter(|_| field("maxmemory") != "0"),
     }
 }
 
@@ -146,10 +150,10 @@ mod tests {
              master_replid:cd34\r\nmaster_replid2:{zeros}\r\n# Memory\r\nmaxmemory:0\r\nmaxmemory_policy:allkeys-lru\r\n"
         );
         let info = parse(&reply);
-        assert_eq!((&*info.run, &*info.role, info.up), ("ab12", "master", Duration::from_secs(60)));
-        assert_eq!((info.promoted, &info.evicts), (false, &None), "nothing is evicted without a limit");
+        assert_eq!((&*info.run_id, &*info.role, info.uptime), ("ab12", "master", Duration::from_secs(60)));
+        assert_eq!((info.was_promoted, &info.eviction_policy), (false, &None), "nothing is evicted without a limit");
         let promoted = parse(&reply.replace(&zeros, "ef56").replace("maxmemory:0", "maxmemory:9"));
-        assert!(promoted.promoted && promoted.evicts.as_deref() == Some("allkeys-lru"));
+        assert!(promoted.was_promoted && promoted.eviction_policy.as_deref() == Some("allkeys-lru"));
         assert_eq!(parse("nonsense"), Info::default());
     }
 }

@@ -18,12 +18,12 @@ pub(crate) trait Link: Send + Sync {
     /// Runs a call within its timeout.
     fn run(&self, call: Arc<Call>) -> Response<Reply>;
     /// Sends a call in the background until the server has answered it, for about `retry_for`.
-    fn settle(&self, call: Arc<Call>, retry_for: Duration);
+    fn run_in_background(&self, call: Arc<Call>, retry_for: Duration);
     /// Returns a connection to the owner of `key` for one caller's exclusive use. If all are in use, waits for up to `wait`.
     /// Set `fresh` if the caller's previous connection turned out to have broken while idle.
-    fn exclusive(&self, key: &str, fresh: bool, wait: Duration) -> Response<DedicatedConnection>;
+    fn dedicated_connection(&self, key: &str, fresh: bool, wait: Duration) -> Response<DedicatedConnection>;
     /// Records an error from a dedicated connection. Returns whether it means that the key has moved, or is moving, to another node.
-    fn sent_elsewhere(&self, _error: &BackendError) -> bool {
+    fn note_redirect(&self, _error: &BackendError) -> bool {
         false
     }
     /// Whether one call can cover all of `keys`, as far as is known.

@@ -81,18 +81,18 @@ impl Backend for Redis {
         let mut call = fenced(by_mode(keys, &lua::TRY, &lua::SHARED_TRY), keys, keys.all())
             .with((token, ttl.as_millis(), proposal_us, label, enqueue))
             .with((self.handoff(), inquire, (ttl + self.setup.settings.keep_fence).as_millis()));
-        (call.takes, call.unhurried) = (new_lease_ttl, background);
+        (call.new_lease_ttl, call.background) = (new_lease_ttl, background);
         self.send(call, decode::acquire)
     }
 
     fn claim(&self, grant: Grant<'_>, ttl: Duration, as_acquire: Option<Duration>) -> Response<Ownership> {
         let mut call = claim(grant, ttl);
-        call.takes = as_acquire;
+        call.new_lease_ttl = as_acquire;
         self.send(call, decode::ownership)
     }
 
     fn claim_in_background(&self, grant: Grant<'_>, ttl: Duration, retry_for: Duration) {
-        self.link.settle(Arc::new(claim(grant, ttl)), retry_for);
+        self.link.run_in_background(Arc::new(claim(grant, ttl)), retry_for);
     }
 
     fn extend(&self, grant: Grant<'_>, ttl: Duration, background: bool) -> Response<Ownership> {
@@ -100,7 +100,7 @@ impl Backend for Redis {
         let script = by_mode(keys, &lua::EXTEND, &lua::SHARED_EXTEND);
         let call = Call::new(script, first_keys(keys, if label.is_empty() { 2 } else { 3 }));
         let mut call = call.with((token, ttl.as_millis(), fence, !self.in_quorum, label));
-        call.unhurried = background;
+        call.background = background;
         self.send(call, decode::ownership)
     }
 
@@ -118,12 +118,12 @@ impl Backend for Redis {
         let (call, link) = (self.release_call(request), self.link.clone());
         let reply = link
             .run(call.clone())
-            .inspect_err(move |_| retry_for.into_iter().for_each(|time| link.settle(call.clone(), time)));
+            .inspect_err(move |_| retry_for.into_iter().for_each(|time| link.run_in_background(call.clone(), time)));
         Box::pin(async move { decode::released(reply.await?) })
     }
 
     fn release_in_background(&self, request: Release<'_>, retry_for: Duration) {
-        self.link.settle(self.release_call(request), retry_for);
+        self.link.run_in_background(self.release_call(request), retry_for);
     }
 
     fn adopt(&self, &Adopt { grant, new_token, ttl }: &Adopt<'_>) -> Response<bool> {
@@ -184,7 +184,7 @@ impl Backend for Redis {
 
     fn read_result(&self, keys: &JobKeys) -> Response<Option<Vec<u8>>> {
         let mut call = Call::command("GET", &[&keys.result], vec![]);
-        call.once = false;
+        call.at_most_once = false;
         self.send(call, |reply| Ok(decode::bytes(&reply.value)))
     }
 
@@ -279,12 +279,12 @@ impl Reconciliation for Redis {
         // The label of a replaced holder is deleted too.
         let count = if restarted { 3 } else { holder_keys(grant).count() };
         let call = Call::new(by_mode(keys, &lua::REPAIR, &lua::SHARED_REPAIR), first_keys(keys, count));
-        self.send(call.with((token, ttl.as_millis(), fence, label, restarted)).unhurried(), decode::succeeded)
+        self.send(call.with((token, ttl.as_millis(), fence, label, restarted)).in_background(), decode::succeeded)
     }
 
     fn requeue(&self, keys: &Keys, token: &str, ticket: i64, keep: Duration) {
         let call = fenced(&lua::REQUEUE, keys, keys.all()).with((token, ticket, keep.as_millis()));
-        self.link.settle(Arc::new(call), Duration::ZERO);
+        self.link.run_in_background(Arc::new(call), Duration::ZERO);
     }
 
     fn read_job(&self, keys: &JobKeys) -> Response<Option<JobState>> {
@@ -306,7 +306,7 @@ impl MultiLock for Redis {
         let tokens: Vec<_> = locks.iter().map(|(_, token)| *token).collect();
         let call = Call::new(&lua::TAKE_ALL, locks.iter().flat_map(|(keys, _)| keys.all()));
         let mut call = call.with((ttl.as_millis(), label, tokens, self.setup.settings.keep_fence.as_millis()));
-        call.takes = Some(new_lease_ttl);
+        call.new_lease_ttl = Some(new_lease_ttl);
         self.send(call, decode::acquire_all)
     }
 }

@@ -26,7 +26,7 @@ fn call(limits: &[Limit<'_>], first_args: (i64, u64, i64)) -> Call {
     let notes: Vec<_> = limits.iter().map(|limit| notes_key(limit.key)).collect();
     let keys: Vec<_> = limits.iter().zip(&notes).flat_map(|(limit, notes)| [limit.key, notes]).collect();
     let script = if let [Limit { burst: Some(_), .. }] = limits { &RATE } else { &RATE_SEVERAL };
-    limits.iter().fold(Call::once(script, &keys, vec![]).with(first_args), |call, limit| {
+    limits.iter().fold(Call::at_most_once(script, &keys, vec![]).with(first_args), |call, limit| {
         let rate = [limit.tokens, limit.per.as_micros() as u64, limit.burst.unwrap_or(0)];
         call.with((&rate[..], fingerprint(rate), limit.weight))
     })
@@ -41,16 +41,16 @@ fn fingerprint(numbers: [u64; 3]) -> String {
 }
 
 fn decode(reply: &Reply) -> RateReply {
-    let (allowed, unsigned) = (reply.code() == 1, |index| reply.number(index).map(i64::unsigned_abs));
-    let position = reply.number(6).filter(|_| allowed);
+    let (allowed, unsigned) = (reply.code() == 1, |index| reply.integer(index).map(i64::unsigned_abs));
+    let position = reply.integer(6).filter(|_| allowed);
     RateReply {
         allowed,
         taken: unsigned(1).unwrap_or(0),
         remaining: unsigned(2).unwrap_or(0),
         retry_after: unsigned(3).map(Duration::from_micros),
         full_after: Duration::from_micros(unsigned(4).unwrap_or(0)),
-        tightest: reply.number(5).and_then(|number| usize::try_from(number).ok()?.checked_sub(1)),
+        tightest: reply.integer(5).and_then(|number| usize::try_from(number).ok()?.checked_sub(1)),
         position,
-        time_us: position.and(reply.number(7)),
+        time_us: position.and(reply.integer(7)),
     }
 }

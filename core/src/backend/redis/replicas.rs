@@ -8,13 +8,13 @@
 //! replicas prove nothing about a grant by the old one. So the server's run ID is compared too.
 
 use super::errors::classify;
-use super::info::Run;
+use super::info::RunId;
 use super::link::Link;
 use super::reply::Reply;
 use super::script::{Call, REWRITE};
 use crate::backend::reply::Response;
 use crate::error::backend::BackendError;
-use crate::net::adaptive_timeout::STALL;
+use crate::net::adaptive_timeout::SINGLE_SERVER_TIMEOUT;
 use crate::options::ClientSettings;
 use redis::{Pipeline, Value};
 use std::convert::Infallible;
@@ -31,10 +31,14 @@ pub(super) fn run_confirmed(primary: Arc<dyn Link>, call: Arc<Call>, settings: &
     let (required, is_default_timeout) = (settings.confirm_replicas, settings.waits_out_stalls());
     Box::pin(async move {
         let reply = primary.run(call.clone()).await?;
-        if let Some(key) = call.grants().filter(|_| reply.code() == 1) {
+        if let Some(key) = call.granted_key().filter(|_| reply.code() == 1) {
             // The primary's round trip says nothing about how far away its replicas are.
-            let min_timeout = if is_default_timeout { STALL.min(call.takes.unwrap_or(STALL)) } else { Duration::ZERO };
-            confirm(&*primary, key, reply.run, required, primary.timeout().max(min_timeout)).await.map_err(
+            let min_timeout = if is_default_timeout {
+                SINGLE_SERVER_TIMEOUT.min(call.new_lease_ttl.unwrap_or(SINGLE_SERVER_TIMEOUT))
+            } else {
+                Duration::ZERO
+            };
+            confirm(&*primary, key, reply.run_id, required, primary.timeout().max(min_timeout)).await.map_err(
                 |error| {
                     let may_help = is_default_timeout && !error.permanent;
                     let advice = if may_help { "; if replicas are slow or far away, raise server_timeout" } else { "" };
@@ -54,13 +58,13 @@ pub(super) fn run_confirmed(primary: Arc<dyn Link>, call: Arc<Call>, settings: &
 async fn confirm(
     primary: &dyn Link,
     key: &str,
-    run_id: Option<Run>,
+    run_id: Option<RunId>,
     required: u32,
     timeout: Duration,
 ) -> Result<(), BackendError> {
     let wait_timeout = timeout.mul_f64(WAIT_FRACTION).max(Duration::from_millis(1));
     let mut commands = Pipeline::with_capacity(3);
-    commands.add_command(Call::new(&REWRITE, [key]).full());
+    commands.add_command(Call::new(&REWRITE, [key]).with_source());
     commands.cmd("WAIT").arg(required).arg(wait_timeout.as_millis() as u64);
     if run_id.is_some() {
         commands.cmd("INFO").arg("server");
@@ -68,9 +72,9 @@ async fn confirm(
     let mut fresh = false;
     let (connection, mut replies) = loop {
         let pool_wait = timeout.max(primary.timeout() * POOL_WAIT_FACTOR);
-        let mut connection = primary.exclusive(key, fresh, pool_wait).await.map_err(unconfirmed)?;
+        let mut connection = primary.dedicated_connection(key, fresh, pool_wait).await.map_err(unconfirmed)?;
         let replies = tokio::select! {
-            replies = connection.run_all(&commands) => replies,
+            replies = connection.run_pipeline(&commands) => replies,
             never = wake_server(primary, key, wait_timeout) => match never {},
         };
         match replies {
@@ -80,7 +84,7 @@ async fn confirm(
             Err(error) => return Err(unconfirmed(error)),
         }
     };
-    if run_id.is_some() && run_id != replies.pop().map(Run::from_reply) {
+    if run_id.is_some() && run_id != replies.pop().map(RunId::from_reply) {
         return Err(BackendError::outcome_unknown("the primary changed"));
     }
     let confirmed = match &replies[..] {
@@ -94,7 +98,7 @@ async fn confirm(
         // The connection is not returned to the pool, because it may lead to a former primary.
         return Err(BackendError::outcome_unknown(format!("only {confirmed} of {required} replicas have it")));
     }
-    connection.give_back();
+    connection.return_to_pool();
     Ok(())
 }
 

@@ -1,8 +1,6 @@
 //! A successful reply from Redis, and access to its elements.
 
-pub(super) use super::errors::{ACROSS_SLOTS, NODES, answer, classify};
-
-use super::info::Run;
+use super::info::RunId;
 use crate::error::backend::BackendError;
 use redis::Value;
 
@@ -13,7 +11,7 @@ pub(crate) struct Reply {
     /// The call was sent more than once, so it may have run more than once.
     pub resent: bool,
     /// The run ID of the server that replied, if it was known.
-    pub run: Option<Run>,
+    pub run_id: Option<RunId>,
 }
 
 impl Reply {
@@ -27,15 +25,15 @@ impl Reply {
 
     /// Returns a script's result code, which is its first element. If that is no integer, returns a code that no script uses.
     pub(crate) fn code(&self) -> i64 {
-        self.number(0).unwrap_or(i64::MIN)
+        self.integer(0).unwrap_or(i64::MIN)
     }
 
-    pub(crate) fn number(&self, index: usize) -> Option<i64> {
+    pub(crate) fn integer(&self, index: usize) -> Option<i64> {
         if let Value::Int(number) = self.at(index)? { Some(*number) } else { None }
     }
 
     pub(crate) fn unsigned(&self, index: usize) -> Option<u64> {
-        self.number(index)?.try_into().ok()
+        self.integer(index)?.try_into().ok()
     }
 
     /// Returns the string at `index`, with invalid UTF-8 replaced.
@@ -69,11 +67,11 @@ mod tests {
     fn reads_integers_strings_and_nils() {
         let items = vec![Value::Int(7), Value::BulkString(b"f\xffx".to_vec()), Value::Nil];
         let Outcome::Value(value) = Outcome::of(Ok(Value::Array(items))) else { panic!("not read") };
-        let reply = Reply { value, resent: false, run: None };
-        assert_eq!((reply.code(), reply.number(0), reply.text(0)), (7, Some(7), None));
-        assert_eq!((reply.number(1), reply.text(1)), (None, Some("f\u{fffd}x".to_owned())));
-        assert_eq!((reply.number(2), reply.text(2)), (None, None));
-        assert_eq!((reply.number(3), reply.text(3)), (None, None));
+        let reply = Reply { value, resent: false, run_id: None };
+        assert_eq!((reply.code(), reply.integer(0), reply.text(0)), (7, Some(7), None));
+        assert_eq!((reply.integer(1), reply.text(1)), (None, Some("f\u{fffd}x".to_owned())));
+        assert_eq!((reply.integer(2), reply.text(2)), (None, None));
+        assert_eq!((reply.integer(3), reply.text(3)), (None, None));
     }
 
     #[test]
@@ -81,8 +79,8 @@ mod tests {
         for value in
             [Value::Array(vec![]), Value::Array(vec![Value::Nil]), Value::Nil, Value::BulkString(b"1".to_vec())]
         {
-            assert!(![1, 0, -1].contains(&Reply { value, resent: false, run: None }.code()));
+            assert!(![1, 0, -1].contains(&Reply { value, resent: false, run_id: None }.code()));
         }
-        assert_eq!(Reply { value: Value::Int(7), resent: false, run: None }.code(), 7, "a lone number");
+        assert_eq!(Reply { value: Value::Int(7), resent: false, run_id: None }.code(), 7, "a lone number");
     }
 }

@@ -51,7 +51,7 @@ impl Script {
     }
 
     /// Prepends the user's script as the function `update(KEYS, ARGV)`. It comes first so that its errors have the user's line numbers.
-    pub(crate) fn after(&self, update: &str) -> Script {
+    pub(crate) fn with_user_script(&self, update: &str) -> Script {
         Script::of(format!("local function update(KEYS, ARGV) {update}\nend\n{}", self.text))
     }
 }
@@ -126,7 +126,7 @@ pub fn file_of(sha: &[u8]) -> Option<&'static str> {
 }
 
 /// Returns the command that the script with this hash calls on this line (counted from 1), if there is exactly one.
-pub(crate) fn called_in(sha: &str, line: usize) -> Option<&'static str> {
+pub(crate) fn command_on_line(sha: &str, line: usize) -> Option<&'static str> {
     let mut calls = find_by_sha(sha.as_bytes())?.text.lines().nth(line.checked_sub(1)?)?.split("call('").skip(1);
     let command = calls.next()?.split('\'').next();
     command.filter(|_| calls.next().is_none())
@@ -160,17 +160,17 @@ pub(crate) struct Call {
     /// The encoded form of each key that is not UTF-8, in order.
     binary_keys: Vec<String>,
     /// The call is not idempotent, so it is never resent after a missing reply.
-    pub once: bool,
+    pub at_most_once: bool,
     /// The TTL of the new lease, if the call may acquire a free lock.
-    pub takes: Option<Duration>,
+    pub new_lease_ttl: Option<Duration>,
     /// The caller tolerates a late reply. Retrying would only slow a busy server down further.
-    pub unhurried: bool,
+    pub background: bool,
 }
 
 impl Call {
     /// Calls an idempotent script.
     pub(crate) fn new(script: &'static Script, keys: impl IntoIterator<Item: AsRef<str>> + Clone) -> Call {
-        Call { once: false, ..Call::build(Operation::Script(script), keys, Vec::new()) }
+        Call { at_most_once: false, ..Call::build(Operation::Script(script), keys, Vec::new()) }
     }
 
     /// Like [`Call::new`], for a lock with `exact_keys`. `keys` must end with the three that `exact.lua` takes.
@@ -184,17 +184,17 @@ impl Call {
         self
     }
 
-    pub(crate) fn unhurried(self) -> Call {
-        Call { unhurried: true, ..self }
+    pub(crate) fn in_background(self) -> Call {
+        Call { background: true, ..self }
     }
 
     /// Calls a script that must not run twice.
-    pub(crate) fn once(script: &'static Script, keys: &[&str], args: Vec<Vec<u8>>) -> Call {
+    pub(crate) fn at_most_once(script: &'static Script, keys: &[&str], args: Vec<Vec<u8>>) -> Call {
         Call::build(Operation::Script(script), keys, args)
     }
 
     /// Calls a script from [`Script::with_user_script`], which must not run twice.
-    pub(crate) fn composed(script: Script, keys: &[&str], args: Vec<Vec<u8>>) -> Call {
+    pub(crate) fn user_script(script: Script, keys: &[&str], args: Vec<Vec<u8>>) -> Call {
         Call::build(Operation::UserScript(script), keys, args)
     }
 
@@ -205,7 +205,7 @@ impl Call {
 
     /// Calls a read-only command with one argument. It may be resent.
     pub(crate) fn query(name: &'static str, argument: &str) -> Call {
-        Call { once: false, ..Call::command(name, &[], Vec::new()).with(argument) }
+        Call { at_most_once: false, ..Call::command(name, &[], Vec::new()).with(argument) }
     }
 
     fn build(operation: Operation, keys: impl IntoIterator<Item: AsRef<str>> + Clone, args: Vec<Vec<u8>>) -> Call {
@@ -226,7 +226,15 @@ impl Call {
             }
         }
         args.into_iter().for_each(|arg| _ = command.arg(arg));
-        Call { operation, command, keys: first..first + count, binary_keys, once: true, takes: None, unhurried: false }
+        Call {
+            operation,
+            command,
+            keys: first..first + count,
+            binary_keys,
+            at_most_once: true,
+            new_lease_ttl: None,
+            background: false,
+        }
     }
 
     fn args(&self) -> impl Iterator<Item = &[u8]> {
@@ -239,12 +247,12 @@ impl Call {
         keys.filter_map(move |key| str::from_utf8(key).ok().or_else(|| encoded.next()))
     }
 
-    pub(crate) fn key(&self) -> Option<&str> {
+    pub(crate) fn first_key(&self) -> Option<&str> {
         self.keys().next()
     }
 
     /// For a script that grants a lock: the key that it has written if it replies 1, usually the fence key.
-    pub(crate) fn grants(&self) -> Option<&str> {
+    pub(crate) fn granted_key(&self) -> Option<&str> {
         self.keys().nth(1).filter(|_| self.operation.script().is_ok_and(|script| script.grants))
     }
 
@@ -254,17 +262,17 @@ impl Call {
     }
 
     /// The size in bytes of the arguments after the keys.
-    pub(crate) fn bytes(&self) -> usize {
+    pub(crate) fn payload_size(&self) -> usize {
         self.args().skip(self.keys.end).map(<[u8]>::len).sum()
     }
 
     /// The command to send. A script is identified by its hash.
-    pub(crate) fn short(&self) -> &Cmd {
+    pub(crate) fn by_hash(&self) -> &Cmd {
         &self.command
     }
 
     /// The command with the script's source, for a server that has not cached it.
-    pub(crate) fn full(&self) -> Cmd {
+    pub(crate) fn with_source(&self) -> Cmd {
         let Ok(script) = self.operation.script() else { return self.command.clone() };
         let mut command = redis::cmd("EVAL");
         command.arg(&script.text);

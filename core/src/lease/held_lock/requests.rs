@@ -7,7 +7,7 @@ use super::state::{EXPORTED, HeldLock, earlier};
 use crate::backend::request::{Grant, Release};
 use crate::backend::{interface::Backend, reply::Ownership};
 use crate::error::{ErrorKind, LostReason, Result};
-use crate::lease::{export::Export, rollback::settle};
+use crate::lease::{export::Export, rollback::release_in_background};
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::{self, Verdict};
 use crate::runtime::{clock::Moment, events, executor};
@@ -18,13 +18,13 @@ use tokio::sync::MutexGuard;
 impl HeldLock {
     /// Verifies with the servers that the lock is still ours, and returns their replies.
     pub(in crate::lease) async fn confirm(&self) -> Result<Ballot<Ownership>> {
-        let started = self.shared.clock.now();
+        let started = self.client.clock.now();
         let ballot = self.vote(&|backend, grant| backend.check(grant)).await;
         match ballot.tally.verdict() {
             Verdict::Yes => _ = self.confirmed_at.fetch_max(started.0, Ordering::AcqRel),
             Verdict::No => self.on_missing(started),
             Verdict::NoQuorum | Verdict::Undecided => {
-                return Err(self.named(ballot.short(&self.shared, "confirm the lease on", started)));
+                return Err(self.named(ballot.unavailable(&self.client, "confirm the lease on", started)));
             }
         }
         self.ensure_held().map(|()| ballot)
@@ -53,13 +53,13 @@ impl HeldLock {
     }
 
     /// Implements [`Lease::extend`](crate::Lease::extend). It must run on the runtime.
-    pub(crate) async fn extend_now(self: &Arc<Self>, ttl: Option<Duration>) -> Result<Duration> {
+    pub(crate) async fn extend(self: &Arc<Self>, ttl: Option<Duration>) -> Result<Duration> {
         let sending = self.sending.clone().lock_owned().await;
         let (mut ballot, server_ttl) = self.send_extend(ttl, false).await?;
         self.wake_watchdog.notify_one();
         // The caller does not wait while the lock is restored. The timeout keeps a slow server from delaying the next renewal.
         let lock = self.clone();
-        self.shared.process.spawn(async move {
+        self.client.process.spawn(async move {
             lock.until_ended(tokio::time::timeout(lock.ttl() / 3, lock.restore(&mut ballot, server_ttl))).await;
             drop(sending);
         });
@@ -69,9 +69,9 @@ impl HeldLock {
     /// Sends one extension. Returns the replies, and how long the servers keep the lock. The caller must hold `sending`.
     async fn send_extend(&self, ttl: Option<Duration>, background: bool) -> Result<(Ballot<Ownership>, Duration)> {
         self.ensure_held()?;
-        let (started, old_deadline) = (self.shared.clock.now(), self.deadline());
+        let (started, old_deadline) = (self.client.clock.now(), self.deadline());
         let ttl = ttl.map_or_else(|| self.ttl(), |ttl| Duration::from_millis(ttl.as_millis() as u64));
-        let new_deadline = earlier(started + votes::validity(ttl, self.shared.settings.drift), self.max_hold_end());
+        let new_deadline = earlier(started + votes::validity(ttl, self.client.settings.drift), self.max_hold_end());
         if new_deadline < old_deadline {
             // Servers never shorten a lock, so a shorter TTL takes effect locally, before it is sent.
             self.deadline.store(new_deadline.0, Ordering::Release);
@@ -87,7 +87,7 @@ impl HeldLock {
                 return Err(self.lost_error());
             }
             Verdict::NoQuorum | Verdict::Undecided => {
-                return Err(self.named(ballot.short(&self.shared, "extend the lease on", started)));
+                return Err(self.named(ballot.unavailable(&self.client, "extend the lease on", started)));
             }
         }
         // The extension counts only if the current deadline has not passed yet.
@@ -102,13 +102,13 @@ impl HeldLock {
     /// Ends the lease because a request sent at `sent` found that the lock is no longer ours.
     fn on_missing(&self, sent: Moment) {
         self.lose(LostReason::Taken);
-        self.shared.recheck.lock_missing(sent);
+        self.client.recheck.lock_missing(sent);
     }
 
     /// Claims a server that hands us the lock after the lease has started. It counts from the next extension on.
     pub(in crate::lease) fn claim_late_handoff(self: Arc<Self>, server: usize) {
-        let response = self.shared.links[server].claim(self.grant(), self.server_ttl(self.ttl()), None);
-        self.shared.process.spawn(async move {
+        let response = self.client.backends[server].claim(self.grant(), self.server_ttl(self.ttl()), None);
+        self.client.process.spawn(async move {
             if let Some(Ok(reply)) = self.until_ended(response).await {
                 self.on_late_claim_reply(server, reply);
             }
@@ -116,20 +116,20 @@ impl HeldLock {
     }
 
     /// Raises the lock's fence to the common fence of a multi-lock.
-    pub(crate) async fn lift(&self, fence: u64) -> Result<()> {
+    pub(crate) async fn raise_fence(&self, fence: u64) -> Result<()> {
         if fence == self.fence() {
             return Ok(());
         }
         let _exclusive = self.send_exclusively().await;
-        let started = self.shared.clock.now();
+        let started = self.client.clock.now();
         // A majority has confirmed this fence for another lock, so it counts however far it is ahead of the clock.
         let raise = |backend: &dyn Backend| backend.raise_fence(Grant { fence, ..self.grant() }, true);
-        let mut ballot = Ballot::guarded(&self.shared, raise, Ownership::is_confirmed);
+        let mut ballot = Ballot::send_guarded(&self.client, raise, Ownership::is_confirmed);
         if ballot.decide().await != Verdict::Yes {
-            return Err(self.named(ballot.short(&self.shared, "set the common fencing token on", started)));
+            return Err(self.named(ballot.unavailable(&self.client, "set the common fencing token on", started)));
         }
         // The slowest server needs the fence too, or its vote would be lost.
-        ballot.go_on(&self.shared);
+        ballot.detach(&self.client);
         self.fence.store(fence, Ordering::Release);
         self.ensure_held()
     }
@@ -139,7 +139,7 @@ impl HeldLock {
         let _exclusive = self.send_exclusively().await;
         // The lock is not restored on the servers that lack it, because those requests would race with the new owner's.
         drop(self.send_extend(None, false).await?);
-        let now = self.shared.clock.now();
+        let now = self.client.clock.now();
         if !self.held() || !self.end_as(EXPORTED) {
             self.ensure_held()?;
         }
@@ -159,31 +159,31 @@ impl HeldLock {
     }
 
     /// Releases the lock on every server, and returns when the outcome is decided. The lease must have ended already.
-    pub(crate) async fn free(self: &Arc<Self>) -> Result<bool> {
-        let (client, started) = (&self.shared, self.shared.clock.now());
-        self.ended.notify_waiters();
+    pub(crate) async fn release(self: &Arc<Self>) -> Result<bool> {
+        let (client, started) = (&self.client, self.client.clock.now());
+        self.on_end.notify_waiters();
         let _exclusive = self.send_exclusively().await;
-        let majority = votes::majority(client.links.len());
+        let majority = votes::majority(client.backends.len());
         let retry_for = |server| self.may_hold(server).then(|| self.server_ttl(self.ttl()));
         let release = |server, backend: &dyn Backend| backend.release(self.release_request(), retry_for(server));
-        let mut ballot = Ballot::each(client, release, |released| *released);
+        let mut ballot = Ballot::send_each(client, release, |released| *released);
         while ballot.tally.yes < majority && ballot.next().await {}
-        client.turns.freed(&self.keys.lock);
+        client.contenders.notify_released(&self.keys.lock);
         let result = match ballot.tally.verdict() {
             Verdict::Yes => Ok(true),
             Verdict::No => Err(self.lease_error(ErrorKind::Lost, "was lost: the lock was no longer held at release")),
             // A majority is known not to hold our lock any more.
             Verdict::NoQuorum if ballot.tally.yes + ballot.tally.no >= majority => Ok(true),
-            Verdict::NoQuorum | Verdict::Undecided => Err(self.named(ballot.short(client, "release", started))),
+            Verdict::NoQuorum | Verdict::Undecided => Err(self.named(ballot.unavailable(client, "release", started))),
         };
         // The lease stays registered until every server has replied, so that closing the client does not cut off the release.
-        if ballot.complete() {
+        if ballot.is_complete() {
             client.unregister(self.id);
         } else {
             let lock = self.clone();
             client.process.spawn(async move {
                 while ballot.next().await {}
-                lock.shared.unregister(lock.id);
+                lock.client.unregister(lock.id);
             });
         }
         // If the lock was handed to a waiter in this process, let it send its claim before our caller is woken.
@@ -192,22 +192,24 @@ impl HeldLock {
     }
 
     /// Like [`HeldLock::release`], but does not wait for the outcome.
-    pub(crate) fn settle_release(self: &Arc<Self>) {
-        let (lock, pending) = (self.clone(), self.shared.process.pending.begin());
-        self.shared.process.spawn(async move {
+    pub(crate) fn release_in_background(self: &Arc<Self>) {
+        let (lock, pending) = (self.clone(), self.client.process.background.enter());
+        self.client.process.spawn(async move {
             let _pending = pending;
-            lock.ended.notify_waiters();
+            lock.on_end.notify_waiters();
             let _exclusive = lock.send_exclusively().await;
-            settle(&lock.shared, lock.release_request(), lock.server_ttl(lock.ttl()), |server| lock.may_hold(server));
-            lock.shared.unregister(lock.id);
-            lock.shared.turns.freed(&lock.keys.lock);
+            release_in_background(&lock.client, lock.release_request(), lock.server_ttl(lock.ttl()), |server| {
+                lock.may_hold(server)
+            });
+            lock.client.unregister(lock.id);
+            lock.client.contenders.notify_released(&lock.keys.lock);
         });
     }
 
     /// Releases the lock of an expired lease if the servers may have extended it without our knowledge.
     pub(in crate::lease) fn clean_up_after_expiry(self: &Arc<Self>) {
         if self.lost_reason() == Some(LostReason::Expired) && self.expiry_unknown.load(Ordering::Acquire) {
-            self.settle_release();
+            self.release_in_background();
         }
     }
 

@@ -26,11 +26,11 @@ impl HeldLock {
     /// Asks the servers whether the lock is still ours, and again if it had to be restored first. `send` gets each server's expected fence.
     pub(super) async fn vote(&self, send: &impl Fn(&dyn Backend, Grant) -> Response<Ownership>) -> Ballot<Ownership> {
         let mut ballot = self.vote_once(send).await;
-        let restorable = match &self.shared.links[..] {
+        let restorable = match &self.client.backends[..] {
             // Without a restart, a missing lock was taken away, and must not be restored.
             [single] => single.restarted_at().0 > self.confirmed_at.load(Ordering::Acquire),
             // A majority has the lock, but some of it restarted too recently to count unless the other servers agree.
-            quorum => ballot.in_favour().count() >= votes::majority(quorum.len()),
+            quorum => ballot.yes_voters().count() >= votes::majority(quorum.len()),
         };
         if ballot.tally.verdict() != Verdict::Yes && restorable && self.held() {
             let restore = self.restore(&mut ballot, self.server_ttl_until_deadline());
@@ -42,7 +42,7 @@ impl HeldLock {
     }
 
     async fn vote_once(&self, send: &impl Fn(&dyn Backend, Grant) -> Response<Ownership>) -> Ballot<Ownership> {
-        let (client, servers, own) = (&self.shared, &self.quorum.servers, self.fence());
+        let (client, servers, own) = (&self.client, &self.quorum.servers, self.fence());
         // A server with a larger fence has no vote until that fence is accepted.
         let expected = |reported: u64, accepted| (own.max(reported), reported > own && reported != accepted);
         let (fences, provisional): (Vec<_>, _) =
@@ -50,7 +50,7 @@ impl HeldLock {
         let send = |server: usize, backend: &dyn Backend| {
             send(backend, Grant { fence: fences.get(server).copied().unwrap_or(own), ..self.grant() })
         };
-        let send_all = || Ballot::each(client, send, Ownership::is_confirmed);
+        let send_all = || Ballot::send_each(client, send, Ownership::is_confirmed);
         let mut ballot = Ballot::with_guard(client, provisional, send_all);
         if ballot.decide().await == Verdict::Yes {
             servers.locked().iter_mut().zip(fences).for_each(|(view, fence)| view.accepted = fence);
@@ -60,17 +60,17 @@ impl HeldLock {
 
     /// How long a server must keep the lock to cover the current deadline.
     pub(super) fn server_ttl_until_deadline(&self) -> Duration {
-        votes::server_ttl(self.ttl(), Some(self.remaining()), self.shared.settings.drift) + self.linger
+        votes::server_ttl(self.ttl(), Some(self.remaining()), self.client.settings.drift) + self.linger
     }
 
     /// Restores the lock for `ttl` on each server that votes no in this ballot. Returns whether there was one.
     pub(super) async fn restore(&self, ballot: &mut Ballot<Ownership>, ttl: Duration) -> bool {
         while ballot.next().await {}
-        for (present, result) in self.quorum.present.iter().zip(&ballot.answers) {
+        for (present, result) in self.quorum.present.iter().zip(&ballot.results) {
             present.store(matches!(result, Some(Ok(Ownership::Confirmed))), Ordering::Release);
         }
         let mut restores = Vec::new();
-        for (server, result) in ballot.answers.iter().enumerate() {
+        for (server, result) in ballot.results.iter().enumerate() {
             match result {
                 Some(Ok(reply)) if !reply.is_confirmed() => restores.push(self.restore_on(server, *reply, ttl)),
                 Some(Ok(_)) => _ = self.quorum.servers.locked().get_mut(server).map(|view| view.subscription = None),
@@ -82,7 +82,7 @@ impl HeldLock {
 
     /// On a quorum this is safe, because a majority has just confirmed our lock, so no rival can have one.
     async fn restore_on(&self, server: usize, reply: Ownership, ttl: Duration) {
-        let (backend, single) = (&self.shared.links[server], self.shared.links.len() == 1);
+        let (backend, single) = (&self.client.backends[server], self.client.backends.len() == 1);
         if let (Ownership::OtherFence(fence), false) = (reply, single) {
             return self.reconcile_fence(server, fence).await;
         }
@@ -93,7 +93,7 @@ impl HeldLock {
         });
         if !queued {
             // Nobody relies on what a recently restarted server had before its restart, so we may replace an older holder there.
-            let recent = single || backend.vote(self.shared.clock.now()) != Vote::Full;
+            let recent = single || backend.vote(self.client.clock.now()) != Vote::Full;
             let restarted = recent && backend.restarted_at() > self.acquired_at;
             let result = using(backend.reconciliation(), |it| it.restore(self.grant(), ttl, restarted)).await;
             let restored = result == Ok(true);
@@ -113,12 +113,12 @@ impl HeldLock {
 
     /// Takes the server's lock if it is free, and otherwise joins its queue at the front.
     async fn take_from_rivals(&self, server: usize, ttl: Duration) {
-        let backend = &self.shared.links[server];
+        let backend = &self.client.backends[server];
         let mut subscription = backend.subscribe(&self.keys.lock);
-        if subscription.now() == SubscriptionState::Pending {
+        if subscription.observe() == SubscriptionState::Pending {
             let _ = tokio::time::timeout(backend.timeout(), subscription.changed()).await;
         }
-        let subscribed = matches!(subscription.peek(), SubscriptionState::On(_));
+        let subscribed = matches!(subscription.state(), SubscriptionState::Confirmed(_));
         self.quorum.servers.locked()[server].subscription = Some(subscription);
         let Grant { keys, token, label, .. } = self.grant();
         let if_busy = if subscribed { IfBusy::Queue(FIRST_TICKET) } else { IfBusy::Return };
@@ -133,7 +133,7 @@ impl HeldLock {
     async fn reconcile_fence(&self, server: usize, fence: u64) {
         if fence < self.fence() {
             self.quorum.servers.locked()[server].reported = 0;
-            let _ = self.shared.links[server].raise_fence(self.grant(), false).await;
+            let _ = self.client.backends[server].raise_fence(self.grant(), false).await;
         } else {
             self.record_fence(server, fence);
         }
@@ -157,7 +157,7 @@ impl HeldLock {
 
     /// Returns the servers of a quorum that lack the lock. Until they have it, one restart may leave the lease without a majority.
     pub(in crate::lease) fn missing_on(&self) -> impl Iterator<Item = &Arc<dyn Backend>> {
-        let servers = self.shared.links.iter().zip(self.quorum.present.iter());
+        let servers = self.client.backends.iter().zip(self.quorum.present.iter());
         servers.filter(|(_, present)| !present.load(Ordering::Acquire)).map(|(backend, _)| backend)
     }
 

@@ -10,7 +10,7 @@ use crate::lease::loss_callback::{Callback, RunOn};
 use crate::lease::{abandoned::ExitRelease, grant::Granted, registry::Registry};
 use crate::options::{Caller, LockSettings, SOME_BLOCK};
 use crate::quorum::votes;
-use crate::runtime::{Process, clock::Moment, events, owner_thread::Owner};
+use crate::runtime::{Process, clock::Moment, events, owner_thread::OwnerThread};
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -28,7 +28,7 @@ pub(super) const EXPORTED: i32 = -3;
 
 /// The state that a `Lease`, its watchdog and its client share.
 pub(crate) struct HeldLock {
-    pub shared: Arc<Registry<HeldLock>>,
+    pub client: Arc<Registry<HeldLock>>,
     pub(super) id: u64,
     pub name: String,
     pub(super) keys: Keys,
@@ -55,12 +55,12 @@ pub(crate) struct HeldLock {
     /// The request for which the lock was acquired, or 0 if that is unknown.
     request: usize,
     /// The thread that acquired the lock.
-    pub(in crate::lease) owner: Owner,
+    pub(in crate::lease) owner: OwnerThread,
     pub(super) acquired_at: Moment,
     state: AtomicI32,
     /// Whether the expiry on the servers may not match `deadline`: the last extension is unconfirmed, or the lock is not claimed yet.
     pub(super) expiry_unknown: AtomicBool,
-    pub ended: Notify,
+    pub on_end: Notify,
     /// Notified when the deadline or the watchdog's schedule changes.
     pub(in crate::lease) wake_watchdog: Notify,
     /// Locked while requests of the acquire are still in flight, because a release must not overtake them.
@@ -79,10 +79,10 @@ impl HeldLock {
         settings: &LockSettings,
         granted: Granted,
     ) -> Arc<HeldLock> {
-        let max_hold_end = settings.max_hold.map(|max_hold| granted.began + max_hold);
-        let full_deadline = granted.began + votes::validity(settings.ttl, client.settings.drift);
+        let max_hold_end = settings.max_hold.map(|max_hold| granted.started + max_hold);
+        let full_deadline = granted.started + votes::validity(settings.ttl, client.settings.drift);
         let lock = client.register(|id| HeldLock {
-            shared: client.clone(),
+            client: client.clone(),
             id,
             name: name.to_owned(),
             keys: keys.clone(),
@@ -93,24 +93,24 @@ impl HeldLock {
             quorum: QuorumView::new(granted.present),
             renew: AtomicBool::new(settings.renew),
             ttl_ms: AtomicU64::new(settings.ttl.as_millis() as u64),
-            linger: settings.linger,
+            linger: settings.lock_delay,
             release_delay_ms: AtomicU64::new(0),
             deadline: AtomicU64::new(earlier(granted.deadline, max_hold_end).0),
-            confirmed_at: AtomicU64::new(granted.began.0),
+            confirmed_at: AtomicU64::new(granted.started.0),
             max_hold_end: max_hold_end.map_or_else(OnceLock::new, OnceLock::from),
             block: AtomicU64::new(0),
             request: settings.caller.request,
-            owner: Owner::current(),
+            owner: OwnerThread::current(),
             acquired_at: client.clock.now(),
             state: AtomicI32::new(HELD),
             expiry_unknown: AtomicBool::new(granted.deadline < full_deadline),
-            ended: Notify::new(),
+            on_end: Notify::new(),
             wake_watchdog: Notify::new(),
             pending_acquire: Arc::default(),
             sending: Arc::default(),
             callback: Callback::default(),
         });
-        if let Some(pending_replies) = granted.late
+        if let Some(pending_replies) = granted.pending_replies
             && let Ok(guard) = lock.pending_acquire.clone().try_lock_owned()
         {
             let lock = lock.clone();
@@ -119,7 +119,7 @@ impl HeldLock {
                 drop(guard);
             });
         }
-        client.counters.holding();
+        client.counters.record_grant();
         lock
     }
 
@@ -152,7 +152,7 @@ impl HeldLock {
         Duration::from_millis(self.ttl_ms.load(Ordering::Acquire))
     }
 
-    pub(crate) fn since(&self) -> Moment {
+    pub(crate) fn acquired_at(&self) -> Moment {
         self.acquired_at
     }
 
@@ -162,7 +162,7 @@ impl HeldLock {
 
     /// The time until the deadline, even if the lease has ended.
     pub(crate) fn remaining(&self) -> Duration {
-        self.deadline().since(self.shared.clock.now())
+        self.deadline().since(self.client.clock.now())
     }
 
     pub(super) fn max_hold_end(&self) -> Option<Moment> {
@@ -170,12 +170,12 @@ impl HeldLock {
     }
 
     /// Sets when `max_hold` is over, for a lease that started without one. It takes effect with the next extension.
-    pub(crate) fn limit_to(&self, end: Moment) {
+    pub(crate) fn set_max_hold_end(&self, end: Moment) {
         self.max_hold_end.get_or_init(|| end);
     }
 
     /// Makes the lock stay taken for `delay` after its release.
-    pub(crate) fn rest(&self, delay: Duration) {
+    pub(crate) fn set_release_delay(&self, delay: Duration) {
         self.release_delay_ms.store(delay.as_millis() as u64, Ordering::Release);
     }
 
@@ -184,19 +184,19 @@ impl HeldLock {
     }
 
     /// The release delay if the end of the process releases the lock. Its holder has not resigned, so `lock_delay` applies.
-    pub(crate) fn rest_at_exit(&self) -> Duration {
+    pub(crate) fn exit_delay(&self) -> Duration {
         self.release_delay().max(self.linger)
     }
 
     pub(in crate::lease) fn exit_release(&self) -> ExitRelease {
         let (keys, token) = (self.keys.clone(), self.token.clone());
-        ExitRelease { keys, token, delay: self.rest_at_exit(), owner: self.owner.clone() }
+        ExitRelease { keys, token, delay: self.exit_delay(), owner: self.owner.clone() }
     }
 
     /// How long the servers must keep the lock from now for a lease of `ttl`.
     pub(super) fn server_ttl(&self, ttl: Duration) -> Duration {
-        let max_validity = self.max_hold_end().map(|end| end.since(self.shared.clock.now()));
-        votes::server_ttl(ttl, max_validity, self.shared.settings.drift) + self.linger
+        let max_validity = self.max_hold_end().map(|end| end.since(self.client.clock.now()));
+        votes::server_ttl(ttl, max_validity, self.client.settings.drift) + self.linger
     }
 
     pub(super) fn may_hold(&self, server: usize) -> bool {
@@ -234,7 +234,7 @@ impl HeldLock {
         if self.state.load(Ordering::Acquire) != HELD {
             return false;
         }
-        let now = self.shared.clock.now();
+        let now = self.client.clock.now();
         if now < self.deadline() {
             return true;
         }
@@ -246,7 +246,7 @@ impl HeldLock {
     /// Waits until the lease ends. Returns the reason if it was lost.
     pub(crate) async fn ended(&self) -> Option<LostReason> {
         loop {
-            let ended = self.ended.notified();
+            let ended = self.on_end.notified();
             if !self.held() {
                 return self.lost_reason();
             }
@@ -256,7 +256,7 @@ impl HeldLock {
 
     /// Runs `work`. Returns `None` if the lease ends first.
     pub(super) async fn until_ended<T>(&self, work: impl Future<Output = T>) -> Option<T> {
-        let ended = self.ended.notified();
+        let ended = self.on_end.notified();
         if self.state.load(Ordering::Acquire) != HELD {
             return None;
         }
@@ -285,14 +285,14 @@ impl HeldLock {
     pub(super) fn end_as(&self, state: i32) -> bool {
         let changed = self.state.compare_exchange(HELD, state, Ordering::AcqRel, Ordering::Acquire).is_ok();
         if changed {
-            let counters = &self.shared.counters;
+            let counters = &self.client.counters;
             let (end, counter) = match self.lost_reason() {
                 Some(reason) => (reason.name(), counters.lost(reason)),
                 None if matches!(state, RELEASED | EXPORTED) => ("released", &counters.released),
                 None => ("abandoned", &counters.abandoned),
             };
-            let held = self.shared.clock.now().since(self.acquired_at);
-            counters.held(held, counter);
+            let held = self.client.clock.now().since(self.acquired_at);
+            counters.record_lease_end(held, counter);
             events::debug!(name = %self.name, label = self.label(), fence = self.fence(), end, held_us = held.as_micros() as u64, "ended");
         }
         changed
@@ -304,19 +304,19 @@ impl HeldLock {
         let released = self.held() && self.end_as(RELEASED);
         if released {
             events::debug!(name = %self.name, label = self.label(), fence = self.fence(),
-                held_ms = self.shared.clock.now().since(self.acquired_at).as_millis() as u64, "released");
+                held_ms = self.client.clock.now().since(self.acquired_at).as_millis() as u64, "released");
         }
         released
     }
 
     /// Ends the lease without a release, so that the lock expires with its TTL.
     pub(in crate::lease) fn abandon(&self) -> bool {
-        let (abandoned, client) = (self.held() && self.end_as(ABANDONED), &self.shared);
+        let (abandoned, client) = (self.held() && self.end_as(ABANDONED), &self.client);
         if abandoned {
             if self.expiry_unknown.load(Ordering::Acquire) {
                 // The lock must last for its TTL, and not only for the claim window.
                 let retry_for = client.settings.claim_window;
-                for (_, backend) in client.links.iter().enumerate().filter(|(server, _)| self.may_hold(*server)) {
+                for (_, backend) in client.backends.iter().enumerate().filter(|(server, _)| self.may_hold(*server)) {
                     backend.claim_in_background(self.grant(), self.server_ttl(self.ttl()), retry_for);
                 }
             }
@@ -327,7 +327,7 @@ impl HeldLock {
     }
 
     /// Ends the lease, but leaves its lock taken under a token that the program knows.
-    pub(crate) fn give_away(&self) {
+    pub(crate) fn mark_exported(&self) {
         if self.end_as(EXPORTED) {
             self.detach();
         }
@@ -335,11 +335,11 @@ impl HeldLock {
 
     /// Signals the end of a lease whose lock stays taken, and unregisters it.
     pub(super) fn detach(&self) {
-        self.ended.notify_waiters();
+        self.on_end.notify_waiters();
         // This mailbox swallows a delayed handoff notification. The client would take it for that of a finished wait, and release the lock.
-        let (mailbox, remaining) = (self.shared.wakeups.register(&self.token, &self.keys), self.remaining());
-        self.shared.unregister(self.id);
-        self.shared.process.spawn(async move {
+        let (mailbox, remaining) = (self.client.wakeups.register(&self.token, &self.keys), self.remaining());
+        self.client.unregister(self.id);
+        self.client.process.spawn(async move {
             tokio::time::sleep(remaining.min(MAX_NOTIFICATION_DELAY)).await;
             drop(mailbox);
         });
@@ -349,7 +349,7 @@ impl HeldLock {
     pub(crate) fn lose(&self, reason: LostReason) {
         // The exit reads `last_loss`, so it must be set before anybody can see the loss and exit.
         if self.state.load(Ordering::Acquire) == HELD {
-            self.shared.process.last_loss.store(self.shared.clock.now().0, Ordering::Relaxed);
+            self.client.process.last_loss.store(self.client.clock.now().0, Ordering::Relaxed);
         }
         if self.lose_silently(reason) {
             self.warn_of_loss(reason);
@@ -364,9 +364,9 @@ impl HeldLock {
         let lost = self.end_as(reason as i32);
         if lost {
             // A release that still follows must not cut the linger time short.
-            self.rest(self.linger);
-            self.ended.notify_waiters();
-            self.shared.unregister(self.id);
+            self.set_release_delay(self.linger);
+            self.on_end.notify_waiters();
+            self.client.unregister(self.id);
         }
         lost
     }
@@ -407,7 +407,7 @@ impl HeldLock {
         let what = match self.lost_reason() {
             Some(LostReason::Taken) => "was lost: the lock was broken, deleted or taken by another client",
             Some(LostReason::MaxHold) => "was lost: it was held for longer than max_hold",
-            Some(LostReason::Closed) if self.shared.process.was_closed() => {
+            Some(LostReason::Closed) if self.client.process.descriptors_closed() => {
                 "was lost: the program has closed all descriptors"
             }
             Some(LostReason::Closed) => "was lost: the client was closed while it was held",

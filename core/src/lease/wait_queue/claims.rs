@@ -71,7 +71,7 @@ impl Waiter<'_> {
             Some(Ok(())) => entry.state == State::Ahead || entry.cannot_subscribe(),
             None => entry.cannot_subscribe() || !backend.is_reachable(),
         };
-        let servers = self.entries.iter().zip(&self.client.links);
+        let servers = self.entries.iter().zip(&self.client.backends);
         let mut rest = servers.clone().filter(|(entry, _)| !votes_yes(entry));
         let others = match rest.clone().next() {
             None => Others::Agree,
@@ -122,7 +122,7 @@ impl Waiter<'_> {
 
     fn send_claim(&mut self, server: usize, fence: u64) {
         let as_acquire = self.claim_is_guarded().then_some(self.settings.ttl);
-        let response = self.client.links[server].claim(self.grant(fence), self.server_ttl, as_acquire);
+        let response = self.client.backends[server].claim(self.grant(fence), self.server_ttl, as_acquire);
         self.send(server, Request::Claim, response.map_ok(move |ownership| Reply::Claim(fence, ownership)));
     }
 
@@ -133,14 +133,14 @@ impl Waiter<'_> {
     /// Whether the restart guard must treat a claim like an acquire. A single server that has lost its data can hand off a shared lock when
     /// one holder releases it, although it has forgotten another.
     pub(super) fn claim_is_guarded(&self) -> bool {
-        let [backend] = &self.client.links[..] else { return false };
+        let [backend] = &self.client.backends[..] else { return false };
         self.client.settings.restart_guard == Some(true)
             || (self.keys.mode != Mode::Exclusive && backend.restarted_at().0 != 0)
     }
 
     /// Yields the grants that an earlier ticket is waiting for.
     fn send_yields(&mut self) {
-        for (server, backend) in self.client.links.iter().enumerate() {
+        for (server, backend) in self.client.backends.iter().enumerate() {
             let entry = &self.entries[server];
             let Some(fence) = entry.stable_fence().filter(|_| entry.inquired) else { continue };
             let response = using(backend.reconciliation(), |it| it.yield_grant(self.grant(fence), self.ticket));
@@ -156,7 +156,7 @@ impl Waiter<'_> {
             Ownership::NotHeld => (entry.state, entry.next_check) = (State::Absent, Instant::now()),
             Ownership::OtherFence(larger) => self.on_granted(server, larger),
             Ownership::FenceTooHigh => {
-                warn_of_clock_skew(&*self.client.links[server], fence);
+                warn_of_clock_skew(&*self.client.backends[server], fence);
                 self.fence_limit = self.fence_limit.min(fence.saturating_sub(MAX_PROPOSAL_GAP_US));
                 self.claim = self.claim.filter(|claim| claim.fence < self.fence_limit);
                 for server in 0..self.entries.len() {

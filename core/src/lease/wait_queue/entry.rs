@@ -1,8 +1,8 @@
 //! A waiter's state on one server.
 
 use crate::backend::subscriptions::{Subscription, SubscriptionState};
-use crate::quorum::{retry::FIRST_PAUSE, votes};
-use crate::runtime::clock::{Moment, Reading};
+use crate::quorum::{retry::INITIAL_BACKOFF, votes};
+use crate::runtime::clock::{ClockReading, Moment};
 use crate::{error::backend::BackendError, lease::wakeups::Message};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -52,7 +52,7 @@ pub(super) struct QueueEntry {
     /// Read just before the last acquire was sent.
     pub sent_at: Moment,
     /// The server's time in its reply to an acquire.
-    pub server_clock: Option<Reading>,
+    pub server_clock: Option<ClockReading>,
     /// The server may hold our queue entry or grant, so cancelling must release there.
     pub needs_release: bool,
     pub last_result: Option<Result<(), BackendError>>,
@@ -67,7 +67,7 @@ impl QueueEntry {
             sent_on: None,
             requeued_on: None,
             next_check: first_check,
-            backoff: FIRST_PAUSE,
+            backoff: INITIAL_BACKOFF,
             in_flight: None,
             deferred: Vec::new(),
             inquired: false,
@@ -79,7 +79,7 @@ impl QueueEntry {
     }
 
     pub(super) fn cannot_subscribe(&self) -> bool {
-        matches!(self.subscription.peek(), SubscriptionState::Refused(_))
+        matches!(self.subscription.state(), SubscriptionState::Refused(_))
     }
 
     pub(super) fn failed_permanently(&self) -> bool {
@@ -108,8 +108,9 @@ impl QueueEntry {
         drift: f64,
     ) -> Option<Moment> {
         // Another connection may lead to another machine, with another clock.
-        let same_connection = matches!(self.subscription.peek(), SubscriptionState::On(id) if self.sent_on == Some(id));
-        let granted_at = self.server_clock.filter(|_| same_connection)?.moment(at_us, drift).min(now);
+        let same_connection =
+            matches!(self.subscription.state(), SubscriptionState::Confirmed(id) if self.sent_on == Some(id));
+        let granted_at = self.server_clock.filter(|_| same_connection)?.to_local(at_us, drift).min(now);
         let deadline = granted_at + votes::validity(window.min(ttl), drift);
         (deadline.since(now) >= MIN_TIME_TO_CLAIM.max(window / 2)).then_some(deadline)
     }

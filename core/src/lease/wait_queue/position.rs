@@ -5,8 +5,8 @@ use super::waiter::{Claim, Reply, ReplyResult, Waiter};
 use crate::backend::reply::{AcquireReply, Busy, Expiry};
 use crate::backend::request::{Acquire, IfBusy};
 use crate::backend::{mode::Mode, subscriptions::SubscriptionState};
-use crate::quorum::retry::{FIRST_PAUSE, MAX_BACKOFF};
-use crate::{lease::wakeups::Message, runtime::clock::Reading};
+use crate::quorum::retry::{INITIAL_BACKOFF, MAX_BACKOFF};
+use crate::{lease::wakeups::Message, runtime::clock::ClockReading};
 use futures_util::TryFutureExt;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -27,12 +27,13 @@ impl Waiter<'_> {
         let (client, now, mut sent) = (self.client, Instant::now(), false);
         // A server of a quorum grants only the claim window, because a rival may have the other servers.
         let ttl = if self.entries.len() == 1 { self.server_ttl } else { client.settings.claim_window };
-        for (server, backend) in client.links.iter().enumerate() {
+        for (server, backend) in client.backends.iter().enumerate() {
             let entry = &mut self.entries[server];
             if let Some(moved) = backend.move_subscription(&entry.subscription, &self.keys.lock) {
                 entry.subscription = moved;
             }
-            let connection = if let SubscriptionState::On(id) = entry.subscription.now() { Some(id) } else { None };
+            let connection =
+                if let SubscriptionState::Confirmed(id) = entry.subscription.observe() { Some(id) } else { None };
             if !entry.can_send() || (now < entry.next_check && (connection.is_none() || connection == entry.sent_on)) {
                 continue;
             }
@@ -66,7 +67,7 @@ impl Waiter<'_> {
         let entry = &mut self.entries[server];
         entry.in_flight = None;
         if result.is_ok() {
-            (entry.last_result, entry.backoff) = (Some(Ok(())), FIRST_PAUSE);
+            (entry.last_result, entry.backoff) = (Some(Ok(())), INITIAL_BACKOFF);
         }
         match result {
             Ok(Reply::Claim(fence, ownership)) => self.on_claim_reply(server, fence, ownership),
@@ -76,7 +77,7 @@ impl Waiter<'_> {
                 entry.inquired &= request != Request::Yield || matches!(reply, AcquireReply::Busy(_));
                 match reply {
                     // A single server grants the full TTL, and no other server has to confirm it.
-                    AcquireReply::Granted { fence } if self.client.links.len() == 1 => {
+                    AcquireReply::Granted { fence } if self.client.backends.len() == 1 => {
                         entry.state = State::Claimed(fence);
                         self.start_claim(fence, self.entries[server].sent_at);
                     }
@@ -108,8 +109,8 @@ impl Waiter<'_> {
             // A handoff would keep out the holders that have yet to restore their locks.
             return;
         }
-        let (backend, entry) = (&self.client.links[server], &mut self.entries[server]);
-        let was_replaced = self.client.links.len() == 1 && backend.restarted_at().0 != 0;
+        let (backend, entry) = (&self.client.backends[server], &mut self.entries[server]);
+        let was_replaced = self.client.backends.len() == 1 && backend.restarted_at().0 != 0;
         if was_replaced && self.ticket != 0 && entry.sent_on.is_some() && entry.sent_on != entry.requeued_on {
             entry.requeued_on = entry.sent_on;
             backend.reconciliation().inspect(|it| it.requeue(self.keys, &self.token, self.ticket, REQUEUE_TTL));
@@ -132,7 +133,8 @@ impl Waiter<'_> {
         entry.inquired &= !queued;
         entry.state = if queued { State::Queued } else { State::Absent };
         entry.was_busy = true;
-        entry.server_clock = busy.server_time_us.map(|us| Reading { after: entry.sent_at, showed_us: us as u64 });
+        entry.server_clock =
+            busy.server_time_us.map(|us| ClockReading { taken_after: entry.sent_at, remote_us: us as u64 });
         let delay = match busy.expiry {
             // Notifications do not reach us yet, so poll.
             _ if !queued && entry.sent_on.is_none() => MAX_BACKOFF,
@@ -142,7 +144,7 @@ impl Waiter<'_> {
             Expiry::Free => MAX_BACKOFF,
             Expiry::Never => MAX_CHECK_INTERVAL,
             // The reported TTL is rounded, so the key may outlive it by a millisecond.
-            Expiry::In(left) => left + FIRST_PAUSE,
+            Expiry::In(left) => left + INITIAL_BACKOFF,
         };
         entry.next_check = Instant::now() + delay.min(max_delay) + STAGGER * rank.min(MAX_STAGGERED);
     }
@@ -166,7 +168,7 @@ impl Waiter<'_> {
             Message::CheckAt(at) if entry.state == State::Queued => {
                 let delay = at.since(client.clock.now());
                 // A delay of zero gets no margin, because it is how a database signals our turn.
-                let delay = if delay.is_zero() { delay } else { delay + FIRST_PAUSE };
+                let delay = if delay.is_zero() { delay } else { delay + INITIAL_BACKOFF };
                 let at = Instant::now() + delay.min(interval);
                 // Every holder that leaves a shared lock sends this. If it postponed our check, the server would consider us frozen.
                 entry.next_check = if self.keys.mode == Mode::Exclusive { at } else { at.min(entry.next_check) };
@@ -178,7 +180,7 @@ impl Waiter<'_> {
 
     /// How often we check the lock while we are first in the queue.
     fn first_check_interval(&self) -> Duration {
-        self.settings.look_every.map_or(CHECK_INTERVAL, |interval| interval.min(CHECK_INTERVAL))
+        self.settings.poll_interval.map_or(CHECK_INTERVAL, |interval| interval.min(CHECK_INTERVAL))
     }
 
     /// Whether the lease may start on a handoff, and leave the claim to its watchdog.
@@ -188,9 +190,9 @@ impl Waiter<'_> {
             && self.settings.renew
             // With `exact_keys`, an older quorlock hands the lock off without writing its fence key. The claim writes it.
             && self.keys.default_keys.is_none()
-            && self.settings.linger.is_zero()
+            && self.settings.lock_delay.is_zero()
             // An older quorlock hands off only one permit. The claim takes the others.
-            && !matches!(self.keys.mode, Mode::Permits { take: 2.., .. })
+            && !matches!(self.keys.mode, Mode::Permits { count: 2.., .. })
             && self.settings.label.is_none()
             && !self.claim_is_guarded()
     }

@@ -5,10 +5,10 @@ use crate::backend::reply::{AcquireReply, Ownership};
 use crate::backend::subscriptions::{Subscription, SubscriptionState};
 use crate::backend::{keys::Keys, token};
 use crate::lease::acquire_state::{AcquireState, AttemptFailure};
-use crate::lease::grant::{Granted, presence};
+use crate::lease::grant::{Granted, presence_flags};
 use crate::lease::wakeups::{Mailbox, Message};
 use crate::lease::{client_state::ClientState, handle::Lease, held_lock::HeldLock};
-use crate::lease::{rivals::Rivals, rollback::settle_release, round::FENCE_AHEAD};
+use crate::lease::{rivals::Rivals, rollback::roll_back, round::FENCE_AHEAD};
 use crate::quorum::{in_flight::InFlight, votes};
 use crate::runtime::{clock::Moment, events};
 use crate::{error::backend::BackendError, options::LockSettings};
@@ -59,9 +59,9 @@ pub(super) struct Waiter<'a> {
 impl<'a> Waiter<'a> {
     pub(super) fn new(acquire: &AcquireState<'a>, subscriptions: Vec<Subscription>, ticket: i64) -> Self {
         let AcquireState { client, keys, settings, .. } = *acquire;
-        let token = token::fresh(&*client.rng, &client.uuid, keys);
+        let token = token::generate(&*client.rng, &client.uuid, keys);
         let now = Instant::now();
-        let entries = subscriptions.into_iter().zip(&client.links).map(|(subscription, backend)| {
+        let entries = subscriptions.into_iter().zip(&client.backends).map(|(subscription, backend)| {
             // The first acquire waits for the subscription, but one that is not confirmed within the timeout may never be.
             QueueEntry::new(subscription, client.clock.now(), now + backend.timeout())
         });
@@ -69,14 +69,14 @@ impl<'a> Waiter<'a> {
             client,
             keys,
             settings,
-            server_ttl: settings.kept(client.settings.drift),
+            server_ttl: settings.server_ttl(client.settings.drift),
             mailbox: client.wakeups.register(&token, keys),
             token,
             ticket,
             entries: entries.collect(),
             in_flight: InFlight::new(),
             claim: None,
-            rivals: Rivals::new(client.links.len()),
+            rivals: Rivals::new(client.backends.len()),
             fence_limit: u64::MAX,
             outage_since: None,
             token_spent: false,
@@ -85,7 +85,7 @@ impl<'a> Waiter<'a> {
 
     /// Keeps the position in the queue under a fresh token, and rolls back the old one.
     pub(super) fn with_fresh_token(self, acquire: &AcquireState<'a>) -> Self {
-        let subscriptions = self.client.links.iter().map(|backend| backend.subscribe(&self.keys.lock)).collect();
+        let subscriptions = self.client.backends.iter().map(|backend| backend.subscribe(&self.keys.lock)).collect();
         let mut waiter = Waiter::new(acquire, subscriptions, self.ticket);
         waiter.outage_since = self.outage_since;
         waiter
@@ -138,7 +138,7 @@ impl<'a> Waiter<'a> {
 
     pub(super) fn into_lease(mut self, name: &str, Claim { fence, started, deadline }: Claim) -> Lease {
         let may_hold = self.entries.iter_mut().map(|entry| std::mem::take(&mut entry.needs_release)).collect();
-        let present = presence(self.entries.len(), |server| self.entries[server].state == State::Claimed(fence));
+        let present = presence_flags(self.entries.len(), |server| self.entries[server].state == State::Claimed(fence));
         // The claims on the other servers continue.
         let (mut in_flight, confirmed) = (std::mem::replace(&mut self.in_flight, InFlight::new()), present.clone());
         let pending_replies = (!in_flight.is_empty()).then(|| {
@@ -151,8 +151,8 @@ impl<'a> Waiter<'a> {
             }) as _
         });
         let token = self.token.clone();
-        let granted = Granted { late: pending_replies, token, fence, began: started, deadline, may_hold, present };
-        let lock = HeldLock::begin(self.client, name, self.keys, self.settings, granted);
+        let granted = Granted { pending_replies, token, fence, started, deadline, may_hold, present };
+        let lock = HeldLock::start(self.client, name, self.keys, self.settings, granted);
         // Unread handoffs go to the lease, as later ones will.
         for (server, message) in self.mailbox.close() {
             if let Message::Granted { .. } = message {
@@ -167,8 +167,8 @@ impl<'a> Waiter<'a> {
         if self.client.wakeups.warned_of_polling.swap(true, Ordering::Relaxed) {
             return;
         }
-        for (entry, backend) in self.entries.iter().zip(&self.client.links) {
-            if let SubscriptionState::Refused(cause) = entry.subscription.peek() {
+        for (entry, backend) in self.entries.iter().zip(&self.client.backends) {
+            if let SubscriptionState::Refused(cause) = entry.subscription.state() {
                 events::warn!(
                     server = backend.address(),
                     cause,
@@ -182,6 +182,6 @@ impl<'a> Waiter<'a> {
 
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {
-        settle_release(self.client, self.keys, &self.token, self.server_ttl, |i| self.entries[i].needs_release);
+        roll_back(self.client, self.keys, &self.token, self.server_ttl, |i| self.entries[i].needs_release);
     }
 }

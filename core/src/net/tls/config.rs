@@ -2,7 +2,7 @@
 
 use super::verify::Verifier;
 use crate::error::{Error, ErrorKind, Result};
-use crate::net::url::{Kind, Location, TlsMode};
+use crate::net::url::{DatabaseKind, Location, TlsMode};
 use crate::options::{ClientSettings, Pem};
 use rustls::Error::InconsistentKeys;
 #[cfg(not(feature = "tls-ring"))]
@@ -41,7 +41,7 @@ impl TlsConfig {
     /// Invalid, naming the option that cannot be read or used.
     pub(crate) fn new(settings: &ClientSettings, location: &Location, verifies: bool) -> Result<TlsConfig> {
         let (is_mysql, mode) = match location {
-            Location::Store(url) => (url.kind == Kind::MySql, url.tls),
+            Location::Database(url) => (url.kind == DatabaseKind::MySql, url.tls),
             _ => (false, TlsMode::VerifyFull),
         };
         let ca_file = settings.ca_file.as_ref().filter(|_| verifies);

@@ -5,5 +5,5 @@ mod reload;
 mod verify;
 
 pub(crate) use config::TlsConfig;
-pub(crate) use reload::Tls;
-pub(crate) use verify::{is_for_another_name, refusal};
+pub(crate) use reload::TlsReloader;
+pub(crate) use verify::{describe_certificate_error, is_name_mismatch};

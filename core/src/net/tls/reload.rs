@@ -15,7 +15,7 @@ use tokio_rustls::TlsConnector;
 const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A client's TLS connector in one process.
-pub(crate) struct Tls {
+pub(crate) struct TlsReloader {
     config: Arc<TlsConfig>,
     process: &'static Process,
     connector: Mutex<TlsConnector>,
@@ -23,10 +23,10 @@ pub(crate) struct Tls {
     contents: Arc<tokio::sync::Mutex<Vec<Option<String>>>>,
 }
 
-impl Tls {
-    pub(crate) fn new(config: Arc<TlsConfig>, process: &'static Process) -> Arc<Tls> {
+impl TlsReloader {
+    pub(crate) fn new(config: Arc<TlsConfig>, process: &'static Process) -> Arc<TlsReloader> {
         let (connector, contents) = (config.connector.clone(), config.contents.clone());
-        Arc::new(Tls { config, process, connector: connector.into(), contents: Arc::new(contents.into()) })
+        Arc::new(TlsReloader { config, process, connector: connector.into(), contents: Arc::new(contents.into()) })
     }
 
     /// Returns the connector for a new connection.
@@ -39,13 +39,13 @@ impl Tls {
 
     async fn reload(self: &Arc<Self>) {
         let (tls, mut last_read) = (self.clone(), self.contents.clone().lock_owned().await);
-        let _ = runtime::thread(move || {
+        let _ = runtime::spawn_thread(move || {
             let contents = tls.config.sources.read_files();
             if contents != *last_read && !contents.contains(&None) {
                 *last_read = contents;
                 tls.rebuild();
             }
-            if !tls.process.lasts() {
+            if !tls.process.is_current() {
                 // Unlocking would wake a task of a runtime whose descriptors are closed.
                 std::mem::forget(last_read);
             }

@@ -68,7 +68,7 @@ impl fmt::Display for Rejection {
 impl std::error::Error for Rejection {}
 
 /// Describes a handshake error that a certificate caused, which is not retryable. Returns `None` for any other error.
-pub(crate) fn refusal(error: &io::Error, host: &str) -> Option<String> {
+pub(crate) fn describe_certificate_error(error: &io::Error, host: &str) -> Option<String> {
     if let Some(Rejection(reason)) = Rejection::of(error) {
         return Some(format!("the certificate of {host} {reason}"));
     }
@@ -93,7 +93,7 @@ pub(crate) fn refusal(error: &io::Error, host: &str) -> Option<String> {
 const NAME_MISMATCH: &str = "is for";
 
 /// Whether a handshake failed because the certificate is for another host name.
-pub(crate) fn is_for_another_name(error: &io::Error) -> bool {
+pub(crate) fn is_name_mismatch(error: &io::Error) -> bool {
     Rejection::of(error).is_some_and(|Rejection(reason)| reason.starts_with(NAME_MISMATCH))
 }
 
@@ -391,7 +391,8 @@ mod tests {
 
     #[test]
     fn only_certificate_errors_are_described() {
-        let describe = |error: Error| refusal(&io::Error::new(io::ErrorKind::InvalidData, error), "h");
+        let describe =
+            |error: Error| describe_certificate_error(&io::Error::new(io::ErrorKind::InvalidData, error), "h");
         let ours = CertificateError::Other(OtherError(Arc::new(Rejection("has expired".to_owned()))));
         assert_eq!(describe(ours.into()).unwrap(), "the certificate of h has expired");
         assert!(describe(CertificateError::Revoked.into()).unwrap().starts_with("the certificate of h cannot be used"));
@@ -400,7 +401,7 @@ mod tests {
         // These are not certificate errors: plain text instead of TLS, a server that is shutting down, and no connection.
         assert!(describe(Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType)).is_none());
         assert!(describe(Error::AlertReceived(AlertDescription::InternalError)).is_none());
-        assert!(refusal(&io::ErrorKind::ConnectionRefused.into(), "h").is_none());
+        assert!(describe_certificate_error(&io::ErrorKind::ConnectionRefused.into(), "h").is_none());
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 /// A server's location and credentials. It has no `Debug` or `Display`; messages show only the location.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Address {
-    pub place: Location,
+    pub location: Location,
     pub username: Option<String>,
     pub password: Option<String>,
     pub db: i64,
@@ -26,46 +26,48 @@ pub(crate) enum Location {
     /// A `memory://` server in this process, by name.
     Memory(String),
     /// The primary that these sentinels monitor under `name`.
-    Primary {
+    Sentinel {
         name: String,
         sentinels: Vec<Address>,
     },
     /// A Redis Cluster, by its seed nodes.
-    Nodes(Vec<Address>),
+    Cluster(Vec<Address>),
     /// PostgreSQL, etcd or MySQL.
-    Store(Box<StoreUrl>),
+    Database(Box<DatabaseUrl>),
 }
 
 impl Location {
     /// Returns an ID for each server named here. Two locations that share an ID lead to the same server, with or without TLS.
-    pub(crate) fn servers(&self) -> Vec<String> {
-        let all = |addresses: &[Address]| addresses.iter().flat_map(|it| it.place.servers()).collect::<Vec<_>>();
+    pub(crate) fn server_ids(&self) -> Vec<String> {
+        let all = |addresses: &[Address]| addresses.iter().flat_map(|it| it.location.server_ids()).collect::<Vec<_>>();
         match self {
             Location::Tcp { host, port, .. } => vec![format!("tcp {host} {port}")],
             Location::Unix(path) => vec![format!("unix {}", path.display())],
             Location::Memory(name) => vec![format!("memory {name}")],
-            Location::Primary { name, sentinels } => all(sentinels).iter().map(|id| format!("{name:?} {id}")).collect(),
-            Location::Nodes(nodes) => all(nodes),
-            Location::Store(_) => vec![],
+            Location::Sentinel { name, sentinels } => {
+                all(sentinels).iter().map(|id| format!("{name:?} {id}")).collect()
+            }
+            Location::Cluster(nodes) => all(nodes),
+            Location::Database(_) => vec![],
         }
     }
 
     /// The hosts that the URL names.
     pub(crate) fn hosts(&self) -> Vec<&Location> {
         match self {
-            Location::Primary { sentinels: hosts, .. } | Location::Nodes(hosts) => {
-                hosts.iter().map(|host| &host.place).collect()
+            Location::Sentinel { sentinels: hosts, .. } | Location::Cluster(hosts) => {
+                hosts.iter().map(|host| &host.location).collect()
             }
             host => vec![host],
         }
     }
 
     /// Returns the location of a cluster node that this server announces. An empty `host` means the server's own host.
-    pub(crate) fn named(&self, host: &str, port: u16) -> Location {
+    pub(crate) fn announced_node(&self, host: &str, port: u16) -> Location {
         let (own_host, tls) = match self {
             Location::Tcp { host, tls, .. } => (host.as_str(), *tls),
             // This only happens before any seed node has been reached.
-            Location::Nodes(nodes) => return nodes[0].place.named(host, port),
+            Location::Cluster(nodes) => return nodes[0].location.announced_node(host, port),
             _ => ("localhost", false),
         };
         Location::Tcp { host: if host.is_empty() { own_host } else { host }.to_owned(), port, tls }
@@ -85,40 +87,42 @@ impl fmt::Display for Location {
             Location::Tcp { host, port, .. } => write!(f, "{host}:{port}"),
             Location::Memory(name) => write!(f, "memory://{name}"),
             Location::Unix(path) => write!(f, "{}", path.display()),
-            Location::Primary { name, sentinels } => write!(f, "{name} ({})", join_locations(sentinels)),
-            Location::Store(url) => write!(f, "{}://{}", url.kind.scheme(), join_locations(&url.nodes)),
-            Location::Nodes(nodes) => f.write_str(&join_locations(nodes)),
+            Location::Sentinel { name, sentinels } => write!(f, "{name} ({})", join_locations(sentinels)),
+            Location::Database(url) => write!(f, "{}://{}", url.kind.scheme(), join_locations(&url.nodes)),
+            Location::Cluster(nodes) => f.write_str(&join_locations(nodes)),
         }
     }
 }
 
 fn join_locations(addresses: &[Address]) -> String {
-    addresses.iter().map(|address| address.place.to_string()).collect::<Vec<_>>().join(", ")
+    addresses.iter().map(|address| address.location.to_string()).collect::<Vec<_>>().join(", ")
 }
 
 impl Address {
     /// Creates an address without credentials.
     pub(super) fn new(location: Location) -> Address {
-        Address { place: location, username: None, password: None, db: 0, tls_verify: true }
+        Address { location, username: None, password: None, db: 0, tls_verify: true }
     }
 
     /// Whether connections to it use TLS.
-    pub(crate) fn tls(&self) -> bool {
-        match &self.place {
+    pub(crate) fn uses_tls(&self) -> bool {
+        match &self.location {
             Location::Tcp { tls, .. } => *tls,
             Location::Unix(_) | Location::Memory(_) => false,
-            Location::Primary { sentinels: servers, .. } | Location::Nodes(servers) => servers.iter().any(Address::tls),
-            Location::Store(url) => url.nodes.iter().any(Address::tls),
+            Location::Sentinel { sentinels: servers, .. } | Location::Cluster(servers) => {
+                servers.iter().any(Address::uses_tls)
+            }
+            Location::Database(url) => url.nodes.iter().any(Address::uses_tls),
         }
     }
 
     /// Whether both have the same user and password.
-    pub(crate) fn has_login_of(&self, other: &Address) -> bool {
+    pub(crate) fn has_same_login(&self, other: &Address) -> bool {
         self.username == other.username && self.password == other.password
     }
 
     /// The hint for a rejected login with `redis://NAME@host`, which many write when they mean a password.
-    pub(crate) fn lacks_password(&self) -> Option<&'static str> {
+    pub(crate) fn missing_password_hint(&self) -> Option<&'static str> {
         let is_missing = self.username.is_some() && self.password.as_ref().is_none_or(String::is_empty);
         is_missing.then_some("the URL has a user but no password: for a password alone, write redis://:PASSWORD@host")
     }
@@ -126,7 +130,7 @@ impl Address {
 
 /// A backend other than Redis.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum DatabaseKind {
     PostgreSql,
     Etcd,
     MySql,
@@ -148,8 +152,8 @@ pub(crate) enum TlsMode {
 
 /// A parsed PostgreSQL, etcd or MySQL URL. It counts as one server, however many nodes it has.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct StoreUrl {
-    pub kind: Kind,
+pub(crate) struct DatabaseUrl {
+    pub kind: DatabaseKind,
     /// A node has a password of its own if it came from libpq's password file.
     pub nodes: Vec<Address>,
     pub database: String,
@@ -163,18 +167,18 @@ pub(crate) struct StoreUrl {
     pub(super) identity: Option<(String, String)>,
 }
 
-impl Kind {
+impl DatabaseKind {
     /// The URL scheme, which is also the name of the Cargo feature.
     pub(super) fn scheme(self) -> &'static str {
         match self {
-            Kind::PostgreSql => "postgresql",
-            Kind::Etcd => "etcd",
-            Kind::MySql => "mysql",
+            DatabaseKind::PostgreSql => "postgresql",
+            DatabaseKind::Etcd => "etcd",
+            DatabaseKind::MySql => "mysql",
         }
     }
 }
 
-impl StoreUrl {
+impl DatabaseUrl {
     /// Combines the URL's TLS settings with the client's. A certificate option wins over the URL's. It makes optional TLS required, and so
     /// does an explicit `tls_verify = true`.
     pub(crate) fn merge_certificates(&mut self, settings: &mut ClientSettings) {

@@ -12,6 +12,6 @@ mod redis_url;
 mod tests;
 
 #[cfg_attr(not(feature = "_stores"), allow(unused_imports))]
-pub(crate) use address::{Address, Kind, Location, StoreUrl, TlsMode};
+pub(crate) use address::{Address, DatabaseKind, DatabaseUrl, Location, TlsMode};
 #[cfg(feature = "memory")]
-pub(crate) use redis_url::memory_name;
+pub(crate) use redis_url::parse_memory_name;

@@ -1,10 +1,10 @@
 //! Parses a client's URLs: selects the parser by scheme, and suggests a URL for input that is not one.
 
-use super::address::{Address, Kind, Location};
+use super::address::{Address, DatabaseKind, Location};
 use super::common::{NO_UNIX, Overrides, Reason};
 use super::database;
 use super::redis_query::SENTINEL_SYNTAX;
-use super::redis_url::{memory_name, parse_tcp, parse_unix};
+use super::redis_url::{parse_memory_name, parse_tcp, parse_unix};
 use crate::error::{Error, Result};
 use crate::options::ClientSettings;
 use crate::runtime::sys::UNIX_SOCKETS;
@@ -33,10 +33,10 @@ impl Address {
 
     /// Replaces the user or password. Sentinels that have credentials of their own keep them.
     fn override_login(&mut self, username: Option<&str>, password: Option<&str>) {
-        match &mut self.place {
+        match &mut self.location {
             // Tests replace only the URL and keep their options. A `memory://` server has no users.
             Location::Memory(_) => return,
-            Location::Primary { sentinels: hosts, .. } | Location::Nodes(hosts) => hosts
+            Location::Sentinel { sentinels: hosts, .. } | Location::Cluster(hosts) => hosts
                 .iter_mut()
                 .filter(|host| host.username == self.username && host.password == self.password)
                 .for_each(|host| host.override_login(username, password)),
@@ -77,7 +77,7 @@ fn parse_url(text: &str, overrides: Overrides<'_>) -> Result<Address, Reason> {
     if has_several {
         return Err("contains several URLs: pass them as a list".into());
     }
-    if let Some(kind) = Kind::from_scheme(scheme) {
+    if let Some(kind) = DatabaseKind::from_scheme(scheme) {
         return database::parse_url(kind, rest, scheme == "etcds", overrides);
     }
     match scheme {
@@ -91,7 +91,7 @@ fn parse_url(text: &str, overrides: Overrides<'_>) -> Result<Address, Reason> {
                 Err(NO_UNIX.into())
             }
         }
-        "memory" if cfg!(feature = "memory") => Ok(Address::new(Location::Memory(memory_name(rest)?))),
+        "memory" if cfg!(feature = "memory") => Ok(Address::new(Location::Memory(parse_memory_name(rest)?))),
         "memory" => Err("needs the crate feature `memory`, which is not enabled in this build".into()),
         other => Err(scheme_hint(other).into()),
     }

@@ -38,8 +38,8 @@ pub(super) fn parse_tcp(rest: &str, tls: bool, is_sentinel: bool) -> Result<Addr
     for node in &mut nodes {
         (node.username, node.password) = (username.clone(), password.clone());
     }
-    let location = if let [server] = &nodes[..] { server.place.clone() } else { Location::Nodes(nodes) };
-    Ok(Address { place: location, username, password, db, tls_verify: !query.skips_verification })
+    let location = if let [server] = &nodes[..] { server.location.clone() } else { Location::Cluster(nodes) };
+    Ok(Address { location, username, password, db, tls_verify: !query.skips_verification })
 }
 
 /// Parses `[user][:password@]sentinel[:port],…/primary[/db]`. The primary's name may also be in the query, or in the fragment
@@ -71,9 +71,9 @@ fn parse_sentinel(authority: &str, path: &str, rest: &str, query: Query, tls: bo
     for sentinel in &mut sentinels {
         (sentinel.username, sentinel.password) = sentinel_login.clone();
     }
-    let location = Location::Primary { name, sentinels };
+    let location = Location::Sentinel { name, sentinels };
     let db = parse_db(query.db.or(non_empty(db.to_owned())).as_deref())?;
-    Ok(Address { place: location, username, password, db, tls_verify: !query.skips_verification })
+    Ok(Address { location, username, password, db, tls_verify: !query.skips_verification })
 }
 
 /// Parses `[user][:password@]host[:port],host[:port]…`, followed by the hosts in `others`. All of them get the same login.
@@ -111,7 +111,7 @@ pub(super) fn parse_unix(rest: &str) -> Result<Address, Reason> {
 }
 
 /// Parses the name of a `memory://` server. Like a host name, it is case-insensitive.
-pub(crate) fn memory_name(text: &str) -> Result<String, Reason> {
+pub(crate) fn parse_memory_name(text: &str) -> Result<String, Reason> {
     let name = text.trim().trim_end_matches('/');
     if name.len() > MAX_NAME_BYTES || !name.chars().all(|c| c.is_alphanumeric() || "-_./".contains(c)) {
         return Err("must be memory://NAME, where NAME has at most 1024 letters, digits and -_./".into());

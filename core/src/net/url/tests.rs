@@ -17,16 +17,16 @@ fn error_message(text: &str) -> String {
 #[test]
 fn every_scheme_is_parsed() {
     let a = parse("redis://user:p%40ss@example.org:7000/5");
-    assert_eq!(a.place.to_string(), "example.org:7000");
+    assert_eq!(a.location.to_string(), "example.org:7000");
     assert_eq!((a.username.as_deref(), a.password.as_deref(), a.db), (Some("user"), Some("p@ss"), 5));
-    assert_eq!(parse("valkey://[::1]").place.to_string(), "[::1]:6379");
-    assert!(parse("rediss://h").tls() && parse("valkeys://h").tls() && !parse("redis://h").tls());
+    assert_eq!(parse("valkey://[::1]").location.to_string(), "[::1]:6379");
+    assert!(parse("rediss://h").uses_tls() && parse("valkeys://h").uses_tls() && !parse("redis://h").uses_tls());
     assert_eq!(parse("redis://:a=b%26c+d@h").password.as_deref(), Some("a=b&c+d"));
     for text in ["unix:///run/redis.sock?db=3&pass=a", "redis+unix:///run/redis.sock?db=3&pass=a"] {
         let u = parse(text);
-        assert_eq!((u.place.to_string().as_str(), u.db, u.password.as_deref()), ("/run/redis.sock", 3, Some("a")));
+        assert_eq!((u.location.to_string().as_str(), u.db, u.password.as_deref()), ("/run/redis.sock", 3, Some("a")));
     }
-    assert_eq!(parse("unix:/run/redis.sock").place.to_string(), "/run/redis.sock");
+    assert_eq!(parse("unix:/run/redis.sock").location.to_string(), "/run/redis.sock");
     assert_eq!(parse("redis://h:6379/2#of-the-shop").db, 2);
 }
 
@@ -34,7 +34,7 @@ fn every_scheme_is_parsed() {
 fn whitespace_quotes_and_case_are_tolerated() {
     for text in ["  redis://Host:7000/5\n", "REDIS://host:7000/5", "\"redis://host:7000/5\"", "redis://HOST:7000/5/"] {
         let a = parse(text);
-        assert_eq!((a.place.to_string().as_str(), a.db), ("host:7000", 5), "{text:?}");
+        assert_eq!((a.location.to_string().as_str(), a.db), ("host:7000", 5), "{text:?}");
     }
 }
 
@@ -52,7 +52,7 @@ fn urls_of_other_libraries_mean_the_same_here() {
         "protocol=3",
     ] {
         let a = parse(&format!("rediss://me:geheim@h:7000/4?{query}"));
-        assert_eq!((a.place.to_string().as_str(), a.db, a.tls()), ("h:7000", 4, true), "{query}");
+        assert_eq!((a.location.to_string().as_str(), a.db, a.uses_tls()), ("h:7000", 4, true), "{query}");
         assert_eq!((a.username.as_deref(), a.password.as_deref()), (Some("me"), Some("geheim")));
     }
     for text in [
@@ -61,7 +61,7 @@ fn urls_of_other_libraries_mean_the_same_here() {
         "redis-socket://:gehe@im@/run/redis.sock?database=4",
     ] {
         let a = parse(text);
-        assert_eq!((a.place.to_string().as_str(), a.db), ("/run/redis.sock", 4), "{text}");
+        assert_eq!((a.location.to_string().as_str(), a.db), ("/run/redis.sock", 4), "{text}");
         assert_eq!((a.username, a.password.as_deref()), (None, Some("gehe@im")), "{text}");
     }
     let a = parse("redis://h?username=me&password=ge@heim&db=7");
@@ -72,7 +72,7 @@ fn urls_of_other_libraries_mean_the_same_here() {
 fn sentinel_urls_are_parsed() {
     /// Users and passwords of the primary and of each sentinel.
     fn credentials(a: &Address) -> Vec<(&str, &str)> {
-        let Location::Primary { sentinels, .. } = &a.place else { panic!("{}", a.place) };
+        let Location::Sentinel { sentinels, .. } = &a.location else { panic!("{}", a.location) };
         let all = std::iter::once(a).chain(sentinels);
         all.map(|a| (a.username.as_deref().unwrap_or(""), a.password.as_deref().unwrap_or(""))).collect()
     }
@@ -87,13 +87,13 @@ fn sentinel_urls_are_parsed() {
         "redis://s1/3?addr=s2:7000&master_name=mymaster&username=me&password=ge@heim",
     ] {
         let a = parse(text);
-        assert_eq!((a.place.to_string().as_str(), a.db), ("mymaster (s1:26379, s2:7000)", 3), "{text}");
-        assert!(!a.tls(), "{text}");
+        assert_eq!((a.location.to_string().as_str(), a.db), ("mymaster (s1:26379, s2:7000)", 3), "{text}");
+        assert!(!a.uses_tls(), "{text}");
         assert_eq!(credentials(&a), [("me", "ge@heim"); 3], "{text}");
     }
     for scheme in ["rediss+sentinel", "valkeys+sentinel", "rediss-sentinel"] {
         let a = parse(&format!("{scheme}://[::1]/my%20master"));
-        assert_eq!((a.place.to_string().as_str(), a.tls()), ("my master ([::1]:26379)", true));
+        assert_eq!((a.location.to_string().as_str(), a.uses_tls()), ("my master ([::1]:26379)", true));
     }
     // As in go-redis, the login before the @ is for the sentinels.
     for text in [
@@ -114,20 +114,20 @@ fn several_hosts_are_one_cluster() {
         "redis://me:ge%40heim@a?addr=b:7001",
     ] {
         let a = parse(text);
-        let Location::Nodes(nodes) = &a.place else { panic!("{text}") };
-        assert_eq!(a.place.to_string(), "a:6379, b:7001", "{text}");
+        let Location::Cluster(nodes) = &a.location else { panic!("{text}") };
+        assert_eq!(a.location.to_string(), "a:6379, b:7001", "{text}");
         for one in std::iter::once(&a).chain(nodes) {
             assert_eq!((one.username.as_deref(), one.password.as_deref()), (Some("me"), Some("ge@heim")), "{text}");
         }
     }
-    assert!(parse("rediss+cluster://a,b").tls());
-    assert!(matches!(parse("redis+cluster://a/3").place, Location::Tcp { .. }));
+    assert!(parse("rediss+cluster://a,b").uses_tls());
+    assert!(matches!(parse("redis+cluster://a/3").location, Location::Tcp { .. }));
     assert!(share_a_server("redis://a,b", "redis://c,b") && share_a_server("redis://b", "redis://a,b"));
     assert!(!share_a_server("redis://c", "redis://a,b"));
 }
 
 fn share_a_server(one: &str, other: &str) -> bool {
-    parse(one).place.servers().iter().any(|server| parse(other).place.servers().contains(server))
+    parse(one).location.server_ids().iter().any(|server| parse(other).location.server_ids().contains(server))
 }
 
 #[test]
@@ -183,9 +183,9 @@ fn an_unescaped_password_is_never_parsed_as_a_host() {
 
 #[test]
 fn a_user_without_a_password_gets_a_hint() {
-    assert!(parse("redis://geheim@h").lacks_password().unwrap().contains("redis://:PASSWORD@host"));
+    assert!(parse("redis://geheim@h").missing_password_hint().unwrap().contains("redis://:PASSWORD@host"));
     for text in ["redis://h", "redis://:geheim@h", "redis://me:geheim@h", "redis://me@h?password=geheim"] {
-        assert!(parse(text).lacks_password().is_none());
+        assert!(parse(text).missing_password_hint().is_none());
     }
 }
 

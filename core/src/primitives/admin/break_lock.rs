@@ -29,10 +29,10 @@ use std::sync::Arc;
 
 pub(crate) async fn break_lock(handle: &ClientHandle, name: &str) -> Result<u64> {
     // The exclusive lock comes first, so that an error refers to it.
-    let keys = Mode::KINDS.map(|mode| keys::in_mode(name, handle.settings(), mode));
+    let keys = Mode::KINDS.map(|mode| keys::for_mode(name, handle.settings(), mode));
     let keys = keys.into_iter().collect::<Result<Vec<_>>>()?;
-    let client = handle.shared().map_err(|e| e.with_name(name))?.clone();
-    let fence = runtime::run_to_end(Box::pin(async move { break_all(&client, &keys).await })).await;
+    let client = handle.state().map_err(|e| e.with_name(name))?.clone();
+    let fence = runtime::run_to_completion(Box::pin(async move { break_all(&client, &keys).await })).await;
     let fence = fence.map_err(|e| e.with_name(name))?;
     events::warn!(name, fence, "lock broken");
     Ok(fence)
@@ -57,14 +57,14 @@ struct NewFences {
 async fn issue_fences(client: &Arc<ClientState>, keys: &Keys) -> Result<NewFences> {
     let started = client.clock.now();
     // As in an acquire, a single server uses its own clock.
-    let proposal = if client.links.len() == 1 { 0 } else { client.clock.wall_us() };
-    let mut ballot = Ballot::open(client, |backend| backend.next_fence(keys, proposal), |_| true);
+    let proposal = if client.backends.len() == 1 { 0 } else { client.clock.wall_us() };
+    let mut ballot = Ballot::send(client, |backend| backend.next_fence(keys, proposal), |_| true);
     // Wait for every server that replies in time, because a fence that we miss could be larger.
     while ballot.next().await {}
-    let replies = ballot.answers.iter().map(|answer| answer.as_ref()?.as_ref().ok());
+    let replies = ballot.results.iter().map(|answer| answer.as_ref()?.as_ref().ok());
     let issued: Vec<_> = replies.map(|new| new.map(|new| (new.fence, new.max_accepted))).collect();
     let Some(fence) = votes::break_fence(&issued) else {
-        return Err(ballot.failed(client, "break", started));
+        return Err(ballot.error(client, "break", started));
     };
     if issued.iter().flatten().any(|(own, _)| *own > fence) {
         events::warn!(
@@ -87,15 +87,15 @@ async fn force_release(client: &Arc<ClientState>, keys: &Keys, fences: &NewFence
         let fence = fences.per_server[i].map_or(fence, |own| own.max(fence));
         backend.force_release(&ForceRelease { keys, fence, delay_key: delay.as_deref(), placeholder: &placeholder })
     };
-    let mut ballot = Ballot::each(client, send, |released| *released);
+    let mut ballot = Ballot::send_each(client, send, |released| *released);
     let verdict = ballot.decide().await;
     // Wake this process's polling waiters, so that they need not wait for their next poll.
-    client.turns.freed(&keys.lock);
+    client.contenders.notify_released(&keys.lock);
     if verdict != Verdict::Yes {
         // The first step was applied, whatever happened to the second.
-        return Err(ballot.failed(client, "break", started).with_outcome(Outcome::Unknown));
+        return Err(ballot.error(client, "break", started).with_outcome(Outcome::Unknown));
     }
     // Slow servers still receive the request.
-    ballot.go_on(client);
+    ballot.detach(client);
     Ok(())
 }

@@ -37,14 +37,14 @@ pub struct LockInfo {
 /// Returns the lock's state, and the client ID in its holder's token.
 pub(crate) async fn inspect(client: &ClientState, keys: &Keys) -> Result<(LockInfo, Option<String>)> {
     let started = client.clock.now();
-    let quorum = majority(client.links.len());
-    let mut ballot = Ballot::open(client, |backend| backend.inspect(keys), |_| true);
+    let quorum = majority(client.backends.len());
+    let mut ballot = Ballot::send(client, |backend| backend.inspect(keys), |_| true);
     let mut states = Vec::new();
     while !is_decided(&states, quorum) && ballot.next().await {
         states = ballot.replies().cloned().collect();
     }
     if states.len() < quorum {
-        return Err(ballot.failed(client, "inspect", started));
+        return Err(ballot.error(client, "inspect", started));
     }
     let (mut info, client_id) = merge(&states, quorum);
     if let (Some(holder), Some(client_id)) = (&mut info.holder, &client_id) {
@@ -64,9 +64,9 @@ pub(crate) async fn describe_clients(client: &ClientState, labelled: Vec<(String
 /// Reads a client's registration from the first server that has it.
 async fn read_holder(client: &ClientState, client_id: &str) -> Holder {
     let key = registration::key(&client.settings, client_id);
-    let mut ballot = Ballot::open(client, |backend| backend.read_registration(&key), Option::is_some);
+    let mut ballot = Ballot::send(client, |backend| backend.read_registration(&key), Option::is_some);
     while ballot.tally.yes == 0 && ballot.next().await {}
-    registration::read(ballot.replies().flatten().next().map_or("", String::as_str))
+    registration::parse(ballot.replies().flatten().next().map_or("", String::as_str))
 }
 
 fn fingerprint(state: &LockState) -> Option<&str> {

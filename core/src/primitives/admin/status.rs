@@ -74,16 +74,16 @@ async fn largest_reply<R: Send + 'static>(
     count: fn(&R) -> u64,
 ) -> Result<R> {
     let started = client.clock.now();
-    let mut ballot = Ballot::open(client, send, |_| true);
+    let mut ballot = Ballot::send(client, send, |_| true);
     if ballot.decide().await != Verdict::Yes {
-        return Err(ballot.failed(client, "read the status of", started));
+        return Err(ballot.error(client, "read the status of", started));
     }
-    Ok(ballot.answers.into_iter().flatten().flatten().max_by_key(count).expect("a majority has replied"))
+    Ok(ballot.results.into_iter().flatten().flatten().max_by_key(count).expect("a majority has replied"))
 }
 
 /// Scans the servers for the names that start with `prefix`. A majority must reply.
 pub(crate) async fn names(client: &ClientState, prefix: &str) -> Result<Names> {
-    let (started, backends, settings) = (client.clock.now(), &client.links, &client.settings);
+    let (started, backends, settings) = (client.clock.now(), &client.backends, &client.settings);
     let scans = join_all(backends.iter().map(|backend| backend.scan(settings.prefix.clone()))).await;
     if scans.iter().flatten().count() < majority(backends.len()) {
         let errors = || backends.iter().zip(&scans).filter_map(|(backend, scan)| Some((backend, scan.as_ref().err()?)));
@@ -93,13 +93,13 @@ pub(crate) async fn names(client: &ClientState, prefix: &str) -> Result<Names> {
             .map(|(backend, error)| ServerReport { address: backend.address().to_owned(), cause: error.cause.clone() });
         let reports: Vec<_> = reports.collect();
         let reason = match &backends[..] {
-            [_] => crate::error::summary::of_servers(kind, &reports),
+            [_] => crate::error::summary::describe_servers(kind, &reports),
             _ => format!("no quorum: {} of {} servers usable", backends.len() - reports.len(), backends.len()),
         };
         let error = Error::new(kind, format!("cannot list the locks: {reason}")).with_servers(reports);
-        return Err(error.with_effort(1, client.clock.now().since(started)));
+        return Err(error.with_attempts(1, client.clock.now().since(started)));
     }
-    let found = scans.iter().flatten().flat_map(|scan| &scan.keys).filter_map(|key| keys::name_in(key, settings));
+    let found = scans.iter().flatten().flat_map(|scan| &scan.keys).filter_map(|key| keys::name_from_key(key, settings));
     let names: BTreeSet<_> = found.filter(|name| name.starts_with(prefix)).collect();
     Ok(Names {
         names: names.into_iter().map(str::to_owned).collect(),

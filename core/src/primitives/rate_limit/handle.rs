@@ -37,9 +37,9 @@ pub(super) struct Part {
 
 impl ClientHandle {
     pub(crate) fn rate_limit(&self, name: impl Into<String>, rate: Rate) -> Result<RateLimit> {
-        self.needs_redis("a rate limit")?;
+        self.require_redis("a rate limit")?;
         let name = name.into();
-        let key = keys::side(&name, self.settings(), "rate")?;
+        let key = keys::side_key(&name, self.settings(), "rate")?;
         let part = Part { key, rate: rate.validated()?, strict: false, weight: 1, account: Arc::default() };
         Ok(RateLimit { client: self.clone(), name, parts: vec![part] })
     }
@@ -63,7 +63,7 @@ impl RateLimit {
                 return Err(Error::invalid(parameter, value, "cannot be used with a strict limit"));
             }
         }
-        let key = keys::side(&self.name, self.client.settings(), "rate:queue")?;
+        let key = keys::side_key(&self.name, self.client.settings(), "rate:queue")?;
         let part = Part { key, rate: *rate, strict: true, weight: 1, account: Arc::default() };
         Ok(RateLimit { parts: vec![part], ..self.clone() })
     }
@@ -79,7 +79,7 @@ impl RateLimit {
     ///   exceeds its capacity, or there would be over 100 limits.
     pub fn plus(&self, other: &RateLimit, each: u64) -> Result<RateLimit> {
         let invalid = |why: &str| Err(Error::invalid("other", format_args!("{:?}", other.name), why));
-        if !self.client.is(&other.client) {
+        if !self.client.is_same_client(&other.client) {
             return invalid("belongs to another client");
         }
         if other.parts.iter().any(|part| self.parts.iter().any(|own| own.key == part.key)) {

@@ -41,7 +41,7 @@ impl RateLimit {
     pub fn take_local(&self, n: u64) -> Option<Decision> {
         let [Part { key, rate, .. }] = &self.parts[..] else { return None };
         rate.batch.filter(|_| n > 0)?;
-        let client = self.client.shared().ok()?;
+        let client = self.client.state().ok()?;
         let batch = local_state(client).batches.take(key, n)?;
         let full_after = batch.full_at.since(client.clock.now());
         let remaining = (batch.left + rate.available(full_after)).min(rate.capacity());
@@ -153,7 +153,10 @@ impl RateLimit {
         {
             // The fetch completes even if the caller cancels, so that other calls get the rest of the batch.
             let (this, client) = (self.clone(), client.clone());
-            return runtime::run_to_end(Box::pin(async move { this.fetch_batch(&client, n, left, batch).await })).await;
+            return runtime::run_to_completion(Box::pin(
+                async move { this.fetch_batch(&client, n, left, batch).await },
+            ))
+            .await;
         }
         let decision = self.request_tokens(client, n, n, Duration::ZERO).await?.decision;
         // Another call may have fetched a batch in the meantime.

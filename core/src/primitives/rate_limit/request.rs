@@ -40,14 +40,14 @@ impl RateLimit {
         let (began, limits) = (client.clock.now(), self.limits());
         let send =
             |backend: &dyn Backend| using(backend.rate_limiter(), |it| it.take_tokens(&limits, min, max, max_wait));
-        let mut ballot = Ballot::open(client, send, |reply| reply.allowed);
-        let quorum = majority(client.links.len());
+        let mut ballot = Ballot::send(client, send, |reply| reply.allowed);
+        let quorum = majority(client.backends.len());
         let allowed = match ballot.decide().await {
             Verdict::Yes => true,
             Verdict::No => false,
             // Some servers failed and the others disagree, so no majority has granted the tokens.
             Verdict::NoQuorum | Verdict::Undecided if ballot.tally.yes + ballot.tally.no >= quorum => false,
-            Verdict::NoQuorum | Verdict::Undecided => return Err(ballot.failed(client, "take tokens of", began)),
+            Verdict::NoQuorum | Verdict::Undecided => return Err(ballot.error(client, "take tokens of", began)),
         };
         let tightest = ballot.replies().find_map(|reply| self.parts.get(reply.tightest?)).unwrap_or(&self.parts[0]);
         let replies: Vec<_> = ballot.replies().collect();
@@ -58,7 +58,8 @@ impl RateLimit {
         }
         let earliest = replies.iter().filter_map(|reply| reply.retry_after).min().unwrap_or_default();
         let disagreement = decision.retry_after.saturating_sub(earliest + client.clock.now().since(began));
-        let [positions, times] = [(); 2].map(|()| client.links.iter().map(|_| OnceLock::new()).collect::<Arc<[_]>>());
+        let [positions, times] =
+            [(); 2].map(|()| client.backends.iter().map(|_| OnceLock::new()).collect::<Arc<[_]>>());
         record_positions(&ballot, &positions, &times);
         let at = TakenAt { moment: began + decision.retry_after, times };
         for part in self.parts.iter().filter(|part| part.strict && allowed && taken > 0) {
@@ -66,7 +67,7 @@ impl RateLimit {
             part.account.add(tokens, &at);
             local_state(client).accounts.add(&part.key, part.rate.per, tokens, &at);
         }
-        if !ballot.complete() {
+        if !ballot.is_complete() {
             // The other servers have to count the tokens too.
             let positions = positions.clone();
             client.process.spawn(async move {
@@ -96,11 +97,11 @@ impl RateLimit {
                 None => it.take_tokens(&limits, 0, 0, Duration::ZERO),
             })
         };
-        let mut ballot = Ballot::each(client, send, |reply| reply.allowed);
+        let mut ballot = Ballot::send_each(client, send, |reply| reply.allowed);
         if ballot.decide().await != Verdict::Yes {
-            return Err(ballot.failed(client, "return tokens to", began));
+            return Err(ballot.error(client, "return tokens to", began));
         }
-        ballot.go_on(client);
+        ballot.detach(client);
         Ok(())
     }
 
@@ -117,7 +118,7 @@ impl RateLimit {
 }
 
 fn record_positions(ballot: &Ballot<RateReply>, positions: &[OnceLock<i64>], times: &[OnceLock<i64>]) {
-    for (server, answer) in ballot.answers.iter().enumerate() {
+    for (server, answer) in ballot.results.iter().enumerate() {
         if let Some(Ok(RateReply { position: Some(position), time_us, .. })) = answer {
             positions[server].get_or_init(|| *position);
             if let Some(time_us) = time_us {

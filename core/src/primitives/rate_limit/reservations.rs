@@ -85,7 +85,7 @@ impl Reservation {
         loop {
             let due = changes.borrow_and_update().due;
             tokio::select! {
-                () = process.punctual.sleep_until(due) => return,
+                () = process.precise_timer.sleep_until(due) => return,
                 // This cannot fail, because `self` owns the sender.
                 _ = changes.changed() => {}
             }

@@ -7,7 +7,7 @@ use super::request::QuorumReply;
 use super::reservations::{Reservation, Schedule};
 use crate::backend::rate_limiter::Origin;
 use crate::error::{Error, ErrorKind, Outcome, Result};
-use crate::lease::client_state::{Acquiring, ClientState};
+use crate::lease::client_state::{AcquireGuard, ClientState};
 use crate::options::{Wait, check_duration};
 use crate::quorum::retry::Retry;
 use crate::runtime::{self, events};
@@ -37,8 +37,8 @@ impl RateLimit {
             check_duration("wait", timeout)?;
         }
         self.run(|this, client| {
-            let since = this.client.since(&client);
-            async move { client.unless_ended(&since, this.wait(&client, n, wait)).await }
+            let since = this.client.interrupt_mark(&client);
+            async move { client.cancellable(&since, this.wait(&client, n, wait)).await }
         })
         .await
     }
@@ -55,16 +55,16 @@ impl RateLimit {
                 Wait::Forever => "a limit of 0 grants no tokens".to_owned(),
             };
             Error::new(ErrorKind::Busy, message)
-                .with_effort(1, client.clock.now().since(began))
+                .with_attempts(1, client.clock.now().since(began))
                 .with_outcome(Outcome::NotApplied)
         };
-        let mut turn = client.turns.enter(&self.parts[0].key);
+        let mut turn = client.contenders.enter(&self.parts[0].key);
         if self.parts[0].rate.batch.is_some() {
             // This client's calls take turns, so that one fetches a batch and the others use the rest of it.
-            retry.until_end(turn.come()).await.ok_or_else(busy)?;
+            retry.within_wait(turn.wait_turn()).await.ok_or_else(busy)?;
         }
         let (guard, decision) = loop {
-            let (guard, decision) = retry.persist(|| self.reserve(client, n, retry.time_left())).await?;
+            let (guard, decision) = retry.run(|| self.reserve(client, n, retry.time_left())).await?;
             if decision.allowed {
                 break (guard, decision);
             }
@@ -72,7 +72,7 @@ impl RateLimit {
                 return Err(busy());
             }
             // Nothing was reserved: the limit is combined (see `RateLimit::plus`), or the servers disagree (see `reserve`).
-            client.process.punctual.sleep_until(Instant::now() + decision.retry_after).await;
+            client.process.precise_timer.sleep_until(Instant::now() + decision.retry_after).await;
         };
         if let Some(mut guard) = guard {
             guard.reservation.due(client.process).await;
@@ -98,8 +98,8 @@ impl RateLimit {
         let max_wait = if self.parts.len() > 1 { Duration::ZERO } else { max_wait };
         // The request completes even if the caller cancels, because only its reply shows whether there are tokens to return.
         let (limit, client) = (self.clone(), client.clone());
-        let acquiring = Some(Acquiring::new(client.clone()));
-        runtime::run_to_end(Box::pin(async move {
+        let acquiring = Some(AcquireGuard::new(client.clone()));
+        runtime::run_to_completion(Box::pin(async move {
             let QuorumReply { decision, positions, disagreement, .. } =
                 limit.request_tokens(&client, n, n, max_wait).await?;
             // A server that counts the tokens much earlier than they are used grants their window to others. Each server rounds to a
@@ -128,7 +128,7 @@ struct ReservationGuard {
     reservation: Arc<Reservation>,
     used: bool,
     /// Makes `close` wait until the tokens are returned.
-    acquiring: Option<Acquiring<Arc<ClientState>>>,
+    acquiring: Option<AcquireGuard<Arc<ClientState>>>,
 }
 
 impl Drop for ReservationGuard {

@@ -21,8 +21,8 @@ pub(super) async fn count(
     keep: Duration,
     retry_after: Duration,
 ) -> Result<()> {
-    let (client, started, job) = (&lock.shared, lock.shared.clock.now(), job.clone());
-    let quorum = client.links.len() > 1;
+    let (client, started, job) = (&lock.client, lock.client.clock.now(), job.clone());
+    let quorum = client.backends.len() > 1;
     let known = if quorum { job.attempts_before(client, lock.fence()).await? } else { 0 };
     let send = move |lock: &HeldLock, backend: &dyn Backend, refresh: bool| {
         let ttl = side_key::lifetime(lock) + retry_after + keep;
@@ -30,9 +30,9 @@ pub(super) async fn count(
         backend.count_attempt(&request)
     };
     let mut ballot =
-        Ballot::open(client, |backend| send(lock, backend, false), |reply| *reply == AttemptReply::Counted);
+        Ballot::send(client, |backend| send(lock, backend, false), |reply| *reply == AttemptReply::Counted);
     if ballot.decide().await == Verdict::Yes {
-        ballot.go_on(client);
+        ballot.detach(client);
         side_key::refresh_while_held(lock, move |lock, backend| send(lock, backend, true));
         return Ok(());
     }
@@ -44,5 +44,5 @@ pub(super) async fn count(
         return Err(Error::new(ErrorKind::Refused, message));
     }
     lock.ensure_held()?;
-    Err(ballot.failed(client, "record an attempt of", started))
+    Err(ballot.error(client, "record an attempt of", started))
 }

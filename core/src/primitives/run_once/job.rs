@@ -15,7 +15,7 @@ use crate::primitives::lock::Lock;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::retry::Retry;
 use crate::quorum::votes::Verdict;
-use crate::runtime::interrupt::Since;
+use crate::runtime::interrupt::InterruptMark;
 use crate::runtime::{self, events};
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,7 +60,7 @@ impl RunOnce {
         for (parameter, duration) in [("keep", keep), ("retry_after", retry_after), ("at_least_for", at_least_for)] {
             options::check_duration(parameter, duration)?;
         }
-        let keys = JobKeys::new(keys::side(&name, handle.settings(), "result")?);
+        let keys = JobKeys::new(keys::side_key(&name, handle.settings(), "result")?);
         let lock = Lock::new(handle.clone(), [name], options.lock).validated()?.with_release_delay(retry_after);
         Ok(RunOnce { lock, keys, keep, at_least_for, max_attempts: None })
     }
@@ -111,8 +111,8 @@ impl RunOnce {
     pub async fn begin_given(&self) -> Result<Begun<Given>> {
         let start = |job: RunOnce, client: Arc<ClientState>| {
             // Start watching for interrupts now, so that one during the first read also cancels the wait.
-            let since = job.lock.handle.since(&client);
-            async move { client.unless_ended(&since, job.start(&client, since.clone())).await }
+            let since = job.lock.handle.interrupt_mark(&client);
+            async move { client.cancellable(&since, job.start(&client, since.clone())).await }
         };
         let begun = self.run_on_executor(start).await?;
         if matches!(begun, Begun::Done(_)) {
@@ -124,32 +124,33 @@ impl RunOnce {
         Ok(begun)
     }
 
-    async fn start(&self, client: &Arc<ClientState>, since: Since) -> Result<Begun<Given>> {
+    async fn start(&self, client: &Arc<ClientState>, since: InterruptMark) -> Result<Begun<Given>> {
         let (_, settings) = self.lock.resolve()?;
         let retry = Retry::new(client, settings.wait, settings.ttl);
-        if let Some(result) = retry.persist(|| self.read_result(client, ReadFrom::Majority)).await? {
+        if let Some(result) = retry.run(|| self.read_result(client, ReadFrom::Majority)).await? {
             return Ok(Begun::Done(result));
         }
-        let lock = self.lock.clone().wait(retry.left());
+        let lock = self.lock.clone().wait(retry.remaining_wait());
         let lease = tokio::select! {
             biased;
             lease = lock.acquire_since(since) => lease?,
             result = self.poll_result(client) => return Ok(Begun::Done(result)),
         };
         // The previous holder may have completed the job.
-        if let Some(result) = retry.persist(|| self.read_result(client, ReadFrom::All)).await? {
-            lease.give_back().await;
+        if let Some(result) = retry.run(|| self.read_result(client, ReadFrom::All)).await? {
+            lease.release_quietly().await;
             return Ok(Begun::Done(result));
         }
         if let Some(max_attempts) = self.max_attempts {
-            let count = || attempts::count(lease.first(), &self.keys, max_attempts, self.keep, self.lock.release_delay);
-            let counted = retry.persist(count).await;
+            let count =
+                || attempts::count(lease.first_lock(), &self.keys, max_attempts, self.keep, self.lock.release_delay);
+            let counted = retry.run(count).await;
             if counted.as_ref().is_err_and(|error| error.kind() == ErrorKind::Refused) {
-                lease.give_back().await;
+                lease.release_quietly().await;
             }
             counted?;
         }
-        lease.first().rest(self.lock.release_delay);
+        lease.first_lock().set_release_delay(self.lock.release_delay);
         Ok(Begun::Ours(lease))
     }
 
@@ -173,8 +174,8 @@ impl RunOnce {
 
     /// Like [`RunOnce::finish`], but also stores the result's encoding.
     pub async fn finish_given(&self, lease: &Lease, given: Given) -> Result<()> {
-        let held = lease.first().clone();
-        if held.name != self.name() || lease.holds().count() > 1 {
+        let held = lease.first_lock().clone();
+        if held.name != self.name() || lease.locks().count() > 1 {
             return Err(Error::invalid("lease", format_args!("{:?}", held.name), "does not belong to this job"));
         }
         runtime::unless_dying().await;
@@ -186,19 +187,19 @@ impl RunOnce {
             return held.ensure_held();
         }
         let job = self.clone();
-        let complete = async move { job.complete(&held, value, deadline.since(held.shared.clock.now())).await };
-        runtime::run_to_end(Box::pin(complete)).await.map_err(|e| e.with_name(self.name()))
+        let complete = async move { job.complete(&held, value, deadline.since(held.client.clock.now())).await };
+        runtime::run_to_completion(Box::pin(complete)).await.map_err(|e| e.with_name(self.name()))
     }
 
     /// Stores the result, retrying for the lease's `remaining` time, and then releases the lock.
     async fn complete(&self, held: &Arc<HeldLock>, value: Vec<u8>, remaining: Duration) -> Result<()> {
-        held.ended.notify_waiters();
+        held.on_end.notify_waiters();
         let stores_result = !self.keep.is_zero();
         if stores_result {
-            let retry = Retry::new(&held.shared, Wait::For(remaining), remaining);
-            if let Err(error) = retry.persist(|| self.store_result(held, &value)).await {
-                held.rest(self.lock.release_delay);
-                held.settle_release();
+            let retry = Retry::new(&held.client, Wait::For(remaining), remaining);
+            if let Err(error) = retry.run(|| self.store_result(held, &value)).await {
+                held.set_release_delay(self.lock.release_delay);
+                held.release_in_background();
                 return Err(match error.kind() {
                     ErrorKind::Unavailable => {
                         let reason = "the lease expired before the job's completion was recorded, so it may run again";
@@ -208,11 +209,11 @@ impl RunOnce {
                 });
             }
         }
-        let run_time = held.shared.clock.now().since(held.since());
+        let run_time = held.client.clock.now().since(held.acquired_at());
         let remaining = self.at_least_for.saturating_sub(run_time);
         // The job cannot run again while its result is stored. If that covers `at_least_for`, waiters may get the lock immediately.
-        held.rest(if remaining > self.keep { remaining } else { Duration::ZERO });
-        match held.free().await {
+        held.set_release_delay(if remaining > self.keep { remaining } else { Duration::ZERO });
+        match held.release().await {
             // The job is done, and the release continues in the background.
             Err(error) if error.kind() == ErrorKind::Unavailable => Ok(()),
             // The lease ended after the result was stored.
@@ -223,16 +224,16 @@ impl RunOnce {
 
     /// Makes one attempt to store the result on a majority.
     async fn store_result(&self, held: &Arc<HeldLock>, value: &[u8]) -> Result<()> {
-        let (client, started) = (&held.shared, held.shared.clock.now());
+        let (client, started) = (&held.client, held.client.clock.now());
         let request = StoreResult { grant: held.grant(), job: &self.keys, value, ttl: self.keep };
-        let mut ballot = Ballot::open(client, |backend| backend.store_result(&request), |stored| *stored);
+        let mut ballot = Ballot::send(client, |backend| backend.store_result(&request), |stored| *stored);
         match ballot.decide().await {
             Verdict::Yes => {
                 self.keys.replicate(client, ballot);
                 Ok(())
             }
             Verdict::No => Err(Error::new(ErrorKind::Lost, "the lease was lost before the result was stored")),
-            Verdict::NoQuorum | Verdict::Undecided => Err(ballot.short(client, "store the result of", started)),
+            Verdict::NoQuorum | Verdict::Undecided => Err(ballot.unavailable(client, "store the result of", started)),
         }
     }
 

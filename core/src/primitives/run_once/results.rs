@@ -41,8 +41,8 @@ impl JobKeys {
 
     /// Returns the latest result, unless it was forgotten.
     pub(super) async fn read_result(&self, client: &Arc<ClientState>, read_from: ReadFrom) -> Result<Option<Given>> {
-        let (started, quorum) = (client.clock.now(), majority(client.links.len()));
-        if client.links.len() == 1 {
+        let (started, quorum) = (client.clock.now(), majority(client.backends.len()));
+        if client.backends.len() == 1 {
             return self.read_from_single_server(client).await;
         }
         let mut ballot = self.read_states(client);
@@ -53,7 +53,7 @@ impl JobKeys {
         };
         while !decided(&ballot) && ballot.next().await {}
         if ballot.tally.yes < quorum {
-            return Err(ballot.failed(client, "read the result of", started));
+            return Err(ballot.error(client, "read the result of", started));
         }
         let result = parse(&merge(&ballot).result).map(|(_, result)| result);
         let in_background = decided(&ballot);
@@ -69,9 +69,9 @@ impl JobKeys {
 
     async fn read_from_single_server(&self, client: &ClientState) -> Result<Option<Given>> {
         let started = client.clock.now();
-        let mut ballot = Ballot::open(client, |backend| backend.read_result(self), |_| true);
+        let mut ballot = Ballot::send(client, |backend| backend.read_result(self), |_| true);
         if ballot.decide().await != Verdict::Yes {
-            return Err(ballot.failed(client, "read the result of", started));
+            return Err(ballot.error(client, "read the result of", started));
         }
         Ok(ballot.replies().flatten().find_map(|stored| parse(stored)).map(|(_, result)| result))
     }
@@ -92,7 +92,7 @@ impl JobKeys {
     pub(super) async fn attempts_before(&self, client: &ClientState, fence: u64) -> Result<u64> {
         let (started, mut ballot) = (client.clock.now(), self.read_states(client));
         if ballot.decide().await != Verdict::Yes {
-            return Err(ballot.failed(client, "record an attempt of", started));
+            return Err(ballot.error(client, "record an attempt of", started));
         }
         let forgotten = merge(&ballot).forgotten.1;
         let counts = states(&ballot).filter(|(_, state)| state.attempts_fence > forgotten);
@@ -103,14 +103,14 @@ impl JobKeys {
     /// Forgets the result and the attempts.
     pub(super) async fn forget(&self, client: &ClientState, keep: Duration) -> Result<()> {
         const ACTION: &str = "forget the result of";
-        if client.links.len() == 1 {
+        if client.backends.len() == 1 {
             ballot::delete(client, &self.attempts, ACTION).await?;
             return ballot::delete(client, &self.result, ACTION).await;
         }
         let (started, mut found) = (client.clock.now(), self.read_states(client));
         while found.next().await {}
         if found.tally.verdict() != Verdict::Yes {
-            return Err(found.failed(client, ACTION, started));
+            return Err(found.error(client, ACTION, started));
         }
         let merged = merge(&found);
         let result = merged.forgotten.0.max(fence_of(&merged));
@@ -121,16 +121,16 @@ impl JobKeys {
             tombstone_left: merged.tombstone_left.max(remaining + TOMBSTONE_MARGIN),
             ..JobState::default()
         };
-        let mut ballot = Ballot::open(client, |backend| self.sync(backend, &tombstone), |synced| *synced);
+        let mut ballot = Ballot::send(client, |backend| self.sync(backend, &tombstone), |synced| *synced);
         if ballot.decide().await != Verdict::Yes {
-            return Err(ballot.failed(client, ACTION, started));
+            return Err(ballot.error(client, ACTION, started));
         }
-        ballot.go_on(client);
+        ballot.detach(client);
         Ok(())
     }
 
     fn read_states(&self, client: &ClientState) -> StateBallot {
-        Ballot::open(client, |backend| using(backend.reconciliation(), |it| it.read_job(self)), Option::is_some)
+        Ballot::send(client, |backend| using(backend.reconciliation(), |it| it.read_job(self)), Option::is_some)
     }
 
     /// Waits for the remaining replies, and updates the servers that differ from the others. A failure is left to the next reader.
@@ -146,7 +146,7 @@ impl JobKeys {
             let lacks_tombstone = state.forgotten != merged.forgotten && merged.tombstone_left >= COPY_MARGIN;
             lacks_result || lacks_tombstone || (1..=merged.forgotten.1).contains(&state.attempts_fence)
         });
-        let requests: Vec<_> = outdated.map(|(i, _)| self.sync(&*client.links[i], &merged)).collect();
+        let requests: Vec<_> = outdated.map(|(i, _)| self.sync(&*client.backends[i], &merged)).collect();
         join_all(requests).await;
     }
 
@@ -162,7 +162,7 @@ fn fence_of(state: &JobState) -> u64 {
 
 /// Returns the state of each server that has replied, with the server's index.
 fn states(ballot: &StateBallot) -> impl Iterator<Item = (usize, &JobState)> {
-    ballot.answers.iter().enumerate().filter_map(|(i, answer)| Some((i, answer.as_ref()?.as_ref().ok()?.as_ref()?)))
+    ballot.results.iter().enumerate().filter_map(|(i, answer)| Some((i, answer.as_ref()?.as_ref().ok()?.as_ref()?)))
 }
 
 /// Returns the state that all servers should have: the latest tombstone, and the latest result that it does not cover.

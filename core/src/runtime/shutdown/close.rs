@@ -1,7 +1,7 @@
 //! Closes all clients within a time budget, for both an exit and a signal.
 
 use crate::runtime::clock::{Clock, Moment, SystemClock};
-use crate::runtime::process::{End, Process};
+use crate::runtime::process::{Process, ShutdownCause};
 use futures_util::future::join_all;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -17,9 +17,9 @@ const RECENT_LOSS: Duration = Duration::from_secs(1);
 pub(super) const GRACE: Duration = Duration::from_millis(200);
 
 /// Shuts down every client and waits for background releases. No new client can be used afterwards.
-pub(super) async fn close_clients(process: &'static Process, cause: End) {
-    join_all(process.take_clients().into_iter().map(|client| client.leave(cause))).await;
-    process.pending.over().await;
+pub(super) async fn close_clients(process: &'static Process, cause: ShutdownCause) {
+    join_all(process.take_clients().into_iter().map(|client| client.on_shutdown(cause))).await;
+    process.background.wait().await;
 }
 
 /// Returns how long `process` may wait for its releases if it shuts down now.

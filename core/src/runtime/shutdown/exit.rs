@@ -1,7 +1,7 @@
 //! The exit handler, which releases leases when the process exits normally.
 
 use super::close::{EXIT_BUDGET, GRACE, budget, close_clients};
-use crate::runtime::process::{End, Process};
+use crate::runtime::process::{Process, ShutdownCause};
 use crate::runtime::sync::Locked;
 use crate::runtime::sys::{self, ExitHandler};
 use crate::runtime::{call, callback_threads, events, executor, owner_thread, startup, threads};
@@ -18,18 +18,22 @@ pub(crate) static HANDLER: ExitHandler = ExitHandler { run: at_end, in_use: || P
 pub fn close_all(budget: Duration) {
     if let Some(process) = Process::existing() {
         owner_thread::exit_from_this_thread();
-        call::block_with_budget(|| startup::ensure_started(process), budget, close_clients(process, End::Exit));
+        call::block_with_budget(
+            || startup::ensure_started(process),
+            budget,
+            close_clients(process, ShutdownCause::Exit),
+        );
     }
 }
 
 /// Runs quorlock's exit handler. A host that shuts down in an orderly way without calling `exit` must call this itself.
 pub extern "C" fn at_end() {
     // A callback that exits wants to stop the program's other threads immediately.
-    if executor::inside() || callback_threads::inside() {
+    if executor::in_task() || callback_threads::in_user_code() {
         return;
     }
     let Some(process) = Process::existing() else { return };
-    if process.is_dying() {
+    if process.is_terminating() {
         // The signal came first, and is about to end the process with its own status.
         return std::thread::sleep(EXIT_BUDGET + GRACE);
     }
@@ -45,7 +49,7 @@ pub extern "C" fn at_end() {
         *notify.0.locked() = true;
         notify.1.notify_one();
     };
-    if threads::thread(close).is_ok() {
+    if threads::spawn_thread(close).is_ok() {
         drop(done.1.wait_timeout_while(done.0.locked(), budget + GRACE, |done| !*done));
     }
 }

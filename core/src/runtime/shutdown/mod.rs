@@ -8,8 +8,5 @@ mod close;
 pub(super) mod exit;
 pub(super) mod signal;
 
-pub use crate::runtime::entry::release_on_signal;
-pub(crate) use crate::runtime::entry::within;
-pub(crate) use crate::runtime::process::{End, ShutdownHook};
 pub use close::EXIT_BUDGET;
 pub use exit::{at_end, close_all};

@@ -7,8 +7,8 @@
 use super::close::{EXIT_BUDGET, GRACE, budget, close_clients};
 use crate::error::{Error, Result};
 use crate::runtime::clock::Moment;
-use crate::runtime::process::{End, Process};
-use crate::runtime::{lacking, sys};
+use crate::runtime::process::{Process, ShutdownCause};
+use crate::runtime::{resource_error, sys};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -41,11 +41,11 @@ pub(crate) fn install(process: &'static Process) -> Result<()> {
     // Runs in the signal handler, so it avoids `Process::is_current`, which reads thread-local variables.
     let is_current = move || process.pid == sys::pid() && process.canary.is_open();
     let on_signal = move || process.spawn(release_and_die(process));
-    process.signals.install(process.handle(), KILL_AFTER, is_current, on_signal).map_err(|e| lacking(&e))
+    process.signals.install(process.handle(), KILL_AFTER, is_current, on_signal).map_err(|e| resource_error(&e))
 }
 
 async fn release_and_die(process: &'static Process) {
-    let cause = End::Signal { dead_by: Moment(process.signals.timer_set_at()) + KILL_AFTER + MARGIN };
+    let cause = ShutdownCause::Signal { dead_by: Moment(process.signals.timer_set_at()) + KILL_AFTER + MARGIN };
     let _ = tokio::time::timeout(budget(process), close_clients(process, cause)).await;
     process.signals.resend();
 }

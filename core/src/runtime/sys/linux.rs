@@ -186,7 +186,7 @@ impl Parker {
 }
 
 /// Makes the connection fail if sent data stays unacknowledged for `timeout`.
-pub(crate) fn limit_silence(socket: &socket2::Socket, timeout: Duration) -> io::Result<()> {
+pub(crate) fn set_tcp_user_timeout(socket: &socket2::Socket, timeout: Duration) -> io::Result<()> {
     socket.set_tcp_user_timeout(Some(timeout))
 }
 

@@ -58,7 +58,7 @@ impl Parker {
 }
 
 /// Does nothing: there is no portable option for this, and request timeouts drop an unresponsive connection anyway.
-pub(crate) fn limit_silence(_: &socket2::Socket, _: Duration) -> io::Result<()> {
+pub(crate) fn set_tcp_user_timeout(_: &socket2::Socket, _: Duration) -> io::Result<()> {
     Ok(())
 }
 

@@ -91,5 +91,5 @@ pub(crate) mod signals {
         pub(crate) fn resend(&self) {}
     }
 
-    pub(crate) fn note_hosts_default(_: i32) {}
+    pub(crate) fn allow_replacing_host_handler(_: i32) {}
 }

@@ -132,7 +132,7 @@ impl State {
 
 /// Lets the opt-in replace the current handler of this signal if it is a one-shot handler. Node's default handler, which only ends the
 /// process, is one. The handler behind `process.on` is not.
-pub(crate) fn note_hosts_default(number: c_int) {
+pub(crate) fn allow_replacing_host_handler(number: c_int) {
     let Some(signal) = Signal::find(number) else { return };
     let action = signal.action();
     if action.sa_flags & libc::SA_RESETHAND != 0 && action.sa_sigaction != libc::SIG_IGN {

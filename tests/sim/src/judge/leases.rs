@@ -5,7 +5,7 @@ use crate::clock::{MS, Us};
 use crate::faults::Kind;
 use crate::history::{Call, End, Event, Name, Promise, Token, Wish};
 use crate::plan::Use;
-use quorlock::memory_parts::Said;
+use quorlock::memory_parts::Reply;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub const RULES: Rules = &[exclusion, backing, fences, signal];
@@ -68,7 +68,7 @@ fn backing(case: &Case) -> Verdict {
             }
             Event::Ran(ref ran) if !plan.confirm_replicas => {
                 let age = started.get(&ran.node).map_or(Us::MAX, |started| at - started);
-                let differs = matches!(&ran.said, Said::List(words) if words.first() == Some(&Said::Int(2)));
+                let differs = matches!(&ran.said, Reply::List(words) if words.first() == Some(&Reply::Int(2)));
                 for (token, until) in &ran.after.holders {
                     votes.entry(*token).or_default().push((ran.node, *until, ran.after.fence, age));
                     // `lock_all` extends its locks before it returns.

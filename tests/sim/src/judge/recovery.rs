@@ -4,7 +4,7 @@ use super::{Case, Rules, Verdict, ensure, fit};
 use crate::clock::SECOND;
 use crate::history::{Event, Promise, Wish};
 use crate::plan::{Servers, Use};
-use quorlock::memory_parts::Said;
+use quorlock::memory_parts::Reply;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub const RULES: Rules = &[holders_first, restores];
@@ -34,7 +34,7 @@ fn holders_first(case: &Case) -> Verdict {
 /// there is room, unless they were broken.
 fn restores(case: &Case) -> Verdict {
     let mut broken = false;
-    for (at, ran) in case.scripts().filter(|(_, ran)| case.plan.voters() == 1 && !matches!(ran.said, Said::Error(_))) {
+    for (at, ran) in case.scripts().filter(|(_, ran)| case.plan.voters() == 1 && !matches!(ran.said, Reply::Error(_))) {
         broken |= ran.script == "outdate";
         let Some(life) = (ran.script == "repair").then(|| case.owner(ran.token)).flatten() else { continue };
         let wish = |token| case.owner(token).map_or(Wish::Alone, |life| life.wish);

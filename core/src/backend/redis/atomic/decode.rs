@@ -2,7 +2,8 @@
 
 use crate::backend::atomic::{FencedReply, UpdateError};
 use crate::backend::hash_tag::hash_slot;
-use crate::backend::redis::reply::{Reply, classify};
+use crate::backend::redis::errors::classify;
+use crate::backend::redis::reply::Reply;
 use crate::backend::value::Value;
 use crate::error::backend::BackendError;
 use crate::error::{Error, ErrorKind, Outcome};

@@ -5,8 +5,8 @@ use super::decode::{self, Decoded};
 use crate::backend::atomic::{Command, CommitReply, TransactionConnection, Update, UpdateError};
 use crate::backend::hash_tag::hash_slot;
 use crate::backend::redis::connection::dedicated::DedicatedConnection;
+use crate::backend::redis::errors::{CROSS_SLOT_ERROR, classify};
 use crate::backend::redis::link::Link;
-use crate::backend::redis::reply::{ACROSS_SLOTS, classify};
 use crate::backend::value::Value;
 use crate::error::backend::BackendError;
 use crate::error::{ErrorKind, Outcome};
@@ -31,21 +31,21 @@ pub(super) async fn begin(
     let (mut reconnect, mut backoff) = (false, Duration::from_millis(1));
     loop {
         // This needs the timeout, because all connections may be used by transactions that wait for this one.
-        let connection = link.exclusive(&keys[0], reconnect, timeout).await;
+        let connection = link.dedicated_connection(&keys[0], reconnect, timeout).await;
         let mut connection = connection.map_err(|error| decode::error(error, &keys))?;
         match connection.run(redis::cmd("WATCH").arg(&*keys)).await {
             Ok(_) => return Ok(Box::new(WatchingConnection { connection, link, keys, is_usable: true })),
             // The connection may have broken while it was idle. WATCH changes nothing, so it can be resent.
             Err(error) if (error.maybe_applied || connection.is_broken()) && !reconnect => reconnect = true,
             // Another cluster node has the keys, or will soon.
-            Err(error) if link.sent_elsewhere(&error) && backoff < timeout => {
-                connection.give_back();
+            Err(error) if link.note_redirect(&error) && backoff < timeout => {
+                connection.return_to_pool();
                 tokio::time::sleep(backoff).await;
                 backoff *= 2;
             }
             Err(error) => {
                 if !error.maybe_applied {
-                    connection.give_back();
+                    connection.return_to_pool();
                 }
                 return Err(decode::error(error, &keys));
             }
@@ -56,7 +56,9 @@ pub(super) async fn begin(
 impl TransactionConnection for WatchingConnection {
     fn is_read_only<'a>(&'a mut self, command: &'a Command) -> BoxFuture<'a, Decoded<bool>> {
         let subcommand = command.get(1).map(Vec::as_slice).unwrap_or_default();
-        Box::pin(async { self.connection.only_reads(&command[0], subcommand).await.map_err(|error| self.fail(error)) })
+        Box::pin(async {
+            self.connection.is_read_only(&command[0], subcommand).await.map_err(|error| self.fail(error))
+        })
     }
 
     fn watch<'a>(&'a mut self, keys: &'a [Vec<u8>]) -> BoxFuture<'a, Decoded<()>> {
@@ -82,7 +84,7 @@ impl TransactionConnection for WatchingConnection {
         Box::pin(async move {
             // After a failure it may still watch keys, so it is closed instead.
             if self.connection.run(&redis::cmd("UNWATCH")).await.is_ok() {
-                self.connection.give_back();
+                self.connection.return_to_pool();
             }
         })
     }
@@ -92,7 +94,7 @@ impl WatchingConnection {
     /// Handles the error of a request before the commit. A cluster redirect is not permanent, because the next attempt follows it.
     fn fail(&mut self, error: BackendError) -> UpdateError {
         self.is_usable = !error.maybe_applied;
-        let permanent = error.permanent && !self.link.sent_elsewhere(&error);
+        let permanent = error.permanent && !self.link.note_redirect(&error);
         decode::error(BackendError { permanent, ..error }, &self.keys)
     }
 
@@ -103,11 +105,11 @@ impl WatchingConnection {
         for command in commands {
             pipeline.add_command(encode(&command));
         }
-        let mut replies = connection.run_all(pipeline.cmd("EXEC")).await.map_err(|e| decode::error(e, &keys))?;
+        let mut replies = connection.run_pipeline(pipeline.cmd("EXEC")).await.map_err(|e| decode::error(e, &keys))?;
         let exec = replies.pop().unwrap_or(Raw::Nil);
         // After any other reply, the connection may still be in the transaction.
         if matches!(exec, Raw::Nil | Raw::Array(_)) || as_error(&exec).is_some_and(|error| error.code == "EXECABORT") {
-            connection.give_back();
+            connection.return_to_pool();
         }
         if let Some(error) = replies.first().and_then(as_error) {
             // MULTI was allowed when the connection was opened, but is not any more.
@@ -130,10 +132,14 @@ impl WatchingConnection {
             _ => match replies.get(1..).and_then(first_error) {
                 Some(error) if error.redirect.as_deref().is_some_and(|to| to.slot != hash_slot(&keys[0])) => {
                     let position = error.cause.split(": ").next().unwrap_or_default();
-                    BackendError { cause: format!("{position}: {ACROSS_SLOTS}"), code: "CROSSSLOT".to_owned(), ..error }
+                    BackendError {
+                        cause: format!("{position}: {CROSS_SLOT_ERROR}"),
+                        code: "CROSSSLOT".to_owned(),
+                        ..error
+                    }
                 }
                 // The keys have moved to another cluster node since the attempt began.
-                Some(error) if link.sent_elsewhere(&error) => return Ok(CommitReply::Conflict),
+                Some(error) if link.note_redirect(&error) => return Ok(CommitReply::Conflict),
                 Some(error) => error,
                 None => as_error(&exec)
                     .unwrap_or_else(|| BackendError::outcome_unknown(format!("unexpected reply {exec:?}"))),

@@ -5,8 +5,8 @@
 //! proven to lead to the same cluster, that one is used, because a host in the URL may be a load balancer.
 
 use super::table::{Announced, Shard};
-use crate::backend::redis::{connection::Connector, errors::answer, info, reply::text};
-use crate::net::adaptive_timeout::FIRST_CONTACT;
+use crate::backend::redis::{connection::Connector, errors::send_command, info, reply::text};
+use crate::net::adaptive_timeout::FIRST_CONNECT_TIMEOUT;
 use crate::net::url::Location;
 use crate::runtime::sync::Locked;
 use futures_util::future::{join, join_all};
@@ -88,7 +88,7 @@ impl Aliases {
     pub(super) async fn examine(&self, url: &Connector, identify_hosts: bool) -> bool {
         let (hosts, unproven) = {
             let known = self.0.locked();
-            let mut hosts = url.address.place.hosts();
+            let mut hosts = url.address.location.hosts();
             hosts.retain(|host| identify_hosts && !known.announced.is_empty() && !known.is_announced(host));
             let mut unproven: Vec<Announced> = Vec::new();
             for node in known.announced.iter().filter(|node| known.alias(node).is_some()) {
@@ -100,7 +100,7 @@ impl Aliases {
         };
         let ids = hosts.iter().map(|host| {
             query_at(url, host, async |connection| {
-                text(&answer(connection, redis::cmd("CLUSTER").arg("MYID")).await.ok()?)
+                text(&send_command(connection, redis::cmd("CLUSTER").arg("MYID")).await.ok()?)
             })
         });
         let tables = unproven.iter().map(|node| query_at(url, &node.location, slots));
@@ -129,7 +129,7 @@ pub(super) fn sole_primary(shards: &[Shard], replication_info: Value) -> Option<
 }
 
 async fn slots(connection: MultiplexedConnection) -> Option<Value> {
-    answer(connection, redis::cmd("CLUSTER").arg("SLOTS")).await.ok()
+    send_command(connection, redis::cmd("CLUSTER").arg("SLOTS")).await.ok()
 }
 
 /// Runs one query on a temporary connection to `location`.
@@ -144,8 +144,8 @@ where
     let connector = url.with_location(location.clone());
     let attempt = async {
         let (connection, driver) = connector.connect_dedicated().await.ok()?;
-        let _driver = url.process.tasks.start(driver);
+        let _driver = url.process.executor.spawn(driver);
         send(connection).await
     };
-    timeout(FIRST_CONTACT, attempt).await.ok().flatten()
+    timeout(FIRST_CONNECT_TIMEOUT, attempt).await.ok().flatten()
 }

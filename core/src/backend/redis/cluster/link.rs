@@ -12,7 +12,7 @@ use crate::backend::setup::Setup;
 use crate::backend::subscriptions::Subscription;
 use crate::backend::vote::Vote;
 use crate::error::backend::BackendError;
-use crate::net::adaptive_timeout::FIRST_CONTACT;
+use crate::net::adaptive_timeout::FIRST_CONNECT_TIMEOUT;
 use crate::runtime::clock::Moment;
 use crate::runtime::sync::Locked;
 use crate::stats::ServerStats;
@@ -42,7 +42,7 @@ impl Link for Cluster {
     fn run(&self, call: Arc<Call>) -> Response<Reply> {
         let inner = self.0.clone();
         inner.calls.add(1);
-        let node = inner.owner(call.key());
+        let node = inner.owner(call.first_key());
         Box::pin(async move {
             let mut result = node.server.call(&call).await;
             if let Err(error) = result {
@@ -54,27 +54,27 @@ impl Link for Cluster {
         })
     }
 
-    fn settle(&self, call: Arc<Call>, retry_for: Duration) {
-        let node = self.0.owner(call.key());
+    fn run_in_background(&self, call: Arc<Call>, retry_for: Duration) {
+        let node = self.0.owner(call.first_key());
         if self.0.background.count() >= MAX_BACKGROUND_REQUESTS && node.is_down() {
             return;
         }
         let delivery = node.server.deliver(call.clone(), retry_for);
-        let (inner, pending) = (self.0.clone(), (self.0.background.begin(), self.0.url.process.pending.begin()));
+        let (inner, pending) = (self.0.clone(), (self.0.background.enter(), self.0.url.process.background.enter()));
         self.0.url.process.spawn(async move {
             let _pending = pending;
             inner.deliver(call, node, delivery, retry_for).await;
         });
     }
 
-    fn exclusive(&self, key: &str, fresh: bool, wait: Duration) -> Response<DedicatedConnection> {
+    fn dedicated_connection(&self, key: &str, fresh: bool, wait: Duration) -> Response<DedicatedConnection> {
         let (inner, node) = (self.0.clone(), self.0.owner(Some(key)));
-        let connection = node.server.exclusive(key, fresh, wait);
+        let connection = node.server.dedicated_connection(key, fresh, wait);
         Box::pin(async move { connection.await.map_err(|error| inner.explain(&node, error)) })
     }
 
-    fn sent_elsewhere(&self, error: &BackendError) -> bool {
-        if let Some(redirect) = error.redirect.as_deref().filter(|redirect| !redirect.once) {
+    fn note_redirect(&self, error: &BackendError) -> bool {
+        if let Some(redirect) = error.redirect.as_deref().filter(|redirect| !redirect.is_ask) {
             let from = self.0.table().owner_or_seed(redirect.slot).cloned().expect("there is always a seed");
             self.0.follow(redirect, &from);
         }
@@ -98,11 +98,12 @@ impl Link for Cluster {
             return None;
         }
         let owner = self.0.owner(Some(key));
-        (!subscription.is_on(owner.server.subscriptions())).then(|| owner.server.subscribe(subscription.name(), key))
+        (!subscription.belongs_to(owner.server.subscriptions()))
+            .then(|| owner.server.subscribe(subscription.name(), key))
     }
 
     fn scan(&self, prefix: String) -> Response<Scanned> {
-        let (inner, timeout) = (self.0.clone(), self.timeout().max(FIRST_CONTACT));
+        let (inner, timeout) = (self.0.clone(), self.timeout().max(FIRST_CONNECT_TIMEOUT));
         Box::pin(async move {
             // The ping discovers all nodes.
             inner.ping(timeout).await?;
@@ -135,7 +136,7 @@ impl Link for Cluster {
 
     fn flushed(&self) -> BoxFuture<'static, ()> {
         let inner = self.0.clone();
-        Box::pin(async move { inner.background.over().await })
+        Box::pin(async move { inner.background.wait().await })
     }
 
     fn unregister(&self) -> BoxFuture<'static, ()> {

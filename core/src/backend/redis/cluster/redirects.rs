@@ -34,16 +34,16 @@ impl Inner {
             let mut asking = false;
             attempts += 1;
             if let Some(redirect) = &error.redirect {
-                asking = redirect.once;
+                asking = redirect.is_ask;
                 node = self.follow(redirect, &node);
             } else if is_slot_unavailable(&error) && backoff <= BACKOFF.1 {
                 self.request_refresh();
                 sleep(backoff).await;
                 (backoff, attempts) = (backoff * 2, 1);
-                node = self.owner(call.key());
+                node = self.owner(call.first_key());
             } else {
                 // The node may have been replaced by now.
-                let owner = call.key().and_then(|key| self.table().owner(hash_slot(key)).cloned());
+                let owner = call.first_key().and_then(|key| self.table().owner(hash_slot(key)).cloned());
                 let other = owner.filter(|owner| !Arc::ptr_eq(owner, &node));
                 match other.filter(|_| !error.maybe_applied && error.code.is_empty()) {
                     Some(successor) => node = successor,
@@ -67,7 +67,7 @@ impl Inner {
         let cause = match &error.redirect {
             Some(to) => format!("too many cluster redirects, the last to {}:{}", to.host, to.port),
             // An error reply needs no node address.
-            None if node.location == self.url.address.place || !error.code.is_empty() => return error,
+            None if node.location == self.url.address.location || !error.code.is_empty() => return error,
             None => format!("node {}: {}", node.location, error.cause),
         };
         BackendError { cause, permanent: error.permanent && error.redirect.is_none(), ..error }
@@ -76,11 +76,11 @@ impl Inner {
     /// Records a redirect from the node `from`, and returns the node that it points to.
     pub(super) fn follow(&self, redirect: &Redirect, from: &Node) -> Arc<Node> {
         let from = from.server.current_location();
-        let location = self.aliases.redirect(from.named(&redirect.host, redirect.port), &from);
+        let location = self.aliases.redirect(from.announced_node(&redirect.host, redirect.port), &from);
         let mut table = self.table_mut();
         let before = table.owner_or_seed(redirect.slot).cloned();
         let node = table.find(&location, redirect.slot).unwrap_or_else(|successor| self.new_node(location, successor));
-        if redirect.once {
+        if redirect.is_ask {
             table.importing.insert(node.location.to_string(), node.clone());
             return node;
         }
@@ -108,7 +108,7 @@ impl Inner {
                     Some(error) => error.redirect,
                     None => return,
                 },
-                () = self.moved_from(&node, call.key()) => None,
+                () = self.moved_from(&node, call.first_key()) => None,
             };
             sleep(backoff).await;
             backoff = (backoff * 2).min(REFRESH_BACKOFF.1);
@@ -117,14 +117,14 @@ impl Inner {
                 return;
             }
             node = match redirect {
-                Some(redirect) if redirect.once => {
+                Some(redirect) if redirect.is_ask => {
                     if self.follow(&redirect, &node).server.call_asking(&call).await.is_ok() {
                         return;
                     }
                     node
                 }
                 Some(redirect) => self.follow(&redirect, &node),
-                None => self.owner(call.key()),
+                None => self.owner(call.first_key()),
             };
             delivery = node.server.deliver(call.clone(), remaining);
         }

@@ -8,7 +8,7 @@ use super::state::Inner;
 use super::table::{self, Node, Shard};
 use crate::backend::redis::{reply::text, script::Call};
 use crate::error::backend::BackendError;
-use crate::net::tcp::first_of;
+use crate::net::tcp::first_success;
 use crate::runtime::sync::Locked;
 use redis::Value;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ impl Inner {
             && !self.closed.load(Ordering::Acquire)
             && let Some(this) = self.this.upgrade()
         {
-            *task = Some(self.url.process.tasks.start(async move {
+            *task = Some(self.url.process.executor.spawn(async move {
                 tokio::join!(this.refresh_loop(), this.alias_loop());
             }));
         }
@@ -75,7 +75,7 @@ impl Inner {
         loop {
             self.refreshed.notified().await;
             // A single host has been identified on the connection that the table came from.
-            let identify_hosts = self.has_down_node() || (is_first && self.url.address.place.hosts().len() > 1);
+            let identify_hosts = self.has_down_node() || (is_first && self.url.address.location.hosts().len() > 1);
             is_first = false;
             if self.aliases.examine(&self.url, identify_hosts).await {
                 self.stale.notify_one();
@@ -106,7 +106,7 @@ impl Inner {
             let snapshot = snapshot.await.unwrap_or_else(|_| Err(BackendError::not_sent("the client is closed")));
             snapshot.inspect_err(|error| _ = refused.fetch_or(error.permanent, Ordering::Relaxed))
         });
-        match first_of(attempts).await {
+        match first_success(attempts).await {
             Ok((mut shards, epoch)) => {
                 self.aliases.apply(&mut shards);
                 self.refreshed.notify_one();
@@ -131,7 +131,7 @@ impl Inner {
             return Err(BackendError::not_sent("the node has no slot map"));
         };
         let is_announced = shards.iter().flat_map(Shard::nodes).any(|announced| announced.location == location);
-        if !is_announced && self.url.address.place.hosts().contains(&&location) {
+        if !is_announced && self.url.address.location.hosts().contains(&&location) {
             let id = match run("CLUSTER", "MYID").await {
                 Ok(id) => text(&id),
                 Err(error) if error.code.is_empty() => return Err(error),

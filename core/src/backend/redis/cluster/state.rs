@@ -42,7 +42,7 @@ impl Inner {
         Arc::new_cyclic(|this| {
             let inner = Inner {
                 this: this.clone(),
-                address: url.address.place.to_string(),
+                address: url.address.location.to_string(),
                 url,
                 setup,
                 table: RwLock::default(),
@@ -72,7 +72,7 @@ impl Inner {
 
     /// Creates the node for whichever server the URL leads to.
     pub(super) fn new_seed(&self) -> Arc<Node> {
-        self.new_node(self.url.address.place.clone(), false)
+        self.new_node(self.url.address.location.clone(), false)
     }
 
     /// Creates a node. `is_successor` means that it has just replaced another, possibly without the latest locks.
@@ -80,7 +80,7 @@ impl Inner {
         let (settings, observer) = (&self.setup.settings, self.setup.observer.clone());
         let on_change = Arc::new(move || observer.server_changed());
         let guard = RestartGuard::new(settings, 0, Arc::new(Members::new(settings, 1)), on_change);
-        let guard = if is_successor { guard.of_successor() } else { guard };
+        let guard = if is_successor { guard.after_failover() } else { guard };
         let mut connector = self.url.with_location(location.clone());
         let node = Arc::new_cyclic(|node: &Weak<Node>| {
             let (cluster, node, on_message) = (self.this.clone(), node.clone(), connector.on_message.clone());
@@ -127,7 +127,7 @@ impl Inner {
     /// Wakes the waiters on these nodes and the pending releases, because a slot has a new owner. `missed_messages` makes the waiters
     /// retry as they would after a reconnect.
     pub(super) fn wake<'a>(&self, nodes: impl Iterator<Item = &'a Arc<Node>>, missed_messages: bool) {
-        nodes.for_each(|node| node.server.subscriptions().stir(missed_messages));
+        nodes.for_each(|node| node.server.subscriptions().wake_all(missed_messages));
         self.table_changes.send_replace(());
     }
 }

@@ -94,7 +94,7 @@ fn announced(node: &Value, source: &Location) -> Option<Announced> {
     };
     let id = parts.get(2).and_then(text).unwrap_or_default();
     // "?" means that the node is configured to announce a host name, but does not know it.
-    (host != "?").then_some(Announced { location: source.named(host, u16::try_from(*port).ok()?), id })
+    (host != "?").then_some(Announced { location: source.announced_node(host, u16::try_from(*port).ok()?), id })
 }
 
 impl Table {

@@ -58,7 +58,7 @@ impl ConnectError {
         let mut error = BackendError { code: String::new(), maybe_applied: false, ..classify(&reply) };
         let (code, db) = (reply.code().unwrap_or_default(), endpoint.address.db);
         let is_rejected_url = endpoint.credentials.is_none() && matches!(code, "WRONGPASS" | "NOAUTH");
-        if let Some(hint) = endpoint.address.lacks_password().filter(|_| is_rejected_url) {
+        if let Some(hint) = endpoint.address.missing_password_hint().filter(|_| is_rejected_url) {
             error.cause = format!("{}; {hint}", error.cause);
         }
         if is_permanent(code) || is_max_clients(&reply) {
@@ -90,7 +90,7 @@ impl ConnectError {
 #[cfg_attr(not(feature = "_tls"), expect(unused_variables))]
 fn transport_error(endpoint: &Endpoint, error: &RedisError) -> BackendError {
     #[cfg(feature = "_tls")]
-    if let crate::net::url::Location::Tcp { host, tls: true, .. } = &endpoint.address.place
+    if let crate::net::url::Location::Tcp { host, tls: true, .. } = &endpoint.address.location
         && let Some(error) = std::error::Error::source(error)
         && let Some(error) = error.downcast_ref::<std::sync::Arc<dyn std::error::Error + Send + Sync>>()
         && let Some(error) = error.downcast_ref()
@@ -105,7 +105,7 @@ fn transport_error(endpoint: &Endpoint, error: &RedisError) -> BackendError {
 #[cfg(feature = "_tls")]
 pub(super) fn tls_error(host: &str, error: &std::io::Error) -> BackendError {
     use rustls::{Error, InvalidMessage};
-    if let Some(cause) = crate::net::tls::refusal(error, host) {
+    if let Some(cause) = crate::net::tls::describe_certificate_error(error, host) {
         return BackendError::refused(cause);
     }
     match error.get_ref().and_then(|error| error.downcast_ref()) {

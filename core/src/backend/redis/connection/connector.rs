@@ -91,9 +91,9 @@ impl Connector {
     /// Returns a connector for another address, with the same TLS configuration and message handler.
     pub(super) fn with_address(&self, address: Address) -> Connector {
         // Sentinels may have credentials of their own.
-        let credentials = self.credentials.clone().filter(|_| address.has_login_of(&self.address));
+        let credentials = self.credentials.clone().filter(|_| address.has_same_login(&self.address));
         Connector {
-            certificate_names: self.certificate_names.inherit(&self.address.place),
+            certificate_names: self.certificate_names.inherit(&self.address.location),
             pushes: self.pushes.clone(),
             ..Connector::new(Endpoint { address, credentials, ..self.endpoint.clone() }, self.on_message.clone())
         }
@@ -101,28 +101,28 @@ impl Connector {
 
     /// Like [`Connector::with_address`], but also keeps the login and the database.
     pub(crate) fn with_location(&self, location: Location) -> Connector {
-        self.with_address(Address { place: location, ..self.address.clone() })
+        self.with_address(Address { location, ..self.address.clone() })
     }
 
     /// Connects to `peer` if it is set. Otherwise resolves the host name, and stores the address that it reached in `peer`.
     pub(super) async fn connect(&self, greeting: Greeting, login: &Login, peer: &mut Option<SocketAddr>) -> Attempt {
-        let sockets = &self.process.listener.sockets;
-        let (host, port) = match &self.address.place {
+        let sockets = &self.process.reactor.sockets;
+        let (host, port) = match &self.address.location {
             Location::Unix(path) => {
                 let stream = sys::connect(path).await.and_then(|stream| sockets.unix(stream));
-                let stream = stream.map_err(|error| tcp::unreached(&error))?;
+                let stream = stream.map_err(|error| tcp::connect_error(&error))?;
                 return with_timeout(self.handshake(greeting, login, stream)).await;
             }
             #[cfg(feature = "memory")]
             Location::Memory(name) => {
-                let memory = crate::backend::redis::memory::Memory::of(self.process)
+                let memory = crate::backend::redis::memory::MemoryServers::of(self.process)
                     .map_err(|e| BackendError::not_sent(e.message()))?;
                 return with_timeout(self.handshake(greeting, login, memory.connect(name.clone()))).await;
             }
             #[cfg(quorlock_sim)]
             Location::Tcp { host, tls: false, .. } => {
                 let dialling = sys::machine().dial(host);
-                let stream = dialling.await.map_err(|error| tcp::unreached(&error))?;
+                let stream = dialling.await.map_err(|error| tcp::connect_error(&error))?;
                 return with_timeout(self.handshake(greeting, login, stream)).await;
             }
             Location::Tcp { host, port, .. } => (host, *port),
@@ -153,7 +153,7 @@ impl Connector {
         };
         let stream = tcp::connect(&addresses).await?;
         *peer = stream.peer_addr().ok();
-        let stream = self.process.listener.sockets.tcp(stream).map_err(|error| tcp::unreached(&error))?;
+        let stream = self.process.reactor.sockets.tcp(stream).map_err(|error| tcp::connect_error(&error))?;
         #[cfg(feature = "_tls")]
         if let Some(tls) = &self.tls {
             let handshakes = async {
@@ -234,12 +234,12 @@ async fn start_tls(
     let is_plaintext = async {
         tokio::time::sleep(PROBE_PLAINTEXT_AFTER).await;
         match peer {
-            Some(peer) if crate::net::tls_probe::speaks_plainly(peer).await => {}
+            Some(peer) if crate::net::tls_probe::speaks_plain_redis(peer).await => {}
             _ => std::future::pending().await,
         }
     };
     tokio::select! {
-        result = tls.connect(name, stream) => result.map_err(|error| match crate::net::tls::is_for_another_name(&error) {
+        result = tls.connect(name, stream) => result.map_err(|error| match crate::net::tls::is_name_mismatch(&error) {
             true => ConnectError::NameMismatch(tls_error(host, &error)),
             false => ConnectError::Failed(tls_error(host, &error)),
         }),

@@ -3,11 +3,11 @@
 use super::connector::Connection;
 use crate::backend::redis::errors::{classify, connection_lost};
 use crate::error::backend::BackendError;
-use crate::net::adaptive_timeout::{AdaptiveTimeout, REST};
+use crate::net::adaptive_timeout::{AdaptiveTimeout, MIN_IDLE_THRESHOLD};
 use crate::runtime::Process;
 use crate::runtime::executor::Task;
 use crate::runtime::sync::Locked;
-use crate::runtime::timeout::travel;
+use crate::runtime::timeout::transfer_time;
 use redis::aio::MultiplexedConnection;
 use redis::{Arg, Cmd, Pipeline, Value};
 use std::collections::HashMap;
@@ -108,19 +108,21 @@ impl Pool {
         };
         let open = async {
             let (connection, driver) = dial.await?;
-            let driver_task = process.tasks.start(driver);
+            let driver_task = process.executor.spawn(driver);
             Ok::<_, BackendError>(Socket { connection, driver_task, opened: Instant::now() })
         };
-        let timeout = timeouts.call();
+        let timeout = timeouts.request();
         let wrap = |socket| DedicatedConnection { socket, pool: self.clone(), process, timeout, _permit: permit };
         let mut opened = match reusable {
             Some((socket, since)) => {
                 let mut reused = wrap(socket);
                 // A gateway may have silently dropped a connection that was idle.
-                if since.elapsed() < REST {
+                if since.elapsed() < MIN_IDLE_THRESHOLD {
                     return Ok(reused);
                 }
-                if let Some(Ok(())) = process.until(Instant::now() + timeouts.doubt(), reused.check_multi()).await {
+                if let Some(Ok(())) =
+                    process.timeout_at(Instant::now() + timeouts.probe_delay(), reused.check_multi()).await
+                {
                     return Ok(reused);
                 }
                 reused.socket = open.await?;
@@ -138,7 +140,7 @@ impl DedicatedConnection {
     pub(crate) async fn run(&mut self, command: &Cmd) -> Result<Value, BackendError> {
         self.ensure_open()?;
         let reply = self.socket.connection.send_packed_command(command);
-        match self.process.until(Instant::now() + self.timeout, reply).await {
+        match self.process.timeout_at(Instant::now() + self.timeout, reply).await {
             None => Err(BackendError::timed_out(self.timeout)),
             Some(Ok(Value::ServerError(error))) => {
                 // These commands are reads, which have more error codes than `classify` knows. The connection stays usable after them.
@@ -151,13 +153,13 @@ impl DedicatedConnection {
     }
 
     /// Sends the commands in one write, and returns their replies, including error replies.
-    pub(crate) async fn run_all(&mut self, commands: &Pipeline) -> Result<Vec<Value>, BackendError> {
+    pub(crate) async fn run_pipeline(&mut self, commands: &Pipeline) -> Result<Vec<Value>, BackendError> {
         self.ensure_open()?;
         let args = commands.cmd_iter().flat_map(Cmd::args_iter);
         let bytes = args.map(|arg| if let Arg::Simple(bytes) = arg { bytes.len() } else { 0 }).sum();
-        let timeout = self.timeout + travel(bytes);
+        let timeout = self.timeout + transfer_time(bytes);
         let reply = self.socket.connection.send_packed_commands(commands, 0, commands.len());
-        match self.process.until(Instant::now() + timeout, reply).await {
+        match self.process.timeout_at(Instant::now() + timeout, reply).await {
             None => Err(BackendError::timed_out(timeout)),
             Some(Ok(values)) => {
                 if values.iter().any(|value| matches!(value, Value::ServerError(e) if e.code() == "READONLY")) {
@@ -173,7 +175,7 @@ impl DedicatedConnection {
     async fn check_multi(&mut self) -> Result<(), BackendError> {
         let mut empty = Pipeline::with_capacity(2);
         empty.add_command(redis::cmd("MULTI")).add_command(redis::cmd("DISCARD"));
-        for reply in self.run_all(&empty).await? {
+        for reply in self.run_pipeline(&empty).await? {
             if let Value::ServerError(error) = reply {
                 return Err(classify(&error.into()));
             }
@@ -182,7 +184,7 @@ impl DedicatedConnection {
     }
 
     /// Whether the server flags this command as read-only. A command whose flags are not available is assumed to be.
-    pub(crate) async fn only_reads(&mut self, name: &[u8], subcommand: &[u8]) -> Result<bool, BackendError> {
+    pub(crate) async fn is_read_only(&mut self, name: &[u8], subcommand: &[u8]) -> Result<bool, BackendError> {
         let name = name.to_ascii_lowercase();
         match self.flags(name.clone()).await? {
             // For commands such as XGROUP CREATE, only the subcommand has flags.
@@ -214,7 +216,7 @@ impl DedicatedConnection {
     }
 
     /// Returns the connection to the pool. It must not be in a transaction or watch any key.
-    pub(crate) fn give_back(self) {
+    pub(crate) fn return_to_pool(self) {
         let DedicatedConnection { socket, pool, process, .. } = self;
         if pool.permits.is_closed() || socket.driver_task.is_finished() {
             return;

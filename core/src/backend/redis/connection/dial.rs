@@ -27,32 +27,32 @@ impl Route {
     }
 
     /// Returns a route to another address, with the same TLS configuration and message handler.
-    pub(crate) fn to(&self, address: Address) -> Route {
+    pub(crate) fn for_address(&self, address: Address) -> Route {
         Route::new(self.connector.with_address(address))
     }
 
     /// Returns the address of the server that was last dialled, which is one host of the URL if that has several.
     pub(crate) fn current_location(&self) -> Location {
-        self.hosts.current().as_deref().unwrap_or(&self.connector).address.place.clone()
+        self.hosts.current().as_deref().unwrap_or(&self.connector).address.location.clone()
     }
 
     /// Opens the connection that all calls share.
     pub(crate) async fn dial(&self) -> Result<Connected, BackendError> {
         let Route { connector, hosts, .. } = self;
-        match &self.address.place {
+        match &self.address.location {
             // Boxed, so that these cases do not enlarge the future for a plain server.
-            Location::Primary { name, sentinels } => {
+            Location::Sentinel { name, sentinels } => {
                 Box::pin(self.sentinels.dial_primary(connector, hosts, name, sentinels)).await
             }
-            Location::Nodes(nodes) => Box::pin(hosts.dial_cluster_node(connector, nodes)).await,
+            Location::Cluster(nodes) => Box::pin(hosts.dial_cluster_node(connector, nodes)).await,
             _ => connector.connect_shared().await,
         }
     }
 
     /// Opens a connection for one caller's exclusive use, to the same server as the shared one.
-    pub(crate) async fn dial_apart(&self) -> Result<Connection, BackendError> {
-        match &self.address.place {
-            Location::Primary { .. } | Location::Nodes(_) => Box::pin(self.hosts.connect_dedicated()).await,
+    pub(crate) async fn dial_dedicated(&self) -> Result<Connection, BackendError> {
+        match &self.address.location {
+            Location::Sentinel { .. } | Location::Cluster(_) => Box::pin(self.hosts.connect_dedicated()).await,
             _ => self.connector.connect_dedicated().await,
         }
     }
@@ -125,7 +125,7 @@ mod tests {
         assert!(dial(&route).await.is_ok());
         // A dedicated connection goes to the same server, although the name resolves to the other one first.
         assert_eq!(route.resolver.last_good(), Some(good));
-        assert!(route.dial_apart().await.is_ok());
+        assert!(route.dial_dedicated().await.is_ok());
     }
 
     #[tokio::test]

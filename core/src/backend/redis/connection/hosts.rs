@@ -3,9 +3,9 @@
 use super::connect_error::{closed_by_server, unknown_address};
 use super::connector::{Connected, Connection, Connector, HANDSHAKE_TIMEOUT};
 use super::proxy;
-use crate::backend::redis::errors::answer;
+use crate::backend::redis::errors::send_command;
 use crate::error::backend::BackendError;
-use crate::net::tcp::first_of;
+use crate::net::tcp::first_success;
 use crate::net::url::Address;
 use crate::runtime::sync::Locked;
 use redis::Value;
@@ -46,12 +46,12 @@ impl Hosts {
         let errors = &Mutex::new(Vec::new());
         let attempts = self.connectors(url, nodes).iter().map(|connector| async move {
             let connected = connect_member(connector).await.inspect_err(|error| {
-                let cause = format!("{}: {}", connector.address.place, error.cause);
+                let cause = format!("{}: {}", connector.address.location, error.cause);
                 errors.locked().push((cause, error.permanent));
             })?;
             Ok((connected, connector.clone()))
         });
-        let (connected, connector) = first_of(attempts).await.map_err(|_| {
+        let (connected, connector) = first_success(attempts).await.map_err(|_| {
             let errors = errors.locked();
             let causes: Vec<_> = errors.iter().map(|(cause, _)| cause.as_str()).collect();
             // A host that is only down may be usable soon, even if all others fail permanently.
@@ -82,12 +82,12 @@ impl Hosts {
 async fn connect_member(connector: &Connector) -> Result<Connected, BackendError> {
     let mut connected = connector.connect_shared().await?;
     let info = connected.fetch_role().await?;
-    if !info.cluster && !info.run.is_empty() {
+    if !info.is_cluster && !info.run_id.is_empty() {
         return Err(BackendError::refused(NO_CLUSTER));
     }
     let mut slots = redis::cmd("CLUSTER");
     let slots = tokio::select! {
-        slots = answer(connected.connection.clone(), slots.arg("SLOTS")) => slots,
+        slots = send_command(connected.connection.clone(), slots.arg("SLOTS")) => slots,
         () = &mut connected.driver => return Err(closed_by_server()),
         () = sleep(HANDSHAKE_TIMEOUT) => return Err(BackendError::not_sent("the node does not answer CLUSTER SLOTS")),
     };
@@ -95,7 +95,7 @@ async fn connect_member(connector: &Connector) -> Result<Connected, BackendError
         Ok(Value::Array(ranges)) if ranges.is_empty() => {
             Err(BackendError::not_sent("the node has no slot map: it was reset, or has not joined the cluster yet"))
         }
-        Err(error) if proxy::denies_cluster(&error, info.cluster) => Err(BackendError::refused(NO_CLUSTER)),
+        Err(error) if proxy::denies_cluster(&error, info.is_cluster) => Err(BackendError::refused(NO_CLUSTER)),
         _ => Ok(connected),
     }
 }

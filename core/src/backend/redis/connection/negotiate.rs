@@ -19,7 +19,7 @@ impl Connector {
             let mut peer = None;
             let result = self.negotiate(&login, &mut peer).await;
             if let Some(peer) = peer {
-                self.resolver.judge(peer, result.is_ok());
+                self.resolver.record_outcome(peer, result.is_ok());
             }
             result
         })
@@ -47,7 +47,7 @@ impl Connector {
                 Err(ConnectError::UnwantedPassword(_)) => {}
                 Err(ConnectError::Failed(BackendError { permanent: true, .. })) => {
                     if let (Some(cache), Some(used)) = (cache.take(), &mut credentials)
-                        && let Ok(newer) = cache.after_refusal(used).await
+                        && let Ok(newer) = cache.after_rejection(used).await
                         && std::mem::replace(used, newer) != *used
                     {
                         continue;
@@ -83,7 +83,7 @@ impl Connector {
                 Err(error) => error,
             };
         }
-        if let (ConnectError::Closed, Some(peer), false) = (&error, *peer, self.address.tls())
+        if let (ConnectError::Closed, Some(peer), false) = (&error, *peer, self.address.uses_tls())
             && tls_probe::speaks_tls(peer).await
         {
             return Err(expects_tls());
@@ -105,7 +105,7 @@ impl Connector {
         let Ok(Connected { mut connection, driver, .. }) = self.connect(Greeting::Minimal, login, peer).await else {
             return false;
         };
-        let _driver = self.process.tasks.start(driver);
+        let _driver = self.process.executor.spawn(driver);
         matches!(timeout(HANDSHAKE_TIMEOUT, connection.send_packed_command(&redis::cmd("PING"))).await, Ok(Ok(_)))
     }
 

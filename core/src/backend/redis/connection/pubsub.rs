@@ -22,13 +22,13 @@ impl Subscriptions {
         pushes: &Pushes,
     ) {
         loop {
-            let (wanted, idle, next) = self.plan();
+            let (wanted, idle, next) = self.pending_changes();
             let subscriptions = wanted.iter().map(|name| async move {
                 let state = match protocol {
                     ProtocolVersion::RESP2 => SubscriptionState::Refused("the server does not support RESP3".into()),
                     _ => self.subscribe_and_probe(connection, name, generation, pushes).await?,
                 };
-                self.set(name, state);
+                self.set_state(name, state);
                 Ok::<_, RedisError>(())
             });
             if try_join_all(subscriptions).await.is_err() {
@@ -70,13 +70,13 @@ impl Subscriptions {
             (Ok(()), Ok(Value::Int(_))) => {
                 if timeout(PROBE_TIMEOUT, pushes.wait_for_push()).await.is_err() {
                     let cause = "the server accepts the subscription but delivers no messages";
-                    self.set(name, SubscriptionState::Refused(cause.to_owned()));
+                    self.set_state(name, SubscriptionState::Refused(cause.to_owned()));
                     pushes.wait_for_push().await;
                 }
             }
             // There was no probe, or this user may not publish. Other users' scripts may still wake it.
             (Ok(()), Ok(_)) => {}
         }
-        Ok(SubscriptionState::On(generation))
+        Ok(SubscriptionState::Confirmed(generation))
     }
 }

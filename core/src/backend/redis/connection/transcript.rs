@@ -3,7 +3,7 @@
 //! The redis crate discards the error that a server sends before it disconnects. The raw bytes also show whether the server expects TLS,
 //! which it does not report in any other way.
 
-use crate::net::tls_probe::is_tls;
+use crate::net::tls_probe::is_tls_record;
 use crate::runtime::sync::Locked;
 use redis::{Parser, RedisError, Value};
 use std::io;
@@ -41,7 +41,7 @@ impl Transcript {
     }
 
     pub(super) fn is_tls(&self) -> bool {
-        self.0.locked().bytes.first().is_some_and(|&byte| is_tls(byte))
+        self.0.locked().bytes.first().is_some_and(|&byte| is_tls_record(byte))
     }
 
     pub(super) fn first_line(&self) -> String {

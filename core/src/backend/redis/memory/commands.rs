@@ -1,13 +1,13 @@
 //! The commands that an in-process server supports: those that the scripts use, and common ones for transactions.
 //! `tests/tests/two_engines.rs` compares each with a real server.
 
-use super::keyspace::{Content, Entry, Space, ranked};
-use super::resp::{Bytes, Said};
+use super::keyspace::{Content, Entry, Keyspace, by_score};
+use super::resp::{Bytes, Reply};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
 /// A reply, or an error message.
-type Outcome<T = Said> = Result<T, &'static str>;
+type Outcome<T = Reply> = Result<T, &'static str>;
 
 const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
 const SYNTAX: &str = "ERR syntax error";
@@ -36,34 +36,34 @@ pub(super) fn command_info(name: &str) -> Option<(Option<Content>, bool)> {
     })
 }
 
-pub(super) fn unknown_command(name: &str) -> Said {
-    Said::Error(format!("ERR unknown command '{name}': not supported by memory://"))
+pub(super) fn unknown_command(name: &str) -> Reply {
+    Reply::Error(format!("ERR unknown command '{name}': not supported by memory://"))
 }
 
-impl Space {
+impl Keyspace {
     /// Runs a command. Its name must be in upper case.
-    pub(super) fn run(&mut self, name: &str, args: &[Bytes]) -> Said {
+    pub(super) fn run(&mut self, name: &str, args: &[Bytes]) -> Reply {
         let Some((kind, writes)) = command_info(name) else { return unknown_command(name) };
         if writes && self.read_only {
-            return Said::Error("READONLY You can't write against a read only replica.".to_owned());
+            return Reply::Error("READONLY You can't write against a read only replica.".to_owned());
         }
         self.writes += u64::from(writes);
         let outcome = match (kind, args) {
             (Some(empty), [key, args @ ..]) => self.run_typed(key, empty, writes, name, args),
             _ => self.run_generic(name, args),
         };
-        outcome.unwrap_or_else(|error| Said::Error(error.to_owned()))
+        outcome.unwrap_or_else(|error| Reply::Error(error.to_owned()))
     }
 
     fn run_generic(&mut self, name: &str, args: &[Bytes]) -> Outcome {
         let now = self.now_ms();
         Ok(match (name, args) {
             ("GET", [key]) => or_nil(self.string(key)?),
-            ("MGET", [_, ..]) => Said::List(args.iter().map(|key| or_nil(self.string(key).ok().flatten())).collect()),
+            ("MGET", [_, ..]) => Reply::List(args.iter().map(|key| or_nil(self.string(key).ok().flatten())).collect()),
             ("SET", [key, value, options @ ..]) => self.set(key, value, options)?,
             ("MSET", _) => {
                 pairs(args)?.iter().try_for_each(|[key, value]| self.set(key, value, &[]).map(drop))?;
-                Said::ok()
+                Reply::ok()
             }
             ("INCR", [key]) => self.increment(key, 1)?,
             ("DECR", [key]) => self.increment(key, -1)?,
@@ -71,31 +71,33 @@ impl Space {
             ("DECRBY", [key, n]) => self.increment(key, -i128::from(parse_int(n)?))?,
             ("EXISTS", [_, ..]) => count(args, |key| self.get(key).is_some()),
             ("DEL" | "UNLINK", [_, ..]) => count(args, |key| self.remove(key).is_some()),
-            ("TYPE", [key]) => Said::Status(self.get(key).map_or("none", |entry| entry.content.type_name()).to_owned()),
+            ("TYPE", [key]) => {
+                Reply::Status(self.get(key).map_or("none", |entry| entry.content.type_name()).to_owned())
+            }
             ("RENAME", [from, to]) => {
                 let entry = self.remove(from).ok_or("ERR no such key")?;
                 self.insert(to, entry);
-                Said::ok()
+                Reply::ok()
             }
-            ("PTTL" | "TTL", [key]) => Said::Int(match self.get(key).map(|entry| entry.until_ms) {
+            ("PTTL" | "TTL", [key]) => Reply::Int(match self.get(key).map(|entry| entry.expires_at_ms) {
                 None => -2,
                 Some(None) => -1,
                 Some(Some(at)) if name == "TTL" => (at - now + 500) / 1000,
                 Some(Some(at)) => at - now,
             }),
-            ("PERSIST", [key]) => Said::Int(self.set_expiry(key, None).flatten().is_some().into()),
+            ("PERSIST", [key]) => Reply::Int(self.set_expiry(key, None).flatten().is_some().into()),
             ("PEXPIRE" | "EXPIRE", [key, time]) => {
                 let at = self.expiry_time(time, name == "EXPIRE")?;
-                Said::Int(self.set_expiry(key, Some(at)).is_some().into())
+                Reply::Int(self.set_expiry(key, Some(at)).is_some().into())
             }
             ("TIME", []) => strings([self.now_us / 1_000_000, self.now_us % 1_000_000].map(|part| part.to_string())),
-            ("PING", []) => Said::Status("PONG".to_owned()),
+            ("PING", []) => Reply::Status("PONG".to_owned()),
             ("PUBLISH", [channel, message]) => {
                 self.published.push((channel.clone(), message.clone()));
-                Said::Int(self.listening(channel).count() as i64)
+                Reply::Int(self.subscribers(channel).count() as i64)
             }
             ("PUBSUB", [what, channel]) if what.eq_ignore_ascii_case(b"NUMSUB") => {
-                Said::List(vec![Said::text(channel), Said::Int(self.listening(channel).count() as i64)])
+                Reply::List(vec![Reply::text(channel), Reply::Int(self.subscribers(channel).count() as i64)])
             }
             _ => return Err(SYNTAX),
         })
@@ -110,7 +112,7 @@ impl Space {
     }
 
     fn set(&mut self, key: &[u8], value: &[u8], options: &[Bytes]) -> Outcome {
-        let old = self.get(key).map(|entry| entry.until_ms);
+        let old = self.get(key).map(|entry| entry.expires_at_ms);
         let (mut expiry, mut should_set, mut old_value) = (None, true, None);
         let mut options = options.iter();
         while let Some(option) = options.next() {
@@ -127,15 +129,15 @@ impl Space {
             }
         }
         if should_set {
-            self.insert(key, Entry { content: Content::Text(value.to_vec()), until_ms: expiry });
+            self.insert(key, Entry { content: Content::Text(value.to_vec()), expires_at_ms: expiry });
         }
-        Ok(old_value.unwrap_or_else(|| if should_set { Said::ok() } else { Said::Nil }))
+        Ok(old_value.unwrap_or_else(|| if should_set { Reply::ok() } else { Reply::Nil }))
     }
 
     fn increment(&mut self, key: &[u8], n: i128) -> Outcome {
         let sum = sum(self.string(key)?, n)?;
         self.set(key, sum.to_string().as_bytes(), &[b"KEEPTTL".to_vec()])?;
-        Ok(Said::Int(sum))
+        Ok(Reply::Int(sum))
     }
 
     /// Converts a TTL to an expiry time in ms.
@@ -146,9 +148,9 @@ impl Space {
 
     /// Sets the key's expiry time and returns the old one, or `None` if the key does not exist.
     fn set_expiry(&mut self, key: &[u8], expiry: Option<i64>) -> Option<Option<i64>> {
-        let Entry { content, until_ms: old } = self.remove(key)?;
+        let Entry { content, expires_at_ms: old } = self.remove(key)?;
         if expiry.is_none_or(|at| at > self.now_ms()) {
-            self.insert(key, Entry { content, until_ms: expiry });
+            self.insert(key, Entry { content, expires_at_ms: expiry });
         }
         Some(old)
     }
@@ -159,7 +161,7 @@ impl Space {
         let Some(Entry { content, .. }) = self.get(key) else {
             let reply = empty.run(name, args)?;
             if writes && should_exist(&empty) {
-                self.insert(key, Entry { content: empty, until_ms: None });
+                self.insert(key, Entry { content: empty, expires_at_ms: None });
             }
             return Ok(reply);
         };
@@ -180,13 +182,13 @@ impl Content {
     fn run(&mut self, name: &str, args: &[Bytes]) -> Outcome {
         use Content::{Hash, List, Set, Sorted, Text};
         Ok(match (self, name, args) {
-            (any, "STRLEN" | "HLEN" | "LLEN" | "SCARD" | "ZCARD", []) => Said::Int(any.size() as i64),
+            (any, "STRLEN" | "HLEN" | "LLEN" | "SCARD" | "ZCARD", []) => Reply::Int(any.size() as i64),
             (Text(text), "APPEND", [more]) => {
                 text.extend(more);
-                Said::Int(text.len() as i64)
+                Reply::Int(text.len() as i64)
             }
             (Hash(hash), "HGET", [field]) => or_nil(hash.get(field)),
-            (Hash(hash), "HMGET", [_, ..]) => Said::List(args.iter().map(|field| or_nil(hash.get(field))).collect()),
+            (Hash(hash), "HMGET", [_, ..]) => Reply::List(args.iter().map(|field| or_nil(hash.get(field))).collect()),
             (Hash(hash), "HGETALL", []) => strings(hash.iter().flat_map(|(field, value)| [field, value])),
             (Hash(hash), "HEXISTS", [_]) => count(args, |field| hash.contains_key(field)),
             (Hash(hash), "HSET", _) => {
@@ -196,12 +198,12 @@ impl Content {
             (Hash(hash), "HINCRBY", [field, n]) => {
                 let sum = sum(hash.get(field), parse_int(n)?.into())?;
                 hash.insert(field.clone(), sum.to_string().into_bytes());
-                Said::Int(sum)
+                Reply::Int(sum)
             }
             (List(list), "LPUSH" | "RPUSH", [_, ..]) => {
                 let push = if name == "LPUSH" { VecDeque::push_front } else { VecDeque::push_back };
                 args.iter().for_each(|item| push(list, item.clone()));
-                Said::Int(list.len() as i64)
+                Reply::Int(list.len() as i64)
             }
             (List(list), "LPOP", []) => or_nil(list.pop_front()),
             (List(list), "RPOP", []) => or_nil(list.pop_back()),
@@ -217,14 +219,15 @@ impl Content {
             }
             (Sorted(set), "ZREM", [_, ..]) => count(args, |member| set.remove(member).is_some()),
             (Sorted(set), "ZSCORE", [member]) => or_nil(set.get(member).map(f64::to_string)),
-            (Sorted(set), "ZRANK", [member]) => {
-                ranked(set).iter().position(|(it, _)| *it == member).map_or(Said::Nil, |rank| Said::Int(rank as i64))
-            }
+            (Sorted(set), "ZRANK", [member]) => by_score(set)
+                .iter()
+                .position(|(it, _)| *it == member)
+                .map_or(Reply::Nil, |rank| Reply::Int(rank as i64)),
             (Sorted(set), "ZRANGE", [first, last, options @ ..]) => {
-                range_reply(&ranked(set)[index_range(first, last, set.len())?], options)?
+                range_reply(&by_score(set)[index_range(first, last, set.len())?], options)?
             }
             (Sorted(set), "ZRANGEBYSCORE", [min, max, options @ ..]) => {
-                let (mut found, scores) = (ranked(set), score(min)?..=score(max)?);
+                let (mut found, scores) = (by_score(set), score(min)?..=score(max)?);
                 found.retain(|(_, score)| scores.contains(score));
                 range_reply(&found, options)?
             }
@@ -278,14 +281,14 @@ fn sum(value: Option<&Bytes>, n: i128) -> Outcome<i64> {
     i64::try_from(i128::from(value) + n).or(Err("ERR increment or decrement would overflow"))
 }
 
-fn or_nil(text: Option<impl AsRef<[u8]>>) -> Said {
-    text.map_or(Said::Nil, Said::text)
+fn or_nil(text: Option<impl AsRef<[u8]>>) -> Reply {
+    text.map_or(Reply::Nil, Reply::text)
 }
 
-fn strings(strings: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Said {
-    Said::List(strings.into_iter().map(Said::text).collect())
+fn strings(strings: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Reply {
+    Reply::List(strings.into_iter().map(Reply::text).collect())
 }
 
-fn count<T>(items: &[T], mut matches: impl FnMut(&T) -> bool) -> Said {
-    Said::Int(items.iter().filter(|item| matches(item)).count() as i64)
+fn count<T>(items: &[T], mut matches: impl FnMut(&T) -> bool) -> Reply {
+    Reply::Int(items.iter().filter(|item| matches(item)).count() as i64)
 }

@@ -20,12 +20,12 @@ pub struct Entry {
     /// The value.
     pub content: Content,
     /// The last millisecond in which the key exists.
-    pub until_ms: Option<i64>,
+    pub expires_at_ms: Option<i64>,
 }
 
 /// The keys and channels of one server.
 #[derive(Default)]
-pub struct Space {
+pub struct Keyspace {
     /// Includes expired keys until they are accessed.
     pub keys: BTreeMap<Bytes, Entry>,
     /// The server's time. The caller sets it before running a command.
@@ -35,7 +35,7 @@ pub struct Space {
     /// Whether the server is a replica.
     pub read_only: bool,
     /// Pairs of a channel and a subscribed connection.
-    pub listeners: Vec<(Bytes, u64)>,
+    pub subscriptions: Vec<(Bytes, u64)>,
     /// Pairs of a channel and a message that has not been delivered yet.
     pub published: Vec<(Bytes, Bytes)>,
     /// Pairs of a watched key and its connection. The key becomes `None` once it is modified.
@@ -66,20 +66,20 @@ impl Content {
 }
 
 /// Returns the members of a sorted set, ordered by score and then by name.
-pub fn ranked(members: &BTreeMap<Bytes, f64>) -> Vec<(&Bytes, f64)> {
+pub fn by_score(members: &BTreeMap<Bytes, f64>) -> Vec<(&Bytes, f64)> {
     let mut ranked: Vec<_> = members.iter().map(|(member, score)| (member, *score)).collect();
     ranked.sort_by(|a, b| a.1.total_cmp(&b.1));
     ranked
 }
 
-impl Space {
+impl Keyspace {
     pub(super) fn now_ms(&self) -> i64 {
         self.now_us / 1000
     }
 
     /// Returns the key's entry, unless it has expired.
     pub fn get(&mut self, key: &[u8]) -> Option<&mut Entry> {
-        if self.keys.get(key)?.until_ms.is_some_and(|until| until < self.now_ms()) {
+        if self.keys.get(key)?.expires_at_ms.is_some_and(|until| until < self.now_ms()) {
             self.keys.remove(key);
             self.mark_modified(key);
         }
@@ -105,14 +105,14 @@ impl Space {
     }
 
     /// Deletes all expired keys, so that setting the clock back cannot revive them.
-    pub fn sweep(&mut self) {
+    pub fn remove_expired(&mut self) {
         for key in self.keys.keys().cloned().collect::<Vec<_>>() {
             self.get(&key);
         }
     }
 
     /// Returns the connections that are subscribed to a channel.
-    pub fn listening<'a>(&'a self, channel: &'a [u8]) -> impl Iterator<Item = u64> + 'a {
-        self.listeners.iter().filter(move |(name, _)| name == channel).map(|(_, connection)| *connection)
+    pub fn subscribers<'a>(&'a self, channel: &'a [u8]) -> impl Iterator<Item = u64> + 'a {
+        self.subscriptions.iter().filter(move |(name, _)| name == channel).map(|(_, connection)| *connection)
     }
 }

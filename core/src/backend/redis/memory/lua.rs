@@ -1,7 +1,7 @@
 //! Runs scripts on an in-process server, with Lua 5.1 and Redis's rules for converting values.
 
-use super::keyspace::Space;
-use super::resp::{Bytes, Said};
+use super::keyspace::Keyspace;
+use super::resp::{Bytes, Reply};
 use mlua::{BString, Function, Lua, LuaOptions, StdLib, Value, Variadic};
 use std::collections::BTreeMap;
 
@@ -47,7 +47,7 @@ impl Default for Interpreter {
 impl Interpreter {
     fn new() -> mlua::Result<Interpreter> {
         let lua = Lua::new_with(StdLib::STRING | StdLib::TABLE | StdLib::MATH, LuaOptions::default())?;
-        lua.set_app_data(Space::default());
+        lua.set_app_data(Keyspace::default());
         let call = lua.create_function(|lua, command: Variadic<Value>| to_lua(lua, call(lua, &command)))?;
         let sha1hex = lua.create_function(|_, text: BString| Ok(BString::from(sha1(&text))))?;
         let run = lua.load(PRELUDE).call((call, sha1hex))?;
@@ -55,10 +55,10 @@ impl Interpreter {
     }
 
     /// Compiles a script and returns its hash.
-    pub fn load(&mut self, text: &[u8]) -> Result<Bytes, Said> {
+    pub fn load(&mut self, text: &[u8]) -> Result<Bytes, Reply> {
         if !self.hashes.contains_key(text) {
             let script = self.lua.load(text).set_name("@user_script").into_function();
-            let script = script.map_err(|error| Said::Error(format!("ERR Error compiling script: {error}")))?;
+            let script = script.map_err(|error| Reply::Error(format!("ERR Error compiling script: {error}")))?;
             self.compiled.insert(sha1(text), script);
             self.hashes.insert(text.to_vec(), sha1(text));
         }
@@ -66,7 +66,7 @@ impl Interpreter {
     }
 
     /// Runs a script that was loaded.
-    pub(super) fn run(&self, hash: &[u8], keys: &[Bytes], args: &[Bytes], keyspace: &mut Space) -> Said {
+    pub(super) fn run(&self, hash: &[u8], keys: &[Bytes], args: &[Bytes], keyspace: &mut Keyspace) -> Reply {
         let list = |items: &[Bytes]| self.lua.create_sequence_from(items.iter().cloned().map(BString::from));
         let run = || self.run.call((&self.compiled[hash], list(keys)?, list(args)?));
         with_keyspace(&self.lua, |borrowed| std::mem::swap(borrowed, keyspace));
@@ -77,11 +77,11 @@ impl Interpreter {
             Ok((false, message)) => message.to_string().unwrap_or_else(|error| format!("ERR {error}")),
             Err(error) => format!("ERR {error}"),
         };
-        Said::Error(format!("{message} script: {}", hash.escape_ascii()))
+        Reply::Error(format!("{message} script: {}", hash.escape_ascii()))
     }
 }
 
-fn with_keyspace<T>(lua: &Lua, action: impl FnOnce(&mut Space) -> T) -> T {
+fn with_keyspace<T>(lua: &Lua, action: impl FnOnce(&mut Keyspace) -> T) -> T {
     action(&mut lua.app_data_mut().expect("it is there from the start"))
 }
 
@@ -90,7 +90,7 @@ fn sha1(text: &[u8]) -> Bytes {
 }
 
 /// Implements `redis.pcall`.
-fn call(lua: &Lua, command: &[Value]) -> Said {
+fn call(lua: &Lua, command: &[Value]) -> Reply {
     let to_bytes = |value: &Value| match value {
         Value::String(text) => Some(text.as_bytes().to_vec()),
         Value::Integer(number) => Some(number.to_string().into_bytes()),
@@ -101,36 +101,36 @@ fn call(lua: &Lua, command: &[Value]) -> Said {
         Some([name, args @ ..]) => {
             with_keyspace(lua, |keyspace| keyspace.run(&String::from_utf8_lossy(name).to_ascii_uppercase(), args))
         }
-        _ => Said::Error("ERR Lua redis lib command arguments must be strings or integers".to_owned()),
+        _ => Reply::Error("ERR Lua redis lib command arguments must be strings or integers".to_owned()),
     }
 }
 
-fn to_lua(lua: &Lua, reply: Said) -> mlua::Result<Value> {
+fn to_lua(lua: &Lua, reply: Reply) -> mlua::Result<Value> {
     Ok(match reply {
-        Said::Nil => Value::Boolean(false),
-        Said::Int(number) => Value::Number(number as f64),
-        Said::Text(text) => Value::String(lua.create_string(text)?),
-        Said::Status(status) => Value::Table(lua.create_table_from([("ok", status)])?),
-        Said::Error(message) => Value::Table(lua.create_table_from([("err", message)])?),
-        Said::List(items) | Said::Push(items) => {
+        Reply::Nil => Value::Boolean(false),
+        Reply::Int(number) => Value::Number(number as f64),
+        Reply::Text(text) => Value::String(lua.create_string(text)?),
+        Reply::Status(status) => Value::Table(lua.create_table_from([("ok", status)])?),
+        Reply::Error(message) => Value::Table(lua.create_table_from([("err", message)])?),
+        Reply::List(items) | Reply::Push(items) => {
             let items: mlua::Result<Vec<_>> = items.into_iter().map(|item| to_lua(lua, item)).collect();
             Value::Table(lua.create_sequence_from(items?)?)
         }
     })
 }
 
-fn from_lua(value: &Value, depth: usize) -> Said {
+fn from_lua(value: &Value, depth: usize) -> Reply {
     match value {
-        Value::Boolean(true) => Said::Int(1),
-        Value::Integer(number) => Said::Int(*number as _),
-        Value::Number(number) => Said::Int(*number as i64),
-        Value::String(text) => Said::text(text.as_bytes()),
-        Value::Table(_) if depth == 0 => Said::Error("ERR reached lua stack limit".to_owned()),
+        Value::Boolean(true) => Reply::Int(1),
+        Value::Integer(number) => Reply::Int(*number as _),
+        Value::Number(number) => Reply::Int(*number as i64),
+        Value::String(text) => Reply::text(text.as_bytes()),
+        Value::Table(_) if depth == 0 => Reply::Error("ERR reached lua stack limit".to_owned()),
         Value::Table(table) => match (table.raw_get("err"), table.raw_get("ok")) {
-            (Ok(Value::String(message)), _) => Said::Error(message.to_string_lossy()),
-            (_, Ok(Value::String(status))) => Said::Status(status.to_string_lossy()),
-            _ => Said::List(table.sequence_values().flatten().map(|item| from_lua(&item, depth - 1)).collect()),
+            (Ok(Value::String(message)), _) => Reply::Error(message.to_string_lossy()),
+            (_, Ok(Value::String(status))) => Reply::Status(status.to_string_lossy()),
+            _ => Reply::List(table.sequence_values().flatten().map(|item| from_lua(&item, depth - 1)).collect()),
         },
-        _ => Said::Nil,
+        _ => Reply::Nil,
     }
 }

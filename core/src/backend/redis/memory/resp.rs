@@ -8,46 +8,48 @@ pub type Bytes = Vec<u8>;
 /// A RESP reply, or a pub/sub push message.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[allow(missing_docs)]
-pub enum Said {
+pub enum Reply {
     Nil,
     Int(i64),
     Text(Bytes),
     Status(String),
     Error(String),
-    List(Vec<Said>),
-    Push(Vec<Said>),
+    List(Vec<Reply>),
+    Push(Vec<Reply>),
 }
 
-impl Said {
+impl Reply {
     /// The status reply `OK`.
-    pub fn ok() -> Said {
-        Said::Status("OK".to_owned())
+    pub fn ok() -> Reply {
+        Reply::Status("OK".to_owned())
     }
 
     /// A bulk string.
-    pub fn text(text: impl AsRef<[u8]>) -> Said {
-        Said::Text(text.as_ref().to_vec())
+    pub fn text(text: impl AsRef<[u8]>) -> Reply {
+        Reply::Text(text.as_ref().to_vec())
     }
 
     /// Appends the encoded reply. Everything except a push uses RESP2, which is also valid RESP3.
     pub fn write(&self, out: &mut Bytes) {
         let _ = match self {
-            Said::Nil => write!(out, "$-1\r\n"),
-            Said::Int(number) => write!(out, ":{number}\r\n"),
-            Said::Status(line) => write!(out, "+{}\r\n", line.replace(['\r', '\n'], " ")),
-            Said::Error(line) => write!(out, "-{}\r\n", line.replace(['\r', '\n'], " ")),
-            Said::Text(bytes) => write!(out, "${}\r\n", bytes.len()).and(out.write_all(bytes)).and(write!(out, "\r\n")),
-            Said::List(items) => write!(out, "*{}\r\n", items.len()),
-            Said::Push(items) => write!(out, ">{}\r\n", items.len()),
+            Reply::Nil => write!(out, "$-1\r\n"),
+            Reply::Int(number) => write!(out, ":{number}\r\n"),
+            Reply::Status(line) => write!(out, "+{}\r\n", line.replace(['\r', '\n'], " ")),
+            Reply::Error(line) => write!(out, "-{}\r\n", line.replace(['\r', '\n'], " ")),
+            Reply::Text(bytes) => {
+                write!(out, "${}\r\n", bytes.len()).and(out.write_all(bytes)).and(write!(out, "\r\n"))
+            }
+            Reply::List(items) => write!(out, "*{}\r\n", items.len()),
+            Reply::Push(items) => write!(out, ">{}\r\n", items.len()),
         };
-        if let Said::List(items) | Said::Push(items) = self {
+        if let Reply::List(items) | Reply::Push(items) = self {
             items.iter().for_each(|item| item.write(out));
         }
     }
 }
 
 /// Removes the complete commands from the buffer and returns them, with their names in upper case.
-pub fn commands(buffer: &mut Bytes) -> Vec<Vec<Bytes>> {
+pub fn parse_commands(buffer: &mut Bytes) -> Vec<Vec<Bytes>> {
     let (mut parsed, mut rest) = (Vec::new(), &buffer[..]);
     while let Some((command, after)) = parse_command(rest) {
         parsed.push(command);

@@ -2,20 +2,20 @@
 
 use super::commands;
 use super::engine::Engine;
-use super::keyspace::Space;
+use super::keyspace::Keyspace;
 use super::lua::Interpreter;
-use super::resp::{self, Bytes, Said};
+use super::resp::{self, Bytes, Reply};
 use crate::error::Result;
 use crate::runtime::clock::{Clock, SystemClock};
 use crate::runtime::sync::Locked;
-use crate::runtime::{Lasting, PerProcess, Process};
+use crate::runtime::{PerProcess, Process, ProcessLocal};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 /// All in-process servers of one process. They share one Lua interpreter.
-pub(crate) struct Memory {
+pub(crate) struct MemoryServers {
     process: &'static Process,
     all: Mutex<(Interpreter, BTreeMap<String, Server>)>,
 }
@@ -25,7 +25,7 @@ pub(crate) struct Memory {
 pub(crate) struct Server {
     engine: Engine,
     /// The reply channel of each connection.
-    connections: BTreeMap<u64, UnboundedSender<Said>>,
+    connections: BTreeMap<u64, UnboundedSender<Reply>>,
     last_connection: u64,
     /// Commands that have not run yet, each with its connection. `None` marks that the connection was closed.
     pending: Vec<(u64, Option<Vec<Bytes>>)>,
@@ -36,16 +36,16 @@ pub(crate) struct Server {
     pub clock_ahead_us: i64,
 }
 
-impl Lasting for Memory {
-    fn lasts(&self) -> bool {
-        self.process.lasts()
+impl ProcessLocal for MemoryServers {
+    fn is_current(&self) -> bool {
+        self.process.is_current()
     }
 }
 
-impl Memory {
-    pub(crate) fn of(process: &'static Process) -> Result<&'static Memory> {
-        static MEMORY: PerProcess<Memory> = PerProcess::new();
-        Ok(MEMORY.get_or_init(|| Ok(Arc::new(Memory { process, all: Mutex::default() })))?)
+impl MemoryServers {
+    pub(crate) fn of(process: &'static Process) -> Result<&'static MemoryServers> {
+        static MEMORY: PerProcess<MemoryServers> = PerProcess::new();
+        Ok(MEMORY.get_or_init(|| Ok(Arc::new(MemoryServers { process, all: Mutex::default() })))?)
     }
 
     /// Applies `action` to the named server, and then runs its pending commands unless it is frozen.
@@ -79,7 +79,7 @@ impl Memory {
                 tokio::select! {
                     read = server_end.read_buf(&mut buffer) => {
                         let Ok(1..) = read else { break };
-                        let commands = resp::commands(&mut buffer).into_iter().map(|it| (connection, Some(it)));
+                        let commands = resp::parse_commands(&mut buffer).into_iter().map(|it| (connection, Some(it)));
                         self.with_server(&name, |server| server.pending.extend(commands));
                     }
                     reply = replies.recv() => {
@@ -99,9 +99,9 @@ impl Memory {
 
 impl Server {
     /// Returns the keyspace, with its clock set to the current time.
-    pub(crate) fn keyspace(&mut self) -> &mut Space {
-        self.engine.space.now_us = SystemClock.wall_us() as i64 + self.clock_ahead_us;
-        &mut self.engine.space
+    pub(crate) fn keyspace(&mut self) -> &mut Keyspace {
+        self.engine.keyspace.now_us = SystemClock.wall_us() as i64 + self.clock_ahead_us;
+        &mut self.engine.keyspace
     }
 
     fn run(&mut self, name: &str, lua: &mut Interpreter, connection: u64, command: &[Bytes]) {
@@ -109,21 +109,21 @@ impl Server {
             return;
         }
         if self.keyspace().keys.len() > 2 * self.keys_after_cleanup {
-            self.engine.space.sweep();
-            self.keys_after_cleanup = self.engine.space.keys.len();
+            self.engine.keyspace.remove_expired();
+            self.keys_after_cleanup = self.engine.keyspace.keys.len();
         }
         let reply = match (&command[0][..], &command[1..]) {
             // The server claims that it has never restarted, and that it has as many replicas as the client asks for.
-            (b"INFO", _) => Said::text(format!("run_id:{name:?}\nuptime_in_seconds:{}\nrole:master\n", u32::MAX)),
-            (b"WAIT", [replicas, _]) => Said::Int(commands::parse_int(replicas).unwrap_or_default()),
+            (b"INFO", _) => Reply::text(format!("run_id:{name:?}\nuptime_in_seconds:{}\nrole:master\n", u32::MAX)),
+            (b"WAIT", [replicas, _]) => Reply::Int(commands::parse_int(replicas).unwrap_or_default()),
             _ => self.engine.run(lua, connection, command),
         };
-        let evalsha_failed = matches!(reply, Said::Error(_)) && command[0] == b"EVALSHA";
+        let evalsha_failed = matches!(reply, Reply::Error(_)) && command[0] == b"EVALSHA";
         if self.replies_to_drop > 0 && is_application_request(command) && !evalsha_failed {
             self.replies_to_drop -= 1;
             self.disconnect(connection);
         }
-        let published = std::mem::take(&mut self.engine.space.published);
+        let published = std::mem::take(&mut self.engine.keyspace.published);
         let pushes = published.iter().flat_map(|(channel, message)| self.engine.pushes(channel, message));
         for (to, reply) in pushes.chain([(connection, reply)]) {
             self.connections.get(&to).map(|sender| sender.send(reply));
@@ -132,7 +132,7 @@ impl Server {
 
     fn disconnect(&mut self, connection: u64) {
         self.connections.remove(&connection);
-        self.engine.hang_up(connection);
+        self.engine.disconnect(connection);
     }
 }
 

@@ -4,8 +4,8 @@ use super::age::Age;
 use super::members::{Identity, Members};
 use super::roster::{self, Roster};
 use crate::backend::redis::connection::dial::Route;
-use crate::backend::redis::info::{self, Info, Run};
-use crate::backend::redis::reply::NODES;
+use crate::backend::redis::errors::CLUSTER_NODES_AS_QUORUM;
+use crate::backend::redis::info::{self, Info, RunId};
 use crate::backend::vote::Vote;
 use crate::error::backend::BackendError;
 use crate::net::url::Address;
@@ -54,8 +54,8 @@ enum Grace {
 }
 
 /// The result of identifying a server on a new connection. It takes effect in [`RestartGuard::on_connected`].
-pub(crate) struct Standing {
-    pub run: Option<Run>,
+pub(crate) struct Identification {
+    pub run: Option<RunId>,
     identity: Option<Identity>,
     /// Why the server cannot accept writes yet, if a request has revealed that.
     write_error: Option<BackendError>,
@@ -86,7 +86,7 @@ impl RestartGuard {
     }
 
     /// Marks the server as one that has just replaced another, and may lack the most recent locks.
-    pub(crate) fn of_successor(self) -> RestartGuard {
+    pub(crate) fn after_failover(self) -> RestartGuard {
         self.record_restart(BackendError::not_sent(IN_GRACE_PERIOD));
         self
     }
@@ -99,17 +99,17 @@ impl RestartGuard {
     }
 
     /// A server that is loading has restarted, and a replica may be promoted without the latest locks. Both get a grace period.
-    pub(crate) fn note_failure(&self, error: &BackendError) {
-        if error.read_only() {
+    pub(crate) fn on_error(&self, error: &BackendError) {
+        if error.is_from_replica() {
             self.members.on_replica_detected(self.index);
         }
-        if (error.read_only() || error.code == "LOADING") && matches!(*self.grace.locked(), Grace::Since(_)) {
+        if (error.is_from_replica() || error.code == "LOADING") && matches!(*self.grace.locked(), Grace::Since(_)) {
             self.record_restart(BackendError { maybe_applied: false, script_aborted: false, ..error.clone() });
         }
     }
 
     /// Waits until a grace period is pending. The caller then probes the server until it accepts writes.
-    pub(crate) async fn awaits_writes(&self) {
+    pub(crate) async fn wait_for_pending_grace(&self) {
         loop {
             let notified = self.grace_pending.notified();
             if matches!(*self.grace.locked(), Grace::Pending(_)) {
@@ -125,29 +125,29 @@ impl RestartGuard {
     }
 
     /// Records that the server has temporarily rejected a write.
-    pub(crate) fn rejects_writes(&self, error: BackendError) {
+    pub(crate) fn on_write_rejected(&self, error: BackendError) {
         *self.grace.locked() = Grace::Pending(BackendError { maybe_applied: false, ..error });
     }
 
     /// Whether the server must be identified again, now that it accepts writes. `late` means that it rejected the first probe.
-    pub(crate) fn needs_meeting(&self, late: bool) -> bool {
+    pub(crate) fn must_identify_again(&self, late: bool) -> bool {
         self.members.guarded
             && (late || matches!(&*self.grace.locked(), Grace::Pending(reason) if reason.is_temporary()))
     }
 
     /// Begins the grace period. If `late`, holders are notified again, because they may have tried to restore their locks too early.
-    pub(crate) fn accepts_writes(&self, late: bool) {
+    pub(crate) fn on_writable(&self, late: bool) {
         let now = SystemClock.now();
         *self.grace.locked() = Grace::Since(now);
         if late {
             self.restarted_at.store(now.0, Ordering::Release);
             self.holders_notified.store(false, Ordering::Release);
         }
-        self.tell();
+        self.notify_holders();
     }
 
-    pub(crate) fn note_kind(&self, info: &Info) {
-        self.is_cluster.store(info.cluster, Ordering::Relaxed);
+    pub(crate) fn record_cluster_mode(&self, info: &Info) {
+        self.is_cluster.store(info.is_cluster, Ordering::Relaxed);
     }
 
     /// Whether the server has reported that it is a cluster node.
@@ -156,33 +156,33 @@ impl RestartGuard {
     }
 
     /// Whether the server must be identified before a new connection is used. Otherwise the first request does not wait for that.
-    pub(crate) fn asks_first(&self) -> bool {
+    pub(crate) fn must_identify_first(&self) -> bool {
         self.members.guarded
             || self.confirms_replicas
             || self.members.is_quorum()
-            || self.changed().0 != 0
+            || self.restarted_at().0 != 0
             || self.members.was_identified(self.index)
     }
 
     /// Identifies the server on a new connection, which was opened through `route`. The caller must keep polling the connection's driver.
-    pub(crate) async fn meet(
+    pub(crate) async fn identify(
         &self,
         connection: &MultiplexedConnection,
         route: &Route,
         server: &str,
-    ) -> Result<Standing, BackendError> {
+    ) -> Result<Identification, BackendError> {
         let roster = OptionFuture::from(self.members.uses_rosters().then(|| self.read_roster(connection)));
-        let (info, roster) = tokio::join!(biased; info::ask(connection), roster);
+        let (info, roster) = tokio::join!(biased; info::fetch(connection), roster);
         let info = match info {
-            Ok(info) if !info.run.is_empty() => info,
+            Ok(info) if !info.run_id.is_empty() => info,
             Ok(_) => return self.unidentified("the server does not report its uptime", server),
             Err(error) if error.code.is_empty() || error.is_temporary() => return Err(error),
             Err(BackendError { cause, .. }) => return self.unidentified(&cause, server),
         };
         self.validate(&info, server)?;
-        let uptime = Age::now(info.up);
+        let uptime = Age::now(info.uptime);
         let (mut primary_age, mut write_error) = (uptime, None);
-        if self.members.guarded && info.promoted {
+        if self.members.guarded && info.was_promoted {
             primary_age = match timeout(BOOKKEEPING_TIME, self.since_promotion(&info, connection, route)).await {
                 Ok(Ok(age)) => Age::now(age),
                 Ok(Err(error)) => {
@@ -194,7 +194,7 @@ impl RestartGuard {
             };
         }
         let roster = match roster {
-            Some(Ok(roster)) => Some(roster.owned_by(&info.run)),
+            Some(Ok(roster)) => Some(roster.owned_by(&info.run_id)),
             Some(Err(error)) if error.code.is_empty() => return Err(error),
             Some(Err(error)) => {
                 self.warn_degraded(&error, roster::UNAVAILABLE, server);
@@ -203,8 +203,12 @@ impl RestartGuard {
             }
             None => None,
         };
-        let run = Some(Run::of(&info));
-        Ok(Standing { run, identity: Some(Identity { run: info.run, uptime, primary_age, roster }), write_error })
+        let run = Some(RunId::of(&info));
+        Ok(Identification {
+            run,
+            identity: Some(Identity { run: info.run_id, uptime, primary_age, roster }),
+            write_error,
+        })
     }
 
     async fn since_promotion(
@@ -216,8 +220,9 @@ impl RestartGuard {
         match info.since_promotion(connection, &self.prefix).await {
             // In a cluster, another node may own the key that records the promotion.
             Err(BackendError { redirect: Some(to), .. }) => {
-                let place = route.address.place.named(&to.host, to.port);
-                let (owner, driver) = route.to(Address { place, ..route.address.clone() }).dial_apart().await?;
+                let place = route.address.location.announced_node(&to.host, to.port);
+                let (owner, driver) =
+                    route.for_address(Address { location: place, ..route.address.clone() }).dial_dedicated().await?;
                 // The driver ends when the connection is dropped.
                 route.process.spawn(driver);
                 info.since_promotion(&owner, &self.prefix).await
@@ -228,7 +233,7 @@ impl RestartGuard {
 
     /// Rejects a server that this client cannot use, and warns if it may evict locks.
     fn validate(&self, info: &Info, server: &str) -> Result<(), BackendError> {
-        if let Some(policy) = &info.evicts
+        if let Some(policy) = &info.eviction_policy
             && !self.warned_eviction.swap(true, Ordering::Relaxed)
         {
             events::warn!(
@@ -237,11 +242,11 @@ impl RestartGuard {
                 "the server may evict locks when it runs out of memory: set maxmemory-policy to noeviction"
             );
         }
-        if info.cluster && self.members.is_quorum() {
-            return Err(BackendError::refused(NODES));
+        if info.is_cluster && self.members.is_quorum() {
+            return Err(BackendError::refused(CLUSTER_NODES_AS_QUORUM));
         }
-        self.note_kind(info);
-        if !self.members.reserve(self.index, &info.run) {
+        self.record_cluster_mode(info);
+        if !self.members.reserve(self.index, &info.run_id) {
             return Err(BackendError::refused(
                 "another URL of this client leads to the same server: a quorum needs independent servers, and the sentinels of one \
                  primary belong in one URL",
@@ -251,13 +256,13 @@ impl RestartGuard {
     }
 
     /// Handles a server that does not allow `INFO`, or reports no run ID.
-    fn unidentified(&self, cause: &str, server: &str) -> Result<Standing, BackendError> {
+    fn unidentified(&self, cause: &str, server: &str) -> Result<Identification, BackendError> {
         if self.members.strict {
             return Err(BackendError::refused(format!("restart_guard needs INFO (ACL permission +info), but {cause}")));
         }
         let message = "cannot detect restarts of the server: if it restarts without its data, two clients may hold the same lock; allow INFO";
         self.warn_degraded(&BackendError::refused(cause), message, server);
-        Ok(Standing { run: None, identity: None, write_error: None })
+        Ok(Identification { run: None, identity: None, write_error: None })
     }
 
     /// Warns, once per client and server, about a permanent error that weakens the guard.
@@ -268,7 +273,7 @@ impl RestartGuard {
     }
 
     /// Records that requests now go to the identified server.
-    pub(crate) fn adopt(&self, identification: Standing, server: &str) {
+    pub(crate) fn on_connected(&self, identification: Identification, server: &str) {
         if self.members.on_connected(self.index, identification.identity) {
             events::info!(server, "the server restarted or was replaced");
             self.record_restart(BackendError::not_sent(IN_GRACE_PERIOD));
@@ -278,7 +283,7 @@ impl RestartGuard {
         }
     }
 
-    pub(crate) fn disconnected(&self) {
+    pub(crate) fn on_disconnected(&self) {
         self.members.on_disconnected(self.index);
     }
 
@@ -287,7 +292,7 @@ impl RestartGuard {
     }
 
     /// Keeps this server's roster up to date, and never returns. Calls `reconnect` when the address may lead to another server by now.
-    pub(crate) async fn keep_roster(&self, connection: &MultiplexedConnection, server: &str, reconnect: impl Fn()) {
+    pub(crate) async fn maintain_roster(&self, connection: &MultiplexedConnection, server: &str, reconnect: impl Fn()) {
         // Read the roster often enough to notice a replacement well before other clients trust the new server.
         let interval = self.members.young_period / 4;
         let (mut changes, mut due) = (self.members.changes.subscribe(), Instant::now() + interval);
@@ -326,30 +331,30 @@ impl RestartGuard {
     }
 
     /// Notifies holders once per restart. Call it when the new connection is ready for use.
-    pub(crate) fn tell(&self) {
+    pub(crate) fn notify_holders(&self) {
         if !self.holders_notified.swap(true, Ordering::AcqRel) {
             (self.on_change)();
         }
     }
 
     /// When a restart or a replacement was last noticed; 0 for never.
-    pub(crate) fn changed(&self) -> Moment {
+    pub(crate) fn restarted_at(&self) -> Moment {
         Moment(self.restarted_at.load(Ordering::Acquire))
     }
 
     /// Fails if a request that may acquire a free lock must not be sent yet. Other requests have no `new_lease_ttl`.
-    pub(crate) fn admit(&self, new_lease_ttl: Option<Duration>) -> Result<(), BackendError> {
+    pub(crate) fn check_acquire(&self, new_lease_ttl: Option<Duration>) -> Result<(), BackendError> {
         let Some(ttl) = new_lease_ttl else { return Ok(()) };
         if self.members.strict
             && !self.members.is_quorum()
-            && let Some(left) = self.left()
+            && let Some(left) = self.young_for()
         {
             return Err(BackendError::not_sent(format!(
                 "restarted recently, perhaps without its locks: it grants locks again in {} s (restart_guard)",
                 left.as_secs_f64().ceil()
             )));
         }
-        if self.changed().0 == 0 {
+        if self.restarted_at().0 == 0 {
             return Ok(());
         }
         match &*self.grace.locked() {
@@ -367,7 +372,7 @@ impl RestartGuard {
     }
 
     /// How much longer the server is young.
-    pub(crate) fn left(&self) -> Option<Duration> {
+    pub(crate) fn young_for(&self) -> Option<Duration> {
         self.members.young_for(self.index)
     }
 }

@@ -12,5 +12,5 @@ mod guard;
 mod members;
 mod roster;
 
-pub(crate) use guard::{RestartGuard, Standing};
+pub(crate) use guard::{Identification, RestartGuard};
 pub(crate) use members::Members;

@@ -6,8 +6,8 @@
 //! the next writer adds back what a race has lost.
 
 use super::age::Age;
+use crate::backend::redis::errors::send_command;
 use crate::backend::redis::info;
-use crate::backend::redis::reply::answer;
 use crate::error::backend::BackendError;
 use crate::runtime::clock::{Clock, SystemClock};
 use redis::aio::MultiplexedConnection;
@@ -54,8 +54,9 @@ pub(super) struct Roster {
 impl Roster {
     pub(super) async fn read(connection: &MultiplexedConnection, key: &str) -> Result<Roster, BackendError> {
         let mut get = redis::cmd("GET");
-        let (value, clock) = tokio::join!(biased; answer(connection.clone(), get.arg(key)), info::clock(connection));
-        Ok(Roster::parse(&info::text(value?), u64::try_from(clock?.as_millis()).unwrap_or(u64::MAX)))
+        let (value, clock) =
+            tokio::join!(biased; send_command(connection.clone(), get.arg(key)), info::server_time(connection));
+        Ok(Roster::parse(&info::into_string(value?), u64::try_from(clock?.as_millis()).unwrap_or(u64::MAX)))
     }
 
     /// A malformed time counts as now.
@@ -105,7 +106,7 @@ impl Roster {
     pub(super) async fn write(&self, connection: &MultiplexedConnection, key: &str) -> Result<(), BackendError> {
         let mut set = redis::cmd("SET");
         set.arg(key).arg(self.serialize()).arg("EX").arg(TTL.as_secs());
-        answer(connection.clone(), &set).await.map(drop)
+        send_command(connection.clone(), &set).await.map(drop)
     }
 }
 

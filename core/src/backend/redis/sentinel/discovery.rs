@@ -34,7 +34,7 @@ impl Sentinels {
         let (polled, queries) = Default::default();
         let mut watch = Watch { name: name.to_owned(), roster: self.0.clone(), polled, queries };
         let location = watch.primary().await?;
-        let connector = hosts.current().filter(|current| current.address.place == location).unwrap_or_else(|| {
+        let connector = hosts.current().filter(|current| current.address.location == location).unwrap_or_else(|| {
             let connector = Arc::new(url.with_location(location.clone()));
             hosts.set_current(connector.clone());
             connector

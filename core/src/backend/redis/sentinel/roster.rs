@@ -44,7 +44,7 @@ impl Member {
     }
 
     fn location(&self) -> &Location {
-        &self.connector.address.place
+        &self.connector.address.location
     }
 
     fn primary(&self) -> Option<&Primary> {
@@ -57,7 +57,7 @@ impl Member {
             Some(Ok(None)) => Opinion::Abstains,
             _ if !self.awaited => Opinion::Abstains,
             None => Opinion::Pending,
-            Some(Err(error)) if error.permanent || tcp::is_refused(error) || dns::is_unknown(error) => {
+            Some(Err(error)) if error.permanent || tcp::is_refused(error) || dns::is_unresolved(error) => {
                 Opinion::Abstains
             }
             Some(Err(_)) => Opinion::Silent,

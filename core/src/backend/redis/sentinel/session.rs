@@ -67,7 +67,7 @@ impl Session {
                 return Ok((open, report));
             }
             let (connection, driver) = self.connector.connect_sentinel().await?;
-            let driver = self.connector.process.tasks.start(driver);
+            let driver = self.connector.process.executor.spawn(driver);
             let mut open =
                 OpenConnection { connection, _driver: driver, id: None, denies_details: false, listed: None };
             let report = self.query_on(&mut open).await?;
@@ -144,7 +144,7 @@ impl Session {
     }
 
     fn tcp_location(&self, host: String, port: &str) -> Option<Location> {
-        Some(Location::Tcp { host, port: port.parse().ok()?, tls: self.connector.address.tls() })
+        Some(Location::Tcp { host, port: port.parse().ok()?, tls: self.connector.address.uses_tls() })
     }
 }
 

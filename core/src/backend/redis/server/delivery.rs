@@ -17,7 +17,7 @@ impl Inner {
             return;
         }
         let delivery = self.start_delivery(call, retry_for);
-        let pending = (self.background.begin(), self.process.pending.begin());
+        let pending = (self.background.enter(), self.process.background.enter());
         self.process.spawn(async move {
             let _pending = pending;
             delivery.await
@@ -47,7 +47,7 @@ impl Inner {
         mut first: Option<Session>,
         retry_for: Duration,
     ) -> Option<BackendError> {
-        let command = call.full();
+        let command = call.with_source();
         let deadline = Instant::now() + retry_for;
         let mut changes = self.state.subscribe();
         loop {

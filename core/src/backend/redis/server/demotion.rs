@@ -4,7 +4,7 @@
 //! primary, be dropped from the new primary's queues as dead, and come back in random order. So the first client whose write is
 //! rejected notifies all clients that are subscribed on the old primary.
 
-use crate::backend::redis::{connection::OnMessage, errors::answer, reply::text, scan::pattern};
+use crate::backend::redis::{connection::OnMessage, errors::send_command, reply::text, scan::pattern};
 use crate::runtime::sync::Locked;
 use redis::aio::MultiplexedConnection;
 use redis::{Pipeline, Value};
@@ -68,7 +68,7 @@ impl Demotion {
         let publish = async {
             let mut list = redis::cmd("PUBSUB");
             list.arg("CHANNELS").arg(pattern(&self.channel_prefix));
-            let Ok(Value::Array(channels)) = answer(connection.clone(), &list).await else { return false };
+            let Ok(Value::Array(channels)) = send_command(connection.clone(), &list).await else { return false };
             let mut notices = Pipeline::with_capacity(channels.len());
             for channel in channels.iter().filter_map(text) {
                 notices.cmd("PUBLISH").arg(channel).arg(NOTICE);

@@ -83,21 +83,21 @@ impl Link for Server {
         Box::pin(async move { inner.run(&call).await.inspect_err(|_| inner.failures.add(1)) })
     }
 
-    fn settle(&self, call: Arc<Call>, retry_for: Duration) {
+    fn run_in_background(&self, call: Arc<Call>, retry_for: Duration) {
         self.0.deliver_in_background(call, retry_for);
     }
 
-    fn exclusive(&self, _key: &str, fresh: bool, wait: Duration) -> Response<DedicatedConnection> {
+    fn dedicated_connection(&self, _key: &str, fresh: bool, wait: Duration) -> Response<DedicatedConnection> {
         let inner = self.0.start().clone();
         Box::pin(async move { inner.dedicated(fresh, wait).await })
     }
 
     fn subscribe(&self, channel: &str, _key: &str) -> Subscription {
-        self.0.start().subscriptions.listen(channel)
+        self.0.start().subscriptions.add_subscriber(channel)
     }
 
     fn join_subscription(&self, channel: &str, _key: &str) -> Option<Subscription> {
-        self.0.subscriptions.join(channel)
+        self.0.subscriptions.join_if_confirmed(channel)
     }
 
     fn scan(&self, prefix: String) -> Response<Scanned> {
@@ -113,7 +113,7 @@ impl Link for Server {
     }
 
     fn timeout(&self) -> Duration {
-        self.0.timeouts.healthy()
+        self.0.timeouts.when_healthy()
     }
 
     fn ping(&self, timeout: Duration) -> Response<Pong> {
@@ -127,19 +127,19 @@ impl Link for Server {
 
     fn flushed(&self) -> BoxFuture<'static, ()> {
         let inner = self.0.clone();
-        Box::pin(async move { inner.background.over().await })
+        Box::pin(async move { inner.background.wait().await })
     }
 
     fn unregister(&self) -> BoxFuture<'static, ()> {
         let (inner, session) = (self.0.clone(), self.0.session());
         Box::pin(async move {
-            inner.registration.end();
+            inner.registration.stop();
             let delete = Call::command("DEL", &[inner.registration.key()], Vec::new());
             let mut changes = inner.state.subscribe();
             if inner.started.load(Ordering::Relaxed) {
                 tokio::select! {
                     biased;
-                    _ = inner.deliver(&delete, session, inner.timeouts.call()) => {}
+                    _ = inner.deliver(&delete, session, inner.timeouts.request()) => {}
                     _ = changes.wait_for(|state| matches!(state, State::Down(_))) => {}
                 }
             }
@@ -152,7 +152,7 @@ impl Link for Server {
     }
 
     fn restarted_at(&self) -> Moment {
-        self.0.guard.changed()
+        self.0.guard.restarted_at()
     }
 
     fn vote(&self, sent: Moment) -> Vote {

@@ -4,7 +4,7 @@
 //! rejected AUTH leaves the connection as it was.
 
 use super::state::Inner;
-use crate::backend::redis::errors::answer;
+use crate::backend::redis::errors::send_command;
 use crate::net::credentials::CredentialCache;
 use crate::runtime::events;
 use redis::aio::MultiplexedConnection;
@@ -20,7 +20,7 @@ impl Inner {
                 continue;
             }
             let login = self.route.login(credentials.as_ref());
-            match answer(connection.clone(), redis::cmd("AUTH").arg(login.username).arg(login.password)).await {
+            match send_command(connection.clone(), redis::cmd("AUTH").arg(login.username).arg(login.password)).await {
                 Ok(_) => (accepted, has_warned) = (credentials.clone(), false),
                 Err(error) if !error.code.is_empty() && !std::mem::replace(&mut has_warned, true) => {
                     events::warn!(server = %self.address, cause = %error.cause, "the server rejected the new credentials");

@@ -2,11 +2,11 @@
 
 use super::state::{Inner, Session, State};
 use crate::backend::redis::connection::{Connected, HANDSHAKE_TIMEOUT, closed_by_server};
-use crate::backend::redis::{errors::answer, restart_guard::Standing, script::Call};
+use crate::backend::redis::{errors::send_command, restart_guard::Identification, script::Call};
 use crate::backend::registration;
-use crate::backend::subscriptions::generation;
+use crate::backend::subscriptions::next_generation;
 use crate::error::backend::BackendError;
-use crate::net::adaptive_timeout::FIRST_CONTACT;
+use crate::net::adaptive_timeout::FIRST_CONNECT_TIMEOUT;
 use crate::runtime::events;
 use crate::runtime::executor::Task;
 use futures_util::FutureExt;
@@ -24,7 +24,7 @@ pub(super) const BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Dur
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A connection, and the identity of its server if the restart guard needed that first.
-type Identified = (Connected, Option<Standing>);
+type Identified = (Connected, Option<Identification>);
 
 impl Inner {
     /// Spawns the connection task, unless it is running.
@@ -81,10 +81,10 @@ impl Inner {
             cache.get().await?;
         }
         let mut dialling = pin!(self.dial_and_identify());
-        if let Ok(dialled) = timeout(FIRST_CONTACT, &mut dialling).await {
+        if let Ok(dialled) = timeout(FIRST_CONNECT_TIMEOUT, &mut dialling).await {
             return dialled;
         }
-        self.mark_down(down_since, self.connect_timeout_error(FIRST_CONTACT));
+        self.mark_down(down_since, self.connect_timeout_error(FIRST_CONNECT_TIMEOUT));
         dialling.await
     }
 
@@ -93,12 +93,12 @@ impl Inner {
         let mut retries = 0;
         loop {
             let mut connected = self.route.dial().await?;
-            if !self.guard.asks_first() {
+            if !self.guard.must_identify_first() {
                 return Ok((connected, None));
             }
             let identity = tokio::select! {
                 biased;
-                identity = self.guard.meet(&connected.connection, &self.route, &self.address) => identity,
+                identity = self.guard.identify(&connected.connection, &self.route, &self.address) => identity,
                 () = &mut connected.driver => Err(closed_by_server()),
                 () = sleep(HANDSHAKE_TIMEOUT) => return Err(BackendError::not_sent("the server does not answer INFO")),
             };
@@ -118,7 +118,7 @@ impl Inner {
             let message = crate::error::summary::connect_failure(&self.address, &error.cause);
             events::warn!(server = %self.address, cause = %error.cause, "{message}");
         }
-        self.guard.disconnected();
+        self.guard.on_disconnected();
         self.set_state(State::Down(BackendError { maybe_applied: false, ..error }));
     }
 
@@ -127,9 +127,10 @@ impl Inner {
         let mut closed = self.state.subscribe();
         loop {
             let (Connected { connection, driver, protocol, round_trip }, standing) = connected;
-            self.timeouts.measured(round_trip);
-            let mut driver_task = self.process.tasks.start(driver);
-            let session = Session::new(connection, generation(), standing.as_ref().and_then(|standing| standing.run));
+            self.timeouts.set_round_trip(round_trip);
+            let mut driver_task = self.process.executor.spawn(driver);
+            let session =
+                Session::new(connection, next_generation(), standing.as_ref().and_then(|standing| standing.run));
             let serving = self.serve(&session, protocol, standing);
             let unresponsive;
             (connected, unresponsive) = tokio::select! {
@@ -229,7 +230,7 @@ impl Inner {
         // The server may have seemed unresponsive because its latency has increased.
         let began = Instant::now();
         if let Ok(Ok(_)) = timeout(PROBE_INTERVAL, old.send_packed_command(&ping)).await {
-            self.timeouts.measured(began.elapsed());
+            self.timeouts.set_round_trip(began.elapsed());
         }
         session.note_reply();
         if warned.into_inner() {
@@ -243,18 +244,18 @@ impl Inner {
         self: &Arc<Inner>,
         session: &Session,
         protocol: ProtocolVersion,
-        standing: Option<Standing>,
+        standing: Option<Identification>,
     ) -> Vec<Task<()>> {
         // The previous connection may have confirmed a subscription after it was found broken.
-        self.subscriptions.forget_connection();
+        self.subscriptions.connection_lost();
         let mut tasks = Vec::new();
         if let Some(standing) = standing {
-            self.guard.adopt(standing, &self.address);
+            self.guard.on_connected(standing, &self.address);
         } else {
             let (inner, connection) = (self.clone(), session.connection.clone());
-            tasks.push(self.process.tasks.start(async move {
-                if let Ok(standing) = inner.guard.meet(&connection, &inner.route, &inner.address).await {
-                    inner.guard.adopt(standing, &inner.address);
+            tasks.push(self.process.executor.spawn(async move {
+                if let Ok(standing) = inner.guard.identify(&connection, &inner.route, &inner.address).await {
+                    inner.guard.on_connected(standing, &inner.address);
                 }
                 inner.notify_observer();
             }));
@@ -264,25 +265,25 @@ impl Inner {
             let (connection, registration) = (&connection, &inner.registration);
             let set = Call::command("SET", &[registration.key()], vec![]);
             let set = set.with((&registration.text, "PX", registration::TTL.as_millis()));
-            registration.keep(&inner.address, || answer(connection.clone(), set.short())).await
+            registration.maintain(&inner.address, || send_command(connection.clone(), set.by_hash())).await
         });
         // The registration is sent before any call, so that no client holds a lock without being registered.
         if (&mut registering).now_or_never().is_none() {
-            tasks.push(self.process.tasks.start(registering));
+            tasks.push(self.process.executor.spawn(registering));
         }
         self.set_state(State::Up(session.clone()));
         let (inner, connection) = (self.clone(), session.connection.clone());
-        tasks.push(self.process.tasks.start(async move { inner.run_restart_guard(&connection).await }));
+        tasks.push(self.process.executor.spawn(async move { inner.run_restart_guard(&connection).await }));
         if let Some(cache) = self.route.credentials.clone() {
             let (inner, connection) = (self.clone(), session.connection.clone());
-            tasks.push(self.process.tasks.start(async move { inner.reauthenticate(&connection, &cache).await }));
+            tasks.push(self.process.executor.spawn(async move { inner.reauthenticate(&connection, &cache).await }));
         }
-        self.guard.tell();
+        self.guard.notify_holders();
         self.notify_observer();
         let (inner, connection) = (self.clone(), session.connection.clone());
         let subscribing =
             async move { inner.subscriptions.serve(&connection, protocol, generation, &inner.route.pushes).await };
-        tasks.push(self.process.tasks.start(subscribing));
+        tasks.push(self.process.executor.spawn(subscribing));
         tasks
     }
 }

@@ -14,33 +14,34 @@ impl Inner {
     pub(super) async fn run_restart_guard(&self, connection: &MultiplexedConnection) {
         let grace = async {
             loop {
-                self.guard.awaits_writes().await;
+                self.guard.wait_for_pending_grace().await;
                 let late = self.await_writes(connection).await;
-                self.guard.accepts_writes(late);
+                self.guard.on_writable(late);
             }
         };
         tokio::select! {
             biased;
             () = grace => {}
-            () = self.guard.keep_roster(connection, &self.address, || self.demotion.noticed.notify_one()) => {}
+            () = self.guard.maintain_roster(connection, &self.address, || self.demotion.noticed.notify_one()) => {}
         }
     }
 
     /// Waits until the server is not loading, not a replica, and its cluster is up. Returns whether that took more than one probe.
     async fn await_writes(&self, connection: &MultiplexedConnection) -> bool {
-        let (probe, began) = (Call::command("DEL", &[&self.guard.probe_key()], Vec::new()).unhurried(), Instant::now());
+        let (probe, began) =
+            (Call::command("DEL", &[&self.guard.probe_key()], Vec::new()).in_background(), Instant::now());
         let mut late = false;
         loop {
             match self.run(&probe).await {
-                Err(error) if error.is_temporary() => self.guard.rejects_writes(error),
+                Err(error) if error.is_temporary() => self.guard.on_write_rejected(error),
                 Err(error) if error.code.is_empty() => {}
                 // Any other error, such as a redirect, comes from a server that is ready.
-                _ if !self.guard.needs_meeting(late) => return late,
+                _ if !self.guard.must_identify_again(late) => return late,
                 // The server may have been promoted meanwhile, and can now answer the queries that it rejected before.
                 _ => {
-                    let identify = self.guard.meet(connection, &self.route, &self.address);
+                    let identify = self.guard.identify(connection, &self.route, &self.address);
                     if let Ok(Ok(standing)) = timeout(HANDSHAKE_TIMEOUT, identify).await {
-                        self.guard.adopt(standing, &self.address);
+                        self.guard.on_connected(standing, &self.address);
                         return true;
                     }
                 }

@@ -7,8 +7,8 @@ use crate::backend::redis::{info, sentinel};
 use crate::backend::redis::{reply::Reply, reply_shape::Shape, script::Call};
 use crate::backend::reply::Pong;
 use crate::error::backend::BackendError;
-use crate::net::adaptive_timeout::FIRST_CONTACT;
-use crate::runtime::timeout::travel;
+use crate::net::adaptive_timeout::FIRST_CONNECT_TIMEOUT;
+use crate::runtime::timeout::transfer_time;
 use redis::{Pipeline, RedisResult, Value};
 use std::pin::pin;
 use std::sync::atomic::Ordering;
@@ -21,7 +21,7 @@ impl Inner {
     /// Lets a call that finds no connection wait for the credential provider first, unless the program has set `server_timeout`. A cloud
     /// SDK can need seconds for its first token.
     async fn await_credentials(&self) {
-        if let Some(cache) = self.route.credentials.as_ref().filter(|_| !self.timeouts.is_hard())
+        if let Some(cache) = self.route.credentials.as_ref().filter(|_| !self.timeouts.is_fixed())
             && self.ready().is_none()
         {
             let _ = Box::pin(cache.get()).await;
@@ -37,31 +37,34 @@ impl Inner {
         };
         let _permit = if is_unavailable { None } else { self.in_flight.acquire().await.ok() };
         let began = Instant::now();
-        let allowance = travel(call.bytes()) + self.timeouts.behind(MAX_IN_FLIGHT - self.in_flight.available_permits());
-        let timeout = self.timeouts.of(call.takes, call.unhurried);
+        let allowance = transfer_time(call.payload_size())
+            + self.timeouts.in_flight_allowance(MAX_IN_FLIGHT - self.in_flight.available_permits());
+        let timeout = self.timeouts.for_request(call.new_lease_ttl, call.background);
         let mut deadline = began + timeout + allowance;
-        let (mut sent, mut eval) = (false, self.lacks_evalsha.load(Ordering::Relaxed).then(|| call.full()));
+        let (mut sent, mut eval) = (false, self.lacks_evalsha.load(Ordering::Relaxed).then(|| call.with_source()));
         // A call that cannot be resent needs a connection that is known to be alive, so a stale one is checked with PING first.
-        let mut is_verified = !call.once;
+        let mut is_verified = !call.at_most_once;
         loop {
             let ready = match self.ready() {
                 Some(ready) => ready,
                 None => {
-                    let ready = self.wait_for_session(began, self.timeouts.connection()).await;
-                    deadline = Instant::now() + self.timeouts.after_connection(began.elapsed()) + allowance;
+                    let ready = self.wait_for_session(began, self.timeouts.connect()).await;
+                    deadline = Instant::now() + self.timeouts.after_connect(began.elapsed()) + allowance;
                     ready
                 }
             };
             let mut session =
                 ready.map_err(|error| BackendError { maybe_applied: error.maybe_applied || sent, ..error })?;
-            self.guard.admit(call.takes).map_err(|error| BackendError { maybe_applied: sent, ..error })?;
+            self.guard
+                .check_acquire(call.new_lease_ttl)
+                .map_err(|error| BackendError { maybe_applied: sent, ..error })?;
             let replies = session.health.replies();
             let is_ping = !is_verified && session.is_stale(&self.timeouts);
-            let command = if is_ping { &redis::cmd("PING") } else { eval.as_ref().unwrap_or(call.short()) };
+            let command = if is_ping { &redis::cmd("PING") } else { eval.as_ref().unwrap_or(call.by_hash()) };
             match self.exchange(&mut session, command, timeout, deadline).await {
                 None => {
                     self.note_timeout(&session, began, replies);
-                    let error = self.timeouts.silent(timeout + allowance);
+                    let error = self.timeouts.no_reply_error(timeout + allowance);
                     return Err(BackendError { maybe_applied: error.maybe_applied && !is_ping, ..error });
                 }
                 Some(reply) if is_ping => match self.check_reply(&session, Shape::of_command("PING"), reply) {
@@ -77,16 +80,16 @@ impl Inner {
                 Some(reply) => match self.check_reply(&session, call.shape(), reply) {
                     Outcome::Value(value) => {
                         session.note_reply();
-                        if self.timeouts.far() {
-                            self.timeouts.answered(began.elapsed());
+                        if self.timeouts.is_distant() {
+                            self.timeouts.record_reply(began.elapsed());
                         }
-                        return Ok(Reply { value, resent: sent, run: session.run_id });
+                        return Ok(Reply { value, resent: sent, run_id: session.run_id });
                     }
                     Outcome::NoScript(_) if eval.is_some() => return Err(BackendError::outcome_unknown(NO_SCRIPTING)),
                     Outcome::NoScript(lacks_evalsha) => {
                         session.note_reply();
                         self.lacks_evalsha.fetch_or(lacks_evalsha, Ordering::Relaxed);
-                        eval = Some(call.full());
+                        eval = Some(call.with_source());
                     }
                     // The token has expired, and the server has kept the connection open: log in on a new one.
                     Outcome::Failed(error) if error.code == "NOAUTH" && self.route.credentials.is_some() => {
@@ -102,10 +105,10 @@ impl Inner {
                     Outcome::Disconnected => {
                         sent = true;
                         self.note_disconnect(&session);
-                        if call.once {
+                        if call.at_most_once {
                             return Err(connection_lost());
                         }
-                        deadline = deadline.max(Instant::now() + self.timeouts.after_connection(began.elapsed()));
+                        deadline = deadline.max(Instant::now() + self.timeouts.after_connect(began.elapsed()));
                     }
                 },
             }
@@ -113,20 +116,20 @@ impl Inner {
     }
 
     pub(super) async fn run_asking(&self, call: &Call) -> Result<Reply, BackendError> {
-        let mut session = self.wait_for_session(Instant::now(), self.timeouts.connection()).await?;
-        self.guard.admit(call.takes)?;
-        let timeout = self.timeouts.call() + travel(call.bytes());
+        let mut session = self.wait_for_session(Instant::now(), self.timeouts.connect()).await?;
+        self.guard.check_acquire(call.new_lease_ttl)?;
+        let timeout = self.timeouts.request() + transfer_time(call.payload_size());
         // Both go in one write, because ASKING applies to the next command on the connection, whoever sends it.
         let mut pipeline = Pipeline::with_capacity(2);
-        pipeline.add_command(redis::cmd("ASKING")).add_command(call.full());
+        pipeline.add_command(redis::cmd("ASKING")).add_command(call.with_source());
         let reply = session.connection.send_packed_commands(&pipeline, 0, 2);
-        let Some(reply) = self.process.until(Instant::now() + timeout, reply).await else {
-            return Err(self.timeouts.silent(timeout));
+        let Some(reply) = self.process.timeout_at(Instant::now() + timeout, reply).await else {
+            return Err(self.timeouts.no_reply_error(timeout));
         };
         match self.check_reply(&session, call.shape(), reply.map(|mut values| values.pop().unwrap_or(Value::Nil))) {
             Outcome::Value(value) => {
                 session.note_reply();
-                Ok(Reply { value, resent: false, run: session.run_id })
+                Ok(Reply { value, resent: false, run_id: session.run_id })
             }
             Outcome::Failed(error) => Err(error),
             Outcome::NoScript(_) => Err(BackendError::outcome_unknown(NO_SCRIPTING)),
@@ -145,10 +148,11 @@ impl Inner {
     ) -> Option<RedisResult<Value>> {
         let (began, mut seen) = (Instant::now(), session.health.replies());
         let is_stale = session.is_stale(&self.timeouts);
-        let overdue_after = if is_stale { Some(self.timeouts.doubt()) } else { self.timeouts.doubt_in_use(timeout) };
+        let overdue_after =
+            if is_stale { Some(self.timeouts.probe_delay()) } else { self.timeouts.probe_delay_when_busy(timeout) };
         let mut reply = pin!(session.connection.send_packed_command(command));
         if let Some(delay) = overdue_after {
-            if let Some(reply) = self.process.until(began + delay, reply.as_mut()).await {
+            if let Some(reply) = self.process.timeout_at(began + delay, reply.as_mut()).await {
                 return Some(reply);
             }
             if session.health.replies() == seen {
@@ -157,11 +161,11 @@ impl Inner {
             }
         }
         loop {
-            if let Some(reply) = self.process.until(deadline, reply.as_mut()).await {
+            if let Some(reply) = self.process.timeout_at(deadline, reply.as_mut()).await {
                 return Some(reply);
             }
             let replies = session.health.replies();
-            if replies == seen || !self.timeouts.waits_behind_others(timeout, began.elapsed()) {
+            if replies == seen || !self.timeouts.may_keep_waiting(timeout, began.elapsed()) {
                 return None;
             }
             seen = replies;
@@ -172,11 +176,11 @@ impl Inner {
     pub(super) async fn dedicated(&self, fresh: bool, wait: Duration) -> Result<DedicatedConnection, BackendError> {
         self.await_credentials().await;
         // Fail early if the shared connection shows that the server is unreachable.
-        self.wait_for_session(Instant::now(), self.timeouts.connection()).await?;
-        let timeout = self.timeouts.connection().max(FIRST_CONTACT);
+        self.wait_for_session(Instant::now(), self.timeouts.connect()).await?;
+        let timeout = self.timeouts.connect().max(FIRST_CONNECT_TIMEOUT);
         let dial = async {
             let timed_out = |_| BackendError::not_sent(format!("no connection within {} ms", timeout.as_millis()));
-            tokio::time::timeout(timeout, self.route.dial_apart()).await.map_err(timed_out)?
+            tokio::time::timeout(timeout, self.route.dial_dedicated()).await.map_err(timed_out)?
         };
         self.pool.take(self.process, &self.timeouts, wait, fresh, dial).await
     }
@@ -194,7 +198,7 @@ impl Inner {
             match reply.ok().flatten() {
                 None => {
                     // This counts like the timeout of a call: a readiness probe alone must be able to detect a dead connection.
-                    if timeout >= self.timeouts.healthy() {
+                    if timeout >= self.timeouts.when_healthy() {
                         self.note_timeout(&session, sent, replies);
                     }
                     return Err(BackendError::timed_out(timeout));
@@ -202,13 +206,13 @@ impl Inner {
                 Some(Ok(Value::ServerError(error))) => return Err(classify(&error.into())),
                 Some(Ok(_)) => {
                     let round_trip = sent.elapsed();
-                    self.timeouts.answered(round_trip);
+                    self.timeouts.record_reply(round_trip);
                     let info = timeout_at(deadline, info::fetch_role(&session.connection)).await.unwrap_or_default();
-                    self.guard.note_kind(&info);
+                    self.guard.record_cluster_mode(&info);
                     if info.role == "sentinel" {
                         return Err(sentinel::not_a_data_server());
                     }
-                    return Ok(Pong { round_trip, role: info.role, guarded: self.guard.left() });
+                    return Ok(Pong { round_trip, role: info.role, guarded: self.guard.young_for() });
                 }
                 // A new connection may be ready in time.
                 Some(Err(_)) => self.note_disconnect(&session),

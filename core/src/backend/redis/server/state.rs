@@ -3,7 +3,7 @@
 use super::demotion::Demotion;
 use crate::backend::redis::connection::{dedicated::Pool, dial::Route};
 use crate::backend::redis::reply_shape::{self, Shape};
-use crate::backend::redis::{connection::Connector, errors::Outcome, info::Run, restart_guard::RestartGuard};
+use crate::backend::redis::{connection::Connector, errors::Outcome, info::RunId, restart_guard::RestartGuard};
 use crate::backend::registration::Registration;
 use crate::backend::setup::Setup;
 use crate::backend::subscriptions::Subscriptions;
@@ -66,7 +66,7 @@ pub(super) enum State {
 pub(super) struct Session {
     pub connection: MultiplexedConnection,
     pub generation: u64,
-    pub run_id: Option<Run>,
+    pub run_id: Option<RunId>,
     opened: Instant,
     pub health: Arc<Health>,
 }
@@ -93,7 +93,7 @@ impl Health {
 }
 
 impl Session {
-    pub(super) fn new(connection: MultiplexedConnection, generation: u64, run_id: Option<Run>) -> Session {
+    pub(super) fn new(connection: MultiplexedConnection, generation: u64, run_id: Option<RunId>) -> Session {
         let health = Arc::new(Health { last_reply: AtomicU64::new(SystemClock.now().0), ..Health::default() });
         Session { connection, generation, run_id, opened: Instant::now(), health }
     }
@@ -105,7 +105,7 @@ impl Session {
     /// Whether the connection has been idle for so long that it may have died unnoticed. This process or machine may have been
     /// suspended, and a gateway may have dropped the connection.
     pub(super) fn is_stale(&self, timeouts: &AdaptiveTimeout) -> bool {
-        SystemClock.now().since(Moment(self.health.last_reply.load(Ordering::Relaxed))) > timeouts.rest()
+        SystemClock.now().since(Moment(self.health.last_reply.load(Ordering::Relaxed))) > timeouts.idle_threshold()
     }
 
     pub(super) fn note_reply(&self) {
@@ -122,7 +122,7 @@ impl Inner {
         // Dedicated connections are not re-authenticated, so they must not outlive a token.
         let max_age = connector.credentials.as_ref().map(|_| REFRESH_EVERY);
         Inner {
-            address: connector.address.place.to_string(),
+            address: connector.address.location.to_string(),
             process: connector.process,
             route: Route::new(connector),
             timeouts: AdaptiveTimeout::new(&setup.settings),
@@ -168,8 +168,8 @@ impl Inner {
             let is_current = matches!(state, State::Up(live) if live.generation == session.generation);
             if is_current {
                 *state = State::Connecting;
-                self.subscriptions.forget_connection();
-                self.guard.disconnected();
+                self.subscriptions.connection_lost();
+                self.guard.on_disconnected();
             }
             is_current
         });
@@ -250,14 +250,14 @@ impl Inner {
 
     /// Explains why there is no connection after `timeout`.
     pub(super) fn connect_timeout_error(&self, timeout: Duration) -> BackendError {
-        let delay = self.route.credentials.as_ref().and_then(|cache| cache.delay());
-        delay.unwrap_or_else(|| self.timeouts.unconnected(timeout))
+        let delay = self.route.credentials.as_ref().and_then(|cache| cache.pending_error());
+        delay.unwrap_or_else(|| self.timeouts.not_connected_error(timeout))
     }
 
     /// Records an error reply. If it comes from a replica, the connection task starts to look for the primary.
     pub(super) fn note_error(&self, error: &BackendError) {
-        self.guard.note_failure(error);
-        if error.read_only() {
+        self.guard.on_error(error);
+        if error.is_from_replica() {
             if !self.demotion.warned.swap(true, Ordering::Relaxed) {
                 events::warn!(server = %self.address, "the server is a replica: looking for the new primary");
             }

@@ -5,36 +5,36 @@ mod parameters;
 #[cfg(test)]
 mod tests;
 
-use super::address::{Address, Kind, Location, StoreUrl, TlsMode};
+use super::address::{Address, DatabaseKind, DatabaseUrl, Location, TlsMode};
 use super::common::{NO_UNIX, Overrides, Reason, UNESCAPED, decode, parse_server};
 use crate::runtime::sys::UNIX_SOCKETS;
 use libpq::Environment;
 use parameters::{Key, Parameters};
 
-impl Kind {
+impl DatabaseKind {
     /// Also accepts schemes that name a driver, as SQLAlchemy's and JDBC's do.
-    pub(super) fn from_scheme(scheme: &str) -> Option<Kind> {
+    pub(super) fn from_scheme(scheme: &str) -> Option<DatabaseKind> {
         match scheme.trim_start_matches("jdbc:").split('+').next()? {
-            "postgresql" | "postgres" | "postgis" | "pgsql" | "psql" | "pgx" | "pgx5" => Some(Kind::PostgreSql),
-            "etcd" | "etcds" if !scheme.contains('+') => Some(Kind::Etcd),
-            "mysql" | "mysql2" | "mariadb" | "trilogy" => Some(Kind::MySql),
+            "postgresql" | "postgres" | "postgis" | "pgsql" | "psql" | "pgx" | "pgx5" => Some(DatabaseKind::PostgreSql),
+            "etcd" | "etcds" if !scheme.contains('+') => Some(DatabaseKind::Etcd),
+            "mysql" | "mysql2" | "mariadb" | "trilogy" => Some(DatabaseKind::MySql),
             _ => None,
         }
     }
 
     fn default_port(self) -> u16 {
         match self {
-            Kind::PostgreSql => 5432,
-            Kind::Etcd => 2379,
-            Kind::MySql => 3306,
+            DatabaseKind::PostgreSql => 5432,
+            DatabaseKind::Etcd => 2379,
+            DatabaseKind::MySql => 3306,
         }
     }
 
     fn is_enabled(self) -> bool {
         match self {
-            Kind::PostgreSql => cfg!(feature = "postgresql"),
-            Kind::Etcd => cfg!(feature = "etcd"),
-            Kind::MySql => cfg!(feature = "mysql"),
+            DatabaseKind::PostgreSql => cfg!(feature = "postgresql"),
+            DatabaseKind::Etcd => cfg!(feature = "etcd"),
+            DatabaseKind::MySql => cfg!(feature = "mysql"),
         }
     }
 }
@@ -44,7 +44,12 @@ fn environment(name: &str) -> Option<String> {
 }
 
 /// Parses the part after the scheme: `[user[:password]@]host[:port],…[/database][?…]`.
-pub(super) fn parse_url(kind: Kind, rest: &str, tls: bool, overrides: Overrides<'_>) -> Result<Address, Reason> {
+pub(super) fn parse_url(
+    kind: DatabaseKind,
+    rest: &str,
+    tls: bool,
+    overrides: Overrides<'_>,
+) -> Result<Address, Reason> {
     let mut parameters = url_parameters(rest)?;
     if tls {
         parameters.require_tls(TlsMode::Require);
@@ -55,8 +60,8 @@ pub(super) fn parse_url(kind: Kind, rest: &str, tls: bool, overrides: Overrides<
 /// Parses a libpq keyword string or a Go MySQL DSN. Returns `None` if `text` is neither.
 pub(super) fn parse_dsn(text: &str, overrides: Overrides<'_>) -> Option<Result<Address, Reason>> {
     let (kind, parameters) = match libpq::parse_keywords(text) {
-        Some(parameters) => (Kind::PostgreSql, parameters),
-        None => (Kind::MySql, go_dsn(text)?),
+        Some(parameters) => (DatabaseKind::PostgreSql, parameters),
+        None => (DatabaseKind::MySql, go_dsn(text)?),
     };
     Some(parameters.and_then(|parameters| resolve(kind, parameters.with_overrides(overrides), &environment)))
 }
@@ -122,20 +127,22 @@ fn set_hosts(parameters: &mut Parameters, hosts: &str) {
 }
 
 /// Fills in the defaults and checks the result.
-fn resolve(kind: Kind, mut params: Parameters, environment: Environment<'_>) -> Result<Address, Reason> {
+fn resolve(kind: DatabaseKind, mut params: Parameters, environment: Environment<'_>) -> Result<Address, Reason> {
     if !kind.is_enabled() {
         return Err(format!("needs the crate feature `{}`, which is not enabled in this build", kind.scheme()).into());
     }
-    if kind == Kind::PostgreSql {
+    if kind == DatabaseKind::PostgreSql {
         params = libpq::with_defaults(params, environment)?;
     }
     let tls = tls_mode(kind, &params)?;
     let (username, database) = (params.get(Key::User), params.get(Key::Database));
     match kind {
-        Kind::Etcd if database.is_some() => {
+        DatabaseKind::Etcd if database.is_some() => {
             return Err("has a path, which etcd does not support: use the option prefix".into());
         }
-        Kind::PostgreSql | Kind::MySql if (username.is_none() && !params.has_provider) || database.is_none() => {
+        DatabaseKind::PostgreSql | DatabaseKind::MySql
+            if (username.is_none() && !params.has_provider) || database.is_none() =>
+        {
             let scheme = kind.scheme();
             return Err(format!("must name a user and a database: {scheme}://USER:PASSWORD@host/DATABASE").into());
         }
@@ -156,13 +163,13 @@ fn resolve(kind: Kind, mut params: Parameters, environment: Environment<'_>) -> 
             Some(port) => port.parse().ok().filter(|port| *port > 0).ok_or("has a port that is not from 1 to 65535")?,
         };
         let mut node = parse_node(kind, host, port, tls != TlsMode::Disable)?;
-        if kind == Kind::PostgreSql && params.get(Key::Password).is_none() {
+        if kind == DatabaseKind::PostgreSql && params.get(Key::Password).is_none() {
             node.password = libpq::stored_password(&params, names.get(index).unwrap_or(host), port, environment);
         }
         nodes.push(node);
     }
     let owned = |key| params.get(key).map(str::to_owned);
-    let url = StoreUrl {
+    let url = DatabaseUrl {
         kind,
         nodes,
         database: owned(Key::Database).unwrap_or_default(),
@@ -172,31 +179,31 @@ fn resolve(kind: Kind, mut params: Parameters, environment: Environment<'_>) -> 
         ca_file: owned(Key::CaFile),
         identity: owned(Key::Certificate).map(|file| (file.clone(), owned(Key::PrivateKey).unwrap_or(file))),
     };
-    let location = Location::Store(Box::new(url));
+    let location = Location::Database(Box::new(url));
     Ok(Address { username: owned(Key::User), password: owned(Key::Password), ..Address::new(location) })
 }
 
 /// Selects the TLS mode. The default is the same as in each database's own client.
-fn tls_mode(kind: Kind, params: &Parameters) -> Result<TlsMode, Reason> {
+fn tls_mode(kind: DatabaseKind, params: &Parameters) -> Result<TlsMode, Reason> {
     match (kind, params.tls()) {
         (_, Some(TlsMode::Require | TlsMode::VerifyFull)) if !cfg!(feature = "_tls") => {
             Err("needs TLS, which is not enabled in this build".into())
         }
-        (Kind::Etcd, Some(TlsMode::Allow | TlsMode::Prefer)) => {
+        (DatabaseKind::Etcd, Some(TlsMode::Allow | TlsMode::Prefer)) => {
             Err("asks for optional TLS, which etcd does not have: write etcds:// for TLS, or etcd://".into())
         }
         _ if !cfg!(feature = "_tls") => Ok(TlsMode::Disable),
-        (Kind::Etcd, None) => Ok(TlsMode::Disable),
+        (DatabaseKind::Etcd, None) => Ok(TlsMode::Disable),
         // MySQL's greeting says whether it has TLS, so nothing is gained by trying plain text first.
-        (_, None) | (Kind::MySql, Some(TlsMode::Allow)) => Ok(TlsMode::Prefer),
+        (_, None) | (DatabaseKind::MySql, Some(TlsMode::Allow)) => Ok(TlsMode::Prefer),
         (_, Some(mode)) => Ok(mode),
     }
 }
 
-fn parse_node(kind: Kind, host: &str, port: u16, tls: bool) -> Result<Address, Reason> {
+fn parse_node(kind: DatabaseKind, host: &str, port: u16, tls: bool) -> Result<Address, Reason> {
     if host.starts_with('/') {
         // libpq takes the socket's directory.
-        let is_directory = kind == Kind::PostgreSql && !host.contains("/.s.PGSQL.");
+        let is_directory = kind == DatabaseKind::PostgreSql && !host.contains("/.s.PGSQL.");
         let path = if is_directory { format!("{}/.s.PGSQL.{port}", host.trim_end_matches('/')) } else { host.into() };
         let address = Address::new(Location::Unix(path.into()));
         return if UNIX_SOCKETS { Ok(address) } else { Err(NO_UNIX.into()) };

@@ -5,9 +5,9 @@ use super::*;
 /// Parses an address with these environment variables and no others.
 fn parse(text: &str, variables: &[(&str, &str)]) -> Result<Address, Reason> {
     let (kind, parameters) = match (libpq::parse_keywords(text), go_dsn(text), text.split_once("://")) {
-        (Some(parameters), ..) => (Kind::PostgreSql, parameters),
-        (_, Some(parameters), _) => (Kind::MySql, parameters),
-        (.., parts) => (Kind::from_scheme(parts.unwrap().0).unwrap(), url_parameters(parts.unwrap().1)),
+        (Some(parameters), ..) => (DatabaseKind::PostgreSql, parameters),
+        (_, Some(parameters), _) => (DatabaseKind::MySql, parameters),
+        (.., parts) => (DatabaseKind::from_scheme(parts.unwrap().0).unwrap(), url_parameters(parts.unwrap().1)),
     };
     resolve(kind, parameters?, &|name| variables.iter().find(|pair| pair.0 == name).map(|pair| pair.1.to_owned()))
 }
@@ -18,9 +18,9 @@ fn summary(text: &str, variables: &[(&str, &str)]) -> String {
         Ok(address) => address,
         Err(reason) => return reason.into_owned(),
     };
-    let Location::Store(url) = &address.place else { unreachable!() };
+    let Location::Database(url) = &address.location else { unreachable!() };
     let password = address.password.as_ref().or(url.nodes[0].password.as_ref()).cloned().unwrap_or_default();
-    format!("{}:{password} {} {} {:?}", address.username.unwrap_or_default(), address.place, url.database, url.tls)
+    format!("{}:{password} {} {} {:?}", address.username.unwrap_or_default(), address.location, url.database, url.tls)
 }
 
 #[test]
