@@ -1,10 +1,6 @@
 """What MONITOR saw: the commands that clients sent, and what they were for."""
 import collections
-import hashlib
-import os
 import re
-
-from .options import BENCH
 
 LINE = re.compile(r'\+?([\d.]+) \[\d+ ([^\]]+)\] (".*)')
 WORD = re.compile(r'"((?:[^"\\]|\\.)*)"')
@@ -36,23 +32,6 @@ def count(commands):
     return {"sent": dict(sent), "inner": dict(inner), "setup": setup, "tries": waiting.tries, "looks": waiting.looks}
 
 
-class Script:
-    """A script of quorlock's core: its hash, and by its first line where its arguments are among the words of a call."""
-
-    def __init__(self, name):
-        def read(file):
-            with open(os.path.join(os.path.dirname(BENCH), "core", "src", "backend", "redis", "scripts", file)) as f:
-                return re.sub(r"-- include (\S+)\n", lambda found: read(found[1]), f.read())
-
-        text = read(name)
-        self.sha = hashlib.sha1(text.encode()).hexdigest()
-        keys, args = (part.split() for part in re.match(r"-- KEYS (.*?)  ARGV (.*)", text).groups())
-        self.at = {arg: 3 + len(keys) + i for i, arg in enumerate(args)}
-
-
-TRY, CLAIM = Script("try.lua"), Script("claim.lua")
-
-
 class Waiting:
     """quorlock's waiters also look for themselves, in case a message was lost: a try of an owner token that stands in the
     queue already. A try that follows a claim is not that (the claim had failed), nor one that follows within LOOK_AFTER
@@ -62,11 +41,15 @@ class Waiting:
         self.tries, self.looks, self.queued = 0, 0, {}
 
     def hear(self, t, words):
-        if words[1:2] == [TRY.sha]:
+        if words[0].lower() != "evalsha":
+            return
+        keys, args = words[3:3 + int(words[2])], words[3 + int(words[2]):]
+        # try.lua is recognised by its arguments, because its hash differs between the versions that --before compares.
+        if len(keys) == 4 and keys[3].endswith(":queue") and len(args) >= 10:
             self.tries += 1
-            token = words[TRY.at["token"]]
-            if words[TRY.at["enqueue"]] == "1":
+            token, enqueue = args[0], args[4]
+            if enqueue == "1":
                 self.looks += t - self.queued.get(token, t) >= LOOK_AFTER
                 self.queued[token] = t
-        elif words[1:2] == [CLAIM.sha]:
-            self.queued.pop(words[CLAIM.at["token"]], None)
+        elif args:
+            self.queued.pop(args[0], None)
