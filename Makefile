@@ -382,7 +382,7 @@ test-outside-fast: $(OUTSIDE_NEEDS)
 test-outside-slow: $(OUTSIDE_NEEDS) $(TARGET)/outside/.$(PROFILE)
 	@$(MAKE) cli PROFILE=ci
 	$(PYTEST) tests/outside -k '$(OUTSIDE_SLOW)'
-	$(ON_STORES) 2
+	$(TARGET)/test-python/bin/python -B bench/on_stores.py $(if $(BEFORE),--before $(BEFORE)/env/ours-py/bin/python) 2
 
 .PHONY: store-mutants
 store-mutants: setup-redis setup-databases testbed ## inject bugs into the database backends, and check that a test on a real server finds each
@@ -445,7 +445,7 @@ test-faults: setup-redis setup-databases wheel npm clib testbed ## kill, pause a
 	$(TARGET)/ci/quorlock-sharing
 
 .PHONY: test-bench
-test-bench: setup-redis wheel npm clib
+test-bench: setup-redis setup-databases $(TARGET)/programs/.made wheel npm clib
 	BENCH_CACHE=$(TARGET)/bench-ci PROFILE=ci bench/run.sh --quick
 
 $(TARGET)/programs/.made: tools/programs.sh
@@ -459,13 +459,12 @@ testbed: $(TARGET)/programs/.made
 # --- figures --------------------------------------------------------------------------------------------------------
 
 .PHONY: bench
-bench: setup-redis setup-go ## benchmark against other lock libraries (TESTS, PEERS, ROUNDS: see bench/README.md)
+bench: setup-redis setup-go setup-databases $(TARGET)/programs/.made ## benchmark against other lock libraries in 15 minutes (TESTS, PEERS, ROUNDS, FULL, BEFORE: see bench/README.md)
 	BENCH_CACHE=$(TARGET)/bench-cache BENCH_OUT=$(TARGET)/bench PROFILE=$(PROFILE) bench/run.sh \
-	  $(if $(TESTS),--tests $(TESTS)) $(if $(PEERS),--peers $(PEERS)) $(if $(ROUNDS),--rounds $(ROUNDS))
+	  $(if $(TESTS),--tests $(TESTS)) $(if $(PEERS),--peers $(PEERS)) $(if $(ROUNDS),--rounds $(ROUNDS)) \
+	  $(if $(filter-out 0,$(FULL)),--full) $(if $(BEFORE),--before $(BEFORE))
 	$(if $(PEERS),,$(if $(if $(TESTS),$(findstring M1,$(TESTS))$(findstring M2,$(TESTS)),all),$(MAKE) bench-stores))
 
-ON_STORES = PYTHONPATH=tests:bindings-python/tests $(TARGET)/test-python/bin/python -B bench/on_stores.py
-
 .PHONY: bench-stores
-bench-stores: setup-redis setup-databases $(TARGET)/test-python/.$(PROFILE) testbed ## benchmark latency and handoff on PostgreSQL, etcd and MariaDB against their native locks
-	$(ON_STORES)
+bench-stores: setup-redis setup-databases $(TARGET)/test-python/.$(PROFILE) $(TARGET)/programs/.made ## benchmark latency and handoff on PostgreSQL, etcd and MariaDB against their native locks
+	$(TARGET)/test-python/bin/python -B bench/on_stores.py $(if $(BEFORE),--before $(BEFORE)/env/ours-py/bin/python)

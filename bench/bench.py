@@ -11,11 +11,13 @@ from harness.cluster import m7
 from harness.contended import article, m2, m4
 from harness.costs import costs
 from harness.faults import m3, m5, m6
+from harness.latency import latency
 from harness.machine import log, unlock
 from harness.options import PEERS, TESTS, A
 from harness.servers import S, Server, free_base_port
 from harness.shares import shares
 from harness.table import table
+from harness.time_limit import start_clock
 from harness.uncontended import m1
 
 
@@ -38,8 +40,9 @@ def measure():
         for test in TESTS:
             log("start", test)
             unlock()
+            start_clock(test)
             {"M1": m1, "M2": m2, "M3": m3, "M4": m4, "M5": m5, "M6": m6, "M7": m7, "article": article, "atomic": atomic, "costs": costs,
-             "shares": shares}[test]()
+             "shares": shares, "latency": latency}[test]()
     finally:
         for s in S:
             s.kill()

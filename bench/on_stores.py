@@ -1,118 +1,115 @@
-"""M1 and M2 on each store, beside that store's own lock, from Python. The stores wait for their disk, as they do in production.
+"""Measure a pair and a handoff on each backend from Python, beside the backend's native lock, on loopback and with 1 ms of latency.
 
-on_stores.py [PAIRS]
+The databases sync to disk, as they do in production.
 """
 
+import argparse
 import contextlib
-import http.client
 import json
+import random
+import shutil
+import subprocess
 import sys
-import time
 from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
-from itertools import pairwise
+from pathlib import Path
 from statistics import median
-from typing import Any
 
-import psycopg
-import pymysql
-import quorlock
-from bed import Bed
-from stores import Etcd, MySQL, PostgreSQL
+from harness.aims import verdict
+from proxy import HOST, with_latency
+from round_trips import SERVERS, Server
 
-PAIRS = int(sys.argv[1]) if sys.argv[1:] else 200
-ROUNDS, WAITERS, HOLD = 5, 8, 0.01
+NATIVE = {"PostgreSQL": "pg_advisory_lock", "etcd": "concurrency.Mutex", "MariaDB": "GET_LOCK"}
+SERVER_OPTIONS = {
+    "Redis": [],
+    "PostgreSQL": ["--fsync=on", "--synchronous_commit=on"],
+    "etcd": ["--unsafe-no-fsync=false"],
+    "MariaDB": ["--innodb-flush-method=fsync", "--innodb-flush-log-at-trx-commit=1"],
+}
+OURS, BEFORE = "quorlock", "quorlock before"
+FIGURES = ("pair", "handoff")
 
-# Acquires the lock and returns the function that releases it.
-Acquire = Callable[[], Callable[[], object]]
-
-
-def ours(url: str) -> Acquire:
-    client = quorlock.Client(url, server_timeout=10)
-    return lambda: client.acquire("job").release
-
-
-def of_a_session(connection: Any, lock: str, unlock: str) -> Acquire:
-    cursor = connection.cursor()
-
-    def acquire() -> Callable[[], object]:
-        cursor.execute(lock)
-        return lambda: cursor.execute(unlock)
-
-    return acquire
+Figures = dict[str, float]
+# The figures of each round, by backend and lock.
+Results = dict[tuple[str, str], list[Figures]]
 
 
-def advisory(store: PostgreSQL) -> Acquire:
-    return of_a_session(psycopg.connect(store.url, autocommit=True), "SELECT pg_advisory_lock(1)", "SELECT pg_advisory_unlock(1)")
+@contextlib.contextmanager
+def worker(python: list[str], *arguments: object) -> Iterator[Callable[[], Figures]]:
+    """Start a worker process, and yield the function that measures one round."""
+    command = [*python, "-B", str(Path(__file__).parent / "workers/backends.py"), *map(str, arguments)]
+
+    def read() -> str:
+        assert process.stdout is not None
+        return str(process.stdout.readline()) or sys.exit(f"the worker for {arguments[0]} failed")
+
+    def measure_round() -> Figures:
+        print(file=process.stdin, flush=True)
+        return dict(json.loads(read()))
+
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            read()
+            yield measure_round
+        finally:
+            process.kill()
 
 
-def get_lock(store: MySQL) -> Acquire:
-    where = {name: value for name, value in store.server.where().items() if name != "url"}
-    return of_a_session(pymysql.connect(**where), "SELECT GET_LOCK('job', 60)", "SELECT RELEASE_LOCK('job')")
+def measure(servers: dict[str, Server], options: argparse.Namespace, delayed: bool) -> Results:
+    sizes = max(1, options.pairs // 4) if delayed else options.pairs, 1 + options.pairs // 50
+    with contextlib.ExitStack() as stack:
+        workers = {}
+        for backend, server in servers.items():
+            port = stack.enter_context(with_latency(server.port)) if delayed else server.port
+            url = server.url.replace(f"{HOST}:{server.port}", f"{HOST}:{port}")
+            if options.before:
+                # -E keeps PYTHONPATH from replacing the earlier package.
+                workers[backend, BEFORE] = stack.enter_context(worker([options.before, "-E"], OURS, url, *sizes))
+            for lock in (OURS, NATIVE[backend]) if backend in NATIVE else (OURS,):
+                workers[backend, lock] = stack.enter_context(worker([sys.executable], lock, url, *sizes))
+        results: Results = {key: [] for key in workers}
+        for _ in range(options.rounds):
+            for key in random.sample(list(workers), len(workers)):
+                results[key].append(workers[key]())
+    return results
 
 
-def mutex(store: Etcd) -> Acquire:
-    """concurrency.Mutex, by the server's lock service. `etcdctl lock` runs the same, but starts a process each time."""
-    connection = http.client.HTTPConnection(store.hosts[0])
-
-    def post(path: str, **body: object) -> Any:
-        connection.request("POST", f"/v3/{path}", json.dumps(body))
-        return json.load(connection.getresponse())
-
-    def acquire() -> Callable[[], object]:
-        key = post("lock/lock", name="am9i", lease=lease)["key"]
-        return lambda: post("lock/unlock", key=key)
-
-    lease = post("lease/grant", TTL=600)["ID"]
-    return acquire
+def ratios(rounds: list[Figures], reference: list[Figures]) -> Figures:
+    """Return the median of each round's ratio to the reference."""
+    return {figure: median(own[figure] / other[figure] for own, other in zip(rounds, reference, strict=True)) for figure in FIGURES}
 
 
-def pairs(clients: list[Acquire]) -> Iterator[float]:
-    for _ in range(PAIRS):
-        began = time.perf_counter()
-        clients[0]()()
-        yield time.perf_counter() - began
+def print_table(results: Results, delayed: bool) -> None:
+    references = ["Redis", "native", *(["before"] if ("Redis", BEFORE) in results else [])]
+    head = ["backend", "lock", *(title for figure in FIGURES for title in (f"{figure} ms", *(f"x {name}" for name in references)))]
+    rows = [head if delayed else [*head, "aim"]]
+    rows.append(["---"] * len(rows[0]))
+    for (backend, lock), rounds in results.items():
+        keys = {"Redis": ("Redis", OURS), "native": (backend, NATIVE.get(backend, "")), "before": (backend, BEFORE if lock == OURS else "")}
+        multiples = {name: ratios(rounds, results[key]) for name, key in keys.items() if key in results}
+        row = [backend, lock]
+        for figure in FIGURES:
+            row.append(f"{median(each[figure] for each in rounds) * 1000:.2f}")
+            row += [f"{multiples[name][figure]:.2f}" if name in multiples else "-" for name in references]
+        rows.append(row if delayed else [*row, verdict(backend, multiples.get("native", {})) if lock == OURS else ""])
+    print(f"\n### Backends, {'with 1 ms of latency per round trip' if delayed else 'on loopback'}\n")
+    print(*(f"| {' | '.join(row)} |" for row in rows), sep="\n", flush=True)
 
 
-def hand_overs(clients: list[Acquire]) -> list[float]:
-    holds: list[tuple[float, float]] = []
-
-    def work(acquire: Acquire) -> None:
-        for _ in range(1 + PAIRS // 50):
-            release, began = acquire(), time.perf_counter()
-            time.sleep(HOLD)
-            holds.append((began, time.perf_counter()))
-            release()
-
-    with ThreadPoolExecutor(WAITERS) as pool:
-        list(pool.map(work, clients))
-    gaps = [began - ended for (_, ended), (began, _) in pairwise(holds)]
-    assert min(gaps) > 0, "two held the lock at once"
-    return gaps
-
-
-def main(stack: contextlib.ExitStack) -> None:
-    bed = stack.enter_context(contextlib.closing(Bed()))
-    postgresql = stack.enter_context(contextlib.closing(PostgreSQL("--fsync=on", "--synchronous_commit=on")))
-    etcd = stack.enter_context(contextlib.closing(Etcd("--unsafe-no-fsync=false")))
-    mysql = stack.enter_context(contextlib.closing(MySQL("--innodb-flush-method=fsync", "--innodb-flush-log-at-trx-commit=1")))
-    peers: dict[str, tuple[Callable[[Any], Acquire], object]] = {
-        "Redis: quorlock": (ours, bed.server()),
-        "PostgreSQL: quorlock": (ours, postgresql.url),
-        "PostgreSQL: `pg_advisory_lock`": (advisory, postgresql),
-        "etcd: quorlock": (ours, etcd.url),
-        "etcd: `concurrency.Mutex`": (mutex, etcd),
-        "MariaDB: quorlock": (ours, mysql.url),
-        "MariaDB: `GET_LOCK`": (get_lock, mysql),
-    }
-    clients = {name: [connect(where) for _ in range(WAITERS)] for name, (connect, where) in peers.items()}
-    rounds = [{name: (median(pairs(each)), median(hand_overs(each))) for name, each in clients.items()} for _ in range(ROUNDS)]
-    print("| | uncontended acquire and release | handoff |\n|---|---|---|")
-    for name in peers:
-        times = [(median(each[name][m] for each in rounds), median(each["Redis: quorlock"][m] for each in rounds)) for m in (0, 1)]
-        print(f"| {name} |", *(f"{own * 1000:.2f} ms, {own / redis:.1f} × |" for own, redis in times), flush=True)
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("pairs", nargs="?", type=int, default=200, help="pairs per round (200)")
+    parser.add_argument("--rounds", type=int, default=5, help="rounds (5)")
+    parser.add_argument("--before", metavar="PYTHON", help="the Python of an environment with an earlier quorlock, to measure in the same run")
+    options = parser.parse_args()
+    if min(options.pairs, options.rounds) < 1:
+        parser.error("pairs and --rounds must be at least 1")
+    if options.before and not shutil.which(options.before):
+        parser.error(f"--before: {options.before} is not an executable")
+    with contextlib.ExitStack() as stack:
+        servers = {name: stack.enter_context(contextlib.closing(SERVERS[name.lower()](*flags))) for name, flags in SERVER_OPTIONS.items()}
+        for delayed in (False, True):
+            print_table(measure(servers, options, delayed), delayed)
 
 
 if __name__ == "__main__":
-    with contextlib.ExitStack() as stack:
-        main(stack)
+    main()

@@ -68,7 +68,7 @@ class Redis:
 
 
 Server = Redis | stores.PostgreSQL | stores.MySQL | stores.Etcd
-SERVERS: dict[str, Callable[[], Server]] = {"redis": Redis, "postgresql": stores.PostgreSQL, "mariadb": stores.MySQL, "etcd": stores.Etcd}
+SERVERS: dict[str, Callable[..., Server]] = {"redis": Redis, "postgresql": stores.PostgreSQL, "mariadb": stores.MySQL, "etcd": stores.Etcd}
 
 
 class TracingProxy(Proxy):

@@ -3,13 +3,14 @@ from .machine import busy_ticks, log, measured, med, pct
 from .options import PEERS, A
 from .results import save
 from .servers import S
+from .time_limit import until_time_limit
 from .worker import Hung, workers
 
 
 def atomic():
     for peer in [p for p in PEERS if "atomic" in PEERS[p]["tests"]]:
         runs = []
-        for r in range(A.rounds):
+        for r in until_time_limit(range(A.rounds)):
             S[0].cmd("FLUSHALL")
             try:
                 with measured(), workers(1, peer, [S[0].port]) as (w,):

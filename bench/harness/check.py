@@ -26,6 +26,8 @@ def wrong(peer, metric, result):
         yield from (run.get("error"), run.get("hung"), *run.get("errors", []), *run.get("fail_kinds", []))
     if metric.startswith(("M2", "M4")):
         yield from contended(peer, metric, result)
+    if metric == "latency" and not (result["gap_p50"] and (result["pair_p50"] or 0) >= 2000):
+        yield "no handoff was measured, or a pair took less than its two round trips"
     if metric.startswith("M3"):
         if majority_down(metric) and result.get("ok"):
             yield "a pair succeeded without a majority"
@@ -35,7 +37,7 @@ def wrong(peer, metric, result):
         if not result.get("thief_kept"):
             yield "the lock of the next holder is gone"
         if PEERS[peer].get("ours") and result.get("told_ms") is None:
-            yield "its holder was not told of the loss"
+            yield "the holder was not notified of the loss"
 
 
 def contended(peer, metric, result):
@@ -44,10 +46,10 @@ def contended(peer, metric, result):
     if "drain" in metric and not all(run["handovers"] == run["waiters"] for run in result["runs"] if "error" not in run):
         yield "not every waiter had its turn"
     if PEERS[peer].get("ours") and any(run.get("tries") == 0 for run in result["runs"]):
-        yield "MONITOR showed no try: looks cannot be told from other commands"
+        yield "MONITOR showed no call of try.lua: update harness/commands.py to its arguments"
     sent = result.get("sent_per_handover")
     if metric.startswith("M2drain") and (sent is None or sent > COMMANDS):
-        yield f"{sent} commands a hand-over, more than {COMMANDS}"
+        yield f"{sent} commands per handoff, more than {COMMANDS}"
 
 
 def majority_down(metric):

@@ -5,14 +5,14 @@ import time
 
 from . import commands
 from .machine import QUIET, busy_ticks, med, now, pct
-from .options import PEERS, TTL
+from .options import PEERS, SHORT, TTL
 from .servers import Monitor
 
 FIGURES = ("handovers", "handovers_s", "gap_p50", "gap_p99", "gap_max", "tau", "span_ms", "cpu_us", "cpu_us_per_handover", "srv_cpu_us",
            "failed", "grants", "grants_s", "starved", "max_share", "jain", "wait_p50_ms", "wait_max_ms", "all_per_grant", "sent_each")
 
 
-def contend(ws, srvs, key, per, mode, hold_us, duration_ms=0, stagger_us=1000, monitor=False, timeout=60, gate_ms=100):
+def contend(ws, srvs, key, per, mode, hold_us, duration_ms=0, stagger_us=1000, monitor=False, timeout=15 if SHORT else 60, gate_ms=100):
     """Runs it over the workers; per = waiters in each. With `monitor` the commands are counted, and the times are not to be used."""
     for s in srvs:
         s.cmd("FLUSHALL")
@@ -122,7 +122,8 @@ def per_handover(counted):
     sent = sum(sum(x["sent"].values()) for x in counted)
     setup, looks = (sum(x[k] for x in counted) for k in ("setup", "looks"))
     inner = sum(sum(x["inner"].values()) for x in counted)
-    return {"sent_per_handover": (sent - setup - looks) / n, "inner_per_handover": inner / n, "setup": setup, "looks": looks}
+    return {"sent_per_handover": (sent - setup - looks) / n, "inner_per_handover": inner / n, "setup": setup, "looks": looks,
+            "inner_rounded": round(inner / n)}  # The aim ignores the fraction that the first holder's release adds.
 
 
 def ratio(runs, floor, k):

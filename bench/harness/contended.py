@@ -4,16 +4,19 @@ import random
 
 from .contend import contend, fold
 from .machine import log, measured, med, pct
-from .options import LOOP_MS, PEERS, TTL, A, variants
+from .options import LOOP_MS, PEERS, SHORT, TTL, A, is_other_library, variants
 from .results import done, save
 from .servers import S
+from .time_limit import until_time_limit
 from .worker import Hung, workers
 
 LAYOUTS = ((2, 10),) if A.quick else ((1, 100), (10, 10))  # processes, waiters in each
-HOLDS = (0,) if A.quick else (0, 30)
+HOLDS = (0,) if A.quick or SHORT else (0, 30)
 ROUNDS = max(1, A.rounds * 3 // 5)
+# For the contended quorum and for other libraries, whose polling makes each round slow.
+FEW_ROUNDS = max(1, A.rounds // 5) if SHORT else ROUNDS
 M4_PROCS = 3 if A.quick else 10
-M4_DRAINS = 1 if A.quick else 5
+M4_DRAINS = 1 if A.quick else 2 if SHORT else 5
 
 
 def asked_for(test):
@@ -28,12 +31,12 @@ def save_all(acc):
         save(peer, metric, fold(runs, floor))
 
 
-def in_rounds(test, cells, run):
+def in_rounds(test, cells, run, rounds=ROUNDS):
     """Calls run(peer, variant, rest of the cell, note) for each cell in random order, in each round."""
     acc = collections.defaultdict(list)
-    for i in range(ROUNDS):
+    for i in range(rounds):
         random.shuffle(cells)
-        for peer, v, *rest in cells:
+        for peer, v, *rest in until_time_limit(c for c in cells if i < FEW_ROUNDS or not is_other_library(c[0])):
             def note(kind, result, *tag, peer=peer, v=v, i=i):
                 acc[peer, ".".join([f"{test}{kind}", v, *tag])].append({**result, "round": i})
 
@@ -57,11 +60,11 @@ def warm(ws, tasks):
 
 def m2():
     peers = asked_for("M2")
-    cells = [(p, v, layout) for p, v in peers for layout in LAYOUTS]
+    cells = [(p, v, layout) for p, v in peers for layout in (LAYOUTS[:1] if SHORT and is_other_library(p) else LAYOUTS)]
     if A.skip_done:
         cells = [c for c in cells if not done(c[0], f"M2loop.{c[1]}.{c[2][0]}x{c[2][1]}.hold{HOLDS[-1]}")]
     in_rounds("M2", cells, m2_cell)
-    if not A.quick:
+    if A.full and not A.quick:
         scaled = [(p, v, procs, n) for p, v in peers if PEERS[p].get("ours") or p == "floor-blpop"
                   for procs in (1, 10) for n in (10, 100, 1000)]
         for p, v, procs, n in scaled:
@@ -82,7 +85,7 @@ def m2_cell(peer, v, layout, first, note):
                 drain(monitor=True)
             for _ in range(0 if A.quick else 2 if hold == 0 else 1):
                 drain()
-            if first or hold == 0:
+            if first or (hold == 0 and not SHORT):
                 # long enough for each to have its turn several times
                 ms = 1000 if A.quick else LOOP_MS if hold == 0 else 5 * LOOP_MS
                 note("loop", contend(ws, S[:1], f"l{hold}", per, "loop", hold * 1000, duration_ms=ms), tag, f"hold{hold}")
@@ -91,8 +94,8 @@ def m2_cell(peer, v, layout, first, note):
 
 
 def single_waiter(ws):
-    """One holder, one waiter already waiting: time from release() to the waiter's start, 12 times at random phases."""
-    runs = [contend(ws, S[:1], f"one{i}", 1, "drain", 0, gate_ms=random.randint(100, 300), timeout=20) for i in range(12)]
+    """One holder, one waiter already waiting: time from release() to the waiter's start, several times at random phases."""
+    runs = [contend(ws, S[:1], f"one{i}", 1, "drain", 0, gate_ms=random.randint(100, 300), timeout=20) for i in range(5 if SHORT else 12)]
     gaps = [x["gap_p50"] for x in runs if x.get("gap_p50")]
     counted = contend(ws, S[:1], "onec", 1, "drain", 0, monitor=True, timeout=20)
     return {"gap_p50": pct(gaps, 50), "gap_max": max(gaps, default=None), "failed": sum(x["failed"] for x in runs),
@@ -112,7 +115,7 @@ def m2_scale(peer, v, procs, n):
 
 def m4():
     cells = [c for c in asked_for("M4") if not (A.skip_done and done(c[0], f"M4drain.{c[1]}"))]
-    in_rounds("M4", cells, m4_cell)
+    in_rounds("M4", cells, m4_cell, FEW_ROUNDS)
 
 
 def m4_cell(peer, v, first, note):

@@ -1,17 +1,33 @@
-"""What a pair costs on any machine: commands, calls inside scripts, wake-ups of the library's thread, allocations."""
+"""Machine-independent costs: commands, round trips, wake-ups of the library's thread, and allocations."""
+import json
 import re
+import subprocess
 import sys
 from pathlib import Path
 
 from . import commands
-from .options import PEERS, TTL, A
+from .contend import contend, per_handover
+from .options import BENCH, PEERS, TTL, A
 from .results import save
 from .servers import Monitor, S
 from .worker import Worker, workers
 
-# A figure that rounds to more fails the wire check. Change one only on purpose.
-MOST = {"commands": 2, "in scripts": 7, "thread switches": 0}
-ALLOCATIONS = {"quorlock-rust": 53, "quorlock-c": 55, "quorlock-py": 59, "quorlock-py-async": 60, "quorlock-node": 76}
+# The smoke test fails if a count rounds to more than its limit. Raise one only on purpose.
+LIMITS: dict[str, dict[str, int]] = {
+    # On Redis, in every language. Per pair, except for the last.
+    "every worker": {"commands": 2, "in scripts": 7, "thread switches": 0, "in scripts per handoff": 21},
+    "quorlock-rust": {"allocations": 53},
+    "quorlock-c": {"allocations": 55},
+    "quorlock-py": {"allocations": 59},
+    "quorlock-py-async": {"allocations": 60},
+    "quorlock-node": {"allocations": 76},
+    # Round trips, as counted by round_trips.py.
+    "redis": {"pair": 2, "new name": 2, "first pair": 3},
+    "postgresql": {"pair": 2, "new name": 2, "first pair": 7},
+    "mariadb": {"pair": 3, "new name": 4, "first pair": 10},
+    "etcd": {"pair": 5, "new name": 5, "first pair": 6},
+}
+WAITERS = 100
 PAIRS = 100
 TICK_US = 5000
 
@@ -36,6 +52,24 @@ def count(worker: Worker, counter: Path) -> dict[str, float]:
     return {what: total / PAIRS for what, total in found.items()}
 
 
+def script_commands_per_handoff(worker: Worker) -> float:
+    """Count all that the scripts run for a waiter, from joining the queue to its release."""
+    # The long gate gives every waiter time to queue on a busy machine.
+    runs = [contend([worker], S[:1], "costs", WAITERS, "drain", 0, monitor=True, gate_ms=300, timeout=60) for _ in range(3)]
+    return float(min(per_handover([run])["inner_per_handover"] for run in runs))
+
+
+def violations(counts: dict[str, float], limits: dict[str, int]) -> list[str]:
+    errors = [f"{what}: {counts[what]:.2f}, but the limit is {limit}" for what, limit in limits.items() if round(counts[what]) > limit]
+    return errors + [f"{what}: nothing was counted" for what, limit in limits.items() if limit and not counts[what]]
+
+
+def round_trips() -> None:
+    command = [f"{A.cache}/env/ours-py/bin/python", "-B", f"{BENCH}/round_trips.py", "--json"]
+    for backend, counts in json.loads(subprocess.check_output(command)).items():
+        save("quorlock-py", f"round_trips.{backend}", {**counts, "errors": violations(counts, LIMITS[backend])})
+
+
 def costs() -> None:
     counter = Path(A.tmp, "allocations")
     counter.write_bytes(bytes(8))
@@ -44,9 +78,10 @@ def costs() -> None:
         with workers(1, peer, [S[0].port], env=counting) as (worker,):
             worker.ask(cmd="pairs", n=PAIRS, tasks=1, key="costs", ttl_ms=TTL)
             runs = [count(worker, counter) for _ in range(5)]
-        # A busy machine only adds to them.
-        least = {what: min(run[what] for run in runs) for what in runs[0]}
-        most = {**MOST, "allocations": ALLOCATIONS[peer]}
-        errors = [f"{what}: {least[what]:.2f} a pair, not {most[what]}" for what in most if round(least[what]) > most[what]]
-        errors += [f"{what} were not counted" for what in most if most[what] and not least[what]]
-        save(peer, "costs", {**least, "errors": errors})
+            # A busy machine only adds to the counts.
+            least = {what: min(run[what] for run in runs) for what in runs[0]}
+            least["in scripts per handoff"] = script_commands_per_handoff(worker)
+        save(peer, "costs", {**least, "errors": violations(least, LIMITS["every worker"] | LIMITS[peer])})
+    # Round trips are a property of the core, so one language is enough.
+    if "quorlock-py" in PEERS:
+        round_trips()

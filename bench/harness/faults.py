@@ -3,9 +3,10 @@ import signal
 import time
 
 from .machine import log, measured, med, now, pct
-from .options import CLIENTS, M5_TTL, PEERS, TTL, A, variants
+from .options import CLIENTS, M5_TTL, PEERS, SHORT, TTL, A, variants
 from .results import save
 from .servers import S
+from .time_limit import until_time_limit
 from .worker import Hung, workers
 
 
@@ -13,10 +14,10 @@ def m3():
     ports = [s.port for s in S]
     faults = {"up": [], "hung1": [("stop", 4)], "killed1": [("kill", 4)], "killed2": [("kill", 4), ("kill", 3)],
               "killed3": [("kill", 4), ("kill", 3), ("kill", 2)], "hung3": [("stop", 4), ("stop", 3), ("stop", 2)]}
-    for client in CLIENTS:
+    for client in CLIENTS[:1] if SHORT else CLIENTS:
         names = [p for p in PEERS if "M3" in PEERS[p]["tests"] and client in PEERS[p].get("clients", CLIENTS)]
         for fault, acts in faults.items() if names else ():
-            for peer in names:
+            for peer in until_time_limit(names):
                 d = {"client": client, "fault": fault}
                 try:
                     with measured(not fault.startswith("hung") and not fault.endswith("3")), workers(1, peer, ports, client=client) as (w,):
@@ -30,7 +31,7 @@ def m3():
                                 getattr(S[i], a)()
                             time.sleep(0.05)
                             n = 1 if fault.endswith("3") else (1000 if not acts else 200)
-                            r = w.ask(timeout=A.hard, cmd="pairs", n=n, tasks=1, key="m3", ttl_ms=TTL, max_ms=6000)
+                            r = w.ask(timeout=A.hard, cmd="pairs", n=n, tasks=1, key="m3", ttl_ms=TTL, max_ms=1000 if SHORT else 6000)
                             lat = r["lat_us"]
                             d.update(ok=len(lat), failed=len(r["errors"]), first_us=lat[0] if lat else None, p50=pct(lat, 50),
                                      p99=pct(lat, 99), max=max(lat) if lat else None, cpu_us=r["cpu_us"] / max(1, len(lat)),
@@ -48,7 +49,7 @@ def m3():
 def m5():
     names = [p for p in PEERS if "M5" in PEERS[p]["tests"]]
     ttl = M5_TTL
-    for peer in names:
+    for peer in until_time_limit(names):
         for v in variants(peer):
             d = {}
             key = PEERS[peer]["key"].format("m5")
@@ -80,10 +81,10 @@ def m5():
 
 def m6():
     names = [p for p in PEERS if "M6" in PEERS[p]["tests"]]
-    for peer in names:
+    for peer in until_time_limit(names):
         for v in variants(peer):
             runs = []
-            for _ in range(3):
+            for _ in range(1 if SHORT else 3):
                 d = {}
                 key = PEERS[peer]["key"].format("m6:0")
                 try:

@@ -8,37 +8,47 @@ import sys
 
 BENCH = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 TARGET = os.path.join(os.path.dirname(BENCH), "target")
-METRICS = ("M1", "M2", "M3", "M4", "M5", "M6", "M7", "article", "atomic", "costs", "shares")
+METRICS = ("M1", "M2", "M3", "M4", "M5", "M6", "M7", "article", "atomic", "costs", "shares", "latency")
 CLIENTS = ("default", "tuned")
+# The tests of a run without arguments, and the seconds after which each starts no further run. With on_stores.py, they must fit in 15 minutes.
+TIME_LIMITS = {"M1": 160, "M2": 190, "M3": 90, "M4": 65, "M5": 65, "M6": 55, "latency": 50, "atomic": 15, "costs": 50}
+DEFAULT_PEERS = "quorlock-*,rslock,redis-py,redis-py-async,python-redis-lock,redlock5,redsync,rueidislock,redislock"
 
 ap = argparse.ArgumentParser()
 ap.add_argument("--cache", default=os.environ.get("BENCH_CACHE", os.path.join(TARGET, "bench-cache")))
 ap.add_argument("--out", default=os.environ.get("BENCH_OUT", os.path.join(TARGET, "bench")))
 ap.add_argument("--base-port", type=int, default=int(os.environ.get("BENCH_PORT", "0")), help="first of five ports; default: five free ones")
 ap.add_argument("--lock", default=os.environ.get("BENCH_LOCK"), help="file to flock around each measured run")
-ap.add_argument("--peers", help="names or patterns (quorlock-*), comma-separated; default all, with --quick quorlock-*")
-ap.add_argument("--tests", help="identifiers from bench/README.md, separated by commas; default: all, or a subset with --quick")
-ap.add_argument("--rounds", type=int, default=5, help="rounds of the uncontended test; the contended tests run 3/5 as many")
-ap.add_argument("--pairs", type=int, default=3000)
-ap.add_argument("--hard", type=float, default=20, help="seconds after which a worker counts as hung")
-ap.add_argument("--quick", action="store_true", help="a wire check: few pairs, one round, no floor; exits with 1 if a metric came back with an error")
+ap.add_argument("--peers", help="names or patterns (quorlock-*), comma-separated; default: a selection, all with --full, quorlock-* with --quick")
+ap.add_argument("--tests", help="identifiers from bench/README.md, separated by commas; default: a selection, all with --full")
+ap.add_argument("--rounds", type=int, help="rounds of the uncontended test (5); the contended tests run 3/5 or 1/5 as many")
+ap.add_argument("--pairs", type=int, help="pairs per uncontended run (1000; 3000 with --full)")
+ap.add_argument("--hard", type=float, help="seconds after which a worker counts as hung (5; 20 with --full)")
+ap.add_argument("--full", action="store_true", help="all tests, peers and variants, with longer runs; takes hours")
+ap.add_argument("--before", metavar="CACHE", help="another checkout's prepared BENCH_CACHE; its quorlock workers run as NAME-before")
+ap.add_argument("--quick", action="store_true", help="a smoke test: few pairs, one round, no baseline; exits with 1 if a metric came back with an error")
 ap.add_argument("--skip-done", action="store_true", help="skip the contended cases that already have results, to resume a run")
 ap.add_argument("--table-only", action="store_true")
 ap.add_argument("--needs", action="store_true", help="print what run.sh must prepare for this selection, and do nothing")
 A = ap.parse_args()
 A.cache = os.path.abspath(A.cache)
+SHORT = not (A.full or A.quick)
+# Runs that the user asks for explicitly are never skipped.
+TIME_LIMITED = SHORT and not (A.tests or A.peers or A.rounds or A.pairs or A.hard or A.before)
+A.rounds, A.pairs, A.hard = A.rounds or 5, A.pairs or (1000 if SHORT else 3000), A.hard or (5 if SHORT else 20)
 if A.quick:
     A.rounds, A.pairs, A.out = 1, 100, os.path.join(A.out, "quick")  # its figures mean nothing: they go elsewhere
 
 TTL = 10000
-LOOP_MS = 2000
-M5_TTL = 600 if A.quick else 2000
+LOOP_MS = 1000 if SHORT else 2000
+M5_TTL = 600 if A.quick else 1000 if SHORT else 2000
 # The wire check must not fail because a busy machine stood still for quorlock's 50 ms.
 QUICK_CFG = {"server_timeout_ms": 300} if A.quick else {}
 
 
 def selected_tests():
-    tests = A.tests.split(",") if A.tests else ["M1", "M2", "M4", "M5", "atomic", "costs", "shares"] if A.quick else METRICS
+    default = ["M1", "M2", "M4", "M5", "atomic", "costs", "shares", "latency"] if A.quick else list(TIME_LIMITS) if SHORT else METRICS
+    tests = A.tests.split(",") if A.tests else default
     for test in tests:
         if test not in METRICS:
             sys.exit(f"no test is called {test}; there are {', '.join(METRICS)}")
@@ -46,20 +56,39 @@ def selected_tests():
 
 
 def selected_peers():
-    patterns = (A.peers or ("quorlock-*" if A.quick else "*")).split(",")
+    patterns = (A.peers or ("quorlock-*" if A.quick else DEFAULT_PEERS if SHORT else "*")).split(",")
     for pattern in patterns:
         if not fnmatch.filter(ALL_PEERS, pattern):
             sys.exit(f"no peer is called {pattern}; there are {', '.join(ALL_PEERS)}")
     chosen = {name: peer for name, peer in ALL_PEERS.items() if any(fnmatch.fnmatchcase(name, pattern) for pattern in patterns)}
     if not shutil.which("go"):
         chosen = {name: peer for name, peer in chosen.items() if peer["needs"] != "peers-go"}
+    # quorlock comes first, so that a time limit skips other libraries.
+    chosen = dict(sorted(chosen.items(), key=lambda item: not item[1].get("ours")))
     floors = {} if A.quick else {
         name: {**peer, "tests": peer["floor"]} for name, peer in ALL_PEERS.items() if set(peer.get("floor", ())) & set(TESTS)}
-    return {**floors, **chosen}
+    return {**floors, **chosen, **(earlier_peers(chosen) if A.before else {})}
+
+
+def earlier_peers(chosen: dict) -> dict:
+    """Return the quorlock workers of --before. They have no aims or cost limits."""
+    cache, earlier = os.path.abspath(A.before), {}
+    for name, peer in chosen.items():
+        if peer.get("ours"):
+            program = peer["run"][0].format(CACHE=cache) if "{CACHE}" in peer["run"][0] else os.path.join(cache, "env", peer["needs"])
+            if not os.path.exists(program):
+                sys.exit(f"--before: {program} does not exist; run the benchmark for {name} in that checkout first")
+            tests = [test for test in peer["tests"] if test not in ("costs", "atomic")]
+            earlier[f"{name}-before"] = {**peer, "ours": False, "before": cache, "tests": tests, "cfg": {"peer": name}}
+    return earlier
+
+
+def is_other_library(peer: str) -> bool:
+    return not (PEERS[peer].get("ours") or PEERS[peer].get("before") or peer == "floor-blpop")
 
 
 def variants(peer):
-    return PEERS[peer].get("variants", ["default"])
+    return ["default"] if SHORT else PEERS[peer].get("variants", ["default"])
 
 
 with open(os.path.join(BENCH, "peers.json")) as file:

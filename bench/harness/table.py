@@ -1,7 +1,7 @@
 """The results as tables."""
 import os
 
-from .aims import AIMS, missed
+from .aims import AIMS, verdict
 from .options import ALL_PEERS, CLIENTS, A
 from .results import load
 from .shares import SHARES
@@ -32,25 +32,25 @@ def tab(title, head, rows):
 def m1(results):
     d = results.get(("redis-benchmark", "M1"))
     if d:
-        yield (f"redis-benchmark floor: SET NX PX + EVALSHA pair {d['c1_pair_us']:.0f} us at 1 connection; "
+        yield (f"redis-benchmark baseline: SET NX PX + EVALSHA pair {d['c1_pair_us']:.0f} us at 1 connection; "
                f"{d['c64_pairs_s']:,.0f} pairs/s at 64 connections")
     found = sorted(((d["p50"], p, d) for (p, m), d in results.items() if m == "M1" and d.get("p50")), key=lambda x: x[0])
     yield from tab(
         "Uncontended acquire+release, one server",
-        "peer | p50 us | x floor | cores awake: p50 us | x floor | p99 us | pairs/s | client CPU us/pair | x floor | server us/pair | x floor"
-        " | 64 tasks: pairs/s | x floor | 64: CPU us/pair | aim",
+        "peer | p50 us | x baseline | cores awake: p50 us | x baseline | p99 us | pairs/s | client CPU us/pair | x baseline | server us/pair | x baseline"
+        " | 64 tasks: pairs/s | x baseline | 64: CPU us/pair | p50 x C | aim",
         [[p, fmt(d["p50"]), fmt(d["p50_x"], 2), fmt(d.get("awake_p50")), fmt(d.get("awake_x"), 2), fmt(d["p99"]), fmt(d["pairs_s"]),
           fmt(d["cpu_us"]), fmt(d["cpu_x"], 1), fmt(d["srv_us"], 1), fmt(d.get("srv_x"), 1),
-          fmt(d["c64_pairs_s"]), fmt(d["c64_x"], 2), fmt(d["c64_cpu_us"]), aim(p, f"M1 {p}", d)[1]] for _, p, d in found])
+          fmt(d["c64_pairs_s"]), fmt(d["c64_x"], 2), fmt(d["c64_cpu_us"]), fmt(d.get("c_x"), 2),
+          aim(p, "M1", d)[1] if d.get("c_x") else ""] for _, p, d in found])
 
 
 def aim(p, metric, figures):
     """The last cells of a row: its quiet runs, and whether quorlock reached what it has to."""
     quiet = f"{figures['quiet']} of {figures['timed']}" if figures.get("timed") else "-"
-    if A.quick or not ALL_PEERS[p].get("ours"):
+    if A.quick or not ALL_PEERS.get(p, {}).get("ours"):
         return [quiet, ""]
-    problems = "; ".join(missed(metric, figures))
-    return [quiet, f"missed: {problems}" if problems else "met"]
+    return [quiet, verdict(f"{metric} {p}" if f"{metric} {p}" in AIMS else metric, figures)]
 
 
 def found(results, kind):
@@ -64,25 +64,25 @@ def found(results, kind):
 def m2(results):
     for hold in ("hold0", "hold30"):
         yield from tab(
-            f"Drain, 100 waiters once each, {hold[4:]} ms (x: of floor-blpop in the same round)",
-            "peer | variant | layout | hand-overs | failed | violations | order tau | hand-overs/s | x | gap p50 ms | x | gap p99 ms"
-            " | commands/hand-over | looks | set-up | in scripts | client CPU us/hand-over | quiet | aim",
+            f"Drain, 100 waiters once each, {hold[4:]} ms hold (x: multiple of the BLPOP baseline in the same round)",
+            "peer | variant | layout | handoffs | failed | violations | order tau | handoffs/s | x | gap p50 ms | x | gap p99 ms"
+            " | commands/handoff | periodic checks | setup | in scripts | client CPU us/handoff | quiet runs | aim",
             [[p, *names, fmt(d["handovers"]), fmt(d["failed"]), fmt(d["violations"]), fmt(d["tau"], 3), fmt(d["handovers_s"], 1),
               fmt(d["handovers_s_x"], 2), fmt_ms(d["gap_p50"], 2), fmt(d["gap_p50_x"], 2), fmt_ms(d["gap_p99"], 1),
               fmt(d.get("sent_per_handover"), 2), fmt(d.get("looks")), fmt(d.get("setup")), fmt(d.get("inner_per_handover"), 1),
               fmt(d["cpu_us_per_handover"]), *aim(p, "M2drain", d)] for p, (*names, at), d in found(results, "M2drain") if at == hold])
-    for hold, seconds in (("hold0", 2), ("hold30", 10)):
+    for hold in ("hold0", "hold30"):
         yield from tab(
-            f"Loop, 100 waiters again and again for {seconds} s, {hold[4:]} ms",
+            f"Loop, 100 waiters acquire repeatedly, {hold[4:]} ms hold",
             "peer | variant | layout | grants/s | to another waiter/s | starved of 100 | largest share | Jain | wait p50 ms | wait max ms"
-            " | max/p50 | commands/grant, those in scripts too | failed | violations | quiet | aim",
+            " | max/p50 | commands/grant, including scripts | failed | violations | quiet runs | aim",
             [[p, *names, fmt(d["grants_s"]), fmt(d["handovers_s"]), fmt(d["starved"]), fmt(d["max_share"], 2), fmt(d["jain"], 3),
               fmt(d["wait_p50_ms"], 1), fmt(d["wait_max_ms"]), fmt(d["wait_p50_ms"] and d["wait_max_ms"] / d["wait_p50_ms"], 1),
               fmt(d["all_per_grant"], 1), fmt(d["failed"]), fmt(d["violations"]), *aim(p, "M2loop", d)]
              for p, (*names, at), d in found(results, "M2loop") if at == hold])
     yield from tab(
-        "One waiter behind one holder: release() to the waiter's start, 12 times a round",
-        "peer | variant | gap p50 ms | x floor-blpop | gap max ms | commands with both releases | failed | quiet | aim",
+        "One waiter behind one holder: release() to the waiter's start",
+        "peer | variant | gap p50 ms | x baseline | gap max ms | commands with both releases | failed | quiet runs | aim",
         [[p, v, fmt_ms(d["gap_p50"], 2), fmt(d["gap_p50_x"], 2), fmt_ms(d["gap_max"], 1), fmt(d["sent_each"]), fmt(d["failed"]),
           *aim(p, "M2one", d)] for p, (v,), d in found(results, "M2one")])
     scaled = {(p, *rest): d for p, rest, d in found(results, "M2scale")}
@@ -95,7 +95,7 @@ def m2(results):
                      fmt(d["first"].get("setup")), fmt(d["tau"], 3), fmt(d["failed"]), fmt(d["violations"]), aim(p, "M2scale", d)[1]])
     yield from tab(
         "Drain with more waiters, 0 ms: commands (counted, not timed)",
-        "peer | variant | processes | waiters | commands/hand-over | of that with 100 | the first time | looks | set-up | order tau | failed"
+        "peer | variant | processes | waiters | commands/handoff | x 100 waiters | first run | periodic checks | setup | order tau | failed"
         " | violations | aim", rows)
 
 
@@ -119,12 +119,12 @@ def m3_cell(fault, d):
 def m3(results):
     rows = []
     for client in CLIENTS:
-        for peer in ALL_PEERS:
+        for peer in [*ALL_PEERS, *(f"{name}-before" for name in ALL_PEERS)]:
             found = [results.get((peer, f"M3.{client}.{fault}")) for fault in FAULTS]
             if any(found):
                 rows.append([peer, client, *(m3_cell(fault, d) for fault, d in zip(FAULTS, found, strict=True))])
     yield from tab(
-        "Redlock over 5 servers: pair p50 in ms (x: of the p50 just before the fault; quorlock with wait = 0)",
+        "Redlock over 5 servers: pair p50 in ms (x: multiple of the p50 just before the fault; quorlock with wait = 0)",
         "peer | client | all up | 1 hung | 1 killed | 2 killed | 3 killed | 3 hung", rows)
 
 
@@ -140,20 +140,23 @@ def m4(results):
             fmt(loop.get("starved")), fmt(loop.get("wait_max_ms")), fmt(worst["failed"]), fmt(worst["violations"]), *aim(p, "M4", worst)])
     yield from tab(
         "Redlock contended, 10 processes, 5 servers, hold 0",
-        "peer | variant | drain: hand-overs | hand-overs/s | gap p50 ms | gap max ms | commands/hand-over | loop: grants/s"
-        " | to another/s | starved | wait max ms | failed | violations | quiet | aim", rows)
+        "peer | variant | drain: handoffs | handoffs/s | gap p50 ms | gap max ms | commands/handoff | loop: grants/s"
+        " | to another/s | starved | wait max ms | failed | violations | quiet runs | aim", rows)
 
 
 def given_up(results):
     notes = [f"{p} {m}: {'; '.join(d.get('errors', []))}" for (p, m), d in results.items() if "note" in m]
     if notes:
-        yield from ("", "Hung or died (the run was given up): " + ". ".join(notes))
+        yield from ("", "Hung or died (the run was abandoned): " + ". ".join(notes))
+    skipped = [test for _, (test,), _ in found(results, "skipped")]
+    if skipped:
+        yield from ("", f"Reached the time limit and skipped the remaining runs: {', '.join(skipped)}. Tests named in TESTS have no limit.")
 
 
 def m5(results):
     yield from tab(
-        "Holder stopped past its TTL",
-        "peer | variant | told during work, ms after resume | release says | release took ms | new holder kept",
+        "Holder paused past its TTL",
+        "peer | variant | notified, ms after resuming | release result | release took ms | new holder keeps the lock",
         [[p, m.split(".")[1], fmt(d.get("told_ms"), 1), (d.get("release") or d.get("error", "-"))[:70], fmt(d.get("release_ms")),
           fmt(d.get("thief_kept"))] for (p, m), d in results.items() if m.startswith("M5.")])
 
@@ -167,8 +170,8 @@ def m6_failure(run):
 def m6(results):
     yield from tab(
         "Server killed and restarted 1 s later under a waiter",
-        "peer | variant | recovered of 3 | ms after it was up | otherwise",
-        [[p, m.split(".")[1], fmt(d["recovered"]), fmt(d["after_up_ms"]),
+        "peer | variant | recovered | ms after the restart | failures",
+        [[p, m.split(".")[1], f"{d['recovered']} of {len(d['runs'])}", fmt(d["after_up_ms"]),
           "; ".join(sorted({m6_failure(run) for run in d["runs"] if not run.get("recovered")}))]
          for (p, m), d in results.items() if m.startswith("M6.")])
 
@@ -183,8 +186,8 @@ def m7(results):
 
 def article(results):
     yield from tab(
-        "The article's scenario: 100 clients at once, a 300 ms job each",
-        "peer | commands/hold | in the first hold | looks | set-up | hand-overs/s | client CPU, cores | order tau | failed | violations | aim",
+        "Short jobs: 100 concurrent clients, a 300 ms job each",
+        "peer | commands/hold | in the first hold | periodic checks | setup | handoffs/s | client CPU, cores | order tau | failed | violations | aim",
         [[p, fmt(d["sent_per_hold"], 2), fmt(d.get("sent_in_first_hold")), fmt(d["looks"]), fmt(d["setup"]), fmt(d["handovers_s"], 2),
           fmt(d["client_cores"], 3), fmt(d["tau"], 3), fmt(d["failed"]), fmt(d["violations"]), aim(p, "article", d)[1]]
          for p, _, d in found(results, "article")])
@@ -192,27 +195,55 @@ def article(results):
 
 def atomic(results):
     yield from tab(
-        "Atomic updates, the rate limit and the semaphore in Rust, one server, one after the other: p50 in us (x: of the same thing done with the redis crate alone)",
-        "verb | raw, blocking | quorlock, blocking | x | raw, async | quorlock, async | x | aim",
+        "Atomic updates, the rate limit and the semaphore in Rust, one server, sequential calls: p50 in us (x: multiple of the plain redis crate)",
+        "operation | raw, blocking | quorlock, blocking | x | raw, async | quorlock, async | x",
         [[verb, fmt(d["raw_blocking"], 1), fmt(d["blocking"], 1), fmt(d["blocking_x"], 2), fmt(d["raw_async"], 1), fmt(d["async"], 1),
-          fmt(d["async_x"], 2), aim(p, verb if verb in AIMS else "atomic", d)[1]] for p, (verb,), d in found(results, "atomic") if verb != "note"])
+          fmt(d["async_x"], 2)] for p, (verb,), d in found(results, "atomic") if verb != "note"])
+
+
+def latency(results: dict) -> list[str]:
+    return tab(
+        "With 1 ms of latency per round trip; handoff among 8 waiters, 10 ms hold",
+        "peer | pair p50 ms | x baseline | handoff p50 ms | x baseline | failed | violations | quiet runs | aim",
+        [[p, fmt_ms(d["pair_p50"], 2), fmt(d["pair_x"], 2), fmt_ms(d["gap_p50"], 2), fmt(d["gap_p50_x"], 2), fmt(d["failed"]),
+          fmt(d["violations"]), *aim(p, "latency", d)] for p, _, d in found(results, "latency")])
 
 
 def costs(results):
-    counted = ("commands", "in scripts", "thread switches", "allocations")
-    yield from tab("What a pair costs on any machine", " | ".join(("peer", *counted)),
-                   [[p, *(fmt(d[what], 1) for what in counted)] for p, _, d in found(results, "costs")])
+    counted = ("commands", "in scripts", "thread switches", "allocations", "in scripts per handoff")
+    yield from tab("Operation counts on Redis, per pair unless noted", " | ".join(("peer", *counted)),
+                   [[p, *(fmt(d.get(what), 1) for what in counted)] for p, _, d in found(results, "costs")])
+    yield from tab(
+        "Round trips", "backend | pair | pair on a new name | a new client's first pair | of which login | aim",
+        [[backend, *(fmt(d[case], 1) for case in ("pair", "new name", "first pair", "login")),
+          verdict("round_trips", {**d, "after login": d["first pair"] - d["login"]})] for _, (backend,), d in found(results, "round_trips")])
+
+
+def before_and_after(results: dict) -> list[str]:
+    compared = {
+        "M1": {"p50": "pair p50 us", "c_x": "pair p50 x C", "c64_pairs_s": "64 tasks: pairs/s"},
+        "M2drain": {"handovers_s": "handoffs/s", "handovers_s_x": "handoffs/s x baseline", "inner_per_handover": "in scripts per handoff"},
+        "M2one": {"gap_p50": "handoff p50 us"},
+        "latency": {"pair_p50": "pair p50 us", "gap_p50": "handoff p50 us"},
+    }
+    rows = []
+    for (peer, metric), after in results.items():
+        before = results.get((f"{peer}-before", metric), {})
+        rows += [[peer, metric, label, fmt(before[key], 2), fmt(after[key], 2), fmt(after[key] / before[key], 2)]
+                 for key, label in compared.get(metric.split(".")[0], {}).items() if before.get(key) and after.get(key)]
+    return tab("Before and after", "peer | metric | figure | before | after | after/before", rows)
 
 
 def shares(results: dict) -> list[str]:
-    return tab("Where the processor's time goes, us for each", " | ".join(("what", "peer", *SHARES)),
-               sorted([what, p, *(fmt(d[share]) for share in SHARES)] for p, (what,), d in found(results, "shares")))
+    return tab("CPU time per operation, us", "operation | peer | client user | client kernel | server user | server kernel",
+               sorted([what.replace("hand-over", "handoff"), p, *(fmt(d[share]) for share in SHARES)] for p, (what,), d in found(results, "shares")))
 
 
 def table():
     """Writes table.md, and prints it."""
     results = load()
-    text = "\n".join(line for part in (m1, m2, m3, m4, given_up, m5, m6, m7, article, atomic, costs, shares) for line in part(results)) + "\n"
+    parts = (m1, m2, latency, m3, m4, m5, m6, m7, article, atomic, costs, shares, before_and_after, given_up)
+    text = "\n".join(line for part in parts for line in part(results)) + "\n"
     with open(os.path.join(A.out, "table.md"), "w") as file:
         file.write(text)
     print(text)

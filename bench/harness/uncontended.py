@@ -6,9 +6,10 @@ import subprocess
 
 from . import commands
 from .machine import QUIET, awake, busy_ticks, log, measured, med, pct
-from .options import PEERS, TTL, A
+from .options import PEERS, SHORT, TTL, A
 from .results import save
 from .servers import Monitor, S
+from .time_limit import until_time_limit
 from .worker import Hung, workers
 
 
@@ -37,13 +38,13 @@ def m1():
     names = [p for p in PEERS if "M1" in PEERS[p]["tests"]]
     acc = collections.defaultdict(list)
     rb = []
-    for r in range(A.rounds):
+    for r in until_time_limit(range(A.rounds)):
         if not A.quick:
             with measured():
-                rb.append({"c1": redis_benchmark(S[0].port, 1, 20000), "c64": redis_benchmark(S[0].port, 64, 50000)})
+                rb.append({"c1": redis_benchmark(S[0].port, 1, 2000 if SHORT else 20000), "c64": redis_benchmark(S[0].port, 64, 20000 if SHORT else 50000)})
         order = names[:]
         random.shuffle(order)
-        for peer in order:
+        for peer in until_time_limit(order):
             try:
                 with measured(), workers(1, peer, [S[0].port]) as (w,):
                     w.ask(cmd="pairs", n=600, tasks=1, key="warm", ttl_ms=TTL, max_ms=2000)
@@ -81,6 +82,9 @@ def m1():
             d[k + "_range"] = [min(x[k] for _, x in ok), max(x[k] for _, x in ok)] if ok else None
         for k, src in (("p50_x", "p50"), ("c64_x", "c64_pairs_s"), ("cpu_x", "cpu_us"), ("awake_x", "awake_p50"), ("srv_x", "srv_us")):
             d[k] = med([x[src] / fl[i][src] for i, x in ok if i < len(fl) and src in fl[i]])
+        if peer.startswith("quorlock-py"):
+            c = acc.get("quorlock-c-before" if PEERS[peer].get("before") else "quorlock-c", [])
+            d["c_x"] = med([x["p50"] / c[i]["p50"] for i, x in ok if i < len(c) and "p50" in c[i]])
         save(peer, "M1", d)
     if rb:
         save("redis-benchmark", "M1", {"runs": rb, "c1_pair_us": med([x["c1"]["pair_us"] for x in rb]),

@@ -17,9 +17,10 @@ class Hung(Exception):
 class Worker:
     def __init__(self, peer, ports, variant="default", env=None, **cfg):
         self.peer, d = peer, PEERS[peer]
-        argv = [x.format(CACHE=A.cache, BENCH=BENCH) for x in d["run"]]
+        cache = d.get("before", A.cache)
+        argv = [x.format(CACHE=cache, BENCH=BENCH) for x in d["run"]]
         cfg = {"peer": peer, "ports": ports, "variant": variant, **d.get("cfg", {}), **QUICK_CFG, **cfg}
-        env = dict(os.environ, NODE_PATH=os.path.join(A.cache, "env", d["needs"], "node_modules"),
+        env = dict(os.environ, NODE_PATH=os.path.join(cache, "env", d["needs"], "node_modules"),
                    PYTHONDONTWRITEBYTECODE="1", **env or {})
         self.err = open(os.path.join(A.tmp, f"{peer}.stderr"), "ab")
         self.p = subprocess.Popen(argv + [json.dumps(cfg)], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
