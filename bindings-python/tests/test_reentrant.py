@@ -237,3 +237,16 @@ def test_invalid_uses(client: Client) -> None:
         client.lock("a", reentrant="no")  # type: ignore[arg-type]
     with pytest.raises(TypeError, match="only locks, multi-locks and read-write locks can be reentrant"):
         client.semaphore("pool", 2, reentrant=True)  # type: ignore[arg-type]
+
+
+@pytest.mark.parametrize("value", ["no", 0, 1, None])
+def test_acquire_rejects_a_reentrant_that_is_no_bool(client: Client, url: str, value: bool) -> None:
+    async def main() -> None:
+        async with AsyncClient(url) as async_client:
+            await async_client.acquire("a", reentrant=value)
+
+    with pytest.raises(InvalidArgumentError, match=f"reentrant = {value!r}"):
+        client.acquire("a", reentrant=value)
+    with pytest.raises(InvalidArgumentError, match=f"reentrant = {value!r}"):
+        asyncio.run(main())
+    assert not client.inspect("a").held

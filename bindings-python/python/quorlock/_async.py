@@ -7,7 +7,7 @@ from typing import Any, Literal, Never, ParamSpec, Self, TypeVar, overload
 from . import _events, _habits
 from ._async_atomic import AsyncAtomic
 from ._async_election import AsyncElection
-from ._async_lock import AsyncLease, AsyncLock, AsyncRwLock, AsyncSemaphore
+from ._async_lock import AsyncLease, AsyncLock, AsyncRwLock, AsyncSemaphore, acquire_lease
 from ._async_rate_limit import AsyncRateLimit
 from ._async_run_once import AsyncRunOnce, once
 from ._base import BaseClient, Duration
@@ -110,7 +110,9 @@ class AsyncClient(BaseClient):
         """
         if unknown:
             _habits.reject_keywords("acquire", unknown)
-        return await AsyncLock(self._native.lock(name, (ttl, wait, renew, max_hold, label)), reentrant).acquire()
+        lease = await acquire_lease(self._native.lock(name, (ttl, wait, renew, max_hold, label)), reentrant)
+        lease._native.kept = True
+        return lease
 
     async def try_acquire(
         self,
@@ -226,7 +228,7 @@ class AsyncClient(BaseClient):
                     name_of(args, kwargs), ttl=ttl, wait=wait, renew=renew, max_hold=max_hold, label=label, reentrant=reentrant
                 )
                 try:
-                    lease = await lock._acquire()
+                    lease = await acquire_lease(lock._native, reentrant)
                 except LockBusyError as error:
                     if busy == "skip" and not isinstance(error, DeadlockError):
                         return None

@@ -5,11 +5,24 @@ from types import EllipsisType, TracebackType
 from typing import Any, Never, Self
 
 from . import _blocks, _events, _habits, _observer, _quorlock, _reentrant
-from ._base import SEMAPHORE, BaseLease, BaseLock, BaseRwLock, Duration, LockOptions
+from ._base import SEMAPHORE, BaseLease, BaseLock, BaseRwLock, Duration, LockOptions, check_reentrant
 from ._decorators import enter_block
 from ._info import Holder, holder
 from ._loop import run
 from ._scope import Scope
+
+
+async def acquire_lease(lock: _quorlock.Lock, reentrant: bool) -> "AsyncLease":
+    """Acquire `lock`. If the lease is freed before the caller marks it as `kept`, it is released."""
+    _events.ensure_listening()
+    native = None
+    if reentrant is not False:
+        check_reentrant(reentrant)
+        native = _reentrant.reenter(lock, waits=True)
+    lease = AsyncLease(await _observer.awaited(lock.name, run(lock.acquire(_blocks.around()))) if native is None else native)
+    if reentrant:
+        _reentrant.own(lease)
+    return lease
 
 
 class AsyncLock(BaseLock["asyncio.Task[Any] | None", "AsyncLease"], _habits.AsyncOnly):
@@ -32,7 +45,7 @@ class AsyncLock(BaseLock["asyncio.Task[Any] | None", "AsyncLease"], _habits.Asyn
         """
         if unknown:
             _habits.reject_acquire_keywords("acquire", unknown)
-        lease = await self._acquire()
+        lease = await acquire_lease(self._native, self._reentrant)
         lease._native.kept = True
         return lease
 
@@ -54,28 +67,16 @@ class AsyncLock(BaseLock["asyncio.Task[Any] | None", "AsyncLease"], _habits.Asyn
         native = native or await _observer.awaited(self._native.name, run(self._native.try_acquire(_blocks.around())))
         if native is None:
             return None
-        lease = self._lease(native)
-        lease._native.kept = True
-        return lease
-
-    async def _acquire(self) -> "AsyncLease":
-        _events.ensure_listening()
-        native = _reentrant.reenter(self._native, waits=True) if self._reentrant else None
-        if native is not None:
-            return self._lease(native)
-        return self._lease(await _observer.awaited(self._native.name, run(self._native.acquire(_blocks.around()))))
-
-    def _lease(self, native: _quorlock.Lease) -> "AsyncLease":
         lease = AsyncLease(native)
         if self._reentrant:
             _reentrant.own(lease)
+        lease._native.kept = True
         return lease
 
     async def __aenter__(self) -> "AsyncLease":
         block = _blocks.Block(1)
-        lease = await self._acquire()
-        lease._block = block
-        lease._native.block = block.number
+        lease = await acquire_lease(self._native, self._reentrant)
+        lease._begin_block(block)
         self._entered(asyncio.current_task(), lease)
         return await lease.__aenter__()
 
@@ -195,7 +196,8 @@ class AsyncLease(BaseLease, _habits.AsyncOnly):
     __slots__ = ("_scope",)
 
     def __init__(self, native: _quorlock.Lease) -> None:
-        super().__init__(native)
+        self._native = native
+        self._block = None
         self._scope: Scope | None = None
 
     async def confirm(self) -> None:
@@ -285,8 +287,7 @@ class AsyncLease(BaseLease, _habits.AsyncOnly):
         block = self._block or _blocks.Block(1)
         self._scope = Scope(self._native, block.frame)
         if self._block is None:
-            self._block = block
-            self._native.block = block.number
+            self._begin_block(block)
         enter_block(self)
         return self
 

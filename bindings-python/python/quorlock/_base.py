@@ -219,6 +219,12 @@ class BaseClient(ProcessBound):
         return f"<quorlock.{type(self).__name__} {state}{' '.join(self._native.addresses)}>"
 
 
+def check_reentrant(reentrant: bool) -> None:
+    """Raise InvalidArgumentError unless `reentrant` is a bool."""
+    if not isinstance(reentrant, bool):
+        raise InvalidArgumentError(f"reentrant = {excerpt(reentrant)}: must be True or False")
+
+
 class BaseLock(Named[_quorlock.Lock], Generic[Owner, L]):
     """A lock's name and options. It is reusable and can be shared by threads and tasks.
 
@@ -230,9 +236,9 @@ class BaseLock(Named[_quorlock.Lock], Generic[Owner, L]):
     __slots__ = ("_leases", "_reentrant")
 
     def __init__(self, native: _quorlock.Lock, reentrant: bool = False) -> None:
-        if not isinstance(reentrant, bool):
-            raise InvalidArgumentError(f"reentrant = {excerpt(reentrant)}: must be True or False")
-        super().__init__(native)
+        if reentrant is not False:
+            check_reentrant(reentrant)
+        self._native = native
         self._leases: dict[Owner, list[L]] = {}
         self._reentrant = reentrant
 
@@ -245,15 +251,16 @@ class BaseLock(Named[_quorlock.Lock], Generic[Owner, L]):
         leases += [lease]
 
     def _left(self, owner: Owner) -> L:
-        if not self._leases:
+        entered = self._leases
+        if not entered:
             raise RuntimeError(f"{self!r} was not entered")
-        if owner not in self._leases:
+        if owner not in entered:
             # A generator's block may be closed by another than the one that ran it.
-            owner = next(reversed(self._leases))
-        leases = self._leases[owner]
+            owner = next(reversed(entered))
+        leases = entered[owner]
         lease = leases.pop()
         if not leases:
-            del self._leases[owner]
+            del entered[owner]
         return lease
 
 
@@ -287,9 +294,14 @@ class BaseLease(ProcessBound):
 
     __slots__ = ("__weakref__", "_block", "_native")
 
-    def __init__(self, native: _quorlock.Lease) -> None:
-        self._native = native
-        self._block: Block | None = None
+    # Each subclass sets these itself, because calling `super().__init__` would double the cost of creating a lease.
+    _native: _quorlock.Lease
+    _block: Block | None
+
+    def _begin_block(self, block: Block) -> None:
+        block.begin()
+        self._block = block
+        self._native.block = block.number
 
     def _end_block(self) -> None:
         block, self._block = self._block, None

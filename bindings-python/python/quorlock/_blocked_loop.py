@@ -10,7 +10,7 @@ from collections.abc import Callable
 from typing import Any, TypeAlias, TypeVar
 
 from . import _blocks, _observer
-from ._base import BaseLease
+from ._base import BaseLease, HasName
 from ._errors import DeadlockError
 from ._quorlock import Call
 
@@ -30,12 +30,13 @@ def note(lease: BaseLease) -> None:
         _holders.setdefault(loop, weakref.WeakKeyDictionary())[lease] = weakref.ref(task)
 
 
-def wait(name: str, start: Callable[[list[int]], Call[T]]) -> T:
+def wait(lock: HasName, start: Callable[[list[int]], Call[T]]) -> T:
     """Run a blocking acquire. `start` takes the blocks that cannot end while the caller waits."""
     blocks = _blocks.around()
     loop = asyncio._get_running_loop()
     if loop is None or loop not in _holders:
-        return _observer.wait(name, start(blocks))
+        return start(blocks).wait() if _observer.current is None else _observer.wait(lock.name, start(blocks))
+    name = lock.name
     stuck: set[str] = set()
     for lease, owner in list(_holders[loop].items()):
         task = owner()

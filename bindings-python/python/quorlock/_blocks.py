@@ -28,16 +28,26 @@ class Block:
         # that strikes before `__exit__` has begun. Any other may end first, and leave its id to the next.
         self.frame = None if frame.f_code.co_code[frame.f_lasti] == _WITH else frame
         self.number = next(_numbers)
-        others = [other for other in _blocks.get(self._place, ()) if other() is not None]
+
+    def begin(self) -> None:
+        """Register the block, once it has its lease. While no block is registered, `around` need not walk the stack."""
+        others = self._others() if self._place in _blocks else []
         _blocks[self._place] = [*others, weakref.ref(self)]
 
     def end(self) -> None:
         """It is left."""
-        others = [other for other in _blocks.get(self._place, ()) if other() not in (None, self)]
-        if others:
+        if others := self._others():
             _blocks[self._place] = others
         else:
             _blocks.pop(self._place, None)
+
+    def _others(self) -> list["weakref.ref[Block]"]:
+        others = []
+        for other in _blocks.get(self._place, ()):
+            block = other()
+            if block is not None and block is not self:
+                others.append(other)
+        return others
 
 
 def around() -> list[int]:
@@ -45,7 +55,11 @@ def around() -> list[int]:
     found: list[int] = []
     frame = sys._getframe(1) if _blocks else None
     while frame is not None:
-        blocks = (block() for block in _blocks.get(id(frame), ()))
-        found += [block.number for block in blocks if block is not None]
+        if id(frame) in _blocks:
+            # Another thread may end the block in between.
+            for reference in _blocks.get(id(frame), ()):
+                block = reference()
+                if block is not None:
+                    found.append(block.number)
         frame = frame.f_back
     return found

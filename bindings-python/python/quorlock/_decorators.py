@@ -18,8 +18,8 @@ wraps = functools.wraps
 
 # The lease of the innermost decorated function or job.
 _of_function: "ContextVar[Lease | AsyncLease | None]" = ContextVar("quorlock lease", default=None)
-# The leases of `with` blocks, outermost first. Each entry returns its lease, or None once its block has ended.
-_leases: "ContextVar[tuple[Callable[[], Lease | AsyncLease | None], ...]]" = ContextVar("quorlock leases", default=())
+# The leases of `with` blocks, outermost first. An entry counts only while its lease has a block.
+_leases: "ContextVar[tuple[weakref.ref[Lease | AsyncLease], ...]]" = ContextVar("quorlock leases", default=())
 
 
 def current_lease() -> "Lease | AsyncLease":
@@ -36,7 +36,7 @@ def current_lease() -> "Lease | AsyncLease":
     if of_function is not None and of_function._block is not None:
         return of_function
     for entry in reversed(_leases.get()):
-        if (lease := entry()) is not None:
+        if (lease := entry()) is not None and lease._block is not None:
             return lease
     if of_function is not None:
         return of_function
@@ -48,13 +48,12 @@ def enter_block(lease: "Lease | AsyncLease") -> None:
 
     Nothing is reset on exit, because a generator's block can end in another context.
     """
-    reference = weakref.ref(lease)
-
-    def entry() -> "Lease | AsyncLease | None":
-        lease = reference()
-        return None if lease is None or lease._block is None else lease
-
-    _leases.set((*[other for other in _leases.get() if other() is not None], entry))
+    entries = []
+    for entry in _leases.get():
+        other = entry()
+        if other is not None and other._block is not None:
+            entries.append(entry)
+    _leases.set((*entries, weakref.ref(lease)))
 
 
 @contextlib.contextmanager

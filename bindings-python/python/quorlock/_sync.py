@@ -14,7 +14,7 @@ from ._names import Name, NameFunction, namer
 from ._run_once import JobFunction
 from ._sync_atomic import Atomic
 from ._sync_election import Election
-from ._sync_lock import Lease, Lock, RwLock, Semaphore
+from ._sync_lock import Lease, Lock, RwLock, Semaphore, acquire_lease
 from ._sync_rate_limit import RateLimit
 from ._sync_run_once import RunOnce, once
 
@@ -108,7 +108,9 @@ class Client(BaseClient):
         """
         if unknown:
             _habits.reject_keywords("acquire", unknown)
-        return Lock(self._native.lock(name, (ttl, wait, renew, max_hold, label)), reentrant).acquire()
+        lease = acquire_lease(self._native.lock(name, (ttl, wait, renew, max_hold, label)), reentrant)
+        lease._native.kept = True
+        return lease
 
     def try_acquire(
         self,
@@ -223,7 +225,7 @@ class Client(BaseClient):
                     name_of(args, kwargs), ttl=ttl, wait=wait, renew=renew, max_hold=max_hold, label=label, reentrant=reentrant
                 )
                 try:
-                    lease = lock._acquire()
+                    lease = acquire_lease(lock._native, reentrant)
                 except LockBusyError as error:
                     if busy == "skip" and not isinstance(error, DeadlockError):
                         return None

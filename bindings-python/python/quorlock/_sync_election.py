@@ -30,7 +30,7 @@ class Election(BaseElection):
             ClosedError: The client is closed.
         """
         _events.ensure_listening()
-        lease = Lease(_blocked_loop.wait(self._native.name, self._native.campaign))
+        lease = Lease(_blocked_loop.wait(self._native, self._native.campaign))
         lease._native.kept = True
         return lease
 

@@ -4,10 +4,21 @@ from types import EllipsisType, TracebackType
 from typing import Never, Self
 
 from . import _blocked_loop, _blocks, _events, _greenlets, _habits, _observer, _quorlock, _reentrant
-from ._base import SEMAPHORE, BaseLease, BaseLock, BaseRwLock, Duration, LockOptions
+from ._base import SEMAPHORE, BaseLease, BaseLock, BaseRwLock, Duration, LockOptions, check_reentrant
 from ._decorators import enter_block
 from ._errors import QuorlockError, UnavailableError, attach
 from ._info import Holder, holder
+
+
+def acquire_lease(lock: _quorlock.Lock, reentrant: bool) -> "Lease":
+    """Acquire `lock`. If the lease is freed before the caller marks it as `kept`, it is released."""
+    _events.ensure_listening()
+    if reentrant is False:
+        return Lease(_blocked_loop.wait(lock, lock.acquire))
+    check_reentrant(reentrant)
+    lease = Lease(_reentrant.reenter(lock, waits=True) or _blocked_loop.wait(lock, lock.acquire))
+    _reentrant.own(lease)
+    return lease
 
 
 class Lock(BaseLock[int, "Lease"]):
@@ -30,7 +41,7 @@ class Lock(BaseLock[int, "Lease"]):
         """
         if unknown:
             _habits.reject_acquire_keywords("acquire", unknown)
-        lease = self._acquire()
+        lease = acquire_lease(self._native, self._reentrant)
         lease._native.kept = True
         return lease
 
@@ -52,28 +63,18 @@ class Lock(BaseLock[int, "Lease"]):
         native = native or _observer.wait(self._native.name, self._native.try_acquire(_blocks.around()))
         if native is None:
             return None
-        lease = self._lease(native)
-        lease._native.kept = True
-        return lease
-
-    def _acquire(self) -> "Lease":
-        _events.ensure_listening()
-        native = _reentrant.reenter(self._native, waits=True) if self._reentrant else None
-        return self._lease(native or _blocked_loop.wait(self._native.name, self._native.acquire))
-
-    def _lease(self, native: _quorlock.Lease) -> "Lease":
         lease = Lease(native)
         if self._reentrant:
             _reentrant.own(lease)
+        lease._native.kept = True
         return lease
 
     def __enter__(self) -> "Lease":
         # Before the lease is there, as a Ctrl-C may strike at every call.
         block = _blocks.Block(1)
         owner = _greenlets.current()
-        lease = self._acquire()
-        lease._block = block
-        lease._native.block = block.number
+        lease = acquire_lease(self._native, self._reentrant)
+        lease._begin_block(block)
         enter_block(lease)
         self._entered(owner, lease)
         return lease
@@ -192,7 +193,8 @@ class Lease(BaseLease):
     __slots__ = ()
 
     def __init__(self, native: _quorlock.Lease) -> None:
-        super().__init__(native)
+        self._native = native
+        self._block = None
         _blocked_loop.note(self)
 
     def confirm(self) -> None:
@@ -280,8 +282,7 @@ class Lease(BaseLease):
 
     def __enter__(self) -> Self:
         if self._block is None:
-            self._block = _blocks.Block(1)
-            self._native.block = self._block.number
+            self._begin_block(_blocks.Block(1))
         enter_block(self)
         return self
 

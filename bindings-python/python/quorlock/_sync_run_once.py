@@ -47,7 +47,7 @@ class RunOnce(BaseRunOnce):
         check_body(body, asynchronous=False)
         _events.ensure_listening()
         try:
-            begun = _blocked_loop.wait(self._native.name, self._native.begin)
+            begun = _blocked_loop.wait(self._native, self._native.begin)
         except LockBusyError as error:
             return self._skipped(error)
         if not isinstance(begun, _quorlock.Lease):
