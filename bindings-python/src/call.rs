@@ -77,7 +77,13 @@ fn hub(py: Python<'_>) -> PyResult<Option<Bound<'_, PyAny>>> {
     if !modules.contains(intern!(py, "greenlet"))? {
         return Ok(None);
     }
-    let hub = py.import(intern!(py, "quorlock._greenlets"))?.call_method0(intern!(py, "hub"))?;
+    // SQLAlchemy imports greenlet too, so many programs get here on every call, and a lookup is much cheaper than an import.
+    let name = intern!(py, "quorlock._greenlets");
+    let greenlets = match modules.get_item(name) {
+        Ok(module) if !module.is_none() => module,
+        _ => py.import(name)?.into_any(),
+    };
+    let hub = greenlets.call_method0(intern!(py, "hub"))?;
     Ok((!hub.is_none()).then_some(hub))
 }
 
