@@ -215,7 +215,7 @@ impl World {
 
     pub fn step_clock(&mut self, node: usize, by: Us) {
         for node in if self.has_replicas() { 0..self.nodes.len() } else { node..node + 1 } {
-            self.nodes[node].keyspace().sweep();
+            self.nodes[node].keyspace().remove_expired();
             let before = self.holders(node);
             self.nodes[node].clock.ahead += by;
             self.forget_holders(&before, node, false);

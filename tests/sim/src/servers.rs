@@ -270,7 +270,7 @@ impl World {
     /// When all work is done and all faults are over.
     pub fn look_for_leftovers(&mut self) {
         for node in 0..self.plan.nodes() {
-            self.nodes[node].keyspace().sweep();
+            self.nodes[node].keyspace().remove_expired();
             let mut left: Vec<_> =
                 self.nodes[node].engine.keyspace.keys.keys().map(|key| key.escape_ascii().to_string()).collect();
             // Of several holders, one that has run out stays in their keys as long as those last.

@@ -1,6 +1,6 @@
 //! libpq's conventions: keyword strings, `PG*` variables, the service file and the password file.
 
-use super::parameters::{Key, Parameters};
+use super::parameters::{Parameter, Parameters};
 use crate::net::url::{TlsMode, common::Reason};
 use crate::runtime::sys::UNIX_SOCKETS;
 use std::path::Path;
@@ -79,7 +79,7 @@ fn pairs(mut rest: &str) -> Option<Vec<(&str, String)>> {
 
 /// Fills in missing parameters: from the service file, then from the environment, then with libpq's defaults.
 pub(super) fn with_defaults(mut params: Parameters, env: Environment<'_>) -> Result<Parameters, Reason> {
-    if let Some(name) = params.get(Key::Service).map(str::to_owned).or_else(|| env("PGSERVICE")) {
+    if let Some(name) = params.get(Parameter::Service).map(str::to_owned).or_else(|| env("PGSERVICE")) {
         params = params.or(service(name.trim(), env)?);
     }
     let (mut variables, mut certificate_error) = (Parameters::default(), None);
@@ -103,12 +103,12 @@ pub(super) fn with_defaults(mut params: Parameters, env: Environment<'_>) -> Res
     }
 
     let mut defaults = Parameters::default();
-    let user = params.get(Key::User).map(str::to_owned);
+    let user = params.get(Parameter::User).map(str::to_owned);
     let user = user.or_else(|| ["USER", "LOGNAME", "USERNAME"].into_iter().find_map(env)).unwrap_or_default();
-    defaults.set(Key::Database, user.clone());
-    defaults.set(Key::User, user);
-    if params.get(Key::HostAddress).is_none() {
-        defaults.set(Key::Host, default_host().to_owned());
+    defaults.set(Parameter::Database, user.clone());
+    defaults.set(Parameter::User, user);
+    if params.get(Parameter::HostAddress).is_none() {
+        defaults.set(Parameter::Host, default_host().to_owned());
     }
     Ok(params.or(defaults))
 }
@@ -144,9 +144,9 @@ fn service(name: &str, env: Environment<'_>) -> Result<Parameters, Reason> {
 
 /// Returns the password of the first matching line `host:port:database:user:password` in the password file.
 pub(super) fn stored_password(params: &Parameters, host: &str, port: u16, env: Environment<'_>) -> Option<String> {
-    let file = params.get(Key::PasswordFile).map(str::to_owned).or_else(|| Some(env("HOME")? + "/.pgpass"))?;
+    let file = params.get(Parameter::PasswordFile).map(str::to_owned).or_else(|| Some(env("HOME")? + "/.pgpass"))?;
     let host = if host == default_host() { "localhost" } else { host.trim_matches(['[', ']']) };
-    let wanted = [host, &port.to_string(), params.get(Key::Database)?, params.get(Key::User)?];
+    let wanted = [host, &port.to_string(), params.get(Parameter::Database)?, params.get(Parameter::User)?];
     let text = std::fs::read_to_string(file).ok()?;
     let matches = |line: &Vec<String>| line.iter().zip(wanted).all(|(field, wanted)| field == "*" || field == wanted);
     text.lines().map(fields).filter(|line| line.len() > 4).find(matches).map(|mut line| line.swap_remove(4))

@@ -9,7 +9,7 @@ use super::address::{Address, DatabaseKind, DatabaseUrl, Location, TlsMode};
 use super::common::{NO_UNIX, Overrides, Reason, UNESCAPED, decode, parse_server};
 use crate::runtime::sys::UNIX_SOCKETS;
 use libpq::Environment;
-use parameters::{Key, Parameters};
+use parameters::{Parameter, Parameters};
 
 impl DatabaseKind {
     /// Also accepts schemes that name a driver, as SQLAlchemy's and JDBC's do.
@@ -75,9 +75,9 @@ fn url_parameters(rest: &str) -> Result<Parameters, Reason> {
     let (login, hosts) = authority.rsplit_once('@').unwrap_or(("", authority));
     let (user, password) = login.split_once(':').unwrap_or((login, ""));
     let mut parameters = Parameters::default();
-    parameters.set(Key::User, decode(user)?);
-    parameters.set(Key::Password, decode(password)?);
-    parameters.set(Key::Database, decode(path.trim_matches('/'))?);
+    parameters.set(Parameter::User, decode(user)?);
+    parameters.set(Parameter::Password, decode(password)?);
+    parameters.set(Parameter::Database, decode(path.trim_matches('/'))?);
     set_hosts(&mut parameters, &decode(hosts)?);
     // An @ is valid in a value, as in Azure's user=app@server. If the query is invalid, the ? was probably part of a password.
     let overrides = from_query(query).map_err(|reason| if query.contains('@') { UNESCAPED.into() } else { reason })?;
@@ -106,9 +106,9 @@ fn go_dsn(text: &str) -> Option<Result<Parameters, Reason>> {
     let unescape = |text: &str| if escaped { decode(text) } else { Ok(text.to_owned()) };
     Some(from_query(query).and_then(|overrides| {
         let mut parameters = Parameters::default();
-        parameters.set(Key::User, unescape(user)?);
-        parameters.set(Key::Password, unescape(password)?);
-        parameters.set(Key::Database, decode(database)?);
+        parameters.set(Parameter::User, unescape(user)?);
+        parameters.set(Parameter::Password, unescape(password)?);
+        parameters.set(Parameter::Database, decode(database)?);
         set_hosts(&mut parameters, host);
         Ok(overrides.or(parameters))
     }))
@@ -120,9 +120,9 @@ fn set_hosts(parameters: &mut Parameters, hosts: &str) {
         host.rsplit_once(':').filter(|(name, _)| !name.contains(':') || name.ends_with(']')).unwrap_or((host, ""))
     }
     let (hosts, ports): (Vec<_>, Vec<_>) = hosts.split(',').map(str::trim).map(split).unzip();
-    parameters.set(Key::Host, hosts.join(","));
+    parameters.set(Parameter::Host, hosts.join(","));
     if ports.iter().any(|port| !port.is_empty()) {
-        parameters.set(Key::Port, ports.join(","));
+        parameters.set(Parameter::Port, ports.join(","));
     }
 }
 
@@ -135,7 +135,7 @@ fn resolve(kind: DatabaseKind, mut params: Parameters, environment: Environment<
         params = libpq::with_defaults(params, environment)?;
     }
     let tls = tls_mode(kind, &params)?;
-    let (username, database) = (params.get(Key::User), params.get(Key::Database));
+    let (username, database) = (params.get(Parameter::User), params.get(Parameter::Database));
     match kind {
         DatabaseKind::Etcd if database.is_some() => {
             return Err("has a path, which etcd does not support: use the option prefix".into());
@@ -148,7 +148,8 @@ fn resolve(kind: DatabaseKind, mut params: Parameters, environment: Environment<
         }
         _ => {}
     }
-    let (names, addresses, ports) = (params.list(Key::Host), params.list(Key::HostAddress), params.list(Key::Port));
+    let (names, addresses, ports) =
+        (params.list(Parameter::Host), params.list(Parameter::HostAddress), params.list(Parameter::Port));
     let hosts = if addresses.is_empty() { &names } else { &addresses };
     if hosts.is_empty() {
         return Err("has no host".into());
@@ -163,7 +164,7 @@ fn resolve(kind: DatabaseKind, mut params: Parameters, environment: Environment<
             Some(port) => port.parse().ok().filter(|port| *port > 0).ok_or("has a port that is not from 1 to 65535")?,
         };
         let mut node = parse_node(kind, host, port, tls != TlsMode::Disable)?;
-        if kind == DatabaseKind::PostgreSql && params.get(Key::Password).is_none() {
+        if kind == DatabaseKind::PostgreSql && params.get(Parameter::Password).is_none() {
             node.password = libpq::stored_password(&params, names.get(index).unwrap_or(host), port, environment);
         }
         nodes.push(node);
@@ -172,15 +173,16 @@ fn resolve(kind: DatabaseKind, mut params: Parameters, environment: Environment<
     let url = DatabaseUrl {
         kind,
         nodes,
-        database: owned(Key::Database).unwrap_or_default(),
+        database: owned(Parameter::Database).unwrap_or_default(),
         tls,
         server_names: names.iter().filter(|_| !addresses.is_empty()).map(|name| (*name).to_owned()).collect(),
-        options: owned(Key::Options),
-        ca_file: owned(Key::CaFile),
-        identity: owned(Key::Certificate).map(|file| (file.clone(), owned(Key::PrivateKey).unwrap_or(file))),
+        options: owned(Parameter::Options),
+        ca_file: owned(Parameter::CaFile),
+        identity: owned(Parameter::Certificate)
+            .map(|file| (file.clone(), owned(Parameter::PrivateKey).unwrap_or(file))),
     };
     let location = Location::Database(Box::new(url));
-    Ok(Address { username: owned(Key::User), password: owned(Key::Password), ..Address::new(location) })
+    Ok(Address { username: owned(Parameter::User), password: owned(Parameter::Password), ..Address::new(location) })
 }
 
 /// Selects the TLS mode. The default is the same as in each database's own client.

@@ -32,7 +32,7 @@ const ALWAYS_VERIFIES: &str = "this is not supported. Write sslmode=require, and
 const UNSUPPORTED: &str = "quorlock cannot enforce this; remove it if a verified TLS connection is enough";
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Key {
+pub(super) enum Parameter {
     User,
     Password,
     PasswordFile,
@@ -72,7 +72,7 @@ impl Rejection {
 /// The parameters from one source: a URL, a service file or the environment.
 #[derive(Default)]
 pub(super) struct Parameters {
-    values: BTreeMap<Key, String>,
+    values: BTreeMap<Parameter, String>,
     /// `sslmode` or an equivalent. It replaces that of a later source.
     mode: Option<TlsMode>,
     /// What other parameters demand, such as `channel_binding=require`. No `sslmode` lowers it.
@@ -111,7 +111,7 @@ impl Parameters {
         let mut parameters = Parameters::default();
         for (name, value) in pairs {
             // What follows a password may be part of it.
-            let may_be_secret = parameters.get(Key::Password).is_some() || normalized(name).contains("password");
+            let may_be_secret = parameters.get(Parameter::Password).is_some() || normalized(name).contains("password");
             match parameters.add(name, &value) {
                 Ok(()) => {}
                 Err(Rejection::Unknown) if may_be_secret => {
@@ -126,13 +126,15 @@ impl Parameters {
 
     /// Applies the client's options. The default database and libpq's password file depend on the user.
     pub(super) fn with_overrides(mut self, overrides: Overrides<'_>) -> Parameters {
-        self.set(Key::User, overrides.username.unwrap_or_default().to_owned());
+        self.set(Parameter::User, overrides.username.unwrap_or_default().to_owned());
         Parameters { has_provider: overrides.has_provider, ..self }
     }
 
     /// Requires TLS if a certificate is named, unless TLS is turned off.
     pub(super) fn with_implied_tls(mut self) -> Parameters {
-        if self.get(Key::CaFile).or(self.get(Key::Certificate)).is_some() && self.mode != Some(TlsMode::Disable) {
+        if self.get(Parameter::CaFile).or(self.get(Parameter::Certificate)).is_some()
+            && self.mode != Some(TlsMode::Disable)
+        {
             self.require_tls(TlsMode::Require);
         }
         self
@@ -140,33 +142,33 @@ impl Parameters {
 
     pub(super) fn add(&mut self, name: &str, value: &str) -> Result<(), Rejection> {
         let key = match &*normalized(name) {
-            "user" | "username" => Key::User,
-            "password" => Key::Password,
-            "passfile" => Key::PasswordFile,
-            "dbname" | "database" => Key::Database,
-            "host" => Key::Host,
+            "user" | "username" => Parameter::User,
+            "password" => Parameter::Password,
+            "passfile" => Parameter::PasswordFile,
+            "dbname" | "database" => Parameter::Database,
+            "host" => Parameter::Host,
             "socket" | "unixsocket" | "socketpath" => {
                 // Prisma allows parentheses in place of escapes.
-                self.set(Key::Host, value.trim_matches(['(', ')']).to_owned());
+                self.set(Parameter::Host, value.trim_matches(['(', ')']).to_owned());
                 return Ok(());
             }
-            "hostaddr" => Key::HostAddress,
-            "port" => Key::Port,
-            "options" => Key::Options,
-            "service" => Key::Service,
+            "hostaddr" => Parameter::HostAddress,
+            "port" => Parameter::Port,
+            "options" => Parameter::Options,
+            "service" => Parameter::Service,
             "sslrootcert" if value.trim() == "system" => {
                 self.require_tls(TlsMode::VerifyFull);
                 return Ok(());
             }
-            "sslrootcert" | "sslca" => Key::CaFile,
-            "sslcert" => Key::Certificate,
-            "sslkey" => Key::PrivateKey,
+            "sslrootcert" | "sslca" => Parameter::CaFile,
+            "sslcert" => Parameter::Certificate,
+            "sslkey" => Parameter::PrivateKey,
             name => return self.add_option(name, &normalized(value)),
         };
         let value = match (key, self.get(key)) {
-            (Key::Password, _) => value.to_owned(),
+            (Parameter::Password, _) => value.to_owned(),
             // SQLAlchemy repeats the parameter for each host.
-            (Key::Host, Some(earlier)) => format!("{earlier},{value}"),
+            (Parameter::Host, Some(earlier)) => format!("{earlier},{value}"),
             _ => value.trim().to_owned(),
         };
         self.set(key, value);
@@ -207,18 +209,18 @@ impl Parameters {
     }
 
     /// Ignores an empty value.
-    pub(super) fn set(&mut self, key: Key, value: String) {
+    pub(super) fn set(&mut self, key: Parameter, value: String) {
         if !value.is_empty() {
             self.values.insert(key, value);
         }
     }
 
-    pub(super) fn get(&self, key: Key) -> Option<&str> {
+    pub(super) fn get(&self, key: Parameter) -> Option<&str> {
         self.values.get(&key).map(String::as_str)
     }
 
     /// Splits a comma-separated value.
-    pub(super) fn list(&self, key: Key) -> Vec<&str> {
+    pub(super) fn list(&self, key: Parameter) -> Vec<&str> {
         self.get(key).into_iter().flat_map(|list| list.split(',')).map(str::trim).collect()
     }
 
