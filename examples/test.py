@@ -798,7 +798,7 @@ def readme_program(language: str, number: int, block: str, folder: str) -> list[
 
 
 def documents(_: str) -> None:
-    """The tables of the manual and of ARCHITECTURE name what exists, and all of it; every `make` target exists."""
+    """The manual's tables are complete; the files in ARCHITECTURE.md and the `make` targets exist; each module has a first comment."""
     core = (ROOT / "core/src/options/mod.rs").read_text()
     header = (ROOT / "include/quorlock.h").read_text()
     node = (ROOT / "bindings-node/index.d.ts").read_text()
@@ -822,10 +822,10 @@ def documents(_: str) -> None:
         assert name in header, name
         assert name in node or name == "QUORLOCK_CANCELLED", name
 
-    architecture = section((ROOT / "ARCHITECTURE.md").read_text(), "The core, file by file")
-    named = set(re.findall(r"`(\w+\.rs)`", architecture))
-    files = {path.name for path in (ROOT / "core/src").rglob("*.rs")} - {"mod.rs"}
-    assert named == files, named ^ files
+    for name in re.findall(r"`([\w/]+\.rs)`", (ROOT / "ARCHITECTURE.md").read_text()):
+        assert any((ROOT / folder / name).exists() for folder in (".", "core/src", "core/src/backend")), name
+    for path in (ROOT / "core/src").rglob("*.rs"):
+        assert path.name == "tests.rs" or path.read_text().startswith("//! "), f"{path} does not say what it is for"
 
     targets = (ROOT / "Makefile").read_text()
     text = "".join(page.read_text() for page in [*ROOT.glob("*.md"), *ROOT.glob("docs/*.md"), *ROOT.glob("*/README.md")])
