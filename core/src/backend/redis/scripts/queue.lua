@@ -55,7 +55,7 @@ local function notify_granted(prefix, token, fence, window_ms)
 end
 
 -- Adds a waiter at its ticket, or at the end if the ticket is '0'. A waiter that is already queued keeps its position. Returns the ticket,
--- or an error.
+-- or an error. try.lua has an inlined copy of this function and the next for the common case.
 local function enqueue(token, ticket)
   local existing = redis.pcall('ZSCORE', queue_key, token)
   if type(existing) == 'table' then return type_error(existing, 'NOTAQUEUE', queue_key) end

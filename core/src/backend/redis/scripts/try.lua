@@ -7,7 +7,8 @@ local token, ttl_ms, proposal_us, label, if_busy, ticket, window_ms, prefix, inq
 
 -- Fast path: the lock is free, nobody waits, and the clock is past the last fence. It comes before the includes, because every command,
 -- function definition and number-to-string conversion costs server time.
-if fence_ttl_ms and redis.pcall('EXISTS', lock_key, label_key, queue_key) == 0 then
+local key_count = fence_ttl_ms and redis.pcall('EXISTS', lock_key, label_key, queue_key)
+if key_count == 0 then
   local time, fence_string = redis.call('TIME'), proposal_us
   local fence = time[1] * 1000000 + time[2]
   if fence_string ~= '0' and math.abs(fence_string - fence) <= 500000 then
@@ -25,13 +26,31 @@ if fence_ttl_ms and redis.pcall('EXISTS', lock_key, label_key, queue_key) == 0 t
   if type(previous) == 'string' then redis.call('SET', fence_key, previous) end
 end
 
+-- Fast path: another token holds the lock, and a new waiter joins the end of the queue. It must have the same effect as enqueue() and
+-- queued_reply(). If the lock is the only key, there is no queue to read.
+local owner, may_have_queue = redis.pcall('GET', lock_key), key_count ~= 1
+local joins_at_end = if_busy == '1' and ticket == '0' and inquire ~= '1' and type(owner) == 'string' and owner ~= token
+if joins_at_end and not (may_have_queue and redis.pcall('ZSCORE', queue_key, token)) then
+  local last_ticket = may_have_queue and tonumber(redis.call('ZRANGE', queue_key, '-1', '-1', 'WITHSCORES')[2] or '0') or 0
+  local time = redis.call('TIME')
+  local now = time[1] * 1000000 + time[2]
+  if last_ticket + 1 <= now then
+    redis.call('ZADD', queue_key, time[1] .. (#time[2] == 6 and time[2] or string.sub('00000' .. time[2], -6)), token)
+    local free_in_ms = redis.call('PTTL', lock_key)
+    local queue_ttl_ms = (free_in_ms < 0 and 10000 or free_in_ms) + 5000
+    if not may_have_queue or redis.call('PTTL', queue_key) < queue_ttl_ms then
+      redis.call('PEXPIRE', queue_key, string.format('%.0f', queue_ttl_ms))
+    end
+    return {0, free_in_ms, may_have_queue and redis.call('ZRANK', queue_key, token) or 0, now, now}
+  end
+end
+
 -- include fence.lua
 -- include hand_over.lua
 local function store_label()
   if label ~= '' then redis.pcall('SET', label_key, label, 'PX', ttl_ms) else redis.call('DEL', label_key) end
 end
 
-local owner = redis.pcall('GET', lock_key)
 if type(owner) == 'table' then return type_error(owner, 'NOTALOCK', lock_key) end
 -- The token already holds the lock after a handoff, or if this request was resent on a new connection.
 if owner == token then
