@@ -1,5 +1,6 @@
 //! Field cases: majorities, failing minorities, late writes, and what errors say.
 
+use crate::two_engines::text_of;
 use quorlock::blocking::{Client, Lease};
 use quorlock::{ClientOptions, ErrorKind, Wait};
 use quorlock_tests::{Server, all_have, eventually, ms, patient, waiting};
@@ -147,7 +148,7 @@ fn o24_a_release_is_not_ahead_of_the_acquire_that_it_undoes() {
     let client = Client::with_options([servers[0].url(), servers[1].url(), slow.url()], patient(ms(2000))).unwrap();
     client.ping(ms(1000)).unwrap();
     // The slow server knows the release but not the acquire, which it must be sent twice.
-    servers[2].cmd(&["SCRIPT", "LOAD", include_str!("../../core/src/backend/redis/scripts/release.lua")]);
+    servers[2].cmd(&["SCRIPT", "LOAD", &text_of("release.lua")]);
     slow.delay(ms(15));
     let lease = try_once(&client).unwrap();
     assert!(lease.release().unwrap());

@@ -105,7 +105,8 @@ struct Pair {
     lua: Interpreter,
 }
 
-fn text_of(script: &str) -> String {
+/// Returns a script's source with its includes expanded, as the client sends it.
+pub(crate) fn text_of(script: &str) -> String {
     let text =
         std::fs::read_to_string(format!("{}/../core/src/backend/redis/scripts/{script}", env!("CARGO_MANIFEST_DIR")))
             .unwrap();
