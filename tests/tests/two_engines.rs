@@ -248,3 +248,29 @@ fn who_holds_alone_is_not_raised_to_a_smaller_fence() {
         assert_eq!(server.cmd(&["EVAL", &raise, "2", mode, "fence", &token, "6"]), reply);
     }
 }
+
+#[test]
+fn a_non_numeric_fence_is_reported_with_its_key() {
+    let server = Server::start();
+    let mut connection = Connection::open(server.address(), None, Some(ms(20_000))).unwrap();
+    let token = format!("{:073}w", 0);
+    server.cmd(&["SET", "fence", "junk"]);
+    server.cmd(&["SET", "lock", &token]);
+    server.cmd(&["ZADD", "shared/lock", "1e15", &token]);
+    let calls: [(&str, &[&str]); 5] = [
+        ("claim", &[&token, "1000", "7", ""]),
+        ("raise", &[&token, "7"]),
+        ("break", &["7", "1000", "p:", &token]),
+        ("repair", &[&token, "1000", "7", ""]),
+        ("extend", &[&token, "1000", "7", "0", ""]),
+    ];
+    // The exclusive extend.lua compares the fence as a string, and replies that it does not match.
+    for (folder, calls) in [("", &calls[..4]), ("shared/", &calls[..])] {
+        for &(name, args) in calls {
+            let (script, lock) = (text_of(&format!("{folder}{name}.lua")), format!("{folder}lock"));
+            let command = ["EVAL", script.as_str(), "4", lock.as_str(), "fence", "label", "queue"];
+            let error = connection.call(&[&command[..], args].concat()).unwrap().unwrap_err();
+            assert_eq!(error, "NOTAFENCE string fence", "{folder}{name}");
+        }
+    }
+}

@@ -7,6 +7,7 @@ local fence, window_ms, prefix, placeholder = unpack(ARGV)
 -- include fence.lua
 -- include hand_over.lua
 local stored_fence, new_fence = tonumber(redis.call('GET', fence_key) or '0'), tonumber(fence)
+if not stored_fence then return redis.error_reply('NOTAFENCE string ' .. fence_key) end
 if stored_fence > new_fence then return 1 end
 local now = now_us()
 if stored_fence < new_fence and is_too_high(new_fence, now) then return -1 end

@@ -9,6 +9,7 @@ if not owner then return {0} end
 if owner ~= token then return {-1} end
 local new_fence = tonumber(fence)
 local stored_fence = tonumber(redis.call('GET', fence_key) or '0')
+if not stored_fence then return redis.error_reply('NOTAFENCE string ' .. fence_key) end
 if stored_fence > new_fence then return {2, stored_fence} end
 if stored_fence < new_fence then
   local now = now_us()

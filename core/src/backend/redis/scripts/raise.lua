@@ -8,6 +8,7 @@ if redis.call('GET', lock_key) ~= token then return 0 end
 local new_fence, now = tonumber(fence), now_us()
 if not confirmed and is_too_high(new_fence, now) then return -1 end
 local stored_fence = tonumber(redis.call('GET', fence_key) or '0')
+if not stored_fence then return redis.error_reply('NOTAFENCE string ' .. fence_key) end
 if stored_fence > new_fence then return 2 end
 if new_fence > stored_fence then
   redis.call('SET', fence_key, fence, 'PX', fence_ttl(new_fence, now, redis.call('PTTL', lock_key)))

@@ -4,6 +4,7 @@ local lock_key, fence_key, label_key = unpack(KEYS)
 local token, ttl_ms, fence, label, restarted = unpack(ARGV)
 -- include fence.lua
 local stored_fence = tonumber(redis.call('GET', fence_key) or '0')
+if not stored_fence then return redis.error_reply('NOTAFENCE string ' .. fence_key) end
 if stored_fence > tonumber(fence) then return 0 end
 local owner = redis.pcall('GET', lock_key)
 if owner then

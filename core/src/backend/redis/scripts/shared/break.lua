@@ -3,6 +3,7 @@ local lock_key, fence_key, metadata_key, queue_key = unpack(KEYS)
 local fence, window_ms, prefix = unpack(ARGV)
 -- include shared/holders.lua
 local stored_fence, new_fence = tonumber(redis.call('GET', fence_key) or '0'), tonumber(fence)
+if not stored_fence then return redis.error_reply('NOTAFENCE string ' .. fence_key) end
 if stored_fence == 0 then return 1 end
 if stored_fence < new_fence then
   local now = now_us()

@@ -7,12 +7,14 @@ local token, ttl_ms, fence, restore_fence, label = unpack(ARGV)
 if metadata_key then remove_expired() end
 if not is_holder(token) then return {has_room(token) and 0 or -1} end
 local stored_fence, now = redis.call('GET', fence_key), now_us()
-local stored_is_lower = tonumber(stored_fence or '0') < tonumber(fence)
+local stored_number = tonumber(stored_fence or '0')
+if not stored_number then return redis.error_reply('NOTAFENCE string ' .. fence_key) end
+local stored_is_lower = stored_number < tonumber(fence)
 -- Another holder may have restored the fence first, with a smaller value.
 if stored_is_lower and restore_fence == '1' then
   redis.call('SET', fence_key, fence, 'PX', fence_ttl(fence, now, ttl_ms))
 elseif stored_is_lower or (mode_of(token) == 'w' and stored_fence ~= fence) then
-  return {2, tonumber(stored_fence or '0')}
+  return {2, stored_number}
 elseif redis.call('PTTL', fence_key) < FENCE_MARGIN_MS + tonumber(ttl_ms) then
   redis.call('PEXPIRE', fence_key, fence_ttl(stored_fence, now, ttl_ms))
 end

@@ -8,6 +8,7 @@ ttl_ms, restarted = tonumber(ttl_ms), restarted == '1'
 local function recorded_fence(field) return tonumber(redis.pcall('HGET', metadata_key, field)) or 0 end
 remove_expired()
 local stored_fence, mode = tonumber(redis.call('GET', fence_key) or '0'), mode_of(token)
+if not stored_fence then return redis.error_reply('NOTAFENCE string ' .. fence_key) end
 local no_grant_since = stored_fence <= fence or (mode ~= 'w' and stored_fence == recorded_fence('restored'))
 if mode == 'r' or mode == 'w' then
   if not no_grant_since then return 0 end
