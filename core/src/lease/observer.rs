@@ -30,13 +30,15 @@ impl Observer for ClientObserver {
         let waiter = client.wakeups.waiters.locked().get(token).cloned();
         let message = match notification {
             Notification::Granted { fence, at_us, window } => Message::Granted { fence, at_us, window },
+            Notification::CheckIn(delay) if key.is_none() => Message::CheckBy(client.clock.now() + delay),
             Notification::CheckIn(delay) => Message::CheckAt(client.clock.now() + delay),
             Notification::Inquire { ticket } => Message::Inquire { ticket },
         };
         if let Some((keys, sender)) = waiter {
-            // A notification without a key, as databases send it, means "check now" whatever its delay. So does one for another key: a
-            // name with and without `exact_keys` is two locks, whose waiters can meet in one queue, and this waiter has lost its entry.
-            let message = if key == Some(&keys.lock) { message } else { Message::CheckAt(client.clock.now()) };
+            // A notification for another key means "check now": a name with and without `exact_keys` is two locks, whose waiters can meet
+            // in one queue, and this waiter has lost its entry.
+            let is_ours = key == Some(&keys.lock) || matches!(message, Message::CheckBy(_));
+            let message = if is_ours { message } else { Message::CheckAt(client.clock.now()) };
             // This fails only if the wait is ending right now, and then the waiter rolls back anyway.
             let _ = sender.send((server, message));
         } else if let (Message::Granted { .. }, Some(key)) = (message, key) {

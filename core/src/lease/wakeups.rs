@@ -16,6 +16,8 @@ pub(super) enum Message {
     Granted { fence: u64, at_us: u64, window: Duration },
     /// We are first in the queue, and should check the lock at this time.
     CheckAt(Moment),
+    /// Like `CheckAt`, but it never postpones a check. Databases send it without regard to when the holder expires.
+    CheckBy(Moment),
     /// We were granted the lock, but a waiter with this ticket has come to the head of the queue.
     Inquire { ticket: i64 },
 }

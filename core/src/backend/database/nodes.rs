@@ -68,7 +68,7 @@ impl Database {
         self.abandon_after().as_millis().div_ceil(1000) as u64
     }
 
-    /// Notifies a waiter that it should check the lock in `in_ms` milliseconds.
+    /// Notifies a waiter that it should check the lock in `in_ms` milliseconds at the latest.
     pub(crate) fn wake(&self, token: &str, in_ms: u64) {
         self.setup.observer.notify(0, token, None, Notification::CheckIn(Duration::from_millis(in_ms)));
     }

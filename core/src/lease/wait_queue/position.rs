@@ -165,13 +165,14 @@ impl Waiter<'_> {
                     self.claim = Some(Claim { fence, started: now, deadline });
                 }
             }
-            Message::CheckAt(at) if entry.state == State::Queued => {
+            Message::CheckAt(at) | Message::CheckBy(at) if entry.state == State::Queued => {
                 let delay = at.since(client.clock.now());
                 // A delay of zero gets no margin, because it is how a database signals our turn.
                 let delay = if delay.is_zero() { delay } else { delay + INITIAL_BACKOFF };
                 let at = Instant::now() + delay.min(interval);
                 // Every holder that leaves a shared lock sends this. If it postponed our check, the server would consider us frozen.
-                entry.next_check = if self.keys.mode == Mode::Exclusive { at } else { at.min(entry.next_check) };
+                let may_postpone = self.keys.mode == Mode::Exclusive && matches!(message, Message::CheckAt(_));
+                entry.next_check = if may_postpone { at } else { at.min(entry.next_check) };
             }
             Message::Inquire { ticket } if ticket <= self.ticket => entry.inquired = true,
             _ => {}
