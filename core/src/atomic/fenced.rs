@@ -51,8 +51,8 @@ impl Atomic {
         check_count("args", args.len(), MAX_ARGUMENTS)?;
         check_fence(fence)?;
         if script.trim_start().starts_with("#!") {
-            let why = "must not begin with a #! line, because it runs inside the fence check";
-            return Err(Error::invalid("script", "#!…", why));
+            let reason = "must not begin with a #! line, because it runs inside the fence check";
+            return Err(Error::invalid("script", "#!…", reason));
         }
         match self.run("update", keys[0], |context| backend(context).fenced_update(keys, fence, script, args)).await? {
             FencedReply::Admitted(result) => result.map_err(|cause| {

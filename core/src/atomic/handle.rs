@@ -59,8 +59,8 @@ impl Atomic {
         self.client.require_redis("an atomic update")?;
         let servers = self.client.server_count();
         if servers > 1 {
-            let why = "atomic updates need a single-server client: the servers of a quorum do not share data";
-            return Err(Error::invalid("servers", servers, why));
+            let reason = "atomic updates need a single-server client: the servers of a quorum do not share data";
+            return Err(Error::invalid("servers", servers, reason));
         }
         self.client.context()
     }
@@ -84,15 +84,15 @@ pub(super) fn backend(context: &ClientContext) -> &dyn AtomicUpdates {
 
 /// Like [`Atomic::run`], for a caller that is on the runtime already.
 pub(super) async fn send<T>(context: &ClientContext, operation: &str, key: &str, update: Update<T>) -> Result<T> {
-    let began = context.clock.now();
-    update.await.map_err(|error| to_error(context, operation, key, began, error))
+    let started = context.clock.now();
+    update.await.map_err(|error| to_error(context, operation, key, started, error))
 }
 
 pub(super) fn to_error(
     context: &ClientContext,
     operation: &str,
     key: &str,
-    began: Moment,
+    started: Moment,
     error: UpdateError,
 ) -> Error {
     let (kind, cause, outcome) = match error {
@@ -104,7 +104,7 @@ pub(super) fn to_error(
     Error::cannot(kind, operation, summary::describe_server(&report))
         .with_name(key)
         .with_servers(vec![report])
-        .with_attempts(1, context.clock.now().since(began))
+        .with_attempts(1, context.clock.now().since(started))
         .with_outcome(outcome)
 }
 

@@ -66,7 +66,7 @@ pub(crate) struct CompareAndSet<'a> {
     pub unsupported: Arc<UnsupportedCommands>,
 }
 
-/// How many of its native commands for a conditional set, and for a conditional delete, the backend has found its server to lack.
+/// How many native commands for a conditional set or delete the server has rejected as unsupported. Later calls skip that many.
 #[derive(Default)]
 pub(crate) struct UnsupportedCommands {
     pub set: AtomicUsize,

@@ -33,7 +33,7 @@ pub(crate) trait Backend: Send + Sync {
     fn extend(&self, grant: Grant<'_>, ttl: Duration, background: bool) -> Response<Ownership>;
     /// Checks that the lock is still held with this token and fence.
     fn check(&self, grant: Grant<'_>) -> Response<Ownership>;
-    /// Raises the lock's fence to that of `grant`. One that a majority has `confirmed` is never too high.
+    /// Raises the lock's fence to that of `grant`. If a majority has `confirmed` it, it is never refused as too high.
     fn raise_fence(&self, grant: Grant<'_>, confirmed: bool) -> Response<Ownership>;
     /// Releases the lock and hands it off, or leaves its queue. Replies false if the token is known not to have held it. After a failure,
     /// the request is retried in the background for about `retry_for`.
@@ -43,7 +43,7 @@ pub(crate) trait Backend: Send + Sync {
     /// Replaces the holder's token. Replies whether the old token held the lock.
     fn adopt(&self, request: &Adopt<'_>) -> Response<bool>;
 
-    /// Issues a new fence, which makes the holder's stale. With a `proposal_us` of 0, the server's clock decides.
+    /// Issues a new fence, which makes the current holder's fence stale. With a `proposal_us` of 0, the server's clock decides.
     fn next_fence(&self, keys: &Keys, proposal_us: u64) -> Response<NewFence>;
     /// Removes the holders whose fence is below the request's, and hands the lock off.
     fn force_release(&self, request: &ForceRelease<'_>) -> Response<bool>;

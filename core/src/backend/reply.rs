@@ -125,7 +125,7 @@ pub(crate) enum AttemptReply {
     Exhausted,
 }
 
-/// What one server has of a job. Fences are 0 for what it lacks.
+/// A job's state on one server. The fence of a missing entry is 0.
 #[derive(Default, Clone)]
 pub(crate) struct JobState {
     pub result: Vec<u8>,

@@ -24,7 +24,7 @@ pub(crate) struct Acquire<'a> {
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum IfBusy {
     Return,
-    /// Joins the queue with this ticket, or with 0 at its end.
+    /// Joins the queue with this ticket. A ticket of 0 joins at the end.
     Queue(i64),
     /// Returns. The caller cannot receive notifications, and will ask again.
     Poll,

@@ -3,8 +3,8 @@
 use crate::backend::keys::Keys;
 use crate::runtime::rng::Rng;
 
-/// Replaces the first random bytes with `exact_keys`. The server can then tell such waiters from those for the same name without the
-/// option.
+/// If `exact_keys` is set, this replaces a token's first random bytes. The server can then distinguish such waiters from those that wait
+/// for the same name without the option.
 const EXACT_KEYS_MARKER: [u8; 4] = [0xe8, 0xac, 0x7e, 0x8a];
 /// The client part of a token that belongs to no client.
 pub(crate) const NO_CLIENT: &str = "00000000000000000000000000000000";

@@ -25,8 +25,8 @@ pub(super) struct ExitRelease {
 
 impl ExitRelease {
     /// Sends the release to all servers once, and waits for their replies.
-    pub(super) async fn send(self, context: &ClientContext, end: ShutdownCause) {
-        let until_dead = match end {
+    pub(super) async fn send(self, context: &ClientContext, cause: ShutdownCause) {
+        let until_dead = match cause {
             ShutdownCause::Exit => Duration::ZERO,
             ShutdownCause::Signal { dead_by } => dead_by.since(context.clock.now()),
         };
@@ -63,11 +63,11 @@ impl Abandoned {
         });
     }
 
-    /// Removes and returns the leases to release at this `end`. A normal exit skips those whose thread is still running.
-    pub(super) fn take(&self, end: ShutdownCause) -> Vec<ExitRelease> {
+    /// Removes and returns the leases that a shutdown with this `cause` releases. A normal exit skips those whose thread is still running.
+    pub(super) fn take(&self, cause: ShutdownCause) -> Vec<ExitRelease> {
         let mut leases = self.leases.locked();
         let stays =
-            |(_, release): &(u64, ExitRelease)| matches!(end, ShutdownCause::Exit) && release.owner.is_running();
+            |(_, release): &(u64, ExitRelease)| matches!(cause, ShutdownCause::Exit) && release.owner.is_running();
         let (staying, due): (BTreeMap<_, _>, _) = std::mem::take(&mut *leases).into_iter().partition(stays);
         *leases = staying;
         due.into_values().collect()
@@ -76,12 +76,12 @@ impl Abandoned {
 
 /// This hook is registered only when the client is dropped. Until then, the client's own hook covers these leases.
 impl ShutdownHook for Abandoned {
-    fn on_shutdown(self: Arc<Self>, end: ShutdownCause) -> BoxFuture<'static, ()> {
+    fn on_shutdown(self: Arc<Self>, cause: ShutdownCause) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let releases = self.take(end);
+            let releases = self.take(cause);
             if !releases.is_empty() {
                 let _permit = RECONNECTING.acquire().await;
-                (self.reconnect_and_send)(releases, end).await;
+                (self.reconnect_and_send)(releases, cause).await;
             }
         })
     }

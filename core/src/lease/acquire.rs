@@ -219,7 +219,7 @@ impl AcquireState<'_> {
         if held.is_empty() {
             return None;
         }
-        let permits = |mode| if let Mode::Permits { count: take, .. } = mode { take } else { 0 };
+        let permits = |mode| if let Mode::Permits { count, .. } = mode { count } else { 0 };
         match self.keys.mode {
             // A second read lease is possible, unless a writer is waiting for the first one.
             Mode::Read if held.iter().all(|lock| lock.keys().mode == Mode::Read) => match self.round().await {
@@ -227,8 +227,8 @@ impl AcquireState<'_> {
                 Err(failed) if matches!(failed.reason, AttemptFailure::Busy { .. }) => self.record(&failed.round),
                 Err(_) => return None,
             },
-            Mode::Permits { count: take, total: of }
-                if held.iter().map(|it| permits(it.keys().mode)).sum::<u32>() + take <= of =>
+            Mode::Permits { count, total }
+                if held.iter().map(|it| permits(it.keys().mode)).sum::<u32>() + count <= total =>
             {
                 return None;
             }

@@ -97,7 +97,8 @@ impl ClientConfig {
             atomic_state: Slot::default(),
         };
         let config = self.clone();
-        let abandoned = Abandoned::new(Box::new(move |releases, end| config.clone().reconnect_and_send(releases, end)));
+        let abandoned =
+            Abandoned::new(Box::new(move |releases, cause| config.clone().reconnect_and_send(releases, cause)));
         let client = Arc::new(ClientState::new(context, abandoned));
         let _ = observer.0.set(Arc::downgrade(&client));
         client.interrupts.spawn_forwarder(process.handle());
@@ -105,10 +106,10 @@ impl ClientConfig {
     }
 
     /// Releases the abandoned leases of a client whose connections are gone.
-    fn reconnect_and_send(self: Arc<Self>, releases: Vec<ExitRelease>, end: ShutdownCause) -> BoxFuture<'static, ()> {
+    fn reconnect_and_send(self: Arc<Self>, releases: Vec<ExitRelease>, cause: ShutdownCause) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let Ok(client) = self.connect() else { return };
-            join_all(releases.into_iter().map(|release| release.send(&client, end))).await;
+            join_all(releases.into_iter().map(|release| release.send(&client, cause))).await;
             client.close(Duration::ZERO, false).await;
         })
     }

@@ -15,13 +15,13 @@ const MAX_LOSS_WARNINGS: usize = 10;
 pub(crate) type ClientState = Registry<HeldLock>;
 
 impl ShutdownHook for ClientState {
-    fn on_shutdown(self: Arc<Self>, end: ShutdownCause) -> BoxFuture<'static, ()> {
+    fn on_shutdown(self: Arc<Self>, cause: ShutdownCause) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            match end {
+            match cause {
                 // The program has closed the client, so its connections are gone.
-                _ if self.is_closed() => self.abandoned.clone().on_shutdown(end).await,
+                _ if self.is_closed() => self.abandoned.clone().on_shutdown(cause).await,
                 ShutdownCause::Exit => self.close(Duration::ZERO, true).await,
-                ShutdownCause::Signal { .. } => self.release_after_death(end).await,
+                ShutdownCause::Signal { .. } => self.release_after_death(cause).await,
             }
         })
     }
@@ -53,12 +53,12 @@ impl ClientState {
 
     /// Makes every lock expire just after the process has died. Until then the program runs on and notices nothing: its leases stay held,
     /// and its waits leave their queues but do not return.
-    async fn release_after_death(&self, end: ShutdownCause) {
+    async fn release_after_death(&self, cause: ShutdownCause) {
         self.advance_to(Stage::Draining);
         let held = self.leases_where(HeldLock::held);
         held.iter().for_each(|lock| lock.stop_renewing());
-        let releases = held.iter().map(|lock| lock.exit_release()).chain(self.abandoned.take(end));
-        join(join_all(releases.map(|release| release.send(self, end))), self.wait_idle(usize::MAX)).await;
+        let releases = held.iter().map(|lock| lock.exit_release()).chain(self.abandoned.take(cause));
+        join(join_all(releases.map(|release| release.send(self, cause))), self.wait_idle(usize::MAX)).await;
     }
 
     /// See [`Client::close`](crate::Client::close). If the program is `exiting`, leases are released rather than lost, except those of

@@ -17,7 +17,7 @@ pub(crate) struct Export {
     pub renew: bool,
     /// The time that is left of `max_hold`.
     pub max_hold: Option<Duration>,
-    pub linger: Duration,
+    pub lock_delay: Duration,
     pub label: String,
 }
 
@@ -26,11 +26,11 @@ const PREFIX: &str = "quorlock1-";
 
 impl Export {
     pub(super) fn encode(&self) -> String {
-        let Export { name, token, mode: _, fence, ttl, renew, max_hold, linger, label } = self;
-        let (ttl, renew, linger) = (ttl.as_millis(), u8::from(*renew), linger.as_millis());
+        let Export { name, token, mode: _, fence, ttl, renew, max_hold, lock_delay, label } = self;
+        let (ttl, renew, lock_delay) = (ttl.as_millis(), u8::from(*renew), lock_delay.as_millis());
         // 0 means no `max_hold`, so less than a millisecond is rounded up.
         let max_hold = max_hold.map_or(0, |left| left.as_millis().max(1));
-        let text = format!("{token} {fence} {ttl} {renew} {max_hold} {linger} {} {label}{name}", label.len());
+        let text = format!("{token} {fence} {ttl} {renew} {max_hold} {lock_delay} {} {label}{name}", label.len());
         format!("{PREFIX}{}", BASE64_URL_SAFE_NO_PAD.encode(text))
     }
 
@@ -42,7 +42,7 @@ impl Export {
         let mode = Mode::from_token(&token)?;
         let fence = parts.next()?.parse().ok()?;
         let mut number = || parts.next()?.parse::<u64>().ok();
-        let [ttl, renew, max_hold, linger, label_len] = [number()?, number()?, number()?, number()?, number()?];
+        let [ttl, renew, max_hold, lock_delay, label_len] = [number()?, number()?, number()?, number()?, number()?];
         let (label, name) = parts.next()?.split_at_checked(usize::try_from(label_len).ok()?)?;
         Some(Export {
             name: name.to_owned(),
@@ -52,7 +52,7 @@ impl Export {
             ttl: Duration::from_millis(ttl),
             renew: renew == 1,
             max_hold: Some(max_hold).filter(|left| *left != 0).map(Duration::from_millis),
-            linger: Some(Duration::from_millis(linger)).filter(|linger| *linger <= MAX_DURATION)?,
+            lock_delay: Some(Duration::from_millis(lock_delay)).filter(|lock_delay| *lock_delay <= MAX_DURATION)?,
             label: label.to_owned(),
         })
     }
@@ -65,7 +65,7 @@ impl Export {
             // This is not validated, because the remainder may be shorter than a caller could ask for.
             max_hold: self.max_hold,
             label: Some(self.label.clone()).filter(|label| !label.is_empty()),
-            lock_delay: self.linger,
+            lock_delay: self.lock_delay,
             poll_interval: None,
             caller: Caller::default(),
         }
@@ -87,7 +87,7 @@ mod tests {
             ttl: Duration::from_secs(30),
             renew: true,
             max_hold: max_hold.map(Duration::from_millis),
-            linger: Duration::ZERO,
+            lock_delay: Duration::ZERO,
             label: label.to_owned(),
         }
     }
@@ -98,7 +98,7 @@ mod tests {
         assert!(text.len() < 200, "{text}");
         let mut longest = export(&"n".repeat(options::MAX_NAME_BYTES), &"l".repeat(options::MAX_LABEL_BYTES), None);
         (longest.ttl, longest.max_hold) = (options::MAX_DURATION, Some(options::MAX_DURATION));
-        longest.linger = options::MAX_DURATION;
+        longest.lock_delay = options::MAX_DURATION;
         assert!(longest.encode().len() <= options::MAX_EXPORT_BYTES);
         assert!(text.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_'), "{text}");
     }

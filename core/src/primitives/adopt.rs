@@ -36,8 +36,8 @@ pub(crate) async fn adopt(handle: &ClientHandle, export: &str) -> Result<Lease> 
     settings.lock_settings(&LockOptions { ttl: Some(export.ttl), label, ..LockOptions::default() })?;
     let adopt = |client: Arc<ClientState>| async move {
         let lease = replace_token(&client, &export, keys).await?;
-        if export.mode == Mode::Exclusive && !export.linger.is_zero() {
-            lock_delay::record(lease.first_lock(), export.linger).await?;
+        if export.mode == Mode::Exclusive && !export.lock_delay.is_zero() {
+            lock_delay::record(lease.first_lock(), export.lock_delay).await?;
         }
         Ok(lease)
     };

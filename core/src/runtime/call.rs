@@ -15,9 +15,9 @@ pub(super) async fn run_on<T: Send + 'static>(
     process: impl FnOnce() -> Result<&'static Process>,
     work: Work<T>,
 ) -> Result<T> {
-    unless_dying().await;
+    hang_if_terminating().await;
     let result = if executor::in_task() { work.await } else { Call::start(process()?, work, false).await };
-    unless_dying().await;
+    hang_if_terminating().await;
     result
 }
 
@@ -35,7 +35,7 @@ pub(super) fn block_with_budget(
 
 /// Never returns if a signal is ending the process after [`release_on_signal`](crate::release_on_signal). Without that opt-in the program
 /// would be dead already, so it must neither start work nor record work that the signal cut short.
-pub async fn unless_dying() {
+pub async fn hang_if_terminating() {
     if Process::latest().is_some_and(|process| process.is_terminating() && process.pid == sys::pid()) {
         std::future::pending().await
     }

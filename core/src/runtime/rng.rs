@@ -35,6 +35,6 @@ impl Rng for SystemRng {
         #[cfg(quorlock_sim)]
         crate::runtime::sys::machine().fill(bytes);
         #[cfg(not(quorlock_sim))]
-        getrandom::fill(bytes).expect("the operating system gives random bytes");
+        getrandom::fill(bytes).expect("the operating system provides random bytes");
     }
 }

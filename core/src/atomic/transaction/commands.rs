@@ -13,8 +13,9 @@ pub(super) fn to_command(words: &[&[u8]]) -> Result<Command> {
         "AUTH" | "CLIENT" | "DISCARD" | "EXEC" | "HELLO" | "MONITOR" | "MULTI" | "PSUBSCRIBE" | "PSYNC"
         | "PUNSUBSCRIBE" | "QUIT" | "READONLY" | "READWRITE" | "RESET" | "SELECT" | "SSUBSCRIBE" | "SUBSCRIBE"
         | "SYNC" | "UNSUBSCRIBE" | "UNWATCH" | "WATCH" => {
-            let why = "is not allowed in a transaction: it would end the transaction or change the connection's state";
-            Err(Error::invalid("command", name, why))
+            let reason =
+                "is not allowed in a transaction: it would end the transaction or change the connection's state";
+            Err(Error::invalid("command", name, reason))
         }
         _ => Ok(words.iter().map(|word| word.to_vec()).collect()),
     }

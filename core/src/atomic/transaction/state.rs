@@ -33,7 +33,7 @@ pub(super) struct State {
 
 #[derive(Default)]
 struct Progress {
-    began: Option<Moment>,
+    started: Option<Moment>,
     queued: Vec<Command>,
     /// The keys that this attempt watches, and how many reads it has made.
     watched: HashSet<Vec<u8>>,
@@ -58,12 +58,12 @@ impl State {
         self.discard().await;
         let context = &self.context;
         let (now, attempts) = (context.clock.now(), self.attempts.load(Ordering::Relaxed));
-        let began = *self.progress.locked().began.get_or_insert(now);
-        let time_left = || self.wait.saturating_sub(context.clock.now().since(began));
-        let conflict = |why: String| {
-            Error::new(ErrorKind::Conflict, format!("transaction conflict: the watched keys kept changing; {why}"))
+        let started = *self.progress.locked().started.get_or_insert(now);
+        let time_left = || self.wait.saturating_sub(context.clock.now().since(started));
+        let conflict = |reason: String| {
+            Error::new(ErrorKind::Conflict, format!("transaction conflict: the watched keys kept changing; {reason}"))
                 .with_name(&self.keys[0])
-                .with_attempts(attempts, now.since(began))
+                .with_attempts(attempts, now.since(started))
                 .with_outcome(Outcome::NotApplied)
         };
         if attempts >= self.max_attempts {
@@ -72,7 +72,7 @@ impl State {
         if attempts > 0 {
             let backoff =
                 MAX_BACKOFF.min(BASE_BACKOFF * 2_u32.saturating_pow(attempts)).mul_f64(context.rng.fraction());
-            if now.since(began) + backoff > self.wait {
+            if now.since(started) + backoff > self.wait {
                 return Err(conflict(format!("timed out after {} ms (wait)", self.wait.as_millis())));
             }
             tokio::select! {
@@ -97,7 +97,7 @@ impl State {
     }
 
     pub(super) async fn read(&self, command: &Command) -> Result<Value> {
-        let began = self.context.clock.now();
+        let started = self.context.clock.now();
         let mut slot = self.connection.lock().await;
         let new_keys = self.unwatched(keys_read(command))?;
         let mut connection = slot.take().ok_or_else(no_attempt)?;
@@ -112,10 +112,10 @@ impl State {
             self.progress.locked().reads += 1;
             connection.read(command).await.map(Some)
         };
-        let reply = read.await.map_err(|error| self.not_applied("read in the transaction on", error, began));
+        let reply = read.await.map_err(|error| self.not_applied("read in the transaction on", error, started));
         *slot = connection.is_usable().then_some(connection);
-        let why = "is not a read-only command: a transaction may only read before it commits; use queue for writes";
-        reply?.ok_or_else(|| Error::invalid("command", String::from_utf8_lossy(&command[0]), why))
+        let reason = "is not a read-only command: a transaction may only read before it commits; use queue for writes";
+        reply?.ok_or_else(|| Error::invalid("command", String::from_utf8_lossy(&command[0]), reason))
     }
 
     /// Returns the `keys` that this attempt does not watch yet. Fails if they would exceed a size limit.
@@ -140,7 +140,7 @@ impl State {
     }
 
     pub(super) async fn commit(&self) -> Result<bool> {
-        let began = self.context.clock.now();
+        let started = self.context.clock.now();
         let queued = std::mem::take(&mut self.progress.locked().queued);
         if std::mem::take(&mut self.progress.locked().conflicted) {
             return Ok(false);
@@ -152,13 +152,13 @@ impl State {
             connection.unwatch().await;
             return Ok(true);
         }
-        let commit_error = |error| self.error("commit the transaction on", error, began);
+        let commit_error = |error| self.error("commit the transaction on", error, started);
         match connection.commit(queued).await {
             Ok(CommitReply::Committed) => Ok(true),
             Ok(CommitReply::Conflict) => Ok(false),
-            Ok(CommitReply::CommandFailed(error)) => Err(self.error("run the transaction on", error, began)),
+            Ok(CommitReply::CommandFailed(error)) => Err(self.error("run the transaction on", error, started)),
             Ok(CommitReply::NotAtomic(error)) => Err(commit_error(error).with_outcome(Outcome::Partly)),
-            Err(error) if read_only => Err(self.not_applied("validate the transaction on", error, began)),
+            Err(error) if read_only => Err(self.not_applied("validate the transaction on", error, started)),
             Ok(CommitReply::Rejected(error)) | Err(error) => Err(commit_error(error)),
         }
     }
@@ -182,12 +182,12 @@ impl State {
         connection.unwatch().await;
     }
 
-    fn error(&self, operation: &str, error: UpdateError, began: Moment) -> Error {
-        to_error(&self.context, operation, &self.keys[0], began, error)
+    fn error(&self, operation: &str, error: UpdateError, started: Moment) -> Error {
+        to_error(&self.context, operation, &self.keys[0], started, error)
     }
 
-    fn not_applied(&self, operation: &str, error: UpdateError, began: Moment) -> Error {
-        self.error(operation, error, began).with_outcome(Outcome::NotApplied)
+    fn not_applied(&self, operation: &str, error: UpdateError, started: Moment) -> Error {
+        self.error(operation, error, started).with_outcome(Outcome::NotApplied)
     }
 }
 

@@ -153,7 +153,7 @@ impl HeldLock {
             ttl: self.ttl(),
             renew: self.renews(),
             max_hold: self.max_hold_end().map(|end| end.since(now)),
-            linger: self.linger,
+            lock_delay: self.lock_delay,
             label: self.label.clone(),
         })
     }

@@ -60,7 +60,7 @@ impl HeldLock {
 
     /// How long a server must keep the lock to cover the current deadline.
     pub(super) fn server_ttl_until_deadline(&self) -> Duration {
-        votes::server_ttl(self.ttl(), Some(self.remaining()), self.client.settings.drift) + self.linger
+        votes::server_ttl(self.ttl(), Some(self.remaining()), self.client.settings.drift) + self.lock_delay
     }
 
     /// Restores the lock for `ttl` on each server that votes no in this ballot. Returns whether there was one.
@@ -99,7 +99,7 @@ impl HeldLock {
             let restored = result == Ok(true);
             if restarted {
                 events::info!(name = %self.name, label = self.label(), fence = self.fence(), server = backend.address(),
-                    put_back = restored, "a server no longer had a held lock");
+                    restored, "a server no longer had a held lock");
             }
             self.quorum.present.get(server).inspect(|present| present.store(restored, Ordering::Release));
             if restored || result.is_err() {

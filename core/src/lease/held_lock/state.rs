@@ -42,7 +42,7 @@ pub(crate) struct HeldLock {
     /// An extension may change the TTL, which then applies to renewals too.
     pub(super) ttl_ms: AtomicU64,
     /// How long the servers keep the lock beyond its TTL if the lease is lost.
-    pub(super) linger: Duration,
+    pub(super) lock_delay: Duration,
     /// How long the lock stays taken after its release.
     release_delay_ms: AtomicU64,
     /// A [`Moment`].
@@ -93,7 +93,7 @@ impl HeldLock {
             quorum: QuorumView::new(granted.present),
             renew: AtomicBool::new(settings.renew),
             ttl_ms: AtomicU64::new(settings.ttl.as_millis() as u64),
-            linger: settings.lock_delay,
+            lock_delay: settings.lock_delay,
             release_delay_ms: AtomicU64::new(0),
             deadline: AtomicU64::new(earlier(granted.deadline, max_hold_end).0),
             confirmed_at: AtomicU64::new(granted.started.0),
@@ -185,7 +185,7 @@ impl HeldLock {
 
     /// The release delay if the end of the process releases the lock. Its holder has not resigned, so `lock_delay` applies.
     pub(crate) fn exit_delay(&self) -> Duration {
-        self.release_delay().max(self.linger)
+        self.release_delay().max(self.lock_delay)
     }
 
     pub(in crate::lease) fn exit_release(&self) -> ExitRelease {
@@ -196,7 +196,7 @@ impl HeldLock {
     /// How long the servers must keep the lock from now for a lease of `ttl`.
     pub(super) fn server_ttl(&self, ttl: Duration) -> Duration {
         let max_validity = self.max_hold_end().map(|end| end.since(self.client.clock.now()));
-        votes::server_ttl(ttl, max_validity, self.client.settings.drift) + self.linger
+        votes::server_ttl(ttl, max_validity, self.client.settings.drift) + self.lock_delay
     }
 
     pub(super) fn may_hold(&self, server: usize) -> bool {
@@ -336,7 +336,7 @@ impl HeldLock {
     /// Signals the end of a lease whose lock stays taken, and unregisters it.
     pub(super) fn detach(&self) {
         self.on_end.notify_waiters();
-        // This mailbox swallows a delayed handoff notification. The client would take it for that of a finished wait, and release the lock.
+        // This mailbox swallows a delayed handoff notification. Otherwise the client would assume a cancelled wait, and release the lock.
         let (mailbox, remaining) = (self.client.wakeups.register(&self.token, &self.keys), self.remaining());
         self.client.unregister(self.id);
         self.client.process.spawn(async move {
@@ -363,8 +363,8 @@ impl HeldLock {
     pub(in crate::lease) fn lose_silently(&self, reason: LostReason) -> bool {
         let lost = self.end_as(reason as i32);
         if lost {
-            // A release that still follows must not cut the linger time short.
-            self.set_release_delay(self.linger);
+            // A release that still follows must not shorten the lock delay.
+            self.set_release_delay(self.lock_delay);
             self.on_end.notify_waiters();
             self.client.unregister(self.id);
         }

@@ -12,8 +12,9 @@
 //! this after one round trip.
 //!
 //! **Notifications can be lost**, for example with a waiter that dies. So each waiter also checks the lock when it is known to expire, and
-//! at least every 5 s. After a reconnect it subscribes and asks again with the same ticket, which keeps its position. A wait that ends
-//! leaves the queue with a release, which also passes on any grant. A handoff costs each server at most three commands, however many wait.
+//! at least every 5 s, plus a stagger of up to 1 s. After a reconnect it subscribes and asks again with the same ticket, which keeps its
+//! position. A wait that ends leaves the queue with a release, which also passes on any grant. A handoff costs each server at most three
+//! commands, however many wait.
 
 mod claims;
 mod entry;

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 /// How often the first waiter checks the lock, which can disappear without a notification. Each further waiter sleeps this much longer.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The longest sleep of any waiter, because all those ahead of it may be frozen.
+/// The longest sleep of any waiter before its stagger, because all those ahead of it may be frozen.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The time between the checks of neighbouring waiters when a lock expires, up to the rank `MAX_STAGGERED`.
 const STAGGER: Duration = Duration::from_millis(50);

@@ -78,7 +78,7 @@ impl RateLimit {
     /// - [`Invalid`](crate::ErrorKind::Invalid): `other` belongs to another client or is already included, `each`
     ///   exceeds its capacity, or there would be over 100 limits.
     pub fn plus(&self, other: &RateLimit, each: u64) -> Result<RateLimit> {
-        let invalid = |why: &str| Err(Error::invalid("other", format_args!("{:?}", other.name), why));
+        let invalid = |reason: &str| Err(Error::invalid("other", format_args!("{:?}", other.name), reason));
         if !self.client.is_same_client(&other.client) {
             return invalid("belongs to another client");
         }
@@ -91,8 +91,8 @@ impl RateLimit {
         check_tokens("each", each)?;
         let exceeds = |part: &&Part| part.rate.limit > 0 && each.saturating_mul(part.weight) > part.rate.capacity();
         if let Some(part) = other.parts.iter().find(exceeds) {
-            let why = format!("exceeds the capacity of {:?}, which is {}", other.name, part.capacity());
-            return Err(Error::invalid("each", each, why));
+            let reason = format!("exceeds the capacity of {:?}, which is {}", other.name, part.capacity());
+            return Err(Error::invalid("each", each, reason));
         }
         let added = other.parts.iter().map(|part| Part { weight: part.weight.saturating_mul(each), ..part.clone() });
         let mut parts: Vec<_> = self.parts.iter().cloned().chain(added).collect();

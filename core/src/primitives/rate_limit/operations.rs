@@ -166,13 +166,13 @@ impl RateLimit {
 
     /// Fetches a batch, and takes `n` tokens from it and from what was `left` of the previous one.
     async fn fetch_batch(&self, client: &ClientState, n: u64, left: u64, batch: u64) -> Result<Decision> {
-        let (began, needed) = (client.clock.now(), n - left);
+        let (started, needed) = (client.clock.now(), n - left);
         let reply = self.request_tokens(client, needed, needed.max(batch), Duration::ZERO).await;
         let left = match &reply {
             Ok(reply) if reply.decision.allowed => reply.taken.saturating_sub(needed),
             _ => left,
         };
-        let full_at = reply.as_ref().ok().map(|reply| began + reply.decision.full_after);
+        let full_at = reply.as_ref().ok().map(|reply| started + reply.decision.full_after);
         local_state(client).batches.end_fetch(&self.parts[0].key, left, full_at);
         reply.map(|reply| self.with_batch(reply.decision, left))
     }

@@ -37,7 +37,7 @@ impl RateLimit {
             let decision = Decision { allowed, remaining: 0, retry_after, full_after: Duration::ZERO, limit: 0 };
             return Ok(QuorumReply { taken: 0, decision, disagreement: Duration::ZERO, positions: Arc::default() });
         }
-        let (began, limits) = (client.clock.now(), self.limits());
+        let (started, limits) = (client.clock.now(), self.limits());
         let send =
             |backend: &dyn Backend| using(backend.rate_limiter(), |it| it.take_tokens(&limits, min, max, max_wait));
         let mut ballot = Ballot::send(client, send, |reply| reply.allowed);
@@ -47,7 +47,7 @@ impl RateLimit {
             Verdict::No => false,
             // Some servers failed and the others disagree, so no majority has granted the tokens.
             Verdict::NoQuorum | Verdict::Undecided if ballot.tally.yes + ballot.tally.no >= quorum => false,
-            Verdict::NoQuorum | Verdict::Undecided => return Err(ballot.error(client, "take tokens of", began)),
+            Verdict::NoQuorum | Verdict::Undecided => return Err(ballot.error(client, "take tokens of", started)),
         };
         let tightest = ballot.replies().find_map(|reply| self.parts.get(reply.tightest?)).unwrap_or(&self.parts[0]);
         let replies: Vec<_> = ballot.replies().collect();
@@ -57,11 +57,11 @@ impl RateLimit {
             decision.retry_after = decision.retry_after.min(max_wait);
         }
         let earliest = replies.iter().filter_map(|reply| reply.retry_after).min().unwrap_or_default();
-        let disagreement = decision.retry_after.saturating_sub(earliest + client.clock.now().since(began));
+        let disagreement = decision.retry_after.saturating_sub(earliest + client.clock.now().since(started));
         let [positions, times] =
             [(); 2].map(|()| client.backends.iter().map(|_| OnceLock::new()).collect::<Arc<[_]>>());
         record_positions(&ballot, &positions, &times);
-        let at = TakenAt { moment: began + decision.retry_after, times };
+        let at = TakenAt { moment: started + decision.retry_after, times };
         for part in self.parts.iter().filter(|part| part.strict && allowed && taken > 0) {
             let tokens = taken.saturating_mul(part.weight);
             part.account.add(tokens, &at);
@@ -86,7 +86,7 @@ impl RateLimit {
         n: u64,
         origin: impl Fn(usize) -> Option<Origin>,
     ) -> Result<()> {
-        let (began, limits) = (client.clock.now(), self.limits());
+        let (started, limits) = (client.clock.now(), self.limits());
         if n == 0 || self.parts.is_empty() || self.parts.iter().any(|part| part.rate.limit == 0) {
             return Ok(());
         }
@@ -99,7 +99,7 @@ impl RateLimit {
         };
         let mut ballot = Ballot::send_each(client, send, |reply| reply.allowed);
         if ballot.decide().await != Verdict::Yes {
-            return Err(ballot.error(client, "return tokens to", began));
+            return Err(ballot.error(client, "return tokens to", started));
         }
         ballot.detach(client);
         Ok(())

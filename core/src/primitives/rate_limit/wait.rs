@@ -44,7 +44,7 @@ impl RateLimit {
     }
 
     async fn wait(&self, client: &Arc<ClientState>, n: u64, wait: Wait) -> Result<Decision> {
-        let began = client.clock.now();
+        let started = client.clock.now();
         let retry = Retry::new(client, wait, client.settings.ttl());
         let busy = || {
             let message = match wait {
@@ -55,7 +55,7 @@ impl RateLimit {
                 Wait::Forever => "a limit of 0 grants no tokens".to_owned(),
             };
             Error::new(ErrorKind::Busy, message)
-                .with_attempts(1, client.clock.now().since(began))
+                .with_attempts(1, client.clock.now().since(started))
                 .with_outcome(Outcome::NotApplied)
         };
         let mut turn = client.contenders.enter(&self.parts[0].key);

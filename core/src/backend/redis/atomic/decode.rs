@@ -60,8 +60,8 @@ pub(super) fn error(error: BackendError, keys: &[String]) -> UpdateError {
         // The server reports this before it runs anything. If `keys` share a slot, it is about one of the caller's own commands.
         ("CROSSSLOT", Some(other)) => {
             let keys = format!("{first:?} (slot {}) and {other:?} (slot {})", hash_slot(first), hash_slot(other));
-            let why = "must be in the same Redis Cluster slot: give them a common hash tag, as in {42}:a and {42}:b";
-            return UpdateError::Other(Error::invalid("keys", keys, why).with_outcome(Outcome::NotApplied));
+            let reason = "must be in the same Redis Cluster slot: give them a common hash tag, as in {42}:a and {42}:b";
+            return UpdateError::Other(Error::invalid("keys", keys, reason).with_outcome(Outcome::NotApplied));
         }
         // Our scripts and native commands are well-formed, so this is about the key or the caller's own commands.
         ("ERR" | "NOSCRIPT", _) => ErrorKind::Refused,

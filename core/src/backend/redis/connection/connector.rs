@@ -200,12 +200,12 @@ impl Connector {
                 Ok(())
             });
         }
-        let (transcript, began) = (Transcript::default(), Instant::now());
+        let (transcript, started) = (Transcript::default(), Instant::now());
         let stream = transcript.record(self.pushes.guard(stream));
         let (connection, driver) = MultiplexedConnection::new_with_config(&info, stream, config)
             .await
             .map_err(|error| ConnectError::from_handshake(&self.endpoint, &info, &error, &transcript))?;
-        Ok(Connected { connection, driver: Box::pin(driver), protocol, round_trip: began.elapsed() })
+        Ok(Connected { connection, driver: Box::pin(driver), protocol, round_trip: started.elapsed() })
     }
 }
 

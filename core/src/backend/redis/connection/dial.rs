@@ -133,14 +133,14 @@ mod tests {
         static ADDRESS: OnceLock<SocketAddr> = OnceLock::new();
         let (delay, lookup) = (Duration::from_millis(200), Duration::from_millis(500));
         ADDRESS.set(ok_server(delay).await).unwrap();
-        let began = Instant::now();
+        let started = Instant::now();
         let route = route(HostResolver::new(|_, _| {
             std::thread::sleep(Duration::from_millis(500));
             Ok(vec![*ADDRESS.get().unwrap()])
         }));
         let connected = dial(&route).await.ok().unwrap();
         assert!(
-            connected.round_trip >= delay && connected.round_trip <= began.elapsed() - lookup,
+            connected.round_trip >= delay && connected.round_trip <= started.elapsed() - lookup,
             "{:?}",
             connected.round_trip
         );

@@ -220,9 +220,9 @@ impl RestartGuard {
         match info.since_promotion(connection, &self.prefix).await {
             // In a cluster, another node may own the key that records the promotion.
             Err(BackendError { redirect: Some(to), .. }) => {
-                let place = route.address.location.announced_node(&to.host, to.port);
+                let location = route.address.location.announced_node(&to.host, to.port);
                 let (owner, driver) =
-                    route.for_address(Address { location: place, ..route.address.clone() }).dial_dedicated().await?;
+                    route.for_address(Address { location, ..route.address.clone() }).dial_dedicated().await?;
                 // The driver ends when the connection is dropped.
                 route.process.spawn(driver);
                 info.since_promotion(&owner, &self.prefix).await

@@ -44,7 +44,7 @@ impl Inner {
                 dialled = self.dial(&mut down_since) => dialled,
                 _ = closed.wait_for(|s| matches!(s, State::Closed)) => return,
             };
-            let began = Instant::now();
+            let started = Instant::now();
             match dialled {
                 Ok(connected) => {
                     if down_since.take().is_some() {
@@ -54,7 +54,7 @@ impl Inner {
                         return;
                     }
                     // A connection that breaks right after it is opened counts as a failed dial, and does not reset the backoff.
-                    if began.elapsed() > PROBE_INTERVAL {
+                    if started.elapsed() > PROBE_INTERVAL {
                         backoff = BACKOFF.0;
                         continue;
                     }
@@ -228,9 +228,9 @@ impl Inner {
         // Mark the server as responsive immediately: it may just have handed off a lock, and the new holder's next call must reach it.
         session.note_reply();
         // The server may have seemed unresponsive because its latency has increased.
-        let began = Instant::now();
+        let started = Instant::now();
         if let Ok(Ok(_)) = timeout(PROBE_INTERVAL, old.send_packed_command(&ping)).await {
-            self.timeouts.set_round_trip(began.elapsed());
+            self.timeouts.set_round_trip(started.elapsed());
         }
         session.note_reply();
         if warned.into_inner() {

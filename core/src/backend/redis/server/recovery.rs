@@ -28,7 +28,7 @@ impl Inner {
 
     /// Waits until the server is not loading, not a replica, and its cluster is up. Returns whether that took more than one probe.
     async fn await_writes(&self, connection: &MultiplexedConnection) -> bool {
-        let (probe, began) =
+        let (probe, started) =
             (Call::command("DEL", &[&self.guard.probe_key()], Vec::new()).in_background(), Instant::now());
         let mut late = false;
         loop {
@@ -47,7 +47,7 @@ impl Inner {
                 }
             }
             late = true;
-            sleep((began.elapsed() / 20).clamp(PROBE_DELAY.0, PROBE_DELAY.1)).await;
+            sleep((started.elapsed() / 20).clamp(PROBE_DELAY.0, PROBE_DELAY.1)).await;
         }
     }
 }

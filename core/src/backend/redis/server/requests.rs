@@ -36,11 +36,11 @@ impl Inner {
             State::Connecting => false,
         };
         let _permit = if is_unavailable { None } else { self.in_flight.acquire().await.ok() };
-        let began = Instant::now();
+        let started = Instant::now();
         let allowance = transfer_time(call.payload_size())
             + self.timeouts.in_flight_allowance(MAX_IN_FLIGHT - self.in_flight.available_permits());
         let timeout = self.timeouts.for_request(call.new_lease_ttl, call.background);
-        let mut deadline = began + timeout + allowance;
+        let mut deadline = started + timeout + allowance;
         let (mut sent, mut eval) = (false, self.lacks_evalsha.load(Ordering::Relaxed).then(|| call.with_source()));
         // A call that cannot be resent needs a connection that is known to be alive, so a stale one is checked with PING first.
         let mut is_verified = !call.at_most_once;
@@ -48,8 +48,8 @@ impl Inner {
             let ready = match self.ready() {
                 Some(ready) => ready,
                 None => {
-                    let ready = self.wait_for_session(began, self.timeouts.connect()).await;
-                    deadline = Instant::now() + self.timeouts.after_connect(began.elapsed()) + allowance;
+                    let ready = self.wait_for_session(started, self.timeouts.connect()).await;
+                    deadline = Instant::now() + self.timeouts.after_connect(started.elapsed()) + allowance;
                     ready
                 }
             };
@@ -63,7 +63,7 @@ impl Inner {
             let command = if is_ping { &redis::cmd("PING") } else { eval.as_ref().unwrap_or(call.by_hash()) };
             match self.exchange(&mut session, command, timeout, deadline).await {
                 None => {
-                    self.note_timeout(&session, began, replies);
+                    self.note_timeout(&session, started, replies);
                     let error = self.timeouts.no_reply_error(timeout + allowance);
                     return Err(BackendError { maybe_applied: error.maybe_applied && !is_ping, ..error });
                 }
@@ -81,7 +81,7 @@ impl Inner {
                     Outcome::Value(value) => {
                         session.note_reply();
                         if self.timeouts.is_distant() {
-                            self.timeouts.record_reply(began.elapsed());
+                            self.timeouts.record_reply(started.elapsed());
                         }
                         return Ok(Reply { value, resent: sent, run_id: session.run_id });
                     }
@@ -108,7 +108,7 @@ impl Inner {
                         if call.at_most_once {
                             return Err(connection_lost());
                         }
-                        deadline = deadline.max(Instant::now() + self.timeouts.after_connect(began.elapsed()));
+                        deadline = deadline.max(Instant::now() + self.timeouts.after_connect(started.elapsed()));
                     }
                 },
             }
@@ -146,13 +146,13 @@ impl Inner {
         timeout: Duration,
         mut deadline: Instant,
     ) -> Option<RedisResult<Value>> {
-        let (began, mut seen) = (Instant::now(), session.health.replies());
+        let (started, mut seen) = (Instant::now(), session.health.replies());
         let is_stale = session.is_stale(&self.timeouts);
         let overdue_after =
             if is_stale { Some(self.timeouts.probe_delay()) } else { self.timeouts.probe_delay_when_busy(timeout) };
         let mut reply = pin!(session.connection.send_packed_command(command));
         if let Some(delay) = overdue_after {
-            if let Some(reply) = self.process.timeout_at(began + delay, reply.as_mut()).await {
+            if let Some(reply) = self.process.timeout_at(started + delay, reply.as_mut()).await {
                 return Some(reply);
             }
             if session.health.replies() == seen {
@@ -165,7 +165,7 @@ impl Inner {
                 return Some(reply);
             }
             let replies = session.health.replies();
-            if replies == seen || !self.timeouts.may_keep_waiting(timeout, began.elapsed()) {
+            if replies == seen || !self.timeouts.may_keep_waiting(timeout, started.elapsed()) {
                 return None;
             }
             seen = replies;
@@ -186,10 +186,10 @@ impl Inner {
     }
 
     pub(super) async fn ping(&self, timeout: Duration) -> Result<Pong, BackendError> {
-        let began = Instant::now();
-        let deadline = began + timeout;
+        let started = Instant::now();
+        let deadline = started + timeout;
         loop {
-            let mut session = self.wait_for_session(began, timeout).await?;
+            let mut session = self.wait_for_session(started, timeout).await?;
             let (sent, replies) = (Instant::now(), session.health.replies());
             let reply = timeout_at(deadline, self.exchange(&mut session, &redis::cmd("PING"), timeout, deadline)).await;
             if let Ok(Some(Ok(_))) = reply {

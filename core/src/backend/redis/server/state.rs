@@ -207,10 +207,10 @@ impl Inner {
     }
 
     /// Records the timeout of a call. `replies` is the reply count from before it was sent.
-    pub(super) fn note_timeout(&self, session: &Session, began: Instant, replies: u64) {
+    pub(super) fn note_timeout(&self, session: &Session, started: Instant, replies: u64) {
         let us = |time: Instant| time.saturating_duration_since(session.opened).as_micros() as u64;
         // Calls that were in flight together count as one timeout.
-        if us(began) < session.health.last_timeout_us.load(Ordering::Relaxed) {
+        if us(started) < session.health.last_timeout_us.load(Ordering::Relaxed) {
             return;
         }
         session.health.last_timeout_us.store(us(Instant::now()), Ordering::Relaxed);
@@ -235,14 +235,14 @@ impl Inner {
         }
     }
 
-    /// Like [`Inner::ready`], but waits for the connection until `timeout` after `began`.
-    pub(super) async fn wait_for_session(&self, began: Instant, timeout: Duration) -> Result<Session, BackendError> {
+    /// Like [`Inner::ready`], but waits for the connection until `timeout` after `started`.
+    pub(super) async fn wait_for_session(&self, started: Instant, timeout: Duration) -> Result<Session, BackendError> {
         let mut changes = self.state.subscribe();
         loop {
             if let Some(ready) = self.ready() {
                 return ready;
             }
-            if timeout_at(began + timeout, changes.changed()).await.is_err() {
+            if timeout_at(started + timeout, changes.changed()).await.is_err() {
                 return Err(self.connect_timeout_error(timeout));
             }
         }
