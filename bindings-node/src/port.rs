@@ -90,7 +90,7 @@ impl Port {
     /// Reads the servers' replies, and returns the results of the calls that they complete.
     pub fn poll(&self, event_loop: &EventLoop) -> Vec<Settlement> {
         POLLED.set(Some((self.queue.clone(), Vec::new())));
-        event_loop.poll_io();
+        event_loop.hear();
         POLLED.take().map(|(_, results)| results).unwrap_or_default()
     }
 

@@ -217,7 +217,7 @@ impl Queue {
     /// Reads what the servers have sent, and settles the futures that it answers. Runs on the loop's thread.
     fn hear(&self, py: Python<'_>) -> PyResult<()> {
         self.0.polling.store(true, Ordering::SeqCst);
-        let lasts = self.event_loop().is_some_and(EventLoop::poll_io);
+        let lasts = self.event_loop().is_some_and(EventLoop::hear);
         self.0.polling.store(false, Ordering::SeqCst);
         if lasts { self.settle(py) } else { Ok(()) }
     }

@@ -31,7 +31,7 @@ pub fn release_after_finalization(_py: Python<'_>) {
     // SAFETY: the function does not use the interpreter, and an extension module is never unloaded. If Python's table of exit functions is
     // full, leases are left to their TTL.
     unsafe {
-        pyo3::ffi::Py_AtExit(Some(bridge::run_exit_handler));
+        pyo3::ffi::Py_AtExit(Some(bridge::at_end));
     }
 }
 

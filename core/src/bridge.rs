@@ -18,9 +18,9 @@ pub use crate::primitives::plain_lock::{Grant, PlainLock};
 pub use crate::primitives::reentrant::{find_reentrant, make_reentrant, reenter};
 pub use crate::runtime::block_on::{block_on, wait};
 pub use crate::runtime::event_loop::EventLoop;
-pub use crate::runtime::hang_if_terminating;
 pub use crate::runtime::owner_thread::begin_exit;
-pub use crate::runtime::shutdown::{EXIT_BUDGET, close_all, run_exit_handler};
+pub use crate::runtime::shutdown::{EXIT_BUDGET, at_end, close_all};
+pub use crate::runtime::unless_dying;
 
 /// The timeout of [`Client::ping`] when the caller of a binding passes none.
 pub const PING_TIMEOUT: Duration = Duration::from_secs(1);

@@ -185,7 +185,7 @@ impl Lock {
         let named = |e: Error| e.with_name(self.name());
         let client = self.handle.state().map_err(named)?.clone();
         if client.refuses(&settings.caller) {
-            runtime::hang_if_terminating().await;
+            runtime::unless_dying().await;
             return Err(named(closed_error()));
         }
         let since = since.unwrap_or_else(|| self.handle.interrupt_mark(&client));

@@ -15,9 +15,9 @@ pub(super) async fn run_on<T: Send + 'static>(
     process: impl FnOnce() -> Result<&'static Process>,
     work: Work<T>,
 ) -> Result<T> {
-    hang_if_terminating().await;
+    unless_dying().await;
     let result = if executor::in_task() { work.await } else { Call::start(process()?, work, false).await };
-    hang_if_terminating().await;
+    unless_dying().await;
     result
 }
 
@@ -35,7 +35,7 @@ pub(super) fn block_with_budget(
 
 /// Never returns if a signal is ending the process after [`release_on_signal`](crate::release_on_signal). Without that opt-in the program
 /// would be dead already, so it must neither start work nor record work that the signal cut short.
-pub async fn hang_if_terminating() {
+pub async fn unless_dying() {
     if Process::latest().is_some_and(|process| process.is_terminating() && process.pid == sys::pid()) {
         std::future::pending().await
     }

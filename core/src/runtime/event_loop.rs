@@ -20,7 +20,7 @@ const CALLS_BEFORE_ATTACHING: u32 = 8;
 
 /// Lets a foreign event loop receive the replies to its calls directly, without a thread switch.
 ///
-/// The loop watches the [descriptor](EventLoop::descriptor), and calls [`EventLoop::poll_io`] when it is readable. If it
+/// The loop watches the [descriptor](EventLoop::descriptor), and calls [`EventLoop::hear`] when it is readable. If it
 /// fails to, quorlock's own thread takes over.
 pub struct EventLoop {
     process: &'static Process,
@@ -45,7 +45,7 @@ impl EventLoop {
 
     /// Reads pending replies and completes their calls, without blocking. Returns false in a forked child, and after
     /// the program has closed all descriptors.
-    pub fn poll_io(&self) -> bool {
+    pub fn hear(&self) -> bool {
         let is_current = self.process.is_current();
         if is_current {
             self.calls_since_poll.store(0, Ordering::Relaxed);
@@ -127,7 +127,7 @@ fn find_or_attach(process: &'static Process, runtime: &Handle) -> Option<Weak<Ev
 fn attach(process: &'static Process, runtime: &Handle) -> Option<Weak<EventLoop>> {
     let event_loop = Arc::new(EventLoop::for_process(process)?);
     let owned = event_loop.clone();
-    runtime.spawn(catch_panic_silently(|| event_loop.source.poller.on_ready(move || _ = owned.poll_io()))?.ok()?);
+    runtime.spawn(catch_panic_silently(|| event_loop.source.poller.on_ready(move || _ = owned.hear()))?.ok()?);
     Some(Arc::downgrade(&event_loop))
 }
 

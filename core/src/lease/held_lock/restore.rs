@@ -99,7 +99,7 @@ impl HeldLock {
             let restored = result == Ok(true);
             if restarted {
                 events::info!(name = %self.name, label = self.label(), fence = self.fence(), server = backend.address(),
-                    restored, "a server no longer had a held lock");
+                    put_back = restored, "a server no longer had a held lock");
             }
             self.quorum.present.get(server).inspect(|present| present.store(restored, Ordering::Release));
             if restored || result.is_err() {

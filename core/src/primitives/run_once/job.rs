@@ -178,7 +178,7 @@ impl RunOnce {
         if held.name != self.name() || lease.locks().count() > 1 {
             return Err(Error::invalid("lease", format_args!("{:?}", held.name), "does not belong to this job"));
         }
-        runtime::hang_if_terminating().await;
+        runtime::unless_dying().await;
         lease.ensure_held()?;
         let value = encoding::encode(self.name(), held.fence(), given);
         // End the local lease, so that only this call can release the lock.

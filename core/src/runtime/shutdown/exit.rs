@@ -11,8 +11,7 @@ use std::time::Duration;
 /// The longest that an exit waits for queued log events.
 const LOG_BUDGET: Duration = Duration::from_millis(100);
 
-pub(crate) static HANDLER: ExitHandler =
-    ExitHandler { run: run_exit_handler, in_use: || Process::existing().is_some() };
+pub(crate) static HANDLER: ExitHandler = ExitHandler { run: at_end, in_use: || Process::existing().is_some() };
 
 /// Does what a normal exit does: releases the leases of this thread and of threads that have ended, and closes every client. Takes at
 /// most `budget`. A client that is used for the first time afterwards is Closed.
@@ -28,7 +27,7 @@ pub fn close_all(budget: Duration) {
 }
 
 /// Runs quorlock's exit handler. A host that shuts down in an orderly way without calling `exit` must call this itself.
-pub extern "C" fn run_exit_handler() {
+pub extern "C" fn at_end() {
     // A callback that exits wants to stop the program's other threads immediately.
     if executor::in_task() || callback_threads::in_user_code() {
         return;

@@ -9,4 +9,4 @@ pub(super) mod exit;
 pub(super) mod signal;
 
 pub use close::EXIT_BUDGET;
-pub use exit::{close_all, run_exit_handler};
+pub use exit::{at_end, close_all};
