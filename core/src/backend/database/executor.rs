@@ -208,10 +208,6 @@ impl<S: DatabaseSession> Executor<S> {
     }
 
     async fn call_or_spawn(self: Arc<Self>, job: Arc<Job<S>>, retry_for: Option<Duration>) -> DbResult<Output> {
-        if matches!(job.operation.priority, Priority::AfterReleases) && self.background.count() > 0 {
-            let releases = self.background_by_key.get_or_default(&job.operation.key);
-            let _ = timeout(self.database.call_timeout() / 4, releases.wait()).await;
-        }
         self.call(&job).await.inspect_err(|_| {
             self.failures.add(1);
             retry_for.inspect(|time| self.spawn(job, *time));
@@ -242,6 +238,11 @@ impl<S: DatabaseSession> Executor<S> {
             _ => &self.permits,
         };
         let session = self.connector.connection().await?;
+        // This follows the login, because the releases wait for the same connection.
+        if matches!(operation.priority, Priority::AfterReleases) && self.background.count() > 0 {
+            let releases = self.background_by_key.get_or_default(&operation.key);
+            let _ = timeout(self.database.call_timeout() / 4, releases.wait()).await;
+        }
         let order =
             self.order.get_or_default(if operation.token.is_empty() { &operation.key } else { &operation.token });
         let turn = (order.lock_owned().await, permits.clone().acquire_owned().await);
