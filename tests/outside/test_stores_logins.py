@@ -121,7 +121,7 @@ def test_the_first_schema_is_used_and_upgraded(store, uninstall, connect, pool):
     before = set(store.sql(signatures).splitlines())
     owners = [connect(store.url_of("admin")) for _ in range(4)]
     assert list(pool.map(lambda owner: owner.try_acquire("job"), owners)) == [None] * 4
-    assert store.sql(VERSION["postgresql"]) == "2"
+    assert store.sql(VERSION["postgresql"]) == "3"
     assert before <= set(store.sql(signatures).splitlines())
     assert store.sql(f"SET ROLE app; SELECT quorlock.release('{KEY}', '{token}', 0, 1000000)") == "t"
     assert client.acquire("job", wait=0).release()
@@ -138,11 +138,11 @@ def test_the_first_table_is_used_and_upgraded(store, uninstall, connect):
 @on("postgresql", "mysql")
 def test_a_newer_schema_is_left_alone(store, uninstall, connect, kind):
     connect().ping(30)
-    assert store.sql(VERSION[kind]) == "2"
-    newer = "COMMENT ON TABLE quorlock.places IS 'quorlock schema version 3'"
-    store.sql(newer if kind == "postgresql" else "UPDATE quorlock SET value = '3' WHERE name = ''")
+    assert store.sql(VERSION[kind]) == {"postgresql": "3", "mysql": "2"}[kind]
+    newer = "COMMENT ON TABLE quorlock.places IS 'quorlock schema version 9'"
+    store.sql(newer if kind == "postgresql" else "UPDATE quorlock SET value = '9' WHERE name = ''")
     assert connect().acquire("job").release()
-    assert store.sql(VERSION[kind]) == "3"
+    assert store.sql(VERSION[kind]) == "9"
 
 
 @on("postgresql", "mysql")

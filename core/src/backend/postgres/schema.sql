@@ -18,7 +18,7 @@ BEGIN
   PERFORM pg_advisory_xact_lock(hashtextextended('quorlock schema', 2));
   SELECT r.* INTO creator FROM pg_namespace n JOIN pg_roles r ON r.oid = n.nspowner WHERE n.nspname = 'quorlock';
   SELECT c.oid INTO installed FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = 'quorlock' AND c.relname = 'places';
-  IF substring(obj_description(installed, 'pg_class') FROM '^quorlock schema version ([0-9]+)')::integer >= 2 THEN
+  IF substring(obj_description(installed, 'pg_class') FROM '^quorlock schema version ([0-9]+)')::integer >= 3 THEN
     RAISE duplicate_object USING MESSAGE = 'the schema quorlock is up to date';
   END IF;
   PERFORM set_config('quorlock.is_new', (installed IS NULL)::text, true);
@@ -43,7 +43,7 @@ BEGIN
   CREATE INDEX ON quorlock.kept (ends);
 END $$;
 
-COMMENT ON TABLE quorlock.places IS 'quorlock schema version 2';
+COMMENT ON TABLE quorlock.places IS 'quorlock schema version 3';
 
 CREATE OR REPLACE FUNCTION quorlock.clock() RETURNS bigint LANGUAGE sql AS $$ SELECT (date_part('epoch', clock_timestamp()) * 1000000)::bigint $$;
 
@@ -79,14 +79,17 @@ CREATE OR REPLACE FUNCTION quorlock.wake(k bytea, now bigint, claim bigint, tell
 DECLARE
   p quorlock.places;
   stuck bigint := 0;
+  previous quorlock.places;  -- the last waiter that has been notified
 BEGIN
   FOR p IN SELECT * FROM places WHERE key = k AND fence IS NULL ORDER BY ticket, token LOOP
     CONTINUE WHEN p.room <= stuck;
     IF pg_try_advisory_xact_lock(hashtextextended(left(p.token, 32), 1)) THEN
       DELETE FROM places WHERE key = k AND token = p.token;
     ELSIF p.called THEN
-      CONTINUE;
-    ELSIF fits(p) THEN
+      previous := p;
+    -- The first condition saves the query if that waiter alone excludes this one.
+    ELSIF (previous.room >= p.room AND previous.weight + p.weight > p.room) IS NOT TRUE AND fits(p) THEN
+      previous := p;
       UPDATE places SET called = true, ends = now + claim WHERE key = k AND token = p.token;
       PERFORM pg_notify('quorlock_' || left(p.token, 32), p.token || ' 0');
       tell_next := true;
@@ -114,19 +117,25 @@ END $$;
 
 -- The operations of DatabaseSession in database/session.rs. There, take is acquire, outdate is next_fence, look is inspect, keep is write,
 -- and keys is scan. The table `places` has the holders and waiters, `names` the last fences, and `kept` the small values.
+--
+-- Each use of a lock leaves a dead index entry. A plain index scan marks it as dead, but bitmap scans would follow it until the next vacuum.
 
 CREATE OR REPLACE FUNCTION quorlock.take(k bytea, t text, weighs bigint, knows bigint, ttl bigint, what bytea, stay bigint, claim bigint,
   OUT got bigint, OUT ahead bigint, OUT number bigint, OUT ask_in bigint)
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = quorlock, pg_temp AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = quorlock, pg_temp SET enable_bitmapscan = off AS $$
 DECLARE
   now bigint := enter(k);
   me places;
   last bigint;
 BEGIN
-  SELECT max(ticket) INTO last FROM places WHERE key = k;
-  IF last IS NOT NULL THEN SELECT * INTO me FROM places WHERE key = k AND token = t; END IF;
-  IF me.token IS NULL THEN me := (k, t, weighs, knows, coalesce(nullif(stay, 0), greatest(now, last + 1)), NULL, now, what, false); END IF;
-  IF last IS NOT NULL AND me.fence IS NULL THEN
+  -- The caller's row if it has one, and otherwise the last in the queue.
+  SELECT * INTO me FROM places WHERE key = k ORDER BY token = t DESC, ticket DESC LIMIT 1;
+  last := me.ticket;
+  IF me.token IS DISTINCT FROM t THEN
+    me := (k, t, weighs, knows, coalesce(nullif(stay, 0), greatest(now, last + 1)), NULL, now, what, false);
+  END IF;
+  -- In the handoff of an exclusive lock (weight 2^32), there is nobody else to wake.
+  IF last IS NOT NULL AND me.fence IS NULL AND NOT (me.called AND me.weight >= 4294967296 AND fits(me)) THEN
     PERFORM wake(k, now, claim, false);
     IF NOT fits(me) THEN
       -- A waiter asks every 10 s, and is forgotten after 30.
@@ -150,7 +159,7 @@ BEGIN
 END $$;
 
 CREATE OR REPLACE FUNCTION quorlock.extend(k bytea, t text, ttl bigint, lowest bigint, OUT ours boolean)
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = quorlock, pg_temp AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = quorlock, pg_temp SET enable_bitmapscan = off AS $$
 DECLARE
   now bigint := enter(k);
 BEGIN
@@ -161,7 +170,7 @@ BEGIN
 END $$;
 
 CREATE OR REPLACE FUNCTION quorlock.release(k bytea, t text, rest bigint, claim bigint, OUT ours boolean)
-LANGUAGE plpgsql SECURITY DEFINER SET search_path = quorlock, pg_temp AS $$
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = quorlock, pg_temp SET enable_bitmapscan = off AS $$
 DECLARE
   now bigint := enter(k);
 BEGIN

@@ -1,0 +1,142 @@
+"""What a handoff costs on PostgreSQL, and that its shortcuts change no outcome."""
+
+import random
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future
+from typing import Any
+
+import psycopg
+import pytest
+import quorlock
+from bed import ROOT
+from store_support import KEY, on
+from stores import PostgreSQL
+
+pytestmark = on("postgresql")
+
+Connect = Callable[..., quorlock.Client]
+Session = psycopg.Connection[Any]
+
+CLIENT = "c" * 32
+EXCLUSIVE, READER = (2**32, 2**32), (1, 2**32)
+SECOND = 1_000_000
+FIRST_SCHEMA = "SET check_function_bodies = off;" + (ROOT / "tests/format2/postgresql.sql").read_text()
+DROP_SCHEMA = "DROP SCHEMA IF EXISTS quorlock CASCADE"
+
+
+@pytest.fixture
+def url(store: PostgreSQL) -> str:
+    return str(store.url)
+
+
+@pytest.fixture
+def session(url: str) -> Iterator[Session]:
+    """A session in a database without the schema. The waiters of CLIENT count as alive."""
+    with psycopg.connect(url, autocommit=True) as session, psycopg.connect(url, autocommit=True) as listener:
+        listener.execute(f"SELECT pg_advisory_lock_shared(hashtextextended('{CLIENT}', 1))")
+        session.execute(DROP_SCHEMA)
+        yield session
+        session.execute(DROP_SCHEMA)
+
+
+def install(connect: Connect) -> None:
+    with connect() as client:
+        assert client.ping(30)[0].error is None
+
+
+def value(session: Session, query: str) -> Any:
+    return session.execute(query).fetchall()[0][0]
+
+
+def take(session: Session, name: str, demand: tuple[int, int] = EXCLUSIVE, ticket: int | None = 0) -> Any:
+    arguments = (KEY.encode(), CLIENT + name, *demand, 30 * SECOND, ticket, 20 * SECOND)
+    return session.execute("SELECT * FROM quorlock.take(%s, %s, %s, %s, %s, '', %s, %s)", arguments).fetchone()
+
+
+def release(session: Session, name: str) -> Any:
+    return session.execute("SELECT quorlock.release(%s, %s, 0, %s)", (KEY.encode(), CLIENT + name, 20 * SECOND)).fetchone()
+
+
+def test_a_delayed_notification_neither_triggers_nor_postpones_a_check(
+    session: Session, connect: Connect, queue: Callable[..., Future[quorlock.Lease]]
+) -> None:
+    interval, client = 1, connect()  # The first waiter checks once a second.
+    with connect().lock("job"):
+        waiter = queue(client)
+        began, before = time.monotonic(), client.stats().servers[0].calls
+        while client.stats().servers[0].calls < before + 2:
+            # Every release tells the first waiter that cannot be admitted to check after the claim window.
+            release(session, "unknown")
+            assert time.monotonic() - began < 30, "the waiter no longer checks"
+        assert time.monotonic() - began >= interval
+    assert waiter.result().release()
+
+
+def test_only_the_grant_of_a_handoff_waits_for_the_disk(session: Session, connect: Connect) -> None:
+    def commit_mode(operation: Callable[[Session, str], object], name: str) -> Any:
+        with session.transaction():
+            operation(session, name)
+            return value(session, "SHOW synchronous_commit")
+
+    install(connect)
+    for default in ("on", "off"):
+        session.execute(f"SET synchronous_commit = {default}")
+        steps = [(take, "first"), (take, "second"), (release, "first"), (take, "second"), (release, "second")]
+        assert [commit_mode(*step) for step in steps] == ["on", "off", "off", "on", "off"]
+
+
+def test_earlier_holders_are_not_scanned_again(session: Session, connect: Connect) -> None:
+    def index_entries_read(name: str) -> int:
+        counter = "SELECT pg_stat_get_xact_tuples_returned('quorlock.places_pkey'::regclass)"
+        with session.transaction():
+            before = value(session, counter)
+            assert take(session, name)[0] and release(session, name)[0]
+            return int(value(session, counter) - before)
+
+    install(connect)
+    counts = [index_entries_read(str(number)) for number in range(60)]
+    assert min(counts[40:]) < 10, counts
+
+
+def test_the_second_schema_is_upgraded(session: Session, connect: Connect) -> None:
+    # The functions of the first two versions are the same.
+    session.execute(FIRST_SCHEMA)
+    session.execute("COMMENT ON TABLE quorlock.places IS 'quorlock schema version 2'")
+    fence = take(session, "first")[0]
+    assert not take(session, "second")[0] and release(session, "first")[0]
+    assert connect().try_acquire("job") is None
+    assert value(session, "SELECT obj_description('quorlock.places'::regclass)") == "quorlock schema version 3"
+    assert take(session, "second")[0] > fence
+
+
+@pytest.mark.parametrize("demands", [[EXCLUSIVE, EXCLUSIVE, READER], [(1, 3), (2, 3), (3, 3), (1, 2), (2, 5)]], ids=["rw_lock", "semaphore"])
+def test_the_functions_behave_like_those_of_the_first_schema(session: Session, connect: Connect, demands: list[tuple[int, int]]) -> None:
+    events: list[object] = []
+
+    def history() -> list[object]:
+        """Run fixed pseudo-random operations on a fake clock, and return all replies, rows and notifications."""
+        events.clear()
+        clock = "SELECT current_setting('test.now')::bigint"
+        session.execute(f"CREATE OR REPLACE FUNCTION quorlock.clock() RETURNS bigint LANGUAGE sql AS $$ {clock} $$")
+        session.execute("DELETE FROM quorlock.places; DELETE FROM quorlock.names")
+        rng, now = random.Random(1), 1000 * SECOND
+        for _ in range(300):
+            now += rng.choice([1, 1, SECOND, 4 * SECOND])
+            session.execute(f"SET test.now = {now}")
+            number = rng.randrange(6)
+            demand = demands[number % len(demands)]
+            name = f"{number}{'r' if demand == READER else ''}"
+            ticket = rng.choice([0, 0, 0, None, now - 10 * SECOND])
+            events.append(release(session, name) if rng.random() < 0.35 else take(session, name, demand, ticket))
+            events.append(session.execute("SELECT * FROM quorlock.places ORDER BY token").fetchall())
+        return list(events)
+
+    session.add_notify_handler(lambda notification: events.append(notification.payload))
+    session.execute(f"LISTEN quorlock_{CLIENT}; SET synchronous_commit = off")
+    session.execute(FIRST_SCHEMA)
+    expected = history()
+    assert sum(isinstance(event, str) and event.endswith(" 0") for event in expected) > 10, "too few handoffs"
+    install(connect)
+    assert value(session, "SELECT obj_description('quorlock.places'::regclass)") is not None
+    assert history() == expected
