@@ -1,7 +1,7 @@
-"""`make mutants`: each fault of mutants.toml must be found by the simulation. With words, only those whose names have one.
-`--none WORDS` runs the simulation with these words, and no mutant. `--check` only verifies that every edit still applies.
+"""`make mutants`: checks that the simulation finds each bug in mutants.toml. Arguments select the mutants whose names contain one of them.
+`--none ARGS` runs the simulation with these arguments and no mutant. `--check` only verifies that every edit still applies.
 
-All are compiled into one copy of the core, as each build takes a minute; the environment says which one is on. The core itself has none of it.
+All mutants are compiled into one copy of the core, because each build takes a minute. The MUTANT environment variable selects the active one.
 """
 import os
 import re
@@ -34,7 +34,7 @@ def mutated_sources():
     switch = 'static MUTANT: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| std::env::var("MUTANT").unwrap());'
     edit(files, "core/src/lib.rs", "pub mod atomic;", f"#![allow(unused_parens)] {switch} OLD")
     edit(files, "core/src/backend/redis/script.rs", "Script::of(text)", 'Script::of(text.replace("MUTANT", &format!("{:?}", *crate::MUTANT)))')
-    # In another folder and by another name, it shares only what it depends on with the build that has no mutants.
+    # With its own folder and binary name, the copy shares only its dependencies with the build that has no mutants.
     files["tests/sim/Cargo.toml"] += '[[bin]]\nname = "mutants"\npath = "src/main.rs"\n'
     files = {f"mutated/{name}": text for name, text in files.items()}
     files["Cargo.toml"] = re.sub(r"members = .*", 'members = ["mutated/tests/sim"]', (ROOT / "Cargo.toml").read_text())
