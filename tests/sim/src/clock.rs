@@ -8,7 +8,7 @@ pub type Us = i64;
 pub const MS: Us = 1000;
 pub const SECOND: Us = 1000 * MS;
 
-/// What a right wall clock shows at the start.
+/// What a correct wall clock shows at the start.
 const START: Us = 1_800_000_000 * SECOND;
 
 thread_local!(static BEGAN: Instant = Instant::now());
@@ -27,7 +27,7 @@ pub async fn sleep(us: Us) {
     }
 }
 
-/// A clock that is wrong by so much, and gains so many millionths.
+/// A clock with an offset of `ahead`, and a rate error of `gains` parts per million.
 #[derive(Debug, Clone, Copy)]
 pub struct Clock {
     pub ahead: Us,
@@ -40,7 +40,7 @@ impl Clock {
         START + self.ahead + now + now * self.gains / 1_000_000
     }
 
-    /// When it will show this, unless it is set.
+    /// Returns the true time at which the clock shows `shown`, unless it is stepped before.
     pub fn when(self, shown: Us) -> Us {
         ((shown - START - self.ahead) as f64 / (1.0 + self.gains as f64 / 1e6)) as Us
     }

@@ -34,7 +34,7 @@ impl World {
         !self.is_cluster() || (!self.slots.moving && self.owner(slot(name)).0 == node)
     }
 
-    /// The answer, if it is not that of a server on its own.
+    /// Returns the reply of a cluster node, if it differs from that of a standalone server.
     pub fn as_a_cluster(&mut self, id: usize, command: &[Bytes]) -> Option<Reply> {
         let asking = std::mem::replace(&mut self.connections[id].asking, command[0] == b"ASKING");
         let keys = match &command[0][..] {
@@ -49,14 +49,14 @@ impl World {
         let (node, of) = (self.connections[id].node, slot_of(&keys[0]));
         let ((owner, next), moving) = (self.owner(of), self.slots.moving && of == slot("a"));
         let missing = keys.iter().filter(|key| self.nodes[node].keyspace().get(key).is_none()).count();
-        let guest = moving && node == next && asking;
+        let importing = moving && node == next && asking;
         Some(Reply::Error(if keys.iter().any(|key| slot_of(key) != of) {
             "CROSSSLOT Keys in request don't hash to the same slot".to_owned()
-        } else if node != owner && !guest {
+        } else if node != owner && !importing {
             format!("MOVED {of} n{owner}:6379")
-        } else if !moving || missing == 0 || (guest && keys.len() == 1) {
+        } else if !moving || missing == 0 || (importing && keys.len() == 1) {
             return None;
-        } else if missing == keys.len() && !guest {
+        } else if missing == keys.len() && !importing {
             format!("ASK {of} n{next}:6379")
         } else {
             "TRYAGAIN Multiple keys request during rehashing of slot".to_owned()
@@ -72,7 +72,7 @@ impl World {
         Reply::List([0, 8192, slot("a"), slot("a") + 1, 16384].windows(2).map(range).collect())
     }
 
-    /// Its keys go over together, when half of the time has passed.
+    /// Migrates the slot of `a`. Its keys move together, after half of `takes`.
     pub fn move_slot(&mut self, takes: Us) {
         self.slots.moving = true;
         after(takes / 2, move |world| {

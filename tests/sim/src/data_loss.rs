@@ -60,13 +60,13 @@ impl World {
     /// The restart guard no longer protects the tokens that were lost recently.
     fn defeat_guard(&mut self) {
         for (at, token) in std::mem::take(&mut self.losses.guarded) {
-            if now() < at + self.plan.youth() {
+            if now() < at + self.plan.young_period() {
                 self.note(Event::Forgot { token });
             }
         }
     }
 
-    /// A server has lost keys, or for so long two have different ones.
+    /// Records that a server has lost keys, or that two servers have different keys for `time`.
     fn forget(&mut self, time: Us, guarded: bool) {
         self.excuse(Promise::Memory, time);
         if !guarded {
@@ -79,7 +79,7 @@ impl World {
         }
     }
 
-    /// Fences that were forgotten rise by the clock: for how long a server may give one that is not above them.
+    /// Returns for how long a server may still grant a fence that is not above the lost ones. Fences follow the clock.
     fn behind_forgotten_fences(&self) -> Us {
         let proposed = if self.plan.voters() > 1 { 500 * MS } else { MS };
         self.nodes.iter().map(|node| node.clock.when(self.fences.1.min(1 << 53) + proposed)).max().expect("one") - now()
@@ -90,9 +90,9 @@ impl World {
         self.drop_keys(node, |_| true);
     }
 
-    pub fn evict(&mut self, node: usize, chance: u32) {
+    pub fn evict(&mut self, node: usize, random: u32) {
         let ours: Vec<_> = self.nodes[node].keyspace().keys.keys().filter(|key| key.contains(&b'{')).cloned().collect();
-        if let Some(evicted) = ours.get(chance as usize % ours.len().max(1)) {
+        if let Some(evicted) = ours.get(random as usize % ours.len().max(1)) {
             self.drop_keys(node, |key| key == evicted);
         }
     }
@@ -126,12 +126,13 @@ impl World {
 
     /// Whether the restart guard must cover the loss of this server's data.
     fn is_guarded(&mut self, node: usize, kind: Kind) -> bool {
-        let (plan, youth) = (self.plan, self.plan.youth());
+        let (plan, young_period) = (self.plan, self.plan.young_period());
         let recent =
-            |other: &usize| *other != node && self.nodes[*other].restarted.is_some_and(|at| now() < at + youth);
+            |other: &usize| *other != node && self.nodes[*other].restarted.is_some_and(|at| now() < at + young_period);
         let minority = 2 * ((0..plan.voters()).filter(recent).count() + 1) < plan.voters();
         // Uptime reveals a restart, unless the strict guard is off and another server is as new.
-        let among_new = self.nodes.iter().enumerate().any(|(other, it)| other != node && now() < it.started + youth);
+        let among_new =
+            self.nodes.iter().enumerate().any(|(other, it)| other != node && now() < it.started + young_period);
         let needs_witness = kind == Kind::Replace || (plan.restart_guard.is_none() && among_new);
         let noticed = !needs_witness || self.is_witnessed(node);
         if !noticed {
@@ -227,7 +228,7 @@ impl World {
             self.excuse(Promise::Memory, 0);
             self.excuse(Promise::Exclusion, 0);
         } else {
-            // Whatever was to run out does so later.
+            // Every key expires later.
             self.trouble((self.troubled - now()).max(0) - by);
             if self.behind_forgotten_fences() > 0 {
                 self.excuse(Promise::Fences, self.behind_forgotten_fences());
@@ -235,20 +236,20 @@ impl World {
         }
     }
 
-    /// The old primary is dead for a time, or a replica at once, or goes on as if nothing had happened.
-    pub fn fail_over(&mut self, old: usize, lasts: Us, chance: u32) {
+    /// Promotes the replica. The old primary is down for a while, becomes a replica immediately, or stays a primary.
+    pub fn fail_over(&mut self, old: usize, lasts: Us, random: u32) {
         let (new, before) = (old ^ 1, self.holders(old));
         (self.primaries[old / 2], self.nodes[new].promoted) = (new, now());
         (self.nodes[old].replicated, self.nodes[new].replicated) = (None, None);
         self.nodes[new].engine.keyspace.read_only = false;
         self.slots.epoch += 1;
         self.note(Event::Started { node: new });
-        let both = match (chance % 3, self.plan.servers) {
+        let both = match (random % 3, self.plan.servers) {
             (0, Servers::Sentinels) => lasts + 2 * self.plan.aftermath(),
             (0, Servers::Named) => lasts,
             _ => 0,
         };
-        if chance % 3 == 1 {
+        if random % 3 == 1 {
             self.restart(old, Kind::RestartWithAll, lasts);
         }
         self.nodes[old].engine.keyspace.read_only = both == 0;
@@ -259,7 +260,7 @@ impl World {
         if self.plan.confirm_replicas {
             self.trouble(both);
         }
-        // Who is still connected to it from when it was the primary before does not notice.
+        // A client that is still connected from this server's previous term as primary does not notice the failover.
         let noticed = self.connections_where(|it| it.node == new).is_empty();
         if self.plan.confirm_replicas && (noticed || self.fences.1 == 0) {
             return self.excuse(Promise::Memory, both);

@@ -14,15 +14,15 @@ pub enum Kind {
     /// Between one process and one server.
     Delay,
     Partition,
-    /// A connection swallows everything from this command on, and nobody is told.
+    /// A connection swallows everything from this command on, and neither end notices.
     LostCommand,
-    /// The same, but only the answers.
+    /// The same, but only the replies are lost.
     LostAnswer,
     /// A process's connections break; mostly again, as soon as a subscription is confirmed.
     Cut,
-    /// One breaks with a command under way, which is run or not.
+    /// A connection breaks with a command in flight, which may or may not run.
     CutUnderWay,
-    /// One breaks, and its last command is run much later.
+    /// A connection breaks, and its last command runs much later.
     LateCommand,
     /// Of a process, between any two polls.
     Pause,
@@ -30,7 +30,7 @@ pub enum Kind {
     /// One more process starts, and reaches one server late.
     Join,
     ClientClock,
-    /// A program lets a lease go without a release.
+    /// A program abandons a lease without releasing it.
     Abandon,
     /// `break_lock`.
     Break,
@@ -62,12 +62,12 @@ pub struct Fault {
     pub lasts: Us,
     pub process: usize,
     pub node: usize,
-    /// For what else there is to choose.
+    /// A random number for the fault's remaining choices.
     pub chance: u32,
 }
 
 impl Kind {
-    /// Those of a plan's own servers are there several times.
+    /// Returns the faults that can hit this plan. Those specific to its servers are repeated, so that they are chosen more often.
     pub fn possible(plan: &Plan) -> Vec<Kind> {
         use Kind::*;
         let mut kinds =
@@ -88,7 +88,7 @@ impl Kind {
 }
 
 impl World {
-    /// A fault's time has come. Some wait for their occasion: a poll, a command, a program's next step.
+    /// Starts a fault that is due. Some faults wait for a trigger: a poll, a command, or a program's next step.
     pub fn begin(&mut self, fault: Fault) {
         use Kind::*;
         let process = self.machines.iter().rposition(|machine| machine.place == fault.process).expect("one");
@@ -98,22 +98,22 @@ impl World {
             Abandon | Break => 0,
             _ => return self.strike(Fault { process, ..fault }),
         };
-        self.machines[process].lurking.push((fault, passing));
+        self.machines[process].pending_faults.push((fault, passing));
     }
 
-    pub fn tell(&mut self, fault: Fault) {
+    pub fn record_fault(&mut self, fault: Fault) {
         self.count(format!("fault {:?}", fault.kind));
         self.note(Event::Fault(fault));
     }
 
-    /// For so long, and for the aftermath, calls may fail and leases run out.
+    /// Allows calls to fail and leases to expire for `time` and the aftermath.
     pub fn trouble(&mut self, time: Us) {
         self.excuse(Promise::Service, time + self.plan.aftermath());
         self.excuse(Promise::Renewal, time + self.plan.aftermath());
     }
 
     pub fn strike_connection(&mut self, id: usize, fault: Fault) {
-        self.tell(Fault { node: self.connections[id].node, ..fault });
+        self.record_fault(Fault { node: self.connections[id].node, ..fault });
         let connection = &mut self.connections[id];
         match fault.kind {
             Kind::CutUnderWay => {
@@ -141,7 +141,7 @@ impl World {
         if (kind == Kind::Failover && server.replicated.is_none()) || (kind == Kind::SlotMove && self.slots.moving) {
             return;
         }
-        self.tell(Fault { node, ..fault });
+        self.record_fault(Fault { node, ..fault });
         let (machine, server) = (&mut self.machines[process], &mut self.nodes[node]);
         match kind {
             Kind::Delay => {
@@ -151,7 +151,7 @@ impl World {
             Kind::Partition => machine.apart[node] = machine.apart[node].max(end),
             Kind::Cut => {
                 if chance % 4 > 0 {
-                    machine.lurking.push((Fault { chance: chance / 4, ..fault }, 0));
+                    machine.pending_faults.push((Fault { chance: chance / 4, ..fault }, 0));
                 }
                 self.connections_where(|it| it.process == process).into_iter().for_each(|id| self.close(id));
                 return self.excuse(Promise::Service, plan.claim_window + 2 * SECOND);
@@ -163,7 +163,7 @@ impl World {
             Kind::Kill => {
                 let place = machine.place;
                 self.kill(process);
-                // Or its machine, and nobody is told.
+                // Half of the time its machine dies too, and the servers notice only by the keepalive.
                 lasts = Us::from(chance % 2) * KEEPALIVE + plan.latency;
                 for id in self.connections_where(|it| it.process == process) {
                     after(lasts, move |world| world.close(id));
@@ -208,7 +208,7 @@ impl World {
                 // A release has to wait for the move, and only then begins its lock delay.
                 return self.excuse(Promise::Service, lasts + plan.delay + 7 * SECOND);
             }
-            _ => unreachable!("it has an occasion of its own"),
+            _ => unreachable!("this fault has its own trigger"),
         }
         self.trouble(lasts);
     }

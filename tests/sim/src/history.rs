@@ -6,7 +6,7 @@ use crate::reports::Report;
 use quorlock::ErrorKind;
 use quorlock::memory_parts::Reply;
 
-/// One call of a program, and the lease that it gives.
+/// One call of a program, and the lease that it returns.
 pub type Call = usize;
 /// Owner tokens are numbered as they are first seen.
 pub type Token = usize;
@@ -31,7 +31,7 @@ pub enum Event {
         call: Call,
         fence: u64,
     },
-    /// Its holder relies on it until then: told with the grant, and at each change.
+    /// The holder relies on the lease until `until`. This is recorded at the grant, and at each change.
     Valid {
         call: Call,
         name: Name,
@@ -50,14 +50,14 @@ pub enum Event {
     },
     Reported(Report),
     Ran(Box<Ran>),
-    /// A replica has got this, where clients ask for that.
+    /// A replica has received this state. It is recorded only with `confirm_replicas`.
     Replicated(Lock),
-    /// A client has subscribed, where the name `a` can be asked for.
+    /// A client has subscribed on a server that serves the name `a`.
     Listens {
         process: usize,
         connection: usize,
     },
-    /// A server has started anew, or was promoted.
+    /// A server has restarted, or was promoted.
     Started {
         node: usize,
     },
@@ -92,23 +92,24 @@ pub enum Wish {
 #[derive(Debug, Clone, Copy, Hash, PartialEq, Eq)]
 pub enum End {
     Released,
-    /// Its holder was told.
+    /// The lease was lost, and its holder was notified.
     Lost,
-    /// It was not to be renewed, and its holder was told.
+    /// The lease expired as planned, and its holder was notified.
     RanOut,
+    /// The lease was exported or downgraded.
     GivenAway,
-    /// Its process was killed, or has let it go without a release.
+    /// Its process was killed, or has abandoned the lease.
     Left,
 }
 
 /// What a fault may break, by the manual.
 #[derive(Debug, Clone, Copy, Hash, PartialEq, Eq)]
 pub enum Promise {
-    /// Calls succeed, at once and in order.
+    /// Calls succeed promptly and in FIFO order.
     Service,
     /// Leases are renewed.
     Renewal,
-    /// Holders are told of a loss when it happens.
+    /// Holders are notified of a loss when it happens.
     Signal,
     /// Results, rate limits and delays last.
     Memory,
@@ -119,7 +120,7 @@ pub enum Promise {
     /// Clients can tell a restarted server from a new one.
     RestartNoticed,
     Fences,
-    /// A server ends a lock when it was to.
+    /// A server expires a lock on time.
     Timing,
 }
 
@@ -133,21 +134,22 @@ pub struct Ran {
     pub script: &'static str,
     pub name: Name,
     pub token: Token,
+    /// The script's reply.
     pub said: Reply,
     pub before: Lock,
     pub after: Lock,
-    /// Who was sent a message.
+    /// The tokens that the script has notified.
     pub told: Vec<Token>,
-    /// Whether its caller listens to this server.
+    /// Whether the caller is subscribed on this server.
     pub listens: bool,
     /// Whether another server has taken this one's place.
     pub deposed: bool,
 }
 
-/// What a server has of one.
+/// The state of one lock on one server.
 #[derive(Debug, Hash, Default)]
 pub struct Lock {
-    /// Each with its end.
+    /// Each holder with its expiry.
     pub holders: Vec<(Token, Us)>,
     pub fence: u64,
     pub queue: Vec<Token>,

@@ -1,4 +1,4 @@
-//! Reads a history, and tells the first promise that was broken without an excuse. A verdict begins with the name of its rule.
+//! Reads a history, and reports the first promise that was broken without an excuse. A verdict begins with the name of its rule.
 
 mod leases;
 mod recovery;
@@ -12,7 +12,7 @@ use crate::history::{Call, End, Event, History, Name, Promise, Token, Wish};
 use crate::plan::Plan;
 use std::collections::BTreeMap;
 
-/// When, and what.
+/// The time and the description of a violation.
 pub type Verdict = Result<(), (Us, String)>;
 
 macro_rules! ensure {
@@ -33,7 +33,7 @@ struct Case<'a> {
     faults: Vec<(Us, Fault)>,
 }
 
-/// What came of a call.
+/// The outcome of a call.
 struct Life {
     process: usize,
     wish: Wish,
@@ -84,7 +84,7 @@ impl Case<'_> {
         self.history.iter().map(|(at, event)| (*at, event))
     }
 
-    /// Whether it was, at any moment of this time.
+    /// Whether `promise` was excused at any moment between `from` and `to`.
     fn excused(&self, promise: Promise, from: Us, to: Us) -> bool {
         self.excuses.iter().any(|(of, begins, ends)| *of == promise && *begins <= to && from <= *ends)
     }

@@ -1,4 +1,4 @@
-//! The core and its scripts under faults, in virtual time. A seed gives a `plan`, the `world` plays it, and the `judge` reads its `history`.
+//! The core and its scripts under faults, in virtual time. A seed determines a `plan`, the `world` plays it, and the `judge` reads its `history`.
 #![cfg(quorlock_sim)]
 
 mod clock;

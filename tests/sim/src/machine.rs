@@ -1,9 +1,9 @@
-//! A process with the production core in it, which may stand still between any two polls.
+//! A process with the production core in it, which may be paused between any two polls.
 
 use crate::clock::{Clock, SECOND, Us, now};
 use crate::faults::{Fault, Kind};
 use crate::history::{Call, End, Event, name_of};
-use crate::plan::chance;
+use crate::plan::seeded_rng;
 use crate::world::{World, until, with};
 use crate::{network, workers};
 use fastrand::Rng;
@@ -16,22 +16,22 @@ use tokio::io::DuplexStream;
 use tokio::task::spawn_local;
 
 pub struct Machine {
-    /// One that takes another's place has the same.
+    /// The process's number in the plan. A process that replaces a killed one has the same number.
     pub place: usize,
     pub system: &'static System,
     pub paused_until: Us,
-    /// Faults that wait for their occasion, each with how many it lets pass.
-    pub lurking: Vec<(Fault, u32)>,
+    /// Faults that wait for a trigger, each with the number of triggers that it still skips.
+    pub pending_faults: Vec<(Fault, u32)>,
     /// For each server: until when, and by how much at most, messages are late.
     pub slow: [(Us, Us); 5],
     /// For each server: until when no message gets through.
     pub apart: [Us; 5],
     pub workers: usize,
-    /// Calls that are under way, or whose leases are held; these with their deadlines, as they were last told.
+    /// Calls that are in progress or hold a lease, with the deadlines that were last recorded.
     pub calls: BTreeMap<Call, (Weak<Lease>, [u64; 2])>,
 }
 
-/// What the core sees of it.
+/// What the core sees of the machine.
 pub struct System {
     process: usize,
     clock: Clock,
@@ -68,18 +68,18 @@ impl World {
     /// Starts a process with its workers.
     pub fn boot(&mut self, place: usize) {
         let process = self.machines.len();
-        let mut rng = chance(self.plan.seed, "machine", process);
+        let mut rng = seeded_rng(self.plan.seed, "machine", process);
         let clock = self.plan.clock(&mut rng);
         let system = &*Box::leak(Box::new(System { process, clock, stepped: Cell::new(0), rng: RefCell::new(rng) }));
         let core = sim::Process::on(system);
         workers::of(self.plan, process).for_each(|worker| core.spawn(worker));
-        let (paused_until, lurking, slow, apart, calls) = Default::default();
+        let (paused_until, pending_faults, slow, apart, calls) = Default::default();
         let workers = self.plan.workers;
         spawn_local(tokio::task::unconstrained(run(process, core)));
-        self.machines.push(Machine { place, system, paused_until, lurking, slow, apart, workers, calls });
+        self.machines.push(Machine { place, system, paused_until, pending_faults, slow, apart, workers, calls });
     }
 
-    /// Ends it at once: nothing of it is dropped.
+    /// Ends the process immediately, without running any destructor.
     pub fn kill(&mut self, process: usize) {
         let machine = &mut self.machines[process];
         (machine.workers, machine.paused_until) = (0, 1_000_000 * SECOND);
@@ -89,15 +89,15 @@ impl World {
         }
     }
 
-    /// An occasion for a fault of these kinds; gives one that takes it.
-    pub fn occasion(&mut self, process: usize, kinds: &[Kind]) -> Option<Fault> {
-        let lurking = &mut self.machines[process].lurking;
-        let place = lurking.iter().position(|(fault, _)| kinds.contains(&fault.kind))?;
-        if lurking[place].1 > 0 || now() > self.plan.end {
-            lurking[place].1 = lurking[place].1.saturating_sub(1);
+    /// Signals a trigger for faults of these kinds, and returns the fault that fires, if any.
+    pub fn trigger(&mut self, process: usize, kinds: &[Kind]) -> Option<Fault> {
+        let pending_faults = &mut self.machines[process].pending_faults;
+        let place = pending_faults.iter().position(|(fault, _)| kinds.contains(&fault.kind))?;
+        if pending_faults[place].1 > 0 || now() > self.plan.end {
+            pending_faults[place].1 = pending_faults[place].1.saturating_sub(1);
             return None;
         }
-        Some(Fault { process, ..lurking.remove(place).0 })
+        Some(Fault { process, ..pending_faults.remove(place).0 })
     }
 
     /// Notes each deadline of a process that has changed.
@@ -127,7 +127,7 @@ async fn run(process: usize, core: sim::Process) {
         step();
         with(|world| {
             world.read_deadlines(process);
-            if let Some(fault) = world.occasion(process, &[Kind::Pause, Kind::Kill]) {
+            if let Some(fault) = world.trigger(process, &[Kind::Pause, Kind::Kill]) {
                 world.strike(fault);
             }
         });

@@ -4,7 +4,7 @@ use crate::clock::{MS, SECOND, Us, now, sleep};
 use crate::faults::Kind;
 use crate::history::Event;
 use crate::nonsense;
-use crate::plan::chance;
+use crate::plan::seeded_rng;
 use crate::world::{World, note, until, with};
 use fastrand::Rng;
 use quorlock::memory_parts::{Bytes, Reply, parse_commands};
@@ -13,7 +13,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::spawn_local;
 
-/// After so long both ends give up a connection on which nothing gets through.
+/// The time after which both ends close a connection on which nothing gets through.
 pub const KEEPALIVE: Us = 10 * SECOND;
 
 pub struct Connection {
@@ -23,13 +23,13 @@ pub struct Connection {
     pub heard: bool,
     /// Whether what the server sends arrives.
     pub answered: bool,
-    /// What the client has sent is not run before.
+    /// The client's commands do not run before this time.
     pub late: Us,
     pub asking: bool,
     pub met_a_replica: bool,
     /// How many writes the server had had after the last one from here.
     pub wrote: u64,
-    /// Each with when it arrives. `None` once the client is told that it has ended.
+    /// Each reply with its arrival time. `None` once the client's end is closed.
     pub replies: Option<UnboundedSender<(Us, Bytes)>>,
     rng: Rng,
 }
@@ -57,9 +57,9 @@ impl World {
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
         let (id, (theirs, ours)) = (self.connections.len(), tokio::io::duplex(usize::MAX));
-        let ((from, to), (sent, packets), (replies, said)) =
+        let ((from, to), (sent, packets), (replies, incoming)) =
             (tokio::io::split(ours), unbounded_channel(), unbounded_channel());
-        let (replies, rng) = (Some(replies), chance(self.plan.seed, "connection", process * 5 + node));
+        let (replies, rng) = (Some(replies), seeded_rng(self.plan.seed, "connection", process * 5 + node));
         let (late, asking, met_a_replica, wrote) = Default::default();
         self.connections.push(Connection {
             process,
@@ -75,11 +75,11 @@ impl World {
         });
         spawn_local(send(id, from, sent));
         spawn_local(serve(id, packets));
-        spawn_local(receive(id, said, to));
+        spawn_local(receive(id, incoming, to));
         Ok(theirs)
     }
 
-    /// When that arrives which is sent now.
+    /// Returns the arrival time of a message that is sent now.
     fn arrival(&mut self, id: usize, least: Us) -> Us {
         let Connection { process, node, rng, .. } = &mut self.connections[id];
         let (until, by) = self.machines[*process].slow[*node];
@@ -92,21 +92,21 @@ impl World {
         self.machines[process].apart[node]
     }
 
-    pub fn reply(&mut self, id: usize, said: Reply) {
+    pub fn reply(&mut self, id: usize, reply: Reply) {
         let (due, mut bytes) = (self.arrival(id, 0), Bytes::new());
-        let rng = &mut chance(self.plan.seed, "", self.history.len() + due as usize);
+        let rng = &mut seeded_rng(self.plan.seed, "", self.history.len() + due as usize);
         if self.plan.nonsense && now() < self.plan.end && rng.u8(..12) == 0 {
-            bytes = nonsense::instead_of(said, rng);
+            bytes = nonsense::instead_of(reply, rng);
             self.count("fault Nonsense");
         } else {
-            said.write(&mut bytes);
+            reply.write(&mut bytes);
         }
         if let Connection { replies: Some(replies), answered: true, .. } = &self.connections[id] {
             let _ = replies.send((due, bytes));
         }
     }
 
-    /// Both ends know that it is over. What is on its way to the server is lost.
+    /// Closes both ends. Commands that are in flight are lost.
     pub fn close(&mut self, id: usize) {
         let connection = &mut self.connections[id];
         (connection.heard, connection.replies) = (false, None);
@@ -128,7 +128,7 @@ async fn send(id: usize, mut from: ReadHalf<DuplexStream>, sent: UnboundedSender
         with(|world| {
             let _ = sent.send((commands, now(), world.arrival(id, MS)));
             let kinds = [Kind::LateCommand, Kind::LostCommand, Kind::LostAnswer, Kind::CutUnderWay];
-            if let Some(fault) = world.occasion(world.connections[id].process, &kinds) {
+            if let Some(fault) = world.trigger(world.connections[id].process, &kinds) {
                 world.strike_connection(id, fault);
             }
         });
@@ -158,7 +158,7 @@ async fn serve(id: usize, mut packets: UnboundedReceiver<Packet>) {
                 }
                 world.serve(id, &command);
                 if command[0] == b"SUBSCRIBE"
-                    && let Some(fault) = world.occasion(world.connections[id].process, &[Kind::Cut])
+                    && let Some(fault) = world.trigger(world.connections[id].process, &[Kind::Cut])
                 {
                     world.strike(fault);
                 }
@@ -171,8 +171,8 @@ async fn serve(id: usize, mut packets: UnboundedReceiver<Packet>) {
     }
 }
 
-async fn receive(id: usize, mut said: UnboundedReceiver<(Us, Bytes)>, mut to: WriteHalf<DuplexStream>) {
-    while let Some((due, bytes)) = said.recv().await {
+async fn receive(id: usize, mut incoming: UnboundedReceiver<(Us, Bytes)>, mut to: WriteHalf<DuplexStream>) {
+    while let Some((due, bytes)) = incoming.recv().await {
         until(|world| due.max(world.apart_until(id))).await;
         let _ = to.write_all(&bytes).await;
     }

@@ -1,4 +1,4 @@
-//! What a server says that is out of its mind: mostly the right reply with one part that is wrong, as that gets furthest.
+//! Malformed replies. Most are the correct reply with one corrupted part, because those get furthest into the client.
 
 use crate::plan::pick;
 use fastrand::Rng;
@@ -29,29 +29,29 @@ const BYTES: [&str; 9] = [
     ":1\r\n:1\r\n",
 ];
 
-pub fn instead_of(mut said: Reply, rng: &mut Rng) -> Bytes {
+pub fn instead_of(mut reply: Reply, rng: &mut Rng) -> Bytes {
     let mut bytes = Bytes::new();
     match rng.u8(..40) {
         0 => bytes.extend(pick(rng, &BYTES).bytes()),
         1 => bytes.extend("*1\r\n".repeat(1000).bytes()),
         _ => {
-            spoil(&mut said, rng);
-            said.write(&mut bytes);
+            corrupt(&mut reply, rng);
+            reply.write(&mut bytes);
         }
     }
     bytes
 }
 
-fn spoil(said: &mut Reply, rng: &mut Rng) {
-    match (rng.u8(..10), &mut *said) {
-        (0, _) => *said = Reply::Error(pick(rng, &ERRORS).to_owned()),
+fn corrupt(reply: &mut Reply, rng: &mut Rng) {
+    match (rng.u8(..10), &mut *reply) {
+        (0, _) => *reply = Reply::Error(pick(rng, &ERRORS).to_owned()),
         (1, _) => {
-            *said = rng.choice([Reply::Nil, Reply::ok(), Reply::List(vec![]), Reply::text(b"\xff")]).expect("one")
+            *reply = rng.choice([Reply::Nil, Reply::ok(), Reply::List(vec![]), Reply::text(b"\xff")]).expect("one")
         }
         (2, Reply::List(items) | Reply::Push(items)) => drop(items.pop()),
         (_, Reply::List(items) | Reply::Push(items)) if !items.is_empty() => {
             let place = rng.usize(..items.len());
-            spoil(&mut items[place], rng);
+            corrupt(&mut items[place], rng);
         }
         (_, Reply::Text(text)) => {
             let mut words: Vec<_> = text.chunk_by(|a, b| b" ,:\n".contains(a) == b" ,:\n".contains(b)).collect();
@@ -62,6 +62,6 @@ fn spoil(said: &mut Reply, rng: &mut Rng) {
             }
             *text = words.concat();
         }
-        _ => *said = Reply::Int(pick(rng, &NUMBERS)),
+        _ => *reply = Reply::Int(pick(rng, &NUMBERS)),
     }
 }

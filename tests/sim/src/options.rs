@@ -1,8 +1,8 @@
-//! The options that a seed gives its clients. In half of the seeds they differ from client to client, as during a deploy.
+//! The client options that a seed chooses. In half of the seeds they differ from client to client, as during a deploy.
 
 use crate::clock::{SECOND, Us};
 use crate::faults::Kind;
-use crate::plan::{PERMITS, Plan, RATE, chance, pick};
+use crate::plan::{PERMITS, Plan, RATE, pick, seeded_rng};
 
 /// What all clients of a seed have in common.
 #[derive(Debug, Clone, Copy)]
@@ -25,7 +25,7 @@ pub enum RateUse {
     /// Together with a second limit, by `plus`.
     Combined,
     GiveBack,
-    /// Waits without a limit, most of which are cancelled.
+    /// Waits without a timeout, most of which are cancelled.
     Overload,
 }
 
@@ -50,7 +50,7 @@ pub const SECOND_EACH: i64 = 2;
 impl Common {
     pub fn of(plan: &Plan) -> Common {
         use RateUse::*;
-        let (rng, ttl) = (&mut chance(plan.seed, "common options", 0), plan.ttl);
+        let (rng, ttl) = (&mut seeded_rng(plan.seed, "common options", 0), plan.ttl);
         let rate_use = pick(rng, &[Plain, Plain, Batch, Combined, GiveBack, Overload]);
         Common {
             clients_differ: rng.bool(),
@@ -67,7 +67,7 @@ impl Common {
 impl Own {
     pub fn of(plan: &Plan, process: usize) -> Own {
         let common = Common::of(plan);
-        let rng = &mut chance(plan.seed, "own options", if common.clients_differ { process } else { 0 });
+        let rng = &mut seeded_rng(plan.seed, "own options", if common.clients_differ { process } else { 0 });
         let (limit, burst) = (pick(rng, &[RATE, RATE, RATE + 1, RATE / 2]), pick(rng, &[0, 0, BATCH, 2 * RATE]));
         // A clock must not be set back by more than `keep_fence`.
         let clocks_go_forward = || plan.faults().iter().all(|fault| fault.kind != Kind::ClockBack);

@@ -14,7 +14,7 @@ pub enum Servers {
     Sentinels,
     /// Two primaries, each with a replica.
     Cluster,
-    /// The same, whose nodes are given as a quorum by mistake.
+    /// The same, whose nodes are configured as a quorum by mistake.
     Listed,
 }
 
@@ -32,7 +32,7 @@ pub enum Use {
 }
 
 pub const PERMITS: u32 = 3;
-/// What a rate limit gives in one TTL.
+/// How many tokens a rate limit grants in one TTL.
 pub const RATE: i64 = 8;
 
 #[derive(Debug, Clone, Copy)]
@@ -55,9 +55,9 @@ pub struct Plan {
     pub new_deployment: Option<Us>,
     /// Whether clocks differ in their rates, by as much as the option `drift` allows.
     pub drift: bool,
-    /// The longest way of a message, without faults.
+    /// The longest one-way delay of a message, without faults.
     pub latency: Us,
-    /// Whether some replies are nonsense. Then nothing is promised, but that calls end, and not by a panic.
+    /// Whether some replies are malformed. Then the only promise is that calls end without a panic.
     pub nonsense: bool,
     /// No work and no fault begins later.
     pub end: Us,
@@ -70,13 +70,13 @@ pub fn pick<T: Copy>(rng: &mut Rng, of: &[T]) -> T {
 impl Plan {
     pub fn of(seed: u64) -> Plan {
         use {Servers::*, Use::*};
-        let rng = &mut chance(seed, "plan", 0);
+        let rng = &mut seeded_rng(seed, "plan", 0);
         let usual = [One, One, One, Quorum(3), Quorum(3), Quorum(3), Quorum(5), Named, Sentinels, Cluster, Cluster];
         let servers = if rng.u8(..100) == 0 { Listed } else { pick(rng, &usual) };
         let uses = [Lock, Lock, Lock, Several, ReadersWriters, Adoption, Election, RunOnce, RateLimit, Semaphore];
         let what = pick(rng, &uses[..uses.len() - usize::from(matches!(servers, Quorum(_) | Listed))]);
         // The simulated cluster does not redirect transactions.
-        let atomic = matches!(servers, One | Named | Sentinels) && chance(seed, "atomic", 0).u8(..8) == 0;
+        let atomic = matches!(servers, One | Named | Sentinels) && seeded_rng(seed, "atomic", 0).u8(..8) == 0;
         let what = if atomic { Atomic } else { what };
         let ttl = pick(rng, &[1, 2, 3, 5, 10, 30]) * SECOND;
         Plan {
@@ -90,9 +90,9 @@ impl Plan {
             delay: if matches!(what, Election | RunOnce) { pick(rng, &[0, ttl / 4, ttl]) } else { 0 },
             restart_guard: pick(rng, &[None, None, None, Some(true), Some(true), Some(false)]),
             confirm_replicas: matches!(servers, Named | Sentinels) && rng.bool(),
-            new_deployment: pick(&mut chance(seed, "deployment", 0), &[None, None, None, Some(0), Some(ttl)])
+            new_deployment: pick(&mut seeded_rng(seed, "deployment", 0), &[None, None, None, Some(0), Some(ttl)])
                 .filter(|_| matches!(servers, Quorum(_))),
-            twins: what == Lock && chance(seed, "twins", 0).u8(..5) == 0,
+            twins: what == Lock && seeded_rng(seed, "twins", 0).u8(..5) == 0,
             drift: rng.u8(..3) == 0,
             latency: pick(rng, &[1, 2, 5]) * MS,
             nonsense: rng.u8(..16) == 0,
@@ -100,9 +100,9 @@ impl Plan {
         }
     }
 
-    /// They come in storms of a few kinds, with time to recover in between.
+    /// Returns the faults, which come in bursts of a few kinds, with time to recover in between.
     pub fn faults(&self) -> Vec<Fault> {
-        let rng = &mut chance(self.seed, "faults", 0);
+        let rng = &mut seeded_rng(self.seed, "faults", 0);
         let possible = Kind::possible(self);
         let kinds: Vec<_> = (0..rng.usize(1..=5)).map(|_| pick(rng, &possible)).collect();
         let mut faults = Vec::new();
@@ -134,7 +134,7 @@ impl Plan {
         faults
     }
 
-    /// Those that have keys.
+    /// The number of servers that store keys.
     pub fn nodes(&self) -> usize {
         match self.servers {
             Servers::One => 1,
@@ -175,19 +175,19 @@ impl Plan {
         20 * self.latency + 20 * MS
     }
 
-    /// For how long at most clients take a server for one that came back lately.
-    pub fn youth(&self) -> Us {
+    /// The longest time for which clients treat a server as recently restarted.
+    pub fn young_period(&self) -> Us {
         self.ttl + self.ttl / 40 + 4 * SECOND
     }
 
-    /// After so long nothing is left of a fault: no lock without a holder, no waiter that has not looked.
+    /// The time after which a fault has no effect left: every orphaned lock has expired, and every waiter has checked.
     pub fn aftermath(&self) -> Us {
-        self.youth() + self.delay + 4 * SECOND
+        self.young_period() + self.delay + 4 * SECOND
     }
 }
 
-/// Each part has numbers of its own, so that a fault that is left out changes little else.
-pub fn chance(seed: u64, part: &str, number: usize) -> Rng {
+/// Returns a separate RNG for each part of the simulation, so that leaving out a fault changes little else.
+pub fn seeded_rng(seed: u64, part: &str, number: usize) -> Rng {
     let mixed = |hash: u64, more: u64| Rng::with_seed(hash ^ more).u64(..);
     Rng::with_seed([seed, number as u64].into_iter().chain(part.bytes().map(u64::from)).fold(0, mixed))
 }

@@ -21,9 +21,9 @@ pub fn main() -> ExitCode {
     let words: Vec<String> = std::env::args().skip(1).collect();
     let number = |place: usize| words.get(place).and_then(|word| word.parse::<u64>().ok());
     let passed = match (words.first().map(String::as_str), number(1), number(2)) {
-        (Some(verb @ ("play" | "show")), Some(seed), _) => one(seed, words.get(2), verb == "show"),
-        (Some(verb @ ("search" | "find" | "list")), Some(first), Some(count)) => {
-            search(first..first + count, verb, words.get(3).map_or("", String::as_str))
+        (Some(subcommand @ ("play" | "show")), Some(seed), _) => one(seed, words.get(2), subcommand == "show"),
+        (Some(subcommand @ ("search" | "find" | "list")), Some(first), Some(count)) => {
+            search(first..first + count, subcommand, words.get(3).map_or("", String::as_str))
         }
         _ => Err(USAGE.to_owned()),
     };
@@ -73,18 +73,18 @@ fn listed(faults: &[usize]) -> String {
 }
 
 /// Plays seeds until one fails: `search` then shrinks it, `find` does not, and `list` goes on.
-fn search(seeds: std::ops::Range<u64>, verb: &str, among: &str) -> Result<(), String> {
+fn search(seeds: std::ops::Range<u64>, subcommand: &str, among: &str) -> Result<(), String> {
     let chosen = seeds.clone().filter(|seed| format!("{:?}", Plan::of(*seed)).contains(among));
     let state = Mutex::new((chosen, BTreeMap::<String, u64>::new(), BTreeMap::new()));
-    let next = || state.lock().ok().filter(|state| verb == "list" || state.2.is_empty())?.0.next();
+    let next = || state.lock().ok().filter(|state| subcommand == "list" || state.2.is_empty())?.0.next();
     let work = || {
         while let Some(seed) = next() {
             let mut played = apart(seed, None);
             if seed.is_multiple_of(20) && played != apart(seed, None) {
-                played = Err("chance: the same seed gives another history".to_owned());
+                played = Err("nondeterminism: the same seed produces another history".to_owned());
             }
             let (_, counts, failed) = &mut *state.lock().expect("no panic");
-            for (count, what) in played.iter().flat_map(|said| said.lines()).flat_map(|line| line.split_once(' ')) {
+            for (count, what) in played.iter().flat_map(|output| output.lines()).flat_map(|line| line.split_once(' ')) {
                 count.parse().into_iter().for_each(|count: u64| *counts.entry(what.to_owned()).or_default() += count);
             }
             failed.extend(played.err().map(|verdict| (seed, verdict)));
@@ -101,7 +101,7 @@ fn search(seeds: std::ops::Range<u64>, verb: &str, among: &str) -> Result<(), St
     }
     if let Some((seed, verdict)) = failed.first_key_value() {
         let fewest =
-            (verb == "search").then(|| format!(". With as few faults as will do:\n{}", shrink(*seed, verdict)));
+            (subcommand == "search").then(|| format!(". With as few faults as will do:\n{}", shrink(*seed, verdict)));
         return Err(format!("sim: FAILED{}", fewest.unwrap_or_default()));
     }
     let [seconds, grants] = ["seconds", "grants"].map(|what| counts.get(what).copied().unwrap_or_default());
@@ -109,7 +109,7 @@ fn search(seeds: std::ops::Range<u64>, verb: &str, among: &str) -> Result<(), St
     Ok(())
 }
 
-/// Leaves out faults, many at a time and then fewer, as long as the same rule is broken. Gives the command that shows it.
+/// Leaves out faults, many at a time and then fewer, as long as the same rule is broken. Returns the command that replays the result.
 fn shrink(seed: u64, verdict: &str) -> String {
     let (mut faults, mut verdict) = (Vec::from_iter(0..Plan::of(seed).faults().len()), verdict.to_owned());
     for size in [64, 16, 4, 1, 1] {

@@ -4,7 +4,7 @@
 //! only prolong the trouble that another fault has caused: a client that has to reconnect waits for them.
 
 use crate::clock::{MS, SECOND, now, sleep};
-use crate::plan::{Plan, Servers, chance};
+use crate::plan::{Plan, Servers, seeded_rng};
 use crate::world::{World, with};
 use fastrand::Rng;
 use quorlock::memory_parts::{Bytes, Reply};
@@ -28,7 +28,7 @@ pub fn start_faults(plan: Plan) {
     if plan.servers != Servers::Sentinels {
         return;
     }
-    let mut rng = chance(plan.seed, "sentinels", 0);
+    let mut rng = seeded_rng(plan.seed, "sentinels", 0);
     let (kind, chosen) = (rng.u8(..5), rng.usize(NODES));
     spawn_local(async move {
         loop {

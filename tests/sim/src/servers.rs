@@ -1,8 +1,8 @@
-//! Servers: the engine of `memory://` with a clock, a disk, and perhaps a replica. What each script does to a lock goes into the history.
+//! Servers: the engine of `memory://` with a clock, a disk, and optionally a replica. What each script does to a lock goes into the history.
 
 use crate::clock::{Clock, MS, SECOND, Us, now};
 use crate::history::{Event, Lock, Ran, Token, name_of};
-use crate::plan::{Plan, Servers, chance};
+use crate::plan::{Plan, Servers, seeded_rng};
 use crate::world::{World, after};
 use quorlock::memory_parts::{Bytes, Content, Engine, Entry, Keyspace, Reply, by_score};
 use std::collections::BTreeMap;
@@ -41,12 +41,12 @@ impl Node {
         let sentinels = if plan.servers == Servers::Sentinels { 3 } else { 0 };
         let node = |node| {
             let alone = matches!(plan.servers, Servers::Quorum(_));
-            let clock = plan.clock(&mut chance(plan.seed, "server", if alone { node } else { 0 }));
+            let clock = plan.clock(&mut seeded_rng(plan.seed, "server", if alone { node } else { 0 }));
             let mut engine = Engine::default();
             engine.keyspace.read_only = !alone && node % 2 == 1;
             let (restarted, loading_until, frozen_until, promoted, saved, lags_until, last_sent) = Default::default();
             let started =
-                plan.new_deployment.map_or(-LONG_UPTIME, |apart| chance(plan.seed, "start", node).i64(0..=apart));
+                plan.new_deployment.map_or(-LONG_UPTIME, |apart| seeded_rng(plan.seed, "start", node).i64(0..=apart));
             let (started_at, replicated) = (clock.shows() + started, Some(0));
             Node {
                 engine,
@@ -96,12 +96,12 @@ impl World {
         !self.has_replicas() || self.primaries.contains(&node)
     }
 
-    /// Runs a connection's command, and answers.
+    /// Runs a connection's command, and sends the reply.
     pub fn serve(&mut self, id: usize, command: &[Bytes]) {
         let node = self.connections[id].node;
         self.nodes[node].save();
         let (writes, loading) = (self.nodes[node].keyspace().writes, now() < self.nodes[node].loading_until);
-        let said = self.as_a_cluster(id, command).unwrap_or_else(|| match &command[0][..] {
+        let reply = self.as_a_cluster(id, command).unwrap_or_else(|| match &command[0][..] {
             b"INFO" => self.info(node),
             name if loading && !matches!(name, b"HELLO" | b"CLIENT" | b"SUBSCRIBE" | b"UNSUBSCRIBE") => {
                 Reply::Error("LOADING Redis is loading the dataset in memory".to_owned())
@@ -115,8 +115,8 @@ impl World {
             self.note(Event::Listens { process: self.connections[id].process, connection: id });
         }
         // Redis 7.2 and later send a connection's own message behind the reply, earlier ones before it.
-        let (before, behind) = if self.plan.seed.is_multiple_of(2) { (Some(said), None) } else { (None, Some(said)) };
-        before.into_iter().for_each(|said| self.reply(id, said));
+        let (before, behind) = if self.plan.seed.is_multiple_of(2) { (Some(reply), None) } else { (None, Some(reply)) };
+        before.into_iter().for_each(|reply| self.reply(id, reply));
         for (channel, message) in std::mem::take(&mut self.nodes[node].engine.keyspace.published) {
             for at in if self.is_cluster() { 0..self.nodes.len() } else { node..node + 1 } {
                 for (to, push) in self.nodes[at].engine.pushes(&channel, &message) {
@@ -124,7 +124,7 @@ impl World {
                 }
             }
         }
-        behind.into_iter().for_each(|said| self.reply(id, said));
+        behind.into_iter().for_each(|reply| self.reply(id, reply));
         if self.nodes[node].engine.keyspace.writes > writes {
             self.connections[id].wrote = self.nodes[node].engine.keyspace.writes;
             self.replicate(node);
@@ -197,9 +197,9 @@ impl World {
             _ => vec![(&keys[0], &args[0])],
         };
         let before: Vec<_> = locks.iter().map(|(key, _)| self.lock(node, key)).collect();
-        let said = self.nodes[node].engine.run(&mut self.lua, id as u64, command);
-        match &said {
-            Reply::Error(why) if why.starts_with("NOSCRIPT") => return said,
+        let reply = self.nodes[node].engine.run(&mut self.lua, id as u64, command);
+        match &reply {
+            Reply::Error(why) if why.starts_with("NOSCRIPT") => return reply,
             // An account was evicted.
             Reply::Error(why) if script == "transfer" && !why.starts_with("READONLY") && !why.starts_with("ERR") => {}
             Reply::Error(why) if !why.starts_with("READONLY") => {
@@ -219,7 +219,7 @@ impl World {
                 .collect();
             let (told, token) = (told.iter().map(|token| self.token(token)).collect(), self.token(token));
             let (name, said, after, deposed) =
-                (name_of(key), said.clone(), self.lock(node, key), !self.is_primary(node));
+                (name_of(key), reply.clone(), self.lock(node, key), !self.is_primary(node));
             self.fences.0 = self.fences.0.max(after.fence as Us);
             let ran =
                 Ran { node, process, connection: id, script, name, token, said, before, after, told, listens, deposed };
@@ -230,7 +230,7 @@ impl World {
         {
             self.note(Event::Wrong(format!("leftovers: {} has no TTL after {script}", key.escape_ascii())));
         }
-        said
+        reply
     }
 
     /// Every token that holds something on this server, and until when.

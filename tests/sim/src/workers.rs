@@ -1,4 +1,4 @@
-//! The programs: each takes something, works, and gives it back, through the public API, until the plan's end.
+//! The programs: each acquires something, works, and releases it, through the public API, until the plan's end.
 
 mod atomics;
 mod jobs;
@@ -8,7 +8,7 @@ use crate::clock::{MS, SECOND, Us, duration, now, sleep};
 use crate::faults::Kind;
 use crate::history::{Call, End, Event, Promise, Wish};
 use crate::options::Own;
-use crate::plan::{PERMITS, Plan, Use, chance, pick};
+use crate::plan::{PERMITS, Plan, Use, pick, seeded_rng};
 use crate::reports::{Report, report};
 use crate::world::{note, with};
 use fastrand::Rng;
@@ -30,10 +30,10 @@ struct Worker {
     own: Own,
 }
 
-/// A lease, and the call that gave it.
+/// A lease, and the call that returned it.
 type Held = (Call, Arc<Lease>);
 
-/// Those of one process, which share a client.
+/// Returns the workers of one process, which share a client.
 pub fn of(plan: Plan, process: usize) -> impl Iterator<Item = impl Future<Output = ()> + Send> {
     let own = Own::of(&plan, process);
     let options = ClientOptions {
@@ -48,7 +48,7 @@ pub fn of(plan: Plan, process: usize) -> impl Iterator<Item = impl Future<Output
     };
     let client = Client::with_options(plan.urls(), options).expect("a client");
     (0..plan.workers).map(move |worker| {
-        let rng = chance(plan.seed, "worker", process * plan.workers + worker);
+        let rng = seeded_rng(plan.seed, "worker", process * plan.workers + worker);
         Worker { plan, process, client: client.clone(), rng, renews: true, max_hold: None, own }.run()
     })
 }
@@ -57,12 +57,12 @@ impl Worker {
     async fn run(mut self) {
         let rests = pick(&mut self.rng, &[self.plan.ttl / 20, self.plan.ttl / 3, self.plan.ttl]);
         while now() < self.plan.end {
-            self.look_around().await;
+            self.run_admin_calls().await;
             let done = self.once().await;
             sleep(if done.is_some() && self.rng.bool() { 0 } else { self.rng.i64(MS..rests) }).await;
         }
         with(|world| world.machines[self.process].workers -= 1);
-        // Its client goes on, with what it has yet to give back.
+        // The client stays alive, so that it can finish its background releases.
         std::future::pending().await
     }
 
@@ -128,8 +128,8 @@ impl Worker {
         }
     }
 
-    /// Now and then the future is dropped: when it has been woken so often, before or after that poll.
-    async fn perhaps<T>(&mut self, work: impl Future<Output = Result<T>>) -> Option<Result<T>> {
+    /// Runs `work`, but sometimes drops it after a random number of wake-ups, before or after that poll.
+    async fn maybe_cancel<T>(&mut self, work: impl Future<Output = Result<T>>) -> Option<Result<T>> {
         let (mut work, mut halves) = (pin!(work), if self.rng.u8(..8) == 0 { self.rng.u32(2..16) } else { u32::MAX });
         let mut goes_on = move || {
             halves -= 1;
@@ -156,7 +156,7 @@ impl Worker {
             world.calls
         });
         self.max_hold.into_iter().for_each(|max_hold| report(Report::Bounded { call, max_hold }));
-        let answer = self.perhaps(asking).await;
+        let answer = self.maybe_cancel(asking).await;
         with(|world| {
             let Some(Ok(Some(lease))) = answer else {
                 world.machines[process].calls.remove(&call);
@@ -176,8 +176,8 @@ impl Worker {
     async fn work(&mut self, held: &Held) -> Option<()> {
         let (lease, ttl) = (&held.1, self.plan.ttl);
         report(Report::Terms { call: held.0, max_hold: self.max_hold, renews: self.renews });
-        if let Some(fault) = with(|world| world.occasion(self.process, &[Kind::Abandon])) {
-            with(|world| world.tell(fault));
+        if let Some(fault) = with(|world| world.trigger(self.process, &[Kind::Abandon])) {
+            with(|world| world.record_fault(fault));
             self.end(held, End::Left);
             self.leaves_it_for(ttl);
             lease.abandon();
@@ -190,8 +190,8 @@ impl Worker {
             sleep(takes).await;
             if takes > ttl / 8 && self.rng.bool() {
                 match self.rng.u8(..3) {
-                    0 => drop(self.perhaps(lease.confirm()).await),
-                    part => drop(self.perhaps(lease.extend(Some(duration(ttl / Us::from(part))))).await),
+                    0 => drop(self.maybe_cancel(lease.confirm()).await),
+                    part => drop(self.maybe_cancel(lease.extend(Some(duration(ttl / Us::from(part))))).await),
                 }
                 sleep(takes / 2).await;
             }
@@ -212,7 +212,7 @@ impl Worker {
     async fn hold(&mut self, held: Held) -> Option<()> {
         self.work(&held).await?;
         if self.plan.what == Use::Adoption && self.rng.u8(..6) == 0 {
-            let export = self.perhaps(held.1.export()).await;
+            let export = self.maybe_cancel(held.1.export()).await;
             self.end(&held, End::GivenAway);
             self.leaves_it_for(self.plan.ttl);
             let export = export?.ok()?;
@@ -220,7 +220,7 @@ impl Worker {
         } else {
             self.end(&held, End::Released);
             if self.rng.u8(..5) > 0 {
-                self.perhaps(held.1.release()).await;
+                self.maybe_cancel(held.1.release()).await;
             }
         }
         Some(())
@@ -234,17 +234,17 @@ impl Worker {
         });
     }
 
-    /// The lock is nobody's, and not free, for so long and for the delay.
+    /// Excuses a lock that has no holder but is not free, for `time` and the delay.
     fn leaves_it_for(&self, time: Us) {
         with(|world| world.excuse(Promise::Service, time + self.plan.delay + self.plan.ttl / 20 + 2 * SECOND));
     }
 
     /// What an administrator does.
-    async fn look_around(&mut self) {
+    async fn run_admin_calls(&mut self) {
         let (client, began) = (self.client.clone(), now());
-        if let Some(fault) = with(|world| world.occasion(self.process, &[Kind::Break])) {
+        if let Some(fault) = with(|world| world.trigger(self.process, &[Kind::Break])) {
             with(|world| {
-                world.tell(fault);
+                world.record_fault(fault);
                 // Its commands may come as late as any.
                 let late = 4 * self.plan.ttl;
                 world.trouble(late);
@@ -261,12 +261,12 @@ impl Worker {
         if self.plan.nonsense {
             let atomic = client.atomic();
             match self.rng.u8(..12) {
-                0 => drop(self.perhaps(client.inspect("a")).await),
-                1 => drop(self.perhaps(client.ping(duration(SECOND))).await),
-                2 => drop(self.perhaps(client.break_lock("a")).await),
-                3 => drop(self.perhaps(async { client.semaphore("a", PERMITS)?.holders().await }).await),
-                4 => drop(self.perhaps(atomic.fenced_set("lock:{n}1", b"9", 1, None)).await),
-                5 => drop(self.perhaps(atomic.increment_if_at_most("lock:{n}1", 1, 20)).await),
+                0 => drop(self.maybe_cancel(client.inspect("a")).await),
+                1 => drop(self.maybe_cancel(client.ping(duration(SECOND))).await),
+                2 => drop(self.maybe_cancel(client.break_lock("a")).await),
+                3 => drop(self.maybe_cancel(async { client.semaphore("a", PERMITS)?.holders().await }).await),
+                4 => drop(self.maybe_cancel(atomic.fenced_set("lock:{n}1", b"9", 1, None)).await),
+                5 => drop(self.maybe_cancel(atomic.increment_if_at_most("lock:{n}1", 1, 20)).await),
                 _ => {}
             }
         }

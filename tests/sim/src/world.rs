@@ -27,7 +27,7 @@ pub struct World {
     /// Also those that were killed.
     pub machines: Vec<Machine>,
     pub connections: Vec<Connection>,
-    /// The last lease that was given away, and how many may yet try to adopt it.
+    /// The last lease that was exported, and how many may yet try to adopt it.
     pub export: (String, u8),
     pub calls: usize,
     /// The largest fence that a server has had, and the largest that one may have forgotten.
@@ -36,7 +36,7 @@ pub struct World {
     pub troubled: Us,
     pub losses: Losses,
     pub history: History,
-    /// How often what has happened.
+    /// How often each kind of event has happened.
     pub counts: BTreeMap<String, u64>,
     tokens: BTreeMap<Bytes, Token>,
     show: bool,
@@ -59,7 +59,7 @@ pub fn after(time: Us, work: impl FnOnce(&mut World) + 'static) {
     });
 }
 
-/// Waits until a time that may be put off meanwhile.
+/// Waits until a time that may be postponed meanwhile.
 pub async fn until(time: impl Fn(&mut World) -> Us) {
     while let left @ 1.. = with(&time) - now() {
         sleep(left).await;
@@ -122,7 +122,7 @@ impl World {
         *self.counts.entry(what.into()).or_default() += 1;
     }
 
-    /// For so long a promise need not be kept.
+    /// Excuses violations of a promise for `time`.
     pub fn excuse(&mut self, of: Promise, time: Us) {
         if of == Promise::Service {
             self.troubled = self.troubled.max(now() + time);

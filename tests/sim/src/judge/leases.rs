@@ -108,7 +108,7 @@ fn backing(case: &Case) -> Verdict {
                 let majority = |of_age: &dyn Fn(Us) -> bool| {
                     most(&|vote| vote.1 >= until && (lifted || exact(vote)) && of_age(vote.3))
                 };
-                let unnoticed = || case.excused(Promise::RestartNoticed, life.asked - plan.youth(), at);
+                let unnoticed = || case.excused(Promise::RestartNoticed, life.asked - plan.young_period(), at);
                 let backed = match plan.restart_guard {
                     Some(true) if plan.voters() > 1 => {
                         majority(&|age| age > plan.ttl) || (unnoticed() && majority(&|_| true))
@@ -116,7 +116,7 @@ fn backing(case: &Case) -> Verdict {
                     None if plan.voters() > 1 => {
                         let unanimous = count(&|vote| vote.1 >= until) == plan.voters();
                         majority(&|age| age > plan.ttl)
-                            || majority(&|age| age < plan.youth())
+                            || majority(&|age| age < plan.young_period())
                             || ((unanimous || unnoticed()) && majority(&|_| true))
                     }
                     _ => majority(&|_| true),
@@ -151,7 +151,7 @@ fn fences(case: &Case) -> Verdict {
             Event::Broken { name, began, fence } => (began, fence, vec![name], None),
             _ => continue,
         };
-        // Those that can hold together, or were frozen before they could say so, are in order only if their calls are.
+        // Those that can hold together, or were paused before their call returned, are in order only if their calls are.
         let in_turn = wish == Some(Wish::Alone)
             && ![Promise::Exclusion, Promise::Signal].iter().any(|of| case.excused(*of, began, at));
         let reads = wish == Some(Wish::Read);
@@ -172,7 +172,7 @@ fn fences(case: &Case) -> Verdict {
     Ok(())
 }
 
-/// A holder is told at its deadline at the latest, and loses nothing without a fault.
+/// A holder is notified at its deadline at the latest, and loses nothing without a fault.
 fn signal(case: &Case) -> Verdict {
     let mut deadlines = BTreeMap::new();
     for (at, event) in case.events() {
@@ -183,8 +183,8 @@ fn signal(case: &Case) -> Verdict {
                 let deadline = life.tokens.values().map(|token| deadlines[token]).min().expect("a lock");
                 // Timers go by the true time.
                 let due = deadline.max(life.answered) + 2 * MS + Us::from(case.plan.drift) * case.plan.ttl / 200;
-                let told = at <= due || how == End::GivenAway || case.excused(Promise::Signal, life.answered, at);
-                ensure!(told, at, "signal: call {call} is not told that it has ended at {deadline}");
+                let notified = at <= due || how == End::GivenAway || case.excused(Promise::Signal, life.answered, at);
+                ensure!(notified, at, "signal: call {call} is not told that it has ended at {deadline}");
                 ensure!(
                     how != End::Lost || case.excused(Promise::Renewal, life.asked, at),
                     at,

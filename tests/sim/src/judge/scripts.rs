@@ -6,7 +6,7 @@ use crate::history::{Event, Promise, Ran};
 use crate::plan::{Servers, Use};
 use std::collections::BTreeSet;
 
-pub const RULES: Rules = &[wrongs, ownership, queues, asks_again, tokens];
+pub const RULES: Rules = &[wrongs, ownership, queues, retries_after_subscribing, tokens];
 
 impl Case<'_> {
     pub(super) fn scripts(&self) -> impl Iterator<Item = (Us, &Ran)> {
@@ -44,7 +44,7 @@ fn ownership(case: &Case) -> Verdict {
     Ok(())
 }
 
-/// Only who listens stands in a queue, and who becomes its first is told so.
+/// Only subscribed waiters join a queue, and a waiter that becomes the first is notified.
 fn queues(case: &Case) -> Verdict {
     for (at, Ran { script, token, before, after, told, listens, deposed, .. }) in case.scripts() {
         let enters = after.queue.contains(token) && !before.queue.contains(token);
@@ -72,9 +72,9 @@ fn queues(case: &Case) -> Verdict {
     Ok(())
 }
 
-/// A waiter that listens anew, or somewhere else, may have been passed over: it asks at once.
-fn asks_again(case: &Case) -> Verdict {
-    // A call whose slot was on its way may be resting.
+/// A waiter that subscribes again, or on another server, may have been skipped. It must retry immediately.
+fn retries_after_subscribing(case: &Case) -> Verdict {
+    // A call whose slot was migrating may be backing off.
     let moment = case.plan.moment() + 200 * MS;
     for (place, (at, event)) in case.events().enumerate().filter(|_| case.plan.what != Use::Several) {
         let Event::Listens { process, connection } = *event else { continue };

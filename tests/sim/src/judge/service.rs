@@ -72,7 +72,7 @@ fn frozen_waiters(case: &Case) -> Verdict {
     Ok(())
 }
 
-/// First come, first served. On a quorum that is by the clients' clocks.
+/// Waiters are served in FIFO order. On a quorum that is by the clients' clocks.
 fn order(case: &Case) -> Verdict {
     let (plan, moment) = (case.plan, case.plan.moment());
     if plan.what == Use::Several || (plan.voters() > 1 && plan.drift) {
@@ -96,10 +96,10 @@ fn order(case: &Case) -> Verdict {
     Ok(())
 }
 
-/// Nobody sleeps beside a lock that it could have.
+/// No waiter sleeps while it could acquire the lock.
 fn wakefulness(case: &Case) -> Verdict {
     let (mut waiting, mut holding, mut since) = (BTreeSet::<Call>::new(), BTreeSet::<Call>::new(), 0);
-    let patience = 2 * case.plan.moment();
+    let max_delay = 2 * case.plan.moment();
     for (at, event) in case.events().filter(|_| case.plan.servers != Servers::Listed) {
         let exact = |call: &Call| case.plan.has_exact_keys(case.calls[call].process);
         let fits = |waiter| {
@@ -111,7 +111,7 @@ fn wakefulness(case: &Case) -> Verdict {
             since = at;
         }
         ensure!(
-            at - since < patience || !case.calm(at - patience, at),
+            at - since < max_delay || !case.calm(at - max_delay, at),
             at,
             "asleep: {waiting:?}, beside a free lock since {since}"
         );
@@ -129,7 +129,7 @@ fn wakefulness(case: &Case) -> Verdict {
     Ok(())
 }
 
-/// A hand-over costs a server three commands. Who waits long also looks, and who holds long renews. A quorum that is split has to agree, on the
+/// A handoff costs a server three commands. Long waits add checks, and long holds add renewals. A quorum that is split has to agree, on the
 /// waiter or on the fence: there it holds for most of them, while clocks agree.
 fn commands(case: &Case) -> Verdict {
     let (plan, mut sent) = (case.plan, BTreeMap::<_, Vec<_>>::new());

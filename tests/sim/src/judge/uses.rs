@@ -149,6 +149,7 @@ impl Case<'_> {
 
     /// Whether no fault has an effect. Unlike [`Case::calm`], this holds while a program leaves a lock taken.
     fn quiet(&self, from: Us, to: Us) -> bool {
-        from > self.plan.youth() + self.plan.new_deployment.unwrap_or(0) && self.faults(from, to).next().is_none()
+        from > self.plan.young_period() + self.plan.new_deployment.unwrap_or(0)
+            && self.faults(from, to).next().is_none()
     }
 }

@@ -64,7 +64,11 @@ impl Worker {
     async fn move_money(&mut self) -> Option<()> {
         let (atomic, from, amount) = (self.client.atomic(), self.rng.usize(..2), self.rng.i64(1..20));
         if self.rng.bool() {
-            return self.perhaps(atomic.transfer(ACCOUNTS[from], ACCOUNTS[1 - from], amount)).await?.ok().map(drop);
+            return self
+                .maybe_cancel(atomic.transfer(ACCOUNTS[from], ACCOUNTS[1 - from], amount))
+                .await?
+                .ok()
+                .map(drop);
         }
         let pay = |tx: Transaction| async move {
             if let Some(had) = balances(&tx, 0).await?.filter(|had| had[from] >= amount) {
@@ -74,7 +78,7 @@ impl Worker {
             Ok(())
         };
         let payment = atomic.transaction(self.named_accounts(), TransactionOptions::default(), pay);
-        self.perhaps(payment).await?.ok()
+        self.maybe_cancel(payment).await?.ok()
     }
 
     /// The sum comes out as the body's result, or as its error.
@@ -88,7 +92,7 @@ impl Worker {
             }
         };
         let audit = async { Ok(atomic.transaction(keys, TransactionOptions::default(), add_up).await) };
-        let (Ok(Some(sum)) | Err(Stop::Sum(sum))) = self.perhaps(audit).await?.ok()? else { return None };
+        let (Ok(Some(sum)) | Err(Stop::Sum(sum))) = self.maybe_cancel(audit).await?.ok()? else { return None };
         report(Report::Audited { began, sum });
         Some(())
     }
@@ -113,7 +117,7 @@ impl Worker {
             }
         };
         report(Report::Counting);
-        match self.perhaps(counting).await? {
+        match self.maybe_cancel(counting).await? {
             Ok(Some(value)) => report(Report::Counted { began, value }),
             Err(error) if error.outcome() != Some(Outcome::NotApplied) => return None,
             Ok(None) | Err(_) => report(Report::NotCounted { began }),
@@ -125,7 +129,7 @@ impl Worker {
     async fn write_fenced(&mut self) -> Option<()> {
         let (atomic, began) = (self.client.atomic(), now());
         let fence = (began + self.rng.i64(1..self.plan.ttl)) as u64;
-        self.perhaps(atomic.fenced_set(FENCED, b"value", fence, Some(duration(DATA_TTL)))).await?.ok()?;
+        self.maybe_cancel(atomic.fenced_set(FENCED, b"value", fence, Some(duration(DATA_TTL)))).await?.ok()?;
         report(Report::Written { began, fence });
         Some(())
     }

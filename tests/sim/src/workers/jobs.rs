@@ -20,7 +20,7 @@ impl Worker {
         let began = now();
         if forgets && self.rng.u8(..30) == 0 {
             report(Report::Forgetting);
-            return self.perhaps(job.forget()).await?.ok().map(|()| report(Report::Forgot { began }));
+            return self.maybe_cancel(job.forget()).await?.ok().map(|()| report(Report::Forgot { began }));
         }
         let ours = async {
             match job.begin().await {
@@ -49,7 +49,7 @@ impl Worker {
             self.leaves_it_for(at_least_for);
         }
         report(Report::Finishing { fence });
-        if let Some(Ok(())) = self.perhaps(job.finish(&held.1, Some(fence.to_string().as_bytes()))).await {
+        if let Some(Ok(())) = self.maybe_cancel(job.finish(&held.1, Some(fence.to_string().as_bytes()))).await {
             report(Report::Finished { call: held.0, began, fence });
         }
         Some(())

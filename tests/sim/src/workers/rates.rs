@@ -11,25 +11,25 @@ impl Worker {
         let (common, began) = (Common::of(&self.plan), now());
         let limit = self.rate_limit(common);
         if self.rng.u8(..5) == 0 {
-            let seen = self.perhaps(limit.peek()).await?.ok()?;
+            let seen = self.maybe_cancel(limit.peek()).await?.ok()?;
             let retry_after = seen.retry_after.as_micros() as Us;
             report(Report::Peeked { process: self.process, began, remaining: seen.remaining, retry_after });
             return Some(());
         }
         if common.rate_use == RateUse::Overload {
-            return self.wait_impatiently(&limit).await;
+            return self.wait_with_timeouts(&limit).await;
         }
         let (n, wait) = (self.rng.i64(1..=3), duration(self.rng.i64(0..3 * self.plan.ttl)));
         let decision = match self.rng.bool() {
-            true => self.perhaps(limit.take(n as u64)).await,
-            false => self.perhaps(limit.acquire(n as u64, wait)).await,
+            true => self.maybe_cancel(limit.take(n as u64)).await,
+            false => self.maybe_cancel(limit.acquire(n as u64, wait)).await,
         };
         decision?.ok()?.allowed.then_some(())?;
         let unused = if common.rate_use == RateUse::GiveBack { self.rng.i64(0..=n) } else { 0 };
         report(Report::Allowed { began, tokens: n - unused });
         if unused > 0 {
             report(Report::GivingBack { tokens: unused });
-            self.perhaps(limit.give_back(unused as u64)).await;
+            self.maybe_cancel(limit.give_back(unused as u64)).await;
         }
         Some(())
     }
@@ -49,7 +49,7 @@ impl Worker {
     }
 
     /// Requests that each wait under a timeout of their own.
-    async fn wait_impatiently(&mut self, limit: &RateLimit) -> Option<()> {
+    async fn wait_with_timeouts(&mut self, limit: &RateLimit) -> Option<()> {
         for _ in 0..6 {
             let (began, timeout) = (now(), duration(self.rng.i64(MS..self.own.per / 5)));
             if let Ok(granted) = tokio::time::timeout(timeout, limit.acquire(1, Wait::Forever)).await {

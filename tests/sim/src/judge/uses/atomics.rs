@@ -9,7 +9,7 @@ use crate::reports::Report;
 pub fn audits(case: &Case) -> Verdict {
     for (at, report) in case.reports() {
         let Report::Audited { began, sum } = report else { continue };
-        // The simulation replaces a server's keys without telling those who watch them.
+        // The simulation replaces a server's keys without notifying the transactions that watch them.
         ensure!(sum == 100 || case.excused(Promise::Memory, began, at), at, "torn read: the accounts hold {sum}");
     }
     Ok(())

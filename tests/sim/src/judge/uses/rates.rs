@@ -15,7 +15,7 @@ impl Case<'_> {
     }
 }
 
-/// The most tokens that one server gives these clients together within `time`.
+/// The most tokens that one server grants these clients together within `time`.
 fn most_within(time: Us, common: Common, limits: &[Own]) -> i64 {
     let largest = |of: &dyn Fn(&Own) -> i64| limits.iter().map(of).max().expect("a client");
     match common.strict {
@@ -24,16 +24,16 @@ fn most_within(time: Us, common: Common, limits: &[Own]) -> i64 {
     }
 }
 
-/// In no time more tokens are used than the highest limit allows: a strict one only `limit` in each period. On a quorum each server gives
+/// In no time more tokens are used than the highest limit allows: a strict one only `limit` in each period. On a quorum each server grants
 /// that many, and a token needs a majority.
 pub fn bound(case: &Case) -> Verdict {
     let (plan, common, limits) = (case.plan, Common::of(&case.plan), case.limits());
     let servers = plan.voters() as i64;
     // Each with the earliest moment at which it can have been granted, in that order.
-    let (mut used, mut given_back) = (Vec::<(Us, i64)>::new(), Vec::<(Us, i64)>::new());
+    let (mut used, mut refunds) = (Vec::<(Us, i64)>::new(), Vec::<(Us, i64)>::new());
     for (at, report) in case.reports() {
         if let Report::GivingBack { tokens } = report {
-            given_back.push((at, tokens));
+            refunds.push((at, tokens));
         }
         let Report::Allowed { began, tokens } = report else { continue };
         // Without a fault a waiter wakes when its tokens are due.
@@ -56,8 +56,7 @@ pub fn bound(case: &Case) -> Verdict {
                 continue;
             }
             let from = since - 4 * plan.ttl;
-            let returned =
-                || given_back.iter().filter(|(then, _)| *then >= from).map(|(_, tokens)| tokens).sum::<i64>();
+            let returned = || refunds.iter().filter(|(then, _)| *then >= from).map(|(_, tokens)| tokens).sum::<i64>();
             most += match common.rate_use {
                 RateUse::Batch => (BATCH - 1) * limits.len() as i64,
                 // Returned tokens add to a burst. A strict limit is exact, unless they arrive late.
