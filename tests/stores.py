@@ -182,7 +182,9 @@ class MySQL(Sql):
     def waiting(self, key):
         bell = "SHA2(CONCAT(HEX(DATABASE()), ' ', HEX(name), ' ', bell), 224)"
         asleep = f"SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE STATE = 'User lock' AND LOCATE({bell}, INFO)"
-        return sum(self.numbers(f"SELECT NOT IS_FREE_LOCK({bell}), ({asleep}) {self.row(key)}"))
+        # The holder's own session may still have the queue lock.
+        first = f"COALESCE(IS_USED_LOCK({bell}) <> COALESCE(IS_USED_LOCK(SHA2(token, 224)), 0), 0)"
+        return sum(self.numbers(f"SELECT {first}, ({asleep}) {self.row(key)}"))
 
     def drop(self, key):
         self.sql(f"DELETE {self.row(key)}")

@@ -1,9 +1,10 @@
 //! One session on a writable MySQL or MariaDB primary. Statements are plain text, which every proxy supports. User input is hex-encoded.
+//! Several statements share a query only on a direct connection, because a proxy may route a batch by its first statement.
 
 use super::login::login;
 use super::wire::{Outcome, Row, Wire};
 use crate::backend::database::cancellation::{self, RunningStatement, StatementControl, TAG};
-use crate::backend::database::{Database, DbResult};
+use crate::backend::database::{Database, DbResult, ignore_server_error};
 use crate::error::backend::BackendError;
 
 /// `read_only` does not stop a user with all privileges, so each statement checks it. Newer MariaDB versions report `OFF` instead of 0.
@@ -12,6 +13,11 @@ pub(super) const WRITABLE: &str =
 /// The statement was rolled back. Galera also reports a conflict between nodes this way.
 const DEADLOCK: &str = "1213";
 const DEADLOCK_RETRIES: usize = 5;
+/// Whether the table exists and the user has a privilege on it.
+const HAS_TABLE: &str =
+    "EXISTS (SELECT 1 FROM information_schema.TABLES WHERE TABLE_SCHEMA = DATABASE() AND TABLE_NAME = 'quorlock')";
+/// The statements of other sessions in this database.
+const OTHER_SESSIONS: &str = "information_schema.PROCESSLIST WHERE ID <> CONNECTION_ID() AND DB = DATABASE()";
 
 pub(super) struct Connection {
     pub wire: Wire,
@@ -23,6 +29,10 @@ pub(super) struct Connection {
     replicates_statements: bool,
     /// The comment before each statement.
     tag: String,
+    /// The SET statement, until it has been sent.
+    settings: Option<String>,
+    /// Idempotent writes to send before the next statement. Their errors are ignored.
+    pub piggybacked: Vec<String>,
 }
 
 /// Returns a hexadecimal SQL literal.
@@ -40,44 +50,114 @@ pub(super) fn check_writable(row: Option<&Row>, column: usize) -> DbResult<()> {
 }
 
 impl Connection {
-    /// `settings` are additional assignments for SET, each preceded by a comma.
-    pub(super) async fn open(database: &Database, node: usize, settings: &str) -> DbResult<Connection> {
+    /// Opens a client's first connection. Also returns whether the table exists and no statement needs to be stopped.
+    pub(super) async fn open_first(database: &Database, node: usize) -> DbResult<(Connection, bool)> {
+        let mut connection = Connection::log_in(database, node, "").await?;
+        let is_overdue = "TIME >= SUBSTRING_INDEX(SUBSTRING_INDEX(INFO, ' ', 4), ' ', -1) + 0";
+        let client = database.client();
+        // This must not read the table itself, which may be locked, because the lock timeouts are not set yet.
+        let is_ready = format!(
+            "{HAS_TABLE} AND NOT EXISTS (SELECT 1 FROM {OTHER_SESSIONS} \
+             AND (LOCATE('{client}', INFO) OR INFO LIKE '{TAG}%' AND {is_overdue}))"
+        );
+        let is_ready = match connection.probe(&is_ready).await {
+            // A proxy may refuse information_schema.
+            Err(_) if connection.wire.ready => connection.probe("FALSE").await,
+            outcome => outcome,
+        }?;
+        Ok((connection, is_ready))
+    }
+
+    /// Opens an additional connection, unless the node is in its login backoff. `settings` are additional assignments for SET, each
+    /// preceded by a comma.
+    pub(super) async fn open_optional(database: &Database, node: usize, settings: &str) -> DbResult<Connection> {
+        let open = async {
+            let mut connection = Connection::log_in(database, node, settings).await?;
+            connection.probe("FALSE").await?;
+            connection.send_pending().await.map(|()| connection)
+        };
+        database.backoffs[node].attempt_optional(open).await
+    }
+
+    async fn log_in(database: &Database, node: usize, settings: &str) -> DbResult<Connection> {
         let connect =
             |user| async move { database.negotiate(node, |use_tls| login(database, node, &user, use_tls)).await };
-        let (mut wire, id) = database.endpoint.log_in(connect).await?;
+        let (wire, id) = database.endpoint.log_in(connect).await?;
         // A statement timeout would end a waiter's GET_LOCK, and so cost it its position in the queue. The lock timeouts end the statements
         // of a client that has crashed.
         let seconds = database.abandon_after_seconds() + 1;
-        let set = format!(
+        let settings = Some(format!(
             "SET autocommit = 1, sql_mode = 'STRICT_ALL_TABLES', lock_wait_timeout = {seconds}, innodb_lock_wait_timeout = {seconds}{settings} \
              /*M!100101 , max_statement_time = 0 */ /*!50708 , max_execution_time = 0 */"
-        );
-        if let Err(error) = wire.query(&set).await {
-            if !wire.ready {
-                return Err(error.into());
-            }
-            // Some proxies allow only the usual settings.
-            wire.query("SET autocommit = 1").await?;
-        }
-        let facts = format!(
-            "SELECT {WRITABLE}, CONNECTION_ID() = {id}, @@global.log_bin AND @@session.binlog_format = 'STATEMENT'"
-        );
-        let facts = wire.query(&facts).await?.rows;
-        check_writable(facts.first(), 0)?;
-        let (is_direct, replicates_statements) = (facts[0].is_true(1), facts[0].is_true(2));
+        ));
         let tag = cancellation::tag(database, database.abandon_after_seconds());
-        Ok(Connection { wire, id, is_direct, replicates_statements, tag })
+        Ok(Connection {
+            wire,
+            id,
+            is_direct: false,
+            replicates_statements: false,
+            tag,
+            settings,
+            piggybacked: Vec::new(),
+        })
     }
 
-    /// Opens an additional connection, unless the node is in its login backoff.
-    pub(super) async fn open_optional(database: &Database, node: usize, settings: &str) -> DbResult<Connection> {
-        database.backoffs[node].attempt_optional(Connection::open(database, node, settings)).await
+    /// Finds out what kind of server this is, and fails if it is read-only. Returns the value of the SQL condition `extra`.
+    async fn probe(&mut self, extra: &str) -> DbResult<bool> {
+        let id = self.id;
+        let facts = format!(
+            "SELECT {WRITABLE}, CONNECTION_ID() = {id}, @@global.log_bin AND @@session.binlog_format = 'STATEMENT', {extra}"
+        );
+        let facts = self.wire.query(&facts).await?.rows;
+        check_writable(facts.first(), 0)?;
+        (self.is_direct, self.replicates_statements) = (facts[0].is_true(1), facts[0].is_true(2));
+        Ok(facts[0].is_true(3))
+    }
+
+    /// Whether a write may depend on the session's state, and report through `LAST_INSERT_ID`. A replica that runs the statement's text
+    /// would get another result, and a proxy may report an ID of its own.
+    pub(super) fn allows_session_state(&self) -> bool {
+        self.is_direct && !self.replicates_statements
+    }
+
+    /// Sends the settings and the piggybacked writes, one at a time.
+    async fn send_pending(&mut self) -> DbResult<()> {
+        if let Some(settings) = self.settings.clone() {
+            if let Err(error) = self.wire.query(&settings).await {
+                if !self.wire.ready {
+                    return Err(error.into());
+                }
+                // Some proxies allow only the usual settings.
+                self.wire.query("SET autocommit = 1").await?;
+            }
+            self.settings = None;
+        }
+        for write in std::mem::take(&mut self.piggybacked) {
+            let outcome = self.wire.query(&format!("{}{write}", self.tag)).await;
+            ignore_server_error(outcome.map(drop).map_err(BackendError::from))?;
+        }
+        Ok(())
+    }
+
+    /// Runs a statement after those that are pending, in the same round trip if possible.
+    async fn send(&mut self, statement: &str) -> DbResult<Outcome> {
+        let writes = self.piggybacked.iter().map(|write| format!("{}{write}", self.tag));
+        let pending: Vec<_> = self.settings.iter().cloned().chain(writes).collect();
+        if !pending.is_empty() && self.is_direct && self.wire.supports_batches {
+            let batch = format!("{}; {statement}", pending.join("; "));
+            if let Some(outcome) = self.wire.batch(&batch, pending.len()).await.transpose() {
+                (self.settings, self.piggybacked) = (None, Vec::new());
+                return Ok(outcome?);
+            }
+        }
+        self.send_pending().await?;
+        Ok(self.wire.query(statement).await?)
     }
 
     pub(super) async fn query(&mut self, statement: &str) -> DbResult<Outcome> {
         let (statement, mut retries) = (format!("{}{statement}", self.tag), 0);
         loop {
-            match self.wire.query(&statement).await.map_err(BackendError::from) {
+            match self.send(&statement).await {
                 Err(error) if error.code == DEADLOCK && retries < DEADLOCK_RETRIES => retries += 1,
                 outcome => return outcome,
             }
@@ -88,28 +168,28 @@ impl Connection {
         check_writable(self.query(&format!("SELECT {WRITABLE}")).await?.rows.first(), 0)
     }
 
-    /// Runs a write that counts only on a writable primary, and returns whether it matched a row.
+    /// Runs a write that counts only on a writable primary.
     ///
     /// `statement` gets a condition to put into its WHERE clause.
-    pub(super) async fn write(&mut self, statement: impl FnOnce(&str) -> String) -> DbResult<bool> {
+    pub(super) async fn write(&mut self, statement: impl FnOnce(&str) -> String) -> DbResult<Outcome> {
         if self.replicates_statements {
             // With the condition in it, a replica would skip the statement.
             self.confirm_writable().await?;
-            let matched = self.query(&statement("TRUE")).await?.matched > 0;
-            return self.confirm_writable().await.map(|()| matched);
+            let outcome = self.query(&statement("TRUE")).await?;
+            return self.confirm_writable().await.map(|()| outcome);
         }
-        let matched = self.query(&statement(WRITABLE)).await?.matched > 0;
-        if !matched {
+        let outcome = self.query(&statement(WRITABLE)).await?;
+        if outcome.matched == 0 {
             self.confirm_writable().await?;
         }
-        Ok(matched)
+        Ok(outcome)
     }
 }
 
 impl StatementControl for Connection {
     async fn running(&mut self) -> DbResult<Vec<RunningStatement>> {
         let query = format!(
-            "SELECT ID, TIME, LEFT(INFO, 140), USER, USER() FROM information_schema.PROCESSLIST WHERE ID <> CONNECTION_ID() AND DB = DATABASE() \
+            "SELECT ID, TIME, LEFT(INFO, 140), USER, USER() FROM {OTHER_SESSIONS} \
              AND (INFO LIKE '{TAG}%' OR INFO LIKE 'SELECT GET_LOCK(%')"
         );
         // A user with the PROCESS privilege sees everybody's sessions. USER() is `name@host`.

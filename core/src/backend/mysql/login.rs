@@ -10,11 +10,13 @@ use mysql_common::io::ParseBuf;
 use mysql_common::packets::{AuthPlugin, AuthSwitchRequest, HandshakePacket, HandshakeResponse, SslRequest};
 use mysql_common::proto::MySerialize;
 
+const BATCHES: Flags = Flags::CLIENT_MULTI_STATEMENTS.union(Flags::CLIENT_MULTI_RESULTS);
 const CAPABILITIES: Flags = Flags::CLIENT_PROTOCOL_41
     .union(Flags::CLIENT_LONG_PASSWORD)
     .union(Flags::CLIENT_SECURE_CONNECTION)
     .union(Flags::CLIENT_TRANSACTIONS)
     .union(Flags::CLIENT_FOUND_ROWS)
+    .union(BATCHES)
     .union(Flags::CLIENT_CONNECT_WITH_DB)
     .union(Flags::CLIENT_PLUGIN_AUTH)
     .union(Flags::CLIENT_PLUGIN_AUTH_LENENC_CLIENT_DATA);
@@ -70,7 +72,7 @@ pub(super) async fn login(database: &Database, node: usize, user: &Login, ask_fo
     );
     wire.send(&serialized(&response)).await?;
     match authentication.finish(&mut wire).await {
-        Ok(None) => wire.ready = true,
+        Ok(None) => (wire.ready, wire.supports_batches) = (true, capabilities.contains(BATCHES)),
         Ok(Some(refusal)) => return Err(BackendError::refused(refusal)),
         Err(Error::Io(error)) => {
             let Some(refusal) = database.tls_refusal(node, &error) else { return Err(Error::Io(error).into()) };

@@ -5,7 +5,7 @@
 use super::connection::{Connection, WRITABLE, check_writable, hex};
 use super::pool::Pool;
 use super::queue::Queue;
-use super::schema::{self, NOW, QUEUE_LOCK};
+use super::schema::{self, HANDOFF_LOCK, NOW, QUEUE_LOCK};
 use super::{pool, wire};
 use crate::backend::database::{
     Attempt, Contender, Database, DatabaseSession, DbResult, Driver, HolderEntry, Snapshot, busy, cancellation,
@@ -17,6 +17,10 @@ use std::time::Duration;
 const DAY_US: u64 = 86_400_000_000;
 /// A waiter checks the lock at least this often, to notice a switchover or a first waiter that does not acquire.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
+/// The insert ID of [`MySql::acquire_if_free`] is this number plus the fence of a grant. Smaller values mean no grant.
+const GRANTED: u64 = 1 << 32;
+/// The insert ID if the row must be read. Values between this and [`GRANTED`] are the µs until the next attempt.
+const UNDECIDED: u64 = 1;
 
 pub(crate) struct MySql {
     database: Arc<Database>,
@@ -72,7 +76,9 @@ impl MySql {
     }
 
     async fn row(&self, key: &str) -> DbResult<Option<LockRow>> {
-        let has_waiter = format!("IS_FREE_LOCK(COALESCE({QUEUE_LOCK}, 'quorlock')) <=> 0");
+        // A waiter that has just been granted the lock may still hold the queue lock.
+        let first = format!("IS_USED_LOCK(COALESCE({QUEUE_LOCK}, 'quorlock'))");
+        let has_waiter = format!("{first} <> COALESCE(IS_USED_LOCK(COALESCE({HANDOFF_LOCK}, 'quorlock')), 0)");
         let columns = format!(
             "token, fence, IF(token = '', -ABS(ends - {NOW}), ends - {NOW}), value, {QUEUE_LOCK}, {has_waiter}, {NOW}"
         );
@@ -99,6 +105,38 @@ impl MySql {
         Ok(())
     }
 
+    /// Acquires the lock in one statement if it is new, or free with no waiter ahead. Returns `None` if the row must be read to decide.
+    async fn acquire_if_free(&self, attempt: &Attempt<'_>) -> DbResult<Option<AcquireReply>> {
+        let is_next = match self.queue.position(attempt.contender.token) {
+            None => format!("IS_FREE_LOCK({QUEUE_LOCK})"),
+            Some((queue_lock, true)) => format!("{QUEUE_LOCK} = '{queue_lock}'"),
+            Some((_, false)) => return Ok(None),
+        };
+        let (name, token, label) = (hex(attempt.contender.key), hex(attempt.contender.token), hex(attempt.label));
+        let (ends, fence) = (from_now(attempt.ttl), format!("GREATEST(fence + 1, {NOW})"));
+        let row =
+            format!("{name} n, {token} t, LAST_INSERT_ID({GRANTED} + {NOW}) - {GRANTED} f, {ends} e, 0 b, {label} v");
+        // Assignments run from left to right. The first one decides, and `won` is true from then until the last one.
+        let won = format!("token = {token} AND ends <= {NOW}");
+        let retry_in = format!("LEAST(GREATEST(ends - {NOW}, {UNDECIDED}), {})", CHECK_INTERVAL.as_micros());
+        let report = format!("IF({won}, {GRANTED} + {fence}, IF(token IN ('', {token}), {UNDECIDED}, {retry_in}))");
+        let set = format!(
+            "token = IF(ends <= {NOW} AND {is_next}, {token}, token), \
+             fence = IF(LAST_INSERT_ID({report}) >= {GRANTED}, {fence}, fence), \
+             value = IF({won}, {label}, value), ends = IF({won}, {ends}, ends)"
+        );
+        let upsert = |writable: &str| {
+            format!("INSERT INTO quorlock SELECT {row} FROM DUAL WHERE {writable} ON DUPLICATE KEY UPDATE {set}")
+        };
+        let outcome = self.pool.write_with_session_state(upsert).await?;
+        Ok(match outcome.insert_id {
+            id if outcome.matched == 0 || id <= UNDECIDED => None,
+            id @ GRANTED.. => Some(AcquireReply::Granted { fence: id - GRANTED }),
+            // To join the queue, a waiter needs the name of the queue lock.
+            us => attempt.ticket.is_none().then(|| busy(None, 0, Duration::from_micros(us))),
+        })
+    }
+
     /// Creates the row of a new lock, held by `contender`. Does nothing if the row exists.
     async fn insert(&self, contender: Contender<'_>, ttl: Duration, label: &[u8]) -> DbResult<()> {
         let (name, token) = (hex(contender.key), hex(contender.token));
@@ -114,10 +152,15 @@ impl DatabaseSession for MySql {
     const IN_FLIGHT: usize = pool::MAX_CONNECTIONS / 2;
 
     async fn connect(database: &Arc<Database>, node: usize) -> DbResult<(MySql, Driver)> {
-        let mut connection = Connection::open(database, node, "").await?;
-        cancellation::stop_all(database, &mut connection).await?;
-        schema::prepare(&mut connection).await?;
-        let pool = Pool::new(database.clone(), node, connection);
+        let (mut connection, is_ready) = Connection::open_first(database, node).await?;
+        let mut deferred = Vec::new();
+        if is_ready && connection.allows_session_state() {
+            deferred.push(schema::upgrade(WRITABLE));
+        } else {
+            cancellation::stop_all(database, &mut connection).await?;
+            schema::prepare(&mut connection).await?;
+        }
+        let pool = Pool::new(database.clone(), node, connection, deferred);
         let queue = Queue::new(database.clone(), node, pool.clone());
         Ok((MySql { database: database.clone(), pool, queue }, Box::pin(std::future::pending())))
     }
@@ -127,11 +170,18 @@ impl DatabaseSession for MySql {
         self.pool.close();
     }
 
-    async fn acquire(&self, Attempt { contender, ttl, label, ticket }: Attempt<'_>) -> DbResult<AcquireReply> {
+    async fn acquire(&self, attempt: Attempt<'_>) -> DbResult<AcquireReply> {
+        let Attempt { contender, ttl, label, ticket } = attempt;
         let (window, mut inserted) = (self.database.setup.settings.claim_window, false);
         // One attempt in 16 sweeps, chosen by the token's random last digit.
         if contender.token.ends_with('0') {
             self.sweep().await?;
+        }
+        if let Some(reply) = self.acquire_if_free(&attempt).await? {
+            if matches!(reply, AcquireReply::Granted { .. }) {
+                self.queue.leave_as_holder(contender.token).await;
+            }
+            return Ok(reply);
         }
         let fence = loop {
             let Some(row) = self.row(contender.key).await? else {
@@ -142,7 +192,7 @@ impl DatabaseSession for MySql {
             if row.token == contender.token && (inserted || self.extend(contender, ttl, 0).await?) {
                 break row.fence;
             }
-            let is_first = self.queue.is_first(contender.token, &row.queue_lock);
+            let is_first = self.queue.position(contender.token).filter(|at| at.0 == row.queue_lock).map(|at| at.1);
             let jumps_queue = row.has_waiter && is_first != Some(true);
             // A queued waiter gives the server time to drop a dead first waiter, which preserves the order.
             let grace =
@@ -164,7 +214,7 @@ impl DatabaseSession for MySql {
                 break fence;
             }
         };
-        self.queue.leave(contender.token).await;
+        self.queue.leave_as_holder(contender.token).await;
         Ok(AcquireReply::Granted { fence })
     }
 
@@ -177,7 +227,9 @@ impl DatabaseSession for MySql {
         self.queue.leave(contender.token).await;
         // Clearing the token keeps the lock free even if the server's clock is set back.
         let token = if delay.is_zero() { "''" } else { "token" };
-        self.update(format!("token = {token}, ends = {}", from_now(delay)), holds(contender)).await
+        let held = self.update(format!("token = {token}, ends = {}", from_now(delay)), holds(contender)).await?;
+        self.queue.hand_off(contender.token).await;
+        Ok(held)
     }
 
     async fn adopt(&self, old: Contender<'_>, new_token: &str, ttl: Duration) -> DbResult<bool> {
@@ -223,7 +275,12 @@ impl DatabaseSession for MySql {
             Some(held) => format!("quorlock WHERE {held} AND {writable} FOR UPDATE"),
             None => format!("DUAL WHERE {writable}"),
         };
-        self.pool.write(|writable| format!("REPLACE INTO quorlock SELECT {row} FROM {}", source(writable))).await
+        let replace = |writable: &str| format!("REPLACE INTO quorlock SELECT {row} FROM {}", source(writable));
+        // Nobody looks up a client's registration before that client has written something else.
+        if key == self.database.setup.registration.key() && self.pool.defer(replace(WRITABLE)) {
+            return Ok(true);
+        }
+        self.pool.write(replace).await
     }
 
     async fn read(&self, key: &str) -> DbResult<Option<Vec<u8>>> {

@@ -1,7 +1,7 @@
 //! The connections on which a client's statements run. MySQL answers one statement at a time, so a busy client needs a few.
 
 use super::connection::Connection;
-use super::wire::Row;
+use super::wire::{Outcome, Row};
 use crate::backend::database::{Database, DbResult};
 use crate::error::backend::BackendError;
 use crate::runtime::executor::Task;
@@ -35,12 +35,22 @@ struct State {
     is_growing: bool,
     /// Each task opens one connection, and later closes an idle one.
     extras: Vec<Task<()>>,
+    /// Writes that share the round trip of the first other write. Reads do not take them along, so that they work on a locked table.
+    deferred: Vec<String>,
 }
 
 /// A connection in use.
 struct PooledConnection<'a> {
     pool: &'a Pool,
     connection: Option<Connection>,
+}
+
+impl PooledConnection<'_> {
+    fn for_write(&mut self) -> DbResult<&mut Connection> {
+        let connection = self.connection.as_mut().ok_or_else(broken)?;
+        connection.piggybacked.append(&mut self.pool.state.locked().deferred);
+        Ok(connection)
+    }
 }
 
 impl Drop for PooledConnection<'_> {
@@ -57,8 +67,9 @@ fn broken() -> BackendError {
 }
 
 impl Pool {
-    pub(super) fn new(database: Arc<Database>, node: usize, first: Connection) -> Arc<Pool> {
-        let state = State { idle: vec![(first, Instant::now())], count: 1, is_growing: false, extras: Vec::new() };
+    pub(super) fn new(database: Arc<Database>, node: usize, first: Connection, deferred: Vec<String>) -> Arc<Pool> {
+        let state =
+            State { idle: vec![(first, Instant::now())], count: 1, is_growing: false, extras: Vec::new(), deferred };
         Arc::new(Pool { database, node, available: Semaphore::new(1), state: Mutex::new(state) })
     }
 
@@ -67,10 +78,29 @@ impl Pool {
         Ok(pooled.connection.as_mut().ok_or_else(broken)?.query(query).await?.rows)
     }
 
-    /// See [`Connection::write`].
+    /// See [`Connection::write`]. Returns whether it matched a row.
     pub(super) async fn write(self: &Arc<Self>, statement: impl FnOnce(&str) -> String) -> DbResult<bool> {
+        Ok(self.checkout().await?.for_write()?.write(statement).await?.matched > 0)
+    }
+
+    /// Like `write`, but does nothing unless [`Connection::allows_session_state`].
+    pub(super) async fn write_with_session_state(
+        self: &Arc<Self>,
+        statement: impl FnOnce(&str) -> String,
+    ) -> DbResult<Outcome> {
         let mut pooled = self.checkout().await?;
-        pooled.connection.as_mut().ok_or_else(broken)?.write(statement).await
+        if !pooled.connection.as_ref().is_some_and(Connection::allows_session_state) {
+            return Ok(Outcome::default());
+        }
+        pooled.for_write()?.write(statement).await
+    }
+
+    /// Adds a write to the deferred ones. Returns false if there are none, or they have been sent.
+    pub(super) fn defer(&self, statement: String) -> bool {
+        let deferred = &mut self.state.locked().deferred;
+        let is_open = !deferred.is_empty();
+        deferred.extend(is_open.then_some(statement));
+        is_open
     }
 
     /// Interrupts the statement of session `id` if it contains `text`. Behind a load balancer, the ID alone could name another client's

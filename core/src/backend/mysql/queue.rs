@@ -4,11 +4,14 @@
 //! It polls the row until the lock is free, and no other client acquires it meanwhile. If the first waiter freezes, or dies with its socket
 //! open, the server closes its idle session and the next waiter becomes first. If that fails, another client acquires the lock after
 //! `claim_window`, and switches the row to a new queue lock by incrementing the column `bell`.
+//!
+//! Polling would dominate the handoff after a short hold. So a waiter also takes a *handoff lock*, named after its token, and keeps it for
+//! the first moments of its lease. The next waiter blocks on that instead of sleeping between polls. It is only a wake-up: the row decides.
 
 use super::connection::{Connection, hex};
 use super::pool::Pool;
-use super::schema::{NOW, QUEUE_LOCK};
-use crate::backend::database::{Contender, Database, DbResult};
+use super::schema::{HANDOFF_LOCK, NOW, QUEUE_LOCK};
+use crate::backend::database::{Contender, Database, DbResult, ignore_server_error};
 use crate::error::backend::BackendError;
 use crate::runtime::sync::Locked;
 use futures_util::future::join;
@@ -26,6 +29,8 @@ const MAX_CONNECTIONS: usize = 8;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The first waiter's polling interval is a tenth of the time that it has been first, within these bounds.
 const HEAD_POLL_INTERVAL: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(50));
+/// How long a new holder keeps its handoff lock, and with it one of the waiters' connections.
+const HANDOFF_WINDOW: Duration = Duration::from_millis(100);
 /// The shortest `wait_timeout` of a waiter's session, in seconds.
 const MIN_IDLE_SECONDS: u64 = 2;
 /// How long an unused connection is kept for the next waiter. It must be well below `MIN_IDLE_SECONDS`.
@@ -42,6 +47,8 @@ pub(super) struct Queue {
     connections: Arc<Connections>,
     /// By token. Dropping an entry ends its task.
     waiters: Mutex<HashMap<String, Entry>>,
+    /// The former waiters that may still have their handoff lock, by token.
+    holders: Mutex<HashMap<String, Entry>>,
 }
 
 struct Connections {
@@ -57,8 +64,16 @@ struct Connections {
 struct Entry {
     queue_lock: String,
     is_first: Arc<AtomicBool>,
-    /// Sending true asks the task to leave the queue cleanly.
-    leave: watch::Sender<bool>,
+    stage: watch::Sender<Stage>,
+}
+
+/// What a waiter's task is asked to do.
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
+enum Stage {
+    Wait,
+    /// Leave the queue, but keep the handoff lock.
+    Hold,
+    Leave,
 }
 
 /// The task that waits in the queue for one token.
@@ -69,14 +84,14 @@ struct Waiter {
     name: String,
     queue_lock: String,
     is_first: Arc<AtomicBool>,
-    leave: watch::Receiver<bool>,
+    stage: watch::Receiver<Stage>,
 }
 
 impl Queue {
     pub(super) fn new(database: Arc<Database>, node: usize, pool: Arc<Pool>) -> Queue {
         let (slots, spares, interrupting) = (Semaphore::new(MAX_CONNECTIONS), Mutex::default(), Default::default());
         let connections = Arc::new(Connections { database, node, pool, slots, spares, interrupting });
-        Queue { connections, waiters: Mutex::default() }
+        Queue { connections, waiters: Mutex::default(), holders: Mutex::default() }
     }
 
     /// How long the server keeps the session of a first waiter that has stopped polling.
@@ -84,33 +99,57 @@ impl Queue {
         self.connections.idle_timeout()
     }
 
-    /// Whether this token has the queue lock; `None` if it does not wait for it.
-    pub(super) fn is_first(&self, token: &str, queue_lock: &str) -> Option<bool> {
-        let waiters = self.waiters.locked();
-        let entry = waiters.get(token)?;
-        (entry.queue_lock == queue_lock).then(|| entry.is_first.load(Ordering::Acquire))
+    /// Returns the queue lock that this token waits for, and whether it has it.
+    pub(super) fn position(&self, token: &str) -> Option<(String, bool)> {
+        self.waiters.locked().get(token).map(|entry| (entry.queue_lock.clone(), entry.is_first.load(Ordering::Acquire)))
     }
 
     /// Starts waiting for `queue_lock`. If the token was waiting for another queue lock, it leaves that queue.
     pub(super) fn join(&self, contender: Contender, queue_lock: String) {
-        let (is_first, (sender, leave)) = (Arc::<AtomicBool>::default(), watch::channel(false));
-        let entry = Entry { queue_lock: queue_lock.clone(), is_first: is_first.clone(), leave: sender };
+        let (is_first, (sender, stage)) = (Arc::<AtomicBool>::default(), watch::channel(Stage::Wait));
+        let entry = Entry { queue_lock: queue_lock.clone(), is_first: is_first.clone(), stage: sender };
         if let Some(previous) = self.waiters.locked().insert(contender.token.to_owned(), entry) {
-            previous.leave.send_replace(true);
+            previous.stage.send_replace(Stage::Leave);
         }
         let (connections, token, name) = (self.connections.clone(), contender.token.to_owned(), hex(contender.key));
-        let waiter = Waiter { connections, token, name, queue_lock, is_first, leave };
+        let waiter = Waiter { connections, token, name, queue_lock, is_first, stage };
         self.connections.database.endpoint.process.spawn(waiter.run());
     }
 
     pub(super) async fn leave(&self, token: &str) {
-        let Some(entry) = self.waiters.locked().remove(token) else { return };
-        entry.leave.send_replace(true);
-        let _ = timeout(LEAVE_TIMEOUT.min(self.connections.database.call_timeout() / 4), entry.leave.closed()).await;
+        let entry = self.waiters.locked().remove(token);
+        self.finish(entry).await;
+    }
+
+    /// Leaves the queue after a grant. The first waiter does so in the background.
+    pub(super) async fn leave_as_holder(&self, token: &str) {
+        let entry = self.waiters.locked().remove(token);
+        match entry {
+            Some(entry) if entry.is_first.load(Ordering::Acquire) => {
+                entry.stage.send_replace(Stage::Hold);
+                let mut holders = self.holders.locked();
+                holders.retain(|_, holder| !holder.stage.is_closed());
+                holders.insert(token.to_owned(), entry);
+            }
+            entry => self.finish(entry).await,
+        }
+    }
+
+    /// Wakes the next waiter after a release, if this holder still has its handoff lock.
+    pub(super) async fn hand_off(&self, token: &str) {
+        let entry = self.holders.locked().remove(token);
+        self.finish(entry).await;
+    }
+
+    async fn finish(&self, entry: Option<Entry>) {
+        let Some(entry) = entry else { return };
+        entry.stage.send_replace(Stage::Leave);
+        let _ = timeout(LEAVE_TIMEOUT.min(self.connections.database.call_timeout() / 4), entry.stage.closed()).await;
     }
 
     pub(super) fn close(&self) {
         self.waiters.locked().clear();
+        self.holders.locked().clear();
         self.connections.spares.locked().clear();
     }
 }
@@ -143,9 +182,8 @@ impl Connections {
 
 impl Waiter {
     async fn run(self) {
-        let mut leave = self.leave.clone();
         let given_up = async {
-            if leave.wait_for(|leave| *leave).await.is_ok() {
+            if self.reaches(Stage::Hold).await {
                 sleep(LINGER).await;
             }
         };
@@ -157,15 +195,19 @@ impl Waiter {
     }
 
     fn has_left(&self) -> bool {
-        *self.leave.borrow()
+        *self.stage.borrow() != Stage::Wait
+    }
+
+    /// Waits for this stage or a later one. Returns false if the entry is dropped first.
+    async fn reaches(&self, stage: Stage) -> bool {
+        self.stage.clone().wait_for(|current| *current >= stage).await.is_ok()
     }
 
     /// Returns `None` if the waiter leaves before `work` is done.
     async fn unless_left<T>(&self, work: impl Future<Output = T>) -> Option<T> {
-        let mut leave = self.leave.clone();
         tokio::select! {
             biased;
-            _ = leave.wait_for(|leave| *leave) => None,
+            _ = self.reaches(Stage::Hold) => None,
             done = work => Some(done),
         }
     }
@@ -203,10 +245,17 @@ impl Waiter {
             return Ok(());
         }
         self.is_first.store(true, Ordering::Release);
-        let polled = self.poll_row(connection).await;
+        let handoff_lock = format!("SHA2({}, 224)", hex(&self.token));
+        let polled = self.poll_row(connection, &handoff_lock).await;
         self.is_first.store(false, Ordering::Release);
         polled?;
-        connection.query(&format!("DO RELEASE_LOCK('{}')", self.queue_lock)).await.map(drop)
+        let mut release = format!("DO RELEASE_LOCK('{}'), RELEASE_LOCK({handoff_lock})", self.queue_lock);
+        if *self.stage.borrow() == Stage::Hold {
+            connection.query(&format!("DO RELEASE_LOCK('{}')", self.queue_lock)).await?;
+            let _ = timeout(HANDOFF_WINDOW, self.reaches(Stage::Leave)).await;
+            release = format!("DO RELEASE_LOCK({handoff_lock})");
+        }
+        connection.query(&release).await.map(drop)
     }
 
     /// Returns whether the session has the queue lock.
@@ -255,20 +304,46 @@ impl Waiter {
         None
     }
 
-    /// Wakes the waiter whenever the row is free or has a new queue lock, until it leaves.
-    async fn poll_row(&self, connection: &mut Connection) -> DbResult<()> {
+    /// Takes the handoff lock, and then wakes the waiter whenever the row is free or has a new queue lock, until it leaves.
+    async fn poll_row(&self, connection: &mut Connection, handoff_lock: &str) -> DbResult<()> {
         let (name, queue_lock, since) = (&self.name, &self.queue_lock, Instant::now());
-        let held = format!(
-            "SELECT 1 FROM quorlock WHERE name = {name} AND token <> '' AND ends > {NOW} AND {QUEUE_LOCK} = '{queue_lock}'"
-        );
+        let held = format!("name = {name} AND token <> '' AND ends > {NOW} AND {QUEUE_LOCK} = '{queue_lock}'");
+        let is_announced = format!("IS_USED_LOCK(COALESCE({HANDOFF_LOCK}, 'quorlock')) <> CONNECTION_ID()");
+        let mut first_time = format!("GET_LOCK({handoff_lock}, 0)");
         while !self.has_left() {
             let mut interval = (since.elapsed() / 10).clamp(HEAD_POLL_INTERVAL.0, HEAD_POLL_INTERVAL.1);
-            if connection.query(&held).await?.rows.is_empty() {
-                self.connections.database.wake(&self.token, 0);
-                interval = HEAD_POLL_INTERVAL.1;
+            let once = std::mem::replace(&mut first_time, "0".into());
+            let poll = format!(
+                "SELECT {HANDOFF_LOCK}, {is_announced}, {once} FROM (SELECT 1) one LEFT JOIN quorlock ON {held}"
+            );
+            let began = Instant::now();
+            match connection.query(&poll).await?.rows.pop().filter(|row| !row.bytes(0).is_empty()) {
+                None => {
+                    self.connections.database.wake(&self.token, 0);
+                    interval = HEAD_POLL_INTERVAL.1;
+                }
+                Some(holder) if holder.is_true(1) && !self.has_left() => {
+                    if wait_for_handoff(connection, &holder.get::<String>(0)?).await? {
+                        self.connections.database.wake(&self.token, 0);
+                    } else {
+                        interval = interval.saturating_sub(began.elapsed());
+                    }
+                }
+                Some(_) => {}
             }
             self.unless_left(sleep(interval)).await;
         }
         Ok(())
     }
+}
+
+/// Blocks on another holder's handoff lock for the longest polling interval at most. Returns whether it was released.
+async fn wait_for_handoff(connection: &mut Connection, lock: &str) -> DbResult<bool> {
+    let (ms, seconds) = (HEAD_POLL_INTERVAL.1.as_millis(), HEAD_POLL_INTERVAL.1.as_secs_f64());
+    // MySQL takes whole seconds, so the hint ends the wait there. MariaDB skips the version comment.
+    let wait = format!(
+        "SELECT /*+ MAX_EXECUTION_TIME({ms}) */ IF(GET_LOCK('{lock}', {seconds} /*!50708 + 1 */), RELEASE_LOCK('{lock}'), 0)"
+    );
+    let outcome = ignore_server_error(connection.query(&wait).await)?;
+    Ok(outcome.rows.first().is_some_and(|row| row.is_true(0)))
 }

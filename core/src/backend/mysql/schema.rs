@@ -11,6 +11,8 @@ use crate::error::backend::BackendError;
 pub(super) const NOW: &str = "TIMESTAMPDIFF(MICROSECOND, '1970-01-01', UTC_TIMESTAMP(6))";
 /// The name of a row's [queue lock](super::queue). It is a hash because such names are global to the server and limited to 64 characters.
 pub(super) const QUEUE_LOCK: &str = "SHA2(CONCAT(HEX(DATABASE()), ' ', HEX(name), ' ', bell), 224)";
+/// The name of the [handoff lock](super::queue) of a row's holder.
+pub(super) const HANDOFF_LOCK: &str = "SHA2(token, 224)";
 /// The version that this client writes. It works with every version.
 const CURRENT: u64 = 2;
 /// Names are binary, because text would compare JOB and job as equal. A row without a token is a free lock or a stored value. Times are in
@@ -20,6 +22,14 @@ const TABLE: &str = "CREATE TABLE IF NOT EXISTS quorlock (name VARBINARY(2100) P
 const VERSION: &str = "SELECT value FROM quorlock WHERE name = ''";
 /// The expiry of the version row, so that no client sweeps it.
 const NEVER: u64 = 1 << 62;
+
+/// Returns the statement that records the current version, unless a later one is recorded.
+pub(super) fn upgrade(writable: &str) -> String {
+    format!(
+        "INSERT INTO quorlock SELECT '' n, '' t, 0 f, {NEVER} e, 0 b, '{CURRENT}' v FROM DUAL WHERE {writable} \
+         ON DUPLICATE KEY UPDATE value = GREATEST(value + 0, {CURRENT})"
+    )
+}
 
 pub(super) async fn prepare(connection: &mut Connection) -> DbResult<()> {
     let rows = match connection.query(VERSION).await {
@@ -41,12 +51,6 @@ pub(super) async fn prepare(connection: &mut Connection) -> DbResult<()> {
     if rows.first().and_then(|row| row.get(0).ok()).is_some_and(|version: u64| version >= CURRENT) {
         return Ok(());
     }
-    let upgrade = |writable: &str| {
-        format!(
-            "INSERT INTO quorlock SELECT '' n, '' t, 0 f, {NEVER} e, 0 b, '{CURRENT}' v FROM DUAL WHERE {writable} \
-             ON DUPLICATE KEY UPDATE value = GREATEST(value + 0, {CURRENT})"
-        )
-    };
     // A user who may only read can still inspect locks.
     ignore_server_error(connection.write(upgrade).await.map(drop))
 }

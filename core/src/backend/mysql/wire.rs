@@ -18,6 +18,7 @@ pub(super) const MAX_PACKET: u32 = 64 << 20;
 const COM_QUIT: u8 = 1;
 const COM_QUERY: u8 = 3;
 const NULL: u8 = 0xfb;
+const MORE_RESULTS: u16 = 8;
 
 pub(super) enum Error {
     Io(io::Error),
@@ -85,6 +86,10 @@ pub(super) struct Outcome {
     pub rows: Vec<Row>,
     /// How many rows a write matched, whether or not it changed them.
     pub matched: u64,
+    /// The last value that a write passed to `LAST_INSERT_ID`, or 0.
+    pub insert_id: u64,
+    /// Whether the result of the batch's next statement follows.
+    has_more: bool,
 }
 
 pub(super) struct Wire {
@@ -93,13 +98,15 @@ pub(super) struct Wire {
     input: BytesMut,
     /// Whether the connection is logged in and between two statements.
     pub ready: bool,
+    /// Whether the server accepts several statements in one query.
+    pub supports_batches: bool,
 }
 
 impl Wire {
     pub(super) fn new(stream: Stream) -> Wire {
         let mut codec = PacketCodec::default();
         codec.max_allowed_packet = MAX_PACKET as usize;
-        Wire { stream, codec, input: BytesMut::new(), ready: false }
+        Wire { stream, codec, input: BytesMut::new(), ready: false, supports_batches: false }
     }
 
     /// Wraps the stream in TLS. Bytes that arrived earlier are discarded, because TLS did not protect them.
@@ -133,20 +140,42 @@ impl Wire {
     }
 
     pub(super) async fn query(&mut self, statement: &str) -> Result<Outcome, Error> {
+        self.batch(statement, 0).await?.ok_or_else(malformed)
+    }
+
+    /// Sends statements that are separated by semicolons, and returns the result of the last. The `leading` ones before it must not return
+    /// rows. If one of those fails, the server skips the rest, and this returns `None`.
+    pub(super) async fn batch(&mut self, statements: &str, leading: usize) -> Result<Option<Outcome>, Error> {
         self.ready = false;
         self.codec.reset_seq_id();
-        self.send(&[&[COM_QUERY], statement.as_bytes()].concat()).await?;
+        self.send(&[&[COM_QUERY], statements.as_bytes()].concat()).await?;
+        for _ in 0..leading {
+            match self.outcome().await {
+                Ok(outcome) if outcome.has_more => {}
+                Ok(_) => return Err(malformed()),
+                Err(Error::Server(..)) => {
+                    self.ready = true;
+                    return Ok(None);
+                }
+                Err(error) => return Err(error),
+            }
+        }
         let outcome = self.outcome().await;
         self.ready = !matches!(outcome, Err(Error::Io(_)));
-        outcome
+        outcome.map(Some)
     }
 
     async fn outcome(&mut self) -> Result<Outcome, Error> {
-        let number = |bytes: &[u8]| ParseBuf(bytes).checked_eat_lenenc_int().ok_or_else(malformed);
+        let number = |bytes: &mut ParseBuf<'_>| bytes.checked_eat_lenenc_int().ok_or_else(malformed);
         let columns = match &self.receive().await?[..] {
-            [0, ok @ ..] => return Ok(Outcome { matched: number(ok)?, rows: Vec::new() }),
+            [0, ok @ ..] => {
+                let mut ok = ParseBuf(ok);
+                let (matched, insert_id) = (number(&mut ok)?, number(&mut ok)?);
+                let has_more = ok.checked_eat_u16_le().is_some_and(|status| status & MORE_RESULTS != 0);
+                return Ok(Outcome { matched, insert_id, has_more, rows: Vec::new() });
+            }
             [NULL, ..] => return Err(malformed()),
-            header => number(header)?,
+            header => number(&mut ParseBuf(header))?,
         };
         // Skip the column definitions and the packet that ends them.
         for _ in 0..=columns {
