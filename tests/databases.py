@@ -167,13 +167,13 @@ class MariaDB(Database):
             f"GRANT ALL ON *.* TO '{USER}'@'%' WITH GRANT OPTION;\n"
         )
         options = ["--skip-test-db", "--auth-root-authentication-method=normal", "--innodb-flush-method=nosync"]
-        return [program("mariadb-install-db"), "--no-defaults", f"--datadir={self.folder}/data", *options]
+        return [program("mariadb-install-db"), "--no-defaults", f"--datadir={self.folder}/data", f"--tmpdir={self.folder}", *options]
 
     def serve(self) -> list[str]:
         files = [f"--datadir={self.folder}/data", f"--init-file={self.folder}/init.sql", "--pid-file=mariadb.pid"]
         address = [f"--bind-address={HOST}", f"--port={self.port}", "--skip-name-resolve", "--socket=mariadb.sock"]
         quick = ["--innodb-flush-method=nosync", "--innodb-flush-log-at-trx-commit=0", "--innodb-buffer-pool-size=32M"]
-        return [program("mariadbd"), "--no-defaults", *files, *address, *quick]
+        return [program("mariadbd"), "--no-defaults", f"--tmpdir={self.folder}", *files, *address, *quick]
 
     def query(self) -> tuple[list[str], dict[str, str]]:
         where = ["-h", HOST, "-P", str(self.port), "-u", USER, "--connect-timeout=2", self.database]
