@@ -71,6 +71,7 @@ fn release_job<S: DatabaseSession>(Release { keys, token, delay }: Release<'_>) 
 impl<S: DatabaseSession> Backend for Adapter<S> {
     fn acquire(&self, request: &Acquire<'_>) -> Response<AcquireReply> {
         let (ttl, label) = (whole_ms(request.ttl), request.label.to_owned());
+        S::expect_acquire(&self.0.database, ttl);
         let ticket = if let IfBusy::Queue(ticket) = request.if_busy { Some(ticket.max(0) as u64) } else { None };
         let priority = if request.new_lease_ttl.is_some() { Priority::AfterReleases } else { Priority::Normal };
         let operation = Operation { priority, ..Operation::on_token(&request.keys.lock, request.token) };

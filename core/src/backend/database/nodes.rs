@@ -34,12 +34,14 @@ pub(crate) struct Database {
     pub backoffs: Vec<LoginBackoff>,
     pub endpoint: Endpoint,
     pub setup: Setup,
+    /// What a backend keeps from one connection to the next.
+    pub backend_state: std::sync::OnceLock<Arc<dyn std::any::Any + Send + Sync>>,
 }
 
 impl Database {
     pub(crate) fn new(url: DatabaseUrl, endpoint: Endpoint, setup: Setup) -> Arc<Database> {
         let (resolvers, backoffs) = url.nodes.iter().map(|_| Default::default()).unzip();
-        Arc::new(Database { url, resolvers, backoffs, endpoint, setup })
+        Arc::new(Database { url, resolvers, backoffs, endpoint, setup, backend_state: Default::default() })
     }
 
     /// The client's ID, with which its tokens start.

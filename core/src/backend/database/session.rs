@@ -92,6 +92,8 @@ pub(crate) trait DatabaseSession: Sized + Send + Sync + 'static {
     fn close(&self) -> impl Future<Output = ()> + Send {
         async {}
     }
+    /// Announces an acquire before it waits for a connection, so that `connect` can prepare for it.
+    fn expect_acquire(_database: &Database, _ttl: Duration) {}
     /// Acquires the lock if the admission rule allows it.
     fn acquire(&self, attempt: Attempt) -> impl DbFuture<AcquireReply>;
     /// Keeps the lock for at least `ttl` from now, and raises its fence to at least `fence`. Returns whether `holder` holds it.

@@ -6,8 +6,25 @@ use crate::backend::database::demand;
 use crate::runtime::clock::{Clock, SystemClock};
 use std::time::Duration;
 
-/// How far fences may fall behind the clock.
-const MAX_FENCE_LAG_US: u64 = 1_000_000;
+/// The epoch rises in steps of this size, so that clients agree on its value without reading it.
+const EPOCH_STEP_US: u64 = 1_000_000;
+
+/// Returns the epoch that keeps fences less than one step behind the clock.
+fn epoch_by_clock(revision: u64) -> u64 {
+    SystemClock.wall_us().saturating_sub(revision) / EPOCH_STEP_US * EPOCH_STEP_US
+}
+
+/// Like [`LockEntries::begin_fence`], without a current read. `seen` is an earlier value of the epoch at `key`.
+///
+/// The transaction fails if the stored epoch is above the returned one, and raises it if it is below.
+pub(super) fn begin_fence_unread(key: &str, seen: u64, revision: u64) -> Option<(u64, Txn)> {
+    let epoch = epoch_by_clock(revision).max(seen);
+    let (above, below) = (seen.checked_sub(1)?, epoch.checked_add(1)?);
+    let raise = Txn::default().if_between(key, above, epoch).put(key, epoch.to_string(), 0);
+    // etcd compares values as strings, which matches their numeric order only if they are equally long.
+    (above.checked_ilog10() == below.checked_ilog10())
+        .then(|| (epoch, Txn::default().if_between(key, above, below).nest(raise)))
+}
 
 /// The entries of one lock at one revision.
 #[derive(Default)]
@@ -69,8 +86,10 @@ impl LockEntries {
     /// Begins a transaction whose revision plus the returned epoch is a fence. It raises the epoch if that lags behind the clock.
     pub(super) fn begin_fence(&self, always_write_epoch: bool) -> (u64, Txn) {
         let (epoch, txn) = (self.epoch.fence(), Txn::default().if_unchanged(&self.epoch));
-        let by_clock = SystemClock.wall_us().saturating_sub(self.revision).max(epoch);
-        if always_write_epoch || by_clock - epoch > MAX_FENCE_LAG_US {
+        // A new epoch starts at the exact time, so that its fences are above those of a deleted epoch or of another backend.
+        let exact = SystemClock.wall_us().saturating_sub(self.revision);
+        let by_clock = if epoch == 0 || always_write_epoch { exact } else { epoch_by_clock(self.revision) }.max(epoch);
+        if always_write_epoch || by_clock > epoch {
             (by_clock, txn.put(&self.epoch.key, by_clock.to_string(), 0))
         } else {
             (epoch, txn)

@@ -1,14 +1,16 @@
 //! A client for etcd's API v3: transactions, leases and watches. The numbers are field numbers from its `rpc.proto` and `kv.proto`.
 
+use super::leases::whole_seconds;
 use super::protobuf::Message;
 use super::transport::Transport;
 use super::watches::{Watch, Watches};
 use crate::backend::database::{Database, DbResult, Driver};
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-const NOT_FOUND: &str = "5";
+pub(super) const NOT_FOUND: &str = "5";
 const EXISTS: &str = "9";
 
 /// A half-open range of keys. An empty end means only the start key.
@@ -50,6 +52,40 @@ impl Txn {
     pub(super) fn if_unchanged_since(self, keys: &KeyRange, revision: u64) -> Txn {
         let compare = Message::default().with_number(1, 2).with_number(2, 2).with_number(6, revision + 1);
         Txn(self.0.with(1, compare.with(3, &keys.start).with(64, &keys.end)))
+    }
+
+    /// Requires that the range has no keys.
+    pub(super) fn if_empty(self, keys: &KeyRange) -> Txn {
+        self.if_unchanged_since(keys, 0)
+    }
+
+    /// Requires that the entry is unchanged, and that no other key in the range was written before it.
+    pub(super) fn if_oldest(self, entry: &Entry, keys: &KeyRange) -> Txn {
+        let compare = Message::default().with_number(1, 1).with_number(2, 2).with_number(6, entry.mod_revision - 1);
+        Txn(self.if_unchanged(entry).0.with(1, compare.with(3, &keys.start).with(64, &keys.end)))
+    }
+
+    /// Requires that the key exists and that its value sorts strictly between the decimal forms of two numbers.
+    pub(super) fn if_between(self, key: &str, above: u64, below: u64) -> Txn {
+        let compare = |result, number: u64| {
+            Message::default().with_number(1, result).with_number(2, 3).with(3, key).with(7, number.to_string())
+        };
+        Txn(self.0.with(1, compare(1, above)).with(1, compare(2, below)))
+    }
+
+    /// Runs a nested transaction, whose conditions affect only its own operations.
+    pub(super) fn nest(self, inner: Txn) -> Txn {
+        self.operation(4, inner.0)
+    }
+
+    /// Reads the range if a condition does not hold.
+    pub(super) fn else_read(self, keys: &KeyRange) -> Txn {
+        Txn(self.0.with(3, Message::default().with(1, range(keys))))
+    }
+
+    /// Reads the first key of a range, without its value.
+    pub(super) fn list_first(self, keys: &KeyRange) -> Txn {
+        self.operation(1, range(keys).with_number(3, 1).with_number(8, 1))
     }
 
     pub(super) fn read(self, keys: &KeyRange) -> Txn {
@@ -94,16 +130,29 @@ pub(super) struct Grpc {
     database: Arc<Database>,
     transport: Transport,
     watches: Arc<Watches>,
+    revision: Arc<AtomicU64>,
 }
 
 impl Grpc {
     pub(super) async fn connect(database: &Arc<Database>, node: usize) -> DbResult<(Grpc, Driver)> {
         let (transport, driver) = Transport::connect(database, node).await?;
-        Ok((Grpc { database: database.clone(), transport, watches: Arc::default() }, driver))
+        Ok((Grpc { database: database.clone(), transport, watches: Arc::default(), revision: Arc::default() }, driver))
+    }
+
+    /// The latest revision that this connection has seen.
+    pub(super) fn revision(&self) -> u64 {
+        self.revision.load(Ordering::Relaxed)
+    }
+
+    /// A unary call whose response starts with a header.
+    async fn call(&self, method: &str, request: Message) -> DbResult<Message> {
+        let response = self.transport.call(method, request).await?;
+        self.revision.fetch_max(response.message(1).number(3), Ordering::Relaxed);
+        Ok(response)
     }
 
     pub(super) async fn run(&self, txn: Txn) -> DbResult<TxnResponse> {
-        let response = self.transport.call("KV/Txn", txn.0).await?;
+        let response = self.call("KV/Txn", txn.0).await?;
         let entry = |kv: Message| Entry {
             key: String::from_utf8_lossy(&kv.message(1).0).into_owned(),
             mod_revision: kv.number(3),
@@ -131,8 +180,8 @@ impl Grpc {
     }
 
     async fn request_lease(&self, lease: u64, ttl: Duration) -> DbResult<Message> {
-        let seconds = ttl.as_millis().div_ceil(1000) as u64;
-        self.transport.call("Lease/LeaseGrant", Message::default().with_number(1, seconds).with_number(2, lease)).await
+        let seconds = whole_seconds(ttl).as_secs();
+        self.call("Lease/LeaseGrant", Message::default().with_number(1, seconds).with_number(2, lease)).await
     }
 
     /// Renews a lease and returns its TTL, or zero if it has expired.

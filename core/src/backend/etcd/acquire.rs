@@ -1,0 +1,245 @@
+//! Acquires a lock on etcd, or joins its queue.
+//!
+//! If the lock is probably free, one transaction checks that and writes the holder's key. Otherwise the contender reads the lock's state
+//! and applies the admission rule. It then writes its key on condition that no conflicting holder has appeared since the read.
+//!
+//! Each waiter watches the waiter ahead of it, and the first one watches the holders.
+
+use super::entries::{LockEntries, begin_fence_unread};
+use super::grpc::{Entry, NOT_FOUND, Txn, TxnResponse, single_key};
+use super::leases::Lease;
+use super::session::{Etcd, holder_value, is_reader, lease_id};
+use crate::backend::database::{Attempt, Contender, DatabaseSession, DbResult, busy, demand};
+use crate::backend::mode::Mode;
+use crate::backend::reply::AcquireReply;
+use crate::runtime::sync::Locked;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+
+/// The TTL of a waiter's lease. A crashed waiter blocks those behind it for this long.
+const WAITER_TTL: Duration = Duration::from_secs(5);
+/// A waiter checks the lock this often if nothing wakes it.
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+const HOUR: Duration = Duration::from_secs(3600);
+/// How long a new holder waits for the keep-alive of a reused lease after its write, before it moves to a new lease.
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_millis(50);
+
+#[allow(clippy::large_enum_variant, reason = "it is only returned, never stored")]
+enum Outcome {
+    Admitted {
+        fence: u64,
+    },
+    /// The contender does not hold the lock. The state is there if the same transaction has read it.
+    NotAdmitted(Option<LockEntries>),
+}
+
+fn is_rw_lock(token: &str) -> bool {
+    matches!(Mode::from_token(token), Some(Mode::Read | Mode::Write))
+}
+
+impl Etcd {
+    pub(super) async fn admit_or_queue(&self, attempt: &Attempt<'_>) -> DbResult<AcquireReply> {
+        let &Attempt { contender, ttl, ticket, .. } = attempt;
+        let mut outcome = self.admit_if_free(attempt).await?;
+        loop {
+            let state = match outcome {
+                Outcome::Admitted { fence } => return Ok(AcquireReply::Granted { fence }),
+                Outcome::NotAdmitted(Some(state)) => state,
+                Outcome::NotAdmitted(None) => self.state(contender.key).await?,
+            };
+            let queued = state.waiters.iter().find(|waiter| waiter.token() == contender.token);
+            outcome = if let Some(own) = state.holders.iter().find(|entry| entry.token() == contender.token) {
+                let held = self.extend(contender, ttl, 0).await?;
+                if held { Outcome::Admitted { fence: own.fence() } } else { Outcome::NotAdmitted(None) }
+            } else if state.admits(contender.token) {
+                self.admit(attempt, &state, queued).await?
+            } else if ticket.is_some() && queued.is_none() {
+                Outcome::NotAdmitted(self.join_queue(contender).await?)
+            } else {
+                self.contention.locked().set_busy(contender.key, true);
+                if let Some(own) = queued.filter(|_| ticket.is_some()) {
+                    self.watch(contender, own, &state);
+                }
+                let retry_in = state.prolonged().map(|(_, remaining)| remaining).fold(CHECK_INTERVAL, Duration::min);
+                return Ok(busy(ticket.map(|_| state.waiters_ahead(contender.token).count() as u64), 0, retry_in));
+            };
+        }
+    }
+
+    /// Acquires the lock without reading it first, if it has no holder and no earlier waiter. Sends nothing if that is unlikely.
+    async fn admit_if_free(&self, attempt: &Attempt<'_>) -> DbResult<Outcome> {
+        let Contender { key, token } = attempt.contender;
+        let (is_likely, queued) = self.contention.locked().is_likely_free(attempt.contender);
+        // The fence of a read-write lock depends on the last writer's entry.
+        let applies = is_likely && !is_rw_lock(token) && demand(token).weight <= demand(token).capacity;
+        let begin = || begin_fence_unread(&self.epoch_key(), self.epoch.load(Ordering::Relaxed), self.grpc.revision());
+        if !applies || begin().is_none() {
+            return Ok(Outcome::NotAdmitted(None));
+        }
+        // A grant updates the revision, which is stale after a long idle time.
+        let lease = self.lease_for(&self.holder_key(attempt.contender), attempt.ttl).await?;
+        let Some((epoch, txn)) = begin() else { return Ok(Outcome::NotAdmitted(None)) };
+        let txn = txn.if_empty(&self.conflicting_holders(attempt.contender));
+        let txn = match &queued {
+            Some(own) => txn.if_oldest(own, &self.waiters(key)),
+            None => txn.if_empty(&self.waiters(key)),
+        };
+        let value = holder_value(format!("+{epoch}"), attempt.label);
+        self.write_holder(attempt, txn, value, lease, queued.as_ref()).await
+    }
+
+    /// Acquires the lock unless a conflicting write has happened since `state` was read.
+    async fn admit(&self, attempt: &Attempt<'_>, state: &LockEntries, queued: Option<&Entry>) -> DbResult<Outcome> {
+        let &Attempt { contender: new, ttl, label, .. } = attempt;
+        let (epoch, txn) = state.begin_fence(false);
+        let mut txn = txn.if_unchanged_since(&self.conflicting_holders(new), state.revision);
+        let mut value = holder_value(format!("+{epoch}"), label);
+        if is_rw_lock(new.token) {
+            let last = state.last_writer.clone().unwrap_or(Entry { key: self.path(new.key, "f"), ..Entry::default() });
+            txn = txn.if_unchanged(&last);
+            if is_reader(new.token) && state.last_writer.is_some() {
+                value = holder_value(last.fence(), label);
+            } else {
+                // All fence keys that are written in the same hour share one lease.
+                let hour = lease_id(&format!("{}{}", state.epoch.key, epoch / HOUR.as_micros() as u64));
+                txn = txn.put(&last.key, &value, self.grpc.grant(hour, HOUR).await?);
+            }
+        }
+        let lease = self.lease_for(&self.holder_key(new), ttl).await?;
+        let outcome = self.write_holder(attempt, txn, value, lease, queued).await?;
+        if matches!(outcome, Outcome::Admitted { .. }) {
+            self.epoch.store(epoch, Ordering::Relaxed);
+        }
+        Ok(outcome)
+    }
+
+    /// Completes `txn` with the write of the holder's key, and makes sure that its lease lasts for the TTL from the start of the call.
+    async fn write_holder(
+        &self,
+        &Attempt { contender, ttl, .. }: &Attempt<'_>,
+        txn: Txn,
+        value: Vec<u8>,
+        (lease, is_reused): (Lease, bool),
+        queued: Option<&Entry>,
+    ) -> DbResult<Outcome> {
+        let (key, waiter_key) = (self.holder_key(contender), self.waiter_key(contender));
+        let txn = if queued.is_some() { txn.delete(&waiter_key) } else { txn };
+        let txn = self.state_ranges(contender.key).iter().fold(txn.put(&key, &value, lease.id), Txn::else_read);
+        let keep_alive = is_reused.then(|| self.start_keep_alive(lease.id));
+        let Some(response) = self.write_with(lease, &key, txn).await? else { return Ok(Outcome::NotAdmitted(None)) };
+        if !response.succeeded {
+            // After an earlier write without a reply, the key may exist with this lease.
+            if self.leases.locked().in_doubt(&key).is_none() && response.entries.iter().all(|entry| entry.key != key) {
+                self.recycle(&key, Some(lease.id));
+            }
+            return Ok(Outcome::NotAdmitted(self.state_from(contender.key, response).await?));
+        }
+        self.contention.locked().stop_waiting(contender.token);
+        self.recycle(&waiter_key, queued.map(|entry| entry.lease));
+        let own = Entry { key, mod_revision: response.revision, value, lease: lease.id };
+        let held = match keep_alive {
+            Some(keep_alive) => self.confirm_lease(&own, keep_alive, ttl).await?,
+            None => true,
+        };
+        Ok(if held { Outcome::Admitted { fence: own.fence() } } else { Outcome::NotAdmitted(None) })
+    }
+
+    /// Renews a lease in a task of its own, so that the stream ends properly even if nobody waits for the reply.
+    fn start_keep_alive(&self, lease: u64) -> oneshot::Receiver<Duration> {
+        let (grpc, limit, (sender, receiver)) = (self.grpc.clone(), self.database.abandon_after(), oneshot::channel());
+        self.database.endpoint.process.spawn(async move {
+            if let Ok(Ok(ttl)) = timeout(limit, grpc.renew(lease)).await {
+                let _ = sender.send(ttl);
+            }
+        });
+        receiver
+    }
+
+    /// Waits for the keep-alive of a reused lease. If that fails or is slow, moves the key to a new lease. Returns whether the key is held.
+    async fn confirm_lease(
+        &self,
+        own: &Entry,
+        keep_alive: oneshot::Receiver<Duration>,
+        ttl: Duration,
+    ) -> DbResult<bool> {
+        match timeout(KEEP_ALIVE_TIMEOUT, keep_alive).await {
+            Ok(Ok(renewed_for)) if !renewed_for.is_zero() && renewed_for >= ttl => {
+                self.slow_keep_alives.store(0, Ordering::Relaxed);
+                self.leases.locked().renewed(&own.key);
+                return Ok(true);
+            }
+            Ok(_) => {}
+            Err(_) => _ = self.slow_keep_alives.fetch_add(1, Ordering::Relaxed),
+        }
+        self.rewrite(own, &own.key, self.grpc.grant_any(ttl).await?.lease, 0).await
+    }
+
+    /// Returns a lease for `key`, and whether it is reused. A reused lease has less than `ttl` left, and may even be gone.
+    async fn lease_for(&self, key: &str, ttl: Duration) -> DbResult<(Lease, bool)> {
+        let reused = self.leases.locked().reuse(key, ttl);
+        match reused {
+            Some(lease) => Ok((lease, true)),
+            None => Ok((Lease::new(self.grpc.grant_any(ttl).await?.lease, ttl), false)),
+        }
+    }
+
+    /// Runs a transaction that writes `key` with `lease`. Returns `None` if the lease is gone.
+    async fn write_with(&self, lease: Lease, key: &str, txn: Txn) -> DbResult<Option<TxnResponse>> {
+        self.leases.locked().begin_write(key, lease);
+        match self.grpc.run(txn).await {
+            Err(error) if error.code == NOT_FOUND || error.cause.contains("lease not found") => {
+                // A read-write lock's transaction has a second lease, so this one may still exist.
+                self.grpc.revoke(lease.id).await?;
+                self.leases.locked().remove(key);
+                Ok(None)
+            }
+            response => response.inspect(|_| self.leases.locked().end_write(key)).map(Some),
+        }
+    }
+
+    /// Writes the waiter's key and returns the state after that. The watch renews the lease.
+    async fn join_queue(&self, contender: Contender<'_>) -> DbResult<Option<LockEntries>> {
+        let key = self.waiter_key(contender);
+        let (lease, _) = self.lease_for(&key, WAITER_TTL).await?;
+        let txn = self.state_ranges(contender.key).iter().fold(Txn::default().put(&key, "", lease.id), Txn::read);
+        match self.write_with(lease, &key, txn).await? {
+            Some(response) => self.state_from(contender.key, response).await,
+            None => Ok(None),
+        }
+    }
+
+    /// Renews a waiter's lease, and wakes the waiter when an entry that blocks it is deleted, or when the watch or the renewal fails.
+    fn watch(&self, contender: Contender, own: &Entry, state: &LockEntries) {
+        let (keys, count) = match state.waiters_ahead(contender.token).last() {
+            Some(waiter) => (single_key(&waiter.key), 1),
+            None => (self.conflicting_holders(contender), state.holders.len()),
+        };
+        let (database, grpc, leases) = (self.database.clone(), self.grpc.clone(), self.leases.clone());
+        let (token, key, lease, revision) = (contender.token.to_owned(), own.key.clone(), own.lease, state.revision);
+        let watch = self.database.start(async move {
+            let deleted = async {
+                let (from, mut deletions) = grpc.watch(&keys).await?;
+                let unchanged =
+                    |now: Vec<Entry>| now.iter().filter(|entry| entry.mod_revision <= revision).count() == count;
+                if from <= revision || unchanged(grpc.run(Txn::default().list(&keys)).await?.entries) {
+                    deletions.fired().await?;
+                }
+                DbResult::Ok(())
+            };
+            let keep_alive = async {
+                while let Ok(Ok(ttl)) = timeout(WAITER_TTL / 3, grpc.renew(lease)).await
+                    && !ttl.is_zero()
+                {
+                    leases.locked().renewed(&key);
+                    sleep(WAITER_TTL / 4).await;
+                }
+            };
+            let was_deleted = tokio::select! { deleted = deleted => deleted.is_ok(), () = keep_alive => false };
+            database.wake(&token, if was_deleted { 0 } else { 100 });
+        });
+        let is_next = state.holders.len() == 1 && state.waiters.first().is_some_and(|first| first.key == own.key);
+        self.contention.locked().start_waiting(contender.token, watch, is_next.then(|| own.clone()));
+    }
+}

@@ -1,0 +1,174 @@
+//! A connection to etcd, and the layout of its keys.
+//!
+//! Each contender is a key with its own lease: `KEY/hTOKEN` (holder), `KEY/rTOKEN` (reader) or `KEY/wTOKEN` (waiter).
+//!
+//! A holder's fence is the revision at which its key was written plus the *epoch*, a value that is raised whenever fences fall behind the
+//! clock. Fences are therefore µs since 1970, as on every backend. Readers use the fence that the last writer left at `KEY/f`.
+
+use super::contention::Contention;
+use super::entries::LockEntries;
+use super::grpc::{Entry, Grpc, KeyRange, Txn, TxnResponse, single_key, with_prefix};
+use super::leases::{Lease, Leases};
+use crate::backend::database::{Contender, Database, DbResult};
+use crate::backend::mode::Mode;
+use crate::runtime::sync::Locked;
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
+
+/// A connection stops reusing leases after this many slow keep-alives in a row. The gRPC proxy forwards them only twice a second.
+const MAX_SLOW_KEEP_ALIVES: u32 = 3;
+
+pub(crate) struct Etcd {
+    pub(super) database: Arc<Database>,
+    pub(super) grpc: Grpc,
+    pub(super) leases: Arc<Mutex<Leases>>,
+    pub(super) contention: Mutex<Contention>,
+    /// The epoch as it was last read, or 0 if there was none.
+    pub(super) epoch: AtomicU64,
+    pub(super) slow_keep_alives: AtomicU32,
+}
+
+pub(super) fn holder_value(fence: impl ToString, label: &[u8]) -> Vec<u8> {
+    [fence.to_string().as_bytes(), b" ", label].concat()
+}
+
+/// Derives a lease ID from a key, so that a repeated grant finds the same lease.
+pub(super) fn lease_id(key: &str) -> u64 {
+    sha1_smol::Sha1::from(key).digest().bytes().iter().fold(0, |number, byte| number << 8 | u64::from(*byte)) >> 1 | 1
+}
+
+pub(super) fn is_reader(token: &str) -> bool {
+    Mode::from_token(token) == Some(Mode::Read)
+}
+
+impl Etcd {
+    /// Returns the etcd key `KEY/last`. Slashes after the prefix are escaped, or one lock's entries would be in the range of another's.
+    pub(super) fn path(&self, key: &str, last: &str) -> String {
+        let prefix = &self.database.setup.settings.prefix;
+        format!("{prefix}{}/{last}", key.strip_prefix(prefix).unwrap_or(key).replace('%', "%25").replace('/', "%2F"))
+    }
+
+    pub(super) fn holder_key(&self, contender: Contender) -> String {
+        self.path(contender.key, if is_reader(contender.token) { "r" } else { "h" }) + contender.token
+    }
+
+    pub(super) fn waiter_key(&self, contender: Contender) -> String {
+        self.path(contender.key, "w") + contender.token
+    }
+
+    /// The prefix of a lock's [`expiry`] records. It cannot collide with a name, because no escaped name contains `%r`.
+    pub(super) fn expiry_prefix(&self, key: &str) -> String {
+        let mut path = self.path(key, "");
+        path.insert_str(path.len() - 1, "%released");
+        path
+    }
+
+    /// The key range of the holders that count against this contender.
+    pub(super) fn conflicting_holders(&self, contender: Contender) -> KeyRange {
+        let end = if is_reader(contender.token) { "i" } else { "s" };
+        self.path(contender.key, "h").into()..self.path(contender.key, end).into()
+    }
+
+    pub(super) fn waiters(&self, key: &str) -> KeyRange {
+        with_prefix(&self.path(key, "w"))
+    }
+
+    pub(super) fn epoch_key(&self) -> String {
+        format!("{}epoch", self.database.setup.settings.prefix)
+    }
+
+    pub(super) async fn get(&self, key: &str) -> DbResult<Option<Entry>> {
+        Ok(self.grpc.run(Txn::default().read(&single_key(key))).await?.entries.pop())
+    }
+
+    pub(super) async fn state(&self, key: &str) -> DbResult<LockEntries> {
+        loop {
+            let response = self.grpc.run(self.state_ranges(key).iter().fold(Txn::default(), Txn::read)).await?;
+            if let Some(state) = self.state_from(key, response).await? {
+                return Ok(state);
+            }
+        }
+    }
+
+    pub(super) fn state_ranges(&self, key: &str) -> [KeyRange; 3] {
+        [single_key(self.epoch_key()), with_prefix(&self.path(key, "")), with_prefix(&self.expiry_prefix(key))]
+    }
+
+    /// Interprets a read of `state_ranges`. Returns `None` if it has deleted an overdue holder, so that the state must be read again.
+    pub(super) async fn state_from(&self, key: &str, response: TxnResponse) -> DbResult<Option<LockEntries>> {
+        let state = self.parse_state(key, response);
+        self.epoch.store(state.epoch.fence(), Ordering::Relaxed);
+        let overdue = state.prolonged().find(|(_, remaining)| remaining.is_zero());
+        let Some((overdue, _)) = overdue else { return Ok(Some(state)) };
+        self.grpc.run(Txn::default().if_unchanged(overdue).delete(&overdue.key)).await?;
+        self.revoke_later(overdue.lease);
+        Ok(None)
+    }
+
+    fn parse_state(&self, key: &str, TxnResponse { revision, term, entries, .. }: TxnResponse) -> LockEntries {
+        let (epoch, records) = (Entry { key: self.epoch_key(), ..Entry::default() }, self.expiry_prefix(key));
+        let mut state = LockEntries { revision, term, epoch, ..LockEntries::default() };
+        for entry in entries {
+            match entry.kind_and_token().0 {
+                _ if entry.key == state.epoch.key => state.epoch = entry,
+                _ if entry.key.starts_with(&records) => state.expiry_records.push(entry),
+                "f" => state.last_writer = Some(entry),
+                "w" => state.waiters.push(entry),
+                _ => state.holders.push(entry),
+            }
+        }
+        state.waiters.sort_by_key(|waiter| waiter.mod_revision);
+        state
+    }
+
+    /// Rewrites a holder's entry at `key`, with `lease` and at least `fence`. Returns false if the entry has changed or is gone.
+    pub(super) async fn rewrite(&self, old: &Entry, key: &str, lease: u64, fence: u64) -> DbResult<bool> {
+        self.rewrite_in(Txn::default(), old, key, lease, fence).await
+    }
+
+    /// Like `rewrite`, as part of `txn`.
+    pub(super) async fn rewrite_in(&self, txn: Txn, old: &Entry, key: &str, lease: u64, fence: u64) -> DbResult<bool> {
+        let (old_fence, label) = old.fence_and_label();
+        let txn = txn.if_unchanged(old).put(key, holder_value(old_fence.max(fence), label), lease);
+        let replaced = self.grpc.run(if key == old.key { txn } else { txn.delete(&old.key) }).await?.succeeded;
+        if lease != old.lease {
+            if replaced {
+                self.leases.locked().remove_unless_in_doubt(&old.key);
+            }
+            self.revoke_later(if replaced { old.lease } else { lease });
+        }
+        Ok(replaced)
+    }
+
+    /// Gives up the lease of `key`, which no longer exists. `deleted` is the lease that the key had if this client has just deleted it.
+    pub(super) fn recycle(&self, key: &str, deleted: Option<u64>) {
+        let (mut leases, reuses) = (self.leases.locked(), self.reuses_leases());
+        let unused = match leases.remove(key) {
+            Some(lease) if Some(lease.id) == deleted => [if reuses { leases.add_idle(lease) } else { deleted }, None],
+            other => [other.map(|lease| lease.id), deleted],
+        };
+        drop(leases);
+        unused.into_iter().flatten().for_each(|lease| self.revoke_later(lease));
+    }
+
+    fn reuses_leases(&self) -> bool {
+        self.slow_keep_alives.load(Ordering::Relaxed) < MAX_SLOW_KEEP_ALIVES
+    }
+
+    /// Grants the lease that the acquire which is waiting for this connection will need. If that fails, the acquire reports the error.
+    pub(super) async fn grant_ahead(&self) -> DbResult<()> {
+        if let Some(ttl) = Leases::take_expected_ttl(&self.leases)
+            && let Ok(granted) = self.grpc.grant_any(ttl).await
+        {
+            let unused = self.leases.locked().add_idle(Lease::new(granted.lease, ttl));
+            unused.into_iter().for_each(|lease| self.revoke_later(lease));
+        }
+        Ok(())
+    }
+
+    /// Revokes an unused lease in the background, because etcd limits how many leases expire per second.
+    pub(super) fn revoke_later(&self, lease: u64) {
+        let grpc = self.grpc.clone();
+        self.database.endpoint.process.spawn(async move { grpc.revoke(lease).await });
+    }
+}

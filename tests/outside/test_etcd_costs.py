@@ -1,0 +1,233 @@
+"""What a lock costs on etcd, and the risks of the shortcuts: reused leases, and writes without a preceding read."""
+
+import base64
+import contextlib
+import select
+import socket
+import threading
+import time
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+import quorlock
+from databases import free_port
+from programs import eventually
+from store_support import KEY, on
+from stores import PROGRAMS, Etcd
+
+pytestmark = on("etcd")
+Connect = Callable[..., quorlock.Client]
+
+
+@pytest.fixture
+def url(store: Etcd) -> str:
+    return str(store.url)
+
+
+def lease_of(etcd: Etcd, name: str = "job") -> str:
+    """Return the ID of the etcd lease that the lock's holder has."""
+    (holder,) = etcd.places(f"lock:{{{name}}}", "h", "s")
+    return f"{holder['lease']:x}"
+
+
+def idle_lease(etcd: Etcd, client: quorlock.Client, ttl: float) -> str:
+    """Leave the client with a lease to reuse, and return its ID."""
+    with client.lock("warm-up", ttl=ttl):
+        return lease_of(etcd, "warm-up")
+
+
+def seconds_left(etcd: Etcd, lease: str) -> int:
+    return int(etcd.ctl("lease", "timetolive", lease)["ttl"])
+
+
+def proposals(etcd: Etcd) -> int:
+    return int(etcd.ctl("endpoint", "status")[0]["Status"]["raftIndex"])
+
+
+class DelayingProxy:
+    """A proxy that can withhold one request, and deliver it after the client has given up on its connection."""
+
+    def __init__(self, port: int) -> None:
+        self.port, self.listener = port, socket.create_server(("127.0.0.1", 0))
+        self.url = f"etcd://127.0.0.1:{self.listener.getsockname()[1]}"
+        self.withhold_next = False
+        self.deliver, self.answered = threading.Event(), threading.Event()
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def accept(self) -> None:
+        with contextlib.suppress(OSError):
+            while True:
+                threading.Thread(target=self.forward, args=[self.listener.accept()[0]], daemon=True).start()
+
+    def forward(self, client: socket.socket) -> None:
+        with contextlib.suppress(OSError), client, socket.create_connection(("127.0.0.1", self.port)) as server:
+            while data := (source := select.select([client, server], [], [])[0][0]).recv(1 << 16):
+                if source is client and self.withhold_next and KEY.encode() in data:
+                    self.withhold_next = False
+                    client.close()
+                    self.deliver.wait()
+                    server.sendall(data)
+                    # The answer is a transaction's response, which is longer than any control frame, or an error.
+                    while len(server.recv(1 << 16)) in range(1, 40):
+                        pass
+                    self.answered.set()
+                    return
+                (server if source is client else client).sendall(data)
+
+    def deliver_late(self) -> None:
+        assert not self.withhold_next, "no request was withheld"
+        self.deliver.set()
+        assert self.answered.wait(30)
+
+    def close(self) -> None:
+        self.deliver.set()
+        self.listener.shutdown(socket.SHUT_RDWR)
+        self.listener.close()
+
+
+@pytest.fixture
+def proxy(store: Etcd, stack: contextlib.ExitStack) -> DelayingProxy:
+    return stack.enter_context(contextlib.closing(DelayingProxy(store.port)))
+
+
+def test_raft_proposals(own_store: Callable[[], Etcd], connect: Connect) -> None:
+    etcd = own_store()
+    client, other = connect(etcd.url, ttl=600), connect(etcd.url, ttl=600)
+    for each in (client, other):
+        each.acquire("job").release()
+    eventually(lambda: sum(key.endswith("/v") for key in etcd.keys()) == 2)
+
+    def cost(action: Callable[[int], object]) -> int:
+        """Return the fewest proposals of five runs, because a slow keep-alive adds some."""
+        counts = []
+        for run in range(5):
+            before = proposals(etcd)
+            action(run)
+            counts.append(proposals(etcd) - before)
+        return min(counts)
+
+    assert cost(lambda run: client.acquire(f"job-{run}").release()) == 2
+    # The other client has raised the epoch since this one read it.
+    assert cost(lambda run: other.acquire(f"job-{run}").release()) == 2
+    with client.lock("job"):
+        assert cost(lambda _: other.try_acquire("job")) == 0, "polling a held lock only reads"
+
+
+def test_a_reused_lease_lasts_a_whole_ttl(store: Etcd, connect: Connect) -> None:
+    client = connect()
+    idle = idle_lease(store, client, 60)
+    eventually(lambda: seconds_left(store, idle) <= 56)
+    lease = client.acquire("job", ttl=60, renew=False)
+    assert store.left(KEY)[0] / 1000 >= lease.remaining - 0.001
+
+
+def test_a_lease_is_reused_only_for_the_same_ttl(store: Etcd, connect: Connect) -> None:
+    client = connect()
+    idle_lease(store, client, 60)
+    for ttl in (10, 600):
+        with client.lock("job", ttl=ttl):
+            assert ttl <= store.ctl("lease", "timetolive", lease_of(store))["granted-ttl"] <= ttl * 1.05 + 1
+
+
+def test_an_idle_lease_that_is_gone_is_replaced(store: Etcd, connect: Connect) -> None:
+    client = connect()
+    idle = idle_lease(store, client, 60)
+    store.ctl("lease", "revoke", idle)
+    with client.lock("job", ttl=60, wait=0):
+        assert lease_of(store) != idle
+
+
+def test_other_locks_do_not_keep_an_unrenewed_lock_alive(store: Etcd, connect: Connect) -> None:
+    client = connect(ttl=3, server_timeout=1)
+    idle_lease(store, client, 3)
+    unrenewed = client.acquire("job", renew=False)
+    eventually(lambda: client.acquire("other").release() and not store.left(KEY))
+    assert unrenewed.wait_lost(0)
+
+
+def test_idle_leases_expire(store: Etcd, connect: Connect) -> None:
+    idle = idle_lease(store, connect(server_timeout=1), 3)
+    eventually(lambda: seconds_left(store, idle) < 0)
+
+
+@pytest.mark.parametrize("fate", ["adopted", "broken"])
+def test_the_lease_of_a_lock_that_was_taken_away_is_not_reused(store: Etcd, connect: Connect, fate: str) -> None:
+    """An adopting client of any version moves the key to its own lease, and revokes the previous lease some time later."""
+    client = connect(ttl=60)
+    lease = client.acquire("job")
+    previous, (holder,) = lease_of(store), store.places(KEY, "h", "s")
+    key = base64.b64decode(holder["key"]).decode()
+    if fate == "adopted":
+        store.ctl("put", key[:-8] + "0" * 8, base64.b64decode(holder["value"]).decode())
+    store.ctl("del", key)
+    with contextlib.suppress(quorlock.LockLostError):
+        lease.release()
+    with client.lock("other"):
+        assert lease_of(store, "other") != previous
+    assert len(store.places(KEY, "h", "s")) == (fate == "adopted")
+
+
+def test_a_late_acquire_does_not_take_the_lock(store: Etcd, connect: Connect, proxy: DelayingProxy) -> None:
+    client = connect(proxy.url, ttl=600)
+    idle_lease(store, client, 600)
+    proxy.withhold_next = True
+    assert client.acquire("job").release()
+    with client.lock("other") as other:
+        proxy.deliver_late()
+        assert not store.left(KEY)
+        other.extend()
+
+
+def test_a_late_release_does_not_end_a_later_lock(store: Etcd, connect: Connect, proxy: DelayingProxy) -> None:
+    client = connect(proxy.url, ttl=600)
+    first = client.acquire("job")
+    proxy.withhold_next = True
+    assert first.release()
+    with client.lock("job") as second:
+        proxy.deliver_late()
+        second.extend()
+
+
+@pytest.mark.parametrize("change", ["raised", "longer", "deleted"])
+def test_fences_follow_an_epoch_that_the_client_has_not_read(store: Etcd, connect: Connect, change: str) -> None:
+    client = connect()
+    with client.lock("job") as lease:
+        floor = {"raised": lease.fence + 3600 * 10**6, "longer": 10**16, "deleted": lease.fence - 10**6}[change]
+    store.ctl(*(["del", "lock:epoch"] if change == "deleted" else ["put", "lock:epoch", str(floor)]))
+    with client.lock("job") as lease:
+        assert lease.fence > floor
+
+
+def test_fences_rise_and_follow_the_clock(connect: Connect) -> None:
+    clients, fences, end = [connect(), connect()], [0], time.monotonic() + 2.5
+    while time.monotonic() < end:
+        for client in clients:
+            before = time.time()
+            with client.lock("job") as lease:
+                assert fences[-1] < lease.fence and before - 1.01 < lease.fence / 1e6 < time.time() + 0.01
+                fences.append(lease.fence)
+        time.sleep(0.05)
+
+
+def test_a_free_lock_is_not_taken_from_a_waiter(store: Etcd, connect: Connect) -> None:
+    client = connect()
+    client.acquire("job").release()
+    store.ctl("put", f"{KEY}/w{'0' * 32}.{'0' * 40}", "")
+    assert client.try_acquire("job") is None
+
+
+def test_reuse_stops_behind_the_grpc_proxy(store: Etcd, connect: Connect, start: Callable[..., Any]) -> None:
+    """The proxy forwards keep-alives twice a second, which is too slow to wait for."""
+    address = f"127.0.0.1:{free_port()}"
+    start(PROGRAMS / "bin/etcd", "grpc-proxy", "start", f"--endpoints={store.hosts[0]}", f"--listen-addr={address}")
+    client, leases = connect(f"etcd://{address}", ttl=60), []
+
+    def has_stopped() -> bool:
+        with client.lock("job") as lease:
+            assert lease.fence == client.inspect("job").fence
+            leases.append(lease_of(store))
+        return len(leases) >= 6 and len(set(leases[-6:])) == 6
+
+    eventually(has_stopped)
+    eventually(lambda: seconds_left(store, leases[-1]) < 0)
