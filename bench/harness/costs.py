@@ -15,7 +15,7 @@ from .worker import Worker, workers
 # The smoke test fails if a count rounds to more than its limit. Raise one only on purpose.
 LIMITS: dict[str, dict[str, int]] = {
     # On Redis, in every language. Per pair, except for the last.
-    "every worker": {"commands": 2, "in scripts": 7, "thread switches": 0, "in scripts per handoff": 21},
+    "every worker": {"commands": 2, "in scripts": 7, "thread switches": 0, "in scripts per handoff": 20},
     "quorlock-rust": {"allocations": 53},
     "quorlock-c": {"allocations": 55},
     "quorlock-py": {"allocations": 59},
@@ -24,8 +24,8 @@ LIMITS: dict[str, dict[str, int]] = {
     # Round trips, as counted by round_trips.py.
     "redis": {"pair": 2, "new name": 2, "first pair": 3},
     "postgresql": {"pair": 2, "new name": 2, "first pair": 7},
-    "mariadb": {"pair": 3, "new name": 4, "first pair": 10},
-    "etcd": {"pair": 5, "new name": 5, "first pair": 6},
+    "mariadb": {"pair": 2, "new name": 2, "first pair": 5},
+    "etcd": {"pair": 2, "new name": 2, "first pair": 3},
 }
 WAITERS = 100
 PAIRS = 100
