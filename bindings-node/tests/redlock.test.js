@@ -252,8 +252,12 @@ test('it follows select', async (t) => {
   await redis.select(5)
   await isShared('after it has reconnected')
   for (const db of [6, 0]) {
-    const selected = new Promise((resolve) => redis.once('connecting', () => resolve(Promise.all([redis.select(db), isShared(`in ${db}`)]))))
-    await Promise.all([selected, redis.disconnect(true)])
+    const selectAndAcquire = () => Promise.all([redis.select(db), redlock.acquire([`in ${db}`], minute)])
+    const selected = new Promise((resolve) => redis.once('connecting', () => resolve(selectAndAcquire())))
+    const [[, lock]] = await Promise.all([selected, redis.disconnect(true)])
+    // ioredis 5 runs queued commands in that database, but returns to the previous one once it is ready.
+    await redis.select(db)
+    assert.equal(await redis.get(`in ${db}`), lock.value)
     await redis.select(5)
   }
 })
