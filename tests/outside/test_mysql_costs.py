@@ -137,6 +137,20 @@ def test_the_reported_fence_is_the_stored_one(store: MySQL, connect: Connect, ru
             assert lease.fence == run(f"SELECT fence {store.row(KEY)}") > max(before, stored or 0)
 
 
+@pytest.mark.parametrize("first_id", [2, 2**40])
+def test_an_auto_increment_id_is_no_reply(store: MySQL, connect: Connect, run: Run, first_id: int) -> None:
+    """If an administrator adds such a column, the server reports its value as the insert ID."""
+    run(f"ALTER TABLE quorlock ADD id BIGINT INVISIBLE AUTO_INCREMENT UNIQUE, AUTO_INCREMENT = {first_id}")
+    try:
+        for name in "job", f"new{first_id}":
+            lease = connect().try_acquire(name)
+            assert lease is not None and lease.fence == run(f"SELECT fence {store.row(f'lock:{{{name}}}')}")
+            assert connect().try_acquire(name) is None
+            lease.release()
+    finally:
+        run("ALTER TABLE quorlock DROP id")
+
+
 def test_a_failed_attempt_changes_nothing(store: MySQL, connect: Connect, run: Run) -> None:
     row, client = f"SELECT CONCAT_WS(' ', token, fence, ends, bell, value) {store.row(KEY)}", connect()
     with connect().lock("job", label="first", ttl=600):

@@ -18,9 +18,10 @@ const DAY_US: u64 = 86_400_000_000;
 /// A waiter checks the lock at least this often, to notice a switchover or a first waiter that does not acquire.
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// The insert ID of [`MySql::acquire_if_free`] is this number plus the fence of a grant. Smaller values mean no grant.
-const GRANTED: u64 = 1 << 32;
-/// The insert ID if the row must be read. Values between this and [`GRANTED`] are the µs until the next attempt.
-const UNDECIDED: u64 = 1;
+const GRANTED: u64 = 1 << 62;
+/// The insert ID of a busy lock is this number plus the µs until the next attempt. Up to this number, the row must be read to decide.
+/// It is large because the server reports the value of an AUTO_INCREMENT column instead, if an administrator has added one.
+const UNDECIDED: u64 = 1 << 61;
 
 pub(crate) struct MySql {
     database: Arc<Database>,
@@ -118,7 +119,7 @@ impl MySql {
             format!("{name} n, {token} t, LAST_INSERT_ID({GRANTED} + {NOW}) - {GRANTED} f, {ends} e, 0 b, {label} v");
         // Assignments run from left to right. The first one decides, and `won` is true from then until the last one.
         let won = format!("token = {token} AND ends <= {NOW}");
-        let retry_in = format!("LEAST(GREATEST(ends - {NOW}, {UNDECIDED}), {})", CHECK_INTERVAL.as_micros());
+        let retry_in = format!("{UNDECIDED} + LEAST(GREATEST(ends - {NOW}, 0), {})", CHECK_INTERVAL.as_micros());
         let report = format!("IF({won}, {GRANTED} + {fence}, IF(token IN ('', {token}), {UNDECIDED}, {retry_in}))");
         let set = format!(
             "token = IF(ends <= {NOW} AND {is_next}, {token}, token), \
@@ -133,7 +134,7 @@ impl MySql {
             id if outcome.matched == 0 || id <= UNDECIDED => None,
             id @ GRANTED.. => Some(AcquireReply::Granted { fence: id - GRANTED }),
             // To join the queue, a waiter needs the name of the queue lock.
-            us => attempt.ticket.is_none().then(|| busy(None, 0, Duration::from_micros(us))),
+            id => attempt.ticket.is_none().then(|| busy(None, 0, Duration::from_micros(id - UNDECIDED))),
         })
     }
 
