@@ -3,10 +3,13 @@
 import base64
 import contextlib
 import select
+import shutil
 import socket
+import subprocess
 import threading
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
@@ -149,6 +152,48 @@ def test_other_locks_do_not_keep_an_unrenewed_lock_alive(store: Etcd, connect: C
 def test_idle_leases_expire(store: Etcd, connect: Connect) -> None:
     idle = idle_lease(store, connect(server_timeout=1), 3)
     eventually(lambda: seconds_left(store, idle) < 0)
+
+
+def snapshot(etcd: Etcd, *words: str) -> None:
+    command = [str(PROGRAMS / "bin/etcdctl"), f"--endpoints={etcd.hosts[0]}", "snapshot", *words, f"{etcd.folder}/snapshot"]
+    subprocess.run(command, check=True, capture_output=True)
+
+
+def restore_snapshot(etcd: Etcd) -> None:
+    etcd.kill()
+    shutil.rmtree(etcd.folder / "0")
+    peer = f"http://{etcd.peers[0]}"
+    cluster = [f"--initial-cluster=0={peer}", f"--initial-advertise-peer-urls={peer}"]
+    snapshot(etcd, "restore", "--name=0", f"--data-dir={etcd.folder}/0", *cluster)
+    etcd.start()
+
+
+def test_later_locks_do_not_renew_a_restored_holder(own_store: Callable[[], Etcd], connect: Connect) -> None:
+    etcd = own_store()
+    client = connect(etcd.url, ttl=600)
+    with client.lock("job"):
+        snapshot(etcd, "save")
+    restore_snapshot(etcd)
+    with client.lock("other", wait=30):
+        assert lease_of(etcd, "other") != lease_of(etcd, "job")
+
+
+def test_a_later_waiter_does_not_renew_a_restored_one(own_store: Callable[[], Etcd], connect: Connect, pool: ThreadPoolExecutor) -> None:
+    etcd = own_store()
+    holder, client = connect(etcd.url, ttl=600), connect(etcd.url, ttl=600)
+    job, other = holder.acquire("job"), holder.acquire("other")
+    first = pool.submit(client.acquire, "job", wait=60)
+    eventually(lambda: etcd.waiting(KEY) == 1)
+    snapshot(etcd, "save")
+    job.release()
+    first.result().release()
+    second = pool.submit(client.acquire, "other", wait=60)
+    eventually(lambda: etcd.waiting("lock:{other}") == 1)
+    restore_snapshot(etcd)
+    eventually(lambda: etcd.waiting("lock:{other}") == 1)
+    eventually(lambda: etcd.waiting(KEY) == 0)
+    other.release()
+    second.result().release()
 
 
 @pytest.mark.parametrize("fate", ["adopted", "broken"])

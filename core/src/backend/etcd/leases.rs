@@ -7,7 +7,6 @@
 //! Safety does not depend on the expiry times in this file. An acquire renews a reused lease and waits for the reply.
 
 use crate::backend::database::Database;
-use crate::runtime::sync::Locked;
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -60,10 +59,13 @@ impl Leases {
         state.clone().downcast().expect("a database has one backend")
     }
 
-    /// Returns the TTL to grant a lease for on a new connection, if an acquire may need one.
-    pub(super) fn take_expected_ttl(leases: &Mutex<Leases>) -> Option<Duration> {
-        let mut leases = leases.locked();
-        leases.expected_ttl.take().filter(|ttl| leases.find_idle(*ttl).is_none())
+    /// Forgets the leases of earlier connections, unless they are in doubt. Returns the TTL to grant a lease for, if an acquire may need one.
+    ///
+    /// The cluster may have been restored from a snapshot in which a lease still has an earlier key. Reuse would keep that key alive.
+    pub(super) fn begin_connection(&mut self) -> Option<Duration> {
+        self.idle.clear();
+        self.in_use.retain(|_, lease| lease.unanswered_writes > 0);
+        self.expected_ttl.take()
     }
 
     fn find_idle(&self, ttl: Duration) -> Option<usize> {

@@ -157,7 +157,8 @@ impl Etcd {
 
     /// Grants the lease that the acquire which is waiting for this connection will need. If that fails, the acquire reports the error.
     pub(super) async fn grant_ahead(&self) -> DbResult<()> {
-        if let Some(ttl) = Leases::take_expected_ttl(&self.leases)
+        let expected_ttl = self.leases.locked().begin_connection();
+        if let Some(ttl) = expected_ttl
             && let Ok(granted) = self.grpc.grant_any(ttl).await
         {
             let unused = self.leases.locked().add_idle(Lease::new(granted.lease, ttl));
