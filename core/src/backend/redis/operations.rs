@@ -183,13 +183,13 @@ impl Backend for Redis {
     }
 
     fn read_result(&self, keys: &JobKeys) -> Response<Option<Vec<u8>>> {
-        let mut call = Call::command("GET", &[&keys.result], vec![]);
+        let mut call = Call::command("GET", &[&keys.result]);
         call.at_most_once = false;
         self.send(call, |reply| Ok(decode::bytes(&reply.value)))
     }
 
     fn delete(&self, key: &str) -> Response<()> {
-        self.send(Call::command("DEL", &[key], vec![]), |_| Ok(()))
+        self.send(Call::command("DEL", &[key]), |_| Ok(()))
     }
 
     fn subscribe(&self, key: &str) -> Subscription {

@@ -26,7 +26,7 @@ fn call(limits: &[Limit<'_>], first_args: (i64, u64, i64)) -> Call {
     let notes: Vec<_> = limits.iter().map(|limit| notes_key(limit.key)).collect();
     let keys: Vec<_> = limits.iter().zip(&notes).flat_map(|(limit, notes)| [limit.key, notes]).collect();
     let script = if let [Limit { burst: Some(_), .. }] = limits { &RATE } else { &RATE_SEVERAL };
-    limits.iter().fold(Call::at_most_once(script, &keys, vec![]).with(first_args), |call, limit| {
+    limits.iter().fold(Call::at_most_once(script, &keys).with(first_args), |call, limit| {
         let rate = [limit.tokens, limit.per.as_micros() as u64, limit.burst.unwrap_or(0)];
         call.with((&rate[..], fingerprint(rate), limit.weight))
     })

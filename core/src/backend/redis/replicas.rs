@@ -109,6 +109,6 @@ fn unconfirmed(error: BackendError) -> BackendError {
 /// Sends a command just after WAIT should time out. An idle server checks that only ten times a second, but any command makes it check.
 async fn wake_server(primary: &dyn Link, key: &str, wait_timeout: Duration) -> Infallible {
     tokio::time::sleep(wait_timeout + Duration::from_millis(2)).await;
-    let _ = primary.run(Arc::new(Call::command("EXISTS", &[key], vec![]))).await;
+    let _ = primary.run(Arc::new(Call::command("EXISTS", &[key]))).await;
     std::future::pending().await
 }

@@ -21,7 +21,7 @@ where
     let pattern = pattern(prefix);
     let (mut scanned, mut cursor) = (Scanned::default(), 0);
     loop {
-        let call = Call::command("SCAN", &[], vec![]).with((cursor, "MATCH", &pattern, "COUNT", BATCH_SIZE));
+        let call = Call::command("SCAN", &[]).with((cursor, "MATCH", &pattern, "COUNT", BATCH_SIZE));
         let reply = run(call.in_background()).await?;
         let (next, keys): (u64, Vec<Vec<u8>>) =
             redis::from_redis_value_ref(&reply.value).map_err(|_| BackendError::unexpected(&reply))?;

@@ -170,7 +170,7 @@ pub(crate) struct Call {
 impl Call {
     /// Calls an idempotent script.
     pub(crate) fn new(script: &'static Script, keys: impl IntoIterator<Item: AsRef<str>> + Clone) -> Call {
-        Call { at_most_once: false, ..Call::build(Operation::Script(script), keys, Vec::new()) }
+        Call { at_most_once: false, ..Call::build(Operation::Script(script), keys) }
     }
 
     /// Like [`Call::new`], for a lock with `exact_keys`. `keys` must end with the three that `exact.lua` takes.
@@ -189,26 +189,26 @@ impl Call {
     }
 
     /// Calls a script that must not run twice.
-    pub(crate) fn at_most_once(script: &'static Script, keys: &[&str], args: Vec<Vec<u8>>) -> Call {
-        Call::build(Operation::Script(script), keys, args)
+    pub(crate) fn at_most_once(script: &'static Script, keys: &[&str]) -> Call {
+        Call::build(Operation::Script(script), keys)
     }
 
     /// Calls a script from [`Script::with_user_script`], which must not run twice.
-    pub(crate) fn user_script(script: Script, keys: &[&str], args: Vec<Vec<u8>>) -> Call {
-        Call::build(Operation::UserScript(script), keys, args)
+    pub(crate) fn user_script(script: Script, keys: &[&str]) -> Call {
+        Call::build(Operation::UserScript(script), keys)
     }
 
     /// Calls a command that must not run twice. The keys are its first arguments.
-    pub(crate) fn command(name: &'static str, keys: &[&str], args: Vec<Vec<u8>>) -> Call {
-        Call::build(Operation::Command(name), keys, args)
+    pub(crate) fn command(name: &'static str, keys: &[&str]) -> Call {
+        Call::build(Operation::Command(name), keys)
     }
 
     /// Calls a read-only command with one argument. It may be resent.
     pub(crate) fn query(name: &'static str, argument: &str) -> Call {
-        Call { at_most_once: false, ..Call::command(name, &[], Vec::new()).with(argument) }
+        Call { at_most_once: false, ..Call::command(name, &[]).with(argument) }
     }
 
-    fn build(operation: Operation, keys: impl IntoIterator<Item: AsRef<str>> + Clone, args: Vec<Vec<u8>>) -> Call {
+    fn build(operation: Operation, keys: impl IntoIterator<Item: AsRef<str>> + Clone) -> Call {
         // The capacity is enough for an acquire.
         let (mut command, count) = (Cmd::with_capacity(17, 384), keys.clone().into_iter().count());
         match operation.script() {
@@ -225,7 +225,6 @@ impl Call {
                 command.arg(key.as_ref());
             }
         }
-        args.into_iter().for_each(|arg| _ = command.arg(arg));
         Call {
             operation,
             command,

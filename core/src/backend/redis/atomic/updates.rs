@@ -32,7 +32,7 @@ impl Redis {
 impl AtomicUpdates for Redis {
     /// Redis from 8.4 and Valkey from 8.1 have native commands for this. Other servers run an equivalent script.
     fn compare_and_set(&self, CompareAndSet { key, expected, new, ttl, unsupported }: CompareAndSet) -> Update<bool> {
-        let command = |name| Call::command(name, &[key], vec![]);
+        let command = |name| Call::command(name, &[key]);
         let px = millis(ttl).map(|ms| ("PX", ms));
         let Some(expected) = expected else {
             return self.update(command("SET").with((new, "NX", px)), &[key], |reply| Ok(reply.value != Value::Nil));
@@ -41,7 +41,7 @@ impl AtomicUpdates for Redis {
             Some(new) => vec![command("SET").with((new, "IFEQ", expected, px, px.is_none().then_some("KEEPTTL")))],
             None => vec![command("DELEX").with(("IFEQ", expected)), command("DELIFEQ").with(expected)],
         };
-        let script = Call::at_most_once(&lua::COMPARE_AND_SET, &[key], vec![]).with((expected, new, millis(ttl)));
+        let script = Call::at_most_once(&lua::COMPARE_AND_SET, &[key]).with((expected, new, millis(ttl)));
         let (link, keys, deletes) = (self.link.clone(), [key.to_owned()], new.is_none());
         Box::pin(async move {
             let unsupported = if deletes { &unsupported.delete } else { &unsupported.set };
@@ -57,12 +57,12 @@ impl AtomicUpdates for Redis {
             Bound::Ceiling(ceiling) => ("INCRBY", ceiling.checked_sub(n)),
         };
         let start = start.map(|(value, ttl)| (value, or_empty(millis(ttl))));
-        let call = Call::at_most_once(&lua::COUNT, &[key], vec![]).with((command, n, or_empty(threshold), start));
+        let call = Call::at_most_once(&lua::COUNT, &[key]).with((command, n, or_empty(threshold), start));
         self.update(call, &[key], |reply| (reply.code() != 0).then(|| integer(&reply, 1)).transpose())
     }
 
     fn transfer(&self, from: &str, to: &str, amount: i64) -> Update<Option<(i64, i64)>> {
-        let call = Call::at_most_once(&lua::TRANSFER, &[from, to], vec![]).with((amount, i64::MAX - amount));
+        let call = Call::at_most_once(&lua::TRANSFER, &[from, to]).with((amount, i64::MAX - amount));
         self.update(call, &[from, to], |reply| {
             Ok(if reply.code() == 0 { None } else { Some((integer(&reply, 1)?, integer(&reply, 2)?)) })
         })
@@ -70,14 +70,13 @@ impl AtomicUpdates for Redis {
 
     fn fenced_set(&self, key: &str, value: &[u8], fence: u64, ttl: Option<Duration>) -> Update<FencedReply> {
         let keys = [key, &sibling_key(key, "fence")];
-        let call = Call::at_most_once(&lua::FENCED_SET, &keys, vec![]);
+        let call = Call::at_most_once(&lua::FENCED_SET, &keys);
         self.update(call.with((value, fence, MIN_FENCE_TTL.as_millis(), millis(ttl))), &keys, decode::fenced)
     }
 
     fn fenced_update(&self, keys: &[&str], fence: u64, script: &str, args: &[&[u8]]) -> Update<FencedReply> {
         let fence_key = sibling_key(keys[0], "fence");
-        let call =
-            Call::user_script(lua::FENCED_UPDATE.with_user_script(script), &[&[&*fence_key], keys].concat(), vec![]);
+        let call = Call::user_script(lua::FENCED_UPDATE.with_user_script(script), &[&[&*fence_key], keys].concat());
         self.update(call.with((fence, MIN_FENCE_TTL.as_millis(), args)), keys, decode::fenced)
     }
 
@@ -88,7 +87,7 @@ impl AtomicUpdates for Redis {
 
     fn fill_shadow(&self, shadow: &Shadow, size: u64, parts: Vec<Vec<u8>>) -> Update<Option<u64>> {
         let (_, size_command, add_command) = type_and_commands(shadow.kind);
-        let call = Call::at_most_once(&lua::SHADOW_FILL, &[&shadow.shadow_key], vec![]);
+        let call = Call::at_most_once(&lua::SHADOW_FILL, &[&shadow.shadow_key]);
         let call = call.with((SHADOW_TTL.as_millis(), size_command, size, add_command, parts));
         self.update(call, &[&shadow.key, &shadow.shadow_key], |reply| {
             Ok(reply.integer(1).filter(|_| reply.code() == 1).map(i64::unsigned_abs))
@@ -97,13 +96,13 @@ impl AtomicUpdates for Redis {
 
     fn swap_shadow(&self, Shadow { key, shadow_key, kind }: &Shadow, size: u64, ttl: Option<Duration>) -> Update<bool> {
         let (type_name, size_command, _) = type_and_commands(*kind);
-        let call = Call::at_most_once(&lua::SHADOW_SWAP, &[key, shadow_key, &format!("{shadow_key}:nothing")], vec![]);
+        let call = Call::at_most_once(&lua::SHADOW_SWAP, &[key, shadow_key, &format!("{shadow_key}:nothing")]);
         let call = call.with((type_name, size_command, size, or_empty(millis(ttl))));
         self.update(call, &[key, shadow_key], |reply| Ok(reply.code() == 1))
     }
 
     fn delete_shadow_in_background(&self, shadow: &Shadow) {
-        self.link.run_in_background(Arc::new(Call::command("UNLINK", &[&shadow.shadow_key], vec![])), SHADOW_TTL);
+        self.link.run_in_background(Arc::new(Call::command("UNLINK", &[&shadow.shadow_key])), SHADOW_TTL);
     }
 
     fn begin(&self, keys: Arc<[String]>, timeout: Duration) -> Update<Box<dyn TransactionConnection>> {

@@ -185,7 +185,7 @@ impl Inner {
             self.request_refresh();
         }
         let remaining = deadline.saturating_duration_since(Instant::now());
-        let info = Call::command("CLUSTER", &[], vec![b"INFO".to_vec()]);
+        let info = Call::command("CLUSTER", &[]).with("INFO");
         let pings = self.nodes().into_iter().map(|node| {
             let info = &info;
             async move {

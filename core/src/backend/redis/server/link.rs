@@ -134,7 +134,7 @@ impl Link for Server {
         let (inner, session) = (self.0.clone(), self.0.session());
         Box::pin(async move {
             inner.registration.stop();
-            let delete = Call::command("DEL", &[inner.registration.key()], Vec::new());
+            let delete = Call::command("DEL", &[inner.registration.key()]);
             let mut changes = inner.state.subscribe();
             if inner.started.load(Ordering::Relaxed) {
                 tokio::select! {

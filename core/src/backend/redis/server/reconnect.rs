@@ -263,7 +263,7 @@ impl Inner {
         let (inner, connection, generation) = (self.clone(), session.connection.clone(), session.generation);
         let mut registering = Box::pin(async move {
             let (connection, registration) = (&connection, &inner.registration);
-            let set = Call::command("SET", &[registration.key()], vec![]);
+            let set = Call::command("SET", &[registration.key()]);
             let set = set.with((&registration.text, "PX", registration::TTL.as_millis()));
             registration.maintain(&inner.address, || send_command(connection.clone(), set.by_hash())).await
         });

@@ -28,8 +28,7 @@ impl Inner {
 
     /// Waits until the server is not loading, not a replica, and its cluster is up. Returns whether that took more than one probe.
     async fn await_writes(&self, connection: &MultiplexedConnection) -> bool {
-        let (probe, started) =
-            (Call::command("DEL", &[&self.guard.probe_key()], Vec::new()).in_background(), Instant::now());
+        let (probe, started) = (Call::command("DEL", &[&self.guard.probe_key()]).in_background(), Instant::now());
         let mut late = false;
         loop {
             match self.run(&probe).await {
