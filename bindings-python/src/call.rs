@@ -77,7 +77,7 @@ fn hub(py: Python<'_>) -> PyResult<Option<Bound<'_, PyAny>>> {
     if !modules.contains(intern!(py, "greenlet"))? {
         return Ok(None);
     }
-    // SQLAlchemy imports greenlet too, so many programs get here on every call, and a lookup is much cheaper than an import.
+    // SQLAlchemy imports greenlet too, so this often runs on every call, and a lookup is much cheaper than an import.
     let name = intern!(py, "quorlock._greenlets");
     let greenlets = match modules.get_item(name) {
         Ok(module) if !module.is_none() => module,
