@@ -291,8 +291,7 @@ servers: setup-build $(TARGET)/servers/.made ## install every tested version of 
 $(TARGET)/servers/.made: tools/servers.py tools/valkey_8.sh | $(TOOLS)/.made
 	@echo "== servers of other versions into $(@D)"
 	rm -rf $(@D)
-	tools/venv.sh $(TARGET)/server-tools py-rattler==0.28.0
-	$(TARGET)/server-tools/bin/python $< $(@D)
+	$(PYTHON) $< $(@D)
 	tools/valkey_8.sh $(@D)
 	@touch $@
 
