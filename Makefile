@@ -133,11 +133,11 @@ linux: $(TOOLS)/.zig ## cross-compile the wheel, C archive and Node.js addon: ma
 	@echo "== $(TRIPLE)"
 	@! command -v rustup >/dev/null || rustup --quiet target add $(TRIPLE)
 	export PATH=$(abspath $(TOOLS))/bin:$$PATH && \
-	maturin build --quiet --release --zig --target $(TRIPLE) --compatibility $(if $(GNU),manylinux2014,musllinux_1_2) \
+	maturin build --quiet --profile $(PROFILE) --zig --target $(TRIPLE) --compatibility $(if $(GNU),manylinux2014,musllinux_1_2) \
 	  --manifest-path bindings-python/Cargo.toml --out $(PACKAGES)/python && \
-	env CARGO_BIN_EXE_cargo-zigbuild=$(abspath $(TOOLS))/bin/maturin cargo-zigbuild zigbuild --quiet --release \
+	env CARGO_BIN_EXE_cargo-zigbuild=$(abspath $(TOOLS))/bin/maturin cargo-zigbuild zigbuild --quiet --profile $(PROFILE) \
 	  --target $(TRIPLE)$(if $(GNU),.2.17) -p quorlock-node -p quorlock-c
-	bindings-c/archive.sh $(TRIPLE) $(or $(CARGO_TARGET_DIR),$(TARGET))/$(TRIPLE)/release $(PACKAGES)/c
+	bindings-c/archive.sh $(TRIPLE) $(or $(CARGO_TARGET_DIR),$(TARGET))/$(TRIPLE)/$(PROFILE) $(PACKAGES)/c
 
 .PHONY: sources
 sources: $(TOOLS)/.made ## build the source packages: sdist and crate
@@ -151,7 +151,7 @@ npm-packages:
 	cp LICENSE-MIT LICENSE-APACHE bindings-node
 	@mkdir -p $(PACKAGES)
 	cd bindings-node && npm pack --silent --ignore-scripts --pack-destination $(abspath $(PACKAGES))
-	node bindings-node/platforms.js $(PACKAGES)/quorlock-*.tgz $(PACKAGES)/npm
+	QUORLOCK_PROFILE=$(PROFILE) node bindings-node/platforms.js $(PACKAGES)/quorlock-*.tgz $(PACKAGES)/npm
 	rm $(PACKAGES)/quorlock-*.tgz
 
 .PHONY: dist

@@ -18,6 +18,7 @@ const triples = {
 /** @type {Record<string, string>} */
 const built = { linux: 'libquorlock_node.so', darwin: 'libquorlock_node.dylib', win32: 'quorlock_node.dll' }
 const target = process.env.CARGO_TARGET_DIR ?? join(__dirname, '..', 'target')
+const profile = process.env.QUORLOCK_PROFILE ?? 'release'
 
 const [tarball, folder] = /** @type {[string, string]} */ (process.argv.slice(2).map((path) => resolve(path)))
 rmSync(folder, { recursive: true, force: true })
@@ -39,9 +40,9 @@ const optionalDependencies = {}
 for (const [platform, triple] of Object.entries(triples)) {
   const [os = '', cpu, libc] = platform.split('-')
   const file = `quorlock.${platform}.node`
-  const library = [join(target, triple, 'release', /** @type {string} */ (built[os])), join(main, file)].find(existsSync)
+  const library = [join(target, triple, profile, /** @type {string} */ (built[os])), join(main, file)].find(existsSync)
   if (library === undefined) {
-    console.error(`no quorlock-${platform}: cargo build --release -p quorlock-node --target ${triple}`)
+    console.error(`no quorlock-${platform}: cargo build --profile ${profile} -p quorlock-node --target ${triple}`)
     continue
   }
   const name = `quorlock-${platform}`
