@@ -11,6 +11,7 @@
 mod cluster;
 mod events;
 mod monitor;
+mod port;
 mod process;
 mod proxy;
 mod resp;
@@ -21,11 +22,12 @@ pub mod words;
 pub use cluster::Cluster;
 pub use events::events;
 pub use monitor::{Monitor, Seen, Source};
-pub use process::{Dialogue, Process, boot_time, eventually, terminated};
+pub use port::Port;
+pub use process::{Dialogue, Process, boot_time, die_with_parent, eventually, terminated};
 pub use proxy::Proxy;
 pub use resp::{Connection, Reply};
 pub use sentinels::Sentinels;
-pub use server::{Port, Server};
+pub use server::Server;
 
 /// Milliseconds.
 pub const fn ms(count: u64) -> std::time::Duration {

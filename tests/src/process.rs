@@ -4,6 +4,7 @@ use rustix::process::{Pid, Signal, WaitId, WaitIdOptions};
 use std::io::{self, BufRead, BufReader, Lines, Write};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{LazyLock, mpsc};
 use std::time::{Duration, Instant};
 
@@ -29,9 +30,23 @@ pub fn terminated() -> tokio::sync::mpsc::Receiver<()> {
     told
 }
 
+/// Has the kernel kill this process when the thread that started it ends. Only Linux can: elsewhere, a killed test leaves its servers.
+pub fn die_with_parent() -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
+    Ok(())
+}
+
+/// Returns whether a process with this ID exists.
+pub(crate) fn exists(pid: u32) -> bool {
+    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
+    pid.is_some_and(|pid| rustix::process::test_kill_process(pid) != Err(rustix::io::Errno::SRCH))
+}
+
 /// A child process; killed when dropped, and when this process dies.
 pub struct Process {
     child: Child,
+    frozen: AtomicBool,
 }
 
 impl Process {
@@ -52,11 +67,11 @@ impl Process {
         #[allow(unsafe_code)]
         // SAFETY: the closure makes one system call, which is allowed between fork and exec.
         unsafe {
-            command.pre_exec(|| Ok(rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?));
+            command.pre_exec(die_with_parent);
         }
         let (reply, answer) = mpsc::channel();
         MAKER.send((command, reply)).expect("the thread that makes children never ends");
-        Ok(Process { child: answer.recv().expect("it answers each request")? })
+        Ok(Process { child: answer.recv().expect("it answers each request")?, frozen: AtomicBool::new(false) })
     }
 
     /// SIGSTOP; returns when the process has stopped.
@@ -64,17 +79,18 @@ impl Process {
         self.signal(Signal::STOP);
         rustix::process::waitid(WaitId::Pid(self.pid()), WaitIdOptions::STOPPED | WaitIdOptions::NOWAIT)
             .expect("wait for the stop");
+        self.frozen.store(true, Ordering::SeqCst);
     }
 
     /// SIGCONT.
     pub fn thaw(&self) {
         self.signal(Signal::CONT);
+        self.frozen.store(false, Ordering::SeqCst);
     }
 
     /// Whether it is stopped.
     pub(crate) fn frozen(&self) -> bool {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap_or_default();
-        status.contains("State:\tT")
+        self.frozen.load(Ordering::SeqCst)
     }
 
     /// SIGTERM.
@@ -164,7 +180,11 @@ impl Dialogue {
 
 /// Time since boot: the same clock in every process of the machine.
 pub fn boot_time() -> Duration {
-    let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+    #[cfg(target_os = "linux")]
+    use rustix::time::ClockId::Boottime as CLOCK;
+    #[cfg(not(target_os = "linux"))]
+    use rustix::time::ClockId::Monotonic as CLOCK;
+    let now = rustix::time::clock_gettime(CLOCK);
     Duration::new(now.tv_sec as u64, now.tv_nsec as u32)
 }
 

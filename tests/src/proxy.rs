@@ -1,7 +1,6 @@
 //! A TCP proxy that misbehaves on demand.
 
-use crate::resp;
-use crate::server::Port;
+use crate::{Port, resp};
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};

@@ -1,17 +1,16 @@
 //! A real redis-server under control.
 
-use crate::process::{Process, eventually};
+use crate::process::{self, Process, eventually};
 use crate::resp::{Connection, Reply};
-use crate::{Monitor, Proxy};
+use crate::{Monitor, Port, Proxy};
 use serde_json::Value;
 use std::collections::HashSet;
 use std::io::ErrorKind;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex, Once};
 use std::time::{Duration, Instant};
-use tokio::net::TcpSocket;
 
 /// The one in the PATH: so all tests run on any version that stands first there.
 const PROGRAM: &str = "redis-server";
@@ -34,58 +33,9 @@ static SWEPT: Once = Once::new();
 fn sweep() {
     for entry in std::fs::read_dir(std::env::temp_dir()).into_iter().flatten().flatten() {
         let name = entry.file_name();
-        let process = name.to_str().and_then(|name| name.strip_prefix(DIRECTORY)?.split('-').next());
-        if process.is_some_and(|id| !std::path::Path::new("/proc").join(id).exists()) {
+        let pid = name.to_str().and_then(|name| name.strip_prefix(DIRECTORY)?.split('-').next()?.parse().ok());
+        if pid.is_some_and(|pid| !process::exists(pid)) {
             let _ = std::fs::remove_dir_all(entry.path());
-        }
-    }
-}
-
-/// A loopback port that nobody else can take, while a server listens on it and while none does.
-///
-/// A bound socket that does not listen refuses connections, keeps the port from being chosen for outgoing ones, and,
-/// once it allows reuse, lets one other socket listen.
-pub struct Port {
-    /// Where it is.
-    pub address: SocketAddr,
-    _holder: TcpSocket,
-}
-
-impl Port {
-    /// Any that is free.
-    pub fn reserve() -> Port {
-        Port::bind(0).expect("bind to a free port")
-    }
-
-    /// One for a node of a cluster, which listens to the others 10,000 above it.
-    fn reserve_with_bus() -> (Port, Port) {
-        loop {
-            let port = Port::reserve();
-            let bus = port.address.port().checked_add(BUS).map(Port::bind);
-            if let Some(Ok(bus)) = bus {
-                return (port, bus);
-            }
-        }
-    }
-
-    fn bind(number: u16) -> std::io::Result<Port> {
-        let holder = TcpSocket::new_v4()?;
-        holder.bind((Ipv4Addr::LOCALHOST, number).into())?;
-        holder.set_reuseaddr(true)?;
-        Ok(Port { address: holder.local_addr()?, _holder: holder })
-    }
-
-    /// Listens on it. A process that is being made by another thread has a copy of our sockets until its program starts:
-    /// so a listener that was closed a moment ago may still be there.
-    pub(crate) fn listen(&self) -> TcpListener {
-        let patience = Instant::now() + PATIENCE;
-        loop {
-            match TcpListener::bind(self.address) {
-                Err(error) if error.kind() == ErrorKind::AddrInUse && Instant::now() < patience => {
-                    std::thread::sleep(Duration::from_millis(1));
-                }
-                listener => return listener.expect("listen on the reserved port"),
-            }
         }
     }
 }

@@ -46,8 +46,7 @@ impl Drop for PasswordFile {
 }
 
 fn main() {
-    rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))
-        .expect("set the signal for the parent's death");
+    quorlock_tests::die_with_parent().expect("set the signal for the parent's death");
     if let Some(store) = std::env::args().nth(1).filter(|arg| arg != "cluster") {
         let error =
             Command::new("python3").args(["-B", concat!(env!("CARGO_MANIFEST_DIR"), "/stores.py"), &store]).exec();

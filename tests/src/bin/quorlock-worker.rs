@@ -171,6 +171,7 @@ async fn crowd(client: &quorlock::Client, name: &str, rest: &[&str]) {
 #[tokio::main(flavor = "current_thread")]
 async fn names(client: &quorlock::Client, name: &str, rest: &[&str]) {
     // Who weighs this process is not to see that the kernel puts 2 MiB in the place of a page.
+    #[cfg(target_os = "linux")]
     #[allow(unsafe_code)]
     // SAFETY: it changes nothing but that.
     unsafe {

@@ -1,0 +1,88 @@
+//! Loopback ports that stay reserved while their server is down.
+
+use crate::server::{BUS, PATIENCE};
+use std::io::{self, ErrorKind};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::time::{Duration, Instant};
+
+/// A loopback port that no other test can take, whether or not a server listens on it. Without a server it refuses connections.
+pub struct Port {
+    /// Where it is.
+    pub address: SocketAddr,
+    _holder: Holder,
+}
+
+impl Port {
+    /// Any that is free.
+    pub fn reserve() -> Port {
+        Port::any().expect("bind to a free port")
+    }
+
+    /// One for a node of a cluster, which listens to the others 10,000 above it.
+    pub(crate) fn reserve_with_bus() -> (Port, Port) {
+        loop {
+            let port = Port::reserve();
+            let bus = port.address.port().checked_add(BUS).map(Port::bind);
+            if let Some(Ok(bus)) = bus {
+                return (port, bus);
+            }
+        }
+    }
+
+    /// Listens on it. A process that is being made by another thread has a copy of our sockets until its program starts:
+    /// so a listener that was closed a moment ago may still be there.
+    pub(crate) fn listen(&self) -> TcpListener {
+        let patience = Instant::now() + PATIENCE;
+        loop {
+            match TcpListener::bind(self.address) {
+                Err(error) if error.kind() == ErrorKind::AddrInUse && Instant::now() < patience => {
+                    std::thread::sleep(Duration::from_millis(1));
+                }
+                listener => return listener.expect("listen on the reserved port"),
+            }
+        }
+    }
+}
+
+#[cfg(all(target_os = "linux", not(quorlock_portable)))]
+type Holder = tokio::net::TcpSocket;
+
+/// On Linux, a bound socket that does not listen refuses connections, keeps the port from being chosen for outgoing ones, and, once it
+/// allows reuse, lets one other socket listen.
+#[cfg(all(target_os = "linux", not(quorlock_portable)))]
+impl Port {
+    fn any() -> io::Result<Port> {
+        Port::bind(0)
+    }
+
+    fn bind(number: u16) -> io::Result<Port> {
+        let holder = Holder::new_v4()?;
+        holder.bind((Ipv4Addr::LOCALHOST, number).into())?;
+        holder.set_reuseaddr(true)?;
+        Ok(Port { address: holder.local_addr()?, _holder: holder })
+    }
+}
+
+#[cfg(any(not(target_os = "linux"), quorlock_portable))]
+type Holder = std::net::UdpSocket;
+
+/// On macOS, a bound TCP socket would keep the server from binding, and would ignore connections instead of refusing them. So tests
+/// reserve a port by holding the UDP port with the same number, below the range that the system uses for outgoing connections.
+#[cfg(any(not(target_os = "linux"), quorlock_portable))]
+impl Port {
+    fn any() -> io::Result<Port> {
+        use std::hash::{BuildHasher, RandomState};
+        let random = || 12_000 + (RandomState::new().hash_one(()) % u64::from(BUS)) as u16;
+        (0..100).fold(Port::bind(random()), |port, _| port.or_else(|_| Port::bind(random())))
+    }
+
+    fn bind(number: u16) -> io::Result<Port> {
+        let address = (Ipv4Addr::LOCALHOST, number).into();
+        let holder = Holder::bind(address)?;
+        // Probing with a listener would be wrong: a process that another thread is starting could inherit it, and block the server.
+        match std::net::TcpStream::connect_timeout(&address, PATIENCE) {
+            Err(error) if error.kind() == ErrorKind::ConnectionRefused => Ok(Port { address, _holder: holder }),
+            _ => Err(ErrorKind::AddrInUse.into()),
+        }
+    }
+}
