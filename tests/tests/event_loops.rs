@@ -137,3 +137,16 @@ fn a_loss_is_told_on_the_librarys_thread_whoever_hears_of_it() {
         });
     });
 }
+
+/// On macOS, `thread::park` would crash a forked child. It would also swallow a wake-up that is meant for the caller.
+#[test]
+fn a_blocking_call_does_not_park_the_callers_thread() {
+    let server = Server::start();
+    let client = quorlock::blocking::Client::with_options(server.url(), patient(ms(2000))).unwrap();
+    let _held = client.lock("a").acquire().unwrap();
+    std::thread::current().unpark();
+    assert_eq!(client.lock("a").wait(ms(200)).acquire().unwrap_err().kind(), quorlock::ErrorKind::Busy);
+    let parked_at = std::time::Instant::now();
+    std::thread::park_timeout(ms(10_000));
+    assert!(parked_at.elapsed() < ms(10_000), "the call has consumed the wake-up");
+}

@@ -1,8 +1,7 @@
 //! Portable fallbacks for macOS, Windows and the simulation. They poll where Linux gets a notification from the kernel.
 
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::{Thread, current, park_timeout};
+use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
 #[cfg(not(quorlock_sim))]
@@ -31,29 +30,26 @@ pub(crate) fn stack_has_room() -> bool {
     false
 }
 
-/// Parks the thread that created it.
+/// Parks a thread on a condition variable. `std::thread::park` will not do: on macOS it waits on a semaphore that belongs to the thread, and
+/// that crashes a forked child if the parent has used it.
+#[derive(Default)]
 pub(crate) struct Parker {
-    thread: Thread,
-    woken: AtomicBool,
-}
-
-impl Default for Parker {
-    fn default() -> Parker {
-        Parker { thread: current(), woken: AtomicBool::new(false) }
-    }
+    woken: Mutex<bool>,
+    changed: Condvar,
 }
 
 impl Parker {
     /// Returns whether the thread was unparked. A signal does not wake it, so it returns early to let the caller check for signals.
     pub(crate) fn park(&self, timeout: Duration) -> bool {
         const SIGNAL_CHECK_INTERVAL: Duration = Duration::from_millis(50);
-        park_timeout(timeout.min(SIGNAL_CHECK_INTERVAL));
-        self.woken.swap(false, Ordering::Acquire)
+        let woken = self.woken.lock().unwrap_or_else(PoisonError::into_inner);
+        let waited = self.changed.wait_timeout_while(woken, timeout.min(SIGNAL_CHECK_INTERVAL), |woken| !*woken);
+        std::mem::take(&mut waited.unwrap_or_else(PoisonError::into_inner).0)
     }
 
     pub(crate) fn unpark(&self) {
-        self.woken.store(true, Ordering::Release);
-        self.thread.unpark();
+        *self.woken.lock().unwrap_or_else(PoisonError::into_inner) = true;
+        self.changed.notify_one();
     }
 }
 
