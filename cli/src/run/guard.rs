@@ -22,9 +22,9 @@ pub(super) const KILL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The time on a clock that all processes share and that keeps running during a suspend.
 pub(super) fn now() -> Duration {
-    #[cfg(target_os = "linux")]
+    #[cfg(all(target_os = "linux", not(quorlock_portable)))]
     const CLOCK: libc::clockid_t = libc::CLOCK_BOOTTIME;
-    #[cfg(not(target_os = "linux"))]
+    #[cfg(any(not(target_os = "linux"), quorlock_portable))]
     const CLOCK: libc::clockid_t = libc::CLOCK_MONOTONIC;
     // SAFETY: writes only to `time`.
     let time = unsafe {

@@ -31,7 +31,7 @@ impl Launcher<'_> {
         let pid = fork(|| {
             drop(opener.take());
             // SAFETY: takes only numbers. This stops at least the command itself if quorlock and its guard are killed together.
-            #[cfg(target_os = "linux")]
+            #[cfg(all(target_os = "linux", not(quorlock_portable)))]
             unsafe {
                 libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL as libc::c_ulong)
             };

@@ -19,7 +19,7 @@ pub(super) enum Tracking {
 
 /// Makes this process adopt its orphaned descendants, and returns the best tracking that the system allows.
 pub(super) fn become_subreaper() -> Tracking {
-    #[cfg(target_os = "linux")]
+    #[cfg(all(target_os = "linux", not(quorlock_portable)))]
     {
         // SAFETY: takes only numbers.
         let adopts = unsafe { libc::prctl(libc::PR_SET_CHILD_SUBREAPER, 1 as libc::c_ulong) } == 0;

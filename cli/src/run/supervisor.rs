@@ -86,7 +86,7 @@ impl<'a> Supervisor<'a> {
         // Signals that arrived meanwhile stay pending until their handler is installed.
         let signals = SignalQueue::catch(&[&TERMINATING[..], &USER_DEFINED, &JOB_CONTROL].concat())?;
         signals::unblock_all();
-        if cfg!(target_os = "linux") && tracking == Tracking::ProcessGroup {
+        if cfg!(all(target_os = "linux", not(quorlock_portable))) && tracking == Tracking::ProcessGroup {
             warn("warning: without subreapers and /proc, the lock covers only the command's process group");
         }
         Ok(Supervisor { arguments, inherited, tracking, guard, witness, signals, unrelated })

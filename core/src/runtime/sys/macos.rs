@@ -1,8 +1,9 @@
 //! macOS: the clock, the exit handler and the kill timer.
 #![allow(unsafe_code)]
 
+use std::ffi::{CStr, c_void};
 use std::io;
-use std::mem::zeroed;
+use std::mem::{transmute, zeroed};
 use std::ptr::null_mut;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -29,8 +30,17 @@ pub(crate) fn register_exit_handler(handler: &super::ExitHandler) {
 
 /// Flushes C's output streams, as `exit` is about to.
 pub(crate) fn flush_streams() {
-    // SAFETY: null means all streams.
-    unsafe { libc::fflush(null_mut()) };
+    // `fflush(NULL)` locks each stream, so it would wait for a thread that is blocked reading stdin. `exit` calls this function instead,
+    // which does not wait. It is in no header, so it is looked up at run time. (glibc's returns a value, which is ignored.)
+    const FLUSH_AT_EXIT: &CStr = if cfg!(quorlock_portable) { c"fcloseall" } else { c"_cleanup" };
+    // SAFETY: the function has no parameters, and leaves the streams open. For `fflush`, null means all streams.
+    unsafe {
+        let flush = libc::dlsym(libc::RTLD_DEFAULT, FLUSH_AT_EXIT.as_ptr());
+        match transmute::<*mut c_void, Option<extern "C" fn()>>(flush) {
+            Some(flush) => flush(),
+            None => _ = libc::fflush(null_mut()),
+        }
+    }
 }
 
 /// A timer that ends the process with SIGALRM, after restoring that signal's default action.
@@ -58,6 +68,10 @@ impl KillTimer {
 
 /// Returns the address of this thread's `errno`.
 pub(super) fn errno() -> *mut libc::c_int {
+    #[cfg(quorlock_portable)]
+    use libc::__errno_location as errno_location;
+    #[cfg(not(quorlock_portable))]
+    use libc::__error as errno_location;
     // SAFETY: the call has no preconditions.
-    unsafe { libc::__error() }
+    unsafe { errno_location() }
 }

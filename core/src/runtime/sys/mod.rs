@@ -10,14 +10,16 @@
 //! | a forked child, and a program that closes all descriptors | as on Linux | not applicable |
 //! | the caller's thread does its own I/O | no: the runtime thread does it and wakes the caller | the same |
 //! | unix sockets | yes | no |
+//!
+//! `--cfg quorlock_portable` selects the macOS code on Linux, so that `make test-portable` can run it.
 
-#[cfg(all(target_os = "linux", not(quorlock_sim)))]
+#[cfg(all(target_os = "linux", not(any(quorlock_portable, quorlock_sim))))]
 mod epoll;
-#[cfg(all(target_os = "linux", not(quorlock_sim)))]
+#[cfg(all(target_os = "linux", not(any(quorlock_portable, quorlock_sim))))]
 mod linux;
-#[cfg(target_os = "macos")]
+#[cfg(any(target_os = "macos", quorlock_portable))]
 mod macos;
-#[cfg(any(not(target_os = "linux"), quorlock_sim))]
+#[cfg(any(not(target_os = "linux"), quorlock_portable, quorlock_sim))]
 mod non_linux;
 #[cfg(any(windows, quorlock_sim))]
 mod non_unix;
@@ -30,9 +32,9 @@ mod unix;
 #[cfg(windows)]
 mod windows;
 
-#[cfg(target_os = "macos")]
+#[cfg(any(target_os = "macos", quorlock_portable))]
 pub(crate) use macos::*;
-#[cfg(any(not(target_os = "linux"), quorlock_sim))]
+#[cfg(any(not(target_os = "linux"), quorlock_portable, quorlock_sim))]
 pub(crate) use non_linux::*;
 #[cfg(any(windows, quorlock_sim))]
 pub(crate) use non_unix::*;
@@ -44,7 +46,7 @@ pub(crate) use simulated::*;
 pub(crate) use unix::*;
 #[cfg(windows)]
 pub(crate) use windows::*;
-#[cfg(all(target_os = "linux", not(quorlock_sim)))]
+#[cfg(all(target_os = "linux", not(any(quorlock_portable, quorlock_sim))))]
 pub(crate) use {epoll::*, linux::*};
 
 /// What [`register_exit_handler`] runs when the process exits normally.

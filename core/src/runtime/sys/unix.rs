@@ -17,14 +17,14 @@ pub(crate) struct WakeFlag {
 }
 
 impl WakeFlag {
-    #[cfg(target_os = "linux")]
+    #[cfg(all(target_os = "linux", not(quorlock_portable)))]
     pub(crate) fn new() -> io::Result<WakeFlag> {
         use rustix::event::{EventfdFlags, eventfd};
         let fd = Arc::new(eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?);
         Ok(WakeFlag { read: fd.clone(), write: fd })
     }
 
-    #[cfg(not(target_os = "linux"))]
+    #[cfg(any(not(target_os = "linux"), quorlock_portable))]
     pub(crate) fn new() -> io::Result<WakeFlag> {
         let (read, write) = io::pipe()?;
         rustix::io::ioctl_fionbio(&read, true)?;
