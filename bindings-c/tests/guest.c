@@ -1,9 +1,12 @@
 /* The library as a guest in a process: signals, exit, blocked callbacks, emulators and coroutines. Each case runs in a child. */
 #define _DEFAULT_SOURCE
+#define _DARWIN_C_SOURCE
 #include "testbed.h"
 #include <sys/mman.h>
+#ifdef __linux__
 #include <sys/syscall.h>
 #include <ucontext.h>
+#endif
 
 /* Memory that parent and child share. */
 static struct {
@@ -129,6 +132,7 @@ static void exit_releases_after_it_has_flushed_the_streams(void) {
     close(output[1]);
     UNTIL(20000, shared->ready);
     quorlock_client *client = patient_client(url);
+    quorlock_lease_free(take(client, "b", lock_options(60000, 20000))); /* under an emulator, the first call takes seconds */
     quorlock_lock_options options = lock_options(60000, 500);
     quorlock_lease *next;
     GIVES(BUSY, quorlock_client_acquire(client, "a", &options, &next));
@@ -145,21 +149,39 @@ static void *hold_and_end(void *unused) {
     return unused;
 }
 
-/* A thread that is blocked in a stream holds that stream's lock, which the flush must not wait for. */
-static void *hold_and_read(void *unused) {
+/* A thread that is blocked in a stream holds that stream's lock. */
+static void *read_for_ever(void *unused) {
     int never[2];
-    hold("running");
     CHECK(pipe(never) == 0);
     FILE *input = fdopen(never[0], "r");
+    flockfile(input);
     shared->ready = 1;
     fgetc(input);
     return unused;
 }
 
+static int exit_beside_a_reader(void *unused) {
+    pthread_t reader;
+    CHECK(pthread_create(&reader, NULL, read_for_ever, unused) == 0);
+    UNTIL(20000, shared->ready);
+    alarm(2);
+    return 0;
+}
+
+/* In musl and in recent versions of glibc, `exit` itself waits for that lock. Elsewhere our flush must not wait for it either. */
+static bool exit_waits_for_readers;
+
+static void *hold_and_block(void *unused) {
+    hold("running");
+    if (!exit_waits_for_readers) return read_for_ever(unused);
+    shared->ready = 1;
+    for (;;) pause();
+}
+
 static int exit_beside_threads(void *unused) {
     (void)unused;
     pthread_t ended, running;
-    CHECK(pthread_create(&running, NULL, hold_and_read, NULL) == 0);
+    CHECK(pthread_create(&running, NULL, hold_and_block, NULL) == 0);
     UNTIL(20000, shared->ready);
     CHECK(pthread_create(&ended, NULL, hold_and_end, NULL) == 0 && pthread_join(ended, NULL) == 0);
     hold("main");
@@ -167,6 +189,8 @@ static int exit_beside_threads(void *unused) {
 }
 
 static void exit_leaves_the_lease_of_a_running_thread_to_its_ttl(void) {
+    shared->ready = 0;
+    exit_waits_for_readers = child_wait(child_start(exit_beside_a_reader, NULL), 20000) == 128 + SIGALRM;
     new_server();
     CHECK(child_wait(child_start(exit_beside_threads, NULL), 20000) == 0);
     CHECK(ASK_NUMBER("cmd 0 EXISTS lock:{main} lock:{ended}") == 0 && left_to_its_ttl("running"));
@@ -251,6 +275,7 @@ static void closing_waits_for_the_log_callback(void) {
 
 /* ---- emulators ---- */
 
+#ifdef __linux__
 /* Takes the place of libc's for the library. As under qemu-user, MADV_WIPEONFORK succeeds and does nothing; with the variable at
  * "all", so does an invalid advice. */
 int madvise(void *address, size_t length, int advice) {
@@ -281,6 +306,7 @@ static void a_fork_is_detected_where_madvise_does_nothing(void) {
     CHECK(child_wait(child_start(emulate, "all"), 20000) == 0);
     CHECK(child_wait(child_start(emulate, "wipe"), 20000) == 0);
 }
+#endif
 
 /* ---- coroutines ---- */
 
@@ -298,6 +324,29 @@ static void lock_in_coroutine(void) {
     }
 }
 
+static void *run_on_this_stack(void *unused) {
+    lock_in_coroutine();
+    return unused;
+}
+
+/* musl gives a thread 128 KiB by default. 512 KiB is just enough for the library to run its tasks there. */
+static int use_small_threads(void *unused) {
+    for (size_t kib = 128; kib <= 512; kib *= 2) {
+        pthread_t thread;
+        pthread_attr_t attributes;
+        coroutines_client = patient_client(url);
+        CHECK(pthread_attr_init(&attributes) == 0 && pthread_attr_setstacksize(&attributes, kib * 1024) == 0);
+        CHECK(pthread_create(&thread, &attributes, run_on_this_stack, unused) == 0 && pthread_join(thread, NULL) == 0);
+    }
+    return 0;
+}
+
+static void a_thread_with_a_small_stack_can_lock(void) {
+    new_server();
+    CHECK(child_wait(child_start(use_small_threads, NULL), 20000) == 0);
+}
+
+#ifdef __GLIBC__ /* musl has no makecontext, and macOS has deprecated it */
 static void *run_coroutine(void *unused) {
     const size_t size = 32 * 1024, guard = 1024 * 1024;
     char *stack = mmap(NULL, guard + size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
@@ -327,6 +376,7 @@ static void a_coroutine_with_32_kib_of_stack_can_lock(void) {
     new_server();
     CHECK(child_wait(child_start(use_coroutines, NULL), 20000) == 0);
 }
+#endif
 
 static const test_case cases[] = {
     CASE(no_handler_is_installed_and_a_signal_leaves_the_lease_to_its_ttl),
@@ -337,12 +387,19 @@ static const test_case cases[] = {
     CASE(a_loss_callback_ends_the_process_without_waiting_for_releases),
     CASE(a_blocked_log_callback_stops_neither_renewals_nor_the_exit),
     CASE(closing_waits_for_the_log_callback),
+#ifdef __linux__
     CASE(a_fork_is_detected_where_madvise_does_nothing),
+#endif
+    CASE(a_thread_with_a_small_stack_can_lock),
+#ifdef __GLIBC__
     CASE(a_coroutine_with_32_kib_of_stack_can_lock),
+#endif
 };
 
 int main(int argc, char **argv) {
+#ifdef __linux__
     if ((url = getenv("EMULATED_URL"))) return fork_while_holding();
+#endif
     shared = mmap(NULL, sizeof *shared, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     CHECK(shared != MAP_FAILED);
     return RUN_CASES(argc, argv);
