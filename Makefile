@@ -33,7 +33,7 @@ SETUP := @tools/setup.sh build
 
 .PHONY: setup
 setup: ## install the Debian packages for all targets (otherwise each target installs its own)
-	$(SETUP) redis sqlite tls databases cxx libuv cmake go php valgrind doxygen arm
+	$(SETUP) redis sqlite tls databases cxx libuv cmake go php valgrind doxygen arm qemu musl debian
 
 # As a prerequisite, setup-GROUP installs one group of tools/setup.sh. It must come before the prerequisites that use it.
 setup-%:
@@ -133,9 +133,9 @@ linux: $(TOOLS)/.zig ## cross-compile the wheel, C archive and Node.js addon: ma
 	@echo "== $(TRIPLE)"
 	@! command -v rustup >/dev/null || rustup --quiet target add $(TRIPLE)
 	export PATH=$(abspath $(TOOLS))/bin:$$PATH && \
-	maturin build --quiet --profile $(PROFILE) --zig --target $(TRIPLE) --compatibility $(if $(GNU),manylinux2014,musllinux_1_2) \
+	maturin build --quiet --profile $(PROFILE) $(CARGO_FLAGS) --zig --target $(TRIPLE) --compatibility $(if $(GNU),manylinux2014,musllinux_1_2) \
 	  --manifest-path bindings-python/Cargo.toml --out $(PACKAGES)/python && \
-	env CARGO_BIN_EXE_cargo-zigbuild=$(abspath $(TOOLS))/bin/maturin cargo-zigbuild zigbuild --quiet --profile $(PROFILE) \
+	env CARGO_BIN_EXE_cargo-zigbuild=$(abspath $(TOOLS))/bin/maturin cargo-zigbuild zigbuild --quiet --profile $(PROFILE) $(CARGO_FLAGS) \
 	  --target $(TRIPLE)$(if $(GNU),.2.17) -p quorlock-node -p quorlock-c
 	bindings-c/archive.sh $(TRIPLE) $(or $(CARGO_TARGET_DIR),$(TARGET))/$(TRIPLE)/$(PROFILE) $(PACKAGES)/c
 
@@ -199,7 +199,9 @@ demo-fencing: setup-redis wheel ## count the updates lost to paused holders, wit
 LANES := "rust-fast outside-fast" "c-fast node-fast python-fast"
 BEHIND := lint
 SLOW_LANES := "python-slow node-slow outside-slow rust-slow model" "faults c-slow demo examples bench"
-SLOW_BEHIND := "sim mutants" "platforms docs git-url packages"
+SLOW_BEHIND := "sim mutants" "platforms docs git-url packages workflows"
+# These run afterwards, one at a time: an emulator or an unoptimized core would break the tests' time bounds on a busy machine.
+SLOW_LAST := "musl arm64 portable"
 
 .PHONY: test
 test: ## run the tests required for every change (at most 15 minutes) and print the counts
@@ -218,7 +220,7 @@ test-slow:
 	$(SETUP) redis sqlite tls databases cxx libuv cmake go php valgrind doxygen
 	@mkdir -p $(LOGS)
 	@$(MAKE) test-build test-install PROFILE=ci
-	@tools/parts.sh $(SLOW_LANES) -- $(SLOW_BEHIND)
+	@failed=0; tools/parts.sh $(SLOW_LANES) -- $(SLOW_BEHIND) || failed=1; tools/parts.sh $(SLOW_LAST) && exit $$failed
 
 # Builds and installs what the parts share before any of them runs, so that no test competes with a compiler. The installations
 # run beside cargo, which does not always fill both cores.
@@ -285,6 +287,34 @@ check-platforms: test-platforms ## check that the core and the bindings compile 
 .PHONY: test-platforms
 test-platforms: setup-build
 	tools/platforms.sh
+
+# The packages of `make linux`, in one directory for each platform. Optimizing the core would take minutes for each.
+MUSL := $(shell uname -m)-unknown-linux-musl
+ARM64 := aarch64-unknown-linux-gnu
+$(TARGET)/cross/%/$(PROFILE)/.made: $(CORE) $(shell git ls-files 'bindings-*' include ':!*/tests/*')
+	rm -rf $(@D)
+	$(MAKE) linux npm-packages TRIPLE=$* PACKAGES=$(@D) FREE_THREADED= CARGO_FLAGS='--config profile.ci.package.quorlock.opt-level=0'
+	@touch $@
+
+.PHONY: test-arm64 test-musl test-portable portable-build
+test-arm64: setup-redis setup-arm setup-qemu setup-debian testbed $(TARGET)/cross/$(ARM64)/$(PROFILE)/.made ## run the scenarios on the ARM64 packages under qemu-user
+	tests/platforms/linux.sh $(ARM64) $(TARGET)/cross/$(ARM64)/$(PROFILE)
+
+test-musl: setup-redis setup-musl setup-debian testbed $(TARGET)/cross/$(MUSL)/$(PROFILE)/.made ## run the scenarios on the musl (Alpine) packages
+	tests/platforms/linux.sh $(MUSL) $(TARGET)/cross/$(MUSL)/$(PROFILE)
+
+portable-build: setup-build
+	tests/platforms/portable.sh build
+
+test-portable: setup-redis setup-tls setup-databases $(TARGET)/programs/.made $(TARGET)/test-python/.$(PROFILE) portable-build ## run the tests on the code for macOS, built for Linux
+	@$(call together, tests/platforms/portable.sh bindings, tests/platforms/portable.sh rust $(THREADS) $(addprefix --skip ,$(RUST_SLOW)))
+
+.PHONY: test-workflows
+test-workflows: setup-build ## check the GitHub workflows with actionlint
+	tools/conda.sh $(TARGET)/actionlint 'actionlint ==1.7.12' shellcheck
+	for file in .github/workflows/*.yml; do \
+	  PATH=$(abspath $(TARGET))/actionlint/bin:$$PATH actionlint $$file; echo "ok $$file"; \
+	done
 
 .PHONY: servers
 servers: setup-build $(TARGET)/servers/.made ## install every tested version of Redis and Valkey into target/servers

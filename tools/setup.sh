@@ -43,6 +43,9 @@ for group in "$@"; do
     valgrind) need valgrind valgrind --version ;;
     doxygen) need doxygen doxygen --version ;;
     arm) need binutils-aarch64-linux-gnu aarch64-linux-gnu-ld.bfd --version ;;
+    qemu) need qemu-user qemu-aarch64 --version ;;
+    debian) need debian-archive-keyring test -e /usr/share/keyrings/debian-archive-keyring.gpg ;; # for tools/debian.sh on Ubuntu
+    musl) need musl test -e "/lib/ld-musl-$(uname -m).so.1" ;;
     *) echo "setup: unknown group $group" >&2 && exit 2 ;;
     esac
 done
