@@ -16,7 +16,11 @@ jobs:
     needs: version
     uses: ./.github/workflows/test-all.yml
 
-  # The wheel and Node's library for what Linux cannot link for.
+  platforms:
+    needs: version
+    uses: ./.github/workflows/platforms.yml
+
+  # The wheels and Node's library for what Linux cannot link for.
   elsewhere:
     needs: version
     strategy:
@@ -33,6 +37,14 @@ jobs:
         with: { python-version: "3.11" }
       - run: pip wheel --no-deps --wheel-dir target/packages/python ./bindings-python
       - run: cargo build --release --target ${{ matrix.triple }} -p quorlock-node
+      - uses: actions/setup-python@v6
+        with: { python-version: "3.14t" }
+      - name: Build the free-threaded wheel, and check that it leaves the GIL disabled
+        shell: bash
+        run: |
+          python -m pip wheel --no-deps --wheel-dir target/packages/python ./bindings-python
+          python -m pip install --no-index --find-links target/packages/python quorlock
+          python -W error -c "import sys, quorlock; assert not sys._is_gil_enabled()"
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.triple }}
@@ -52,13 +64,13 @@ jobs:
       - uses: actions/setup-python@v6
         with: { python-version: "3.11" }
       - uses: actions/download-artifact@v5
-        with: { path: target, merge-multiple: true }
+        with: { pattern: "{aarch64,x86_64}-*", path: target, merge-multiple: true }
       - run: make dist-all
       - uses: actions/upload-artifact@v4
         with: { name: packages, path: target/packages }
 
   publish:
-    needs: [packages, test-all]
+    needs: [packages, test-all, platforms]
     runs-on: ubuntu-latest
     environment: release
     permissions:
