@@ -145,7 +145,7 @@ impl<S: DatabaseSession> Backend for Adapter<S> {
     fn inspect(&self, keys: &Keys) -> Response<LockState> {
         self.with_snapshot(keys, |mut lock| {
             let holder = lock.holders.pop();
-            let fence = holder.as_ref().map_or(lock.last_fence, |holder| Some(holder.fence));
+            let fence = holder.as_ref().map_or(lock.last_fence, |holder| Some(holder.fence).filter(|fence| *fence > 0));
             // Without a quorum, any fingerprint will do.
             let owner = holder.map(|holder| Owner {
                 fingerprint: client(&holder.token),

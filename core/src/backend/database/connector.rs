@@ -4,6 +4,7 @@ use super::login_backoff::{AFTER_FAILURE, LOGIN_TIMEOUT, LoginBackoff, not_conne
 use super::{CALL_TIMEOUT, Database, DatabaseSession, DbResult, Driver};
 use crate::backend::subscriptions::{SubscriptionState, Subscriptions, next_generation};
 use crate::error::backend::BackendError;
+use crate::net::credentials::Login;
 use crate::net::tcp::first_success;
 use crate::runtime::events;
 use std::sync::{Arc, OnceLock};
@@ -31,7 +32,7 @@ enum State<S> {
 /// An open session, with what the connector knows about it.
 pub(super) struct Connected<S> {
     session: S,
-    username: Option<String>,
+    login: Login,
     /// Set when the connection is given up: whether a call timed out on it.
     timed_out: OnceLock<bool>,
     given_up: Notify,
@@ -117,15 +118,16 @@ impl<S: DatabaseSession> Connector<S> {
         }
     }
 
-    /// Abandons a connection on which a call was refused, if the credentials provider now returns another user. Returns whether it did.
+    /// Abandons a connection on which a call was refused, if the provider now returns other credentials. Returns whether it did.
     ///
-    /// This is for Vault, which revokes a dynamic user's privileges but leaves its sessions open.
-    pub(super) async fn give_up_if_user_changed(&self, session: &Arc<Connected<S>>) -> bool {
+    /// This is for Vault, which revokes a dynamic user's privileges but leaves its sessions open, and for ZooKeeper, whose ACLs
+    /// name a user together with its password.
+    pub(super) async fn give_up_if_login_changed(&self, session: &Arc<Connected<S>>) -> bool {
         let Some(cache) = &self.database.endpoint.credentials else { return false };
-        if let Some(used) = cache.latest().filter(|_| self.database.username() == session.username) {
+        if let Some(used) = cache.latest().filter(|_| self.database.login() == session.login) {
             let _ = cache.after_rejection(&used).await;
         }
-        let has_changed = self.database.username() != session.username;
+        let has_changed = self.database.login() != session.login;
         if has_changed {
             self.give_up(session, false);
         }
@@ -176,9 +178,8 @@ impl<S: DatabaseSession> Connector<S> {
                     continue;
                 }
             };
-            let (username, since) = (self.database.username(), Instant::now());
-            let session =
-                Arc::new(Connected { session, username, timed_out: OnceLock::new(), given_up: Notify::new() });
+            let (login, since) = (self.database.login(), Instant::now());
+            let session = Arc::new(Connected { session, login, timed_out: OnceLock::new(), given_up: Notify::new() });
             self.set(State::Connected(session.clone()));
             tokio::select! {
                 () = &mut driver => {}

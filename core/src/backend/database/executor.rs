@@ -263,7 +263,7 @@ impl<S: DatabaseSession> Executor<S> {
         });
         let result = process.timeout_at(began + call_timeout, receiver).await.and_then(Result::ok);
         match result.ok_or_else(|| BackendError::timed_out(call_timeout))? {
-            Err(refusal) if refusal.permanent && Box::pin(self.connector.give_up_if_user_changed(&used)).await => {
+            Err(refusal) if refusal.permanent && Box::pin(self.connector.give_up_if_login_changed(&used)).await => {
                 Ok(Err(BackendError::not_sent(refusal.cause)))
             }
             result => Ok(result),

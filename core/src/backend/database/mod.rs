@@ -1,6 +1,6 @@
-//! What PostgreSQL, etcd and MySQL share: connection management, and the mapping of requests to a small set of operations.
+//! What the backends other than Redis share: connection management, and the mapping of requests to a small set of operations.
 #![cfg_attr(
-    not(all(feature = "postgresql", feature = "etcd", feature = "mysql")),
+    not(all(feature = "postgresql", feature = "etcd", feature = "mysql", feature = "zookeeper")),
     allow(dead_code, unused_imports, reason = "no single database needs all of it")
 )]
 

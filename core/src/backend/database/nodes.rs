@@ -5,6 +5,7 @@ use super::{DbFuture, DbResult};
 use crate::backend::reply::Notification;
 use crate::backend::setup::Setup;
 use crate::error::backend::BackendError;
+use crate::net::credentials::Login;
 use crate::net::dns::HostResolver;
 use crate::net::endpoint::Endpoint;
 use crate::net::tcp;
@@ -34,8 +35,7 @@ pub(crate) struct Database {
     pub backoffs: Vec<LoginBackoff>,
     pub endpoint: Endpoint,
     pub setup: Setup,
-    /// What a backend keeps from one connection to the next.
-    pub backend_state: std::sync::OnceLock<Arc<dyn std::any::Any + Send + Sync>>,
+    backend_state: std::sync::OnceLock<Arc<dyn std::any::Any + Send + Sync>>,
 }
 
 impl Database {
@@ -44,15 +44,24 @@ impl Database {
         Arc::new(Database { url, resolvers, backoffs, endpoint, setup, backend_state: Default::default() })
     }
 
+    /// Returns what the backend keeps from one connection to the next.
+    pub(crate) fn state<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
+        self.backend_state
+            .get_or_init(|| Arc::new(T::default()))
+            .clone()
+            .downcast()
+            .expect("a database has one backend")
+    }
+
     /// The client's ID, with which its tokens start.
     pub(crate) fn client(&self) -> &str {
         self.setup.channel.rsplit(':').next().unwrap_or_default()
     }
 
-    /// The user that the client currently logs in as.
-    pub(crate) fn username(&self) -> Option<String> {
+    /// The user and password that the client currently logs in with.
+    pub(crate) fn login(&self) -> Login {
         let latest = self.endpoint.credentials.as_ref().and_then(|cache| cache.latest());
-        self.endpoint.login(latest.as_ref()).username
+        self.endpoint.login(latest.as_ref())
     }
 
     /// How long a caller waits for a reply.

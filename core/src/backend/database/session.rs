@@ -61,6 +61,7 @@ pub(super) fn whole_ms(time: Duration) -> Duration {
 
 pub(crate) struct HolderEntry {
     pub token: String,
+    /// 0 for a holder that uses another library.
     pub fence: u64,
     pub remaining: Duration,
     pub label: Vec<u8>,

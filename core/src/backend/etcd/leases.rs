@@ -55,8 +55,7 @@ pub(super) struct Leases {
 impl Leases {
     /// Returns the client's leases. They outlive a connection, because a release must revoke the lease of a write that got no reply.
     pub(super) fn of(database: &Database) -> Arc<Mutex<Leases>> {
-        let state = database.backend_state.get_or_init(|| Arc::new(Mutex::<Leases>::default()));
-        state.clone().downcast().expect("a database has one backend")
+        database.state()
     }
 
     /// Forgets the leases of earlier connections, unless they are in doubt. Returns the TTL to grant a lease for, if an acquire may need one.

@@ -56,7 +56,7 @@ pub(super) fn with_advice(error: BackendError, database: &Database) -> BackendEr
 }
 
 fn grants(database: &Database) -> String {
-    let user = database.username().unwrap_or_default().replace('"', "\"\"");
+    let user = database.login().username.unwrap_or_default().replace('"', "\"\"");
     format!(
         "GRANT USAGE ON SCHEMA quorlock TO \"{user}\"; GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA quorlock TO \"{user}\""
     )
