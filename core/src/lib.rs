@@ -1,4 +1,4 @@
-//! Distributed locks on Redis, Valkey, PostgreSQL, MySQL and etcd, with fencing tokens, fair FIFO waiting and automatic renewal.
+//! Distributed locks on Redis, Valkey, PostgreSQL, MySQL, etcd and ZooKeeper, with fencing tokens, fair FIFO waiting and automatic renewal.
 //!
 //! A [`Client`] connects to one deployment, or to a *quorum* of independent Redis servers, on which it runs the Redlock algorithm.
 //! Create one per process; it is thread-safe and cheap to clone.

@@ -1,4 +1,4 @@
-"""Locks on PostgreSQL, etcd and MySQL: what the scenarios do not try."""
+"""Locks on PostgreSQL, etcd, MySQL and ZooKeeper: what the scenarios do not try."""
 
 import asyncio
 import contextlib
@@ -188,7 +188,8 @@ def test_the_page_for_celery(page, start, client, bed):  # noqa: F811
 @on()
 def test_what_a_store_cannot_do_is_invalid(client, url, kind):
     calls = [lambda: client.rate_limit("a", 1, 1), lambda: client.atomic().compare_and_set("a", None, "b")]
-    calls += [lambda: quorlock.Client(url, exact_keys=True), lambda: quorlock.Client(url, confirm_replicas=1)]
+    calls += [lambda: quorlock.Client(url, confirm_replicas=1)]
+    calls += [lambda: quorlock.Client(url, exact_keys=True)] * (kind != "zookeeper")
     calls += [lambda: client.semaphore("a", 2), lambda: client.rw_lock("a")] * (kind == "mysql")
     for call in calls:
         with pytest.raises(quorlock.InvalidArgumentError, match=f"needs Redis.*, but this client uses {kind}://127"):
@@ -215,7 +216,16 @@ def test_what_a_store_cannot_do_is_invalid(client, url, kind):
         ("'u:s3cret@tcp(h:1)/db?parseTime=true'", "mysql://h:1"),
         ("https://u:s3cret@h:2379", "etcds://"),
         ("etcd://h/locks", "prefix"),
-        ("zookeeper://h", "etcd://"),
+        ("consul://h", "etcd://"),
+        ("ZooKeeper://u:s3cret@a:2181, b,[::1]:7/kafka/prod/ ", "zookeeper://a:2181, b:2181, [::1]:7"),
+        ("zk://a,b/mesos", "zookeeper://a:2181, b:2181"),
+        ("a:2181,b:2181/kafka", "zookeeper://"),
+        ("zookeeper://a:2181/kafka,b:2181/kafka", "chroot only once"),
+        ("zookeeper://a/kafka/../x", "not a valid ZooKeeper path"),
+        ("zookeeper://:s3cret@a", "needs a username"),
+        ("zookeeper://s3cret@a", "needs a password"),
+        ("zookeeper://a?sessionTimeoutMs=6000", '"sessionTimeoutMs"'),
+        ("zookeeper://a?sslmode=prefer", "zookeepers://"),
     ],
 )
 def test_urls(typed, told):
@@ -256,6 +266,9 @@ def test_fences_rise_when_the_clock_is_set_back(store, client, kind):
     client.acquire("job").release()
     if kind == "etcd":
         store.ctl("put", "lock:epoch", str(ahead))
+    elif kind == "zookeeper":
+        with store.admin() as nodes:
+            nodes.set(f"{store.CHROOT}/quorlock/fence", str(ahead))
     else:
         store.sql(f"UPDATE quorlock{'.names' * (kind == 'postgresql')} SET fence = {ahead}")
     with client.lock("job") as lease:

@@ -22,6 +22,8 @@ pub(crate) fn backends(endpoints: Vec<Endpoint>, setup: &Setup) -> Vec<Arc<dyn B
             DatabaseKind::Etcd => Adapter::<super::etcd::Etcd>::create,
             #[cfg(feature = "mysql")]
             DatabaseKind::MySql => Adapter::<super::mysql::MySql>::create,
+            #[cfg(feature = "zookeeper")]
+            DatabaseKind::ZooKeeper => Adapter::<super::zookeeper::ZooKeeper>::create,
             #[allow(unreachable_patterns, reason = "unreachable with all features")]
             _ => unreachable!("the URL of a disabled backend is refused"),
         };

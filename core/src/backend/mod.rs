@@ -25,3 +25,5 @@ pub(crate) mod subscriptions;
 pub(crate) mod token;
 pub(crate) mod value;
 pub(crate) mod vote;
+#[cfg(feature = "zookeeper")]
+mod zookeeper;

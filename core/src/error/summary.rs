@@ -16,7 +16,7 @@ const NOT_CONNECTED: [&str; 6] = [
     "no route to host",
     "network is unreachable",
 ];
-/// Fragments of the causes of a failed login on Redis, PostgreSQL, etcd and MySQL, in lower case.
+/// Fragments of the causes of a failed login on any backend, in lower case.
 const NOT_AUTHENTICATED: [&str; 4] =
     ["wrong user or password", "a password is needed", "authentication failed", "(using password: "];
 

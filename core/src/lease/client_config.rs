@@ -145,7 +145,7 @@ fn tls_configs(addresses: &[Address], settings: &ClientSettings) -> Result<Vec<O
     addresses.iter().map(config).collect()
 }
 
-/// Rejects the URLs and options that cannot be combined with PostgreSQL, MySQL or etcd.
+/// Rejects the URLs and options that cannot be combined with a backend other than Redis.
 fn check_database(addresses: &[Address], settings: &ClientSettings) -> Result<()> {
     let database = addresses.iter().find_map(|address| match &address.location {
         Location::Database(url) => Some((address, &address.location, url)),
@@ -157,7 +157,8 @@ fn check_database(addresses: &[Address], settings: &ClientSettings) -> Result<()
         return Err(Error::invalid("urls", location, reason));
     }
     if !address.uses_tls() && (settings.ca_file.is_some() || settings.client_cert.is_some()) {
-        let reason = "does not use TLS, but certificates are configured: write ?sslmode=require, or etcds://";
+        let reason =
+            "does not use TLS, but certificates are configured: write ?sslmode=require, etcds:// or zookeepers://";
         return Err(Error::invalid("url", location, reason));
     }
     if url.tls == TlsMode::VerifyFull && settings.tls_verify == Some(false) {
@@ -167,11 +168,19 @@ fn check_database(addresses: &[Address], settings: &ClientSettings) -> Result<()
     if url.kind == DatabaseKind::Etcd && settings.password.is_some() && address.username.is_none() {
         return Err(Error::invalid("password", "(not shown)", "needs a username on etcd"));
     }
-    let redis_only = [
-        ("exact_keys", settings.exact_keys),
-        ("confirm_replicas", settings.confirm_replicas > 0),
-        ("restart_guard", settings.restart_guard == Some(true)),
-    ];
+    if url.kind == DatabaseKind::ZooKeeper {
+        // A digest login needs both. A provider may return them later.
+        match (&address.username, &address.password) {
+            _ if settings.provider.is_some() => {}
+            (None, Some(_)) => return Err(Error::invalid("password", "(not shown)", "needs a username on ZooKeeper")),
+            (Some(_), None) => return Err(Error::invalid("username", "(not shown)", "needs a password on ZooKeeper")),
+            _ => {}
+        }
+    } else if settings.exact_keys {
+        return Err(unsupported(location, "exact_keys", "Redis or ZooKeeper"));
+    }
+    let redis_only =
+        [("confirm_replicas", settings.confirm_replicas > 0), ("restart_guard", settings.restart_guard == Some(true))];
     redis_only.iter().find(|(_, set)| *set).map_or(Ok(()), |(option, _)| Err(unsupported(location, option, "Redis")))
 }
 

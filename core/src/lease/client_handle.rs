@@ -96,7 +96,7 @@ impl ClientHandle {
     pub(crate) fn require_shared_locks(&self, feature: &str) -> Result<()> {
         match &self.inner.config.addresses[0].location {
             database @ Location::Database(url) if url.kind == DatabaseKind::MySql => {
-                Err(unsupported(database, feature, "Redis, PostgreSQL or etcd"))
+                Err(unsupported(database, feature, "Redis, PostgreSQL, etcd or ZooKeeper"))
             }
             _ => Ok(()),
         }

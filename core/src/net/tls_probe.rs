@@ -17,7 +17,7 @@ pub(crate) async fn speaks_tls(address: SocketAddr) -> bool {
 }
 
 /// Like [`speaks_tls`], but on an unused connection that the caller has opened, and without a timeout.
-#[cfg(feature = "etcd")]
+#[cfg(any(feature = "etcd", feature = "zookeeper"))]
 pub(crate) async fn stream_speaks_tls(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> bool {
     exchange(stream, CLIENT_HELLO).await.is_some_and(is_tls_record)
 }

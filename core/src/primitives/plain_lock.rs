@@ -57,6 +57,9 @@ impl PlainLock {
         wait: Option<Wait>,
         poll_interval: Duration,
     ) -> Result<PlainLock> {
+        if handle.settings().exact_keys {
+            handle.require_redis("a drop-in replacement")?;
+        }
         if !(1..=MAX_NAMES).contains(&names.len()) {
             let count = format_args!("{} of them", names.len());
             return Err(Error::invalid("names", count, format!("must be from 1 to {MAX_NAMES}")));

@@ -32,7 +32,7 @@ pub(crate) enum Location {
     },
     /// A Redis Cluster, by its seed nodes.
     Cluster(Vec<Address>),
-    /// PostgreSQL, etcd or MySQL.
+    /// PostgreSQL, etcd, MySQL or ZooKeeper.
     Database(Box<DatabaseUrl>),
 }
 
@@ -134,6 +134,7 @@ pub(crate) enum DatabaseKind {
     PostgreSql,
     Etcd,
     MySql,
+    ZooKeeper,
 }
 
 /// libpq's `sslmode`, from the weakest to the strongest.
@@ -150,12 +151,13 @@ pub(crate) enum TlsMode {
     VerifyFull,
 }
 
-/// A parsed PostgreSQL, etcd or MySQL URL. It counts as one server, however many nodes it has.
+/// A parsed PostgreSQL, etcd, MySQL or ZooKeeper URL. It counts as one server, however many nodes it has.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct DatabaseUrl {
     pub kind: DatabaseKind,
     /// A node has a password of its own if it came from libpq's password file.
     pub nodes: Vec<Address>,
+    /// On ZooKeeper, the chroot.
     pub database: String,
     pub tls: TlsMode,
     /// For each node, the name that its certificate must have. Empty unless `hostaddr` was given.
@@ -174,6 +176,7 @@ impl DatabaseKind {
             DatabaseKind::PostgreSql => "postgresql",
             DatabaseKind::Etcd => "etcd",
             DatabaseKind::MySql => "mysql",
+            DatabaseKind::ZooKeeper => "zookeeper",
         }
     }
 }

@@ -11,7 +11,9 @@ mod redis_url;
 #[cfg(test)]
 mod tests;
 
-#[cfg_attr(not(feature = "_stores"), allow(unused_imports))]
 pub(crate) use address::{Address, DatabaseKind, DatabaseUrl, Location, TlsMode};
+#[cfg_attr(not(feature = "_stores"), allow(unused_imports))]
+#[cfg(feature = "zookeeper")]
+pub(crate) use database::is_valid_in_znode;
 #[cfg(feature = "memory")]
 pub(crate) use redis_url::parse_memory_name;

@@ -10,7 +10,7 @@ use crate::options::ClientSettings;
 use crate::runtime::sys::UNIX_SOCKETS;
 
 const NO_SCHEME: &str =
-    "is not a URL: it must begin with redis://, rediss:// (TLS), postgresql://, mysql:// or etcd://";
+    "is not a URL: it must begin with redis://, rediss:// (TLS), postgresql://, mysql://, etcd:// or zookeeper://";
 
 impl Address {
     #[cfg(test)]
@@ -78,7 +78,7 @@ fn parse_url(text: &str, overrides: Overrides<'_>) -> Result<Address, Reason> {
         return Err("contains several URLs: pass them as a list".into());
     }
     if let Some(kind) = DatabaseKind::from_scheme(scheme) {
-        return database::parse_url(kind, rest, scheme == "etcds", overrides);
+        return database::parse_url(kind, rest, matches!(scheme, "etcds" | "zookeepers"), overrides);
     }
     match scheme {
         "redis" | "valkey" => parse_tcp(rest, false, is_sentinel),
@@ -144,7 +144,8 @@ fn scheme_hint(scheme: &str) -> &'static str {
         "tcp" => "must begin with redis:// instead of tcp://",
         "tls" | "ssl" => "must begin with rediss:// instead of tls://",
         _ => {
-            "must begin with redis://, rediss:// (TLS), valkey://, valkeys:// or unix://; or with postgresql://, etcd:// or mysql://"
+            "must begin with redis://, rediss:// (TLS), valkey://, valkeys:// or unix://; or with postgresql://, \
+             mysql://, etcd:// or zookeeper://"
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The addresses of PostgreSQL, etcd and MySQL, as their own clients write them: URLs, libpq's keyword strings and Go's DSNs.
+//! The addresses of PostgreSQL, etcd, MySQL and ZooKeeper, as their own clients write them: URLs, libpq's keyword strings and Go's DSNs.
 
 mod libpq;
 mod parameters;
@@ -18,6 +18,7 @@ impl DatabaseKind {
             "postgresql" | "postgres" | "postgis" | "pgsql" | "psql" | "pgx" | "pgx5" => Some(DatabaseKind::PostgreSql),
             "etcd" | "etcds" if !scheme.contains('+') => Some(DatabaseKind::Etcd),
             "mysql" | "mysql2" | "mariadb" | "trilogy" => Some(DatabaseKind::MySql),
+            "zookeeper" | "zookeepers" | "zk" if !scheme.contains('+') => Some(DatabaseKind::ZooKeeper),
             _ => None,
         }
     }
@@ -27,6 +28,7 @@ impl DatabaseKind {
             DatabaseKind::PostgreSql => 5432,
             DatabaseKind::Etcd => 2379,
             DatabaseKind::MySql => 3306,
+            DatabaseKind::ZooKeeper => 2181,
         }
     }
 
@@ -35,6 +37,7 @@ impl DatabaseKind {
             DatabaseKind::PostgreSql => cfg!(feature = "postgresql"),
             DatabaseKind::Etcd => cfg!(feature = "etcd"),
             DatabaseKind::MySql => cfg!(feature = "mysql"),
+            DatabaseKind::ZooKeeper => cfg!(feature = "zookeeper"),
         }
     }
 }
@@ -140,6 +143,7 @@ fn resolve(kind: DatabaseKind, mut params: Parameters, environment: Environment<
         DatabaseKind::Etcd if database.is_some() => {
             return Err("has a path, which etcd does not support: use the option prefix".into());
         }
+        DatabaseKind::ZooKeeper => database.map_or(Ok(()), check_chroot)?,
         DatabaseKind::PostgreSql | DatabaseKind::MySql
             if (username.is_none() && !params.has_provider) || database.is_none() =>
         {
@@ -185,6 +189,24 @@ fn resolve(kind: DatabaseKind, mut params: Parameters, environment: Environment<
     Ok(Address { username: owned(Parameter::User), password: owned(Parameter::Password), ..Address::new(location) })
 }
 
+/// Whether ZooKeeper allows this character in a path. It checks UTF-16 code units, and so rejects all surrogate pairs.
+pub(crate) fn is_valid_in_znode(c: char) -> bool {
+    !c.is_control() && !matches!(c, '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..)
+}
+
+/// Checks ZooKeeper's chroot, which has no slash at either end.
+fn check_chroot(chroot: &str) -> Result<(), Reason> {
+    if chroot.contains(',') {
+        return Err(
+            "has a host after its chroot: write zookeeper://a:2181,b:2181/chroot, with the chroot only once".into()
+        );
+    }
+    if chroot.split('/').any(|part| matches!(part, "" | "." | "..")) || !chroot.chars().all(is_valid_in_znode) {
+        return Err("has a chroot that is not a valid ZooKeeper path".into());
+    }
+    Ok(())
+}
+
 /// Selects the TLS mode. The default is the same as in each database's own client.
 fn tls_mode(kind: DatabaseKind, params: &Parameters) -> Result<TlsMode, Reason> {
     match (kind, params.tls()) {
@@ -194,8 +216,12 @@ fn tls_mode(kind: DatabaseKind, params: &Parameters) -> Result<TlsMode, Reason> 
         (DatabaseKind::Etcd, Some(TlsMode::Allow | TlsMode::Prefer)) => {
             Err("asks for optional TLS, which etcd does not have: write etcds:// for TLS, or etcd://".into())
         }
+        (DatabaseKind::ZooKeeper, Some(TlsMode::Allow | TlsMode::Prefer)) => {
+            Err("asks for optional TLS, which ZooKeeper does not have: write zookeepers:// for TLS, or zookeeper://"
+                .into())
+        }
         _ if !cfg!(feature = "_tls") => Ok(TlsMode::Disable),
-        (DatabaseKind::Etcd, None) => Ok(TlsMode::Disable),
+        (DatabaseKind::Etcd | DatabaseKind::ZooKeeper, None) => Ok(TlsMode::Disable),
         // MySQL's greeting says whether it has TLS, so nothing is gained by trying plain text first.
         (_, None) | (DatabaseKind::MySql, Some(TlsMode::Allow)) => Ok(TlsMode::Prefer),
         (_, Some(mode)) => Ok(mode),

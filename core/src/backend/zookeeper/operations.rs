@@ -1,0 +1,83 @@
+//! Implements [`DatabaseSession`] for ZooKeeper.
+
+use super::layout::key_of;
+use super::login::log_in;
+use super::session::Session;
+use crate::backend::database::{Attempt, Contender, Database, DatabaseSession, DbResult, Driver, Snapshot};
+use crate::backend::reply::AcquireReply;
+use std::sync::Arc;
+use std::time::Duration;
+
+impl DatabaseSession for Arc<Session> {
+    async fn connect(database: &Arc<Database>, node: usize) -> DbResult<(Self, Driver)> {
+        let (session, connection) = database.endpoint.log_in(|login| log_in(database, node, login)).await?;
+        let this = session.clone();
+        let driver = async move {
+            tokio::select! {
+                _ = connection => {}
+                () = this.delete_overdue() => {}
+                () = this.sweep_regularly() => {}
+            }
+        };
+        Ok((session, Box::pin(driver)))
+    }
+
+    async fn close(&self) {
+        self.close_session().await;
+    }
+
+    async fn acquire(&self, attempt: Attempt<'_>) -> DbResult<AcquireReply> {
+        self.admit_or_queue(&attempt).await
+    }
+
+    async fn extend(&self, holder: Contender<'_>, ttl: Duration, fence: u64) -> DbResult<bool> {
+        Ok(self.renew(&mut self.client.registry.lock(holder).await, ttl, fence).await?.is_some())
+    }
+
+    async fn release(&self, contender: Contender<'_>, delay: Duration) -> DbResult<bool> {
+        let mut own = self.client.registry.lock(contender).await;
+        if !delay.is_zero() && self.release_later(&own, delay).await? {
+            return Ok(true);
+        }
+        self.delete_nodes(&mut own).await
+    }
+
+    async fn adopt(&self, old: Contender<'_>, new_token: &str, ttl: Duration) -> DbResult<bool> {
+        self.transfer(old, &mut self.client.registry.lock(Contender { token: new_token, ..old }).await, ttl).await
+    }
+
+    async fn next_fence(&self, key: &str) -> DbResult<u64> {
+        self.mark_foreign_holder(key).await?;
+        self.issue_fence().await
+    }
+
+    async fn evict(&self, key: &str, fence: u64) -> DbResult<()> {
+        self.evict_below(key, fence).await
+    }
+
+    async fn inspect(&self, key: &str) -> DbResult<Snapshot> {
+        self.snapshot(key).await
+    }
+
+    async fn write(&self, key: &str, value: &[u8], ttl: Duration, if_held: Option<Contender<'_>>) -> DbResult<bool> {
+        self.write_value(key, value, ttl, if_held).await
+    }
+
+    async fn read(&self, key: &str) -> DbResult<Option<Vec<u8>>> {
+        self.read_value(key).await
+    }
+
+    async fn scan(&self, prefix: &str) -> DbResult<Vec<String>> {
+        self.sync();
+        let (names, _) = self.children(&self.layout.locks).await?.unwrap_or_default();
+        let mut used = Vec::new();
+        let keys = names.iter().map(|name| (key_of(name), name)).filter(|(key, _)| key.starts_with(prefix));
+        // The server deletes the node of an unused lock only once a minute.
+        let reads: Vec<_> =
+            keys.map(|(key, name)| (key, self.get(&format!("{}/{name}", self.layout.locks), false))).collect();
+        for (key, read) in reads {
+            used.extend(read.await?.filter(|(_, stat)| stat.children > 0).map(|_| key));
+        }
+        Ok(used)
+    }
+}

@@ -1,0 +1,201 @@
+//! The state of one connection, and its typed requests.
+//!
+//! A method that returns `impl DbFuture` sends its request when it is called, not when it is awaited.
+
+use super::connection::{Connection, Reply, SessionKey, malformed};
+use super::fences::Base;
+use super::layout::Layout;
+use super::listing::Listing;
+use super::protocol::{
+    ANY_VERSION, Acl, Applied, BAD_VERSION, Conflict, GET_CHILDREN, GET_DATA, MULTI, NO_NODE, NODE_EXISTS, NOT_EMPTY,
+    Reader, SYNC, Stat, Txn, Writer,
+};
+use super::record::Stored;
+use super::registry::{ABANDONED_AFTER, Own, Registry};
+use super::waiters::Waiters;
+use crate::backend::database::{Database, DbFuture, DbResult};
+use crate::error::backend::BackendError;
+use crate::runtime::clock::{Clock, Moment, SystemClock};
+use crate::runtime::sync::Locked;
+use futures_util::TryFutureExt;
+use futures_util::future::OptionFuture;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+/// What a client keeps from one connection to the next.
+#[derive(Default)]
+pub(super) struct ClientState {
+    pub registry: Registry,
+    /// The session to resume, and the ID of the connection that may close it.
+    pub session: Mutex<(SessionKey, Option<u64>)>,
+    /// For each lock that is being broken, the node of its holder from another library.
+    pub foreign_holders: Mutex<HashMap<String, String>>,
+}
+
+pub(crate) struct Session {
+    pub(super) id: u64,
+    pub(super) database: Arc<Database>,
+    pub(super) client: Arc<ClientState>,
+    pub(super) connection: Connection,
+    pub(super) layout: Layout,
+    pub(super) username: Option<String>,
+    /// For new nodes.
+    pub(super) acl: Mutex<Acl>,
+    pub(super) base: Mutex<Base>,
+    /// The leader's time of this connection's last write, and when its reply arrived.
+    pub(super) clock: Mutex<(u64, Moment)>,
+    /// The node `election`. No connection outlives an election.
+    pub(super) election: Mutex<Stat>,
+    pub(super) waiters: Arc<Mutex<Waiters>>,
+}
+
+/// Ends the connection. The next login creates the nodes again.
+pub(super) fn nodes_deleted() -> BackendError {
+    BackendError::not_sent("quorlock's nodes have been deleted")
+}
+
+impl Session {
+    /// Sends a request. The result is `None` if its node does not exist.
+    pub(super) fn request<'a, T, F: FnOnce(&mut Reader) -> Option<T> + Send>(
+        &'a self,
+        operation: i32,
+        body: Writer,
+        read: F,
+    ) -> impl DbFuture<Option<T>> + use<'a, T, F> {
+        let reply = self.connection.send(operation, body);
+        async move {
+            match reply.await? {
+                Reply { code: 0, body } => read(&mut Reader(&body))
+                    .map(Some)
+                    .ok_or_else(|| BackendError::outcome_unknown(malformed().to_string())),
+                Reply { code: NO_NODE, .. } => Ok(None),
+                Reply { code, .. } => Err(self.error(code)),
+            }
+        }
+    }
+
+    pub(super) fn get<'a>(&'a self, path: &str, watch: bool) -> impl DbFuture<Option<(Vec<u8>, Stat)>> + use<'a> {
+        self.request(GET_DATA, Writer::default().bytes(path).flag(watch), read_data)
+    }
+
+    pub(super) fn get_record<'a>(&'a self, path: &str, watch: bool) -> impl DbFuture<Option<Stored>> + use<'a> {
+        self.get(path, watch).map_ok(|node| node.map(|(data, stat)| Stored::new(&data, stat)))
+    }
+
+    pub(super) fn children<'a>(&'a self, path: &str) -> impl DbFuture<Option<(Vec<String>, Stat)>> + use<'a> {
+        self.request(GET_CHILDREN, Writer::default().bytes(path).flag(false), read_children)
+    }
+
+    /// Makes the reads that follow see everything that the leader has committed.
+    pub(super) fn sync(&self) {
+        drop(self.connection.send(SYNC, Writer::default().bytes(&self.layout.root)));
+    }
+
+    /// Reads the current contenders of a lock.
+    pub(super) fn list<'a>(&'a self, key: &str) -> impl DbFuture<Listing> + use<'a> {
+        self.sync();
+        let lock = self.layout.lock(key);
+        let children = self.children(&lock);
+        let last_writer = OptionFuture::from(self.layout.last_writer(key).map(|path| self.get_record(&path, false)));
+        async move {
+            let (children, version) = children.await?.map(|(names, stat)| (names, stat.version)).unzip();
+            let last_writer = last_writer.await.transpose()?.flatten();
+            Ok(Listing { last_writer, ..Listing::new(lock, version, &children.unwrap_or_default()) })
+        }
+    }
+
+    pub(super) fn txn(&self) -> Txn {
+        Txn::new(self.acl.locked().clone())
+    }
+
+    /// The inner error means that a node is not as the transaction expected.
+    pub(super) fn commit(&self, txn: Txn) -> impl DbFuture<Result<Applied, Conflict>> {
+        let (body, read) = txn.finish();
+        let reply = self.request(MULTI, body, read);
+        async move {
+            match reply.await?.ok_or_else(nodes_deleted)? {
+                Ok(applied) => {
+                    if applied.stat.zxid != 0 {
+                        *self.clock.locked() = (applied.stat.modified_ms, SystemClock.now());
+                    }
+                    Ok(Ok(applied))
+                }
+                Err(conflict) if [NO_NODE, BAD_VERSION, NODE_EXISTS, NOT_EMPTY].contains(&conflict.code) => {
+                    if conflict.path == self.layout.fence {
+                        self.forget_base();
+                    }
+                    Ok(Err(conflict))
+                }
+                Err(conflict) => Err(self.error(conflict.code)),
+            }
+        }
+    }
+
+    /// Awaits a transaction that creates nodes for `own`, and makes sure that they are deleted even if no reply arrives.
+    pub(super) async fn creating<T>(own: &mut Own<'_>, commit: impl DbFuture<T>) -> DbResult<T> {
+        own.keep_for(ABANDONED_AFTER);
+        let was_in_doubt = std::mem::replace(&mut own.in_doubt, true);
+        let result = commit.await;
+        own.in_doubt = was_in_doubt || result.as_ref().is_err_and(|error| error.maybe_applied);
+        result
+    }
+
+    /// Writes the node `clock`. That reads the leader's time, and proves that this server is part of a majority.
+    pub(super) fn read_clock(&self) -> impl DbFuture<Stat> {
+        let written = self.commit(self.txn().set(&self.layout.clock, "", ANY_VERSION));
+        async { written.await?.map(|applied| applied.stat).map_err(|_| nodes_deleted()) }
+    }
+
+    /// Estimates the leader's time. The estimate is early by the time that the last write's reply took.
+    pub(super) fn server_time_ms(&self) -> u64 {
+        let (time_ms, seen_at) = *self.clock.locked();
+        time_ms.saturating_add(SystemClock.now().since(seen_at).as_millis() as u64)
+    }
+
+    pub(super) fn remaining(&self, stored: &Stored) -> Duration {
+        stored.remaining(self.server_time_ms(), &self.election.locked())
+    }
+
+    /// Describes a server's error code.
+    pub(super) fn error(&self, code: i32) -> BackendError {
+        let root = &self.layout.root;
+        let refusal = match (code, &self.username) {
+            // ZooKeeper accepts any digest login, so a wrong password shows only as a missing permission.
+            (-102, Some(user)) => format!(
+                "authentication failed, or the user {user:?} lacks a permission: check the password, and the ACLs of {root}, \
+                 its parent and the nodes below it"
+            ),
+            (-102 | -124, None) => {
+                format!("a password is needed for {root} or a node below it: write zookeeper://USER:PASSWORD@host")
+            }
+            (-115 | -124, _) => "authentication failed: the server does not accept digest authentication".into(),
+            (-114, _) => {
+                format!("cannot copy the ACL of {root} or its parent: the user needs the admin permission there")
+            }
+            (-6, _) => "the server is too old: quorlock needs ZooKeeper 3.5.3 or later".into(),
+            (-108, _) => "the lock's path leads through an ephemeral node".into(),
+            (-8, _) => "the server rejects a node's path".into(),
+            (-125, _) => format!("the quota of {root} is exceeded"),
+            (-127, _) => {
+                return BackendError {
+                    code: code.to_string(),
+                    ..BackendError::not_sent("the server is throttling requests")
+                };
+            }
+            (-112, _) => return BackendError::not_sent("the session has expired"),
+            (-118, _) => return BackendError::not_sent("the session has moved to another server"),
+            (-119, _) => return BackendError::not_sent("the server is read-only"),
+            _ => return BackendError::outcome_unknown(format!("ZooKeeper error {code}")),
+        };
+        BackendError { code: code.to_string(), ..BackendError::refused(refusal) }
+    }
+}
+
+fn read_data(reply: &mut Reader) -> Option<(Vec<u8>, Stat)> {
+    Some((reply.bytes()?.to_vec(), reply.stat()?))
+}
+
+fn read_children(reply: &mut Reader) -> Option<(Vec<String>, Stat)> {
+    Some((reply.list(Reader::string)?, reply.stat()?))
+}

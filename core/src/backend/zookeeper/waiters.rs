@@ -1,0 +1,66 @@
+//! Routes watch events to this connection's waiters, and remembers what makes the next acquire of a lock cheaper.
+//!
+//! Nothing here decides who holds a lock. A write that relies on an outdated guess fails.
+
+use super::listing::Listing;
+use std::collections::HashMap;
+
+/// The usage of more locks than this is not remembered.
+const MAX_REMEMBERED: usize = 4096;
+
+/// How a lock was used when this connection last saw it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Usage {
+    /// Its node exists, and no other client was there.
+    Alone,
+    Contended,
+}
+
+struct Waiter {
+    watched: Vec<String>,
+    /// What it last read, without the holders that have left since.
+    listing: Listing,
+}
+
+#[derive(Default)]
+pub(super) struct Waiters {
+    by_token: HashMap<String, Waiter>,
+    usage: HashMap<String, Usage>,
+}
+
+impl Waiters {
+    /// Call this before the watches are set.
+    pub(super) fn watch(&mut self, token: &str, watched: Vec<String>, listing: Listing) {
+        self.by_token.insert(token.to_owned(), Waiter { watched, listing });
+    }
+
+    /// Stops notifying a waiter, and returns the lock's probable state.
+    pub(super) fn remove(&mut self, token: &str) -> Option<Listing> {
+        self.by_token.remove(token).map(|waiter| waiter.listing)
+    }
+
+    /// Returns the tokens to wake for a node that has changed.
+    pub(super) fn on_event(&mut self, path: &str, is_deleted: bool) -> Vec<String> {
+        let watching = self.by_token.iter_mut().filter(|(_, waiter)| waiter.watched.iter().any(|node| node == path));
+        let woken = watching.map(|(token, Waiter { listing, .. })| {
+            // The queue node of a waiter of ours does not count, because that may have left a holder node behind.
+            listing.entries.retain(|entry| {
+                let decisive = if entry.is_foreign() { entry.queued.first() } else { entry.holder.as_ref() };
+                !is_deleted || decisive.is_none_or(|node| node != path)
+            });
+            token.clone()
+        });
+        woken.collect()
+    }
+
+    pub(super) fn usage(&self, key: &str) -> Option<Usage> {
+        self.usage.get(key).copied()
+    }
+
+    pub(super) fn set_usage(&mut self, key: &str, usage: Usage) {
+        if self.usage.len() >= MAX_REMEMBERED {
+            self.usage.clear();
+        }
+        self.usage.insert(key.to_owned(), usage);
+    }
+}
