@@ -33,7 +33,7 @@ SETUP := @tools/setup.sh build
 
 .PHONY: setup
 setup: ## install the Debian packages for all targets (otherwise each target installs its own)
-	$(SETUP) redis sqlite tls databases cxx libuv cmake go php valgrind doxygen arm qemu musl debian
+	$(SETUP) redis sqlite tls databases curator cxx libuv cmake go php valgrind doxygen arm qemu musl debian
 
 # As a prerequisite, setup-GROUP installs one group of tools/setup.sh. It must come before the prerequisites that use it.
 setup-%:
@@ -217,7 +217,7 @@ test-all: ## run `make test`, then the slow and rarely affected tests, and print
 # What `make test-all` adds. The counts include the logs of the last `make test`.
 .PHONY: test-slow
 test-slow:
-	$(SETUP) redis sqlite tls databases cxx libuv cmake go php valgrind doxygen
+	$(SETUP) redis sqlite tls databases curator cxx libuv cmake go php valgrind doxygen
 	@mkdir -p $(LOGS)
 	@$(MAKE) test-build test-install PROFILE=ci
 	@failed=0; tools/parts.sh $(SLOW_LANES) -- $(SLOW_BEHIND) || failed=1; tools/parts.sh $(SLOW_LAST) && exit $$failed
@@ -397,7 +397,7 @@ $(TARGET)/outside/.$(PROFILE): $(DIST)/.npm tests/outside/package-lock.json
 	cd $(@D) && npm install --no-save --ignore-scripts --no-audit --no-fund --loglevel=error $(abspath $(DIST))/*.tgz
 	@touch $@
 
-OUTSIDE_SLOW := test_etcd_costs.py or test_mysql_costs.py or test_a_delayed_notification_ or test_the_functions_behave_ or test_stores_credentials.py or test_frameworks.py or test_redis_py.py or test_telemetry.py or test_cli.py or test_cli_ or test_the_page_for_celery
+OUTSIDE_SLOW := zookeeper or test_etcd_costs.py or test_mysql_costs.py or test_a_delayed_notification_ or test_the_functions_behave_ or test_stores_credentials.py or test_frameworks.py or test_redis_py.py or test_telemetry.py or test_cli.py or test_cli_ or test_the_page_for_celery
 
 .PHONY: test-outside test-outside-fast test-outside-slow
 test-outside: lint-python test-outside-fast test-outside-slow ## test the other backends, the CLI, redis-py's own lock tests, Prometheus and frameworks
@@ -408,7 +408,7 @@ test-outside-fast: $(OUTSIDE_NEEDS)
 	$(PYTEST) tests/outside -k 'not ($(OUTSIDE_SLOW))'
 	$(PYTHON) tests/store_mutants.py --check
 
-test-outside-slow: $(OUTSIDE_NEEDS) $(TARGET)/outside/.$(PROFILE)
+test-outside-slow: $(OUTSIDE_NEEDS) setup-curator $(TARGET)/outside/.$(PROFILE)
 	@$(MAKE) cli PROFILE=ci
 	$(PYTEST) tests/outside -k '$(OUTSIDE_SLOW)'
 	$(TARGET)/test-python/bin/python -B bench/on_stores.py $(if $(BEFORE),--before $(BEFORE)/env/ours-py/bin/python) 2
@@ -495,5 +495,5 @@ bench: setup-redis setup-go setup-databases $(TARGET)/programs/.made ## benchmar
 	$(if $(PEERS),,$(if $(if $(TESTS),$(findstring M1,$(TESTS))$(findstring M2,$(TESTS)),all),$(MAKE) bench-stores))
 
 .PHONY: bench-stores
-bench-stores: setup-redis setup-databases $(TARGET)/test-python/.$(PROFILE) $(TARGET)/programs/.made ## benchmark latency and handoff on PostgreSQL, etcd and MariaDB against their native locks
+bench-stores: setup-redis setup-databases $(TARGET)/test-python/.$(PROFILE) $(TARGET)/programs/.made ## benchmark latency and handoff on the backends other than Redis against their native locks
 	$(TARGET)/test-python/bin/python -B bench/on_stores.py $(if $(BEFORE),--before $(BEFORE)/env/ours-py/bin/python)

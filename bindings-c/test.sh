@@ -158,7 +158,7 @@ scenarios_on_backends() {
     # shellcheck disable=SC2046
     program conformance cluster $(grep -lx 'servers 1' tests/conformance/*.scenario | grep -vF "$not_there")
     running=
-    for store in postgresql etcd mysql; do
+    for store in postgresql etcd mysql zookeeper; do
         # shellcheck disable=SC2046
         timeout 400 "$work/conformance" $store $(sed -n "1d; /$store/s|^\([a-z_]*\).*|tests/conformance/\1.scenario|p" tests/conformance/on_stores.txt) &
         running="$running $!"

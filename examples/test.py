@@ -770,7 +770,7 @@ def readme(language: str) -> None:
 
 def first_lines_on_stores(_: str) -> None:
     """The first lock of the README, with the URL of each store."""
-    for store in ("postgresql", "etcd", "mysql"):
+    for store in ("postgresql", "etcd", "mysql", "zookeeper"):
         with Bed(store) as bed, tempfile.TemporaryDirectory() as folder:
             for language, mark in (("python", "python"), ("node", "js"), ("c", "c")):
                 block = blocks(mark)[0].replace("redis://localhost", bed.servers(1))

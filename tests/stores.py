@@ -1,6 +1,6 @@
-"""PostgreSQL, etcd and MariaDB as keepers of locks: started, looked into by their own clients, frozen and killed.
+"""PostgreSQL, etcd, MariaDB and ZooKeeper as keepers of locks: started, looked into by their own clients, frozen and killed.
 
-    python3 tests/stores.py postgresql|etcd|mysql
+    python3 tests/stores.py postgresql|etcd|mysql|zookeeper
 
 speaks the language of quorlock-testbed for the scenarios of conformance/on_stores.txt. One store stands for any number of servers, and the
 few commands of Redis by which a scenario looks at a lock are answered from its tables.
@@ -13,14 +13,18 @@ import os
 import shlex
 import shutil
 import signal
+import socket
+import string
 import subprocess
 import sys
 import tempfile
 import time
 from pathlib import Path
+from urllib.parse import quote
 
 import databases
 from databases import HOST, PASSWORD, free_port
+from znodes import Znodes, digest, encode_acl
 
 PROGRAMS = Path(__file__).resolve().parents[1] / "target/programs/usr"
 
@@ -266,7 +270,124 @@ class Etcd(Store):
         self.ctl("del", "", "--from-key")
 
 
-KINDS = {"postgresql": PostgreSQL, "etcd": Etcd, "mysql": MySQL}
+class ZooKeeper(Store):
+    """As in production: the user `app` has a chroot that nobody else can read, and no permission to write outside it.
+
+    `options` are lines of zoo.cfg. The server passes those that it does not know on as `zookeeper.NAME` properties.
+    """
+
+    CHROOT, ADMIN = "/apps/shop", ("super", "admin-password")
+    JAVA = ["java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData"]
+    PROPERTIES = ["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Dznode.container.checkIntervalMs=2000", "-Dreadonlymode.enabled=true"]
+    CLASS_PATH = os.pathsep.join(f"/usr/share/java/{name}.jar" for name in ("zookeeper", "slf4j-simple", "netty-codec", "netty-resolver"))
+
+    def __init__(self, *options, members=1):
+        super().__init__()
+        self.members, self.hosts = {}, [f"{HOST}:{free_port()}" for _ in range(members)]
+        self.port, self.url = int(self.hosts[0].split(":")[1]), self.url_of("app")
+        # Others write gigabytes to the same disk meanwhile.
+        lines = ["tickTime=2000", "initLimit=10", "syncLimit=2", "forceSync=no", "preAllocSize=1024", "maxClientCnxns=0"]
+        lines += ["admin.enableServer=false", "4lw.commands.whitelist=*", f"DigestAuthenticationProvider.superDigest={digest(*self.ADMIN)}"]
+        lines += [f"server.{n + 1}={HOST}:{free_port()}:{free_port()}" for n in range(members) if members > 1]
+        for n, host in enumerate(self.hosts):
+            (data := self.folder / str(n)).mkdir()
+            (data / "myid").write_text(str(n + 1))
+            own = [f"dataDir={data}", f"clientPortAddress={HOST}", f"clientPort={host.split(':')[1]}"]
+            (data / "zoo.cfg").write_text("\n".join([*lines, *own, *options, ""]))
+        self.start()
+        with self.admin() as nodes:
+            for path in ("/apps", self.CHROOT):
+                nodes.create(path, ["world:anyone:r"])
+            nodes.call(7, "/", encode_acl(["world:anyone:r"]), -1)
+        self.set_password(PASSWORD)
+
+    def url_of(self, user, password=PASSWORD):
+        return f"zookeeper://{user}:{password}@{','.join(self.hosts)}{self.CHROOT}"
+
+    def start(self):
+        """Starts the members that do not run, and waits until all serve."""
+        for n in set(range(len(self.hosts))) - set(self.members):
+            main = ["org.apache.zookeeper.server.quorum.QuorumPeerMain", self.folder / f"{n}/zoo.cfg"]
+            command = ["setpriv", "--pdeathsig=KILL", *self.JAVA, *self.PROPERTIES, "-cp", self.CLASS_PATH, *main]
+            with (self.folder / f"{n}/log").open("ab") as log:
+                self.members[n] = subprocess.Popen(command, stdout=log, stderr=log)
+        deadline = time.monotonic() + 120
+        while not all(self.mode(n) in ("standalone", "leader", "follower") for n in self.members):
+            if time.monotonic() > deadline or any(member.poll() is not None for member in self.members.values()):
+                raise RuntimeError(f"ZooKeeper does not start: {(self.folder / '0/log').read_text()[-2000:]}")
+            time.sleep(0.1)
+
+    def ask(self, member, word):
+        """Sends a four-letter command. A member that does not answer gives an empty reply."""
+        with contextlib.suppress(OSError), socket.create_connection(self.hosts[member].split(":"), timeout=2) as connection:
+            connection.sendall(word.encode())
+            return b"".join(iter(lambda: connection.recv(65536), b"")).decode()
+        return ""
+
+    def mode(self, member):
+        return self.ask(member, "srvr").partition("Mode: ")[2].partition("\n")[0]
+
+    def leader(self):
+        while True:
+            for n in self.members:
+                if self.mode(n) in ("standalone", "leader"):
+                    return n
+            time.sleep(0.05)
+
+    def pids(self):
+        return [member.pid for member in self.members.values()]
+
+    def kill(self, *these):
+        for member in map(self.members.pop, these or list(self.members)):
+            member.kill()
+            member.wait()
+
+    def admin(self):
+        address = self.hosts[self.leader() if len(self.hosts) > 1 else 0]
+        return contextlib.closing(Znodes(address, ":".join(self.ADMIN)))
+
+    def path(self, key):
+        return f"{self.CHROOT}/quorlock/locks/{quote(key, safe=string.punctuation.replace('%', '').replace('/', '') + ' ')}"
+
+    def left(self, key):
+        with self.admin() as nodes:
+            held = [nodes.get(f"{self.path(key)}/{name}") for name in nodes.children(self.path(key)) if name.startswith("h_")]
+        ends = [written + int(data.split()[0]) for data, written in filter(None, held)]
+        return [left for end in ends if (left := end - int(time.time() * 1000)) > 0]
+
+    def waiting(self, key):
+        with self.admin() as nodes:
+            names = nodes.children(self.path(key))
+        return sum(name.startswith("q_") and f"h_{name[2:].partition('__lock__')[0]}" not in names for name in names)
+
+    def drop(self, key):
+        with self.admin() as nodes:
+            names = nodes.children(self.path(key))
+            for token in (name[2:] for name in names if name.startswith("h_")):
+                for name in sorted(name for name in names if token in name):
+                    nodes.delete(f"{self.path(key)}/{name}")
+
+    def nodes(self, below=""):
+        with self.admin() as nodes:
+            return list(nodes.walk(self.CHROOT + below))
+
+    def wipe(self):
+        with self.admin() as nodes:
+            for path in list(nodes.walk(self.CHROOT)):
+                nodes.delete(path)
+
+    def cut(self):
+        """Does nothing: ZooKeeper checks each request against the ACL, so a new password applies to open connections too."""
+
+    def set_acl(self, *acl):
+        with self.admin() as nodes:
+            nodes.set_acl(self.CHROOT, acl)
+
+    def set_password(self, password: str) -> None:
+        self.set_acl(f"digest:{digest('app', password)}:cdrwa")
+
+
+KINDS = {"postgresql": PostgreSQL, "etcd": Etcd, "mysql": MySQL, "zookeeper": ZooKeeper}
 
 
 def answer(store, words):

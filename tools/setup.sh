@@ -34,6 +34,12 @@ for group in "$@"; do
         need libevent-2.1-7 has_library libevent-2.1
         need mariadb-server-core env PATH="$PATH:/usr/sbin" mariadbd --version # unlike mariadb-server, it has no service
         need mariadb-client-core mariadb --version
+        need default-jre-headless java -version
+        need libzookeeper-java test -e /usr/share/java/zookeeper.jar # unlike zookeeperd, it has no service
+        ;;
+    curator)
+        need default-jdk-headless javac -version
+        need libcurator-recipes-java test -e /usr/share/java/curator-recipes.jar
         ;;
     cxx) need g++ g++ --version ;;
     libuv) need libuv1-dev pkg-config --exists libuv ;;

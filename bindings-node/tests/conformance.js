@@ -347,7 +347,7 @@ function runOnStores() {
       await t.test(file, (t) => run(t, file, lent))
     }
   }
-  test('on stores', { concurrency: true }, (t) => Promise.all(['postgresql', 'etcd', 'mysql'].map((store) => t.test(store, on(store)))))
+  test('on stores', { concurrency: true }, (t) => Promise.all(['postgresql', 'etcd', 'mysql', 'zookeeper'].map((store) => t.test(store, on(store)))))
 }
 
 async function run(t, file, bed) {

@@ -407,7 +407,7 @@ def stores() -> Iterator[dict[str, Bed]]:
 
 ON_STORES = [
     pytest.param(kind, line.split()[0], marks=pytest.mark.xdist_group(kind))
-    for kind in ("postgresql", "etcd", "mysql")
+    for kind in ("postgresql", "etcd", "mysql", "zookeeper")
     for line in (FOLDER / "on_stores.txt").read_text().splitlines()[1:]
     if kind in line
 ]

@@ -110,22 +110,33 @@ class Servers:
 
 
 class Stored(Servers):
-    """The lock is in PostgreSQL, in an etcd of three, or in MariaDB."""
+    """The lock is in PostgreSQL, in MariaDB, or in an etcd or a ZooKeeper of three."""
 
     def __init__(self, kind: str) -> None:
         super().__init__(0)
         self.kind = kind
-        self.keeper = stores.Etcd(members=3) if kind == "etcd" else stores.KINDS[kind]()
+        self.has_leader = kind in ("etcd", "zookeeper")
+        options = ["tickTime=500"] if kind == "zookeeper" else []
+        self.keeper = stores.KINDS[kind](*options, members=3) if self.has_leader else stores.KINDS[kind]()
         self.lock = [self.keeper.url]
 
     def crash(self) -> None:
-        """Of etcd the leader, which stays away until the next time."""
-        if self.kind == "etcd":
+        """Of etcd and ZooKeeper the leader, which stays away until the next time."""
+        if self.has_leader:
             self.keeper.start()
             self.keeper.kill(self.keeper.leader())
         else:
             self.keeper.kill()
             self.keeper.start()
+
+    def freeze_leader(self) -> None:
+        """Freezes ZooKeeper's leader until the others have elected a new one."""
+        self.keeper.start()
+        old = self.keeper.leader()
+        stores.freeze(self.keeper.members[old].pid)
+        while not any(self.keeper.mode(member) == "leader" for member in self.keeper.members if member != old):
+            time.sleep(0.1)
+        self.keeper.thaw()
 
     def left(self, key: str) -> list[str]:
         """The key, if somebody still holds it when all have ended, and etcd has let their leases run out."""

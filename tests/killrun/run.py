@@ -3,7 +3,7 @@
     run.py FOLDER [--seconds 60] [--seed N]      FOLDER is where run.sh has installed the packages and built the workers
     run.py FOLDER --servers 3 [...]              on a quorum, whose servers are stopped, too, one at a time
     run.py FOLDER --cluster [...]                on a cluster, whose slots move and whose primaries are replaced
-    run.py FOLDER --store etcd [...]             on postgresql, etcd or mysql, which crashes, too
+    run.py FOLDER --store etcd [...]             on postgresql, etcd, mysql or zookeeper, which crashes, too
     run.py FOLDER --sabotage                     a short one with a saboteur: the checks must see each thing it does
 
 Its records are kept in FOLDER/record: what workers told, the lock's servers by MONITOR, the store's journal.
@@ -16,7 +16,7 @@ import sys
 import time
 from collections import Counter
 from collections.abc import Callable
-from itertools import count, dropwhile, pairwise
+from itertools import count, cycle, dropwhile, pairwise
 from pathlib import Path
 
 import judge
@@ -34,7 +34,7 @@ take longer than the usual 50 ms to answer."""
 LONGEST_FREE = 1.5
 LONGEST_PAUSE = 15.0
 """Between two grants on a cluster: a primary that dies is replaced within some seconds, and then its holders come first."""
-EVERY = {"kill": 0.9, "stop": 1.6, "cut": 1.6, "freeze": 4.0, "move": 3.0, "fail over": 8.0, "crash": 15.0, "store crash": 10.0, "cut all": 8.0}
+EVERY = {"kill": 0.9, "stop": 1.6, "cut": 1.6, "freeze": 4.0, "move": 3.0, "fail over": 8.0, "crash": 15.0, "store crash": 10.0, "leader": 12.0, "cut all": 8.0}
 """Mean time between faults, in seconds. Only servers of a quorum freeze, and only those of a cluster are replaced."""
 GRANTS, GRANTS_OF_EACH, KILLS = 300, 20, 50
 """At least, in 60 s."""
@@ -144,7 +144,7 @@ class Run:
         elif self.servers.count > 1:
             faults["freeze"] = freeze
         # There each waiter that dies holds up the queue for 5 s: hardly anybody would get the lock.
-        rarer = {"kill": 4, "stop": 4} if getattr(self.servers, "kind", "") == "etcd" else {}
+        rarer = {"kill": 4, "stop": 4} if getattr(self.servers, "has_leader", False) else {}
         for name, action in faults.items():
             when = 0.0
             while (when := when + EVERY[name] * rarer.get(name, 1) * self._random.uniform(0.5, 1.5)) < seconds:
@@ -165,6 +165,13 @@ class Run:
             store.keeper.cut()
             self.cuts += 1
 
+        def freeze() -> None:
+            store.freeze_leader()
+            self.faults["frozen leaders"] += 1
+
+        if store.kind == "zookeeper":
+            in_turn = cycle([freeze, crash])
+            return {"leader": lambda: next(in_turn)()}
         return {"store crash": crash} if store.kind == "etcd" else {"store crash": crash, "cut all": cut}
 
     def _of_cluster(self, cluster: Cluster) -> dict[str, Callable[[], None]]:
@@ -377,7 +384,7 @@ def main() -> None:
     parser.add_argument("folder", type=Path)
     parser.add_argument("--servers", type=int, default=1)
     parser.add_argument("--cluster", action="store_true")
-    parser.add_argument("--store", choices=["postgresql", "etcd", "mysql"])
+    parser.add_argument("--store", choices=["postgresql", "etcd", "mysql", "zookeeper"])
     parser.add_argument("--seconds", type=float, default=60)
     parser.add_argument("--seed", type=int, default=random.randrange(2**31))
     parser.add_argument("--sabotage", action="store_true")

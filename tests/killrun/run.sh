@@ -21,4 +21,5 @@ fi
 "$python" -B "$here/run.py" "$out"
 "$python" -B "$here/run.py" "$out" --servers 3 --seconds 30
 for store in postgresql etcd mysql; do "$python" -B "$here/run.py" "$out" --store $store --seconds 20; done
+"$python" -B "$here/run.py" "$out" --store zookeeper --seconds 40
 exec "$python" -B "$here/run.py" "$out" --cluster --seconds 30

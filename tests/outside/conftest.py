@@ -48,7 +48,7 @@ def start(url, tmp_path):
         program.kill()
 
 
-# For PostgreSQL, etcd and MySQL.
+# For the backends other than Redis.
 
 
 @pytest.fixture(scope="session")

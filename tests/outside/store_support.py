@@ -1,4 +1,4 @@
-"""What the tests of PostgreSQL, etcd and MySQL share. Their fixtures are in conftest.py."""
+"""What the tests of the backends other than Redis share. Their fixtures are in conftest.py."""
 
 import os
 

@@ -240,7 +240,7 @@ def with_certificate(own_store, kind, folder, name):
     return own_store(*options[kind])
 
 
-@on()
+@on("postgresql", "etcd", "mysql")
 def test_required_tls(kind, store, own_store, connect, certificates):
     secure, ca = with_certificate(own_store, kind, certificates, "local"), certificates / "ca"
     identity = {"client_cert": certificates / "local", "client_key": certificates / "local.key"}

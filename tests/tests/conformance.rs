@@ -232,6 +232,11 @@ fn stored_in_mysql() {
     run_on_a_store("mysql");
 }
 
+#[test]
+fn stored_in_zookeeper() {
+    run_on_a_store("zookeeper");
+}
+
 fn run(name: &str, testbed: &[&str]) {
     run_all([name], testbed);
 }

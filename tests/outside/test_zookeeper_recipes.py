@@ -1,0 +1,146 @@
+"""With exact_keys, quorlock and the lock recipes of Kazoo and Curator exclude each other."""
+
+import os
+import time
+
+import pytest
+import quorlock
+from bed import ROOT
+from databases import PASSWORD
+from kazoo.client import KazooClient
+from programs import eventually
+from store_support import on
+from test_stores_logins import is_refused
+
+pytestmark = on("zookeeper")
+
+PATH = "/locks/nightly report"
+
+
+@pytest.fixture
+def url(store):
+    return store.url
+
+
+@pytest.fixture
+def kazoo(store, stack):
+    def kazoo():
+        client = KazooClient(store.hosts[0] + store.CHROOT, auth_data=[("digest", f"app:{PASSWORD}")], timeout=30)
+        client.start(60)
+        stack.callback(client.close)
+        stack.callback(client.stop)
+        return client.Lock(PATH, "legacy-7")
+
+    return kazoo
+
+
+@pytest.fixture
+def client(connect):
+    return connect(exact_keys=True)
+
+
+def test_kazoo_and_quorlock_share_one_queue(client, kazoo, pool):
+    first, third = kazoo(), kazoo()
+    assert first.acquire() and client.try_acquire(PATH) is None
+    info = client.inspect(PATH)
+    assert (info.held, info.holder.label, info.fence, info.waiters) == (True, "legacy-7", None, 0)
+    second = pool.submit(client.acquire, PATH.strip("/"), label="new")
+    eventually(lambda: len(first.contenders()) == 2)
+    waiting = pool.submit(third.acquire)
+    eventually(lambda: first.contenders() == ["legacy-7", "new", "legacy-7"])
+    assert client.inspect(PATH).waiters == 2
+    first.release()
+    with second.result() as lease:
+        lease.extend()
+        assert not first.acquire(blocking=False) and not waiting.done()
+    assert waiting.result() and client.try_acquire(PATH) is None
+    third.release()
+    assert client.acquire(PATH, wait=0).release() and first.acquire(blocking=False)
+
+
+def test_no_overlap_with_kazoo(connect, kazoo, pool):
+    inside, order = [], []
+
+    def work(name, lock):
+        for _ in range(40):
+            with lock:
+                inside.append(name)
+                time.sleep(0.001)
+                assert inside == [name]
+                order.append(inside.pop())
+
+    locks = [kazoo() for _ in range(3)] + [connect(exact_keys=True).lock(PATH) for _ in range(3)]
+    list(pool.map(work, range(6), locks))
+    assert len(order) == 240
+
+
+def test_kazoo_follows_an_expired_lease_and_a_crashed_holder(client, kazoo, start):
+    lease = client.acquire(PATH, ttl=8, renew=False)
+    with kazoo():
+        assert not lease.held
+    code = f"import os, quorlock; lease = quorlock.Client(os.environ['QUORLOCK_URL'], exact_keys=True, ttl=4).acquire({PATH!r}); print('held'); input()"
+    holder = start("python", "-c", code)
+    holder.says("held")
+    holder.process.kill()
+    assert kazoo().acquire(timeout=60)
+
+
+def test_a_lease_ends_before_kazoo_gets_its_lock(connect, proxied, bed, kazoo):
+    lease = connect(proxied, exact_keys=True, ttl=8).acquire(PATH)
+    bed.ask("proxy-set", 0, "refuse")
+    with kazoo():
+        assert not lease.held
+
+
+def test_a_ttl_that_the_session_cannot_cover_is_refused(connect):
+    is_refused(connect(exact_keys=True, ttl=60), "raise the server's maxSessionTimeout")
+    with connect(exact_keys=True, ttl=10).lock(PATH) as lease:
+        with pytest.raises(quorlock.UnavailableError, match="set the client's ttl or max_ttl"):
+            lease.extend(25)
+        assert lease.remaining < 10
+    assert connect(exact_keys=True, ttl=10, max_ttl=25).acquire(PATH, ttl=25).release()
+
+
+def test_a_transfer_keeps_kazoo_waiting(connect, client, kazoo, pool):
+    lease, lock = client.acquire(PATH), kazoo()
+    waiter = pool.submit(lock.acquire)
+    eventually(lambda: client.inspect(PATH).waiters == 1)
+    with connect(exact_keys=True).adopt(lease.export()) as adopted:
+        client.close()
+        assert adopted.extend() > 0 and not kazoo().acquire(blocking=False) and not waiter.done()
+    assert waiter.result()
+
+
+def test_a_break_removes_only_kazoos_holder(client, kazoo, pool):
+    holder, successor = kazoo(), kazoo()
+    holder.acquire()
+    waiter = pool.submit(successor.acquire)
+    eventually(lambda: client.inspect(PATH).waiters == 1)
+    client.break_lock(PATH)
+    assert waiter.result() and client.try_acquire(PATH) is None
+
+
+def test_curator_and_quorlock_share_one_queue(client, store, start, pool):
+    jars = ["zookeeper", "curator-client", "curator-framework", "curator-recipes", "guava", "slf4j-nop"]
+    class_path = os.pathsep.join(f"/usr/share/java/{jar}.jar" for jar in jars)
+    source = ROOT / "tests/outside/CuratorLock.java"
+    curator = start(*store.JAVA, "-cp", class_path, source, store.hosts[0] + store.CHROOT, f"app:{PASSWORD}", PATH)
+
+    def ask(command, reply):
+        curator.out = ""
+        curator.type(f"{command}\n")
+        curator.says(reply)
+
+    with client.lock(PATH):
+        ask("try", "busy")
+        ask("acquire", "waiting")
+        eventually(lambda: client.inspect(PATH).waiters == 1)
+        behind = pool.submit(client.acquire, PATH)
+        eventually(lambda: client.inspect(PATH).waiters == 2)
+        assert "held" not in curator.out
+    curator.says("held")
+    assert client.try_acquire(PATH) is None and not behind.done()
+    ask("release", "released")
+    with behind.result():
+        ask("try", "busy")
+    ask("try", "held")
