@@ -18,12 +18,13 @@ from harness.aims import verdict
 from proxy import HOST, with_latency
 from round_trips import SERVERS, Server
 
-NATIVE = {"PostgreSQL": "pg_advisory_lock", "etcd": "concurrency.Mutex", "MariaDB": "GET_LOCK"}
+NATIVE = {"PostgreSQL": "pg_advisory_lock", "etcd": "concurrency.Mutex", "MariaDB": "GET_LOCK", "ZooKeeper": "kazoo.Lock"}
 SERVER_OPTIONS = {
     "Redis": [],
     "PostgreSQL": ["--fsync=on", "--synchronous_commit=on"],
     "etcd": ["--unsafe-no-fsync=false"],
     "MariaDB": ["--innodb-flush-method=fsync", "--innodb-flush-log-at-trx-commit=1"],
+    "ZooKeeper": ["forceSync=yes"],
 }
 OURS, BEFORE = "quorlock", "quorlock before"
 FIGURES = ("pair", "handoff")
@@ -61,7 +62,8 @@ def measure(servers: dict[str, Server], options: argparse.Namespace, delayed: bo
         for backend, server in servers.items():
             port = stack.enter_context(with_latency(server.port)) if delayed else server.port
             url = server.url.replace(f"{HOST}:{server.port}", f"{HOST}:{port}")
-            if options.before:
+            # Earlier versions have no ZooKeeper backend.
+            if options.before and backend != "ZooKeeper":
                 # -E keeps PYTHONPATH from replacing the earlier package.
                 workers[backend, BEFORE] = stack.enter_context(worker([options.before, "-E"], OURS, url, *sizes))
             for lock in (OURS, NATIVE[backend]) if backend in NATIVE else (OURS,):
@@ -100,13 +102,15 @@ def main() -> None:
     parser.add_argument("pairs", nargs="?", type=int, default=200, help="pairs per round (200)")
     parser.add_argument("--rounds", type=int, default=5, help="rounds (5)")
     parser.add_argument("--before", metavar="PYTHON", help="the Python of an environment with an earlier quorlock, to measure in the same run")
+    parser.add_argument("--only", choices=NATIVE, help="measure only this backend, beside Redis")
     options = parser.parse_args()
     if min(options.pairs, options.rounds) < 1:
         parser.error("pairs and --rounds must be at least 1")
     if options.before and not shutil.which(options.before):
         parser.error(f"--before: {options.before} is not an executable")
     with contextlib.ExitStack() as stack:
-        servers = {name: stack.enter_context(contextlib.closing(SERVERS[name.lower()](*flags))) for name, flags in SERVER_OPTIONS.items()}
+        names = ["Redis", options.only] if options.only else SERVER_OPTIONS
+        servers = {name: stack.enter_context(contextlib.closing(SERVERS[name.lower()](*SERVER_OPTIONS[name]))) for name in names}
         for delayed in (False, True):
             print_table(measure(servers, options, delayed), delayed)
 

@@ -1,9 +1,9 @@
 """Count the sequential round trips of an uncontended acquire and release (a pair) on each backend.
 
-    PYTHONPATH=FOLDER python3 bench/round_trips.py [--trace] [--json] [redis] [postgresql] [mariadb] [etcd]
+    PYTHONPATH=FOLDER python3 bench/round_trips.py [--trace] [--json] [redis] [postgresql] [mariadb] [etcd] [zookeeper]
 
-It measures the quorlock package that this Python imports, and starts its own servers (all four by default). It needs only the standard
-library, PostgreSQL, and the etcd and MariaDB that `make testbed` unpacks into target/programs. `--trace` prints the requests of
+It measures the quorlock package that this Python imports, and starts its own servers (all by default). It needs only the standard
+library, PostgreSQL, ZooKeeper, and the etcd and MariaDB that `make testbed` unpacks into target/programs. `--trace` prints the requests of
 each round trip to stderr.
 
 A proxy holds back all replies until every thread of the client and the server sleeps, and then delivers them together. Each delivery is one
@@ -28,8 +28,8 @@ from databases import free_port
 from proxy import HOST, Proxy
 
 # The round trips that each protocol needs before the first request. Redis and etcd run without a password. PostgreSQL: the TLS request that
-# the server declines, the startup message, and two for SCRAM. MariaDB: the greeting and the authentication.
-LOGIN = {"redis": 0, "postgresql": 4, "mariadb": 2, "etcd": 0}
+# the server declines, the startup message, and two for SCRAM. MariaDB: the greeting and the authentication. ZooKeeper: the handshake.
+LOGIN = {"redis": 0, "postgresql": 4, "mariadb": 2, "etcd": 0, "zookeeper": 1}
 RUNS, PAIRS = 3, 5
 IDLE_POLLS = 3
 TIMEOUT = 120
@@ -67,8 +67,14 @@ class Redis:
         self.process.wait()
 
 
-Server = Redis | stores.PostgreSQL | stores.MySQL | stores.Etcd
-SERVERS: dict[str, Callable[..., Server]] = {"redis": Redis, "postgresql": stores.PostgreSQL, "mariadb": stores.MySQL, "etcd": stores.Etcd}
+Server = Redis | stores.PostgreSQL | stores.MySQL | stores.Etcd | stores.ZooKeeper
+SERVERS: dict[str, Callable[..., Server]] = {
+    "redis": Redis,
+    "postgresql": stores.PostgreSQL,
+    "mariadb": stores.MySQL,
+    "etcd": stores.Etcd,
+    "zookeeper": stores.ZooKeeper,
+}
 
 
 class TracingProxy(Proxy):

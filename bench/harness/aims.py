@@ -25,6 +25,7 @@ AIMS = {
     "PostgreSQL": (("handoff", "handoff", AT_MOST, 3),),
     "MariaDB": (("handoff", "handoff", AT_MOST, 3),),
     "etcd": (("pair", "pair", AT_MOST, 1), ("handoff", "handoff", AT_MOST, 1)),
+    "ZooKeeper": (("pair", "pair", AT_MOST, 1), ("handoff", "handoff", AT_MOST, 1)),
 }
 
 

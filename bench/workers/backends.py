@@ -68,7 +68,22 @@ def mutex(url: str) -> Acquire:
     return acquire
 
 
-LOCKS = {"quorlock": ours, "pg_advisory_lock": advisory, "GET_LOCK": get_lock, "concurrency.Mutex": mutex}
+def kazoo_lock(url: str) -> Acquire:
+    from kazoo.client import KazooClient
+
+    parts = urlsplit(url)
+    client = KazooClient(f"{parts.hostname}:{parts.port}{parts.path}", auth_data=[("digest", f"{parts.username}:{parts.password}")])
+    client.start()
+    lock = client.Lock("/job")
+
+    def acquire() -> Callable[[], object]:
+        lock.acquire()
+        return lambda: lock.release()
+
+    return acquire
+
+
+LOCKS = {"quorlock": ours, "pg_advisory_lock": advisory, "GET_LOCK": get_lock, "concurrency.Mutex": mutex, "kazoo.Lock": kazoo_lock}
 
 
 def pairs(acquire: Acquire, count: int) -> Iterator[float]:
