@@ -1,7 +1,7 @@
 /// <reference types="node" />
 
 /**
- * Distributed locks with fencing tokens, fair waiting and automatic renewal, on Redis, Valkey, PostgreSQL, MySQL or etcd. All
+ * Distributed locks with fencing tokens, fair waiting and automatic renewal, on Redis, Valkey, PostgreSQL, MySQL, etcd or ZooKeeper. All
  * durations are milliseconds.
  * @module quorlock
  */

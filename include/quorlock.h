@@ -1,6 +1,6 @@
 /**
  * @file
- * quorlock: distributed locks with fencing tokens, on Redis, Valkey, PostgreSQL, MySQL or etcd.
+ * quorlock: distributed locks with fencing tokens, on Redis, Valkey, PostgreSQL, MySQL, etcd or ZooKeeper.
  *
  * - A function that can fail returns a quorlock_status, and QUORLOCK_OK is 0. The quorlock_last_error
  *   functions describe the last failure on the calling thread. If your calls move between threads, as in

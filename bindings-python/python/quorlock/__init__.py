@@ -1,6 +1,6 @@
 """Distributed locks with fencing tokens, fair waiting and automatic renewal.
 
-Locks are stored in Redis, Valkey, PostgreSQL, MySQL or etcd. Acquiring one returns a lease, which is renewed in the
+Locks are stored in Redis, Valkey, PostgreSQL, MySQL, etcd or ZooKeeper. Acquiring one returns a lease, which is renewed in the
 background until you release it:
 
     client = quorlock.Client("redis://localhost")
