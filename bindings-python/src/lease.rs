@@ -128,12 +128,14 @@ impl Lease {
         let (ticket, reply) = queue.watch(future.unbind());
         let notify = move |reason: LostReason| reply.send(Box::new(move |py| reason.name().into_py_any(py)));
         bridge::notify_on_lost(&self.core, Box::new(notify));
-        *self.watch.lock().unwrap_or_else(PoisonError::into_inner) = Some(ticket);
+        let _previous = self.watch.lock().unwrap_or_else(PoisonError::into_inner).replace(ticket);
     }
 
     /// Ends `watch`: its future is not settled any more.
     fn unwatch(&self) {
-        if let Some(ticket) = self.watch.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        // Cancelling frees the future, which may run Python code, so the mutex must be unlocked first.
+        let ticket = self.watch.lock().unwrap_or_else(PoisonError::into_inner).take();
+        if let Some(ticket) = ticket {
             ticket.cancel();
             self.core.on_lost(None);
         }

@@ -6,6 +6,9 @@
 //!
 //! The core's threads never attach to the interpreter, because one could still be attached when the interpreter is finalized. Their results
 //! and events wait in a queue until a Python thread fetches them.
+//!
+//! The module needs no GIL: every class is frozen, and keeps its mutable state in atomics or mutexes. Never call Python or drop a Python
+//! object while holding such a mutex. The garbage collector may pause the thread there, and would wait forever for one that wants the mutex.
 
 mod atomic;
 mod call;

@@ -77,7 +77,7 @@ class AsyncLock(BaseLock["asyncio.Task[Any] | None", "AsyncLease"], _habits.Asyn
         block = _blocks.Block(1)
         lease = await acquire_lease(self._native, self._reentrant)
         lease._begin_block(block)
-        self._entered(asyncio.current_task(), lease)
+        self._entered(block, asyncio.current_task(), lease)
         return await lease.__aenter__()
 
     async def __aexit__(

@@ -1,5 +1,6 @@
 """What the blocking and the asyncio half share: all that neither blocks nor awaits."""
 
+import sys
 from collections.abc import Iterable
 from datetime import timedelta
 from os import PathLike
@@ -7,7 +8,7 @@ from types import EllipsisType
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, NoReturn, Protocol, Self, TypeAlias, TypeVar
 
 from . import _events, _from_redis, _habits, _quorlock
-from ._blocks import Block
+from ._blocks import Block, _blocks
 from ._credentials import CredentialsFunction, Provider
 from ._errors import InvalidArgumentError, excerpt
 from ._info import Histogram, ServerStats, Stats
@@ -239,29 +240,33 @@ class BaseLock(Named[_quorlock.Lock], Generic[Owner, L]):
         if reentrant is not False:
             check_reentrant(reentrant)
         self._native = native
-        self._leases: dict[Owner, list[L]] = {}
+        # By block number. Threads change it only by single operations, which are atomic with or without the GIL.
+        self._leases: dict[int, tuple[Owner, L]] = {}
         self._reentrant = reentrant
 
     if not TYPE_CHECKING:
         __getattr__ = _habits.missing_lock_attribute
 
-    def _entered(self, owner: Owner, lease: L) -> None:
-        leases = self._leases.setdefault(owner, [])
+    def _entered(self, block: Block, owner: Owner, lease: L) -> None:
         # Python looks for Ctrl-C at calls only: from here to the block it cannot strike.
-        leases += [lease]
+        self._leases[block.number] = owner, lease
 
     def _left(self, owner: Owner) -> L:
-        entered = self._leases
-        if not entered:
-            raise RuntimeError(f"{self!r} was not entered")
-        if owner not in entered:
-            # A generator's block may be closed by another than the one that ran it.
-            owner = next(reversed(entered))
-        leases = entered[owner]
-        lease = leases.pop()
-        if not leases:
-            del entered[owner]
-        return lease
+        """Remove and return the lease of the block that ends. Call it directly from `__exit__` or `__aexit__`."""
+        try:
+            place = id(sys._getframe(2))
+        except ValueError:  # The caller is not Python code, for example atexit.
+            place = 0
+        # A `with` statement is identified by its frame, because any thread may resume or finalize a generator.
+        for reference in reversed(_blocks.get(place, ())):
+            if (block := reference()) is not None and (entry := self._leases.pop(block.number, None)) is not None:
+                return entry[1]
+        # A helper such as ExitStack enters and exits in different frames. Take the owner's newest lease, or else anybody's.
+        while entries := self._leases.copy():
+            number = next((number for number in reversed(entries) if entries[number][0] == owner), next(reversed(entries)))
+            if (entry := self._leases.pop(number, None)) is not None:
+                return entry[1]
+        raise RuntimeError(f"{self!r} was not entered")
 
 
 SEMAPHORE = """A semaphore, from `Client.semaphore`. Threads and tasks can share it.

@@ -42,8 +42,8 @@ def wait(lock: HasName, start: Callable[[list[int]], Call[T]]) -> T:
         task = owner()
         if task is None or task.done() or task is asyncio.current_task() or not lease.held:
             continue
-        if lease._block is not None:
-            blocks.append(lease._block.number)
+        if (block := lease._block) is not None:
+            blocks.append(block.number)
             stuck.update(lease.names)
         elif name in lease.names:
             # Another thread may release a lease that has no block, so this is not certain to be a deadlock.

@@ -13,7 +13,12 @@ _blocks: dict[int, list["weakref.ref[Block]"]] = {}
 """By the id of the frame. It is the frame's own for as long as a block is there. Nothing runs when one is freed, as that
 could swallow a Ctrl-C: those that are gone are dropped when a new one comes."""
 _numbers = itertools.count(1)
-_WITH = opcode.opmap.get("BEFORE_WITH")
+# How a `with` statement calls `__enter__`, as bytecode that ends with the running instruction. Python 3.14 replaced BEFORE_WITH.
+_WITH = (
+    bytes([opcode.opmap["BEFORE_WITH"]])
+    if "BEFORE_WITH" in opcode.opmap
+    else bytes([opcode.opmap["LOAD_SPECIAL"], 0, opcode.opmap["CALL"]])
+)
 
 
 class Block:
@@ -26,7 +31,7 @@ class Block:
         self._place = id(frame)
         # That of a `with` statement outlives its block. Kept here it would make a circle with its lease, which stayed held after a Ctrl-C
         # that strikes before `__exit__` has begun. Any other may end first, and leave its id to the next.
-        self.frame = None if frame.f_code.co_code[frame.f_lasti] == _WITH else frame
+        self.frame = None if frame.f_code.co_code.endswith(_WITH, 0, frame.f_lasti + 1) else frame
         self.number = next(_numbers)
 
     def begin(self) -> None:

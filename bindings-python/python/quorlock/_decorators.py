@@ -3,12 +3,14 @@
 import contextlib
 import functools
 import inspect
+import threading
 import weakref
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any
 
 from ._errors import InvalidArgumentError, excerpt
+from ._thread_context import inherited
 
 if TYPE_CHECKING:
     from ._async_lock import AsyncLease
@@ -16,10 +18,10 @@ if TYPE_CHECKING:
 
 wraps = functools.wraps
 
-# The lease of the innermost decorated function or job.
-_of_function: "ContextVar[Lease | AsyncLease | None]" = ContextVar("quorlock lease", default=None)
+# The lease of the innermost decorated function or job. Each entry of both variables has the id of the thread that made it.
+_of_function: "ContextVar[tuple[Lease | AsyncLease, int] | None]" = ContextVar("quorlock lease", default=None)
 # The leases of `with` blocks, outermost first. An entry counts only while its lease has a block.
-_leases: "ContextVar[tuple[weakref.ref[Lease | AsyncLease], ...]]" = ContextVar("quorlock leases", default=())
+_leases: "ContextVar[tuple[tuple[weakref.ref[Lease | AsyncLease], int], ...]]" = ContextVar("quorlock leases", default=())
 
 
 def current_lease() -> "Lease | AsyncLease":
@@ -28,15 +30,23 @@ def current_lease() -> "Lease | AsyncLease":
     Use it to get the fencing token, `current_lease().fence`. A `with` block inside a decorated function does not change
     the result, so the function never writes with the token of another lock. Use `with … as lease` there.
 
+    Child tasks and `asyncio.to_thread` calls inherit the current lease. New threads do not, even on free-threaded Python.
+
     Raises:
         LookupError: The caller is not inside any of them.
     """
-    of_function = _of_function.get()
+    thread = threading.get_ident()
+    # A pool's thread serves unrelated callers, which must not get the lease under which it happened to be started.
+    start = inherited()
+    made = _of_function.get()
+    of_function = None if made is None or (made[1] != thread and made is start.get(_of_function)) else made[0]
     # A task that a decorated function started may outlive it, and enter blocks of its own.
     if of_function is not None and of_function._block is not None:
         return of_function
     for entry in reversed(_leases.get()):
-        if (lease := entry()) is not None and lease._block is not None:
+        if entry[1] != thread and any(entry is other for other in start.get(_leases, ())):
+            continue
+        if (lease := entry[0]()) is not None and lease._block is not None:
             return lease
     if of_function is not None:
         return of_function
@@ -50,16 +60,16 @@ def enter_block(lease: "Lease | AsyncLease") -> None:
     """
     entries = []
     for entry in _leases.get():
-        other = entry()
+        other = entry[0]()
         if other is not None and other._block is not None:
             entries.append(entry)
-    _leases.set((*entries, weakref.ref(lease)))
+    _leases.set((*entries, (weakref.ref(lease), threading.get_ident())))
 
 
 @contextlib.contextmanager
 def under(lease: "Lease | AsyncLease") -> Iterator[None]:
     """Makes it the current lease of a block."""
-    token = _of_function.set(lease)
+    token = _of_function.set((lease, threading.get_ident()))
     try:
         yield
     finally:

@@ -2,10 +2,12 @@
 be a real one although `threading` is patched.
 
 Neither is imported here: a program that has not done so has no such greenlets. `Call.wait` asks `hub` only if there is the
-package `greenlet`, on which both are built.
+package `greenlet`, on which both are built. Another thread may be in the middle of importing any of them, so a module
+in `sys.modules` may still lack its attributes.
 """
 
 import contextlib
+import contextvars
 import importlib
 import importlib.util
 import os
@@ -118,12 +120,13 @@ _hubs: weakref.WeakKeyDictionary[Any, Hub] = weakref.WeakKeyDictionary()
 def hub() -> Hub | None:
     """Where the caller's greenlet waits; None if its thread has no others that could run meanwhile."""
     _relay.begin()  # the patching may have come since the client was made
-    getcurrent = sys.modules["greenlet"].getcurrent
-    gevent = sys.modules.get("gevent._hub_local")
-    if gevent is not None and (found := gevent.get_hub_if_exists()) is not None:
+    if (getcurrent := getattr(sys.modules.get("greenlet"), "getcurrent", None)) is None:
+        return None
+    get_hub = getattr(sys.modules.get("gevent._hub_local"), "get_hub_if_exists", None)
+    if get_hub is not None and (found := get_hub()) is not None:
         return _known(found, Gevent) if getcurrent() is not found else None
-    eventlet = sys.modules.get("eventlet.hubs")
-    if eventlet is not None and (found := getattr(eventlet._threadlocal, "hub", None)) is not None:
+    eventlet = getattr(sys.modules.get("eventlet.hubs"), "_threadlocal", None)
+    if eventlet is not None and (found := getattr(eventlet, "hub", None)) is not None:
         return _known(found, Eventlet) if getcurrent() is not found.greenlet else None
     return None
 
@@ -146,8 +149,8 @@ if sys.platform != "win32":
 
 def current() -> int:
     """Names the caller: its greenlet, or else its thread."""
-    greenlet = sys.modules.get("greenlet")
-    return id(greenlet.getcurrent()) if greenlet is not None else threading.get_ident()
+    getcurrent = getattr(sys.modules.get("greenlet"), "getcurrent", None)
+    return id(getcurrent()) if getcurrent is not None else threading.get_ident()
 
 
 class _Thread(threading.Thread):
@@ -175,7 +178,8 @@ def _start_thread(work: Callable[[], object], name: str) -> Callable[[float], ob
 
     if isinstance(_thread.start_new_thread, types.BuiltinFunctionType):
         thread = _Thread(target=work, name=name, daemon=True)
-        thread.start()
+        # On free-threaded Python, the thread would otherwise keep the caller's context variables, such as a request id.
+        contextvars.Context().run(thread.start)
         return thread.join
     # `_thread` once more, as Python made it.
     spec = importlib.util.find_spec("_thread")

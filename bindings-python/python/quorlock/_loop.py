@@ -63,8 +63,10 @@ def _new_queue(loop: asyncio.AbstractEventLoop) -> Queue:
 
 def _new_woken_queue(loop: asyncio.AbstractEventLoop) -> Queue:
     woken = _events.woken
-    for key in [key for key, (other, _) in woken.items() if other.is_closed()]:
-        del woken[key]
+    # Other threads' loops may do this concurrently.
+    for key, (other, _) in woken.copy().items():
+        if other.is_closed():
+            woken.pop(key, None)
     key = next(_keys)
     queue = Queue(_events.start(), key)
     woken[key] = loop, queue

@@ -1,7 +1,8 @@
 """Who owns a reentrant lease: the thread, greenlet, task and executor call that acquired it.
 
-The leases are kept in a context variable. Child tasks inherit a copy of it, so each entry also records its owner. A
-thread pool that gives each call its own context, as FastAPI's does, therefore never enters an earlier call's lease.
+The leases are kept in a context variable. Child tasks inherit a copy of it, and so do new threads on free-threaded
+Python, so each entry also records its owner. A thread pool that gives each call its own context, as FastAPI's does,
+therefore never enters an earlier call's lease.
 ThreadPoolExecutor keeps one context per thread, so its calls are told apart by their work item.
 """
 
@@ -53,13 +54,13 @@ def _executor_call() -> object:
 def _caller() -> "list[weakref.ref[object]]":
     parts: list[object] = [_local.__dict__.setdefault("thread", _Thread()), _executor_call()]
     # The main greenlet is the thread itself, also before greenlet is imported.
-    if (greenlet := sys.modules.get("greenlet")) is not None and greenlet.getcurrent().parent is not None:
-        parts.append(greenlet.getcurrent())
+    if (getcurrent := getattr(sys.modules.get("greenlet"), "getcurrent", None)) is not None and getcurrent().parent is not None:
+        parts.append(getcurrent())
     if asyncio._get_running_loop() is not None:
         parts.append(asyncio.current_task())
-    if (trio := sys.modules.get("trio.lowlevel")) is not None:
+    if (trio_task := getattr(sys.modules.get("trio.lowlevel"), "current_task", None)) is not None:
         with contextlib.suppress(RuntimeError):
-            parts.append(trio.current_task())
+            parts.append(trio_task())
     return [weakref.ref(part) for part in parts if part is not None]
 
 

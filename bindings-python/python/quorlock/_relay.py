@@ -21,13 +21,15 @@ def begin() -> None:
     global _begun
     if _begun:
         return
-    monkey, patcher = sys.modules.get("gevent.monkey"), sys.modules.get("eventlet.patcher")
-    if monkey is not None and monkey.is_module_patched("threading") and _in_main_thread():
+    # Another thread may still be importing these modules.
+    gevent_patched = getattr(sys.modules.get("gevent.monkey"), "is_module_patched", None)
+    eventlet_patched = getattr(sys.modules.get("eventlet.patcher"), "is_monkey_patched", None)
+    if gevent_patched is not None and gevent_patched("threading") and _in_main_thread():
         gevent = sys.modules["gevent"]
         # Not counted among what the loop runs for, or a program that waits for its end would wait for ever.
         gevent.spawn_raw(_serve, lambda: gevent.sleep(_EVERY, ref=False))
         _begun = True
-    elif patcher is not None and patcher.is_monkey_patched("thread") and _in_main_thread():
+    elif eventlet_patched is not None and eventlet_patched("thread") and _in_main_thread():
         eventlet = sys.modules["eventlet"]
         eventlet.spawn_n(_serve, lambda: eventlet.sleep(_EVERY))
         _begun = True

@@ -76,7 +76,7 @@ class Lock(BaseLock[int, "Lease"]):
         lease = acquire_lease(self._native, self._reentrant)
         lease._begin_block(block)
         enter_block(lease)
-        self._entered(owner, lease)
+        self._entered(block, owner, lease)
         return lease
 
     def __exit__(
