@@ -38,6 +38,7 @@ if (native.firstLoad()) {
   // The core releases after all listeners. This one only tells it that the process ends, and not just a worker thread.
   const end = () => isMainThread && native.beginExit()
   process.prependOnceListener('exit', Object.assign(end, { listening })) // it listens until it is collected
+  if (isMainThread && 'bun' in process.versions) native.releaseAtQuickExit()
   // Node's own handlers only end the process, so releaseOnSignal() may replace them. This installs nothing.
   for (const signal of isMainThread ? ['SIGINT', 'SIGTERM'] : []) native.noteDefaultHandler(constants.signals[signal])
 }

@@ -22,6 +22,7 @@ mod option_names;
 mod options;
 mod plain;
 mod port;
+mod quick_exit;
 mod rate_limit;
 mod replacement;
 mod run_once;
