@@ -85,6 +85,17 @@ $(DIST)/.wheel: $(TOOLS)/.made $(CORE) $(shell git ls-files bindings-python ':!b
 	$(TOOLS)/bin/maturin build --quiet --profile $(PROFILE) --manifest-path bindings-python/Cargo.toml --out $(DIST)
 	@touch $@
 
+# Free-threaded Python has no stable ABI, so it needs its own wheel. Only pyo3 and the binding are compiled again for it.
+FREE_THREADED_BUILD := env PYO3_CONFIG_FILE=$(abspath bindings-python/pyo3-free-threaded.txt) $(TOOLS)/bin/maturin build -i python3.14t
+
+.PHONY: wheel-free-threaded
+wheel-free-threaded: $(DIST)/free-threaded/.wheel ## build the wheel for Python 3.14t into target/dist/PROFILE/free-threaded
+$(DIST)/free-threaded/.wheel: $(TOOLS)/.made $(CORE) $(shell git ls-files bindings-python ':!bindings-python/tests')
+	@echo "== free-threaded wheel ($(PROFILE))"
+	rm -rf $(@D)
+	$(FREE_THREADED_BUILD) --quiet --profile $(PROFILE) --manifest-path bindings-python/Cargo.toml --out $(@D)
+	@touch $@
+
 .PHONY: npm
 npm: $(DIST)/.npm ## build the npm tarball into target/dist/PROFILE
 $(DIST)/.npm: $(CORE) $(shell git ls-files bindings-node ':!bindings-node/tests')
@@ -119,6 +130,8 @@ PACKAGES := $(TARGET)/packages
 TRIPLE ?= $(shell rustc -vV | sed -n 's/^host: //p')
 LINUX := x86_64-unknown-linux-gnu aarch64-unknown-linux-gnu x86_64-unknown-linux-musl aarch64-unknown-linux-musl
 GNU = $(findstring gnu,$(TRIPLE))
+# Set it to nothing, and `make linux` leaves out the wheel for Python 3.14t.
+FREE_THREADED ?= 1
 
 # zig links for every Linux, and has their C libraries. This is the cargo-zigbuild that maturin has inside.
 $(TOOLS)/.zig: $(TOOLS)/.made
@@ -138,6 +151,9 @@ linux: $(TOOLS)/.zig ## cross-compile the wheel, C archive and Node.js addon: ma
 	env CARGO_BIN_EXE_cargo-zigbuild=$(abspath $(TOOLS))/bin/maturin cargo-zigbuild zigbuild --quiet --profile $(PROFILE) $(CARGO_FLAGS) \
 	  --target $(TRIPLE)$(if $(GNU),.2.17) -p quorlock-node -p quorlock-c
 	bindings-c/archive.sh $(TRIPLE) $(or $(CARGO_TARGET_DIR),$(TARGET))/$(TRIPLE)/$(PROFILE) $(PACKAGES)/c
+	$(if $(FREE_THREADED),PATH=$(abspath $(TOOLS))/bin:$$PATH $(FREE_THREADED_BUILD) --quiet --profile $(PROFILE) $(CARGO_FLAGS) \
+	  --zig --target $(TRIPLE) --compatibility $(if $(GNU),manylinux2014,musllinux_1_2) \
+	  --manifest-path bindings-python/Cargo.toml --out $(PACKAGES)/python)
 
 .PHONY: sources
 sources: $(TOOLS)/.made ## build the source packages: sdist and crate
@@ -196,9 +212,10 @@ demo-fencing: setup-redis wheel ## count the updates lost to paused holders, wit
 
 # tools/parts.sh runs the lanes concurrently, and the parts of a lane in order. The BEHIND lanes have idle priority, for parts without
 # deadlines. c, examples, demo, faults and bench must share a lane, because they replace or install the C library in target/ci.
+# free-threaded belongs there too, because it replaces the Python module that the demo builds.
 LANES := "rust-fast outside-fast" "c-fast node-fast python-fast"
 BEHIND := lint
-SLOW_LANES := "python-slow node-slow outside-slow rust-slow model" "faults c-slow demo examples bench"
+SLOW_LANES := "python-slow node-slow outside-slow rust-slow model runtimes" "faults c-slow demo examples bench free-threaded"
 SLOW_BEHIND := "sim mutants" "platforms docs git-url packages workflows"
 # These run afterwards, one at a time: an emulator or an unoptimized core would break the tests' time bounds on a busy machine.
 SLOW_LAST := "musl arm64 portable"
@@ -391,6 +408,13 @@ test-python-fast: setup-redis setup-tls $(TARGET)/test-python/.$(PROFILE) testbe
 
 test-python-slow: setup-redis setup-tls setup-databases $(TARGET)/test-python/.$(PROFILE) testbed
 	$(PYTEST) bindings-python/tests -k '$(PYTHON_SLOW)'
+
+.PHONY: test-free-threaded test-runtimes
+test-free-threaded: setup-redis setup-tls wheel-free-threaded testbed ## run the Python tests on Python 3.14t, without the GIL
+	tests/platforms/free_threaded.sh $(DIST)/free-threaded/*.whl
+
+test-runtimes: setup-redis setup-tls wheel npm testbed ## run the scenarios and exit tests on Python 3.14, Node.js 24, Bun and Deno
+	DIST=$(DIST) tests/platforms/runtimes.sh
 
 $(TARGET)/outside/.$(PROFILE): $(DIST)/.npm tests/outside/package-lock.json
 	@rm -rf $(@D) && mkdir -p $(@D) && cp tests/outside/package*.json $(@D)

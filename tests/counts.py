@@ -3,12 +3,15 @@ import pathlib
 import re
 import sys
 
-# How each runner says it: cargo, pytest, node --test, `ok NAME` lines of shell and C programs, demo, kill run, limiter and sharing.
+# How each runner says it: cargo, pytest, node --test, bun test, deno test, `ok NAME` lines of shell and C programs, demo, kill run, limiter and sharing.
 PATTERNS = [
     (r"^test result: \w+\. (\d+) passed; (\d+) failed", None),
     (r"^(?:(\d+) failed, )?(\d+) passed.* in [\d.]+", "swap"),
     (r"^(?:#|ℹ) pass (\d+)", None),
     (r"^(?:#|ℹ) fail (\d+)", "fail"),
+    (r"^ (\d+) pass$", None),
+    (r"^ (\d+) fail$", "fail"),
+    (r"^(?:ok|FAILED) \| (\d+) passed \| (\d+) failed", None),
     (r"^ok (?!\d)", "one"),
     (r"^demo: (?:OK|UNFENCED):", "one"),
     (r"^(?:demo|killrun|limiter|sharing|sim): (FAILED)", "fails"),

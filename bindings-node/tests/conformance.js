@@ -329,12 +329,12 @@ const onACluster = files.filter((file) => linesOf(file).includes('servers 1') &&
 
 function runAll() {
   test('there are scenarios', () => assert.ok(files.length > onACluster.length))
-  for (const file of files) test(file, (t) => run(t, file, new Testbed()))
+  for (const file of files) test(file, () => run(file, new Testbed()))
 }
 
 function runOnACluster() {
   test('there are scenarios', () => assert.ok(onACluster.length > 0))
-  for (const file of onACluster) test(`${file} on a cluster`, (t) => run(t, file, new Testbed('cluster')))
+  for (const file of onACluster) test(`${file} on a cluster`, () => run(file, new Testbed('cluster')))
 }
 
 function runOnStores() {
@@ -344,22 +344,24 @@ function runOnStores() {
     const lent = { answer: (line) => bed.answer(line), ask: (line) => bed.ask(line), end() {} }
     for (const line of linesOf('on_stores.txt').slice(1).filter((line) => line.includes(store))) {
       const file = `${line.split(' ')[0]}.scenario`
-      await t.test(file, (t) => run(t, file, lent))
+      await t.test(file, () => run(file, lent))
     }
   }
   test('on stores', { concurrency: true }, (t) => Promise.all(['postgresql', 'etcd', 'mysql', 'zookeeper'].map((store) => t.test(store, on(store)))))
 }
 
-async function run(t, file, bed) {
+async function run(file, bed) {
   const scenario = new Scenario(bed)
-  t.after(() => scenario.end())
-  for (const [i, line] of linesOf(file).entries()) {
-    if (line.trim() === '' || line.startsWith('#')) continue
-    try {
-      await scenario.line(line)
-    } catch (error) {
-      throw new Error(`${file}:${i + 1}: ${line}: ${error.message}`, { cause: error })
+  try {
+    for (const [i, line] of linesOf(file).entries()) {
+      if (line.trim() === '' || line.startsWith('#')) continue
+      await scenario.line(line).catch((error) => {
+        throw new Error(`${file}:${i + 1}: ${line}: ${error.message}`, { cause: error })
+      })
     }
+  } finally {
+    // Deno's node:test does not run `t.after` at the end of each test.
+    await scenario.end()
   }
 }
 

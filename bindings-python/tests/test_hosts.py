@@ -524,9 +524,14 @@ held = client.acquire("b", wait=5)
 ''') == 0
 application("held.release(); client.close()")
 application("")
-import _xxsubinterpreters as interpreters
-other = interpreters.create(isolated=False)
-interpreters.run_string(other, f"import quorlock\\nclient = quorlock.Client({sys.argv[1]!r})\\nclient.ping(1)\\nclient.close()")
+if sys.version_info >= (3, 13):
+    import _interpreters as interpreters
+    other = interpreters.create("legacy")
+else:
+    import _xxsubinterpreters as interpreters
+    other = interpreters.create(isolated=False)
+failure = interpreters.run_string(other, f"import quorlock\\nclient = quorlock.Client({sys.argv[1]!r})\\nclient.ping(1)\\nclient.close()")
+assert failure is None, failure
 interpreters.destroy(other)
 print("done")
 """
