@@ -5,6 +5,7 @@ const { constants } = require('node:os')
 const { setInterval } = require('node:timers')
 const { isMainThread } = require('node:worker_threads')
 const { QuorlockError } = require('./error.js')
+const { releaseAfterExitListeners } = require('./exit_on_windows.js')
 const native = require('./native.js')
 const { emitWarning } = require('./warnings.js')
 
@@ -39,6 +40,7 @@ if (native.firstLoad()) {
   const end = () => isMainThread && native.beginExit()
   process.prependOnceListener('exit', Object.assign(end, { listening })) // it listens until it is collected
   if (isMainThread && 'bun' in process.versions) native.releaseAtQuickExit()
+  if (isMainThread && process.platform === 'win32') releaseAfterExitListeners()
   // Node's own handlers only end the process, so releaseOnSignal() may replace them. This installs nothing.
   for (const signal of isMainThread ? ['SIGINT', 'SIGTERM'] : []) native.noteDefaultHandler(constants.signals[signal])
 }

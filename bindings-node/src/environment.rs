@@ -93,6 +93,12 @@ pub fn begin_exit() {
     EXITING.store(true, Ordering::Release);
 }
 
+/// Does what the core does at `exit`, which Node on Windows does not run.
+#[napi(catch_unwind)]
+pub fn release_at_exit() {
+    bridge::at_end();
+}
+
 /// Whether the process is exiting.
 pub fn exiting() -> bool {
     EXITING.load(Ordering::Acquire)

@@ -42,7 +42,7 @@ pub(crate) async fn first_success<T, F: Future<Output = Result<T, BackendError>>
 
 async fn connect_to(address: SocketAddr) -> Result<TcpStream, BackendError> {
     let connect = async {
-        let stream = TcpStream::connect(address).await?;
+        let stream = sys::connect_tcp(address).await?;
         configure(&stream)?;
         Ok(stream)
     };

@@ -5,7 +5,7 @@
 //! | | macOS | Windows |
 //! |---|---|---|
 //! | a lease that expires during a suspend is lost on resume | yes, reported within a second | the same |
-//! | a normal exit releases | yes, but before globals older than the first client are destroyed | not on C's `exit` or `process.exit` |
+//! | a normal exit releases | yes, but before globals older than the first client are destroyed | yes, unless a program with the DLL has a static C runtime |
 //! | `release_on_signal` | yes, with SIGALRM as the kill timer | no effect: the program's own handlers cannot be detected |
 //! | a forked child, and a program that closes all descriptors | as on Linux | not applicable |
 //! | the caller's thread does its own I/O | no: the runtime thread does it and wakes the caller | the same |
@@ -55,4 +55,10 @@ pub(crate) struct ExitHandler {
     /// Returns whether the library's threads are running, in which case it cannot be unloaded.
     #[allow(dead_code, reason = "only needed with glibc")]
     pub in_use: fn() -> bool,
+}
+
+/// Opens a TCP connection. Only Windows needs an option before it connects.
+#[cfg(not(windows))]
+pub(crate) async fn connect_tcp(address: std::net::SocketAddr) -> std::io::Result<tokio::net::TcpStream> {
+    tokio::net::TcpStream::connect(address).await
 }

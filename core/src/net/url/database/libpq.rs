@@ -121,12 +121,20 @@ fn default_host() -> &'static str {
     }
 }
 
+/// Returns the path at which libpq looks for one of the user's files.
+fn user_file(unix_name: &str, windows_name: &str, env: Environment<'_>) -> Option<String> {
+    Some(match cfg!(windows) {
+        true => format!(r"{}\postgresql\{windows_name}", env("APPDATA")?),
+        false => format!("{}/{unix_name}", env("HOME")?),
+    })
+}
+
 /// Reads the section `name` from the user's service file, or else from the system's.
 fn service(name: &str, env: Environment<'_>) -> Result<Parameters, Reason> {
-    let user_file = env("PGSERVICEFILE").or_else(|| Some(env("HOME")? + "/.pg_service.conf"));
+    let own_file = env("PGSERVICEFILE").or_else(|| user_file(".pg_service.conf", ".pg_service.conf", env));
     let system_file = env("PGSYSCONFDIR").unwrap_or_else(|| "/etc/postgresql-common".to_owned()) + "/pg_service.conf";
     let heading = format!("[{name}]");
-    for text in user_file.into_iter().chain([system_file]).flat_map(std::fs::read_to_string) {
+    for text in own_file.into_iter().chain([system_file]).flat_map(std::fs::read_to_string) {
         let mut lines = text.lines().map(str::trim).skip_while(|line| *line != heading);
         if lines.next().is_some() {
             let section = lines.take_while(|line| !line.starts_with('[')).filter(|line| !line.starts_with('#'));
@@ -144,7 +152,8 @@ fn service(name: &str, env: Environment<'_>) -> Result<Parameters, Reason> {
 
 /// Returns the password of the first matching line `host:port:database:user:password` in the password file.
 pub(super) fn stored_password(params: &Parameters, host: &str, port: u16, env: Environment<'_>) -> Option<String> {
-    let file = params.get(Parameter::PasswordFile).map(str::to_owned).or_else(|| Some(env("HOME")? + "/.pgpass"))?;
+    let file =
+        params.get(Parameter::PasswordFile).map(str::to_owned).or_else(|| user_file(".pgpass", "pgpass.conf", env))?;
     let host = if host == default_host() { "localhost" } else { host.trim_matches(['[', ']']) };
     let wanted = [host, &port.to_string(), params.get(Parameter::Database)?, params.get(Parameter::User)?];
     let text = std::fs::read_to_string(file).ok()?;
