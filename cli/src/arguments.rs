@@ -21,7 +21,7 @@ const RUN: &str = "Examples:
 
 The lock is held until the command and its background processes have exited. The command gets QUORLOCK_NAME,
 QUORLOCK_FENCE (the fencing token) and the signals sent to quorlock. If the lease cannot be renewed, the command
-and its descendants get SIGTERM, and SIGKILL before the lease expires.
+and its descendants get SIGTERM, and SIGKILL before the lease expires. On Windows they are terminated without notice.
 
 Exit status: the command's own, or
    64  invalid arguments         69  servers unreachable       75  lock is held
@@ -110,11 +110,16 @@ pub(crate) struct RunArguments {
     #[arg(long, conflicts_with = "once", value_parser = permits, value_name = "N", allow_hyphen_values = true)]
     pub permits: Option<u32>,
     /// Send SIGTERM if the command is still running after this long, and exit with status 124
+    #[cfg_attr(
+        windows,
+        arg(help = "Terminate the command if it is still running after this long, and exit with status 124")
+    )]
     #[arg(long, value_parser = max_time, value_name = "TIME", allow_hyphen_values = true)]
     pub max_time: Option<Duration>,
-    /// Send SIGKILL this long after --max-time has expired
-    #[arg(long, requires = "max_time", default_value = "10s", value_parser = time, value_name = "TIME", allow_hyphen_values = true)]
-    pub kill_after: Duration,
+    /// Send SIGKILL this long after --max-time has expired [default: 10s]
+    #[arg(long, requires = "max_time", value_parser = kill_after, value_name = "TIME", allow_hyphen_values = true)]
+    #[cfg_attr(windows, arg(hide = true))]
+    pub kill_after: Option<Duration>,
     /// Text that `status` shows for this holder [default: the command's name]
     #[arg(long, value_name = "TEXT")]
     pub label: Option<String>,
@@ -173,6 +178,14 @@ fn ttl(text: &str) -> Result<Duration, &'static str> {
 
 fn max_time(text: &str) -> Result<Duration, &'static str> {
     Some(time(text)?).filter(|time| !time.is_zero()).ok_or("must be greater than 0; omit the flag for no limit")
+}
+
+fn kill_after(text: &str) -> Result<Duration, &'static str> {
+    if cfg!(windows) {
+        Err("not available on Windows, where --max-time terminates the job immediately")
+    } else {
+        time(text)
+    }
 }
 
 fn wait(text: &str) -> Result<quorlock::Wait, &'static str> {

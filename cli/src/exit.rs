@@ -12,8 +12,10 @@ const BUSY: u8 = 75;
 pub(crate) const LOST: u8 = 76;
 const REFUSED: u8 = 77;
 /// As for timeout(1).
-#[cfg(unix)]
 pub(crate) const TIMED_OUT: u8 = 124;
+/// As in a shell.
+pub(crate) const NOT_EXECUTABLE: u8 = 126;
+pub(crate) const NOT_FOUND: u8 = 127;
 
 /// An exit status, or a failure that has one.
 pub(crate) type Outcome = Result<u8, Failure>;

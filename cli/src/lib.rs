@@ -2,10 +2,11 @@
 
 mod admin;
 mod arguments;
+#[cfg(windows)]
+mod console;
 mod exit;
 #[cfg(unix)]
 mod inherited;
-#[cfg(unix)]
 mod run;
 mod settings;
 mod show;
@@ -16,6 +17,7 @@ use arguments::{Command, RunArguments};
 use exit::Outcome;
 #[cfg(unix)]
 use inherited::Inherited;
+use run::Supervisor;
 use settings::Settings;
 use std::ffi::OsString;
 use std::io::Write;
@@ -23,12 +25,15 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// Runs the command inside Python or Node, and returns its exit status. `arguments` excludes the program name.
 ///
-/// It takes over the signals and the child processes of this process, and may terminate it by a signal.
+/// It takes over the signals and the child processes of this process, and may terminate it, by a signal or on Windows with a status above 255.
 pub fn main(arguments: Vec<OsString>) -> u8 {
     #[cfg(unix)]
     return main_on_unix(inherited::original_arguments(arguments), &Inherited::before_interpreter());
-    #[cfg(not(unix))]
-    execute(arguments, |_, _| Err(exit::Failure::new(exit::USAGE, "`quorlock run` needs Linux or macOS")))
+    #[cfg(windows)]
+    {
+        console::take_over();
+        execute(arguments, |settings, job| run::run(settings, job, Supervisor::new(job)))
+    }
 }
 
 /// As [`main`], in a process in which no interpreter has run.
@@ -43,7 +48,7 @@ fn main_on_unix(arguments: Vec<OsString>, inherited: &Inherited) -> u8 {
     for signal in signals::TERMINATING {
         if inherited.ignores(signal) { signals::ignore(signal) } else { signals::terminate_on(signal) }
     }
-    execute(arguments, |settings, job| run::run(settings, job, inherited))
+    execute(arguments, |settings, job| run::run(settings, job, Supervisor::new(job, inherited)))
 }
 
 fn execute(arguments: Vec<OsString>, run: impl FnOnce(&Settings, &RunArguments) -> Outcome) -> u8 {

@@ -100,7 +100,6 @@ impl Settings {
     }
 
     /// Whether a server lives inside this process.
-    #[cfg(unix)]
     pub(crate) fn uses_memory(&self) -> bool {
         self.urls.iter().any(|url| url.trim_start_matches(QUOTES).to_ascii_lowercase().starts_with("memory:"))
     }

@@ -14,6 +14,8 @@ const YELLOW: u8 = 33;
 fn paint(colour: u8, text: &str) -> String {
     let variable = |name| std::env::var_os(name).unwrap_or_default();
     let wanted = std::io::stdout().is_terminal() && variable("NO_COLOR").is_empty() && variable("TERM") != "dumb";
+    #[cfg(windows)]
+    let wanted = wanted && crate::console::enable_colour();
     if wanted { format!("\x1b[{colour}m{text}\x1b[0m") } else { text.to_owned() }
 }
 

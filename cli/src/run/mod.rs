@@ -1,45 +1,60 @@
 //! `quorlock run`: runs a job, which is a command and its descendants, for no longer than its lease.
 //!
-//! ```text
-//! quorlock          holds the lease, catches signals       acquire.rs, supervisor.rs
-//! ├─ lock-guard     kills the job if quorlock cannot       guard.rs, job.rs
-//! │  └─ command     in quorlock's own process group        launch.rs
-//! └─ lock-signals   detects signals to the whole group     witness.rs
-//! ```
-//!
-//! The command stays in the caller's process group, as with flock, so terminals and job control work without our help. Where descendants
-//! cannot be tracked (processes.rs), the job is a process group of its own and is lent the terminal (terminal.rs).
+//! This file acquires, releases and chooses the exit status. Each platform has a `Supervisor`, which runs the job in between.
 
 mod acquire;
-mod daemon;
-mod guard;
-mod helper;
-mod job;
-mod launch;
-mod messages;
-mod processes;
-mod supervisor;
-mod terminal;
+#[cfg(unix)]
+mod unix;
 mod warnings;
-mod witness;
+#[cfg(windows)]
+mod windows;
 
 use crate::arguments::RunArguments;
 use crate::exit::{self, Failure, Outcome, warn};
-use crate::inherited::Inherited;
 use crate::settings::{SERVER_TIMEOUT, Settings};
-use crate::signals;
 use acquire::Acquired;
-use libc::c_int;
+pub(crate) use platform::Supervisor;
 use quorlock::ErrorKind;
 use quorlock::bridge::{self, EXIT_BUDGET};
-use std::time::Instant;
-use supervisor::{End, Supervisor};
+use std::io;
+use std::time::{Duration, Instant};
+#[cfg(unix)]
+use unix as platform;
 use warnings::Warnings;
+#[cfg(windows)]
+use windows as platform;
 
-pub(crate) fn run(settings: &Settings, arguments: &RunArguments, inherited: &Inherited) -> Outcome {
-    // This forks, so it comes before the client has threads and sockets.
-    let supervisor = Supervisor::new(arguments, inherited)
-        .map_err(|error| Failure::new(launch::NOT_EXECUTABLE, format_args!("cannot start a process: {error}")))?;
+/// How long background processes may run before a user at a terminal is told why quorlock has not exited.
+const NOTICE_DELAY: Duration = Duration::from_secs(2);
+const NOTICE: &str = "the command has exited; holding the lock until its background processes exit too";
+
+/// How a job has ended.
+enum End {
+    /// With this exit status, which is 128 + N if signal N killed the command.
+    Exited(u8),
+    /// In a way that quorlock must repeat: by this signal, which quorlock received, or on Windows with this status above 255.
+    Abnormal(i32),
+    TimedOut,
+    /// It was stopped because the lease or the guard was gone. `survivors` are processes that we could not kill.
+    Unprotected {
+        survivors: bool,
+    },
+}
+
+/// The longest time between two checks of the lease.
+fn tick(ttl: Duration) -> Duration {
+    (ttl / 20).min(Duration::from_millis(100))
+}
+
+/// How long before the lease expires the job is killed. A busy machine needs some time for that, however short the TTL is.
+fn kill_margin(ttl: Duration) -> Duration {
+    (ttl / 6).min(Duration::from_secs(1)).max(ttl / 20)
+}
+
+/// The caller creates the `supervisor` because that may fork, which must happen before the client has threads and sockets.
+pub(crate) fn run(settings: &Settings, arguments: &RunArguments, supervisor: io::Result<Supervisor>) -> Outcome {
+    let supervisor = supervisor
+        .map_err(|error| Failure::new(exit::NOT_EXECUTABLE, format_args!("cannot start a process: {error}")))?;
     let client = settings.client_with_timeout(SERVER_TIMEOUT.min(arguments.ttl / 3))?;
     if settings.uses_memory() {
         warn("warning: a memory:// lock exists only inside this process, so it excludes nobody");
@@ -77,7 +92,7 @@ pub(crate) fn run(settings: &Settings, arguments: &RunArguments, inherited: &Inh
     match end {
         End::Exited(status) => Ok(status),
         End::TimedOut => Ok(exit::TIMED_OUT),
-        End::Interrupted(signal) => die_by(signal),
+        End::Abnormal(cause) => die_by(cause),
         End::Unprotected { survivors: true } => {
             Err(Failure::new(exit::LOST, "the lock was lost, and a part of the job is still running"))
         }
@@ -87,9 +102,7 @@ pub(crate) fn run(settings: &Settings, arguments: &RunArguments, inherited: &Inh
     }
 }
 
-/// A shell only stops its loop after Ctrl-C if its child dies by the signal; an exit status of 130 is not enough.
-fn die_by(signal: c_int) -> Outcome {
+fn die_by(cause: i32) -> Outcome {
     bridge::close_all(EXIT_BUDGET);
-    signals::die_by(signal);
-    Ok(128 + signal as u8)
+    Ok(platform::die_by(cause))
 }

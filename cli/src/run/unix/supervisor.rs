@@ -3,7 +3,6 @@
 //! A lease is renewed after a third of its TTL. If that has not succeeded after another third, the job gets SIGTERM, and has most of the
 //! last third to exit before the guard kills it.
 
-use super::acquire::Grant;
 use super::guard::{self, KILL_INTERVAL, now};
 use super::helper::Helper;
 use super::job::{self, Job, Received, Remains};
@@ -11,36 +10,22 @@ use super::launch::Launcher;
 use super::messages::{Closed, Event, Instruction, receive, send};
 use super::processes::{self, Tracking};
 use super::terminal::Terminal;
-use super::warnings::Warnings;
 use super::witness::Witness;
 use crate::arguments::RunArguments;
 use crate::exit::warn;
 use crate::inherited::Inherited;
+use crate::run::acquire::Grant;
+use crate::run::warnings::Warnings;
+use crate::run::{End, NOTICE, NOTICE_DELAY, kill_margin, tick};
 use crate::signals::{self, JOB_CONTROL, Mask, SignalQueue, TERMINATING, USER_DEFINED};
 use libc::{SIGCONT, SIGINT, SIGTERM, SIGTSTP, c_int, pid_t};
 use std::io::{self, IsTerminal};
 use std::os::fd::AsRawFd;
 use std::time::Duration;
 
-/// The longest time between two checks of the lease.
-const TICK: Duration = Duration::from_millis(100);
-/// How long background processes may run before a user at a terminal is told why quorlock has not exited.
-const NOTICE_DELAY: Duration = Duration::from_secs(2);
+const DEFAULT_KILL_AFTER: Duration = Duration::from_secs(10);
 
-/// How a job has ended.
-pub(super) enum End {
-    /// With this exit status, which is 128 + N if signal N killed the command.
-    Exited(u8),
-    /// By a signal that quorlock received.
-    Interrupted(c_int),
-    TimedOut,
-    /// It was stopped because the lease or the guard was gone. `survivors` are processes that we may not signal.
-    Unprotected {
-        survivors: bool,
-    },
-}
-
-pub(super) struct Supervisor<'a> {
+pub(crate) struct Supervisor<'a> {
     arguments: &'a RunArguments,
     inherited: &'a Inherited,
     tracking: Tracking,
@@ -75,7 +60,7 @@ struct Progress {
 
 impl<'a> Supervisor<'a> {
     /// Forks the helpers and starts catching signals.
-    pub(super) fn new(arguments: &'a RunArguments, inherited: &'a Inherited) -> io::Result<Supervisor<'a>> {
+    pub(crate) fn new(arguments: &'a RunArguments, inherited: &'a Inherited) -> io::Result<Supervisor<'a>> {
         let mask = Mask::block_all();
         let tracking = processes::become_subreaper();
         let mut unrelated = processes::children();
@@ -93,7 +78,7 @@ impl<'a> Supervisor<'a> {
     }
 
     /// Before the job starts: applies each signal's default action, and returns a signal that should terminate this process.
-    pub(super) fn check_signals(&self) -> Result<(), c_int> {
+    pub(in crate::run) fn check_signals(&self) -> Result<(), c_int> {
         self.reap();
         for signal in self.signals.take().into_iter().filter(|signal| !self.inherited.ignores(*signal)) {
             match signal {
@@ -119,13 +104,13 @@ impl<'a> Supervisor<'a> {
     }
 
     /// Runs the job to its end.
-    pub(super) fn run(self, grant: &Grant, warnings: &Warnings) -> End {
+    pub(in crate::run) fn run(self, grant: &Grant, warnings: &Warnings) -> End {
         let timeout_at = self.arguments.max_time.map(|max_time| now() + max_time);
         let mut progress = Progress { timeout_at, ..Progress::default() };
         self.update_deadline(grant, &mut progress);
         self.instruct(Instruction::Start { fence: grant.fence() });
         loop {
-            self.signals.wait(&self.guard.socket, Some(TICK.min(self.arguments.ttl / 20)));
+            self.signals.wait(&self.guard.socket, Some(tick(self.arguments.ttl)));
             if let Some(end) = self.handle_events(&mut progress, warnings) {
                 return end;
             }
@@ -222,7 +207,7 @@ impl<'a> Supervisor<'a> {
             self.instruct(Instruction::KillAll);
             warnings.warn(format_args!("{name:?}: the job is still running after --kill-after; sending SIGKILL"));
         } else {
-            progress.timeout_at = Some(now() + self.arguments.kill_after);
+            progress.timeout_at = Some(now() + self.arguments.kill_after.unwrap_or(DEFAULT_KILL_AFTER));
             self.instruct(Instruction::Forward(Received { signal: SIGTERM, by_group: false, terminating: true }));
             let max_time = humantime::format_duration(self.arguments.max_time.unwrap_or_default());
             warnings.warn(format_args!("{name:?}: the job has exceeded --max-time {max_time}; sending SIGTERM"));
@@ -235,7 +220,7 @@ impl<'a> Supervisor<'a> {
             progress.notice_at = io::stderr().is_terminal().then(|| now() + NOTICE_DELAY);
         }
         if progress.notice_at.take_if(|time| now() >= *time).is_some() {
-            warnings.warn("the command has exited; holding the lock until its background processes exit too");
+            warnings.warn(NOTICE);
         }
     }
 
@@ -287,11 +272,6 @@ impl<'a> Supervisor<'a> {
     }
 }
 
-/// How long before the lease expires the job is killed. A busy machine needs some time for that, however short the TTL is.
-fn kill_margin(ttl: Duration) -> Duration {
-    (ttl / 6).min(Duration::from_secs(1)).max(ttl / 20)
-}
-
 impl Progress {
     fn end(&self) -> End {
         let status = self.status.unwrap_or_default();
@@ -301,7 +281,7 @@ impl Progress {
         } else if self.timed_out {
             End::TimedOut
         } else if let Some(signal) = killed_by.filter(|signal| self.received.contains(signal)).or(self.interrupted_by) {
-            End::Interrupted(signal)
+            End::Abnormal(signal)
         } else {
             End::Exited(killed_by.map_or(libc::WEXITSTATUS(status), |signal| 128 + signal) as u8)
         }

@@ -6,10 +6,10 @@
 
 use super::helper::Helper;
 use super::job::{self, Job, Received, Remains};
-use super::launch::{self, Launcher};
+use super::launch::Launcher;
 use super::messages::{Closed, Event, Instruction, receive, send};
 use super::processes::{self, group_of, session_of};
-use crate::exit::warn;
+use crate::exit::{NOT_EXECUTABLE, warn};
 use crate::signals::{self, SignalQueue};
 use libc::c_int;
 use std::io;
@@ -40,7 +40,7 @@ pub(super) fn spawn(launcher: &Launcher) -> io::Result<Helper> {
     let helper = Helper::spawn(|socket| {
         if let Err(error) = serve(&socket, launcher) {
             warn(format_args!("cannot start {:?}: {error}", launcher.arguments.command[0]));
-            send(&socket, Event::Changed(c_int::from(launch::NOT_EXECUTABLE) << 8));
+            send(&socket, Event::Changed(c_int::from(NOT_EXECUTABLE) << 8));
             send(&socket, Event::Finished);
         }
     })?;

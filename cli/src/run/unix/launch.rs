@@ -4,7 +4,7 @@
 use super::helper::fork;
 use super::processes::Tracking;
 use crate::arguments::RunArguments;
-use crate::exit::warn;
+use crate::exit::{NOT_EXECUTABLE, NOT_FOUND, warn};
 use crate::inherited::Inherited;
 use crate::signals::Mask;
 use libc::pid_t;
@@ -12,9 +12,6 @@ use std::ffi::OsStr;
 use std::io::{self, Read, Write};
 use std::os::unix::process::CommandExt;
 use std::process::Command;
-
-pub(super) const NOT_EXECUTABLE: u8 = 126;
-const NOT_FOUND: u8 = 127;
 
 pub(super) struct Launcher<'a> {
     pub arguments: &'a RunArguments,
