@@ -53,7 +53,9 @@ for (const [platform, triple] of Object.entries(triples)) {
   const description = `The native half of quorlock for ${platform}`
   writeFileSync(join(own, 'README.md'), `# ${name}\n\n${description}. npm installs it with that.\n`)
   const only = { os: [os], cpu: [cpu], ...(os === 'linux' && { libc: [libc === 'gnu' ? 'glibc' : libc] }) }
-  pack(own, { name, version, description, license, type, main: file, files: [file, 'LICENSE-*'], engines, ...only })
+  if (os === 'win32') copyFileSync(join(__dirname, 'install_on_windows.js'), join(own, 'install.js'))
+  const install = os === 'win32' && { files: [file, 'LICENSE-*', 'install.js'], scripts: { preinstall: 'node install.js' } }
+  pack(own, { name, version, description, license, type, main: file, files: [file, 'LICENSE-*'], engines, ...only, ...install })
   rmSync(join(main, file), { force: true })
   optionalDependencies[name] = version
 }
