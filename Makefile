@@ -216,9 +216,9 @@ demo-fencing: setup-redis wheel ## count the updates lost to paused holders, wit
 LANES := "rust-fast outside-fast" "c-fast node-fast python-fast"
 BEHIND := lint
 SLOW_LANES := "python-slow node-slow outside-slow rust-slow model runtimes" "faults c-slow demo examples bench free-threaded"
-SLOW_BEHIND := "sim mutants" "platforms docs git-url packages workflows"
-# These run afterwards, one at a time: an emulator or an unoptimized core would break the tests' time bounds on a busy machine.
-SLOW_LAST := "musl arm64 portable"
+SLOW_BEHIND := "sim mutants" "platforms docs git-url packages workflows windows-build"
+# These run afterwards, one at a time: an emulator, Wine or an unoptimized core would break the tests' time bounds on a busy machine.
+SLOW_LAST := "musl arm64 portable windows-run"
 
 .PHONY: test
 test: ## run the tests required for every change (at most 15 minutes) and print the counts
@@ -300,7 +300,7 @@ lint-node: bindings-node/node_modules/.made
 	cd bindings-node && npm run --silent lint
 
 .PHONY: check-platforms
-check-platforms: test-platforms ## check that the core and the bindings compile for macOS and Windows
+check-platforms: test-platforms test-windows-build ## check that the core and the bindings compile for macOS and Windows
 .PHONY: test-platforms
 test-platforms: setup-build
 	tools/platforms.sh
@@ -332,6 +332,13 @@ test-workflows: setup-build ## check the GitHub workflows with actionlint
 	for file in .github/workflows/*.yml; do \
 	  PATH=$(abspath $(TARGET))/actionlint/bin:$$PATH actionlint $$file; echo "ok $$file"; \
 	done
+
+.PHONY: test-windows test-windows-build test-windows-run
+test-windows: test-windows-build test-windows-run ## cross-compile for Windows, and run the scenarios and the command line under Wine
+test-windows-build: setup-windows $(TOOLS)/.made
+	tests/platforms/windows/build.sh
+test-windows-run: setup-windows setup-redis setup-tls setup-databases testbed
+	tests/platforms/windows/test.sh
 
 .PHONY: servers
 servers: setup-build $(TARGET)/servers/.made ## install every tested version of Redis and Valkey into target/servers

@@ -48,6 +48,11 @@ for group in "$@"; do
     php) need php-cli php --version ;;
     valgrind) need valgrind valgrind --version ;;
     doxygen) need doxygen doxygen --version ;;
+    windows)
+        need gcc-mingw-w64-x86-64-win32 x86_64-w64-mingw32-gcc --version
+        need wine64 test -e /usr/lib/wine/wine64
+        need wine sh -c 'command -v wine'
+        ;;
     arm) need binutils-aarch64-linux-gnu aarch64-linux-gnu-ld.bfd --version ;;
     qemu) need qemu-user qemu-aarch64 --version ;;
     debian) need debian-archive-keyring test -e /usr/share/keyrings/debian-archive-keyring.gpg ;; # for tools/debian.sh on Ubuntu

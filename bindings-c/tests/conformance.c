@@ -583,7 +583,7 @@ int main(int argc, char **argv) {
     int failed = 0;
     const char *where = argc > 1 && !strchr(argv[1], '/') ? argv[1] : NULL; /* "cluster", or a store */
     int first = where ? 2 : 1;
-    setvbuf(stdout, NULL, _IOLBF, 0);
+    setvbuf(stdout, NULL, _IOLBF, BUFSIZ);
     bed_start(where);
     for (int i = first; i < argc; i++) {
         double begin = now_ms();

@@ -16,9 +16,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
+#ifdef _WIN32
+#include "posix_on_windows.h"
+#else
+#include <sys/wait.h>
+#endif
 
 /* A loaded machine may be late by this much. Lower bounds have no such allowance. */
 #define SLACK_MS 1500
@@ -100,6 +104,9 @@ static FILE *bed_in, *bed_out;
 static inline void bed_start(const char *argument) {
     const char *path = getenv("QUORLOCK_TESTBED");
     int in[2], out[2];
+#ifdef _WIN32
+    CHECK(path && spawn_with_pipes(path, argument, in, out));
+#else
     CHECK(path && pipe(in) == 0 && pipe(out) == 0);
     pid_t pid = fork();
     CHECK(pid >= 0);
@@ -113,6 +120,7 @@ static inline void bed_start(const char *argument) {
     close(in[0]), close(out[1]);
     fcntl(in[1], F_SETFD, FD_CLOEXEC);
     fcntl(out[0], F_SETFD, FD_CLOEXEC);
+#endif
     bed_in = fdopen(in[1], "w");
     bed_out = fdopen(out[0], "r");
     CHECK(bed_in && bed_out);
@@ -242,6 +250,7 @@ static inline int waiter_join(waiter *w) {
 }
 
 /* ---- child processes ---- */
+#ifndef _WIN32
 
 /* Forks; the child runs `body` and exits in the normal way with what it gives. */
 static inline pid_t child_start(int (*body)(void *), void *arg) {
@@ -258,6 +267,7 @@ static inline int child_wait(pid_t pid, int ms) {
     UNTIL(ms, waitpid(pid, &status, WNOHANG) == pid);
     return WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
 }
+#endif
 
 /* ---- the cases of a program ---- */
 

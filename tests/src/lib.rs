@@ -29,6 +29,9 @@ pub use resp::{Connection, Reply};
 pub use sentinels::Sentinels;
 pub use server::Server;
 
+/// The folder of the conformance scenarios.
+pub const SCENARIOS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/conformance");
+
 /// Milliseconds.
 pub const fn ms(count: u64) -> std::time::Duration {
     std::time::Duration::from_millis(count)

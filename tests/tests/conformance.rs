@@ -9,15 +9,13 @@ use quorlock::{
     Client, ClientOptions, Credentials, CredentialsProvider, Error, ErrorKind, FenceGate, Lease, LockOptions,
     LostReason, Rate, Result, Wait,
 };
-use quorlock_tests::{Dialogue, words};
+use quorlock_tests::{Dialogue, SCENARIOS as FOLDER, words};
 use std::collections::HashMap;
 use std::str::FromStr;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 use uses_steps::{Kept, UsesSteps};
-
-const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/conformance");
 
 macro_rules! scenarios {
     ($($name:ident)*) => {
@@ -243,7 +241,7 @@ fn run(name: &str, testbed: &[&str]) {
 
 /// `testbed`: its arguments.
 fn run_all<'a>(names: impl IntoIterator<Item = &'a str>, testbed: &[&str]) {
-    let bed = Arc::new(Mutex::new(Dialogue::start(env!("CARGO_BIN_EXE_quorlock-testbed"), testbed)));
+    let bed = Arc::new(Mutex::new(Dialogue::start(super::TESTBED, testbed)));
     names.into_iter().for_each(|name| run_in(name, bed.clone()));
     let bed = Arc::into_inner(bed).expect("no step is under way");
     assert!(bed.into_inner().unwrap().finish(), "the testbed ends well");

@@ -59,6 +59,8 @@ mod two_engines;
 mod user_code;
 mod uses_faults;
 
+const TESTBED: &str = env!("CARGO_BIN_EXE_quorlock-testbed");
+
 #[test]
 fn no_file_is_missed() {
     let named = include_str!("main.rs");
