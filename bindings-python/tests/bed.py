@@ -25,7 +25,7 @@ class Bed:
 
     def __init__(self, *arguments: str) -> None:
         program = os.environ.get("QUORLOCK_TESTBED", str(ROOT / "target/ci/quorlock-testbed"))
-        self._process = subprocess.Popen([program, *arguments], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1)
+        self._process = subprocess.Popen([program, *arguments], stdin=subprocess.PIPE, stdout=subprocess.PIPE, encoding="utf-8", bufsize=1)
 
     def raw(self, line: str) -> str:
         """The whole answer to one line, `ok…` or `error…`."""
