@@ -7,13 +7,13 @@
 //!
 //! Each waiter watches the waiter ahead of it, and the first one watches the holders.
 
-use super::fences::{BASE_LIFETIME, Stamp};
 use super::layout::{CURATOR_MARKER, KAZOO_MARKER, holder_node, queue_node};
 use super::listing::{Entry, Listing};
 use super::protocol::{ANY_VERSION, Kind, NO_NODE, Txn};
 use super::record::Record;
 use super::registry::{ABANDONED_AFTER, Own};
 use super::session::{Session, nodes_deleted};
+use super::stamp::{BASE_LIFETIME, Stamp};
 use super::waiters::Usage;
 use crate::backend::database::{Attempt, Contender, DbResult, busy, demand};
 use crate::backend::mode::Mode;

@@ -1,12 +1,12 @@
 //! Renews, transfers, releases and evicts the holders of a lock.
 
-use super::fences::Stamp;
 use super::layout::holder_node;
 use super::listing::{Entry, Listing};
 use super::protocol::{ANY_VERSION, Kind};
 use super::record::{Record, Stored};
 use super::registry::Own;
 use super::session::Session;
+use super::stamp::Stamp;
 use crate::backend::database::{Contender, DbResult, HolderEntry, Snapshot};
 use crate::options::MAX_DURATION;
 use crate::runtime::sync::Locked;

@@ -5,7 +5,7 @@
 //!   locks/KEY/h_TOKEN                 a holder node
 //!   locks/KEY/q_TOKEN__lock__NUMBER   a queue node
 //!   values/KEY                        a job's result, a client's registration, or another value with a TTL
-//!   fence  clock  election  sweep     see the modules `fences`, `session`, `record` and `sweep`
+//!   fence  clock  election  sweep     see the modules `stamp`, `session`, `record` and `sweep`
 //! ```
 //!
 //! With `exact_keys`, an exclusive lock is at `CHROOT/NAME`. Its queue nodes have the names that Kazoo's lock recipe looks for. Each has a

@@ -21,6 +21,7 @@ mod protocol;
 mod record;
 mod registry;
 mod session;
+mod stamp;
 mod sweep;
 mod values;
 mod waiters;

@@ -1,7 +1,7 @@
 //! The data of a holder node or a value, and when it expires.
 
-use super::fences::Stamp;
 use super::protocol::Stat;
+use super::stamp::Stamp;
 use std::time::Duration;
 
 /// How far the clock of a new leader may be ahead of its predecessor's, without a held lock expiring early.

@@ -3,7 +3,6 @@
 //! A method that returns `impl DbFuture` sends its request when it is called, not when it is awaited.
 
 use super::connection::{Connection, Reply, SessionKey, malformed};
-use super::fences::Base;
 use super::layout::Layout;
 use super::listing::Listing;
 use super::protocol::{
@@ -12,6 +11,7 @@ use super::protocol::{
 };
 use super::record::Stored;
 use super::registry::{ABANDONED_AFTER, Own, Registry};
+use super::stamp::Base;
 use super::waiters::Waiters;
 use crate::backend::database::{Database, DbFuture, DbResult};
 use crate::error::backend::BackendError;
@@ -123,7 +123,7 @@ impl Session {
                 }
                 Err(conflict) if [NO_NODE, BAD_VERSION, NODE_EXISTS, NOT_EMPTY].contains(&conflict.code) => {
                     if conflict.path == self.layout.fence {
-                        self.forget_base();
+                        self.base.locked().seen_at = None;
                     }
                     Ok(Err(conflict))
                 }
