@@ -78,7 +78,10 @@ def test_kazoo_follows_an_expired_lease_and_a_crashed_holder(client, kazoo, star
     lease = client.acquire(PATH, ttl=8, renew=False)
     with kazoo():
         assert not lease.held
-    code = f"import os, quorlock; lease = quorlock.Client(os.environ['QUORLOCK_URL'], exact_keys=True, ttl=4).acquire({PATH!r}); print('held'); input()"
+    code = f"""import os, quorlock
+lease = quorlock.Client(os.environ["QUORLOCK_URL"], exact_keys=True, ttl=4).acquire({PATH!r})
+print("held")
+input()"""
     holder = start("python", "-c", code)
     holder.says("held")
     holder.process.kill()
