@@ -9,10 +9,15 @@ def held(bed: Bed) -> list[str]:
     return [name for name in ("main", "busy") if bed.cmd(0, "EXISTS", f"lock:{{{name}}}")]
 
 
-@pytest.mark.parametrize(("how", "status"), [("drop", 0), ("forget", 0), ("exit", 3)])
-def test_rust(start: Start, bed: Bed, url: str, how: str, status: int) -> None:
-    assert start(BIN / "windows-holder.exe", url, how).ends() == (status, "", "")
+@pytest.mark.parametrize("how", ["drop", "forget"])
+def test_rust(start: Start, bed: Bed, url: str, how: str) -> None:
+    assert start(BIN / "windows-holder.exe", url, how).ends() == (0, "", "")
     assert held(bed) == ["busy"]
+
+
+def test_rusts_process_exit_neither_releases_nor_hangs(start: Start, bed: Bed, url: str) -> None:
+    assert start(BIN / "windows-holder.exe", url, "exit").ends() == (3, "", "")
+    assert held(bed) == ["main", "busy"]
 
 
 @pytest.mark.parametrize(("how", "status"), [("return", 0), ("exit", 3)])

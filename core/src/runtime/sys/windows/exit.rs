@@ -4,20 +4,18 @@
 //!
 //! - In a DLL, it is registered with the shared C runtime, whose `exit` the program calls. That happens when the DLL is loaded, so that the
 //!   handler runs after the program's own `atexit` functions and destructors. A program with a static C runtime is not covered.
-//! - In an executable, it is registered with that executable's C runtime in the same way. Rust's `process::exit` skips the C runtime, so the
-//!   executable's own import of `ExitProcess` is redirected too. No other module is modified.
+//! - In an executable, it is registered with that executable's C runtime in the same way. Rust's `process::exit` skips the C runtime, and is not
+//!   covered: that would mean patching the program's import of `ExitProcess`.
 
 use crate::runtime::sys::ExitHandler;
 use std::ffi::{c_int, c_void};
 use std::mem::transmute;
 use std::ptr::{null, null_mut};
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use windows_sys::Win32::System::LibraryLoader::{
     GET_MODULE_HANDLE_EX_FLAG_FROM_ADDRESS, GET_MODULE_HANDLE_EX_FLAG_PIN, GetModuleHandleExW, GetModuleHandleW,
     GetProcAddress, LoadLibraryW,
 };
-use windows_sys::Win32::System::Memory::{PAGE_READWRITE, VirtualProtect};
 use windows_sys::{s, w};
 
 unsafe extern "C" {
@@ -35,8 +33,6 @@ unsafe extern "system" {
 
 /// The handler, until it runs. Several hooks may fire during one exit.
 static HANDLER: AtomicUsize = AtomicUsize::new(0);
-/// The original target of the executable's `ExitProcess` import.
-static EXIT_PROCESS: OnceLock<extern "system" fn(u32) -> !> = OnceLock::new();
 
 /// The C runtime calls the functions in this section before the program's own constructors, which are in `.CRT$XCU`.
 #[used]
@@ -45,13 +41,9 @@ static ON_LOAD: extern "C" fn() = on_load;
 
 /// Makes a normal exit run `handler`.
 pub(crate) fn register_exit_handler(handler: &ExitHandler) {
-    static REDIRECTED: OnceLock<Option<()>> = OnceLock::new();
     // The linker only takes the constructor from a static library if something refers to it.
     std::hint::black_box(&ON_LOAD);
     HANDLER.store(handler.run as usize, Ordering::Release);
-    if is_executable() {
-        REDIRECTED.get_or_init(redirect_exit_process);
-    }
 }
 
 /// Flushes C's output streams, as `exit` is about to.
@@ -109,35 +101,4 @@ extern "C" fn run_handler() {
     if let Some(handler) = unsafe { transmute::<usize, Option<extern "C" fn()>>(HANDLER.swap(0, Ordering::AcqRel)) } {
         handler();
     }
-}
-
-extern "system" fn exit_process(status: u32) -> ! {
-    run_handler();
-    EXIT_PROCESS.wait()(status)
-}
-
-/// Replaces `ExitProcess` in the import address table of the executable that contains this code. If that fails, the TTL frees the locks.
-fn redirect_exit_process() -> Option<()> {
-    /// The offset of the PE header's own offset, and that of the table's entry in the PE header.
-    const PE_HEADER: usize = 0x3c;
-    const TABLE_ENTRY: usize = if cfg!(target_pointer_width = "64") { 232 } else { 216 };
-    // SAFETY: the offsets are those of the PE format, and the image stays mapped. A slot is an aligned pointer, so a concurrent call
-    // through it reads either function, and both have the signature of `ExitProcess`.
-    unsafe {
-        let original = GetProcAddress(GetModuleHandleW(w!("kernel32.dll")), s!("ExitProcess"))?;
-        EXIT_PROCESS.get_or_init(|| transmute::<unsafe extern "system" fn() -> isize, _>(original));
-        let read = |offset: usize| image_base().add(offset).cast::<u32>().read_unaligned() as usize;
-        let entry = read(PE_HEADER) + TABLE_ENTRY;
-        let table = image_base().add(read(entry)).cast::<usize>().cast_mut();
-        for slot in (0..read(entry + 4) / size_of::<usize>()).map(|index| table.add(index)) {
-            let mut protection = 0;
-            if slot.read() == original as usize
-                && VirtualProtect(slot.cast(), size_of::<usize>(), PAGE_READWRITE, &mut protection) != 0
-            {
-                slot.write_volatile(exit_process as *const () as usize);
-                VirtualProtect(slot.cast(), size_of::<usize>(), protection, &mut 0);
-            }
-        }
-    }
-    Some(())
 }
