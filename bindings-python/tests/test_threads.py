@@ -185,7 +185,7 @@ def test_event_loops_without_readers_start_concurrently(url: str) -> None:
     class Loop(asyncio.SelectorEventLoop):
         """Like the default loop on Windows."""
 
-        def add_reader(self, fd: Any, callback: Any, *args: Any) -> None:
+        def add_reader(self, fd: Any, callback: Any, *args: Any) -> None:  # type: ignore[override]
             raise NotImplementedError
 
     client = quorlock.AsyncClient(url, server_timeout=5)
