@@ -284,6 +284,8 @@ static inline int run_cases(const test_case *cases, size_t n, int argc, char **a
     bed_start(NULL);
     for (size_t i = 0; i < n; i++) {
         if (argc > 1 && strncmp(cases[i].name, argv[1], strlen(argv[1])) != 0) continue;
+        const char *not_applicable = getenv("QUORLOCK_NOT_APPLICABLE"); /* names of cases that this platform cannot run */
+        if (not_applicable && strstr(not_applicable, cases[i].name)) continue;
         double begin = now_ms();
         cases[i].run();
         ask("reset");

@@ -60,14 +60,12 @@ c_scenarios() {
 
 # Tests what depends on the C library and the processor: threads, stacks, signals, fork, exit and static linking.
 c_process() {
-    local name case
+    local name
     # Debian 12's qemu aborts if a forked child starts a thread. Debian 13's does not, but cannot emulate 64 KiB pages.
     [ $platform != arm64 ] || emulator[0]=$home/qemu/usr/bin/qemu-aarch64
     for name in process guest cancel daemon; do
         compile_with_pkg_config $name
-        for case in $(sed -n 's/^ *CASE(\(.*\)),$/\1/p' "bindings-c/tests/$name.c"); do
-            grep -q "^$case $platform " tests/platforms/linux_not_applicable.txt || run "$work/$name" "$case"
-        done
+        QUORLOCK_NOT_APPLICABLE=$(grep "^[^ ]* $platform " tests/platforms/linux_not_applicable.txt) run "$work/$name"
     done
     compile cycle -I"$prefix/include" "$prefix/lib/libquorlock.a" -lunwind -pthread -lm
     run "$work/cycle" >/dev/null
@@ -158,17 +156,25 @@ prefix=$(echo "$work"/quorlock-*-"$triple")
 pip_install "$work/site" --no-index "$packages"/python/*-abi3-*.whl
 install_npm_packages
 
-[ $# -gt 0 ] || set -- c_scenarios "python_on_$platform" node_scenarios c_process elf_headers
-running=()
-for step in "$@"; do
-    "$step" >"$work/$step.log" 2>&1 &
-    running+=($!)
-done
 failed=0
-for step in "$@"; do
-    wait "${running[0]}" || { failed=1 && echo "FAILED: $step" >>"$work/$step.log"; }
-    running=("${running[@]:1}")
-    echo "== $triple: $step"
-    cat "$work/$step.log"
-done
+concurrently() { # STEP...
+    local step
+    local -A running
+    for step in "$@"; do
+        "$step" >"$work/$step.log" 2>&1 &
+        running[$step]=$!
+    done
+    for step in "$@"; do
+        wait "${running[$step]}" || { failed=1 && echo "FAILED: $step" >>"$work/$step.log"; }
+        echo "== $triple: $step"
+        cat "$work/$step.log"
+    done
+}
+
+if [ $# -gt 0 ]; then
+    concurrently "$@"
+else
+    concurrently c_scenarios "python_on_$platform" node_scenarios
+    concurrently c_process elf_headers # these have leases of 300 ms, so they do not run beside three emulators
+fi
 exit $failed
