@@ -81,11 +81,16 @@ impl Settings {
     }
 
     pub(crate) fn client(&self) -> quorlock::Result<Client> {
-        self.client_with_timeout(SERVER_TIMEOUT)
+        self.client_with(SERVER_TIMEOUT, None)
     }
 
-    pub(crate) fn client_with_timeout(&self, timeout: Duration) -> quorlock::Result<Client> {
-        Client::with_options(self.urls.clone(), ClientOptions { server_timeout: Some(timeout), ..self.options.clone() })
+    /// With `--exact-keys` on ZooKeeper, the session timeout follows `ttl`.
+    pub(crate) fn client_with(&self, timeout: Duration, ttl: Option<Duration>) -> quorlock::Result<Client> {
+        let ttl = ttl.filter(|_| self.exact_keys());
+        Client::with_options(
+            self.urls.clone(),
+            ClientOptions { server_timeout: Some(timeout), ttl, ..self.options.clone() },
+        )
     }
 
     pub(crate) fn exact_keys(&self) -> bool {

@@ -55,7 +55,7 @@ fn kill_margin(ttl: Duration) -> Duration {
 pub(crate) fn run(settings: &Settings, arguments: &RunArguments, supervisor: io::Result<Supervisor>) -> Outcome {
     let supervisor = supervisor
         .map_err(|error| Failure::new(exit::NOT_EXECUTABLE, format_args!("cannot start a process: {error}")))?;
-    let client = settings.client_with_timeout(SERVER_TIMEOUT.min(arguments.ttl / 3))?;
+    let client = settings.client_with(SERVER_TIMEOUT.min(arguments.ttl / 3), Some(arguments.ttl))?;
     if settings.uses_memory() {
         warn("warning: a memory:// lock exists only inside this process, so it excludes nobody");
     }
