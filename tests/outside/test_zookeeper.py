@@ -36,7 +36,8 @@ def three_members():
 def ensemble(three_members, kind):
     three_members.thaw()
     three_members.start()
-    three_members.wipe()
+    # The last test may have left an election in progress.
+    eventually(lambda: three_members.wipe() is None)
     return three_members
 
 
@@ -63,6 +64,15 @@ def test_a_lease_outlasts_its_session(connect, proxied, bed, store):
     eventually(lease.extend)
     assert len(contenders(store)) == 2, "the new session has a queue node"
     assert lease.release() and not contenders(store)
+
+
+def test_a_lease_that_was_renewed_in_a_new_session_expires_on_time(connect, proxied, bed, store):
+    lease = connect(proxied).acquire("job", ttl=20, renew=False)
+    bed.ask("proxy-set", 0, "refuse")
+    eventually(lambda: len(contenders(store)) == 1)
+    bed.ask("proxy-set", 0, "pass")
+    eventually(lambda: lease.extend(6))
+    assert connect().acquire("job", wait=22).release()
 
 
 @pytest.mark.parametrize("fault", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "frozen"])
@@ -150,9 +160,47 @@ def test_new_nodes_get_the_acl_of_the_chroot(connect, store, stack, queue):
 
 def test_a_user_without_the_admin_permission(connect, store, stack, queue):
     stack.callback(store.set_password, PASSWORD)
-    store.set_acl(f"digest:{digest('app', PASSWORD)}:cdrw", f"digest:{digest('operator', 'pw')}:cdrwa", "world:anyone:r")
+    own = f"digest:{digest('app', PASSWORD)}:cdrw"
+    for locked_out in ("operator", "app"):
+        store.set_acl(own, f"digest:{digest(locked_out, 'pw')}:cdrwa")
+        is_refused(connect(), "needs the admin permission")
+        assert not store.nodes()
+    store.set_acl(own, "world:anyone:r")
     does_everything(connect(), queue)
     is_refused(connect(store.url_of("app", "s3cret")), "authentication failed")
+
+
+def test_an_adopted_lock_gets_the_current_acl(connect, store, stack):
+    stack.callback(store.set_password, PASSWORD)
+    idle = connect()
+    idle.ping(30)
+    store.set_acl(*(f"digest:{digest('app', password)}:cdrwa" for password in (PASSWORD, "next")))
+    rotated = connect(store.url_of("app", "next"))
+
+    def is_readable():
+        with idle.adopt(rotated.acquire("job").export()), contextlib.suppress(quorlock.ServerRefusedError):
+            return rotated.try_acquire("job") is None
+
+    eventually(is_readable)
+
+
+def test_a_client_refuses_more_locks_than_the_server_can_log(own_store, connect, start):
+    server = own_store()
+    code = """import os, quorlock
+client, leases = quorlock.Client(os.environ["QUORLOCK_URL"], ttl=600, wait=60, server_timeout=10), []
+try:
+    while len(leases) < 800:
+        leases.append(client.acquire(f"{len(leases)}{'ü' * 500}"))
+except quorlock.ServerRefusedError as error:
+    assert leases.pop().release()
+    leases.append(client.acquire("job"))
+    print(error, flush=True)
+os._exit(0)"""
+    assert "use more clients" in start("python", "-c", code, QUORLOCK_URL=server.url).ends().out
+    eventually(lambda: len(contenders(server)) == 1)
+    server.kill()
+    server.start()
+    assert connect(server.url).try_acquire("job") is None
 
 
 def test_an_open_server_and_a_chroot_that_does_not_exist(connect, store, stack, pool):

@@ -98,10 +98,14 @@ def test_a_lease_ends_before_kazoo_gets_its_lock(connect, proxied, bed, kazoo):
 def test_a_ttl_that_the_session_cannot_cover_is_refused(connect):
     is_refused(connect(exact_keys=True, ttl=60), "raise the server's maxSessionTimeout")
     with connect(exact_keys=True, ttl=10).lock(PATH) as lease:
-        with pytest.raises(quorlock.UnavailableError, match="set the client's ttl or max_ttl"):
+        with pytest.raises(quorlock.UnavailableError, match="set the client's max_ttl"):
             lease.extend(25)
         assert lease.remaining < 10
     assert connect(exact_keys=True, ttl=10, max_ttl=25).acquire(PATH, ttl=25).release()
+
+
+def test_the_command_sizes_its_session_by_its_ttl(start):
+    assert "raise the server's maxSessionTimeout" in start("quorlock", "run", "--exact-keys", "--ttl=60s", PATH, "--", "true").ends(77).err
 
 
 def test_a_transfer_keeps_kazoo_waiting(connect, client, kazoo, pool):

@@ -31,6 +31,8 @@ const SESSION_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const LAST_WRITER_TTL: Duration = Duration::from_secs(3600);
 /// A waiter that needs all holders to leave watches only this many at a time.
 const MAX_WATCHED: usize = 16;
+/// How long a change of the ACL may go unnoticed by a new contender.
+const MAX_ACL_AGE: Duration = Duration::from_secs(10);
 /// Sequence numbers have 31 bits, and no longer give the order once they overflow.
 const MAX_POSITION: i64 = 2_000_000_000;
 
@@ -41,7 +43,8 @@ impl Session {
         if is_exact {
             self.require_session_for(ttl)?;
         }
-        let mut own = self.client.registry.lock(contender).await;
+        let mut own = self.own(contender).await;
+        own.require_room()?;
         own.waits |= ticket.is_some();
         let mut next = self.first_listing(attempt, &mut own).await?;
         loop {
@@ -102,6 +105,10 @@ impl Session {
             return Ok(last_seen.filter(|listing| can_guess && listing.admits(token)));
         }
         let (is_exact, is_contended) = (self.layout.is_exact(key), usage == Some(Usage::Contended));
+        // A busy client may never read the ACL otherwise.
+        if self.refreshed_at.locked().elapsed() > MAX_ACL_AGE {
+            return Ok(None);
+        }
         let needs_queue_node = if is_contended { attempt.ticket.is_some() } else { is_exact && usage.is_some() };
         if needs_queue_node {
             return self.join_queue(attempt, own).await;
@@ -112,8 +119,7 @@ impl Session {
     }
 
     async fn list_for_admission(&self, key: &str) -> DbResult<Listing> {
-        let refresh = async { if self.knows_base(BASE_LIFETIME / 2) { Ok(()) } else { self.refresh().await } };
-        Ok(try_join(self.list(key), refresh).await?.0)
+        Ok(try_join(self.list(key), self.refresh_if_old()).await?.0)
     }
 
     /// Adds the creation of a contender's queue nodes. Kazoo shows their data as the contender's identifier.

@@ -39,6 +39,9 @@ impl Session {
             let record =
                 Record { ttl: ttl.max(self.remaining(&stored)), stamp: Stamp::exactly(fence), ..stored.record };
             let mut paths = entry.nodes();
+            if entry.queued.is_empty() {
+                self.refresh_if_old().await?;
+            }
             let txn = self.txn().set(&paths[0], record.encode(), stored.stat.version);
             let result = match entry.queued.first() {
                 _ if ttl.is_zero() => self.commit(txn).await?,
@@ -62,7 +65,11 @@ impl Session {
             }
             paths.extend(applied.created);
             own.paths = paths;
-            own.keep_for(ttl);
+            if entry.queued.is_empty() {
+                own.delete_after(record.ttl)
+            } else {
+                own.keep_for(ttl)
+            }
             return Ok(Some(fence));
         }
     }
@@ -70,6 +77,8 @@ impl Session {
     /// Moves a lock from `old` to the token of `own`, and into this session.
     pub(super) async fn transfer(&self, old: Contender<'_>, own: &mut Own<'_>, ttl: Duration) -> DbResult<bool> {
         let (lock, token) = (self.layout.lock(old.key), own.contender().token.to_owned());
+        own.require_room()?;
+        self.refresh_if_old().await?;
         loop {
             let Some((entry, stored)) = self.read_holder(old).await? else {
                 // An earlier copy of this request may have been applied.

@@ -72,6 +72,11 @@ impl Layout {
         format!("{}{}", self.chroot, if path.is_empty() { "/%2F" } else { &path })
     }
 
+    /// The space that a contender's queue nodes take in the server's log: each path with its sequence number and its length.
+    pub(super) fn queue_nodes_size(&self, key: &str, token: &str) -> usize {
+        (queue_node(&self.lock(key), token, KAZOO_MARKER).len() + 10 + 4) * if self.is_exact(key) { 2 } else { 1 }
+    }
+
     pub(super) fn value(&self, key: &str) -> String {
         format!("{}/{}", self.values, utf8_percent_encode(key, ESCAPED))
     }

@@ -5,8 +5,9 @@
 
 use super::connection::{Connection, HEARTBEAT_INTERVAL, Handshake, SessionKey, report_delay};
 use super::layout::Layout;
-use super::protocol::{ANY_VERSION, AUTH, Acl, CLOSE_SESSION, GET_ACL, Kind, Reader, Txn, Writer};
+use super::protocol::{ANY_VERSION, AUTH, Acl, CLOSE_SESSION, GET_ACL, INVALID_ACL, Kind, Reader, Txn, Writer};
 use super::session::{ClientState, Session, nodes_deleted};
+use super::stamp::BASE_LIFETIME;
 use super::waiters::Waiters;
 use crate::backend::database::{CALL_TIMEOUT, Database, DbFuture, DbResult, Stream};
 use crate::error::backend::BackendError;
@@ -15,13 +16,12 @@ use crate::net::url::TlsMode;
 use crate::runtime::clock::{Clock, SystemClock};
 use crate::runtime::executor::Task;
 use crate::runtime::sync::Locked;
-use futures_util::TryFutureExt;
 use futures_util::future::{try_join, try_join_all, try_join3};
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 /// The session timeout to ask for. A crashed waiter blocks those behind it for this long.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(5);
@@ -68,6 +68,7 @@ pub(super) async fn log_in(database: &Arc<Database>, node: usize, login: Login) 
         layout: Layout::new(&database.url.database, database.setup.settings.clone()),
         username: login.username.clone(),
         acl: Mutex::default(),
+        refreshed_at: Mutex::new(Instant::now()),
         base: Mutex::default(),
         clock: Mutex::new((0, SystemClock.now())),
         election: Mutex::default(),
@@ -166,25 +167,34 @@ impl Session {
     /// Reads what other clients and operators change: the base of the fences, and the ACL for new nodes.
     pub(super) async fn refresh(&self) -> DbResult<()> {
         let (acl, _) = try_join(self.inherited_acl(&self.layout.root), self.read_base()).await?;
+        *self.refreshed_at.locked() = Instant::now();
         *self.acl.locked() = acl.ok_or_else(nodes_deleted)?;
         Ok(())
+    }
+
+    pub(super) async fn refresh_if_old(&self) -> DbResult<()> {
+        let is_recent = self.refreshed_at.locked().elapsed() < BASE_LIFETIME / 2;
+        if is_recent && self.knows_base(BASE_LIFETIME / 2) { Ok(()) } else { self.refresh().await }
     }
 
     /// Returns a node's ACL for use on new nodes. ZooKeeper has no inheritance, so they would otherwise be open to anybody.
     fn inherited_acl<'a>(&'a self, path: &str) -> impl DbFuture<Option<Acl>> + use<'a> {
         let read = |reply: &mut Reader| reply.list(|entry| Some((entry.int()?, entry.string()?, entry.string()?)));
-        self.request(GET_ACL, Writer::default().bytes(path), read).map_ok(|entries| {
-            // The server hides the hashes from a user without the admin permission. Only the user's own can be restored.
-            let copy = |(permissions, scheme, id): (i32, String, String)| match id.strip_suffix(":x") {
-                Some(user) if scheme == "digest" && Some(user) != self.username.as_deref() => None,
-                Some(_) if scheme == "digest" => Some(Writer::default().int(permissions).bytes("auth").bytes("")),
-                _ => Some(Writer::default().int(permissions).bytes(scheme).bytes(id)),
-            };
-            let copies: Vec<_> = entries?.into_iter().filter_map(copy).collect();
-            Some(
-                copies.iter().fold(Writer::default().int(copies.len() as i32), |acl, entry| acl.raw(&entry.0)).0.into(),
-            )
-        })
+        let reply = self.request(GET_ACL, Writer::default().bytes(path), read);
+        async move {
+            let Some(entries): Option<Vec<(i32, String, String)>> = reply.await? else { return Ok(None) };
+            let (mut acl, mut own_name) = (Writer::default().int(entries.len() as i32), self.username.as_deref());
+            for (permissions, scheme, id) in entries {
+                acl = match id.strip_suffix(":x").filter(|_| scheme == "digest") {
+                    None => acl.int(permissions).bytes(scheme).bytes(id),
+                    // The server hides the hashes from a user without the admin permission. Only the user's own can be restored.
+                    Some(user) if own_name.take() == Some(user) => acl.int(permissions).bytes("auth").bytes(""),
+                    // Leaving an entry out would lock its user out of the new nodes.
+                    Some(_) => return Err(self.error(INVALID_ACL)),
+                };
+            }
+            Ok(Some(acl.0.into()))
+        }
     }
 
     /// Creates a persistent node and its missing ancestors, with the ACL of the nearest one that exists.
@@ -210,7 +220,7 @@ impl Session {
             let advice = if granted < session_timeout(&self.database) {
                 "lower ttl, or raise the server's maxSessionTimeout"
             } else {
-                "set the client's ttl or max_ttl to the longest TTL that you use"
+                "set the client's max_ttl to the longest TTL that you use, plus any lock_delay or retry_after"
             };
             let cause = format!(
                 "with exact_keys, keeping a lock for {ttl_s} s needs a session timeout of {needed} s, but the session has \

@@ -31,11 +31,11 @@ impl DatabaseSession for Arc<Session> {
     }
 
     async fn extend(&self, holder: Contender<'_>, ttl: Duration, fence: u64) -> DbResult<bool> {
-        Ok(self.renew(&mut self.client.registry.lock(holder).await, ttl, fence).await?.is_some())
+        Ok(self.renew(&mut self.own(holder).await, ttl, fence).await?.is_some())
     }
 
     async fn release(&self, contender: Contender<'_>, delay: Duration) -> DbResult<bool> {
-        let mut own = self.client.registry.lock(contender).await;
+        let mut own = self.own(contender).await;
         if !delay.is_zero() && self.release_later(&own, delay).await? {
             return Ok(true);
         }
@@ -43,7 +43,7 @@ impl DatabaseSession for Arc<Session> {
     }
 
     async fn adopt(&self, old: Contender<'_>, new_token: &str, ttl: Duration) -> DbResult<bool> {
-        self.transfer(old, &mut self.client.registry.lock(Contender { token: new_token, ..old }).await, ttl).await
+        self.transfer(old, &mut self.own(Contender { token: new_token, ..old }).await, ttl).await
     }
 
     async fn next_fence(&self, key: &str) -> DbResult<u64> {

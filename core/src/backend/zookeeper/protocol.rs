@@ -22,6 +22,7 @@ pub(super) const NO_NODE: i32 = -101;
 pub(super) const BAD_VERSION: i32 = -103;
 pub(super) const NODE_EXISTS: i32 = -110;
 pub(super) const NOT_EMPTY: i32 = -111;
+pub(super) const INVALID_ACL: i32 = -114;
 
 pub(super) const ANY_VERSION: i32 = -1;
 

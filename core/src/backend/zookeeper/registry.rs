@@ -3,7 +3,8 @@
 //! A queue node lasts as long as the session, which the client keeps alive. So the client itself must delete the nodes of a lease that has
 //! expired, of a waiter that has gone, and of a write whose reply was lost.
 
-use crate::backend::database::Contender;
+use crate::backend::database::{Contender, DbResult};
+use crate::error::backend::BackendError;
 use crate::runtime::sync::Locked;
 use std::collections::HashMap;
 use std::ops::{Deref, DerefMut};
@@ -15,12 +16,17 @@ use tokio::time::{Instant, timeout_at};
 /// How long nodes are kept that no call has asked about. A waiter asks every 6 s, and a server that delays a write this long has lost its
 /// leader.
 pub(super) const ABANDONED_AFTER: Duration = Duration::from_secs(30);
+/// The server logs the paths of all ephemeral nodes of a session in the one transaction that ends it. If that exceeds `jute.maxbuffer`, the
+/// server cannot read its own log, and fails to restart. This leaves room for the acquires in flight.
+const MAX_PATH_BYTES: usize = 900_000;
 
 /// What the client knows of one token's nodes.
 #[derive(Default)]
 pub(super) struct OwnNodes {
     key: String,
     token: String,
+    /// The total length of its queue nodes' paths.
+    size: usize,
     /// The paths that they had after the last write.
     pub paths: Vec<String>,
     /// A write that creates nodes got no reply. It may have been applied, or still may be.
@@ -40,6 +46,8 @@ pub(super) struct Registry {
 #[derive(Default)]
 struct State {
     tokens: HashMap<String, (Slot, Instant)>,
+    /// The sum of their sizes.
+    size: usize,
     /// No token is due before this.
     next_check: Option<Instant>,
 }
@@ -60,9 +68,10 @@ impl Registry {
     }
 
     /// The token is remembered only once it is given a time.
-    pub(super) async fn lock(&self, Contender { key, token }: Contender<'_>) -> Own<'_> {
+    pub(super) async fn lock(&self, Contender { key, token }: Contender<'_>, size: usize) -> Own<'_> {
         let known = self.state.locked().tokens.get(token).map(|(slot, _)| slot.clone());
-        let new = || Arc::new(OwnNodes { key: key.to_owned(), token: token.to_owned(), ..OwnNodes::default() }.into());
+        let new =
+            || Arc::new(OwnNodes { key: key.to_owned(), token: token.to_owned(), size, ..OwnNodes::default() }.into());
         Own { registry: self, nodes: known.unwrap_or_else(new).lock_owned().await }
     }
 
@@ -98,6 +107,23 @@ impl Own<'_> {
         self.due_at().is_some()
     }
 
+    /// Refuses a new contender if the session has no room for its queue nodes.
+    pub(super) fn require_room(&self) -> DbResult<()> {
+        if self.is_known() {
+            return Ok(());
+        }
+        let state = self.registry.state.locked();
+        if state.size + self.size <= MAX_PATH_BYTES {
+            return Ok(());
+        }
+        let cause = format!(
+            "this client holds or waits for {} locks, which is all that one ZooKeeper session can have with names of this \
+             length: use more clients",
+            state.tokens.len()
+        );
+        Err(BackendError { code: "TOO_MANY".into(), ..BackendError::refused(cause) })
+    }
+
     pub(super) fn is_due(&self) -> bool {
         self.due_at().is_some_and(|at| at <= Instant::now())
     }
@@ -105,7 +131,9 @@ impl Own<'_> {
     /// Schedules the deletion for `time` from now.
     pub(super) fn delete_after(&self, time: Duration) {
         let (mut state, at) = (self.registry.state.locked(), Instant::now() + time);
-        state.tokens.insert(self.token.clone(), (OwnedMutexGuard::mutex(&self.nodes).clone(), at));
+        if state.tokens.insert(self.token.clone(), (OwnedMutexGuard::mutex(&self.nodes).clone(), at)).is_none() {
+            state.size += self.size;
+        }
         if state.next_check.is_none_or(|check| at < check) {
             state.next_check = Some(at);
             self.registry.rescheduled.notify_one();
@@ -126,7 +154,10 @@ impl Own<'_> {
             self.in_doubt = !self.is_due();
             self.delete_after(ABANDONED_AFTER);
         } else {
-            self.registry.state.locked().tokens.remove(&self.token);
+            let mut state = self.registry.state.locked();
+            if state.tokens.remove(&self.token).is_some() {
+                state.size -= self.size;
+            }
         }
     }
 }

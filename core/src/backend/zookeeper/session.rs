@@ -6,14 +6,14 @@ use super::connection::{Connection, Reply, SessionKey, malformed};
 use super::layout::Layout;
 use super::listing::Listing;
 use super::protocol::{
-    ANY_VERSION, Acl, Applied, BAD_VERSION, Conflict, GET_CHILDREN, GET_DATA, MULTI, NO_NODE, NODE_EXISTS, NOT_EMPTY,
-    Reader, SYNC, Stat, Txn, Writer,
+    ANY_VERSION, Acl, Applied, BAD_VERSION, Conflict, GET_CHILDREN, GET_DATA, INVALID_ACL, MULTI, NO_NODE, NODE_EXISTS,
+    NOT_EMPTY, Reader, SYNC, Stat, Txn, Writer,
 };
 use super::record::Stored;
 use super::registry::{ABANDONED_AFTER, Own, Registry};
 use super::stamp::Base;
 use super::waiters::Waiters;
-use crate::backend::database::{Database, DbFuture, DbResult};
+use crate::backend::database::{Contender, Database, DbFuture, DbResult};
 use crate::error::backend::BackendError;
 use crate::runtime::clock::{Clock, Moment, SystemClock};
 use crate::runtime::sync::Locked;
@@ -22,6 +22,7 @@ use futures_util::future::OptionFuture;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// What a client keeps from one connection to the next.
 #[derive(Default)]
@@ -42,6 +43,8 @@ pub(crate) struct Session {
     pub(super) username: Option<String>,
     /// For new nodes.
     pub(super) acl: Mutex<Acl>,
+    /// When the ACL was last read.
+    pub(super) refreshed_at: Mutex<Instant>,
     pub(super) base: Mutex<Base>,
     /// The leader's time of this connection's last write, and when its reply arrived.
     pub(super) clock: Mutex<(u64, Moment)>,
@@ -103,6 +106,11 @@ impl Session {
             let last_writer = last_writer.await.transpose()?.flatten();
             Ok(Listing { last_writer, ..Listing::new(lock, version, &children.unwrap_or_default()) })
         }
+    }
+
+    /// Locks this client's record of a contender's nodes.
+    pub(super) async fn own(&self, contender: Contender<'_>) -> Own<'_> {
+        self.client.registry.lock(contender, self.layout.queue_nodes_size(contender.key, contender.token)).await
     }
 
     pub(super) fn txn(&self) -> Txn {
@@ -170,7 +178,7 @@ impl Session {
                 format!("a password is needed for {root} or a node below it: write zookeeper://USER:PASSWORD@host")
             }
             (-115 | -124, _) => "authentication failed: the server does not accept digest authentication".into(),
-            (-114, _) => {
+            (INVALID_ACL, _) => {
                 format!("cannot copy the ACL of {root} or its parent: the user needs the admin permission there")
             }
             (-6, _) => "the server is too old: quorlock needs ZooKeeper 3.5.3 or later".into(),
