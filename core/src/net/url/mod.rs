@@ -11,8 +11,8 @@ mod redis_url;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use address::{Address, DatabaseKind, DatabaseUrl, Location, TlsMode};
 #[cfg_attr(not(feature = "_stores"), allow(unused_imports))]
+pub(crate) use address::{Address, DatabaseKind, DatabaseUrl, Location, TlsMode};
 #[cfg(feature = "zookeeper")]
 pub(crate) use database::is_valid_in_znode;
 #[cfg(feature = "memory")]
