@@ -33,6 +33,14 @@ impl Seen {
         ["HELLO", "CLIENT", "INFO", "CLUSTER"].iter().any(|name| self.args[0].eq_ignore_ascii_case(name))
             || self.args.get(1).is_some_and(|key| key.starts_with("lock:client:"))
     }
+
+    /// Whether a client sent it, other than to read or write the restart guard's roster. A client of several servers does that in the
+    /// background at any time, and reads the server's clock for it.
+    pub fn is_counted(&self) -> bool {
+        let clock = self.args == ["INFO", "server"] || self.args == ["TIME"];
+        let roster = self.args.get(1).is_some_and(|key| key.contains("client:servers:"));
+        self.source == Source::Client && !clock && !roster
+    }
 }
 
 /// Records the commands that a server gets, without those of the test itself, until it is dropped.
@@ -83,14 +91,14 @@ impl Monitor {
         }
     }
 
-    /// How many commands clients have sent, not counting those inside of scripts.
+    /// How many commands clients have sent, not counting those inside of scripts or those for the roster.
     pub fn count(&mut self) -> usize {
-        self.seen().iter().filter(|seen| seen.source == Source::Client).count()
+        self.seen().iter().filter(|seen| seen.is_counted()).count()
     }
 
     /// The same without PING, which goes before a call that cannot be sent twice if the connection has rested for 100 ms.
     pub fn calls(&mut self) -> usize {
-        self.seen().iter().filter(|seen| seen.source == Source::Client && seen.args[0] != "PING").count()
+        self.seen().iter().filter(|seen| seen.is_counted() && seen.args[0] != "PING").count()
     }
 
     /// Forgets what was seen so far.

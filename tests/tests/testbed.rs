@@ -193,6 +193,18 @@ fn a_monitor_shows_clients_and_scripts_but_not_the_test() {
 }
 
 #[test]
+fn a_monitor_does_not_count_the_roster() {
+    let server = Server::start();
+    let mut monitor = server.monitor();
+    let mut client = open(&server.url()).unwrap();
+    let roster = "lock:client:servers:3";
+    for command in [&["GET", roster][..], &["INFO", "server"], &["SET", roster, "a"], &["SET", "lock:client:1", "a"]] {
+        client.call(command).unwrap().unwrap();
+    }
+    assert_eq!((monitor.seen().len(), monitor.count(), monitor.calls()), (4, 1, 1));
+}
+
+#[test]
 fn clients_are_counted_and_killed_but_not_the_test() {
     let mut bed = Testbed::start();
     let url = bed.ok("server");

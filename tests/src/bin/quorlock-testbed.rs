@@ -161,7 +161,7 @@ impl Testbed {
                 let monitors = self.monitors.get_mut(&index(i)?).ok_or("no monitor was started there")?;
                 // A client gets to know a cluster in the background.
                 let cluster = monitors.len() > 1;
-                let counts = |seen: &&Seen| seen.source == Source::Client && !(cluster && seen.is_set_up());
+                let counts = |seen: &&Seen| seen.is_counted() && !(cluster && seen.is_set_up());
                 Ok(monitors.iter_mut().flat_map(Monitor::seen).filter(counts).count().to_string())
             }
             ["monitor", i, "calls"] => {
