@@ -178,8 +178,7 @@ def test_a_login_stops_only_overdue_statements_of_its_own_user(store, connect, a
         return set(store.sql(f"SELECT substring({text}, 4, 17) FROM {table} WHERE {text} LIKE '/*%(600)'").splitlines())
 
     tags = {"quorlock one 000s": "admin", "quorlock two 999s": "admin", "quorlock app 000s": "app", "shop reports 000s": "admin"}
-    for tag, user in tags.items():
-        pool.submit(administer(user), f"/* {tag} */ {sleep}")
+    statements = [pool.submit(administer(user), f"/* {tag} */ {sleep}") for tag, user in tags.items()]
     try:
         eventually(lambda: running() == set(tags))
         assert connect(store.url_of("admin")).ping(30)[0].error is None
@@ -189,6 +188,8 @@ def test_a_login_stops_only_overdue_statements_of_its_own_user(store, connect, a
         column, kill = ("pid", "SELECT pg_terminate_backend({})") if kind == "postgresql" else ("ID", "KILL {}")
         for session in store.sql(f"SELECT {column} FROM {table} WHERE {text} LIKE '/*%(600)'").split():
             store.sql(kill.format(session))
+        # The sessions end asynchronously, and a connection must not be closed while a thread still reads from it.
+        eventually(lambda: all(statement.done() for statement in statements))
 
 
 @on("postgresql")
