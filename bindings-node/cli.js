@@ -22,4 +22,4 @@ done
 exec node -- "$0" "$@"
 */
 'use strict'
-process.exitCode = require('./lib/native.js').commandLine(process.argv.slice(2))
+process.exitCode = require('./lib/native.js').commandLine(process.argv.slice(2), [process.execPath, __filename])

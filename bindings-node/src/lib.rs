@@ -42,8 +42,9 @@ pub const VERSION: &str = quorlock::VERSION;
 #[napi]
 pub const MAX_RESULT_BYTES: u32 = quorlock::MAX_RESULT_BYTES as u32;
 
-/// Runs the `quorlock` command, and returns its exit status.
+/// Runs the `quorlock` command, and returns its exit status. `launcher` is the command that starts it again.
 #[napi(catch_unwind)]
-pub fn command_line(words: Vec<String>) -> u8 {
-    quorlock_cli::main(words.into_iter().map(Into::into).collect())
+pub fn command_line(words: Vec<String>, launcher: Vec<String>) -> u8 {
+    let convert = |words: Vec<String>| words.into_iter().map(Into::into).collect::<Vec<_>>();
+    quorlock_cli::main(convert(words), &convert(launcher))
 }

@@ -42,10 +42,10 @@ fn release_on_signal(py: Python<'_>) -> PyResult<()> {
     quorlock::release_on_signal().map_err(|error| errors::to_python(py, error))
 }
 
-/// The command `quorlock`; gives its exit status.
+/// Runs the `quorlock` command, and returns its exit status. `launcher` is the command that starts it again.
 #[pyfunction]
-fn command_line(py: Python<'_>, words: Vec<std::ffi::OsString>) -> u8 {
-    py.detach(|| quorlock_cli::main(words))
+fn command_line(py: Python<'_>, words: Vec<std::ffi::OsString>, launcher: Vec<std::ffi::OsString>) -> u8 {
+    py.detach(|| quorlock_cli::main(words, &launcher))
 }
 
 /// Whether this is the interpreter with which the process ends.

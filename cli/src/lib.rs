@@ -23,17 +23,19 @@ use std::ffi::OsString;
 use std::io::Write;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// Runs the command inside Python or Node, and returns its exit status. `arguments` excludes the program name.
+/// Runs the command inside Python or Node, and returns its exit status. `arguments` excludes the program name. `launcher` is the command
+/// that starts this program again, which Windows needs in place of a fork.
 ///
 /// It takes over the signals and the child processes of this process, and may terminate it, by a signal or on Windows with a status above 255.
-pub fn main(arguments: Vec<OsString>) -> u8 {
+#[cfg_attr(unix, expect(unused_variables))]
+pub fn main(arguments: Vec<OsString>, launcher: &[OsString]) -> u8 {
     #[cfg(unix)]
     return main_on_unix(inherited::original_arguments(arguments), &Inherited::before_interpreter());
     #[cfg(windows)]
-    {
+    run::serve_guard(&arguments).unwrap_or_else(|| {
         console::take_over();
-        execute(arguments, |settings, job| run::run(settings, job, Supervisor::new(job)))
-    }
+        execute(arguments, |settings, job| run::run(settings, job, Supervisor::new(job, launcher)))
+    })
 }
 
 /// As [`main`], in a process in which no interpreter has run.

@@ -17,5 +17,6 @@ extern "C" fn main(count: libc::c_int, values: *const *const libc::c_char) -> li
 
 #[cfg(not(unix))]
 fn main() -> std::process::ExitCode {
-    quorlock_cli::main(std::env::args_os().skip(1).collect()).into()
+    let launcher = Vec::from_iter(std::env::current_exe().map(Into::into));
+    quorlock_cli::main(std::env::args_os().skip(1).collect(), &launcher).into()
 }

@@ -23,8 +23,10 @@ use unix as platform;
 use warnings::Warnings;
 #[cfg(windows)]
 use windows as platform;
+#[cfg(windows)]
+pub(crate) use windows::serve_guard;
 
-/// How long background processes may run before a user at a terminal is told why quorlock has not exited.
+/// How long background processes may run before quorlock explains, on a terminal, why it has not exited.
 const NOTICE_DELAY: Duration = Duration::from_secs(2);
 const NOTICE: &str = "the command has exited; holding the lock until its background processes exit too";
 

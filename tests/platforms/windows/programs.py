@@ -1,11 +1,13 @@
 """Where the programs under test are, and how to watch and interrupt a Windows process."""
 
 import _winapi
+import ctypes
 import os
 import subprocess
 import sys
 import sysconfig
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 WORK = Path(os.environ["QUORLOCK_WINDOWS"])
@@ -51,3 +53,40 @@ def watch(pid: str) -> Callable[[], bool]:
     """Return a function that tells whether this running process has exited. The handle keeps its PID from being reused."""
     handle = _winapi.OpenProcess(_winapi.SYNCHRONIZE, False, int(pid))
     return lambda: _winapi.WaitForSingleObject(handle, 0) == _winapi.WAIT_OBJECT_0
+
+
+@contextmanager
+def suspended(pid: int) -> Iterator[None]:
+    """Stop all threads of one process, as a debugger or Resource Monitor does."""
+    handle = ctypes.c_void_p(_winapi.OpenProcess(_winapi.PROCESS_ALL_ACCESS, False, pid))
+    assert ctypes.windll.ntdll.NtSuspendProcess(handle) == 0
+    try:
+        yield
+    finally:
+        ctypes.windll.ntdll.NtResumeProcess(handle)
+
+
+def children(pid: int) -> list[int]:
+    """Return the PIDs of the process's children, except for console hosts."""
+
+    class Entry(ctypes.Structure):  # PROCESSENTRY32W
+        _fields_ = (
+            ("size", ctypes.c_uint32),
+            ("usage", ctypes.c_uint32),
+            ("pid", ctypes.c_uint32),
+            ("heap", ctypes.c_void_p),
+            ("module_and_threads", ctypes.c_uint32 * 2),
+            ("parent", ctypes.c_uint32),
+            ("priority_and_flags", ctypes.c_uint32 * 2),
+            ("name", ctypes.c_wchar * 260),
+        )
+
+    kernel, entry, found = ctypes.windll.kernel32, Entry(ctypes.sizeof(Entry)), []
+    snapshot = kernel.CreateToolhelp32Snapshot(2, 0)
+    step = kernel.Process32FirstW
+    while step(snapshot, ctypes.byref(entry)):
+        step = kernel.Process32NextW
+        if entry.parent == pid and entry.name != "conhost.exe":
+            found.append(entry.pid)
+    kernel.CloseHandle(snapshot)
+    return found

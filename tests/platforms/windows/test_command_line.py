@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 from bed import Bed, until
-from programs import BUILDS, INTERRUPTED, NODE_MODULES, PYTHON, QUORLOCK, Process, Start, watch
+from programs import BUILDS, INTERRUPTED, NODE_MODULES, PYTHON, QUORLOCK, Process, Start, children, suspended, watch
 
 KEY = "lock:{job}"
 SLEEP = "import os, time; print(os.getpid()); time.sleep(300)"
@@ -25,6 +25,10 @@ def start_tree(start: Start, *flags: str, build: str = "binary") -> tuple[Proces
     job = start(*BUILDS[build], "run", "job", *flags, "--", *PYTHON, f"exec(bytes.fromhex('{(DETACH + SLEEP).encode().hex()}'))")
     exited = [watch(job.line()), watch(job.line())]
     return job, lambda: all(has_exited() for has_exited in exited)
+
+
+def holder_pid(start: Start) -> int:
+    return int(json.loads(start(QUORLOCK, "status", "job", "--json").ends()[1])["holder"]["pid"])
 
 
 @each_build
@@ -52,11 +56,38 @@ def test_the_npm_shims_run_node_and_not_sh() -> None:
 @each_build
 def test_a_killed_quorlock_takes_all_descendants_with_it(start: Start, bed: Bed, build: str) -> None:
     _, exited = start_tree(start, build=build)
-    holder = json.loads(start(QUORLOCK, "status", "job", "--json").ends()[1])["holder"]
-    assert not exited()
-    os.kill(holder["pid"], 9)
-    until(exited, 10)
+    holder = holder_pid(start)
+    guard_and_command = [watch(str(pid)) for pid in children(holder)]
+    assert len(guard_and_command) == 2 and not exited()
+    os.kill(holder, 9)
+    until(lambda: exited() and all(has_exited() for has_exited in guard_and_command), 10)
     assert bed.cmd(0, "EXISTS", KEY)
+
+
+@each_build
+def test_the_job_of_a_suspended_quorlock_ends_before_its_lease(start: Start, bed: Bed, build: str) -> None:
+    job, exited = start_tree(start, "--ttl", "6s", build=build)
+    with suspended(holder_pid(start)):
+        assert not exited()
+        until(exited, 20)
+        assert bed.cmd(0, "EXISTS", KEY)
+    status, _, errors = job.ends()
+    assert status == 76 and "stopping the job" in errors
+
+
+def test_the_job_ends_when_its_guard_is_killed(start: Start) -> None:
+    job = start(QUORLOCK, "run", "job", "--", *PYTHON, SLEEP)
+    (guard,) = {int(job.line())} ^ set(children(job.pid))
+    os.kill(guard, 9)
+    status, _, errors = job.ends()
+    assert status == 76 and "the guard process was killed" in errors
+
+
+def test_the_guard_starts_in_a_virtual_environment_and_ignores_the_current_directory(start: Start, tmp_path: Path) -> None:
+    assert start(PYTHON[0], "-m", "venv", "--without-pip", "--system-site-packages", "my env").ends()[0] == 0
+    (tmp_path / "quorlock.py").write_text("raise SystemExit(3)")
+    python = tmp_path / "my env/Scripts/python.exe"
+    assert start(python, "-P", "-m", "quorlock", "run", "job", "--", "cmd", "/c", "echo ran").ends() == (0, "ran", "")
 
 
 @pytest.mark.parametrize("status", [256, 0xC0000005])

@@ -7,6 +7,7 @@ use std::os::windows::process::CommandExt;
 use std::process::{Child, Command};
 use std::ptr::{null, null_mut};
 use std::time::Duration;
+use windows_sys::Win32::Foundation::WAIT_OBJECT_0;
 use windows_sys::Win32::System::JobObjects::{
     AssignProcessToJobObject, CreateJobObjectW, JOB_OBJECT_LIMIT_KILL_ON_JOB_CLOSE,
     JOBOBJECT_BASIC_ACCOUNTING_INFORMATION, JOBOBJECT_EXTENDED_LIMIT_INFORMATION, JobObjectBasicAccountingInformation,
@@ -23,10 +24,10 @@ unsafe extern "system" {
 /// The exit status of the processes that we terminate.
 const TERMINATED: u32 = 1;
 
-/// The only handle of the job object. Closing it, which the kernel does if quorlock dies, terminates all processes in the job.
+/// Closing the last handle of a job object, which the kernel does if quorlock dies, terminates all processes in the job.
 pub(super) struct Job(OwnedHandle);
 
-fn check(succeeded: i32) -> io::Result<()> {
+pub(super) fn check(succeeded: i32) -> io::Result<()> {
     if succeeded != 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
@@ -44,9 +45,9 @@ impl Job {
         Ok(job)
     }
 
-    /// Creates the command's process inside the job. It runs no code before [`resume`].
-    pub(super) fn spawn_suspended(&self, command: &mut Command) -> io::Result<Child> {
-        let mut child = command.creation_flags(CREATE_SUSPENDED).spawn()?;
+    /// Creates a process inside the job, with these creation flags. It runs no code before [`resume`].
+    pub(super) fn spawn_suspended(&self, command: &mut Command, flags: u32) -> io::Result<Child> {
+        let mut child = command.creation_flags(flags | CREATE_SUSPENDED).spawn()?;
         // SAFETY: both handles are open.
         check(unsafe { AssignProcessToJobObject(self.0.as_raw_handle(), child.as_raw_handle()) })
             .inspect_err(|_| _ = child.kill())?;
@@ -64,9 +65,20 @@ impl Job {
 
     /// Begins to terminate all processes. They are gone once [`Job::is_empty`] says so.
     pub(super) fn terminate(&self) {
-        // SAFETY: the handle is open.
-        unsafe { TerminateJobObject(self.0.as_raw_handle(), TERMINATED) };
+        terminate(self.0.as_raw_handle());
     }
+}
+
+impl AsRawHandle for Job {
+    fn as_raw_handle(&self) -> RawHandle {
+        self.0.as_raw_handle()
+    }
+}
+
+/// As [`Job::terminate`], for an inherited handle.
+pub(super) fn terminate(job: RawHandle) {
+    // SAFETY: the call checks the handle.
+    unsafe { TerminateJobObject(job, TERMINATED) };
 }
 
 pub(super) fn resume(child: &Child) -> io::Result<()> {
@@ -77,9 +89,13 @@ pub(super) fn resume(child: &Child) -> io::Result<()> {
     }
 }
 
-/// Sleeps until `child` exits or the timeout expires. Returns its exit status if it has exited.
-pub(super) fn wait(child: &mut Child, timeout: Duration) -> Option<i32> {
+/// Sleeps until `child` exits or the timeout expires.
+pub(super) fn has_exited(child: &Child, timeout: Duration) -> bool {
     // SAFETY: the handle is open.
-    unsafe { WaitForSingleObject(child.as_raw_handle(), timeout.as_millis() as u32) };
-    child.try_wait().ok()??.code()
+    unsafe { WaitForSingleObject(child.as_raw_handle(), timeout.as_millis() as u32) == WAIT_OBJECT_0 }
+}
+
+/// As [`has_exited`], and returns the exit status.
+pub(super) fn wait(child: &mut Child, timeout: Duration) -> Option<i32> {
+    has_exited(child, timeout).then(|| child.try_wait().ok()??.code())?
 }

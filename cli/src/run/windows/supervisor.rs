@@ -3,6 +3,7 @@
 //! Windows has no equivalent of SIGTERM for a single job, so the job gets no notice. It runs for as long as the lease safely covers it, which
 //! gives a late renewal the most time, and is then terminated.
 
+use super::guard::Guard;
 use super::job::{self, Job};
 use super::program;
 use crate::arguments::RunArguments;
@@ -11,6 +12,7 @@ use crate::exit::{NOT_EXECUTABLE, NOT_FOUND};
 use crate::run::acquire::Grant;
 use crate::run::warnings::Warnings;
 use crate::run::{End, NOTICE, NOTICE_DELAY, kill_margin, tick};
+use std::ffi::OsString;
 use std::io::{self, IsTerminal};
 use std::process::{Child, Command};
 use std::time::{Duration, Instant};
@@ -23,13 +25,16 @@ const SURVIVOR_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct Supervisor<'a> {
     arguments: &'a RunArguments,
     job: Job,
+    guard: Guard,
 }
 
 impl<'a> Supervisor<'a> {
-    /// Creates the job object and starts catching Ctrl-C.
-    pub(crate) fn new(arguments: &'a RunArguments) -> io::Result<Supervisor<'a>> {
+    /// Creates the job object and its guard, and starts catching Ctrl-C.
+    pub(crate) fn new(arguments: &'a RunArguments, launcher: &[OsString]) -> io::Result<Supervisor<'a>> {
+        let job = Job::new()?;
+        let guard = Guard::start(&job, launcher)?;
         console::catch_interrupts();
-        Ok(Supervisor { arguments, job: Job::new()? })
+        Ok(Supervisor { arguments, job, guard })
     }
 
     /// Before the job starts: returns the status with which this process should exit after a Ctrl-C.
@@ -50,7 +55,7 @@ impl<'a> Supervisor<'a> {
         let mut command = Command::new(program::find(&self.arguments.command[0]));
         command.args(&self.arguments.command[1..]);
         command.env("QUORLOCK_NAME", &self.arguments.name).env("QUORLOCK_FENCE", grant.fence().to_string());
-        let child = self.job.spawn_suspended(&mut command)?;
+        let child = self.job.spawn_suspended(&mut command, 0)?;
         // Creating a process can take seconds, for example while a virus scanner reads its file.
         if let Some(end) = self.check_signals().err().map(End::Abnormal).or_else(|| self.check_lease(grant, warnings)) {
             return Ok(end);
@@ -73,7 +78,7 @@ impl<'a> Supervisor<'a> {
                 std::thread::sleep(POLL_INTERVAL);
             }
             if let Some(status) = status {
-                if self.job.is_empty() {
+                if self.job.is_empty() && !self.guard.has_expired() {
                     return u8::try_from(status).map_or(End::Abnormal(status), End::Exited);
                 }
                 if console::take_interrupt() {
@@ -94,15 +99,23 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    /// Returns an end if the lease may not last until the next check and the termination of the job.
+    /// Updates the guard's deadline. Returns an end if the lease may not last until the next check and the termination of the job.
     fn check_lease(&self, grant: &Grant, warnings: &Warnings) -> Option<End> {
-        if grant.remaining() > kill_margin(self.arguments.ttl) + tick(self.arguments.ttl) {
+        let allowed = || grant.remaining().saturating_sub(kill_margin(self.arguments.ttl));
+        self.guard.allow(allowed);
+        let reason = if allowed() <= tick(self.arguments.ttl) {
+            "the lease cannot be renewed"
+        } else if self.guard.has_expired() {
+            "quorlock was suspended until the lease had almost expired"
+        } else if self.guard.has_exited() {
+            "the guard process was killed"
+        } else {
             return None;
-        }
+        };
         // This comes first, because printing may block.
         self.job.terminate();
         let error = grant.ensure_held().err();
-        let reason = error.as_ref().map_or("the lease cannot be renewed", |error| error.message());
+        let reason = error.as_ref().map_or(reason, |error| error.message());
         warnings.warn(format_args!("{:?}: {reason}; stopping the job", self.arguments.name));
         Some(End::Unprotected { survivors: false })
     }
