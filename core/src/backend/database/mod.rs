@@ -15,7 +15,9 @@ mod session;
 pub(super) use adapter::Adapter;
 pub(super) use login_backoff::LOGIN_TIMEOUT;
 pub(super) use nodes::{CALL_TIMEOUT, Database, Stream, TRY_OTHER_TRANSPORT, no_tls_on_server};
-pub(super) use session::{Attempt, Contender, DatabaseSession, Driver, HolderEntry, Snapshot, busy, demand};
+pub(super) use session::{
+    Attempt, Contender, DatabaseSession, Driver, HolderEntry, Snapshot, admits, busy, demand, queues_behind,
+};
 
 pub(super) type DbResult<T> = Result<T, crate::error::backend::BackendError>;
 

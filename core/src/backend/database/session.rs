@@ -46,6 +46,17 @@ pub(crate) fn demand(token: &str) -> Demand {
     }
 }
 
+/// Whether `token` queues behind this earlier waiter. It overtakes one that is configured with fewer permits.
+pub(crate) fn queues_behind(token: &str, earlier: &str) -> bool {
+    demand(earlier).capacity >= demand(token).capacity
+}
+
+/// Applies the admission rule. `others` are the tokens of the holders, and of the waiters that `token` queues behind.
+pub(crate) fn admits<'a>(token: &str, others: impl Iterator<Item = &'a str>) -> bool {
+    let taken: u64 = others.map(|other| demand(other).weight).sum();
+    taken + demand(token).weight <= demand(token).capacity
+}
+
 /// The reply to a contender that was not admitted. `rank` is the number of waiters ahead, if it is in the queue. It should try again
 /// after `retry_in`, even without a notification.
 pub(crate) fn busy(rank: Option<u64>, ticket: u64, retry_in: Duration) -> AcquireReply {

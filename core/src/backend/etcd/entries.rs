@@ -2,7 +2,7 @@
 
 use super::expiry;
 use super::grpc::{Entry, Txn};
-use crate::backend::database::demand;
+use crate::backend::database::{admits, queues_behind};
 use crate::runtime::clock::{Clock, SystemClock};
 use std::time::Duration;
 
@@ -67,14 +67,12 @@ impl LockEntries {
     /// The waiters that this token must not overtake.
     pub(super) fn waiters_ahead<'a>(&'a self, token: &'a str) -> impl Iterator<Item = &'a Entry> {
         let earlier = self.waiters.iter().take_while(move |other| other.token() != token);
-        earlier.filter(|other| demand(other.token()).capacity >= demand(token).capacity)
+        earlier.filter(|other| queues_behind(token, other.token()))
     }
 
     /// Applies the admission rule.
     pub(super) fn admits(&self, token: &str) -> bool {
-        let taken: u64 =
-            self.holders.iter().chain(self.waiters_ahead(token)).map(|other| demand(other.token()).weight).sum();
-        taken + demand(token).weight <= demand(token).capacity
+        admits(token, self.holders.iter().chain(self.waiters_ahead(token)).map(Entry::token))
     }
 
     /// Returns the holders that were released with a delay and whose lease an election has restarted, with their intended remaining time.

@@ -2,7 +2,7 @@
 
 use super::layout::{CURATOR_MARKER, HOLDER, KAZOO_MARKER, QUEUED};
 use super::record::Stored;
-use crate::backend::database::demand;
+use crate::backend::database::{admits, queues_behind};
 use std::collections::HashMap;
 
 /// What precedes the sequence number in the nodes of Kazoo's and Curator's locks and read-write locks.
@@ -107,18 +107,17 @@ impl Listing {
 
     /// The waiters that this token must not overtake.
     pub(super) fn waiters_ahead<'a>(&'a self, token: &'a str) -> impl Iterator<Item = &'a Entry> {
-        self.earlier_waiters(token).filter(|entry| demand(&entry.token).capacity >= demand(token).capacity)
+        self.earlier_waiters(token).filter(|entry| queues_behind(token, &entry.token))
     }
 
     /// The earlier waiters of a semaphore that are configured with fewer permits.
     pub(super) fn overtaken<'a>(&'a self, token: &'a str) -> impl Iterator<Item = &'a Entry> {
-        self.earlier_waiters(token).filter(|entry| demand(&entry.token).capacity < demand(token).capacity)
+        self.earlier_waiters(token).filter(|entry| !queues_behind(token, &entry.token))
     }
 
     /// Applies the admission rule to a token that does not hold the lock.
     pub(super) fn admits(&self, token: &str) -> bool {
-        let taken: u64 = self.holders().chain(self.waiters_ahead(token)).map(|entry| demand(&entry.token).weight).sum();
-        taken + demand(token).weight <= demand(token).capacity
+        admits(token, self.holders().chain(self.waiters_ahead(token)).map(|entry| entry.token.as_str()))
     }
 }
 
