@@ -188,7 +188,7 @@ fn resolve_urls(flags: &[ServerFlags]) -> Result<Vec<String>, Failure> {
 fn read_urls(setting: &str, path: &str) -> Result<Vec<String>, Failure> {
     let invalid = |reason: &dyn Display| usage(format_args!("{setting} = {}: {reason}", quoted(path)));
     let text =
-        std::fs::read_to_string(path).map_err(|error| invalid(&format_args!("cannot read the file: {error}")))?;
+        quorlock::bridge::read_text(path).map_err(|error| invalid(&format_args!("cannot read the file: {error}")))?;
     let urls: Vec<_> = text.lines().map(clean).filter(|line| !line.starts_with('#')).flat_map(split_urls).collect();
     if urls.is_empty() { Err(invalid(&"the file contains no URL")) } else { Ok(urls) }
 }

@@ -65,7 +65,7 @@ def test_unclear_settings_are_refused_by_name(cli: Start, url: str, tmp_path: Pa
 def test_every_url_counts(cli: Start, bed: Bed, url: str, tmp_path: Path) -> None:
     a, b, c = url, *bed.servers(2)
     (tmp_path / "all").write_text(f"\ufeff# the quorum\r\n{a}\r\n\r\n'{b}', {c}\r\n")
-    (tmp_path / "one").write_text(c)
+    (tmp_path / "one").write_text(c, encoding="utf-16")
 
     def servers(*words: str, **env: str | None) -> list[str]:
         return [f"redis://{server['address']}" for server in json.loads(cli(*words, "--json", **env).ends().out)]

@@ -120,9 +120,10 @@ impl fmt::Debug for CredentialsProvider {
 }
 
 fn read_secret(path: &Path) -> io::Result<String> {
-    let mut text = String::new();
-    File::open(path)?.take(2 * MAX_SECRET_BYTES as u64).read_to_string(&mut text)?;
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    let mut bytes = Vec::new();
+    // A file that is cut off here is still over the limit, also in UTF-16.
+    File::open(path)?.take(4 * MAX_SECRET_BYTES as u64).read_to_end(&mut bytes)?;
+    super::text_file::decode_text(&bytes)
 }
 
 /// Formats `path` only if it is certainly a path, because a password may have been passed by mistake.

@@ -6,6 +6,7 @@
 mod credentials;
 mod pem;
 mod settings;
+mod text_file;
 
 use crate::error::{Error, Result};
 use credentials::Secret;
@@ -18,6 +19,7 @@ pub use credentials::{Credentials, CredentialsProvider, CredentialsRequest};
 pub(crate) use pem::Pem;
 pub use settings::SOME_BLOCK;
 pub(crate) use settings::{Caller, ClientSettings, LockSettings, check_duration};
+pub use text_file::read_text;
 
 /// The timeout of an acquire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -64,7 +64,8 @@ impl Pem {
             return Ok(normalize(&String::from_utf8_lossy(&text)));
         }
         let file = std::fs::read(value).map_err(|e| format!("is neither PEM content nor a readable file: {e}"))?;
-        Ok(normalize(&String::from_utf8_lossy(&file)))
+        // The text between the sections may have any encoding.
+        Ok(normalize(&super::text_file::decode_text(&file).unwrap_or_else(|_| String::from_utf8_lossy(&file).into())))
     }
 }
 
@@ -109,6 +110,15 @@ mod tests {
             assert_eq!(Pem(text.clone()).read().unwrap(), NORMALIZED, "{text:?}");
             assert_eq!(format!("{0} {0:?}", Pem(text)), "(not shown) (not shown)");
         }
+    }
+
+    #[test]
+    fn a_file_may_be_in_utf16() {
+        let path = std::env::temp_dir().join(format!("quorlock-utf16-{}.pem", std::process::id()));
+        let bytes: Vec<u8> = format!("\u{feff}{TEXT}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+        std::fs::write(&path, bytes).unwrap();
+        assert_eq!(Pem(path.to_str().unwrap().to_owned()).read().unwrap(), NORMALIZED);
+        std::fs::remove_file(path).unwrap();
     }
 
     #[test]

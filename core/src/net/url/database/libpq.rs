@@ -2,6 +2,7 @@
 
 use super::parameters::{Parameter, Parameters};
 use crate::net::url::{TlsMode, common::Reason};
+use crate::options::read_text;
 use crate::runtime::sys::UNIX_SOCKETS;
 use std::path::Path;
 
@@ -134,7 +135,7 @@ fn service(name: &str, env: Environment<'_>) -> Result<Parameters, Reason> {
     let own_file = env("PGSERVICEFILE").or_else(|| user_file(".pg_service.conf", ".pg_service.conf", env));
     let system_file = env("PGSYSCONFDIR").unwrap_or_else(|| "/etc/postgresql-common".to_owned()) + "/pg_service.conf";
     let heading = format!("[{name}]");
-    for text in own_file.into_iter().chain([system_file]).flat_map(std::fs::read_to_string) {
+    for text in own_file.into_iter().chain([system_file]).flat_map(read_text) {
         let mut lines = text.lines().map(str::trim).skip_while(|line| *line != heading);
         if lines.next().is_some() {
             let section = lines.take_while(|line| !line.starts_with('[')).filter(|line| !line.starts_with('#'));
@@ -147,7 +148,8 @@ fn service(name: &str, env: Environment<'_>) -> Result<Parameters, Reason> {
             return Ok(parameters.with_implied_tls());
         }
     }
-    Err(format!("uses the service {name:?}, which is neither in PGSERVICEFILE nor in ~/.pg_service.conf").into())
+    let default = if cfg!(windows) { r"%APPDATA%\postgresql\.pg_service.conf" } else { "~/.pg_service.conf" };
+    Err(format!("uses the service {name:?}, which is neither in PGSERVICEFILE nor in {default}").into())
 }
 
 /// Returns the password of the first matching line `host:port:database:user:password` in the password file.
@@ -156,7 +158,7 @@ pub(super) fn stored_password(params: &Parameters, host: &str, port: u16, env: E
         params.get(Parameter::PasswordFile).map(str::to_owned).or_else(|| user_file(".pgpass", "pgpass.conf", env))?;
     let host = if host == default_host() { "localhost" } else { host.trim_matches(['[', ']']) };
     let wanted = [host, &port.to_string(), params.get(Parameter::Database)?, params.get(Parameter::User)?];
-    let text = std::fs::read_to_string(file).ok()?;
+    let text = read_text(file).ok()?;
     let matches = |line: &Vec<String>| line.iter().zip(wanted).all(|(field, wanted)| field == "*" || field == wanted);
     text.lines().map(fields).filter(|line| line.len() > 4).find(matches).map(|mut line| line.swap_remove(4))
 }

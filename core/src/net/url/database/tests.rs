@@ -116,6 +116,10 @@ fn the_service_file_and_the_password_file_are_read() {
     std::fs::write(home.join(".pgpass"), "h:1:*:app:no\n*:5432:*:app:a\\:b\n*:*:*:*:late\n").unwrap();
     let variables = [("HOME", home.to_str().unwrap()), ("PGHOST", "e")];
     assert_eq!(summary("service=shop dbname=db", &variables), "app:a:b postgresql://h:5432 db Require");
+    std::fs::write(home.join(".pg_service.conf"), "\u{feff}[shop]\r\nhost=h\r\nuser=app\r\n").unwrap();
+    let utf16: Vec<u8> = "\u{feff}h:*:*:app:größe\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+    std::fs::write(home.join(".pgpass"), utf16).unwrap();
+    assert_eq!(summary("service=shop dbname=db", &variables), "app:größe postgresql://h:5432 db Prefer");
     assert!(summary("service=none", &variables).contains(r#"the service "none""#));
     std::fs::remove_dir_all(home).unwrap();
 }
