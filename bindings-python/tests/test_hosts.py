@@ -463,7 +463,7 @@ def work():
 
 
 @pytest.mark.parametrize(
-    ("way", "threads"), [("forks", "1"), ("forks", "3"), ("DaemonContext", "1"), ("DaemonContext", "3"), ("stays", "1")]
+    ("way", "threads"), [("forks", "1"), ("forks", "3 "), ("DaemonContext", "1"), ("DaemonContext", "3"), ("stays", "1")]
 )
 def test_a_program_that_closes_all_descriptors(
     url: str, way: str, threads: str, monkeypatch: pytest.MonkeyPatch

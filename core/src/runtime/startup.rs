@@ -15,7 +15,7 @@ use tokio::runtime::{Builder, Runtime};
 pub(super) fn build_runtime(canary: &Arc<DescriptorCanary>) -> Result<Runtime> {
     let workers = match std::env::var("QUORLOCK_WORKER_THREADS") {
         Err(_) => 1,
-        Ok(text) => text.parse().ok().filter(|n| (1..=256).contains(n)).ok_or_else(|| {
+        Ok(text) => text.trim().parse().ok().filter(|n| (1..=256).contains(n)).ok_or_else(|| {
             Error::invalid("QUORLOCK_WORKER_THREADS", format_args!("{text:?}"), "must be a number from 1 to 256")
         })?,
     };
