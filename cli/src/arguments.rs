@@ -146,6 +146,10 @@ pub(crate) fn parse(arguments: &[OsString]) -> Result<(Command, Vec<ServerFlags>
             return Failure::silent(0);
         }
         let _ = std::io::stderr().write_all(redact(error.to_string(), arguments).as_bytes());
+        let has = |word| arguments.iter().any(|argument| argument == word);
+        if cfg!(windows) && has("run") && !has("--") {
+            exit::warn("the command must follow --. PowerShell may remove that: write '--' in quotes there");
+        }
         Failure::silent(exit::USAGE)
     })
 }

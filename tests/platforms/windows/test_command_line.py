@@ -2,6 +2,7 @@
 
 import json
 import os
+import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
@@ -45,6 +46,20 @@ def test_the_command_gets_its_arguments_stdin_and_fence(start: Start, bed: Bed, 
     assert bed.cmd(0, "EXISTS", KEY)
     assert job.ends("typed\n") == (7, "typed", "")
     assert not bed.cmd(0, "EXISTS", KEY)
+
+
+@each_build
+def test_the_command_keeps_its_quoting(url: str, build: str, tmp_path: Path) -> None:
+    show = tmp_path / "show.py"
+    show.write_text("import ctypes; get = ctypes.windll.kernel32.GetCommandLineW; get.restype = ctypes.c_wchar_p; print(get())")
+    typed = r'''"error" DIR="C:\a b" "type "a  b.txt"" "C:\dir\\" say\"so ""'''
+    line = subprocess.list2cmdline([*BUILDS[build], "run", "job", "--", PYTHON[0], show])
+    assert subprocess.run(f"{line} {typed}", input="", capture_output=True, text=True).stdout.strip().endswith(f" {typed}")
+
+
+def test_a_missing_separator_is_explained(start: Start) -> None:
+    status, output, errors = start(QUORLOCK, "run", "job", "cmd", "/c", "echo ran").ends()
+    assert (status, output) == (64, "") and "write '--' in quotes" in errors
 
 
 def test_the_npm_shims_run_node_and_not_sh() -> None:
@@ -171,6 +186,11 @@ def test_commands_are_found_as_in_a_shell(start: Start, bed: Bed, tmp_path: Path
     for name in ["task.v2", "TASK.V2.CMD", r".\my tools\task.v2", "my tools/task.v2.cmd"]:
         assert start(QUORLOCK, "run", "job", "--", name, "a b").ends() == (5, "job a b", ""), name
     assert start(QUORLOCK, "run", "job", "--", tools / "locked.exe").ends()[0] == 126
+    (tmp_path / "here.bat").write_text("@echo ran\n")
+    (tmp_path / "here.ps1").write_text("echo ran\n")
+    for name, expected, hint in [(r".\gone.bat", 127, "not found"), ("here.bat", 127, r"write .\here.bat"), (r".\here.ps1", 126, "interpreter")]:
+        status, output, errors = start(QUORLOCK, "run", "job", "--", name).ends()
+        assert (status, output) == (expected, "") and hint in errors, errors
     assert not bed.cmd(0, "EXISTS", KEY)
 
 

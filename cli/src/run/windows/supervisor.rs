@@ -14,11 +14,13 @@ use crate::run::warnings::Warnings;
 use crate::run::{End, NOTICE, NOTICE_DELAY, kill_margin, tick};
 use std::ffi::OsString;
 use std::io::{self, IsTerminal};
-use std::process::{Child, Command};
+use std::process::Child;
 use std::time::{Duration, Instant};
 
 /// How often to check whether the rest of the job has exited. A job object has no reliable notification for that.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// One Ctrl-C reaches the command and quorlock at slightly different times. For this long after the command's exit, it is not a second one.
+const INTERRUPT_SKEW: Duration = Duration::from_millis(200);
 /// How long terminated processes may take to disappear after the lease has ended. A process that is stuck in a driver may never do so.
 const SURVIVOR_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -52,8 +54,7 @@ impl<'a> Supervisor<'a> {
     }
 
     fn start_and_watch(&self, grant: &Grant, warnings: &Warnings) -> io::Result<End> {
-        let mut command = Command::new(program::find(&self.arguments.command[0]));
-        command.args(&self.arguments.command[1..]);
+        let mut command = program::command(&self.arguments.command)?;
         command.env("QUORLOCK_NAME", &self.arguments.name).env("QUORLOCK_FENCE", grant.fence().to_string());
         let child = self.job.spawn_suspended(&mut command, 0)?;
         // Creating a process can take seconds, for example while a virus scanner reads its file.
@@ -67,12 +68,13 @@ impl<'a> Supervisor<'a> {
     /// Returns when the job is over, or must be terminated.
     fn watch(&self, mut command: Child, grant: &Grant, warnings: &Warnings) -> End {
         let started = Instant::now();
-        let (mut status, mut notice_at) = (None, None);
+        let (mut status, mut notice_at, mut running_at) = (None, None, started);
         loop {
             if status.is_none() {
                 status = job::wait(&mut command, tick(self.arguments.ttl));
                 // The command has got that Ctrl-C from the console, and decides what it means.
                 console::take_interrupt();
+                running_at = Instant::now();
                 notice_at = (status.is_some() && io::stderr().is_terminal()).then(|| Instant::now() + NOTICE_DELAY);
             } else {
                 std::thread::sleep(POLL_INTERVAL);
@@ -81,7 +83,7 @@ impl<'a> Supervisor<'a> {
                 if self.job.is_empty() && !self.guard.has_expired() {
                     return u8::try_from(status).map_or(End::Abnormal(status), End::Exited);
                 }
-                if console::take_interrupt() {
+                if console::take_interrupt() && running_at.elapsed() > INTERRUPT_SKEW {
                     return End::Abnormal(console::INTERRUPTED);
                 }
             }
