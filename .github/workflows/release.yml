@@ -37,6 +37,8 @@ jobs:
         with: { python-version: "3.11" }
       - run: pip wheel --no-deps --wheel-dir target/packages/python ./bindings-python
       - run: cargo build --release --target ${{ matrix.triple }} -p quorlock-node
+        env: # unlike Python, Node does not ship VCRUNTIME140.dll
+          CARGO_TARGET_X86_64_PC_WINDOWS_MSVC_RUSTFLAGS: -C target-feature=+crt-static
       - uses: actions/setup-python@v6
         with: { python-version: "3.14t" }
       - name: Build the free-threaded wheel, and check that it leaves the GIL disabled

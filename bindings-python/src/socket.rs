@@ -25,6 +25,9 @@ pub fn pair() -> std::io::Result<(Socket, Socket)> {
         // Any program may connect to it.
         let (other, from) = listener.accept()?;
         if from == one.local_addr()? {
+            // Nagle's algorithm would delay a wake-up until the previous one is acknowledged.
+            one.set_nodelay(true)?;
+            other.set_nodelay(true)?;
             return Ok((one, other));
         }
     }

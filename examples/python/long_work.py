@@ -26,7 +26,8 @@ async def main(parts: int) -> int:
     client = quorlock.AsyncClient(os.environ.get("REDIS_URLS", "redis://localhost").split(","))
     worker = asyncio.create_task(work(client, parts))
     # A cancelled task releases its lock on the way out.
-    asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, worker.cancel)
+    if sys.platform != "win32":
+        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, worker.cancel)
     try:
         await worker
     except quorlock.LockLostError as error:
