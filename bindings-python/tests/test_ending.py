@@ -293,3 +293,22 @@ def test_what_another_thread_raises_ends_a_wait(client: quorlock.Client, other: 
         thread.join(10)
         assert [type(error) for error in ended] == [TimeLimit]
     until(lambda: keys() == [])
+
+
+def test_a_handler_can_close_a_client_while_another_is_created_or_closed(bed: Bed) -> None:
+    """A signal handler or `__del__` runs between any two lines. Here a trace function closes a client at each of them."""
+    code = """
+import sys, quorlock
+first = quorlock.Client(sys.argv[1])
+def trace(frame, event, argument):
+    if frame.f_globals.get("__package__") == "quorlock":
+        first.close()
+        return trace
+sys.settrace(trace)
+for _ in range(2):
+    with quorlock.Client(sys.argv[1], server_timeout=5) as client, client.lock("job"):
+        pass
+sys.settrace(None)
+print("done")
+"""
+    assert finish(python(code, bed.server())) == ("done\n", "")

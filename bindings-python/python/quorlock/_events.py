@@ -27,7 +27,7 @@ class HasNative(Protocol):
 
 
 _logger = logging.getLogger("quorlock")
-_changing = threading.Lock()
+_changing = threading.RLock()  # a signal handler or `__del__` may close a client on a thread that holds it
 _join: Callable[[float], object] | None = None
 _clients: weakref.WeakSet[HasNative] = weakref.WeakSet()
 _retiring = threading.RLock()
@@ -73,25 +73,26 @@ def start() -> Mailbox:
     """The mailbox of this process, with a thread that empties it."""
     global mailbox, _join
     with _changing:
-        if mailbox is None:
-            new = Mailbox()
-            try:
-                _join = _greenlets.start_thread(lambda: _run(new), "quorlock-events")
-            except RuntimeError:  # there is none left, or the interpreter is ending: nobody would read it
-                new.close()
-                return new
+        if (current := mailbox) is not None:
+            return current
+        new = Mailbox()
+        try:
+            _join = _greenlets.start_thread(lambda: _run(new), "quorlock-events")
+        except RuntimeError:  # there is none left, or the interpreter is ending: nobody would read it
+            new.close()
+        else:
             mailbox = new
-        return mailbox
+        return new
 
 
 def rest(limit: float = 0) -> None:
     """Ends the thread, unless a client is open, and waits for that as long as `limit`."""
     global mailbox
     with _changing:
-        if mailbox is None or woken or not all(client._native.closed for client in _clients):
+        if (current := mailbox) is None or woken or not all(client._native.closed for client in _clients):
             return
-        mailbox.close()
         mailbox, join = None, _join
+        current.close()
     if join is not None and threading.current_thread().name != "quorlock-events":
         join(limit)
 
@@ -122,7 +123,7 @@ def _tell(level: int, message: str, fields: list[tuple[str, str]]) -> None:
 def _forked() -> None:
     global mailbox, _join, _changing, _retiring
     _retiring = threading.RLock()
-    mailbox, _join, _changing = None, None, threading.Lock()
+    mailbox, _join, _changing = None, None, threading.RLock()
     woken.clear()
 
 
