@@ -280,6 +280,8 @@ def test_a_pool_thread_does_not_keep_the_lease_under_which_it_started(client: qu
             with client.lock("outer"):
                 start_the_pool()
         assert pool.submit(job).result() == [None, None, "job", "job"]
+        assert pool.submit(lambda: asyncio.run(asyncio.to_thread(current_name))).result() is None
+        assert pool.submit(lambda: contextvars.copy_context().run(current_name)).result() is None
 
 
 def test_library_threads_do_not_keep_the_callers_context(bed: Bed) -> None:

@@ -3,14 +3,13 @@
 import contextlib
 import functools
 import inspect
-import threading
 import weakref
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any
 
 from ._errors import InvalidArgumentError, excerpt
-from ._thread_context import inherited
+from ._thread_context import THREADS_INHERIT, inherited, this_thread
 
 if TYPE_CHECKING:
     from ._async_lock import AsyncLease
@@ -18,10 +17,10 @@ if TYPE_CHECKING:
 
 wraps = functools.wraps
 
-# The lease of the innermost decorated function or job. Each entry of both variables has the id of the thread that made it.
-_of_function: "ContextVar[tuple[Lease | AsyncLease, int] | None]" = ContextVar("quorlock lease", default=None)
+# The lease of the innermost decorated function or job. Each entry of both variables has the thread that made it.
+_of_function: "ContextVar[tuple[Lease | AsyncLease, object] | None]" = ContextVar("quorlock lease", default=None)
 # The leases of `with` blocks, outermost first. An entry counts only while its lease has a block.
-_leases: "ContextVar[tuple[tuple[weakref.ref[Lease | AsyncLease], int], ...]]" = ContextVar("quorlock leases", default=())
+_leases: "ContextVar[tuple[tuple[weakref.ref[Lease | AsyncLease], object], ...]]" = ContextVar("quorlock leases", default=())
 
 
 def current_lease() -> "Lease | AsyncLease":
@@ -35,7 +34,7 @@ def current_lease() -> "Lease | AsyncLease":
     Raises:
         LookupError: The caller is not inside any of them.
     """
-    thread = threading.get_ident()
+    thread = this_thread()
     # A pool's thread serves unrelated callers, which must not get the lease under which it happened to be started.
     start = inherited()
     made = _of_function.get()
@@ -48,7 +47,8 @@ def current_lease() -> "Lease | AsyncLease":
             continue
         if (lease := entry[0]()) is not None and lease._block is not None:
             return lease
-    if of_function is not None:
+    # A copy of an inherited context cannot be recognized. But if its function has returned, it is most likely a pool thread's.
+    if made is not None and of_function is not None and (made[1] is thread or not THREADS_INHERIT):
         return of_function
     raise LookupError("no current lease: call this inside a `with` block, a decorated function or a run_once job")
 
@@ -63,13 +63,13 @@ def enter_block(lease: "Lease | AsyncLease") -> None:
         other = entry[0]()
         if other is not None and other._block is not None:
             entries.append(entry)
-    _leases.set((*entries, (weakref.ref(lease), threading.get_ident())))
+    _leases.set((*entries, (weakref.ref(lease), this_thread())))
 
 
 @contextlib.contextmanager
 def under(lease: "Lease | AsyncLease") -> Iterator[None]:
     """Makes it the current lease of a block."""
-    token = _of_function.set((lease, threading.get_ident()))
+    token = _of_function.set((lease, this_thread()))
     try:
         yield
     finally:

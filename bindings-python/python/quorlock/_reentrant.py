@@ -10,7 +10,6 @@ import asyncio
 import contextlib
 import logging
 import sys
-import threading
 import weakref
 from contextvars import ContextVar
 from types import FrameType
@@ -18,13 +17,10 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from . import _observer, _quorlock
 from ._errors import DeadlockError, QuorlockError
+from ._thread_context import this_thread
 
 if TYPE_CHECKING:
     from ._base import BaseLease
-
-
-class _Thread:
-    """Identifies a thread. Unlike a thread's id, it is never reused."""
 
 
 class _Entry(NamedTuple):
@@ -34,7 +30,6 @@ class _Entry(NamedTuple):
 
 
 _entries: ContextVar[tuple[_Entry, ...]] = ContextVar("quorlock reentrant leases", default=())
-_local = threading.local()
 _logger = logging.getLogger("quorlock")
 
 
@@ -52,7 +47,7 @@ def _executor_call() -> object:
 
 
 def _caller() -> "list[weakref.ref[object]]":
-    parts: list[object] = [_local.__dict__.setdefault("thread", _Thread()), _executor_call()]
+    parts: list[object] = [this_thread(), _executor_call()]
     # The main greenlet is the thread itself, also before greenlet is imported.
     if (getcurrent := getattr(sys.modules.get("greenlet"), "getcurrent", None)) is not None and getcurrent().parent is not None:
         parts.append(getcurrent())

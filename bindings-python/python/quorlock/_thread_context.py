@@ -8,9 +8,22 @@ import sys
 import threading
 from contextvars import Context, ContextVar
 
-_THREADS_INHERIT = bool(getattr(sys.flags, "thread_inherit_context", False))
+THREADS_INHERIT = bool(getattr(sys.flags, "thread_inherit_context", False))
 _EMPTY = Context()
 _probe: ContextVar[object] = ContextVar("quorlock probe")
+_local = threading.local()
+
+
+class _Thread:
+    """Identifies a thread. Unlike a thread's id, it is never reused."""
+
+
+def this_thread() -> object:
+    """Return the object that identifies this thread."""
+    try:
+        return _local.thread
+    except AttributeError:
+        return _local.__dict__.setdefault("thread", _Thread())
 
 
 def inherited() -> Context:
@@ -18,7 +31,7 @@ def inherited() -> Context:
 
     The result is empty if threads inherit nothing, or if the caller was given another context, as by `asyncio.to_thread`.
     """
-    start: Context | None = getattr(threading.current_thread(), "_context", None) if _THREADS_INHERIT else None
+    start: Context | None = getattr(threading.current_thread(), "_context", None) if THREADS_INHERIT else None
     if start is None:
         return _EMPTY
     if asyncio._get_running_loop() is not None:
