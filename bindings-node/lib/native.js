@@ -25,6 +25,8 @@ function load() {
         const how = 'start it without --no-addons, or, if it has --permission, with --allow-addons too'
         throw new Error(`quorlock needs a native addon, but addons are disabled in this Node.js process: ${how}`, { cause: error })
       }
+      // Deno's own message names the missing permission.
+      if (error.name === 'NotCapable') throw error
       errors[place] = error
     }
   }
@@ -34,7 +36,8 @@ function load() {
 // What is wrong with the library that fits, or why there is none.
 function explained(errors) {
   process.report.excludeNetwork = true // else it asks for the names of all network addresses
-  const glibc = linux && process.report.getReport().header.glibcVersionRuntime
+  // Deno is built only for glibc, and its report needs a further permission.
+  const glibc = linux && ('deno' in process.versions ? '2' : process.report.getReport().header.glibcVersionRuntime)
   const name = linux && !glibc ? names[1] : names[0]
   const [file, own] = [`quorlock.${name}.node`, `quorlock-${name}`]
   const libc = linux ? ` (${glibc ? `glibc ${glibc}` : 'musl or another libc'})` : ''

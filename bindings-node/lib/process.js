@@ -34,6 +34,7 @@ function lookForSubscribers() {
 
 // Development servers load the package anew at each change: one copy listens, for all of them.
 if (native.firstLoad()) {
+  if (isMainThread && 'deno' in process.versions) native.beginMain()
   const listening = native.listen(publish)
   setInterval(lookForSubscribers, 1000).unref()
   // The core releases after all listeners. This one only tells it that the process ends, and not just a worker thread.

@@ -9,8 +9,11 @@ use quorlock::{Client, bridge};
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError};
 
 static EXITING: AtomicBool = AtomicBool::new(false);
+/// The clients of environments that have ended during the exit.
+static LEFT_TO_EXIT: Mutex<Vec<Client>> = Mutex::new(Vec::new());
 
 thread_local! {
     /// The clients of this environment, once it has loaded the package.
@@ -31,6 +34,8 @@ pub fn first_load(env: Env) -> napi::Result<bool> {
             // The exit of the process releases later still, except on Windows.
             if !exiting() || cfg!(windows) {
                 bridge::close_clients(&context.value.take(), bridge::EXIT_BUDGET);
+            } else {
+                LEFT_TO_EXIT.lock().unwrap_or_else(PoisonError::into_inner).extend(context.value.take());
             }
         })?;
         // This runs after the last JavaScript, `exit` listeners included, and before the handles are dropped.
@@ -91,6 +96,15 @@ pub fn release_on_signal() -> Option<Failure> {
 pub fn begin_exit() {
     bridge::begin_exit(None);
     EXITING.store(true, Ordering::Release);
+}
+
+/// Notes that a main environment has started. If an earlier one has "exited" in this process, as under `deno run --watch`, closes its clients.
+#[napi(catch_unwind)]
+pub fn begin_main() {
+    if EXITING.swap(false, Ordering::AcqRel) {
+        let clients = std::mem::take(&mut *LEFT_TO_EXIT.lock().unwrap_or_else(PoisonError::into_inner));
+        bridge::close_clients(&clients, bridge::EXIT_BUDGET);
+    }
 }
 
 /// Does what the core does at `exit`, which Node on Windows does not run.

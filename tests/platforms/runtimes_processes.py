@@ -50,15 +50,19 @@ def bed() -> Iterator[Bed]:
     bed.close()
 
 
-@pytest.fixture(params=COMMANDS)
-def run(request: pytest.FixtureRequest, bed: Bed, tmp_path: Path) -> Run:
+@pytest.fixture
+def write_main(bed: Bed, tmp_path: Path) -> Callable[[str], object]:
     url = bed.server()
     (tmp_path / "node_modules").mkdir()
     (tmp_path / "node_modules/quorlock").symlink_to(RUNTIMES / "js/bindings-node")
     (tmp_path / "package.json").write_text('{"dependencies": {"quorlock": "*"}}')
+    return lambda code: (tmp_path / "main.mjs").write_text(PRELUDE.replace("URL_OF_SERVER", repr(url)) + code)
 
+
+@pytest.fixture(params=COMMANDS)
+def run(request: pytest.FixtureRequest, write_main: Callable[[str], object], tmp_path: Path) -> Run:
     def run(code: str) -> Result:
-        (tmp_path / "main.mjs").write_text(PRELUDE.replace("URL_OF_SERVER", repr(url)) + code)
+        write_main(code)
         done = subprocess.run([*COMMANDS[request.param], "main.mjs"], cwd=tmp_path, capture_output=True, text=True, timeout=60)
         return Result(done.returncode, done.stdout.strip(), done.stderr)
 
@@ -177,3 +181,22 @@ else parentPort.postMessage(String(stayAlive()))
 """
     assert run(code) == (0, "", "")
     assert ttl_ms(bed, "main") == RELEASED and ttl_ms(bed, "worker") > 10_000
+
+
+def test_a_restart_by_denos_watcher_releases_locks(write_main: Callable[[str], object], tmp_path: Path) -> None:
+    code = "await client.acquire('a', { wait: 20000 }).then((lease) => (globalThis.lease = lease).held, String).then(console.log); stayAlive()"
+    write_main(code)
+    with subprocess.Popen([*COMMANDS["deno"], "--watch", "main.mjs"], cwd=tmp_path, stdout=subprocess.PIPE, text=True) as deno:
+        assert deno.stdout is not None
+        try:
+            for edit in range(3):
+                assert deno.stdout.readline() == "true\n"
+                write_main(f"{code} // {edit}")
+        finally:
+            deno.kill()
+
+
+def test_deno_names_the_missing_permission(write_main: Callable[[str], object], tmp_path: Path) -> None:
+    write_main("")
+    command = [word for word in COMMANDS["deno"] if word != "--allow-ffi"]
+    assert "--allow-ffi" in subprocess.run([*command, "main.mjs"], cwd=tmp_path, capture_output=True, text=True, timeout=60).stderr
