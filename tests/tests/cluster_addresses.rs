@@ -58,6 +58,19 @@ fn an_announced_address_that_works_is_preferred() {
 }
 
 #[test]
+fn an_announced_address_is_proven_and_used_after_the_url_has_stopped_working() {
+    let cluster = Cluster::start(1, 0, &[]);
+    let [balancer, announced] = [(); 2].map(|()| cluster.0[0].proxy());
+    announced.refuse();
+    announce_port(&cluster.0[0], announced.address().port());
+    let client = client(&balancer.url());
+    assert_locks_work(&client);
+    balancer.refuse();
+    announced.pass();
+    assert_locks_work(&client);
+}
+
+#[test]
 fn a_first_host_that_was_reset_is_skipped() {
     let (cluster, reset) = (Cluster::start(2, 0, &[]), Server::with_args(&["--cluster-enabled", "yes"]));
     assert_locks_work(&client(&format!("redis://{},{}", reset.address(), cluster.0[0].address())));

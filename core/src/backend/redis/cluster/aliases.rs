@@ -26,6 +26,10 @@ struct Known {
     announced: Vec<Announced>,
     /// The announced nodes whose address is proven to lead to this cluster.
     proven: Vec<Announced>,
+    /// The last table as it was announced, if it was applied with an alias.
+    aliased_table: Option<Vec<Shard>>,
+    /// Whether an address has been proven since that table was applied.
+    has_new_proof: bool,
 }
 
 impl Known {
@@ -61,11 +65,24 @@ impl Aliases {
         let known = &mut *self.0.locked();
         known.announced = shards.iter().flat_map(Shard::nodes).filter(|node| !node.id.is_empty()).cloned().collect();
         known.proven.retain(|node| known.announced.contains(node));
+        known.aliased_table = known.announced.iter().any(|node| known.alias(node).is_some()).then(|| shards.to_vec());
+        known.has_new_proof = false;
         for node in shards.iter_mut().flat_map(Shard::nodes_mut) {
             if let Some(alias) = known.alias(node) {
                 node.location = alias.clone();
             }
         }
+    }
+
+    /// Whether a node is reached through the URL instead of its announced address.
+    pub(super) fn in_use(&self) -> bool {
+        self.0.locked().aliased_table.is_some()
+    }
+
+    /// Returns the last table, if applying it again would replace an alias with a proven address.
+    pub(super) fn table_with_new_proof(&self) -> Option<Vec<Shard>> {
+        let known = self.0.locked();
+        known.aliased_table.clone().filter(|_| known.has_new_proof)
     }
 
     /// Returns where to follow a redirect to `announced` that came from the node at `from`.
@@ -114,7 +131,7 @@ impl Aliases {
             let shards = table.and_then(|table| Shard::parse(&table, &node.location)).unwrap_or_default();
             if shards.iter().flat_map(Shard::nodes).any(|listed| listed.id == node.id) {
                 known.proven.push(node);
-                changed = true;
+                (known.has_new_proof, changed) = (true, true);
             }
         }
         changed

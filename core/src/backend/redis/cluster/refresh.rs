@@ -106,14 +106,22 @@ impl Inner {
             let snapshot = snapshot.await.unwrap_or_else(|_| Err(BackendError::not_sent("the client is closed")));
             snapshot.inspect_err(|error| _ = refused.fetch_or(error.permanent, Ordering::Relaxed))
         });
-        match first_success(attempts).await {
-            Ok((mut shards, epoch)) => {
+        // If the URL's hosts have stopped working, the announced addresses in the last table are the only way to the cluster.
+        let snapshot =
+            first_success(attempts).await.ok().or_else(|| Some((self.aliases.table_with_new_proof()?, None)));
+        match snapshot {
+            Some((mut shards, epoch)) => {
                 self.aliases.apply(&mut shards);
                 self.refreshed.notify_one();
                 self.install(shards, epoch)
             }
-            // Where CLUSTER SLOTS is denied, the slots are learned one by one from redirects.
-            Err(_) => refused.load(Ordering::Relaxed) && self.table_mut().remove_nodes(|node| node.is_down()),
+            None => {
+                if self.aliases.in_use() {
+                    self.refreshed.notify_one();
+                }
+                // Where CLUSTER SLOTS is denied, the slots are learned one by one from redirects.
+                refused.load(Ordering::Relaxed) && self.table_mut().remove_nodes(|node| node.is_down())
+            }
         }
     }
 

@@ -51,7 +51,7 @@ pub(super) fn field(reply: &Value, name: &str) -> Option<String> {
 }
 
 /// One entry of CLUSTER SLOTS: a range of slots and its nodes.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Shard {
     slots: (u16, u16),
     pub primary: Announced,
