@@ -54,7 +54,10 @@ fn a_quorum_outlives_one_that_is_frozen_and_not_two() {
     assert!(client.lock("b").wait(ms(20_000)).acquire().is_ok());
     servers[0].expire("a").unwrap();
     lease.confirm().unwrap();
-    servers[1].expire("a").unwrap();
+    // The client restores the lock on a server that lacks it, so two must lose it at once.
+    for step in [MemoryServer::freeze, |server: &MemoryServer| server.expire("a"), MemoryServer::thaw] {
+        servers[1..].iter().for_each(|server| step(server).unwrap());
+    }
     assert_eq!(lease.confirm().unwrap_err().kind(), ErrorKind::Lost);
 }
 
