@@ -28,6 +28,8 @@ fn leaves_nothing(work: impl FnOnce(&Server, &Client)) {
         let server = Server::start();
         let client = client(&server.url());
         runtime().block_on(busy(&client));
+        // That runtime's descriptors stay open while quorlock's thread is still waking it. This one has none.
+        Builder::new_current_thread().build().unwrap().block_on(busy(&client));
         let now = || {
             (left(&server), ["task", "fd"].map(|what| std::fs::read_dir(format!("/proc/self/{what}")).unwrap().count()))
         };
