@@ -67,13 +67,19 @@ class Redis:
         self.process.wait()
 
 
+class ZooKeeper(stores.ZooKeeper):
+    """Keeps the nodes of unused locks, because a new client needs more round trips if it finds one."""
+
+    PROPERTIES = [*stores.ZooKeeper.PROPERTIES, "-Dznode.container.checkIntervalMs=3600000"]
+
+
 Server = Redis | stores.PostgreSQL | stores.MySQL | stores.Etcd | stores.ZooKeeper
 SERVERS: dict[str, Callable[..., Server]] = {
     "redis": Redis,
     "postgresql": stores.PostgreSQL,
     "mariadb": stores.MySQL,
     "etcd": stores.Etcd,
-    "zookeeper": stores.ZooKeeper,
+    "zookeeper": ZooKeeper,
 }
 
 

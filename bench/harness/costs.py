@@ -26,7 +26,7 @@ LIMITS: dict[str, dict[str, int]] = {
     "postgresql": {"pair": 2, "new name": 2, "first pair": 7},
     "mariadb": {"pair": 2, "new name": 2, "first pair": 5},
     "etcd": {"pair": 2, "new name": 2, "first pair": 3},
-    "zookeeper": {"pair": 2, "new name": 2, "first pair": 4},
+    "zookeeper": {"pair": 2, "new name": 2, "first pair": 6},
 }
 WAITERS = 100
 PAIRS = 100
