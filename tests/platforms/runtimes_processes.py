@@ -3,6 +3,7 @@
 runtimes.sh runs this file. Each program is an ES module that imports the installed package.
 """
 
+import contextlib
 import os
 import signal
 import subprocess
@@ -11,7 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-from bed import Bed
+from bed import Bed, until
 
 RUNTIMES = Path(os.environ["RUNTIMES"])
 COMMANDS = {
@@ -183,6 +184,14 @@ else parentPort.postMessage(String(stayAlive()))
     assert ttl_ms(bed, "main") == RELEASED and ttl_ms(bed, "worker") > 10_000
 
 
+def is_watching(pid: int, file: Path) -> bool:
+    for descriptor in Path(f"/proc/{pid}/fdinfo").iterdir():
+        with contextlib.suppress(FileNotFoundError):
+            if f" ino:{file.stat().st_ino:x} " in descriptor.read_text():
+                return True
+    return False
+
+
 def test_a_restart_by_denos_watcher_releases_locks(write_main: Callable[[str], object], tmp_path: Path) -> None:
     code = "await client.acquire('a', { wait: 20000 }).then((lease) => (globalThis.lease = lease).held, String).then(console.log); stayAlive()"
     write_main(code)
@@ -191,6 +200,8 @@ def test_a_restart_by_denos_watcher_releases_locks(write_main: Callable[[str], o
         try:
             for edit in range(3):
                 assert deno.stdout.readline() == "true\n"
+                # Deno may run the program before it watches the file.
+                until(lambda: is_watching(deno.pid, tmp_path / "main.mjs"), 60)
                 write_main(f"{code} // {edit}")
         finally:
             deno.kill()
