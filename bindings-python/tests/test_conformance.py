@@ -4,6 +4,7 @@ import asyncio
 import inspect
 import json
 import re
+import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -62,8 +63,14 @@ class Loop:
 
     def __init__(self) -> None:
         self.loop = asyncio.new_event_loop()
+        if sys.platform == "win32":
+            self.tick()
         self.thread = threading.Thread(target=self.loop.run_forever)
         self.thread.start()
+
+    def tick(self) -> None:
+        """Under Wine, asyncio's loop sometimes sleeps through `call_soon_threadsafe`, with or without quorlock."""
+        self.loop.call_later(0.05, self.tick)
 
     def finish(self, value: Any) -> Any:
         if not inspect.isawaitable(value):
