@@ -428,7 +428,7 @@ $(TARGET)/outside/.$(PROFILE): $(DIST)/.npm tests/outside/package-lock.json
 	cd $(@D) && npm install --no-save --ignore-scripts --no-audit --no-fund --loglevel=error $(abspath $(DIST))/*.tgz
 	@touch $@
 
-OUTSIDE_SLOW := zookeeper or test_etcd_costs.py or test_mysql_costs.py or test_a_delayed_notification_ or test_the_functions_behave_ or test_stores_credentials.py or test_frameworks.py or test_redis_py.py or test_telemetry.py or test_cli.py or test_cli_ or test_the_page_for_celery
+OUTSIDE_SLOW := zookeeper or test_etcd_costs.py or test_mysql_costs.py or test_a_delayed_notification_ or test_the_functions_behave_ or test_stores_credentials.py or test_frameworks.py or test_deploy.py or test_redis_py.py or test_telemetry.py or test_cli.py or test_cli_ or test_the_page_for_celery
 
 .PHONY: test-outside test-outside-fast test-outside-slow
 test-outside: lint-python test-outside-fast test-outside-slow ## test the other backends, the CLI, redis-py's own lock tests, Prometheus and frameworks

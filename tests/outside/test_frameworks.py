@@ -2,16 +2,13 @@
 
 import json
 import re
-import shlex
 import socket
 from concurrent.futures import ThreadPoolExecutor
-from urllib.error import HTTPError
-from urllib.request import ProxyHandler, build_opener
 
 import celery
 import pytest
-from bed import ROOT
 from databases import free_port
+from pages import commands, fetch, start_django_project, write_page
 from programs import eventually
 
 
@@ -21,28 +18,14 @@ def port():
 
 
 @pytest.fixture
-def page(tmp_path, port):
+def page(tmp_path, port, monkeypatch):
     """Writes the files of a page, with these changes; gives its commands."""
+    monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))  # for gunicorn's control socket
 
     def page(name, *changes):
-        text = (ROOT / f"docs/frameworks/{name}.md").read_text().replace("8000", str(port))
-        for old, new in changes:
-            assert old in text
-            text = text.replace(old, new)
-        for file, code in re.findall(r"```\w+\n(?:#|//) (\S+)\n(.*?)```", text, re.DOTALL):
-            (tmp_path / file).parent.mkdir(parents=True, exist_ok=True)
-            (tmp_path / file).write_text(code)
-        return [shlex.split(line) for line in text.split("```sh\n")[1].split("```")[0].splitlines()]
+        return commands(write_page(f"frameworks/{name}", tmp_path, port, changes))
 
     return page
-
-
-def fetch(port, path, data=None):
-    try:
-        with build_opener(ProxyHandler({})).open(f"http://127.0.0.1:{port}{path}", data, 60) as response:
-            return response.read().decode()
-    except HTTPError as error:
-        return error.code
 
 
 def serves_one_at_a_time(server, port, client):
@@ -73,14 +56,32 @@ def test_a_handler(name, page, start, port, client):
 
 
 def test_django(page, start, port, client, tmp_path):
-    start("django-admin", "startproject", "shop", ".").ends()
-    with open(tmp_path / "shop/settings.py", "a") as settings:
-        settings.write("INSTALLED_APPS = ['shop', 'django.contrib.sessions']\nMIDDLEWARE = ['shop.locks.TryLater']\n")
+    start_django_project(start, tmp_path)
     serve, send, migrate = page("django")
     serves_one_at_a_time(start(*serve), port, client)
     for command, once in [(send, "invoices sent"), (migrate, "Applying sessions")]:
         machines = [start(*command) for _ in range(3)]
         assert sum(once in machine.ends().out for machine in machines) == 1
+
+
+CLOSE_AT_START = {
+    "django": ("class TryLater", "locks.close()\nclass TryLater"),
+    "fastapi": ("    yield\n", "    await locks.close()\n    yield\n"),
+    "express": ("const app =", "await locks.close()\nconst app ="),
+    "nestjs": ("await app.enable", "await app.get(Locks).close()\nawait app.enable"),
+}
+
+
+@pytest.mark.parametrize("name", CLOSE_AT_START)
+def test_a_closed_client_is_a_503(name, page, start, port, tmp_path):
+    if name == "django":
+        start_django_project(start, tmp_path)
+    lines = page(name, CLOSE_AT_START[name])
+    if name == "nestjs":
+        start(*lines.pop(0)).ends()
+    server = start(*lines[0])
+    eventually(lambda: socket.create_connection(("127.0.0.1", port)), server.__repr__).close()
+    assert fetch(port, "/orders/42/pay", b"") == 503, server
 
 
 def test_celery(page, start, client, bed):
