@@ -84,5 +84,5 @@ pub use primitives::rate_limit::{Decision, Rate, RateLimit};
 pub use primitives::run_once::{Begun, Given, JobResult, MAX_RESULT_BYTES, RunOnce, RunOnceOptions};
 pub use primitives::rw_lock::RwLock;
 pub use primitives::semaphore::Semaphore;
-pub use runtime::release_on_signal;
+pub use runtime::{attach_runtime, release_on_signal};
 pub use stats::{Histogram, Losses, ServerStats, Stats};

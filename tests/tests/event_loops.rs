@@ -12,10 +12,14 @@ fn client(url: &str) -> Client {
 }
 
 fn runtime() -> Runtime {
-    Builder::new_current_thread().enable_all().build().unwrap()
+    attached(Builder::new_current_thread().enable_all().build().unwrap())
 }
 
-/// So many calls that the caller's runtime listens.
+fn attached(runtime: Runtime) -> Runtime {
+    runtime.block_on(async { quorlock::attach_runtime() });
+    runtime
+}
+
 async fn busy(client: &Client) {
     for _ in 0..10 {
         assert!(client.lock("busy").acquire().await.unwrap().release().await.unwrap());
@@ -53,7 +57,7 @@ fn a_thousand_tasks_on_several_threads() {
                 assert!(lease.release().await.unwrap());
             }
         };
-        let runtime = Builder::new_multi_thread().worker_threads(4).enable_all().build().unwrap();
+        let runtime = attached(Builder::new_multi_thread().worker_threads(4).enable_all().build().unwrap());
         runtime.block_on(async { (0..1000).map(task).collect::<JoinSet<_>>().join_all().await });
     });
 }
@@ -101,6 +105,19 @@ fn a_runtime_without_io_is_served_and_no_hook_hears_of_it() {
         assert_eq!(PANICS.load(Ordering::SeqCst), 0);
         assert!(std::panic::catch_unwind(|| panic!("the program's own")).is_err());
         assert_eq!(PANICS.load(Ordering::SeqCst), 1, "the hook is still there");
+    });
+}
+
+#[test]
+fn only_an_attached_runtime_gets_a_task() {
+    apart(|url| {
+        assert!(!quorlock::attach_runtime(), "there is no runtime");
+        let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(busy(&client(url)));
+        assert_eq!(runtime.metrics().num_alive_tasks(), 0);
+        let attached = runtime.block_on(async { quorlock::attach_runtime() && quorlock::attach_runtime() });
+        assert_eq!(attached, cfg!(not(quorlock_portable)));
+        assert_eq!(runtime.metrics().num_alive_tasks(), usize::from(attached));
     });
 }
 

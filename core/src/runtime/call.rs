@@ -58,7 +58,7 @@ impl<T: Send + 'static> Call<T> {
         let task = if executor::in_task() {
             process.executor.spawn(work)
         } else {
-            let caller = if block_on::is_blocking() { None } else { event_loop::of_current_tokio_runtime(process) };
+            let caller = if block_on::is_blocking() { None } else { event_loop::of_current_tokio_runtime() };
             event_loop::start_call(process, caller.as_deref(), work)
         };
         Call { process, task: Some(task), detach_on_drop }

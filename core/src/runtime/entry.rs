@@ -2,7 +2,7 @@
 
 use crate::error::Result;
 use crate::runtime::call::{self, Call, Work};
-use crate::runtime::event_loop::EventLoop;
+use crate::runtime::event_loop::{self, EventLoop};
 use crate::runtime::shutdown::{exit, signal};
 use crate::runtime::{Process, on_large_stack, startup, sys};
 use std::time::Duration;
@@ -55,6 +55,22 @@ impl EventLoop {
     pub fn new() -> Option<EventLoop> {
         EventLoop::for_process(process().ok()?)
     }
+}
+
+/// Lets the current tokio runtime receive the replies to its own calls, which saves two thread switches per call. Call it once for each
+/// runtime, at the start of `main`.
+///
+/// Without it, replies arrive through quorlock's thread. Renewal never depends on the runtime, and quorlock's thread takes over if the
+/// runtime is blocked. It uses two descriptors and a task until the runtime is dropped.
+///
+/// Returns false if it has no effect: outside a tokio runtime, on systems other than Linux, with `QUORLOCK_WORKER_THREADS` above 1, or if
+/// the system is out of descriptors.
+///
+/// # Panics
+/// If the runtime was built without I/O. `#[tokio::main]` enables it. This is opt-in because tokio has no way to ask.
+pub fn attach_runtime() -> bool {
+    let attach = |runtime| event_loop::attach(process().ok()?, &runtime);
+    tokio::runtime::Handle::try_current().ok().and_then(attach).is_some()
 }
 
 /// Releases this process's leases when SIGTERM, SIGINT or SIGHUP ends it. By default they are left to their TTL.

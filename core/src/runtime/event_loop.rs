@@ -4,9 +4,8 @@ use crate::runtime::executor::Task;
 use crate::runtime::reactor::LoopSource;
 use crate::runtime::sync::Locked;
 use crate::runtime::{PerProcess, Process, ProcessLocal};
-use std::cell::{Cell, RefCell};
-use std::collections::HashMap;
-use std::panic::{AssertUnwindSafe, catch_unwind, set_hook, take_hook};
+use std::cell::RefCell;
+use std::collections::{HashMap, hash_map::Entry};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use tokio::runtime::{Handle, Id};
@@ -14,9 +13,6 @@ use tokio::runtime::{Handle, Id};
 /// The first call in a loop iteration is sent immediately, which keeps the server busy. Later ones are sent in batches of this size,
 /// because one write costs as much as several calls.
 const BATCH_SIZE: u32 = 16;
-
-/// A tokio runtime that makes fewer calls than this is not worth two descriptors and a task.
-const CALLS_BEFORE_ATTACHING: u32 = 8;
 
 /// Lets a foreign event loop receive the replies to its calls directly, without a thread switch.
 ///
@@ -88,67 +84,54 @@ pub(crate) fn start_call<T: Send + 'static>(
     task
 }
 
-/// Counts a call from this thread's tokio runtime, and returns the runtime's [`EventLoop`] once it has made enough calls.
-pub(super) fn of_current_tokio_runtime(process: &'static Process) -> Option<Arc<EventLoop>> {
-    thread_local! {
-        /// The runtime in which this thread made its latest calls, and their number.
-        static CALLS: Cell<(Option<Id>, u32)> = const { Cell::new((None, 0)) };
-        static CACHED: RefCell<Weak<EventLoop>> = const { RefCell::new(Weak::new()) };
+/// The tokio runtimes that the program has attached. A task on each runtime owns its [`EventLoop`], which is therefore dropped with it.
+struct TokioLoops {
+    process: &'static Process,
+    loops: Mutex<HashMap<Id, Weak<EventLoop>>>,
+    /// Counts the attachments, so that a thread notices when its cached lookup is outdated.
+    version: AtomicU32,
+}
+
+static TOKIO_LOOPS: PerProcess<TokioLoops> = PerProcess::new();
+
+impl ProcessLocal for TokioLoops {
+    fn is_current(&self) -> bool {
+        // The caller has just checked the descriptors.
+        self.process.is_current_cached()
     }
-    let runtime = Handle::try_current().ok()?;
-    let (last, calls) = CALLS.get();
-    let calls = if last == Some(runtime.id()) { calls.saturating_add(1) } else { 0 };
-    CALLS.set((Some(runtime.id()), calls));
-    let lookup = |cached: &RefCell<Weak<EventLoop>>| {
-        if calls == CALLS_BEFORE_ATTACHING {
-            cached.replace(find_or_attach(process, &runtime).unwrap_or_default());
+}
+
+/// Returns the [`EventLoop`] of this thread's tokio runtime, if that is attached.
+pub(super) fn of_current_tokio_runtime() -> Option<Arc<EventLoop>> {
+    /// The last lookup: its runtime and `TokioLoops::version`, and its result.
+    type Lookup = (Option<(Id, u32)>, Weak<EventLoop>);
+    thread_local! {
+        static CACHED: RefCell<Lookup> = const { RefCell::new((None, Weak::new())) };
+    }
+    let (attached, runtime) = (TOKIO_LOOPS.get()?, Handle::try_current().ok()?.id());
+    let key = Some((runtime, attached.version.load(Ordering::Acquire)));
+    let lookup = |cached: &RefCell<Lookup>| {
+        let mut cached = cached.borrow_mut();
+        if cached.0 != key {
+            *cached = (key, attached.loops.locked().get(&runtime).cloned().unwrap_or_default());
         }
-        cached.borrow().upgrade().filter(|_| calls >= CALLS_BEFORE_ATTACHING)
+        cached.1.upgrade()
     };
     CACHED.try_with(lookup).ok()?
 }
 
-/// The callers' tokio runtimes. A task on each runtime owns its [`EventLoop`], which is therefore dropped with the runtime.
-struct TokioLoops(&'static Process, Mutex<HashMap<Id, Weak<EventLoop>>>);
-
-impl ProcessLocal for TokioLoops {
-    fn is_current(&self) -> bool {
-        self.0.is_current()
-    }
-}
-
-fn find_or_attach(process: &'static Process, runtime: &Handle) -> Option<Weak<EventLoop>> {
-    static LOOPS: PerProcess<TokioLoops> = PerProcess::new();
-    let mut loops = LOOPS.get_or_init(|| Ok(Arc::new(TokioLoops(process, Mutex::default())))).ok()?.1.locked();
+/// Implements [`attach_runtime`](crate::attach_runtime).
+pub(super) fn attach(process: &'static Process, runtime: &Handle) -> Option<()> {
+    let new = || Ok(Arc::new(TokioLoops { process, loops: Mutex::default(), version: AtomicU32::new(0) }));
+    let attached = TOKIO_LOOPS.get_or_init(new).ok()?;
+    let mut loops = attached.loops.locked();
     loops.retain(|_, event_loop| event_loop.strong_count() > 0);
-    Some(loops.entry(runtime.id()).or_insert_with(|| attach(process, runtime).unwrap_or_default()).clone())
-}
-
-fn attach(process: &'static Process, runtime: &Handle) -> Option<Weak<EventLoop>> {
-    let event_loop = Arc::new(EventLoop::for_process(process)?);
-    let owned = event_loop.clone();
-    runtime.spawn(catch_panic_silently(|| event_loop.source.poller.on_ready(move || _ = owned.hear()))?.ok()?);
-    Some(Arc::downgrade(&event_loop))
-}
-
-/// tokio reports a runtime without I/O only by panicking. That is not the program's fault, and its panic hook might abort, so the hook is
-/// bypassed for this thread. Where a panic cannot be caught, `attempt` is not run.
-fn catch_panic_silently<T>(attempt: impl FnOnce() -> T) -> Option<T> {
-    if cfg!(not(panic = "unwind")) || std::thread::panicking() {
-        return None;
+    if let Entry::Vacant(entry) = loops.entry(runtime.id()) {
+        let event_loop = Arc::new(EventLoop::for_process(process)?);
+        let owned = event_loop.clone();
+        runtime.spawn(event_loop.source.poller.on_ready(move || _ = owned.hear()).ok()?);
+        entry.insert(Arc::downgrade(&event_loop));
+        attached.version.fetch_add(1, Ordering::Release);
     }
-    let (hook, this_thread) = (Arc::new(take_hook()), std::thread::current().id());
-    let for_other_threads = hook.clone();
-    set_hook(Box::new(move |panic| {
-        if std::thread::current().id() != this_thread {
-            for_other_threads(panic);
-        }
-    }));
-    let result = catch_unwind(AssertUnwindSafe(attempt));
-    // If another thread has set a hook in the meantime, that one stays.
-    if Arc::strong_count(&hook) > 1 {
-        drop(take_hook());
-        set_hook(Arc::try_unwrap(hook).unwrap_or_else(|hook| Box::new(move |panic| hook(panic))));
-    }
-    result.ok()
+    Some(())
 }

@@ -28,7 +28,7 @@ pub(crate) mod wait_group;
 
 pub(crate) use call::descriptors_closed_error;
 pub use call::unless_dying;
-pub use entry::release_on_signal;
+pub use entry::{attach_runtime, release_on_signal};
 pub(crate) use entry::{block_with_budget, process, run, run_to_completion};
 pub(crate) use fork::{PerProcess, ProcessLocal};
 #[cfg(quorlock_sim)]
