@@ -4,7 +4,9 @@ use crate::client::Client;
 use crate::error::{LostReason, Result};
 use crate::lease::handle::Lease;
 use crate::lease::loss_callback::RunOn;
+use crate::quorum::context::Stage;
 use crate::runtime::block_with_budget;
+use crate::runtime::owner_thread::OwnerThread;
 use crate::runtime::sync::Locked;
 use crate::runtime::sys::signals;
 use crate::runtime::{self, Process, callback_threads, event_loop, executor, owner_thread};
@@ -80,7 +82,7 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    launch(owner_thread::with_current_owner(async move { done(future.await) }), |process, work| {
+    launch(owner_thread::with_event_loop_owner(async move { done(future.await) }), |process, work| {
         process.executor.spawn(work)
     })
 }
@@ -92,7 +94,7 @@ where
     F: Future + Send + 'static,
     F::Output: Send + 'static,
 {
-    launch(owner_thread::with_current_owner(async move { done(future.await) }), |process, work| {
+    launch(owner_thread::with_event_loop_owner(async move { done(future.await) }), |process, work| {
         event_loop::start_call(process, on, work)
     })
 }
@@ -123,8 +125,37 @@ pub fn close_clients(clients: &[Client], budget: Duration) {
     let clients = clients.to_vec();
     block_with_budget(budget, async move {
         let open = clients.iter().filter_map(|client| client.handle.mark_closed());
-        join_all(open.map(|client| async move { client.close(Duration::ZERO, true).await })).await;
+        join_all(open.map(|client| async move { client.close_at_exit().await })).await;
     });
+}
+
+/// Prepares [`Client::close`] with a `drain` for a thread that may have interrupted its own work, as a signal handler does in Python. The
+/// shutdown will not free the locks of this thread.
+///
+/// If the thread holds a lease and `is_interrupted`, waiting would freeze that holder. The shutdown then continues in the background, and
+/// this returns true. Otherwise the caller must wait for `close`.
+pub fn begin_drain(client: &Client, drain: Duration, is_interrupted: bool) -> bool {
+    let Some(state) = (!drain.is_zero()).then(|| client.handle.mark_closed()).flatten() else { return false };
+    // The drain starts first, so that no lease is granted to this thread after the check.
+    state.advance_to(Stage::Draining);
+    let caller = OwnerThread::current();
+    let own = state.leases_where(|lock| lock.owner.is(&caller) && lock.held());
+    own.iter().for_each(|lock| lock.mark_in_use());
+    let in_background = is_interrupted && !own.is_empty();
+    if in_background {
+        state.process.spawn(async move { state.close(drain, &caller).await });
+    }
+    in_background
+}
+
+/// Returns whether `lease` has entered another lease's lock, instead of acquiring it.
+pub fn is_nested(lease: &Lease) -> bool {
+    lease.level().is_some_and(|level| !level.outermost)
+}
+
+/// Records that a function or block is running under `lease`, so that [`Client::close`] does not free its lock.
+pub fn mark_in_use(lease: &Lease) {
+    lease.mark_in_use();
 }
 
 /// Stops renewing `lease` and leaves its release to the process exit. Call it when an exiting interpreter frees the

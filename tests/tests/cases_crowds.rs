@@ -163,8 +163,10 @@ fn o45_closing_frees_what_is_held_and_ends_what_waits() {
     let servers = Server::several::<3>();
     let urls = servers.each_ref().map(Server::url);
     let [client, other] = std::array::from_fn(|_| Client::with_options(&urls[..], patient(ms(2000))).unwrap());
-    let leases: Vec<_> =
-        (0..20).map(|number| client.lock(format!("a{number}")).ttl(ms(60_000)).acquire().unwrap()).collect();
+    // A thread that is still running would keep its locks.
+    let locks: Vec<_> = (0..20).map(|number| client.lock(format!("a{number}")).ttl(ms(60_000))).collect();
+    let acquiring = std::thread::spawn(move || locks.iter().map(|lock| lock.acquire().unwrap()).collect::<Vec<_>>());
+    let leases = acquiring.join().unwrap();
     (0..20).for_each(|number| all_have(&servers, &format!("a{number}")));
     let _others = other.lock("b").acquire().unwrap();
     all_have(&servers, "b");

@@ -1,8 +1,14 @@
 //! Closing a client that is at work.
 
 use quorlock::blocking::Client;
-use quorlock::{ErrorKind, Rate, Wait};
-use quorlock_tests::{Server, eventually, ms, patient, waiting};
+use quorlock::{ErrorKind, LostReason, Rate, RunOnceOptions, Wait};
+use quorlock_tests::{Server, eventually, ms, patient, run, waiting};
+use std::sync::mpsc;
+use std::thread;
+
+fn elsewhere<T: Send>(work: impl FnOnce() -> T + Send) -> T {
+    thread::scope(|scope| scope.spawn(work).join().unwrap())
+}
 
 #[test]
 fn who_holds_a_lock_works_on_until_its_end() {
@@ -21,7 +27,7 @@ fn who_holds_a_lock_works_on_until_its_end() {
         let closing = scope.spawn(|| client.close(ms(20_000)).unwrap());
 
         assert_eq!(turned_away.join().unwrap(), ErrorKind::Closed, "it holds nothing");
-        assert!(client.closed() && closed(&client) && closed(&idle));
+        assert!(client.closed() && elsewhere(|| closed(&client) && closed(&idle)));
         stock.release().unwrap();
         let stock = waits.join().unwrap();
         order.confirm().unwrap();
@@ -51,4 +57,125 @@ fn closing_again_does_not_wait_for_holders() {
     });
     assert_eq!(lease.ensure_held().unwrap_err().kind(), ErrorKind::Lost);
     assert!(!server.exists("lock:{order}"));
+}
+
+#[test]
+fn close_leaves_another_threads_lock_until_that_thread_ends_its_lease() {
+    let server = Server::start();
+    let ends: [fn(quorlock::blocking::Lease); 2] =
+        [|lease| assert_eq!(lease.release().unwrap_err().kind(), ErrorKind::Lost), drop];
+    for end in ends {
+        let client = Client::new(server.url()).unwrap();
+        let lease = client.lock("order").acquire().unwrap();
+        let of_ended_thread = thread::spawn({
+            let client = client.clone();
+            move || client.lock("stock").acquire().unwrap()
+        });
+        let _stock = of_ended_thread.join().unwrap();
+        elsewhere(|| client.close(ms(50)).and_then(|()| client.close(ms(0)))).unwrap();
+        assert_eq!(lease.as_async().lost_reason(), Some(LostReason::Closed));
+        assert!(server.exists("lock:{order}") && !server.exists("lock:{stock}"));
+        end(lease);
+        eventually("the lock is free and the client is gone", || {
+            !server.exists("lock:{order}") && server.clients().is_empty()
+        });
+    }
+}
+
+#[test]
+fn a_lock_that_close_has_left_is_not_renewed() {
+    let server = Server::start();
+    let client = Client::new(server.url()).unwrap();
+    let _lease = client.lock("order").ttl(ms(2000)).acquire().unwrap();
+    elsewhere(|| client.close(ms(0))).unwrap();
+    eventually("it expires and the client is gone", || !server.exists("lock:{order}") && server.clients().is_empty());
+}
+
+#[test]
+fn close_leaves_the_lock_of_a_running_function() {
+    let server = Server::start();
+    let client = Client::new(server.url()).unwrap();
+    let job = client.run_once("report", ms(60_000), RunOnceOptions::default()).unwrap();
+    let ran = job.run(|_| {
+        client.close(ms(0))?;
+        assert!(server.exists("lock:{report}"));
+        Ok::<_, quorlock::Error>(None)
+    });
+    assert_eq!(ran.unwrap_err().kind(), ErrorKind::Lost);
+    eventually("the lock is free", || !server.exists("lock:{report}"));
+}
+
+#[test]
+fn close_leaves_the_lock_of_another_task_on_the_same_thread() {
+    let server = Server::start();
+    let client = quorlock::Client::new(server.url()).unwrap();
+    tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
+        let _own = client.lock("own").acquire().await.unwrap();
+        let lease = tokio::spawn(client.lock("order").acquire()).await.unwrap().unwrap();
+        client.close(ms(0)).await.unwrap();
+        assert!(server.exists("lock:{order}") && !server.exists("lock:{own}"));
+        assert_eq!(lease.release().await.unwrap_err().kind(), ErrorKind::Lost);
+        assert!(!server.exists("lock:{order}"));
+    });
+}
+
+#[test]
+fn close_leaves_a_lock_that_another_thread_has_entered() {
+    let server = Server::start();
+    let client = Client::new(server.url()).unwrap();
+    let outer = client.lock("order").acquire().unwrap();
+    let inner = elsewhere(|| client.lock("order").within(&outer).acquire().unwrap());
+    client.close(ms(0)).unwrap();
+    assert_eq!(outer.release().unwrap_err().kind(), ErrorKind::Lost);
+    assert!(server.exists("lock:{order}"));
+    assert_eq!(inner.release().unwrap_err().kind(), ErrorKind::Lost);
+    assert!(!server.exists("lock:{order}"));
+}
+
+#[test]
+fn a_drain_admits_the_thread_that_holds_a_lease() {
+    let server = Server::start();
+    let client = Client::new(server.url()).unwrap();
+    let order = client.lock("order").acquire().unwrap();
+    thread::scope(|scope| {
+        scope.spawn(|| client.close(ms(60_000)).unwrap());
+        let refusal = || elsewhere(|| client.lock("new").acquire().err());
+        eventually("it drains", || refusal().is_some_and(|error| error.message().contains("`within`")));
+        assert!(client.lock("ledger").acquire().unwrap().release().unwrap());
+        assert!(order.release().unwrap());
+        assert_eq!(client.lock("new").acquire().unwrap_err().kind(), ErrorKind::Closed);
+    });
+}
+
+#[test]
+fn a_drain_admits_the_task_that_holds_a_lease() {
+    let server = Server::start();
+    let client = quorlock::Client::new(server.url()).unwrap();
+    let work = async move {
+        let order = client.lock("order").acquire().await.unwrap();
+        let mut closing = Box::pin(client.close(ms(60_000)));
+        assert!(futures_util::poll!(&mut closing).is_pending());
+        drop(client.lock("ledger").acquire().await.unwrap());
+        let in_a_task = |lock: quorlock::Lock| async move { tokio::spawn(lock.acquire()).await.unwrap().map(drop) };
+        assert_eq!(in_a_task(client.lock("new")).await.unwrap_err().kind(), ErrorKind::Closed);
+        in_a_task(client.lock("stock").within(&order)).await.unwrap();
+        drop(order);
+        closing.await.unwrap();
+    };
+    run(async { tokio::spawn(work).await.unwrap() });
+}
+
+#[test]
+fn a_drain_cancels_a_multi_lock_that_has_only_some_of_its_locks() {
+    let server = Server::start();
+    let [client, other] = [(); 2].map(|()| Client::new(server.url()).unwrap());
+    let _b = other.lock("b").acquire().unwrap();
+    let (sender, result) = mpsc::channel();
+    thread::scope(|scope| {
+        scope.spawn(|| sender.send(client.lock_all(["a", "b"], Default::default()).unwrap().acquire().map(drop)));
+        eventually("it waits", || waiting(&server, "b") == 1);
+        scope.spawn(|| client.close(ms(60_000)));
+        assert_eq!(result.recv_timeout(ms(30_000)).unwrap().unwrap_err().kind(), ErrorKind::Closed);
+    });
+    assert!(!server.exists("lock:{a}"));
 }

@@ -37,6 +37,7 @@ mod inspect;
 mod lock_all;
 mod memory;
 mod messages;
+mod nesting;
 mod proxies;
 mod rate_limit;
 mod rate_limit_shared;

@@ -108,6 +108,11 @@ impl Client {
         Client(self.0.for_request())
     }
 
+    /// Returns a handle to the same client that acquires everything within `lease`. See [`crate::Client::within`].
+    pub fn within(&self, lease: &Lease) -> Client {
+        Client(self.0.within(&lease.0))
+    }
+
     /// Cancels the current waits with Cancelled. It is async-signal-safe. See [`crate::Client::interrupt`].
     pub fn interrupt(&self) {
         self.0.interrupt();

@@ -13,6 +13,11 @@ super::async_conversions!(Election);
 pub struct LeaderWatch(crate::LeaderWatch);
 
 impl Election {
+    /// Makes a campaign part of the work that holds `lease`. See [`crate::Election::within`].
+    pub fn within(self, lease: &Lease) -> Election {
+        Election(self.0.within(&lease.0))
+    }
+
     /// Waits to become the leader, and returns the lease for this term. See [`crate::Election::campaign`].
     pub fn campaign(&self) -> Result<Lease> {
         wait(self.0.campaign()).map(Lease)
@@ -29,6 +34,7 @@ impl Election {
     pub fn run<T>(&self, mut body: impl FnMut(&Lease) -> T) -> Result<T> {
         loop {
             let lease = self.next_term()?;
+            lease.0.mark_in_use();
             let output = body(&lease);
             if crate::primitives::election::completed_in_term(lease.release())? {
                 return Ok(output);

@@ -52,6 +52,11 @@ impl Lock {
         Lock { lock: self.lock.label(label), ..self }
     }
 
+    /// Makes the acquire part of the work that holds `lease`, on any thread. See [`crate::Lock::within`].
+    pub fn within(self, lease: &Lease) -> Lock {
+        Lock { lock: self.lock.within(&lease.0), ..self }
+    }
+
     /// Sets whether the thread that holds the lock can acquire it again. Defaults to false.
     ///
     /// A nested acquire through the same client returns another lease immediately, with the same fencing token and no network call. Both

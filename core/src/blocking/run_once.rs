@@ -32,6 +32,11 @@ impl RunOnce {
         self.0.max_attempts(max_attempts).map(RunOnce)
     }
 
+    /// Makes the job part of the work that holds `lease`. See [`crate::RunOnce::within`].
+    pub fn within(self, lease: &Lease) -> RunOnce {
+        RunOnce(self.0.within(&lease.0))
+    }
+
     /// Records that the job is done, caches `result` and releases the lease. See [`crate::RunOnce::finish`].
     pub fn finish(&self, lease: &Lease, result: Option<&[u8]>) -> Result<()> {
         wait(self.0.finish(&lease.0, result))
@@ -44,6 +49,7 @@ impl RunOnce {
         match self.begin()? {
             Begun::Done(result) => Ok(result),
             Begun::Ours(lease) => {
+                lease.0.mark_in_use();
                 let result = body(&lease)?;
                 self.finish(&lease, result.as_deref())?;
                 Ok(result)

@@ -8,10 +8,10 @@ mod primitives;
 use crate::backend::reply::Pong;
 use crate::error::Result;
 use crate::error::backend::BackendError;
-use crate::lease::client_handle::ClientHandle;
+use crate::lease::{client_handle::ClientHandle, handle::Lease};
 use crate::options::{self, ClientOptions};
 use crate::quorum::context::Stage;
-use crate::runtime;
+use crate::runtime::{self, owner_thread::OwnerThread};
 use crate::stats::{ServerStats, Stats};
 use futures_util::future::join_all;
 use std::fmt;
@@ -128,11 +128,13 @@ impl Client {
 
     /// Shuts the client down gracefully. Calling it again does nothing.
     ///
-    /// Waiting calls fail with [`Closed`](crate::ErrorKind::Closed). Holders get up to `drain` to finish. Leases that are still held after
-    /// that are reported as lost, and then released.
+    /// Waiting and new acquires fail with [`Closed`](crate::ErrorKind::Closed). Holders get up to `drain` to finish, and can keep using the
+    /// client meanwhile. An acquire counts as a holder's if its thread, tokio task or [request](Client::for_request) holds a lease, or if
+    /// it names one with [`Lock::within`](crate::Lock::within).
     ///
-    /// While the client drains, it refuses only new acquires. Holders can still make other calls, and a request that holds a lock can
-    /// acquire more (see [`Client::for_request`]).
+    /// Leases that are still held after the drain are reported as lost, and are no longer renewed. A lock stays taken until its lease is
+    /// released or dropped, or its TTL expires, if another running thread or another task acquired it, or if a `run` function holds it.
+    /// The other locks are released.
     ///
     /// # Cancel safety
     /// Dropping the future does not stop the shutdown.
@@ -140,7 +142,7 @@ impl Client {
         let Some(client) = self.handle.mark_closed() else { return Ok(()) };
         client.advance_to(if drain.is_zero() { Stage::Closed } else { Stage::Draining });
         runtime::run_to_completion(Box::pin(async move {
-            client.close(drain.min(options::MAX_DURATION), false).await;
+            client.close(drain, &OwnerThread::current()).await;
             Ok(())
         }))
         .await
@@ -174,6 +176,11 @@ impl Client {
     /// ones. While the client drains, a request that holds a lock can acquire more. Closing the handle closes the client.
     pub fn for_request(&self) -> Client {
         Client { handle: self.handle.for_request() }
+    }
+
+    /// Returns a handle to this client whose locks, permits, elections and jobs are all acquired [within](crate::Lock::within) `lease`.
+    pub fn within(&self, lease: &Lease) -> Client {
+        Client { handle: self.handle.clone().within(lease) }
     }
 
     /// Makes all calls that are waiting now fail with [`Cancelled`](crate::ErrorKind::Cancelled). This is async-signal-safe.

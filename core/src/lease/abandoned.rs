@@ -1,4 +1,5 @@
-//! Leases that the program dropped without a release. They expire with their TTL, unless the process ends first and releases them.
+//! Leases that have ended without a release: the program dropped them, or closed the client while their work was running. They expire with
+//! their TTL, unless the process ends first and releases them.
 //!
 //! Only the data for that release is kept, so a client that is dropped too can close its connections. The exit then reconnects.
 
@@ -9,7 +10,7 @@ use crate::runtime::{ShutdownCause, ShutdownHook};
 use futures_util::future::BoxFuture;
 use std::sync::{Arc, Mutex};
 use std::{collections::BTreeMap, time::Duration};
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 
 /// Limits how many dropped clients reconnect concurrently, because there may be more of them than a server accepts.
 static RECONNECTING: Semaphore = Semaphore::const_new(8);
@@ -21,6 +22,8 @@ pub(super) struct ExitRelease {
     /// How long the lock stays taken after the process has ended.
     pub delay: Duration,
     pub owner: OwnerThread,
+    /// Whether the holder may still release the lock, which needs the client's connections.
+    pub awaits_holder: bool,
 }
 
 impl ExitRelease {
@@ -42,12 +45,13 @@ type Reconnect = Box<dyn Fn(Vec<ExitRelease>, ShutdownCause) -> BoxFuture<'stati
 /// The abandoned leases of one client. It outlives the client until they have expired.
 pub(super) struct Abandoned {
     leases: Mutex<BTreeMap<u64, ExitRelease>>,
+    removed: Notify,
     reconnect_and_send: Reconnect,
 }
 
 impl Abandoned {
     pub(super) fn new(reconnect_and_send: Reconnect) -> Abandoned {
-        Abandoned { leases: Mutex::default(), reconnect_and_send }
+        Abandoned { leases: Mutex::default(), removed: Notify::new(), reconnect_and_send }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -59,8 +63,28 @@ impl Abandoned {
         self.leases.locked().insert(id, lease);
         process.spawn(async move {
             tokio::time::sleep(remaining).await;
-            self.leases.locked().remove(&id);
+            self.remove(id);
         });
+    }
+
+    pub(super) fn remove(&self, id: u64) {
+        self.leases.locked().remove(&id);
+        self.removed.notify_waiters();
+    }
+
+    pub(super) fn awaits_holder(&self) -> bool {
+        self.leases.locked().values().any(|lease| lease.awaits_holder)
+    }
+
+    /// Waits until every lock that its holder may still release is released or has expired.
+    pub(super) async fn wait_for_holders(&self) {
+        loop {
+            let removed = self.removed.notified();
+            if !self.awaits_holder() {
+                return;
+            }
+            removed.await;
+        }
     }
 
     /// Removes and returns the leases that a shutdown with this `cause` releases. A normal exit skips those whose thread is still running.

@@ -10,9 +10,9 @@ use super::wait_queue::{self, Outcome};
 use super::{client_state::ClientState, handle::Lease, held_lock::HeldLock};
 use crate::backend::{keys::Keys, mode::Mode, request::IfBusy, subscriptions::Subscription};
 use crate::error::{Error, ErrorKind, Result};
-use crate::options::LockSettings;
+use crate::options::{LockSettings, SOME_BLOCK};
 use crate::quorum::retry::{INITIAL_BACKOFF, MAX_BACKOFF, timeout_at};
-use crate::quorum::{context::closed_error, votes};
+use crate::quorum::votes;
 use crate::runtime::{events, executor, interrupt::InterruptMark};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{pin::pin, sync::Arc, time::Duration};
@@ -46,7 +46,7 @@ pub(crate) async fn acquire(
     let run = pin!(state.run());
     let result = tokio::select! {
         biased;
-        () = client.wait_until_refused(&settings.caller) => Err(closed_error()),
+        () = client.wait_until_refused(&settings.caller) => Err(client.refusal()),
         interrupted = client.interrupts.wait(since) => Err(interrupted),
         result = run => result,
     };
@@ -60,7 +60,7 @@ pub(crate) async fn acquire(
     }
     // The client may have started to close just now, without seeing this lease.
     let result =
-        result.and_then(|lease| if client.refuses(&settings.caller) { Err(closed_error()) } else { Ok(lease) });
+        result.and_then(|lease| if client.refuses(&settings.caller) { Err(client.refusal()) } else { Ok(lease) });
     result.map_err(|e| e.with_name(&name).with_label(settings.label.as_deref()))
 }
 
@@ -212,7 +212,7 @@ impl AcquireState<'_> {
     /// error instead of a deadlock. Returns `None` if the caller can wait as usual.
     async fn check_self_deadlock(&mut self) -> Option<Result<Lease>> {
         let (key, blocks) = (&self.keys.lock, &self.settings.caller.blocks);
-        if blocks.is_empty() {
+        if blocks.iter().all(|block| *block == SOME_BLOCK) {
             return None;
         }
         let held = self.client.leases_where(|lock| lock.key() == key && lock.is_held_throughout(blocks));

@@ -19,7 +19,7 @@ impl AcquireState<'_> {
         };
         let reason = match failure {
             Busy { .. } if !self.is_non_blocking() && self.own_lease().is_some() => {
-                "this client already holds it, and the lock is not reentrant"
+                "this client already holds it; if that lease is the caller's, pass it as `within`"
             }
             Busy { .. } if matches!(self.keys.mode, Mode::Permits { .. }) => "not enough permits are free",
             Busy { .. } => HELD_BY_OTHER,
@@ -44,7 +44,7 @@ impl AcquireState<'_> {
 
     /// Logs and returns the error for a caller that would wait for itself.
     pub(super) fn deadlock_error(&self) -> Error {
-        let reason = "the caller already holds it and would wait for itself; the lock is not reentrant";
+        let reason = "the caller already holds it and would wait for itself; pass the outer lease as `within`";
         events::warn!(name = self.name, label = self.settings.label, "cannot acquire a lock: {reason}");
         let elapsed = self.client.clock.now().since(self.started);
         Error::cannot(ErrorKind::Busy, "acquire", reason).with_attempts(self.attempts, elapsed).with_deadlock()

@@ -103,7 +103,7 @@ impl<'a> AcquireState<'a> {
             events::warn!(
                 name = self.name,
                 label = self.settings.label,
-                "waiting for a lock that this process holds itself: the lock is not reentrant"
+                "waiting for a lock that this process holds itself; if that lease is the caller's, pass it as `within`"
             );
         }
     }

@@ -18,7 +18,7 @@ use crate::runtime::{self, ShutdownCause, events};
 use crate::stats::Counters;
 use futures_util::future::{BoxFuture, join_all};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc};
 
 pub(super) struct ClientConfig {
     pub addresses: Vec<Address>,
@@ -110,7 +110,7 @@ impl ClientConfig {
         Box::pin(async move {
             let Ok(client) = self.connect() else { return };
             join_all(releases.into_iter().map(|release| release.send(&client, cause))).await;
-            client.close(Duration::ZERO, false).await;
+            client.close_at_exit().await;
         })
     }
 

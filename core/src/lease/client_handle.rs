@@ -1,7 +1,7 @@
 //! The handle through which primitives reach their client. It outlives a fork, unlike the [`ClientState`] that it creates in each process.
 
 use super::client_config::{ClientConfig, unsupported};
-use super::client_state::ClientState;
+use super::{client_state::ClientState, handle::Lease, nesting::Within};
 use crate::error::{Error, ErrorKind, Result};
 use crate::net::url::{DatabaseKind, Location};
 use crate::options::{ClientOptions, ClientSettings};
@@ -15,6 +15,8 @@ pub(crate) struct ClientHandle {
     inner: Arc<Inner>,
     /// Set if the handle is scoped to one request. The flag is whether that request was interrupted.
     request: Option<Arc<AtomicBool>>,
+    /// The lease within which this handle acquires.
+    pub within: Option<Within>,
 }
 
 struct Inner {
@@ -28,7 +30,7 @@ impl ClientHandle {
     pub(crate) fn new(urls: Vec<String>, options: ClientOptions) -> Result<ClientHandle> {
         let config = Arc::new(ClientConfig::new(&urls, options)?);
         let inner = Inner { config, state: PerProcess::new(), closed: AtomicBool::new(false) };
-        Ok(ClientHandle { inner: Arc::new(inner), request: None })
+        Ok(ClientHandle { inner: Arc::new(inner), request: None, within: None })
     }
 
     pub(crate) fn addresses(&self) -> Vec<String> {
@@ -52,7 +54,11 @@ impl ClientHandle {
     }
 
     pub(crate) fn for_request(&self) -> ClientHandle {
-        ClientHandle { inner: self.inner.clone(), request: Some(Arc::default()) }
+        ClientHandle { request: Some(Arc::default()), ..self.clone() }
+    }
+
+    pub(crate) fn within(self, lease: &Lease) -> ClientHandle {
+        ClientHandle { within: Some(Within::new(lease)), ..self }
     }
 
     /// Interrupts the waits of this handle's request, or all current waits if it has none.

@@ -1,9 +1,10 @@
 //! A client's state in one process, and its graceful shutdown: on `close`, at exit, and on a signal.
 
-use super::{held_lock::HeldLock, registry::Registry};
-use crate::runtime::{Process, events};
+use super::{abandoned::ExitRelease, held_lock::HeldLock, registry::Registry};
+use crate::options::{Caller, MAX_DURATION};
+use crate::runtime::{Process, events, owner_thread::OwnerThread};
 use crate::runtime::{ShutdownCause, ShutdownHook};
-use crate::{error::LostReason, options::Caller, quorum::context::Stage};
+use crate::{error::LostReason, quorum::context::Stage};
 use futures_util::future::{BoxFuture, join, join_all};
 use std::sync::{Arc, atomic::Ordering};
 use std::{mem::ManuallyDrop, ops::Deref, time::Duration};
@@ -18,9 +19,8 @@ impl ShutdownHook for ClientState {
     fn on_shutdown(self: Arc<Self>, cause: ShutdownCause) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             match cause {
-                // The program has closed the client, so its connections are gone.
-                _ if self.is_closed() => self.abandoned.clone().on_shutdown(cause).await,
-                ShutdownCause::Exit => self.close(Duration::ZERO, true).await,
+                _ if *self.stage.borrow() == Stage::Disconnected => self.abandoned.clone().on_shutdown(cause).await,
+                ShutdownCause::Exit => self.close_at_exit().await,
                 ShutdownCause::Signal { .. } => self.release_after_death(cause).await,
             }
         })
@@ -41,9 +41,11 @@ impl ClientState {
     /// Whether this caller may not acquire locks, because the client is closing or a signal is ending the process.
     pub(crate) fn refuses(&self, caller: &Caller) -> bool {
         let stage = *self.stage.borrow();
-        stage == Stage::Closed
-            || self.process.is_terminating()
-            || stage == Stage::Draining && self.find_lease(|lock| lock.is_held_by(caller)).is_none()
+        let is_holder = || {
+            let thread = OwnerThread::current();
+            caller.is_holder || self.find_lease(|lock| lock.is_held_by(caller, &thread)).is_some()
+        };
+        stage >= Stage::Closed || self.process.is_terminating() || stage == Stage::Draining && !is_holder()
     }
 
     pub(super) async fn wait_until_refused(&self, caller: &Caller) {
@@ -61,27 +63,43 @@ impl ClientState {
         join(join_all(releases.map(|release| release.send(self, cause))), self.wait_idle(usize::MAX)).await;
     }
 
-    /// See [`Client::close`](crate::Client::close). If the program is `exiting`, leases are released rather than lost, except those of
-    /// threads that are still running, which stay held.
-    pub(crate) async fn close(&self, drain: Duration, exiting: bool) {
+    /// See [`Client::close`](crate::Client::close). `caller` waits for this, so it is not working under its bare leases.
+    pub(crate) async fn close(self: &Arc<Self>, drain: Duration, caller: &OwnerThread) {
         if !drain.is_zero() {
-            let _ = tokio::time::timeout(drain, self.wait_idle(0)).await;
+            let _ = tokio::time::timeout(drain.min(MAX_DURATION), self.wait_idle(0)).await;
         }
         self.advance_to(Stage::Closed);
+        let to_release =
+            self.leases_where(|lock| !lock.is_in_use_beside(caller) && lock.lose_silently(LostReason::Closed));
+        let in_use = self.leases_where(HeldLock::leave_to_holder);
+        let lost = in_use.iter().chain(&to_release);
+        lost.clone().take(MAX_LOSS_WARNINGS).for_each(|lock| lock.warn_of_loss(LostReason::Closed));
+        if let count @ 1.. = lost.count().saturating_sub(MAX_LOSS_WARNINGS) {
+            events::warn!(count, "more leases lost: the client was closed");
+        }
+        self.release_and_disconnect(to_release, Vec::new()).await;
+        if !in_use.is_empty() {
+            let client = self.clone();
+            self.process.spawn(async move {
+                client.abandoned.wait_for_holders().await;
+                client.release_and_disconnect(Vec::new(), Vec::new()).await;
+            });
+        }
+    }
+
+    /// Closes the client because the program is exiting. Leases are released rather than lost, except those of threads that are still
+    /// running, which stay held.
+    pub(crate) async fn close_at_exit(&self) {
+        self.advance_to(Stage::Closed);
+        let ended = self.leases_where(|lock| !lock.owner.is_running() && lock.begin_release());
+        ended.iter().for_each(|lock| lock.set_release_delay(lock.exit_delay()));
+        self.release_and_disconnect(ended, self.abandoned.take(ShutdownCause::Exit)).await;
+    }
+
+    /// Sends these releases, waits for the requests in flight, and closes the connections unless a lock still needs them.
+    async fn release_and_disconnect(&self, ended: Vec<Arc<HeldLock>>, abandoned: Vec<ExitRelease>) {
         // The guard keeps a concurrent `close` from cutting off these releases.
         let guard = self.track_acquire();
-        let (ended, abandoned) = if exiting {
-            let ended = self.leases_where(|lock| !lock.owner.is_running() && lock.begin_release());
-            ended.iter().for_each(|lock| lock.set_release_delay(lock.exit_delay()));
-            (ended, self.abandoned.take(ShutdownCause::Exit))
-        } else {
-            let ended = self.leases_where(|lock| lock.lose_silently(LostReason::Closed));
-            ended.iter().take(MAX_LOSS_WARNINGS).for_each(|lock| lock.warn_of_loss(LostReason::Closed));
-            if ended.len() > MAX_LOSS_WARNINGS {
-                events::warn!(count = ended.len() - MAX_LOSS_WARNINGS, "more leases lost: the client was closed");
-            }
-            (ended, Vec::new())
-        };
         join(self.release_all(ended), join_all(abandoned.into_iter().map(|it| it.send(self, ShutdownCause::Exit))))
             .await;
         drop(guard);
@@ -90,13 +108,17 @@ impl ClientState {
             self.wait_idle(still_held).await;
             join_all(self.backends.iter().map(|backend| backend.flushed())).await;
         };
-        // A lease that stays held still needs its connection, and the registration that names its holder.
-        let unused = || self.backends.iter().filter(|_| !exiting || still_held == 0);
+        // A lock that stays taken still needs its connection, and the registration that names its holder.
+        let disconnects = still_held == 0 && !self.abandoned.awaits_holder();
+        let unused = || self.backends.iter().filter(|_| disconnects);
         let unregistered = join_all(unused().map(|backend| backend.unregister()));
         // The releases and rollbacks in flight get as long as one request may take.
         let timeout = self.backends.iter().map(|backend| backend.timeout()).max().unwrap_or_default();
         let _ = tokio::time::timeout(timeout, join(flushed, unregistered)).await;
-        unused().for_each(|backend| backend.close());
+        if disconnects {
+            self.advance_to(Stage::Disconnected);
+            self.backends.iter().for_each(|backend| backend.close());
+        }
     }
 
     /// Releases leases that have ended. Each gets its own task, because one task for thousands would block its thread for too long.

@@ -22,8 +22,8 @@ pub struct Lease {
     lock: ManuallyDrop<Arc<HeldLock>>,
     /// The remaining locks of a multi-lock.
     others: ManuallyDrop<Vec<Arc<HeldLock>>>,
-    /// Set if the lease is one entry into a reentrant lock, whose other levels have the same locks.
-    level: ManuallyDrop<OnceLock<Arc<Level>>>,
+    /// Set if the lease is one of several nested entries, or may become so. Its end sets it to `None`, after which nobody can enter.
+    level: ManuallyDrop<OnceLock<Option<Arc<Level>>>>,
 }
 
 impl Lease {
@@ -35,17 +35,39 @@ impl Lease {
     pub(crate) fn from_level(level: Arc<Level>) -> Lease {
         let mut lease = Lease::new(level.locks()[0].clone());
         lease.others.extend_from_slice(&level.locks()[1..]);
-        *lease.level = level.into();
+        *lease.level = Some(level).into();
         lease
     }
 
-    /// Returns the lease's level, and makes it an outermost one if it has none.
-    pub(crate) fn make_reentrant(&self) -> &Arc<Level> {
-        self.level.get_or_init(|| Level::first(self.locks().cloned().collect()))
+    /// Returns the lease's level, and makes it an outermost one if it has none. Returns `None` after a release or a fork.
+    pub(crate) fn make_reentrant(&self) -> Option<&Arc<Level>> {
+        if self.is_inherited() {
+            return None;
+        }
+        let mut callback = None;
+        let level = self.level.get_or_init(|| {
+            callback = self.lock.callback.take();
+            Some(Level::first(self.locks().cloned().collect()))
+        });
+        // From now on, the locks call the callback of every level.
+        if let Some((callback, on)) = callback {
+            self.set_callback(Some(callback), on);
+        }
+        level.as_ref()
     }
 
     pub(crate) fn level(&self) -> Option<&Arc<Level>> {
-        self.level.get()
+        self.level.get()?.as_ref()
+    }
+
+    /// Ends nesting within this lease, and returns true, unless another level still relies on the lock.
+    pub(crate) fn exit_if_last(&self) -> bool {
+        self.level.get_or_init(|| None).as_ref().is_none_or(|level| level.exit_if_last())
+    }
+
+    /// See [`bridge::mark_in_use`](crate::bridge::mark_in_use).
+    pub(crate) fn mark_in_use(&self) {
+        self.locks().for_each(|lock| lock.mark_in_use());
     }
 
     /// Whether this level was released while the lock stayed held for other levels.
@@ -55,7 +77,7 @@ impl Lease {
 
     /// Leaves this lease's level. A lease that is not reentrant is its own last level.
     fn exit_level(&self, abandon: bool) -> Exit {
-        let exit = self.level().map_or(Exit::Last, |level| level.exit(abandon));
+        let exit = self.level.get_or_init(|| None).as_ref().map_or(Exit::Last, |level| level.exit(abandon));
         if exit == Exit::LastAfterAbandon {
             self.abandon_locks();
         }
@@ -135,6 +157,7 @@ impl Lease {
     /// Records that the lease is held for the code block `block`, and released at its end. For bindings; see
     /// [`Lock::inside`](crate::Lock::inside).
     pub fn in_block(&self, block: u64) {
+        self.mark_in_use();
         if self.level().is_none_or(|level| level.outermost) {
             self.locks().for_each(|lock| lock.set_block(block));
         }
@@ -467,6 +490,11 @@ async fn release(lock: &Arc<HeldLock>) -> Result<bool> {
         None => Ok(false),
         // The lock has expired on the servers too.
         Some(LostReason::Expired) => Err(lock.lost_error()),
+        // This waits for the reply, because the process may be about to end without its exit handler.
+        Some(_) if lock.take_pending_release() => {
+            let _ = runtime::run_to_completion(Box::pin(lock.release_after_close())).await;
+            Err(lock.lost_error())
+        }
         // Some servers may still hold the lock.
         Some(_) => {
             lock.release_in_background();
@@ -512,6 +540,8 @@ impl Drop for Lease {
             for lock in self.locks() {
                 if lock.begin_release() {
                     lock.release_in_background();
+                } else if lock.take_pending_release() {
+                    lock.client.process.spawn(lock.release_after_close());
                 }
                 lock.callback.set(None);
             }

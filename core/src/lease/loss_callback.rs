@@ -59,6 +59,11 @@ impl Callback {
         drop(previous);
     }
 
+    /// Removes and returns the callback, unless it has started.
+    pub(super) fn take(&self) -> Option<(LossFn, RunOn)> {
+        self.slot.locked().function.take()
+    }
+
     /// Returns where the callback must run, if there is one. This does not wait for a running callback.
     pub(super) fn runs_on(&self) -> Option<RunOn> {
         self.slot.locked().function.as_ref().map(|(_, on)| *on)

@@ -19,6 +19,7 @@ pub(crate) mod grant;
 pub(crate) mod handle;
 pub(crate) mod held_lock;
 pub(crate) mod loss_callback;
+pub(crate) mod nesting;
 mod observer;
 mod recheck;
 pub(crate) mod reentrancy;

@@ -12,7 +12,7 @@ pub(crate) struct Level {
     /// The names that this entry asked for. An outer level may hold more.
     pub(super) names: Vec<String>,
     /// Whether this entry acquired the lock from the servers.
-    pub(super) outermost: bool,
+    pub outermost: bool,
     pub(super) callback: Callback,
     group: Arc<Group>,
     /// Changed only while the group's members are locked.
@@ -94,6 +94,17 @@ impl Level {
 
     pub(super) fn open_levels(&self) -> usize {
         self.group.members.locked().open
+    }
+
+    /// Leaves this level if no other one is open, so that nobody can enter any more. Returns whether it did.
+    pub(super) fn exit_if_last(&self) -> bool {
+        let mut members = self.group.members.locked();
+        let is_last = members.open <= usize::from(self.is_open()) && !members.abandoned;
+        if is_last {
+            self.exited.store(true, Ordering::Release);
+            members.open = 0;
+        }
+        is_last
     }
 
     /// Leaves this level. With `abandon`, the lock is left to expire after the last exit.

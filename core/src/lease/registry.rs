@@ -47,6 +47,11 @@ impl<L> Registry<L> {
         lease
     }
 
+    /// Returns the ID that the next lease will get.
+    pub(crate) fn next_lease_id(&self) -> u64 {
+        self.next_id.load(Ordering::Relaxed)
+    }
+
     pub(super) fn unregister(&self, id: u64) {
         self.leases.locked().remove(&id);
         self.work_ended.notify_waiters();

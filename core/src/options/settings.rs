@@ -75,6 +75,10 @@ pub(crate) struct Caller {
     pub blocks: Vec<u64>,
     /// The ID of the per-request client that the caller uses, or 0 for none.
     pub request: usize,
+    /// Whether the call is known to be part of a holder's work.
+    pub is_holder: bool,
+    /// The client's leases with a smaller ID existed before the call. The others may be this multi-lock's own.
+    pub first_new_lease: u64,
 }
 
 impl ClientOptions {

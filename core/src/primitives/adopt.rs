@@ -16,7 +16,7 @@ use crate::lease::grant::{Granted, presence_flags};
 use crate::lease::handle::Lease;
 use crate::lease::held_lock::HeldLock;
 use crate::lease::rollback::TentativeToken;
-use crate::options::LockOptions;
+use crate::options::{Caller, LockOptions};
 use crate::primitives::lock_delay;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::context::closed_error;
@@ -35,7 +35,7 @@ pub(crate) async fn adopt(handle: &ClientHandle, export: &str) -> Result<Lease> 
     let label = Some(export.label.clone());
     settings.lock_settings(&LockOptions { ttl: Some(export.ttl), label, ..LockOptions::default() })?;
     let adopt = |client: Arc<ClientState>| async move {
-        let lease = replace_token(&client, &export, keys).await?;
+        let lease = replace_token(&client, &export, keys, &Caller::default()).await?;
         if export.mode == Mode::Exclusive && !export.lock_delay.is_zero() {
             lock_delay::record(lease.first_lock(), export.lock_delay).await?;
         }
@@ -45,7 +45,12 @@ pub(crate) async fn adopt(handle: &ClientHandle, export: &str) -> Result<Lease> 
 }
 
 /// Replaces the exported token with a new one. The new lease has the mode of `keys`.
-pub(super) async fn replace_token(client: &Arc<ClientState>, export: &Export, keys: Keys) -> Result<Lease> {
+pub(super) async fn replace_token(
+    client: &Arc<ClientState>,
+    export: &Export,
+    keys: Keys,
+    caller: &Caller,
+) -> Result<Lease> {
     let settings = &export.settings();
     let server_ttl = settings.server_ttl(client.settings.drift);
     let _in_progress = client.track_acquire();
@@ -64,7 +69,7 @@ pub(super) async fn replace_token(client: &Arc<ClientState>, export: &Export, ke
     if client.clock.now() >= deadline {
         return Err(lost_error("it expired before the adoption was confirmed"));
     }
-    if client.refuses(&settings.caller) {
+    if client.refuses(caller) {
         return Err(closed_error());
     }
     // A server that has not replied may still apply the request. Only one that refused is known to hold nothing.

@@ -59,6 +59,11 @@ impl Election {
         Election { lock: self.lock.inside(blocks) }
     }
 
+    /// Makes a campaign part of the work that holds `lease`, so that a closing client admits it. See [`Lock::within`].
+    pub fn within(self, lease: &Lease) -> Election {
+        Election { lock: self.lock.within(lease) }
+    }
+
     /// Waits until this candidate is the leader, and returns its lease. Candidates are served in FIFO order.
     ///
     /// Errors and cancel safety are as for [`Lock::acquire`].
@@ -68,6 +73,7 @@ impl Election {
 
     async fn campaign_with(&self, lock: &Lock) -> Result<Lease> {
         let delay = lock.release_delay;
+        lock.refuse_reentry()?;
         loop {
             let lease = lock.acquire().await?;
             if delay.is_zero() {
@@ -116,6 +122,7 @@ impl Election {
     pub async fn run<T, F: Future<Output = T>>(&self, mut body: impl FnMut(Arc<Lease>) -> F) -> Result<T> {
         loop {
             let lease = Arc::new(self.next_term().await?);
+            lease.mark_in_use();
             tokio::select! {
                 biased;
                 output = body(lease.clone()) => {

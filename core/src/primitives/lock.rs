@@ -8,7 +8,6 @@ use crate::lease::client_handle::ClientHandle;
 use crate::lease::handle::Lease;
 use crate::options::{Caller, LockOptions, LockSettings, Wait};
 use crate::primitives::multi_lock;
-use crate::quorum::context::closed_error;
 use crate::runtime::interrupt::InterruptMark;
 use crate::runtime::{self, executor};
 use std::sync::Arc;
@@ -17,8 +16,7 @@ use tracing::Instrument;
 
 /// A lock's name and options. It is reusable, and threads and tasks can share it.
 ///
-/// It is not reentrant: a holder that acquires it again waits like any other caller. The blocking API has
-/// [reentrant locks](crate::blocking::Lock::reentrant).
+/// A holder that acquires it again waits like any other caller, unless it passes its lease to [`Lock::within`].
 ///
 /// Get one from [`Client::lock`](crate::Client::lock) or [`Client::lock_all`](crate::Client::lock_all), or from a
 /// [semaphore](crate::Semaphore) or a [read-write lock](crate::RwLock). The methods that set an option accept any value. [`Lock::acquire`]
@@ -115,6 +113,43 @@ impl Lock {
         self
     }
 
+    /// Makes the acquire part of the work that holds `lease`, in any task or thread. This is how locks nest.
+    ///
+    /// If `lease` holds this lock, the acquire returns another lease immediately, with the same fencing token and no network call. Its
+    /// options have no effect, a loss reaches both leases, and the last one to end releases the lock. Callers that pass the same lease do
+    /// not exclude each other. For any other lock it is an ordinary acquire, which a [closing](crate::Client::close) client still admits.
+    ///
+    /// The acquire fails with Lost if `lease` is lost, and with Invalid if it was released or belongs to another client. It fails
+    /// immediately with Busy if `lease` has only part of what it asks for, such as the read side of a write lock.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn demo(client: quorlock::Client) -> quorlock::Result<()> {
+    /// let outer = client.lock("orders/42").acquire().await?;
+    /// let inner = client.lock("orders/42").within(&outer).acquire().await?;
+    /// assert_eq!(inner.fence(), outer.fence());
+    /// # Ok(()) }
+    /// ```
+    pub fn within(self, lease: &Lease) -> Lock {
+        Lock { handle: self.handle.within(lease), ..self }
+    }
+
+    /// Enters the lease that was passed to [`Lock::within`], if there is one and it covers `locks`.
+    fn enter_outer_lease(&self, locks: &[(String, Keys)]) -> Result<Option<Lease>> {
+        let Some(within) = &self.handle.within else { return Ok(None) };
+        within.enter(self.handle.existing_state(), locks)
+    }
+
+    /// Checks the lease that was passed to [`Lock::within`], for an election or a job, which needs a lease of its own.
+    pub(super) fn refuse_reentry(&self) -> Result<()> {
+        match &self.handle.within {
+            Some(within) if self.enter_outer_lease(&self.resolve()?.0)?.is_some() => {
+                Err(within.invalid("an election or a job needs a lease of its own, so it needs another name"))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Returns the lock's name. For a multi-lock, it is the first name.
     pub fn name(&self) -> &str {
         &self.names[0]
@@ -130,7 +165,8 @@ impl Lock {
         let settings = self.handle.settings();
         let with_keys = |name: &String| Ok((name.clone(), keys::for_mode(name, settings, self.mode)?));
         let locks = self.names.iter().map(with_keys).collect::<Result<_>>()?;
-        let caller = Caller { blocks: self.blocks.clone(), request: self.handle.request_id() };
+        let (request, is_holder) = (self.handle.request_id(), self.handle.within.is_some());
+        let caller = Caller { blocks: self.blocks.clone(), request, is_holder, ..Caller::default() };
         Ok((locks, LockSettings { lock_delay: self.release_delay, caller, ..settings.lock_settings(&self.options)? }))
     }
 
@@ -179,14 +215,19 @@ impl Lock {
     pub(super) async fn acquire_with(
         &self,
         mut locks: Vec<(String, Keys)>,
-        settings: LockSettings,
+        mut settings: LockSettings,
         since: Option<InterruptMark>,
     ) -> Result<Lease> {
+        if let Some(lease) = self.enter_outer_lease(&locks)? {
+            runtime::unless_dying().await;
+            return Ok(lease);
+        }
         let named = |e: Error| e.with_name(self.name());
         let client = self.handle.state().map_err(named)?.clone();
+        settings.caller.first_new_lease = client.next_lease_id();
         if client.refuses(&settings.caller) {
             runtime::unless_dying().await;
-            return Err(named(closed_error()));
+            return Err(named(client.refusal()));
         }
         let since = since.unwrap_or_else(|| self.handle.interrupt_mark(&client));
         // A span calls the subscriber, which must not run on the executor.

@@ -3,8 +3,9 @@
 //! Each language decides who the holder is, and passes that holder's leases. For the blocking API it is the thread.
 
 use crate::backend::mode::Mode;
-use crate::error::{Error, ErrorKind, Result, excerpt};
+use crate::error::{Error, Result};
 use crate::lease::handle::Lease;
+use crate::lease::nesting::{Coverage, coverage};
 use crate::lease::reentrancy::Level;
 use crate::primitives::lock::Lock;
 use std::cell::RefCell;
@@ -46,26 +47,13 @@ fn find<'a>(lock: &Lock, levels: impl Iterator<Item = Option<&'a Level>>) -> Res
         let Some(level) = level.filter(|level| level.is_open() && Arc::ptr_eq(&level.locks()[0].client, client)) else {
             continue;
         };
-        let held_locks = level.locks();
-        let held_lock = |key: &str| held_locks.iter().find(|held| held.key() == key);
-        let Some(common) = wanted.iter().find_map(|(_, keys)| held_lock(&keys.lock)) else { continue };
-        let is_held = held_locks.iter().all(|held| held.held());
-        let reason = if let Some((missing, _)) = wanted.iter().find(|(_, keys)| held_lock(&keys.lock).is_none()) {
-            let missing = excerpt(format_args!("{missing:?}"));
-            format!("the caller's lease has this lock but not {missing}: acquire them together in the outermost call")
-        } else if common.keys().mode == Mode::Read && wanted[0].1.mode == Mode::Write {
-            "the caller holds the read lock, which cannot be upgraded: acquire the write lock first".to_owned()
-        } else if is_held {
-            return Ok(Some(index));
-        } else {
+        let ended = level.locks().iter().find(|held| !held.held());
+        match (coverage(level.locks(), &wanted), ended) {
+            (Coverage::Complete, None) => return Ok(Some(index)),
             // A lease that was exported or downgraded has ended without a loss.
-            match held_locks.iter().find(|held| held.lost_reason().is_some()) {
-                Some(lost) => return Err(lost.lost_error()),
-                None => continue,
-            }
-        };
-        if is_held {
-            deadlock = Some(Error::new(ErrorKind::Busy, reason).with_name(&common.name).with_deadlock());
+            (Coverage::Complete, Some(ended)) if ended.lost_reason().is_some() => return Err(ended.lost_error()),
+            (Coverage::Deadlock(error), None) => deadlock = Some(error),
+            _ => {}
         }
     }
     deadlock.map_or(Ok(None), Err)
@@ -91,7 +79,8 @@ pub(crate) fn reenter_on_this_thread(lock: &Lock) -> Result<Option<Lease>> {
 
 /// Makes the calling thread the owner of `lease`.
 pub(crate) fn own_on_this_thread(lease: &Lease) {
-    let entry = (Arc::downgrade(lease.make_reentrant()), tokio::task::try_id());
+    let Some(level) = lease.make_reentrant() else { return };
+    let entry = (Arc::downgrade(level), tokio::task::try_id());
     let _ = ENTERED.try_with(|entered| {
         let mut entered = entered.borrow_mut();
         entered.retain(|(level, _)| level.upgrade().is_some_and(|level| level.is_open()));

@@ -6,7 +6,7 @@ use crate::error::{Error, Result};
 use crate::lease::client_handle::ClientHandle;
 use crate::lease::handle::Lease;
 use crate::lease::rollback::roll_back;
-use crate::options::LockOptions;
+use crate::options::{Caller, LockOptions};
 use crate::primitives::adopt::replace_token;
 use crate::primitives::lock::Lock;
 use crate::runtime;
@@ -85,7 +85,7 @@ impl Lease {
             let client = &held.client;
             let export = held.export().await?;
             let keys = keys::for_mode(&export.name, &client.settings, Mode::Read)?;
-            let lease = replace_token(client, &export, keys).await;
+            let lease = replace_token(client, &export, keys, &Caller { is_holder: true, ..Caller::default() }).await;
             if lease.is_err() {
                 roll_back(client, held.keys(), &export.token, export.ttl, |_| true);
             }

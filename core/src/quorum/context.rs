@@ -32,7 +32,9 @@ pub(crate) enum Stage {
     Open,
     /// Only callers that already hold a lock can acquire another, so that their work can finish.
     Draining,
+    /// No lease is held any more, but a holder that is still working may yet send its release.
     Closed,
+    Disconnected,
 }
 
 /// Holds the per-process state of a higher layer, whose type this layer cannot name.
@@ -71,11 +73,21 @@ impl ClientContext {
     }
 
     pub(crate) async fn wait_closed(&self) {
-        let _ = self.stage.subscribe().wait_for(|stage| *stage == Stage::Closed).await;
+        let _ = self.stage.subscribe().wait_for(|stage| *stage >= Stage::Closed).await;
     }
 
     pub(crate) fn is_closed(&self) -> bool {
-        *self.stage.borrow() == Stage::Closed
+        *self.stage.borrow() >= Stage::Closed
+    }
+
+    /// Returns the error for an acquire that the shutdown refuses.
+    pub(crate) fn refusal(&self) -> Error {
+        if *self.stage.borrow() != Stage::Draining {
+            return closed_error();
+        }
+        let message =
+            "the client is closed and draining: to acquire for work that holds a lock, pass that lease as `within`";
+        Error::new(ErrorKind::Closed, message)
     }
 
     /// Runs `work`, and cancels it if the client is closed or the caller is interrupted.

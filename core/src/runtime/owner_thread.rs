@@ -1,7 +1,7 @@
 //! Tracks which thread acquired a lease, and whether that thread is still running.
 //!
-//! When the process exits, a thread that is still running may be in the middle of its work, so its leases are left to their TTL. Any
-//! thread may run the task that acquires a lease; [`with_current_owner`] lets that task remember its caller.
+//! When the process exits or a client closes, a thread that is still running may be in the middle of its work, so its locks are not freed.
+//! Any thread may run the task that acquires a lease; [`with_current_owner`] lets that task remember its caller.
 #![allow(unsafe_code)]
 
 use crate::runtime::sys;
@@ -11,9 +11,23 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
-/// A thread of the program. `None` if it was already running its thread-local destructors.
+/// A thread of the program, and what it was running when it made a call.
 #[derive(Clone)]
-pub(crate) struct OwnerThread(Option<Arc<Thread>>);
+pub(crate) struct OwnerThread {
+    /// `None` if it was already running its thread-local destructors.
+    thread: Option<Arc<Thread>>,
+    runs: Runs,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Runs {
+    /// One piece of work at a time.
+    Alone,
+    /// A tokio task, which can move to another thread.
+    Task(tokio::task::Id),
+    /// A binding's event loop, whose callers we cannot tell apart.
+    EventLoop,
+}
 
 struct Thread {
     /// `None` if its first call came after [`begin_exit`], whose list therefore does not cover it.
@@ -58,13 +72,35 @@ impl OwnerThread {
             slot.set(caller.clone());
             caller
         });
-        caller.ok().flatten().unwrap_or_else(|| OwnerThread(THIS_THREAD.try_with(|this| this.0.clone()).ok()))
+        caller.ok().flatten().unwrap_or_else(|| OwnerThread {
+            thread: THIS_THREAD.try_with(|this| this.0.clone()).ok(),
+            runs: tokio::task::try_id().map_or(Runs::Alone, Runs::Task),
+        })
+    }
+
+    /// Returns whether both are the same tokio task or, outside tasks, the same thread.
+    pub(crate) fn is(&self, other: &OwnerThread) -> bool {
+        match (self.runs, other.runs) {
+            (Runs::Task(_), _) | (_, Runs::Task(_)) => self.runs == other.runs,
+            _ => self.thread.as_ref().zip(other.thread.as_ref()).is_some_and(|(a, b)| Arc::ptr_eq(a, b)),
+        }
+    }
+
+    /// Returns whether unrelated callers look the same to [`OwnerThread::is`].
+    pub(crate) fn is_event_loop(&self) -> bool {
+        self.runs == Runs::EventLoop
+    }
+
+    /// Returns whether this owner may be working while `caller` runs. A task can outlive the thread that it ran on.
+    pub(crate) fn runs_beside(&self, caller: &OwnerThread) -> bool {
+        !self.is(caller) && (matches!(self.runs, Runs::Task(_)) || self.is_running())
     }
 
     /// Returns whether the thread may still be working.
     pub(crate) fn is_running(&self) -> bool {
         let at_work = |id| WORKING_AT_EXIT.get().and_then(Option::as_ref).is_none_or(|ids| ids.contains(&id));
-        self.0.as_ref().is_some_and(|thread| thread.running.load(Ordering::Acquire) && thread.id.is_none_or(at_work))
+        let thread = self.thread.as_ref();
+        thread.is_some_and(|thread| thread.running.load(Ordering::Acquire) && thread.id.is_none_or(at_work))
     }
 }
 
@@ -93,6 +129,11 @@ pub fn begin_exit(at_work: Option<Vec<usize>>) {
 /// Attributes the leases that `work` acquires to the current owner, whichever thread polls it.
 pub(crate) fn with_current_owner<F: Future>(work: F) -> WithOwner<F> {
     WithOwner { caller: Some(OwnerThread::current()), work }
+}
+
+/// Like [`with_current_owner`], for a call from a binding's event loop.
+pub(crate) fn with_event_loop_owner<F: Future>(work: F) -> WithOwner<F> {
+    WithOwner { caller: Some(OwnerThread { runs: Runs::EventLoop, ..OwnerThread::current() }), work }
 }
 
 pub(crate) struct WithOwner<F> {

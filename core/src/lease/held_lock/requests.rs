@@ -206,6 +206,18 @@ impl HeldLock {
         });
     }
 
+    /// Releases a lock that its closed client has left to the holder. The exit waits for this, and the client can then disconnect.
+    pub(in crate::lease) fn release_after_close(self: &Arc<Self>) -> impl Future<Output = Result<()>> + use<> {
+        let (lock, pending) = (self.clone(), self.client.process.background.enter());
+        async move {
+            // The holder gets a Lost error, whatever the servers reply.
+            let _ = lock.release().await;
+            lock.client.abandoned.remove(lock.id);
+            drop(pending);
+            Ok(())
+        }
+    }
+
     /// Releases the lock of an expired lease if the servers may have extended it without our knowledge.
     pub(in crate::lease) fn clean_up_after_expiry(self: &Arc<Self>) {
         if self.lost_reason() == Some(LostReason::Expired) && self.expiry_unknown.load(Ordering::Acquire) {

@@ -52,10 +52,14 @@ pub(crate) struct HeldLock {
     max_hold_end: OnceLock<Moment>,
     /// The code block for which the lock is held, or 0.
     block: AtomicU64,
+    /// Whether a block, a function or a second thread has started work under the lease.
+    in_use: AtomicBool,
+    /// Whether closing the client has left the lock on the servers, for its holder to release.
+    left_to_holder: AtomicBool,
     /// The request for which the lock was acquired, or 0 if that is unknown.
     request: usize,
     /// The thread that acquired the lock.
-    pub(in crate::lease) owner: OwnerThread,
+    pub owner: OwnerThread,
     pub(super) acquired_at: Moment,
     state: AtomicI32,
     /// Whether the expiry on the servers may not match `deadline`: the last extension is unconfirmed, or the lock is not claimed yet.
@@ -99,6 +103,8 @@ impl HeldLock {
             confirmed_at: AtomicU64::new(granted.started.0),
             max_hold_end: max_hold_end.map_or_else(OnceLock::new, OnceLock::from),
             block: AtomicU64::new(0),
+            in_use: AtomicBool::new(false),
+            left_to_holder: AtomicBool::new(false),
             request: settings.caller.request,
             owner: OwnerThread::current(),
             acquired_at: client.clock.now(),
@@ -190,7 +196,8 @@ impl HeldLock {
 
     pub(in crate::lease) fn exit_release(&self) -> ExitRelease {
         let (keys, token) = (self.keys.clone(), self.token.clone());
-        ExitRelease { keys, token, delay: self.exit_delay(), owner: self.owner.clone() }
+        let awaits_holder = self.left_to_holder.load(Ordering::Acquire);
+        ExitRelease { keys, token, delay: self.exit_delay(), owner: self.owner.clone(), awaits_holder }
     }
 
     /// How long the servers must keep the lock from now for a lease of `ttl`.
@@ -223,10 +230,22 @@ impl HeldLock {
         blocks.contains(&block) && self.max_hold_end().is_none() && self.renews() && self.held()
     }
 
-    pub(in crate::lease) fn is_held_by(&self, caller: &Caller) -> bool {
+    /// Whether `caller`, on `thread`, counts as this lease's holder during a drain. That may admit too much, which is harmless.
+    pub(in crate::lease) fn is_held_by(&self, caller: &Caller, thread: &OwnerThread) -> bool {
         let same_request = caller.request != 0 && caller.request == self.request;
+        let same_thread = self.owner.is(thread) && !thread.is_event_loop();
         let block = self.block.load(Ordering::Acquire);
-        (same_request || caller.blocks.iter().any(|it| *it == block || *it == SOME_BLOCK)) && self.held()
+        let in_block = caller.blocks.iter().any(|it| *it == block || *it == SOME_BLOCK);
+        (same_request || same_thread || in_block) && self.id < caller.first_new_lease && self.held()
+    }
+
+    pub(crate) fn mark_in_use(&self) {
+        self.in_use.store(true, Ordering::Release);
+    }
+
+    /// Whether work under the lease may be running while `caller` closes the client.
+    pub(in crate::lease) fn is_in_use_beside(&self, caller: &OwnerThread) -> bool {
+        self.in_use.load(Ordering::Acquire) || self.owner.runs_beside(caller)
     }
 
     /// Returns whether the lease is still held. If its deadline has passed, this marks it as lost.
@@ -311,19 +330,44 @@ impl HeldLock {
 
     /// Ends the lease without a release, so that the lock expires with its TTL.
     pub(in crate::lease) fn abandon(&self) -> bool {
-        let (abandoned, client) = (self.held() && self.end_as(ABANDONED), &self.client);
+        let abandoned = self.held() && self.end_as(ABANDONED);
+        // If the client has closed, the lock no longer waits for a release either.
+        self.take_pending_release();
         if abandoned {
-            if self.expiry_unknown.load(Ordering::Acquire) {
-                // The lock must last for its TTL, and not only for the claim window.
-                let retry_for = client.settings.claim_window;
-                for (_, backend) in client.backends.iter().enumerate().filter(|(server, _)| self.may_hold(*server)) {
-                    backend.claim_in_background(self.grant(), self.server_ttl(self.ttl()), retry_for);
-                }
-            }
-            self.detach();
-            client.abandoned.clone().insert(self.id, self.exit_release(), self.remaining(), client.process);
+            self.leave_on_servers(self.remaining());
         }
         abandoned
+    }
+
+    /// Marks the lease as lost because its client is closed, but leaves the lock for its holder to release.
+    pub(in crate::lease) fn leave_to_holder(&self) -> bool {
+        // The holder may release as soon as it sees the loss.
+        let lost =
+            self.held() && !self.left_to_holder.swap(true, Ordering::AcqRel) && self.end_as(LostReason::Closed as i32);
+        if lost {
+            self.set_release_delay(self.exit_delay());
+            self.leave_on_servers(self.server_ttl(self.ttl()));
+        }
+        lost
+    }
+
+    /// Returns true, once, if [`HeldLock::leave_to_holder`] has ended the lease.
+    pub(in crate::lease) fn take_pending_release(&self) -> bool {
+        self.lost_reason() == Some(LostReason::Closed) && self.left_to_holder.swap(false, Ordering::AcqRel)
+    }
+
+    /// Leaves the lock of an ended lease to its TTL, or to an exit within `remaining`.
+    fn leave_on_servers(&self, remaining: Duration) {
+        let client = &self.client;
+        if self.expiry_unknown.load(Ordering::Acquire) {
+            // The lock must last for its TTL, and not only for the claim window.
+            let retry_for = client.settings.claim_window;
+            for (_, backend) in client.backends.iter().enumerate().filter(|(server, _)| self.may_hold(*server)) {
+                backend.claim_in_background(self.grant(), self.server_ttl(self.ttl()), retry_for);
+            }
+        }
+        client.abandoned.clone().insert(self.id, self.exit_release(), remaining, client.process);
+        self.detach();
     }
 
     /// Ends the lease, but leaves its lock taken under a token that the program knows.

@@ -88,6 +88,11 @@ impl RunOnce {
         RunOnce { lock: self.lock.inside(blocks), ..self }
     }
 
+    /// Makes the job part of the work that holds `lease`, so that a closing client admits it. See [`Lock::within`].
+    pub fn within(self, lease: &Lease) -> RunOnce {
+        RunOnce { lock: self.lock.within(lease), ..self }
+    }
+
     /// Starts the job if it has not run yet, or returns its stored result.
     ///
     /// This waits for a worker that is running the job, and retries through outages.
@@ -109,6 +114,7 @@ impl RunOnce {
 
     /// Like [`RunOnce::begin`], but also returns the result's encoding.
     pub async fn begin_given(&self) -> Result<Begun<Given>> {
+        self.lock.refuse_reentry()?;
         let start = |job: RunOnce, client: Arc<ClientState>| {
             // Start watching for interrupts now, so that one during the first read also cancels the wait.
             let since = job.lock.handle.interrupt_mark(&client);
@@ -181,25 +187,28 @@ impl RunOnce {
         runtime::unless_dying().await;
         lease.ensure_held()?;
         let value = encoding::encode(self.name(), held.fence(), given);
+        let (job, remaining) = (self.clone(), held.remaining());
+        if !lease.exit_if_last() {
+            // Work within this lease is still running, and releases the lock when it ends.
+            let record = async move { job.record(&held, value, remaining).await };
+            let recorded = runtime::run_to_completion(Box::pin(record)).await;
+            lease.release_quietly().await;
+            return recorded.map_err(|e| e.with_name(self.name()));
+        }
         // End the local lease, so that only this call can release the lock.
-        let deadline = held.deadline();
         if !held.begin_release() {
             return held.ensure_held();
         }
-        let job = self.clone();
-        let complete = async move { job.complete(&held, value, deadline.since(held.client.clock.now())).await };
+        let complete = async move { job.complete(&held, value, remaining).await };
         runtime::run_to_completion(Box::pin(complete)).await.map_err(|e| e.with_name(self.name()))
     }
 
-    /// Stores the result, retrying for the lease's `remaining` time, and then releases the lock.
-    async fn complete(&self, held: &Arc<HeldLock>, value: Vec<u8>, remaining: Duration) -> Result<()> {
-        held.on_end.notify_waiters();
-        let stores_result = !self.keep.is_zero();
-        if stores_result {
+    /// Stores the result, retrying for the lease's `remaining` time, and sets how long the lock stays taken after its release.
+    async fn record(&self, held: &Arc<HeldLock>, value: Vec<u8>, remaining: Duration) -> Result<()> {
+        if !self.keep.is_zero() {
             let retry = Retry::new(&held.client, Wait::For(remaining), remaining);
             if let Err(error) = retry.run(|| self.store_result(held, &value)).await {
                 held.set_release_delay(self.lock.release_delay);
-                held.release_in_background();
                 return Err(match error.kind() {
                     ErrorKind::Unavailable => {
                         let reason = "the lease expired before the job's completion was recorded, so it may run again";
@@ -213,11 +222,18 @@ impl RunOnce {
         let remaining = self.at_least_for.saturating_sub(run_time);
         // The job cannot run again while its result is stored. If that covers `at_least_for`, waiters may get the lock immediately.
         held.set_release_delay(if remaining > self.keep { remaining } else { Duration::ZERO });
+        Ok(())
+    }
+
+    /// Records the result, and then releases the lock.
+    async fn complete(&self, held: &Arc<HeldLock>, value: Vec<u8>, remaining: Duration) -> Result<()> {
+        held.on_end.notify_waiters();
+        self.record(held, value, remaining).await.inspect_err(|_| held.release_in_background())?;
         match held.release().await {
             // The job is done, and the release continues in the background.
             Err(error) if error.kind() == ErrorKind::Unavailable => Ok(()),
             // The lease ended after the result was stored.
-            Err(error) if error.kind() == ErrorKind::Lost && stores_result => Ok(()),
+            Err(error) if error.kind() == ErrorKind::Lost && !self.keep.is_zero() => Ok(()),
             released => released.map(drop),
         }
     }
@@ -254,6 +270,7 @@ impl RunOnce {
             Begun::Done(result) => return Ok(result),
             Begun::Ours(lease) => Arc::new(lease),
         };
+        lease.mark_in_use();
         let result = tokio::select! {
             biased;
             result = body(lease.clone()) => result?,
