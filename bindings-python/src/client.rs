@@ -216,6 +216,11 @@ impl Client {
         Ok(Call::new(async move { client.close(drain).await }, closed).unstoppable())
     }
 
+    /// See `quorlock::bridge::begin_drain`.
+    fn begin_drain(&self, drain: Bound<'_, PyAny>, is_interrupted: bool) -> PyResult<bool> {
+        Ok(quorlock::bridge::begin_drain(&self.0, convert::duration("drain", &drain)?, is_interrupted))
+    }
+
     #[getter]
     fn addresses(&self) -> Vec<String> {
         self.0.addresses()

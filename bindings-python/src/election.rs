@@ -33,14 +33,18 @@ impl Election {
         self.0.name()
     }
 
+    fn within(&self, lease: &Lease) -> Election {
+        Election(self.0.clone().within(&lease.core()))
+    }
+
     /// See `quorlock::Lock::inside`.
     fn campaign(&self, blocks: Vec<u64>) -> Call {
         let election = self.0.clone().inside(blocks);
         Call::new(async move { election.campaign().await }, |py, lease| Lease::new(lease).into_py_any(py))
     }
 
-    fn next_term(&self) -> Call {
-        let election = self.0.clone();
+    fn next_term(&self, blocks: Vec<u64>) -> Call {
+        let election = self.0.clone().inside(blocks);
         Call::new(async move { election.next_term().await }, |py, lease| Lease::new(lease).into_py_any(py))
     }
 

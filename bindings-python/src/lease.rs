@@ -76,6 +76,11 @@ impl Lease {
     }
 
     #[getter]
+    fn nested(&self) -> bool {
+        bridge::is_nested(&self.core)
+    }
+
+    #[getter]
     fn lost_reason(&self) -> Option<&'static str> {
         self.core.lost_reason().map(|reason| reason.name())
     }
@@ -159,7 +164,10 @@ impl Drop for Lease {
         let received = *self.received.get_mut() && !*self.releasing.get_mut();
         if received && shutdown::begun() {
             bridge::keep_until_exit(&self.core);
-        } else if received && self.core.held() {
+        } else if received && !self.core.held() {
+            // A closed client may have left the lock on the servers.
+            self.core.abandon();
+        } else if received {
             self.core.abandon();
             Python::attach(|py| {
                 // The lease may be freed while an exception propagates, and the warning would replace that exception.

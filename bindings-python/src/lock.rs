@@ -46,6 +46,10 @@ impl Lock {
         self.0.name()
     }
 
+    fn within(&self, lease: &Lease) -> Lock {
+        Lock(self.0.clone().within(&lease.core()))
+    }
+
     /// See `quorlock::Lock::inside`.
     fn acquire(&self, blocks: Vec<u64>) -> Call {
         let lock = self.0.clone().inside(blocks);

@@ -42,6 +42,10 @@ impl RunOnce {
         self.0.clone().max_attempts(most).map(RunOnce).map_err(|error| errors::to_python(py, error))
     }
 
+    fn within(&self, lease: &Lease) -> RunOnce {
+        RunOnce(self.0.clone().within(&lease.core()))
+    }
+
     /// A lease if it is ours to run, else what it gave. `blocks`: see `quorlock::Lock::inside`.
     fn begin(&self, blocks: Vec<u64>) -> Call {
         let job = self.0.clone().inside(blocks);

@@ -17,7 +17,6 @@ import pytest
 from bed import Bed, finish, python
 
 import quorlock
-from quorlock import _blocks
 
 T = TypeVar("T")
 Keys = Callable[[], list[str]]
@@ -229,10 +228,9 @@ atexit.register(lock.__exit__, None, None, None)
 
 
 def test_a_with_statement_does_not_keep_its_frame(client: quorlock.Client) -> None:
-    """The cycle would keep the lock held after a Ctrl-C just before `__exit__`. This depends on each version's bytecode."""
+    """The cycle would keep the lock held after a Ctrl-C just before `__exit__`."""
     with client.lock("a") as lease:
-        assert lease._block is not None and lease._block.frame is None
-    assert _blocks.Block(0).frame is not None
+        assert lease._block is not None and sys._getframe() not in gc.get_referents(lease._block)
 
 
 def test_a_new_thread_does_not_own_its_creators_lock(client: quorlock.Client) -> None:

@@ -251,3 +251,15 @@ def errors(client: Client) -> None:
     except (quorlock.ClosedError, quorlock.InternalError) as error:
         kind: str = error.kind
         print(kind)
+
+
+async def nested(client: quorlock.AsyncClient) -> float:
+    await quorlock.current_lease().confirm()
+    async with client.lock("a", within=quorlock.current_lease()) as lease:
+        return await lease.extend()
+
+
+def nested_blocking() -> float:
+    lease: quorlock.Lease = quorlock.current_lease()
+    quorlock.current_lease().confirm()
+    return lease.extend()

@@ -4,13 +4,13 @@ from collections.abc import Callable, Coroutine, Iterable
 from types import EllipsisType, TracebackType
 from typing import Any, Literal, Never, ParamSpec, Self, TypeVar, overload
 
-from . import _events, _habits
+from . import _blocks, _events, _habits
 from ._async_atomic import AsyncAtomic
 from ._async_election import AsyncElection
 from ._async_lock import AsyncLease, AsyncLock, AsyncRwLock, AsyncSemaphore, acquire_lease
 from ._async_rate_limit import AsyncRateLimit
 from ._async_run_once import AsyncRunOnce, once
-from ._base import BaseClient, Duration
+from ._base import BaseClient, BaseLease, Duration, nest
 from ._codec import check_codec
 from ._decorators import check_busy, check_decorated, under, wraps
 from ._errors import DeadlockError, LockBusyError, LockLostError
@@ -26,7 +26,6 @@ R = TypeVar("R")
 class AsyncClient(BaseClient):
     __doc__ = BaseClient.__doc__
 
-    __slots__ = ()
     _is_async = True
 
     def lock(
@@ -39,6 +38,7 @@ class AsyncClient(BaseClient):
         max_hold: Duration | None = None,
         label: str | None = None,
         reentrant: bool = False,
+        within: BaseLease | None = None,
         **unknown: Never,
     ) -> AsyncLock:
         """Create a lock, for use as a context manager. This makes no network call.
@@ -56,6 +56,8 @@ class AsyncClient(BaseClient):
             reentrant: Whether the thread, greenlet or task that holds the lock can acquire it again, with the same
                 fencing token and no network call. Both acquires must set it, and the outer one's options apply. The last
                 release frees the lock. Defaults to False.
+            within: A lease that the calling work holds, on any thread or task. If it holds this lock, the call enters
+                immediately with the same fencing token. Otherwise it is an ordinary acquire that a drain admits.
 
         Returns:
             A reusable lock that threads and tasks can share.
@@ -65,7 +67,7 @@ class AsyncClient(BaseClient):
         """
         if unknown:
             _habits.reject_keywords("lock", unknown)
-        return AsyncLock(self._native.lock(name, (ttl, wait, renew, max_hold, label)), reentrant)
+        return AsyncLock(self._native.lock(name, (ttl, wait, renew, max_hold, label)), reentrant, within)
 
     async def acquire(
         self,
@@ -77,6 +79,7 @@ class AsyncClient(BaseClient):
         max_hold: Duration | None = None,
         label: str | None = None,
         reentrant: bool = False,
+        within: BaseLease | None = None,
         **unknown: Never,
     ) -> AsyncLease:
         """Acquire a lock, waiting until it is free. Waiters are served in FIFO order.
@@ -96,13 +99,15 @@ class AsyncClient(BaseClient):
             reentrant: Whether the thread, greenlet or task that holds the lock can acquire it again, with the same
                 fencing token and no network call. Both acquires must set it, and the outer one's options apply. The last
                 release frees the lock. Defaults to False.
+            within: A lease that the calling work holds, on any thread or task. If it holds this lock, the call enters
+                immediately with the same fencing token. Otherwise it is an ordinary acquire that a drain admits.
 
         Returns:
             The lease, which you must release.
 
         Raises:
             LockBusyError: The lock was still held when `wait` expired.
-            DeadlockError: The caller is inside a block that already holds this lock, and is not reentrant.
+            DeadlockError: The caller is inside a block that already holds this lock, and did not pass its lease.
             UnavailableError: The server, or a majority of the quorum, is unavailable.
             ServerRefusedError: The server rejected the credentials, permissions or key type.
             ClosedError: The client is closed.
@@ -110,7 +115,8 @@ class AsyncClient(BaseClient):
         """
         if unknown:
             _habits.reject_keywords("acquire", unknown)
-        lease = await acquire_lease(self._native.lock(name, (ttl, wait, renew, max_hold, label)), reentrant)
+        lock = self._native.lock(name, (ttl, wait, renew, max_hold, label))
+        lease = await acquire_lease(lock if within is None else nest(lock, within), reentrant)
         lease._native.kept = True
         return lease
 
@@ -123,6 +129,7 @@ class AsyncClient(BaseClient):
         max_hold: Duration | None = None,
         label: str | None = None,
         reentrant: bool = False,
+        within: BaseLease | None = None,
         **unknown: Never,
     ) -> AsyncLease | None:
         """Acquire a lock without waiting.
@@ -138,6 +145,8 @@ class AsyncClient(BaseClient):
             reentrant: Whether the thread, greenlet or task that holds the lock can acquire it again, with the same
                 fencing token and no network call. Both acquires must set it, and the outer one's options apply. The last
                 release frees the lock. Defaults to False.
+            within: A lease that the calling work holds, on any thread or task. If it holds this lock, the call enters
+                immediately with the same fencing token. Otherwise it is an ordinary acquire that a drain admits.
 
         Returns:
             The lease, which you must release, or None if the lock is held.
@@ -150,7 +159,7 @@ class AsyncClient(BaseClient):
         """
         if unknown:
             _habits.reject_keywords("try_acquire", unknown)
-        return await AsyncLock(self._native.lock(name, (ttl, ..., renew, max_hold, label)), reentrant).try_acquire()
+        return await AsyncLock(self._native.lock(name, (ttl, ..., renew, max_hold, label)), reentrant, within).try_acquire()
 
     @overload
     def locked(
@@ -163,6 +172,7 @@ class AsyncClient(BaseClient):
         max_hold: Duration | None = None,
         label: str | None = None,
         reentrant: bool = False,
+        within: BaseLease | None = None,
         busy: Literal["raise"] = "raise",
     ) -> Callable[[Callable[P, Coroutine[Any, Any, R]]], Callable[P, Coroutine[Any, Any, R]]]: ...
     @overload
@@ -176,6 +186,7 @@ class AsyncClient(BaseClient):
         max_hold: Duration | None = None,
         label: str | None = None,
         reentrant: bool = False,
+        within: BaseLease | None = None,
         busy: Literal["skip"],
     ) -> Callable[[Callable[P, Coroutine[Any, Any, R]]], Callable[P, Coroutine[Any, Any, R | None]]]: ...
     def locked(
@@ -188,6 +199,7 @@ class AsyncClient(BaseClient):
         max_hold: Duration | None = None,
         label: str | None = None,
         reentrant: bool = False,
+        within: BaseLease | None = None,
         busy: Literal["raise", "skip"] = "raise",
         **unknown: Never,
     ) -> Callable[[Callable[P, Coroutine[Any, Any, R]]], Callable[P, Coroutine[Any, Any, Any]]]:
@@ -211,6 +223,8 @@ class AsyncClient(BaseClient):
             reentrant: Whether the thread, greenlet or task that holds the lock can acquire it again, with the same
                 fencing token and no network call. Both acquires must set it, and the outer one's options apply. The last
                 release frees the lock. Defaults to False.
+            within: A lease that the calling work holds, on any thread or task. If it holds this lock, the call enters
+                immediately with the same fencing token. Otherwise it is an ordinary acquire that a drain admits.
             busy: What a call does when `wait` expires. `"raise"`, the default, raises LockBusyError. `"skip"` returns
                 None without running the function.
         """
@@ -225,7 +239,7 @@ class AsyncClient(BaseClient):
             @wraps(function)
             async def locked_function(*args: P.args, **kwargs: P.kwargs) -> R | None:
                 lock = self.lock(
-                    name_of(args, kwargs), ttl=ttl, wait=wait, renew=renew, max_hold=max_hold, label=label, reentrant=reentrant
+                    name_of(args, kwargs), ttl=ttl, wait=wait, renew=renew, max_hold=max_hold, label=label, reentrant=reentrant, within=within
                 )
                 try:
                     lease = await acquire_lease(lock._native, reentrant)
@@ -258,6 +272,7 @@ class AsyncClient(BaseClient):
         max_hold: Duration | None = None,
         label: str | None = None,
         reentrant: bool = False,
+        within: BaseLease | None = None,
         **unknown: Never,
     ) -> AsyncLock:
         """Create a multi-lock, which acquires all the named locks or none. This makes no network call.
@@ -278,13 +293,15 @@ class AsyncClient(BaseClient):
             reentrant: Whether the thread, greenlet or task that holds the lock can acquire it again, with the same
                 fencing token and no network call. Both acquires must set it, and the outer one's options apply. The last
                 release frees the lock. Defaults to False.
+            within: A lease that the calling work holds, on any thread or task. If it holds this lock, the call enters
+                immediately with the same fencing token. Otherwise it is an ordinary acquire that a drain admits.
 
         Raises:
             InvalidArgumentError: An argument is invalid, or a name appears twice.
         """
         if unknown:
             _habits.reject_keywords("lock_all", unknown)
-        return AsyncLock(self._native.lock_all(names, (ttl, wait, renew, max_hold, label)), reentrant)
+        return AsyncLock(self._native.lock_all(names, (ttl, wait, renew, max_hold, label)), reentrant, within)
 
     def semaphore(
         self,
@@ -297,6 +314,7 @@ class AsyncClient(BaseClient):
         renew: bool | EllipsisType = ...,
         max_hold: Duration | None = None,
         label: str | None = None,
+        within: BaseLease | None = None,
         **unknown: Never,
     ) -> AsyncSemaphore:
         """Create a semaphore, which limits the number of concurrent holders. This makes no network call.
@@ -313,13 +331,15 @@ class AsyncClient(BaseClient):
             max_hold: Seconds after the grant at which the lease is lost and the lock becomes free. Defaults to no
                 limit.
             label: A description of the holder, at most 256 bytes. Defaults to the client's setting.
+            within: A lease that the calling work holds, on any thread or task. If it holds these permits, the call enters
+                immediately with the same fencing token. Otherwise it is an ordinary acquire that a drain admits.
 
         Raises:
             InvalidArgumentError: An argument is invalid, or the client is for a quorum, which cannot enforce a count.
         """
         if unknown:
             _habits.reject_keywords("semaphore", unknown)
-        return AsyncSemaphore(self._native.semaphore(name, permits).taking(n), (ttl, wait, renew, max_hold, label))
+        return AsyncSemaphore(self._native.semaphore(name, permits).taking(n), (ttl, wait, renew, max_hold, label), within)
 
     def rw_lock(self, name: str) -> AsyncRwLock:
         """Create a read-write lock. This makes no network call.
@@ -341,6 +361,7 @@ class AsyncClient(BaseClient):
         renew: bool | EllipsisType = ...,
         label: str | None = None,
         lock_delay: Duration | None = None,
+        within: BaseLease | None = None,
         **unknown: Never,
     ) -> AsyncElection:
         """Create a leader election. This makes no network call.
@@ -357,13 +378,14 @@ class AsyncClient(BaseClient):
             label: A description of the holder, at most 256 bytes. Defaults to the client's setting.
             lock_delay: Seconds for which nobody becomes leader after a term is lost rather than resigned. Defaults to
                 no delay.
+            within: A lease on another name that the calling work holds, so that a drain admits this call.
 
         Raises:
             InvalidArgumentError: An argument is invalid.
         """
         if unknown:
             _habits.reject_keywords("election", unknown)
-        return AsyncElection(self._native.election(name, (ttl, wait, renew, None, label), lock_delay))
+        return AsyncElection(nest(self._native.election(name, (ttl, wait, renew, None, label), lock_delay), within))
 
     @overload
     def run_once(
@@ -380,6 +402,7 @@ class AsyncClient(BaseClient):
         max_attempts: int | None = None,
         busy: Literal["raise", "skip"] = "raise",
         codec: Literal["json"] | None = None,
+        within: BaseLease | None = None,
     ) -> AsyncRunOnce: ...
     @overload
     def run_once(
@@ -396,6 +419,7 @@ class AsyncClient(BaseClient):
         max_attempts: int | None = None,
         busy: Literal["raise", "skip"] = "raise",
         codec: Literal["json"] | None = None,
+        within: BaseLease | None = None,
     ) -> Callable[[Callable[P, Coroutine[Any, Any, Any]]], AsyncJobFunction[P]]: ...
     def run_once(
         self,
@@ -411,6 +435,7 @@ class AsyncClient(BaseClient):
         max_attempts: int | None = None,
         busy: Literal["raise", "skip"] = "raise",
         codec: Literal["json"] | None = None,
+        within: BaseLease | None = None,
         **unknown: Never,
     ) -> (
         AsyncRunOnce
@@ -440,6 +465,7 @@ class AsyncClient(BaseClient):
             busy: What happens when `wait` expires. `"raise"`, the default, raises LockBusyError. `"skip"` returns None.
             codec: With `"json"`, every result is cached as JSON, so a str comes back as a str. A result that cannot be
                 stored raises ResultNotStoredError. By default a str comes back as bytes, and such a result as None.
+            within: A lease on another name that the calling work holds, so that a drain admits this call.
 
         Returns:
             The job, or a decorator if `name` is a callable.
@@ -454,7 +480,8 @@ class AsyncClient(BaseClient):
 
         def job(name: str) -> AsyncRunOnce:
             options = (ttl, wait, ..., max_hold, label)
-            return AsyncRunOnce(self._native.run_once(name, keep, options, retry_after, at_least_for), busy, max_attempts, codec)
+            native = nest(self._native.run_once(name, keep, options, retry_after, at_least_for), within)
+            return AsyncRunOnce(native, busy, max_attempts, codec)
 
         if callable(name):
             return lambda function: once(function, namer(name, function), job)
@@ -567,11 +594,18 @@ class AsyncClient(BaseClient):
         """Shut the client down gracefully.
 
         Waiting and new acquires fail with ClosedError, although current holders can keep using the client during the
-        drain. Leases that are still held after the drain are reported as lost, and released.
+        drain. Leases that are still held after the drain are reported as lost, and are no longer renewed. If a lease's
+        block is still running, or another running thread acquired it, its lock stays taken until it is released or its
+        TTL expires. The other locks are released.
+
+        With a drain, a call from inside a block returns immediately, so that the holder can finish. The
+        drain then continues in the background.
 
         Args:
             drain: Seconds to wait for holders to release their leases. Defaults to 0.
         """
+        if _blocks.in_block() and self._native.begin_drain(drain, True):
+            return
         await run(self._native.close(drain))
         _events.rest()
 

@@ -58,7 +58,7 @@ class AsyncElection(BaseElection):
         _events.ensure_listening()
         while True:
             told: BaseException | None = None
-            lease = AsyncLease(await _observer.awaited(self._native.name, run(self._native.next_term())))
+            lease = AsyncLease(await _observer.awaited(self._native.name, run(self._native.next_term(_blocks.around()))))
             cancels = cancelling()
             try:
                 async with lease:

@@ -1,7 +1,8 @@
 """The asyncio locks and leases: `AsyncLock`, `AsyncSemaphore`, `AsyncRwLock`, `AsyncLease`."""
 
 import asyncio
-from types import EllipsisType, TracebackType
+import sys
+from types import EllipsisType, FrameType, TracebackType
 from typing import Any, Never, Self
 
 from . import _blocks, _events, _habits, _observer, _quorlock, _reentrant
@@ -38,7 +39,7 @@ class AsyncLock(BaseLock["asyncio.Task[Any] | None", "AsyncLease"], _habits.Asyn
 
         Raises:
             LockBusyError: The lock was still held when `wait` expired.
-            DeadlockError: The caller is inside a block that already holds this lock, and is not reentrant.
+            DeadlockError: The caller is inside a block that already holds this lock, and did not pass its lease.
             UnavailableError: The server, or a majority of the quorum, is unavailable.
             ServerRefusedError: The server rejected the credentials, permissions or key type.
             ClosedError: The client is closed.
@@ -74,11 +75,11 @@ class AsyncLock(BaseLock["asyncio.Task[Any] | None", "AsyncLease"], _habits.Asyn
         return lease
 
     async def __aenter__(self) -> "AsyncLease":
-        block = _blocks.Block(1)
+        block = _blocks.Block(sys._getframe(1))
         lease = await acquire_lease(self._native, self._reentrant)
         lease._begin_block(block)
         self._entered(block, asyncio.current_task(), lease)
-        return await lease.__aenter__()
+        return lease._enter(sys._getframe(1))
 
     async def __aexit__(
         self, exc_type: type[BaseException] | None, exc: BaseException | None, traceback: TracebackType | None
@@ -91,8 +92,8 @@ class AsyncSemaphore(AsyncLock):
 
     __slots__ = ("_semaphore",)
 
-    def __init__(self, native: _quorlock.Semaphore, options: LockOptions) -> None:
-        super().__init__(native.permit(options))
+    def __init__(self, native: _quorlock.Semaphore, options: LockOptions, within: BaseLease | None = None) -> None:
+        super().__init__(native.permit(options), False, within)
         self._semaphore = native
 
     async def available(self) -> int:
@@ -130,6 +131,7 @@ class AsyncRwLock(BaseRwLock):
         max_hold: Duration | None = None,
         label: str | None = None,
         reentrant: bool = False,
+        within: BaseLease | None = None,
         **unknown: Never,
     ) -> AsyncLock:
         """Return a lock for shared (read) access. This makes no network call.
@@ -146,13 +148,15 @@ class AsyncRwLock(BaseRwLock):
             reentrant: Whether the thread, greenlet or task that holds the lock can acquire it again, with the same
                 fencing token and no network call. Both acquires must set it, and the outer one's options apply. The last
                 release frees the lock. Defaults to False.
+            within: A lease that the calling work holds, on any thread or task. If it holds this lock, the call enters
+                immediately with the same fencing token. Otherwise it is an ordinary acquire that a drain admits.
 
         Raises:
             InvalidArgumentError: An argument is invalid.
         """
         if unknown:
             _habits.reject_keywords("read", unknown)
-        return AsyncLock(self._native.read((ttl, wait, renew, max_hold, label)), reentrant)
+        return AsyncLock(self._native.read((ttl, wait, renew, max_hold, label)), reentrant, within)
 
     def write(
         self,
@@ -163,6 +167,7 @@ class AsyncRwLock(BaseRwLock):
         max_hold: Duration | None = None,
         label: str | None = None,
         reentrant: bool = False,
+        within: BaseLease | None = None,
         **unknown: Never,
     ) -> AsyncLock:
         """Return a lock for exclusive (write) access. This makes no network call.
@@ -179,13 +184,15 @@ class AsyncRwLock(BaseRwLock):
             reentrant: Whether the thread, greenlet or task that holds the lock can acquire it again, with the same
                 fencing token and no network call. Both acquires must set it, and the outer one's options apply. The last
                 release frees the lock. Defaults to False.
+            within: A lease that the calling work holds, on any thread or task. If it holds this lock, the call enters
+                immediately with the same fencing token. Otherwise it is an ordinary acquire that a drain admits.
 
         Raises:
             InvalidArgumentError: An argument is invalid.
         """
         if unknown:
             _habits.reject_keywords("write", unknown)
-        return AsyncLock(self._native.write((ttl, wait, renew, max_hold, label)), reentrant)
+        return AsyncLock(self._native.write((ttl, wait, renew, max_hold, label)), reentrant, within)
 
 
 class AsyncLease(BaseLease, _habits.AsyncOnly):
@@ -198,6 +205,7 @@ class AsyncLease(BaseLease, _habits.AsyncOnly):
     def __init__(self, native: _quorlock.Lease) -> None:
         self._native = native
         self._block = None
+        _blocks.remember(self)
         self._scope: Scope | None = None
 
     async def confirm(self) -> None:
@@ -284,10 +292,12 @@ class AsyncLease(BaseLease, _habits.AsyncOnly):
         return await run(self._native.wait_lost(timeout))
 
     async def __aenter__(self) -> Self:
-        block = self._block or _blocks.Block(1)
-        self._scope = Scope(self._native, block.frame)
+        return self._enter(sys._getframe(1))
+
+    def _enter(self, frame: FrameType) -> Self:
+        self._scope = Scope(self._native, frame)
         if self._block is None:
-            self._begin_block(block)
+            self._begin_block(_blocks.Block(frame))
         enter_block(self)
         return self
 

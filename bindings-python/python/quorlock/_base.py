@@ -8,7 +8,7 @@ from types import EllipsisType
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, NoReturn, Protocol, Self, TypeAlias, TypeVar
 
 from . import _events, _from_redis, _habits, _quorlock
-from ._blocks import Block, _blocks
+from ._blocks import Block, around
 from ._credentials import CredentialsFunction, Provider
 from ._errors import InvalidArgumentError, excerpt
 from ._info import Histogram, ServerStats, Stats
@@ -32,6 +32,7 @@ class UrlObject(Protocol):
 Native = TypeVar("Native", bound="HasName")
 Owner = TypeVar("Owner")
 L = TypeVar("L", bound="BaseLease")
+Nestable = TypeVar("Nestable", _quorlock.Lock, _quorlock.Election, _quorlock.RunOnce)
 
 
 class ProcessBound:
@@ -122,7 +123,6 @@ class BaseClient(ProcessBound):
         InvalidArgumentError: A URL or option is invalid.
     """
 
-    __slots__ = ("__weakref__", "_native")
     _is_async: ClassVar[bool] = False
 
     @_habits.checks_client_arguments
@@ -226,20 +226,29 @@ def check_reentrant(reentrant: bool) -> None:
         raise InvalidArgumentError(f"reentrant = {excerpt(reentrant)}: must be True or False")
 
 
+def nest(native: Nestable, within: "BaseLease | None") -> Nestable:
+    """Return a lock, election or job that is acquired within a lease, if there is one."""
+    if within is None:
+        return native
+    if not isinstance(within, BaseLease):
+        raise InvalidArgumentError(f"within = {excerpt(within)}: must be a lease")
+    return native.within(within._native)
+
+
 class BaseLock(Named[_quorlock.Lock], Generic[Owner, L]):
     """A lock's name and options. It is reusable and can be shared by threads and tasks.
 
     As a context manager, it acquires the lock on entry and releases it on exit. The block never runs without the lock.
     Each thread or task has its own leases, which are released in reverse order. The holder can acquire the lock again
-    only if you pass `reentrant=True`.
+    only if you pass its lease as `within`, or `reentrant=True`.
     """
 
     __slots__ = ("_leases", "_reentrant")
 
-    def __init__(self, native: _quorlock.Lock, reentrant: bool = False) -> None:
+    def __init__(self, native: _quorlock.Lock, reentrant: bool = False, within: "BaseLease | None" = None) -> None:
         if reentrant is not False:
             check_reentrant(reentrant)
-        self._native = native
+        self._native = native if within is None else nest(native, within)
         # By block number. Threads change it only by single operations, which are atomic with or without the GIL.
         self._leases: dict[int, tuple[Owner, L]] = {}
         self._reentrant = reentrant
@@ -254,12 +263,12 @@ class BaseLock(Named[_quorlock.Lock], Generic[Owner, L]):
     def _left(self, owner: Owner) -> L:
         """Remove and return the lease of the block that ends. Call it directly from `__exit__` or `__aexit__`."""
         try:
-            place = id(sys._getframe(2))
+            numbers = around(sys._getframe(2))
         except ValueError:  # The caller is not Python code, for example atexit.
-            place = 0
+            numbers = []
         # A `with` statement is identified by its frame, because any thread may resume or finalize a generator.
-        for reference in reversed(_blocks.get(place, ())):
-            if (block := reference()) is not None and (entry := self._leases.pop(block.number, None)) is not None:
+        for number in reversed(numbers):
+            if (entry := self._leases.pop(number, None)) is not None:
                 return entry[1]
         # A helper such as ExitStack enters and exits in different frames. Take the owner's newest lease, or else anybody's.
         while entries := self._leases.copy():

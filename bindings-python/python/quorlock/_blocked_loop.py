@@ -23,10 +23,9 @@ _PROBLEM = "another task of this event loop holds it, and the blocking Client st
 _ADVICE = "use AsyncClient in async code"
 
 
-def note(lease: BaseLease) -> None:
-    """Record a blocking lease, if an asyncio task acquired it."""
-    loop = asyncio._get_running_loop()
-    if loop is not None and (task := asyncio.current_task()) is not None:
+def note(lease: BaseLease, loop: asyncio.AbstractEventLoop) -> None:
+    """Record a blocking lease, if a task of the running `loop` acquired it."""
+    if (task := asyncio.current_task()) is not None:
         _holders.setdefault(loop, weakref.WeakKeyDictionary())[lease] = weakref.ref(task)
 
 

@@ -1,37 +1,39 @@
-"""In which blocks a caller is that hold a lock: if it waits for that inside of one, it waits for itself.
+"""What the core needs to know about a caller: which `with` blocks it is in, and whether it works for a holder.
 
-A block counts only while its own frame is being run: that of a generator, which somebody else may go on with, or of a context manager's
-helper, does not stand still for as long as the caller waits.
+A caller that waits for the lock of its own block gets DeadlockError. A block counts only while its own frame is on the stack, because
+another thread or task may end the block of a suspended generator or an ExitStack.
+
+A drain admits every caller whose context has a held lease. That includes child tasks and helpers.
 """
 
 import itertools
-import opcode
 import sys
 import weakref
+from contextvars import ContextVar
+from types import FrameType
+from typing import TYPE_CHECKING
 
+if TYPE_CHECKING:
+    from ._base import BaseLease
+
+SOME_BLOCK = 2**64 - 1
+"""The core's number for a caller that works for a holder."""
+# A context remembers its oldest leases and the newest one, so that acquiring thousands takes linear time.
+_OLDEST = 8
+
+_held: "ContextVar[tuple[weakref.ref[BaseLease], ...]]" = ContextVar("quorlock held leases", default=())
+# By the id of the frame. Dead references are dropped later, because a callback could swallow a Ctrl-C.
 _blocks: dict[int, list["weakref.ref[Block]"]] = {}
-"""By the id of the frame. It is the frame's own for as long as a block is there. Nothing runs when one is freed, as that
-could swallow a Ctrl-C: those that are gone are dropped when a new one comes."""
 _numbers = itertools.count(1)
-# How a `with` statement calls `__enter__`, as bytecode that ends with the running instruction. Python 3.14 replaced BEFORE_WITH.
-_WITH = (
-    bytes([opcode.opmap["BEFORE_WITH"]])
-    if "BEFORE_WITH" in opcode.opmap
-    else bytes([opcode.opmap["LOAD_SPECIAL"], 0, opcode.opmap["CALL"]])
-)
 
 
 class Block:
-    """A block for which a lease is entered by the frame `depth` above the caller's."""
+    """A block that `frame` enters. It does not keep the frame, which would keep the lease alive after a Ctrl-C."""
 
-    __slots__ = ("__weakref__", "_place", "frame", "number")
+    __slots__ = ("__weakref__", "_code", "_entry", "_place", "number")
 
-    def __init__(self, depth: int) -> None:
-        frame = sys._getframe(depth + 1)
-        self._place = id(frame)
-        # That of a `with` statement outlives its block. Kept here it would make a circle with its lease, which stayed held after a Ctrl-C
-        # that strikes before `__exit__` has begun. Any other may end first, and leave its id to the next.
-        self.frame = None if frame.f_code.co_code.endswith(_WITH, 0, frame.f_lasti + 1) else frame
+    def __init__(self, frame: FrameType) -> None:
+        self._place, self._code, self._entry = id(frame), frame.f_code, frame.f_lasti
         self.number = next(_numbers)
 
     def begin(self) -> None:
@@ -40,7 +42,6 @@ class Block:
         _blocks[self._place] = [*others, weakref.ref(self)]
 
     def end(self) -> None:
-        """It is left."""
         if others := self._others():
             _blocks[self._place] = others
         else:
@@ -55,16 +56,31 @@ class Block:
         return others
 
 
-def around() -> list[int]:
-    """The numbers of those that the caller is in."""
+def remember(lease: "BaseLease") -> None:
+    """Make the current context a holder, for as long as `lease` is held."""
+    held = []
+    for reference in _held.get()[:_OLDEST]:
+        if (other := reference()) is not None and other._native.held:
+            held.append(reference)
+    _held.set((*held, weakref.ref(lease)))
+
+
+def around(only: FrameType | None = None) -> list[int]:
+    """Return the numbers of the caller's blocks, and SOME_BLOCK if it works for a holder. With `only`, look at no other frame."""
     found: list[int] = []
-    frame = sys._getframe(1) if _blocks else None
+    frame = only or (sys._getframe(1) if _blocks else None)
     while frame is not None:
-        if id(frame) in _blocks:
-            # Another thread may end the block in between.
-            for reference in _blocks.get(id(frame), ()):
-                block = reference()
-                if block is not None:
-                    found.append(block.number)
-        frame = frame.f_back
+        for reference in _blocks.get(id(frame), ()):
+            # A helper such as ExitStack has returned since it entered its block, and a later frame may have its id.
+            if (block := reference()) is not None and block._code is frame.f_code and block._entry != frame.f_lasti:
+                found.append(block.number)
+        frame = None if only else frame.f_back
+    for held in _held.get():
+        if (lease := held()) is not None and lease._native.held:
+            return [*found, SOME_BLOCK]
     return found
+
+
+def in_block() -> bool:
+    """Return whether the caller is inside a block of its own."""
+    return any(number != SOME_BLOCK for number in around())

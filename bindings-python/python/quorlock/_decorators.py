@@ -12,18 +12,32 @@ from ._errors import InvalidArgumentError, excerpt
 from ._thread_context import THREADS_INHERIT, inherited, this_thread
 
 if TYPE_CHECKING:
+    from typing import type_check_only
+
     from ._async_lock import AsyncLease
     from ._sync_lock import Lease
+
+    @type_check_only
+    class EitherLease(Lease, AsyncLease):  # type: ignore[misc]
+        """A `Lease` or an `AsyncLease`. Only the caller knows whether to await its methods."""
+
+        confirm: Callable[[], Any]
+        extend: Callable[..., Any]
+        release: Callable[[], Any]
+        export: Callable[[], Any]
+        downgrade: Callable[[], Any]
+        wait_lost: Callable[..., Any]
+
 
 wraps = functools.wraps
 
 # The lease of the innermost decorated function or job. Each entry of both variables has the thread that made it.
-_of_function: "ContextVar[tuple[Lease | AsyncLease, object] | None]" = ContextVar("quorlock lease", default=None)
+_of_function: "ContextVar[tuple[EitherLease, object] | None]" = ContextVar("quorlock lease", default=None)
 # The leases of `with` blocks, outermost first. An entry counts only while its lease has a block.
-_leases: "ContextVar[tuple[tuple[weakref.ref[Lease | AsyncLease], object], ...]]" = ContextVar("quorlock leases", default=())
+_leases: "ContextVar[tuple[tuple[weakref.ref[EitherLease], object], ...]]" = ContextVar("quorlock leases", default=())
 
 
-def current_lease() -> "Lease | AsyncLease":
+def current_lease() -> "EitherLease":
     """Return the lease of the innermost `locked` function or `run_once` job, or else of the innermost `with` block.
 
     Use it to get the fencing token, `current_lease().fence`. A `with` block inside a decorated function does not change
@@ -53,7 +67,7 @@ def current_lease() -> "Lease | AsyncLease":
     raise LookupError("no current lease: call this inside a `with` block, a decorated function or a run_once job")
 
 
-def enter_block(lease: "Lease | AsyncLease") -> None:
+def enter_block(lease: Any) -> None:
     """Make `lease` the current one for as long as it has a block.
 
     Nothing is reset on exit, because a generator's block can end in another context.
@@ -67,7 +81,7 @@ def enter_block(lease: "Lease | AsyncLease") -> None:
 
 
 @contextlib.contextmanager
-def under(lease: "Lease | AsyncLease") -> Iterator[None]:
+def under(lease: Any) -> Iterator[None]:
     """Makes it the current lease of a block."""
     token = _of_function.set((lease, this_thread()))
     try:

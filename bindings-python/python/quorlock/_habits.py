@@ -24,7 +24,7 @@ _KEYWORDS = {
 }
 _ACQUIRE_KEYWORDS = {
     **_KEYWORDS,
-    **dict.fromkeys(["ttl", "wait", "renew", "max_hold", "label", "reentrant"], _ON_THE_LOCK),
+    **dict.fromkeys(["ttl", "wait", "renew", "max_hold", "label", "reentrant", "within"], _ON_THE_LOCK),
     **dict.fromkeys(["timeout", "blocking_timeout"], f"use wait=, and {_ON_THE_LOCK}"),
 }
 _CLIENT_KEYWORDS = {

@@ -16,7 +16,7 @@ from types import FrameType
 from typing import TYPE_CHECKING, NamedTuple
 
 from . import _observer, _quorlock
-from ._errors import DeadlockError, QuorlockError
+from ._errors import DeadlockError, InternalError, QuorlockError
 from ._thread_context import this_thread
 
 if TYPE_CHECKING:
@@ -38,6 +38,12 @@ def _executor_call() -> object:
     if (module := sys.modules.get("concurrent.futures.thread")) is None:
         return None
     namespace = vars(module)
+    # Another thread may still be importing the module, which defines the executor last.
+    if "ThreadPoolExecutor" in namespace and not hasattr(namespace.get("_WorkItem"), "run"):
+        raise InternalError(
+            "reentrant=True cannot tell the calls of a ThreadPoolExecutor apart, because this Python has no "
+            "concurrent.futures.thread._WorkItem.run: pass the outer lease as within= instead"
+        )
     frame: FrameType | None = sys._getframe(1)
     while frame is not None:
         if frame.f_globals is namespace and frame.f_code.co_qualname == "_WorkItem.run":
@@ -88,7 +94,7 @@ def _warn_of_parent(lock: _quorlock.Lock, inherited: list[_quorlock.Lease]) -> N
         if lock.find_reentrant(inherited) is not None:
             _logger.warning(
                 "the reentrant lock %r belongs to the task or thread that started this one, and cannot be entered here: "
-                "this may deadlock if the holder waits for this task, so call the function directly or pass it the lease",
+                "this may deadlock if the holder waits for this task, so pass the lease as within=",
                 lock.name,
             )
 

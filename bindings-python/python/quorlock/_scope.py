@@ -26,7 +26,7 @@ class Scope:
 
     __slots__ = ("_cancelled", "_cancelling", "_generator", "_lost", "_native", "_task")
 
-    def __init__(self, native: _quorlock.Lease, frame: FrameType | None) -> None:
+    def __init__(self, native: _quorlock.Lease, frame: FrameType) -> None:
         task = asyncio.current_task()
         if task is None:
             raise RuntimeError("a lease can only be entered inside a task")
@@ -35,7 +35,7 @@ class Scope:
         self._cancelling = task.cancelling()
         self._cancelled = False
         loop = task.get_loop()
-        self._generator = None if frame is None else _iterated(frame, loop)
+        self._generator = _iterated(frame, loop)
         self._lost: asyncio.Future[str] | None = loop.create_future()
         self._lost.add_done_callback(self._on_lost)
         native.watch(queue_of(loop), self._lost)

@@ -1,6 +1,24 @@
-"""The opt-in that releases leases when a signal ends the process."""
+"""Signals: the opt-in that releases leases when one ends the process, and calls from a handler."""
+
+import inspect
+import sys
 
 from . import _quorlock
+
+
+def in_handler() -> bool:
+    """Return whether a signal handler is running, which Python calls with the frame that it has interrupted.
+
+    This decides only whether `close` waits. It never frees a lock.
+    """
+    frame = sys._getframe(1)
+    while (interrupted := frame.f_back) is not None:
+        names, varargs, _, values = inspect.getargvalues(frame)
+        rest = values.get(varargs) if varargs else None
+        if any(value is interrupted for value in (*map(values.get, names), *(rest if isinstance(rest, tuple) else ()))):
+            return True
+        frame = interrupted
+    return False
 
 
 def release_on_signal() -> None:

@@ -4,8 +4,8 @@ from collections.abc import Callable, Iterable
 from types import EllipsisType, TracebackType
 from typing import Any, Literal, Never, ParamSpec, Self, TypeVar, overload
 
-from . import _events, _habits
-from ._base import BaseClient, Duration
+from . import _blocks, _events, _habits, _signals
+from ._base import BaseClient, BaseLease, Duration, nest
 from ._codec import check_codec
 from ._decorators import check_busy, check_decorated, under, wraps
 from ._errors import DeadlockError, LockBusyError, LockLostError
@@ -25,8 +25,6 @@ R = TypeVar("R")
 class Client(BaseClient):
     __doc__ = BaseClient.__doc__
 
-    __slots__ = ()
-
     def lock(
         self,
         name: str,
@@ -37,6 +35,7 @@ class Client(BaseClient):
         max_hold: Duration | None = None,
         label: str | None = None,
         reentrant: bool = False,
+        within: BaseLease | None = None,
         **unknown: Never,
     ) -> Lock:
         """Create a lock, for use as a context manager. This makes no network call.
@@ -54,6 +53,8 @@ class Client(BaseClient):
             reentrant: Whether the thread, greenlet or task that holds the lock can acquire it again, with the same
                 fencing token and no network call. Both acquires must set it, and the outer one's options apply. The last
                 release frees the lock. Defaults to False.
+            within: A lease that the calling work holds, on any thread or task. If it holds this lock, the call enters
+                immediately with the same fencing token. Otherwise it is an ordinary acquire that a drain admits.
 
         Returns:
             A reusable lock that threads and tasks can share.
@@ -63,7 +64,7 @@ class Client(BaseClient):
         """
         if unknown:
             _habits.reject_keywords("lock", unknown)
-        return Lock(self._native.lock(name, (ttl, wait, renew, max_hold, label)), reentrant)
+        return Lock(self._native.lock(name, (ttl, wait, renew, max_hold, label)), reentrant, within)
 
     def acquire(
         self,
@@ -75,6 +76,7 @@ class Client(BaseClient):
         max_hold: Duration | None = None,
         label: str | None = None,
         reentrant: bool = False,
+        within: BaseLease | None = None,
         **unknown: Never,
     ) -> Lease:
         """Acquire a lock, waiting until it is free. Waiters are served in FIFO order.
@@ -94,13 +96,15 @@ class Client(BaseClient):
             reentrant: Whether the thread, greenlet or task that holds the lock can acquire it again, with the same
                 fencing token and no network call. Both acquires must set it, and the outer one's options apply. The last
                 release frees the lock. Defaults to False.
+            within: A lease that the calling work holds, on any thread or task. If it holds this lock, the call enters
+                immediately with the same fencing token. Otherwise it is an ordinary acquire that a drain admits.
 
         Returns:
             The lease, which you must release.
 
         Raises:
             LockBusyError: The lock was still held when `wait` expired.
-            DeadlockError: The caller is inside a block that already holds this lock, and is not reentrant.
+            DeadlockError: The caller is inside a block that already holds this lock, and did not pass its lease.
             UnavailableError: The server, or a majority of the quorum, is unavailable.
             ServerRefusedError: The server rejected the credentials, permissions or key type.
             ClosedError: The client is closed.
@@ -108,7 +112,8 @@ class Client(BaseClient):
         """
         if unknown:
             _habits.reject_keywords("acquire", unknown)
-        lease = acquire_lease(self._native.lock(name, (ttl, wait, renew, max_hold, label)), reentrant)
+        lock = self._native.lock(name, (ttl, wait, renew, max_hold, label))
+        lease = acquire_lease(lock if within is None else nest(lock, within), reentrant)
         lease._native.kept = True
         return lease
 
@@ -121,6 +126,7 @@ class Client(BaseClient):
         max_hold: Duration | None = None,
         label: str | None = None,
         reentrant: bool = False,
+        within: BaseLease | None = None,
         **unknown: Never,
     ) -> Lease | None:
         """Acquire a lock without waiting.
@@ -136,6 +142,8 @@ class Client(BaseClient):
             reentrant: Whether the thread, greenlet or task that holds the lock can acquire it again, with the same
                 fencing token and no network call. Both acquires must set it, and the outer one's options apply. The last
                 release frees the lock. Defaults to False.
+            within: A lease that the calling work holds, on any thread or task. If it holds this lock, the call enters
+                immediately with the same fencing token. Otherwise it is an ordinary acquire that a drain admits.
 
         Returns:
             The lease, which you must release, or None if the lock is held.
@@ -148,7 +156,7 @@ class Client(BaseClient):
         """
         if unknown:
             _habits.reject_keywords("try_acquire", unknown)
-        return Lock(self._native.lock(name, (ttl, ..., renew, max_hold, label)), reentrant).try_acquire()
+        return Lock(self._native.lock(name, (ttl, ..., renew, max_hold, label)), reentrant, within).try_acquire()
 
     @overload
     def locked(
@@ -161,6 +169,7 @@ class Client(BaseClient):
         max_hold: Duration | None = None,
         label: str | None = None,
         reentrant: bool = False,
+        within: BaseLease | None = None,
         busy: Literal["raise"] = "raise",
     ) -> Callable[[Callable[P, R]], Callable[P, R]]: ...
     @overload
@@ -174,6 +183,7 @@ class Client(BaseClient):
         max_hold: Duration | None = None,
         label: str | None = None,
         reentrant: bool = False,
+        within: BaseLease | None = None,
         busy: Literal["skip"],
     ) -> Callable[[Callable[P, R]], Callable[P, R | None]]: ...
     def locked(
@@ -186,6 +196,7 @@ class Client(BaseClient):
         max_hold: Duration | None = None,
         label: str | None = None,
         reentrant: bool = False,
+        within: BaseLease | None = None,
         busy: Literal["raise", "skip"] = "raise",
         **unknown: Never,
     ) -> Callable[[Callable[P, R]], Callable[P, Any]]:
@@ -208,6 +219,8 @@ class Client(BaseClient):
             reentrant: Whether the thread, greenlet or task that holds the lock can acquire it again, with the same
                 fencing token and no network call. Both acquires must set it, and the outer one's options apply. The last
                 release frees the lock. Defaults to False.
+            within: A lease that the calling work holds, on any thread or task. If it holds this lock, the call enters
+                immediately with the same fencing token. Otherwise it is an ordinary acquire that a drain admits.
             busy: What a call does when `wait` expires. `"raise"`, the default, raises LockBusyError. `"skip"` returns
                 None without running the function.
         """
@@ -222,7 +235,7 @@ class Client(BaseClient):
             @wraps(function)
             def locked_function(*args: P.args, **kwargs: P.kwargs) -> R | None:
                 lock = self.lock(
-                    name_of(args, kwargs), ttl=ttl, wait=wait, renew=renew, max_hold=max_hold, label=label, reentrant=reentrant
+                    name_of(args, kwargs), ttl=ttl, wait=wait, renew=renew, max_hold=max_hold, label=label, reentrant=reentrant, within=within
                 )
                 try:
                     lease = acquire_lease(lock._native, reentrant)
@@ -254,6 +267,7 @@ class Client(BaseClient):
         max_hold: Duration | None = None,
         label: str | None = None,
         reentrant: bool = False,
+        within: BaseLease | None = None,
         **unknown: Never,
     ) -> Lock:
         """Create a multi-lock, which acquires all the named locks or none. This makes no network call.
@@ -274,13 +288,15 @@ class Client(BaseClient):
             reentrant: Whether the thread, greenlet or task that holds the lock can acquire it again, with the same
                 fencing token and no network call. Both acquires must set it, and the outer one's options apply. The last
                 release frees the lock. Defaults to False.
+            within: A lease that the calling work holds, on any thread or task. If it holds this lock, the call enters
+                immediately with the same fencing token. Otherwise it is an ordinary acquire that a drain admits.
 
         Raises:
             InvalidArgumentError: An argument is invalid, or a name appears twice.
         """
         if unknown:
             _habits.reject_keywords("lock_all", unknown)
-        return Lock(self._native.lock_all(names, (ttl, wait, renew, max_hold, label)), reentrant)
+        return Lock(self._native.lock_all(names, (ttl, wait, renew, max_hold, label)), reentrant, within)
 
     def semaphore(
         self,
@@ -293,6 +309,7 @@ class Client(BaseClient):
         renew: bool | EllipsisType = ...,
         max_hold: Duration | None = None,
         label: str | None = None,
+        within: BaseLease | None = None,
         **unknown: Never,
     ) -> Semaphore:
         """Create a semaphore, which limits the number of concurrent holders. This makes no network call.
@@ -309,13 +326,15 @@ class Client(BaseClient):
             max_hold: Seconds after the grant at which the lease is lost and the lock becomes free. Defaults to no
                 limit.
             label: A description of the holder, at most 256 bytes. Defaults to the client's setting.
+            within: A lease that the calling work holds, on any thread or task. If it holds these permits, the call enters
+                immediately with the same fencing token. Otherwise it is an ordinary acquire that a drain admits.
 
         Raises:
             InvalidArgumentError: An argument is invalid, or the client is for a quorum, which cannot enforce a count.
         """
         if unknown:
             _habits.reject_keywords("semaphore", unknown)
-        return Semaphore(self._native.semaphore(name, permits).taking(n), (ttl, wait, renew, max_hold, label))
+        return Semaphore(self._native.semaphore(name, permits).taking(n), (ttl, wait, renew, max_hold, label), within)
 
     def rw_lock(self, name: str) -> RwLock:
         """Create a read-write lock. This makes no network call.
@@ -337,6 +356,7 @@ class Client(BaseClient):
         renew: bool | EllipsisType = ...,
         label: str | None = None,
         lock_delay: Duration | None = None,
+        within: BaseLease | None = None,
         **unknown: Never,
     ) -> Election:
         """Create a leader election. This makes no network call.
@@ -353,13 +373,14 @@ class Client(BaseClient):
             label: A description of the holder, at most 256 bytes. Defaults to the client's setting.
             lock_delay: Seconds for which nobody becomes leader after a term is lost rather than resigned. Defaults to
                 no delay.
+            within: A lease on another name that the calling work holds, so that a drain admits this call.
 
         Raises:
             InvalidArgumentError: An argument is invalid.
         """
         if unknown:
             _habits.reject_keywords("election", unknown)
-        return Election(self._native.election(name, (ttl, wait, renew, None, label), lock_delay))
+        return Election(nest(self._native.election(name, (ttl, wait, renew, None, label), lock_delay), within))
 
     @overload
     def run_once(
@@ -376,6 +397,7 @@ class Client(BaseClient):
         max_attempts: int | None = None,
         busy: Literal["raise", "skip"] = "raise",
         codec: Literal["json"] | None = None,
+        within: BaseLease | None = None,
     ) -> RunOnce: ...
     @overload
     def run_once(
@@ -392,6 +414,7 @@ class Client(BaseClient):
         max_attempts: int | None = None,
         busy: Literal["raise", "skip"] = "raise",
         codec: Literal["json"] | None = None,
+        within: BaseLease | None = None,
     ) -> Callable[[Callable[P, Any]], JobFunction[P]]: ...
     def run_once(
         self,
@@ -407,6 +430,7 @@ class Client(BaseClient):
         max_attempts: int | None = None,
         busy: Literal["raise", "skip"] = "raise",
         codec: Literal["json"] | None = None,
+        within: BaseLease | None = None,
         **unknown: Never,
     ) -> RunOnce | Callable[[Callable[P, Any]], JobFunction[P]]:
         """Create a job that runs once across all workers. This makes no network call.
@@ -433,6 +457,7 @@ class Client(BaseClient):
             busy: What happens when `wait` expires. `"raise"`, the default, raises LockBusyError. `"skip"` returns None.
             codec: With `"json"`, every result is cached as JSON, so a str comes back as a str. A result that cannot be
                 stored raises ResultNotStoredError. By default a str comes back as bytes, and such a result as None.
+            within: A lease on another name that the calling work holds, so that a drain admits this call.
 
         Returns:
             The job, or a decorator if `name` is a callable.
@@ -447,7 +472,8 @@ class Client(BaseClient):
 
         def job(name: str) -> RunOnce:
             options = (ttl, wait, ..., max_hold, label)
-            return RunOnce(self._native.run_once(name, keep, options, retry_after, at_least_for), busy, max_attempts, codec)
+            native = nest(self._native.run_once(name, keep, options, retry_after, at_least_for), within)
+            return RunOnce(native, busy, max_attempts, codec)
 
         if callable(name):
             return lambda function: once(function, namer(name, function), job)
@@ -560,11 +586,18 @@ class Client(BaseClient):
         """Shut the client down gracefully.
 
         Waiting and new acquires fail with ClosedError, although current holders can keep using the client during the
-        drain. Leases that are still held after the drain are reported as lost, and released.
+        drain. Leases that are still held after the drain are reported as lost, and are no longer renewed. If a lease's
+        block is still running, or another running thread acquired it, its lock stays taken until it is released or its
+        TTL expires. The other locks are released.
+
+        With a drain, a call from a block, or from a signal handler that has interrupted a holder,
+        returns immediately, so that the holder can finish. The drain then continues in the background.
 
         Args:
             drain: Seconds to wait for holders to release their leases. Defaults to 0.
         """
+        if self._native.begin_drain(drain, bool(drain) and (_blocks.in_block() or _signals.in_handler())):
+            return
         self._native.close(drain).wait()
         _events.rest(0.2)
 

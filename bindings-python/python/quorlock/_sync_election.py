@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator
 from typing import TypeVar
 
-from . import _blocked_loop, _events, _observer, _quorlock
+from . import _blocked_loop, _blocks, _events, _observer, _quorlock
 from ._election import BaseElection, leader, tells_of_loss
 from ._errors import LockLostError
 from ._info import LockInfo
@@ -56,7 +56,7 @@ class Election(BaseElection):
         _events.ensure_listening()
         while True:
             told: Exception | None = None
-            lease = Lease(_observer.wait(self._native.name, self._native.next_term()))
+            lease = Lease(_observer.wait(self._native.name, self._native.next_term(_blocks.around())))
             try:
                 with lease:
                     try:

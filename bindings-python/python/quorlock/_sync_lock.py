@@ -1,5 +1,7 @@
 """The blocking locks and leases: `Lock`, `Semaphore`, `RwLock`, `Lease`."""
 
+import asyncio
+import sys
 from types import EllipsisType, TracebackType
 from typing import Never, Self
 
@@ -34,7 +36,7 @@ class Lock(BaseLock[int, "Lease"]):
 
         Raises:
             LockBusyError: The lock was still held when `wait` expired.
-            DeadlockError: The caller is inside a block that already holds this lock, and is not reentrant.
+            DeadlockError: The caller is inside a block that already holds this lock, and did not pass its lease.
             UnavailableError: The server, or a majority of the quorum, is unavailable.
             ServerRefusedError: The server rejected the credentials, permissions or key type.
             ClosedError: The client is closed.
@@ -71,7 +73,7 @@ class Lock(BaseLock[int, "Lease"]):
 
     def __enter__(self) -> "Lease":
         # Before the lease is there, as a Ctrl-C may strike at every call.
-        block = _blocks.Block(1)
+        block = _blocks.Block(sys._getframe(1))
         owner = _greenlets.current()
         lease = acquire_lease(self._native, self._reentrant)
         lease._begin_block(block)
@@ -90,8 +92,8 @@ class Semaphore(Lock):
 
     __slots__ = ("_semaphore",)
 
-    def __init__(self, native: _quorlock.Semaphore, options: LockOptions) -> None:
-        super().__init__(native.permit(options))
+    def __init__(self, native: _quorlock.Semaphore, options: LockOptions, within: BaseLease | None = None) -> None:
+        super().__init__(native.permit(options), False, within)
         self._semaphore = native
 
     def available(self) -> int:
@@ -129,6 +131,7 @@ class RwLock(BaseRwLock):
         max_hold: Duration | None = None,
         label: str | None = None,
         reentrant: bool = False,
+        within: BaseLease | None = None,
         **unknown: Never,
     ) -> Lock:
         """Return a lock for shared (read) access. This makes no network call.
@@ -145,13 +148,15 @@ class RwLock(BaseRwLock):
             reentrant: Whether the thread, greenlet or task that holds the lock can acquire it again, with the same
                 fencing token and no network call. Both acquires must set it, and the outer one's options apply. The last
                 release frees the lock. Defaults to False.
+            within: A lease that the calling work holds, on any thread or task. If it holds this lock, the call enters
+                immediately with the same fencing token. Otherwise it is an ordinary acquire that a drain admits.
 
         Raises:
             InvalidArgumentError: An argument is invalid.
         """
         if unknown:
             _habits.reject_keywords("read", unknown)
-        return Lock(self._native.read((ttl, wait, renew, max_hold, label)), reentrant)
+        return Lock(self._native.read((ttl, wait, renew, max_hold, label)), reentrant, within)
 
     def write(
         self,
@@ -162,6 +167,7 @@ class RwLock(BaseRwLock):
         max_hold: Duration | None = None,
         label: str | None = None,
         reentrant: bool = False,
+        within: BaseLease | None = None,
         **unknown: Never,
     ) -> Lock:
         """Return a lock for exclusive (write) access. This makes no network call.
@@ -178,13 +184,15 @@ class RwLock(BaseRwLock):
             reentrant: Whether the thread, greenlet or task that holds the lock can acquire it again, with the same
                 fencing token and no network call. Both acquires must set it, and the outer one's options apply. The last
                 release frees the lock. Defaults to False.
+            within: A lease that the calling work holds, on any thread or task. If it holds this lock, the call enters
+                immediately with the same fencing token. Otherwise it is an ordinary acquire that a drain admits.
 
         Raises:
             InvalidArgumentError: An argument is invalid.
         """
         if unknown:
             _habits.reject_keywords("write", unknown)
-        return Lock(self._native.write((ttl, wait, renew, max_hold, label)), reentrant)
+        return Lock(self._native.write((ttl, wait, renew, max_hold, label)), reentrant, within)
 
 
 class Lease(BaseLease):
@@ -195,7 +203,9 @@ class Lease(BaseLease):
     def __init__(self, native: _quorlock.Lease) -> None:
         self._native = native
         self._block = None
-        _blocked_loop.note(self)
+        _blocks.remember(self)
+        if (loop := asyncio._get_running_loop()) is not None:
+            _blocked_loop.note(self, loop)
 
     def confirm(self) -> None:
         """Check with the servers that the lease is still held, without extending it.
@@ -282,7 +292,7 @@ class Lease(BaseLease):
 
     def __enter__(self) -> Self:
         if self._block is None:
-            self._begin_block(_blocks.Block(1))
+            self._begin_block(_blocks.Block(sys._getframe(1)))
         enter_block(self)
         return self
 

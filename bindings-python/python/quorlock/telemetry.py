@@ -108,7 +108,8 @@ class _Telemetry:
             nonlocal outcome
             if isinstance(answer, _quorlock.Lease):
                 outcome = "acquired"
-                self.holding(answer)
+                if not answer.nested:
+                    self.holding(answer)
             else:
                 outcome = "busy" if answer is None else "done"
 

@@ -1,0 +1,217 @@
+"""`close` and its drain: which locks it frees, whom it admits, and when it waits."""
+# mypy: allow-untyped-defs, allow-untyped-calls
+
+import asyncio
+import contextlib
+import gc
+import signal
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from bed import finish, line, python, until
+
+import quorlock
+from quorlock import AsyncClient, Client, ClosedError, LockLostError
+
+
+def draining(client):
+    """Wait until the client refuses a caller that holds nothing."""
+
+    def refused():
+        try:
+            client.acquire("probe").release()
+        except ClosedError:
+            return True
+
+    with ThreadPoolExecutor(1) as pool:
+        until(lambda: pool.submit(refused).result(), 30)
+
+
+@pytest.mark.parametrize("bare", [False, True])
+def test_close_leaves_the_lock_of_a_thread_that_outlasts_the_drain(url, keys, bare):
+    client, started, closed = Client(url), threading.Event(), threading.Event()
+
+    def work():
+        lease = client.acquire("order")
+        with contextlib.nullcontext() if bare else lease:
+            started.set()
+            assert closed.wait(60) and lease.lost_reason == "closed"
+        lease.release()
+
+    with ThreadPoolExecutor(1) as pool:
+        job = pool.submit(work)
+        assert started.wait(60)
+        client.close(drain=0.05)
+        left = keys()
+        closed.set()
+        with pytest.raises(LockLostError):
+            job.result()
+    assert left == ["lock:{order}"] and keys() == []
+
+
+def test_close_inside_a_block_leaves_that_lock_and_releases_a_bare_lease(url, keys):
+    client = Client(url)
+    bare = client.acquire("bare")
+    with pytest.raises(LockLostError), client.lock("order"):
+        client.close()
+        assert keys() == ["lock:{order}"] and bare.lost
+    assert keys() == []
+
+
+def test_close_leaves_the_lock_of_a_task_until_its_clean_up_has_ended(url, keys):
+    async def main():
+        client, started, closed = AsyncClient(url), asyncio.Event(), asyncio.Event()
+
+        async def work():
+            async with client.lock("order"):
+                started.set()
+                try:
+                    await asyncio.Future()
+                finally:
+                    await closed.wait()
+
+        job = asyncio.create_task(work())
+        await started.wait()
+        await client.close(drain=0.05)
+        assert keys() == ["lock:{order}"]
+        closed.set()
+        with pytest.raises(LockLostError):
+            await job
+        assert keys() == []
+
+    asyncio.run(main())
+
+
+def test_the_garbage_collector_does_not_release_a_lock_that_close_has_left(url, keys, other):
+    client = Client(url)
+    lease = client.acquire("order")
+    with ThreadPoolExecutor(1) as pool:
+        pool.submit(client.close).result()
+    del lease
+    gc.collect()
+    with pytest.raises(quorlock.LockBusyError):
+        other.acquire("order", wait=0.5)
+
+
+def test_a_drain_inside_a_block_lets_that_block_finish(url, keys):
+    client = Client(url)
+    with client.lock("order") as lease:
+        client.close(drain=600)
+        lease.confirm()
+    with pytest.raises(ClosedError):
+        client.acquire("order")
+
+    async def main():
+        client = AsyncClient(url)
+        async with client.lock("order") as lease:
+            await client.close(drain=600)
+            await lease.confirm()
+
+    asyncio.run(main())
+    assert keys() == []
+
+
+WORKER = """
+import contextlib, signal, sys, quorlock
+url, drain, how = sys.argv[1:]
+client = quorlock.Client(url)
+
+class Service:
+    def stop(self, number, frame):
+        client.close(drain=float(drain))
+        print("draining", flush=True)
+
+signal.signal(signal.SIGTERM, Service().stop if how == "bare" else lambda *arguments: Service().stop(None, None))
+with contextlib.suppress(quorlock.ClosedError):
+    while True:
+        lease = client.acquire("report")
+        with contextlib.nullcontext() if how == "bare" else lease:
+            print("working", flush=True)
+            if sys.stdin.readline() == "until lost\\n":
+                print(lease.wait_lost(), flush=True)
+                sys.stdin.readline()
+                break
+            lease.confirm()
+            client.acquire("ledger").release()
+        lease.release()
+"""
+
+
+@pytest.mark.parametrize("how", ["block", "bare"])
+def test_a_signal_handler_that_drains_does_not_freeze_the_main_threads_job(url, keys, how):
+    worker = python(WORKER, url, "600", how)
+    assert line(worker) == "working"
+    worker.send_signal(signal.SIGTERM)
+    assert line(worker) == "draining" and keys() == ["lock:{report}"]
+    assert finish(worker, "go on\n") == ("", "") and worker.returncode == 0
+    assert keys() == []
+
+
+@pytest.mark.parametrize("how", ["block", "bare"])
+def test_a_main_thread_that_outlasts_the_drain_keeps_its_lock_until_it_ends(url, keys, other, how):
+    worker = python(WORKER, url, "0.05", how)
+    assert line(worker) == "working"
+    worker.send_signal(signal.SIGTERM)
+    assert line(worker) == "draining"
+    print("until lost", file=worker.stdin)
+    assert line(worker) == "True"
+    with pytest.raises(quorlock.LockBusyError):
+        other.acquire("report", wait=0.5)
+    finish(worker, "end\n")
+    assert keys() == []
+
+
+def test_a_drain_admits_a_holders_helpers_and_refuses_other_threads(url):
+    client = Client(url)
+
+    @contextlib.contextmanager
+    def helper():
+        with client.lock("order") as lease:
+            yield lease
+
+    with ThreadPoolExecutor(2) as pool, helper() as lease:
+        pool.submit(client.close, 600)
+        draining(client)
+        assert client.acquire("ledger").release()
+        assert client.run_once("mail", keep=60).run(lambda _: b"sent") == b"sent"
+        with pytest.raises(ClosedError, match="within"):
+            pool.submit(client.acquire, "new").result()
+        assert pool.submit(lambda: client.acquire("stock", within=lease).release()).result()
+        assert pool.submit(client.run_once("bill", keep=60, within=lease).run, lambda _: b"sent").result() == b"sent"
+        assert pool.submit(client.election("leader", within=lease).run, lambda _: "led").result() == "led"
+
+
+@pytest.mark.parametrize("bare", [False, True])
+def test_a_drain_admits_a_holders_tasks_and_refuses_other_tasks(url, other, bare):
+    async def main():
+        client, started, refused = AsyncClient(url), asyncio.Event(), asyncio.Event()
+
+        async def second(name):
+            async with client.lock(name):
+                return name
+
+        async def job():
+            lease = await client.acquire("order")
+            async with contextlib.nullcontext() if bare else lease:
+                waiting = asyncio.create_task(second("stock"))
+                started.set()
+                await refused.wait()
+                async with asyncio.TaskGroup() as group:
+                    group.create_task(second("a"))
+                done = await asyncio.gather(second("b"), waiting, client.election("c").run(lambda _: second("d")))
+            await lease.release()
+            return done
+
+        stock = await asyncio.to_thread(other.acquire, "stock")
+        running = asyncio.create_task(job())
+        await started.wait()
+        closing = asyncio.create_task(client.close(drain=600))
+        with pytest.raises(ClosedError):
+            await second("stock")
+        stock.release()
+        refused.set()
+        assert await running == ["b", "stock", "d"]
+        await closing
+
+    asyncio.run(main())
