@@ -1,6 +1,8 @@
 'use strict'
 // What goes wrong, as JavaScript shows it. The native half gives a plain failure; here it becomes an Error.
 
+const brand = Symbol.for('quorlock.error')
+
 // What every failure of quorlock is. `code` is stable; the text is not.
 class QuorlockError extends Error {
   constructor(failure) {
@@ -16,6 +18,11 @@ class QuorlockError extends Error {
     this.currentFence = failure.currentFence
   }
 
+  // A bundler may include this class several times, as Next.js does for routes and pages.
+  static [Symbol.hasInstance](value) {
+    return this === QuorlockError ? value?.constructor?.[brand] === true : Function.prototype[Symbol.hasInstance].call(this, value)
+  }
+
   // An Error instead of a failure is a panic that was caught in the native half.
   static from(failure) {
     if (!(failure instanceof Error)) return new QuorlockError(failure)
@@ -28,6 +35,7 @@ class QuorlockError extends Error {
     return { name, code, kind, message, lockName, label, servers, attempts, elapsed, outcome, currentFence }
   }
 }
+Object.defineProperty(QuorlockError, brand, { value: true })
 Object.defineProperty(QuorlockError.prototype, 'name', { value: 'QuorlockError', writable: true, configurable: true })
 
 // The same as Node's own functions reject with when their signal aborts (it is not exported there).

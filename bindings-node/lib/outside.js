@@ -1,7 +1,7 @@
 'use strict'
 // Opens a library that is not in the bundle, if this is one: it lies beside that, or belongs to the quorlock that is installed where it runs.
 const { createRequire } = require('node:module')
-const { dirname, isAbsolute } = require('node:path')
+const { dirname, isAbsolute, join } = require('node:path')
 
 // The `require` of places where a library may lie. In a bundle no module has a file of its own.
 /** @returns {Generator<NodeJS.Require, void, void>} */
@@ -23,7 +23,10 @@ function* installed() {
   for (const find of near()) {
     try {
       yield createRequire(find.resolve('quorlock/package.json'))
-    } catch {} // not from there
+    } catch {
+      // Next.js copies only the library into its standalone output, without the package's manifest.
+      for (const folder of find.resolve.paths?.('quorlock') ?? []) yield createRequire(join(folder, 'quorlock', 'package.json'))
+    }
   }
 }
 

@@ -146,3 +146,18 @@ test('outside of a bundle an ES module changes nothing', () => {
   const { stdout, stderr } = spawnSync(process.execPath, args, { cwd: package_, input: script, encoding: 'utf8' })
   assert.deepEqual([stdout, stderr], ['undefined default,fencedUpdate,fencedUpsert true\n', ''])
 })
+
+test('the library is found in an installed package that has lost its manifest, as in the standalone output of Next.js', async (t) => {
+  const [bed, folder] = [await testbed(t), project(t)]
+  const { deployed } = bundle(t, folder, 'cjs', '--conditions=production')
+  cpSync(join(package_, library), join(deployed, 'node_modules', 'quorlock', library))
+  works(run(deployed, bed.urls[0]))
+})
+
+test('two copies of the package recognize the same errors', (t) => {
+  const [first, second] = [project(t), project(t)].map((folder) => require(join(folder, 'node_modules/quorlock/lib/error.js')).QuorlockError)
+  class Own extends second {}
+  const error = new first({ message: 'busy' })
+  assert.deepEqual([error instanceof second, error instanceof Own, new Own({}) instanceof first], [true, false, true])
+  for (const other of [new Error('busy'), null, 'busy']) assert.ok(!(other instanceof first))
+})
