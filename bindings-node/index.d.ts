@@ -86,6 +86,14 @@ export interface TryLockOptions {
   label?: string | undefined
   /** Cancels the acquire and leaves nothing locked. It has no effect on a lease that was already returned. */
   signal?: AbortSignal | undefined
+  /**
+   * A lease that the calling work holds. If it holds this lock, the call enters immediately with the same fencing token, and the
+   * last lease to end releases the lock. Otherwise it is an ordinary acquire, which a closing client still admits.
+   *
+   * Calls that pass the same lease do not exclude each other. A lost lease rejects with QUORLOCK_LOST, and a released one with
+   * QUORLOCK_INVALID.
+   */
+  within?: Lease | undefined
 }
 
 /** Options of an acquire that waits. */
@@ -108,6 +116,9 @@ export interface WithLockOptions extends LockOptions {
    * Concurrent nested calls take turns, within their `wait`. The lock is released when the last body ends, and a loss aborts the
    * `signal` of every level. A nested call can enter part of a multi-lock, or the read side of a write lock. Asking for more than
    * the chain holds rejects immediately with QUORLOCK_BUSY. Semaphores reject this option with QUORLOCK_INVALID.
+   *
+   * @deprecated Pass the outer lease as {@link TryLockOptions.within}. A shared queue can pass the async context to an unrelated
+   * request, which then enters the lock too.
    */
   reentrant?: boolean | undefined
 }
@@ -116,6 +127,12 @@ export interface WithLockOptions extends LockOptions {
 export interface WaitOptions {
   /** Cancels the wait and leaves nothing locked. */
   signal?: AbortSignal | undefined
+}
+
+/** Options of a call that starts a campaign or a job. */
+export interface BeginOptions extends WaitOptions {
+  /** A lease on another name that the calling work holds, so that a closing client still admits this call. */
+  within?: Lease | undefined
 }
 
 /** Options of {@link Client.close}. */
@@ -165,7 +182,7 @@ export class Client implements AsyncDisposable {
   static fromRedis(redis: object | readonly object[], options?: ClientOptions): Client
 
   /**
-   * Acquires a lock, waiting until it is free. Waiters are served in FIFO order. Only {@link Client.withLock} can be reentrant.
+   * Acquires a lock, waiting until it is free. Waiters are served in FIFO order.
    *
    * If `signal` aborts, the call rejects with an AbortError whose `cause` is the signal's reason, and leaves nothing locked.
    * @param name The lock's name, 1 to 1024 bytes.
@@ -190,8 +207,8 @@ export class Client implements AsyncDisposable {
    * The call always waits for `body`, so use `lease.signal` to stop the work if the lease is lost. An error thrown by `body`
    * propagates, with the loss as its `cause` if it has none.
    *
-   * A body that acquires its own lock waits for itself and causes a warning, unless both calls set
-   * {@link WithLockOptions.reentrant}. The options can come before or after `body`.
+   * A body that acquires its own lock waits for itself and causes a warning, unless it passes its lease as
+   * {@link TryLockOptions.within}. The options can come before or after `body`.
    * @returns The result of `body`.
    * @throws {QuorlockError} QUORLOCK_LOST if the lease was lost before `body` ended. The error's `result` is the result of
    * `body`.
@@ -251,10 +268,10 @@ export class Client implements AsyncDisposable {
    * Runs `body` once across all workers, and returns its result to every caller. `signal` cancels the wait for another worker.
    * The result and errors are those of {@link RunOnce.run}.
    */
-  runOnce<T>(name: string, options: JsonRunOnceOptions & WaitOptions, body: JobBody<T>): Promise<JobResult<T, 'json'> | null>
-  runOnce<T>(name: string, options: RunOnceOptions & WaitOptions, body: JobBody<T>): Promise<JobResult<T> | null>
-  runOnce<T>(name: string, body: JobBody<T>, options: JsonRunOnceOptions & WaitOptions): Promise<JobResult<T, 'json'> | null>
-  runOnce<T>(name: string, body: JobBody<T>, options: RunOnceOptions & WaitOptions): Promise<JobResult<T> | null>
+  runOnce<T>(name: string, options: JsonRunOnceOptions & BeginOptions, body: JobBody<T>): Promise<JobResult<T, 'json'> | null>
+  runOnce<T>(name: string, options: RunOnceOptions & BeginOptions, body: JobBody<T>): Promise<JobResult<T> | null>
+  runOnce<T>(name: string, body: JobBody<T>, options: JsonRunOnceOptions & BeginOptions): Promise<JobResult<T, 'json'> | null>
+  runOnce<T>(name: string, body: JobBody<T>, options: RunOnceOptions & BeginOptions): Promise<JobResult<T> | null>
 
   /**
    * Creates a handle to a job, for running it, reading its result or clearing it. This makes no network call.
@@ -325,8 +342,10 @@ export class Client implements AsyncDisposable {
   /**
    * Shuts the client down gracefully.
    *
-   * Waiting and new acquires reject with QUORLOCK_CLOSED. Holders have up to `drain` to release their leases. Leases that are
-   * still held after that are reported as lost, and released.
+   * Waiting and new acquires reject with QUORLOCK_CLOSED, unless they pass a held lease as `within`. Holders have up to `drain` to
+   * release their leases. Leases that are still held after that are reported as lost, and are no longer renewed. If a lease's
+   * function or `await using` block is still running, its lock stays taken until that ends or the TTL expires. The other locks are
+   * released.
    */
   close(options?: CloseOptions): Promise<void>
 
@@ -424,7 +443,8 @@ export type LostReason = 'expired' | 'taken' | 'max_hold' | 'closed'
 /**
  * A held lock, valid until it is released or lost. Get one from {@link Client.acquire} or {@link Client.withLock}.
  *
- * A lease that is garbage-collected while held is no longer renewed, and its lock expires with the TTL.
+ * A lease that is garbage-collected while held is no longer renewed, and its lock expires with the TTL. That never happens while its
+ * function or `await using` block is running.
  */
 export class Lease implements AsyncDisposable {
   private constructor()
@@ -601,7 +621,7 @@ export class Election {
    * @returns The lease for this term. Release it to resign.
    * @throws {QuorlockError} QUORLOCK_BUSY if `wait` expires, and the other errors of {@link Client.acquire}.
    */
-  campaign(options?: WaitOptions): Promise<Lease>
+  campaign(options?: BeginOptions): Promise<Lease>
 
   /**
    * Runs `body` whenever this process is the leader, until it finishes during a term.
@@ -614,7 +634,7 @@ export class Election {
    * @returns The result of `body`, after resigning.
    * @throws {QuorlockError} QUORLOCK_REFUSED or QUORLOCK_CLOSED.
    */
-  run<T>(body: (lease: Lease) => T | PromiseLike<T>, options?: WaitOptions): Promise<T>
+  run<T>(body: (lease: Lease) => T | PromiseLike<T>, options?: BeginOptions): Promise<T>
 
   /**
    * Returns the current leader, whose `fence` is the term number. It is null if there is none, including during the lock delay.
@@ -718,10 +738,10 @@ export class RunOnce<Codec extends 'json' | undefined = undefined> {
    * @throws {QuorlockError} QUORLOCK_REFUSED if the job has used up `maxAttempts`, and the other errors of
    * {@link Client.acquire}.
    */
-  run<T>(body: JobBody<T>, options?: WaitOptions): Promise<JobResult<T, Codec> | null>
+  run<T>(body: JobBody<T>, options?: BeginOptions): Promise<JobResult<T, Codec> | null>
 
   /** Runs the job like {@link RunOnce.run}, and also reports whether it ran now, had already run, or was skipped. */
-  attempt<T>(body: JobBody<T>, options?: WaitOptions): Promise<JobOutcome<JobResult<T, Codec>>>
+  attempt<T>(body: JobBody<T>, options?: BeginOptions): Promise<JobOutcome<JobResult<T, Codec>>>
 
   /**
    * Returns the cached result: null if the job had none, or undefined if it has not run. Specify its type as `T`.

@@ -109,8 +109,8 @@ class Client {
 
   // Whatever is wrong with a call that gives a promise comes by that.
   async #runOnce(name, options, body) {
-    const { signal, ...rest } = checkOptions(options, types.runOnceNow)
-    return await this.runOnce(name, rest).run(body, { signal })
+    const { signal, within, ...rest } = checkOptions(options, types.runOnceNow)
+    return await this.runOnce(name, rest).run(body, { signal, within })
   }
 
   async ping(timeout) {

@@ -2,7 +2,7 @@
 const { outcome } = require('./body.js')
 const { run, take } = require('./calls.js')
 const { lockOf } = require('./holder.js')
-const { Lease } = require('./lease.js')
+const { Lease, nativeOf } = require('./lease.js')
 const { tellOfOwn } = require('./nesting.js')
 const { check, checkOptions, is, types } = require('./options.js')
 
@@ -21,17 +21,19 @@ class Election {
   }
 
   async campaign(options) {
-    const { signal } = checkOptions(options, types.wait)
+    const { signal, within } = checkOptions(options, types.begin)
+    const outer = nativeOf(within)
     tellOfOwn(this.#claim)
-    return new Lease(await take(this, (number) => this.#native.campaign(number, signal !== undefined), signal), this.name)
+    return new Lease(await take(this, (number) => this.#native.campaign(number, signal !== undefined, outer), signal), this.name)
   }
 
   async run(body, options) {
     check('body', body, is.function)
-    const { signal } = checkOptions(options, types.wait)
+    const { signal, within } = checkOptions(options, types.begin)
+    const outer = nativeOf(within)
     tellOfOwn(this.#claim, Infinity)
     for (;;) {
-      const lease = await take(this, (number) => this.#native.nextTerm(number, signal !== undefined), signal)
+      const lease = await take(this, (number) => this.#native.nextTerm(number, signal !== undefined, outer), signal)
       const { status, value, reason, loss } = await outcome(new Lease(lease, this.name), this.#claim, body)
       // After a loss all is void but a fault of the body's own, which must not vanish.
       if (status === 'rejected' && (loss === undefined || !tellsOfLoss(reason))) throw reason

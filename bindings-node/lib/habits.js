@@ -20,7 +20,8 @@ const options = new Map(
     host: USE_URL,
     port: USE_URL,
     db: USE_URL,
-    reentrant: 'pass it to withLock() or withLockAll(), because the owner of a reentrant lock is a chain of those calls',
+    reentrant: 'pass the outer lease as `within`; only withLock() and withLockAll() accept `reentrant`',
+    within: 'pass it to the call that acquires, such as withLock(), campaign() or run()',
   }),
 )
 

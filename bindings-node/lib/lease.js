@@ -2,7 +2,7 @@
 const { AsyncResource } = require('node:async_hooks')
 const { inspect } = require('node:util')
 const { end, run, watch } = require('./calls.js')
-const { QuorlockError } = require('./error.js')
+const { QuorlockError, invalid } = require('./error.js')
 const { explainMissing } = require('./habits.js')
 const { check, is } = require('./options.js')
 
@@ -10,6 +10,13 @@ const { check, is } = require('./options.js')
 function abort(controller, context) {
   return (failure) => context.runInAsyncScope(() => controller.abort(new QuorlockError(failure)))
 }
+
+// The leases of running functions and blocks. One that never settles may still have timers at work, so it must not be collected.
+const inUse = new Set()
+/** @type {(lease: Lease) => void} */
+let markInUse
+/** @type {(within: unknown) => object | undefined} */
+let nativeOf
 
 // A lock that is held. Documented in ../index.d.ts.
 class Lease {
@@ -26,6 +33,18 @@ class Lease {
     this.#name = name
     this.#fence = native.accept()
     this.#context = new AsyncResource('QuorlockLease', { requireManualDestroy: true })
+  }
+
+  static {
+    markInUse = (lease) => {
+      inUse.add(lease)
+      lease.#native.markInUse()
+    }
+    nativeOf = (within) => {
+      if (within === undefined) return undefined
+      if (within instanceof Lease && #native in within) return within.#native
+      throw invalid('within', within, 'must be a lease')
+    }
   }
 
   get name() {
@@ -79,6 +98,7 @@ class Lease {
   }
 
   async release() {
+    inUse.delete(this)
     this.#onRelease?.()
     return await end(this, this.#native, (number) => this.#native.release(number))
   }
@@ -91,9 +111,10 @@ class Lease {
     return new Lease(await end(this, this.#native, (number) => this.#native.downgrade(number)), this.#name)
   }
 
-  async [Symbol.asyncDispose]() {
-    // What is worth knowing here, a loss, has been told by `signal`, and the block's own error must come out.
-    await this.release().catch(() => {})
+  // `await using` reads this when its block begins.
+  get [Symbol.asyncDispose]() {
+    if (#native in this && this.held) markInUse(this)
+    return dispose
   }
 
   [inspect.custom](_depth, options) {
@@ -102,6 +123,11 @@ class Lease {
   }
 }
 
+async function dispose() {
+  // What is worth knowing here, a loss, has been told by `signal`, and the block's own error must come out.
+  await this.release().catch(() => {})
+}
+
 explainMissing(Lease, { unlock: 'use release()' })
 
-module.exports = { Lease }
+module.exports = { Lease, markInUse, nativeOf }

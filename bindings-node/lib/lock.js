@@ -4,7 +4,7 @@ const { observer, run, take } = require('./calls.js')
 const { orThrow } = require('./error.js')
 const { explainMissing } = require('./habits.js')
 const { holderOf } = require('./holder.js')
-const { Lease } = require('./lease.js')
+const { Lease, nativeOf } = require('./lease.js')
 const { tellOfOwn } = require('./nesting.js')
 const { check, checkOptions, is, types } = require('./options.js')
 const { Frame, enter } = require('./reentrant.js')
@@ -30,15 +30,17 @@ class Lock {
     return new Lease(await this.#take(checkOptions(options, types.lock)), this.name)
   }
 
-  #take({ ttl, wait, renew, maxHold, label, signal }) {
-    tellOfOwn(this.#claim, wait)
-    const begin = (number) => this.#native.acquire(number, signal !== undefined, this.#what, ttl, wait, renew, maxHold, label)
+  #take({ ttl, wait, renew, maxHold, label, signal, within }) {
+    const outer = nativeOf(within)
+    if (outer === undefined) tellOfOwn(this.#claim, wait)
+    const begin = (number) => this.#native.acquire(number, signal !== undefined, this.#what, ttl, wait, renew, maxHold, label, outer)
     return take(this, begin, signal)
   }
 
   async tryAcquire(options) {
-    const { ttl, renew, maxHold, label, signal } = checkOptions(options, types.tryLock)
-    const begin = (number) => this.#native.tryAcquire(number, signal !== undefined, this.#what, ttl, renew, maxHold, label)
+    const { ttl, renew, maxHold, label, signal, within } = checkOptions(options, types.tryLock)
+    const outer = nativeOf(within)
+    const begin = (number) => this.#native.tryAcquire(number, signal !== undefined, this.#what, ttl, renew, maxHold, label, outer)
     const lease = await take(this, begin, signal)
     return lease ? new Lease(lease, this.name) : null
   }
@@ -54,16 +56,16 @@ class Lock {
   }
 
   // Enters the lease of the caller's chain, or else acquires a new one.
-  async #enter({ ttl, wait = this.#claim.wait ?? Infinity, renew, maxHold, label, signal }) {
+  async #enter({ ttl, wait = this.#claim.wait ?? Infinity, renew, maxHold, label, signal, within }) {
     const find = (leases) => orThrow(this.#native.findReentrant(this.#what, leases, ttl, wait, maxHold, label))
     const reenter = (outer) => {
       const inner = this.#native.reenter(this.#what, outer)
       if (inner) observer.reentered?.(outer, inner)
       return inner
     }
-    const { frame, waited } = await enter({ name: this.name, find, reenter, wait, signal })
+    const { frame, waited = 0 } = within !== undefined ? {} : await enter({ name: this.name, find, reenter, wait, signal })
     if (frame) return frame
-    const lease = await this.#take({ ttl, wait: Math.max(wait - waited, 0), renew, maxHold, label, signal })
+    const lease = await this.#take({ ttl, wait: Math.max(wait - waited, 0), renew, maxHold, label, signal, within })
     lease.makeReentrant()
     return new Frame(lease, this.#claim.part < this.#claim.whole)
   }

@@ -12,8 +12,8 @@ const { hears, warn } = require('./process.js')
 // unless told otherwise.
 /** @typedef {{ client: object, kind: string, names: string[], part: number, whole: number, wait?: number }} Claim */
 /**
- * A running body. `marker` is a function in its stack trace. The lease is weak, so that a body that can never end is collected.
- * @typedef {{ marker: Function, lease: WeakRef<{ held: boolean }>, claim: Claim, ended: boolean }} Body
+ * A running body. `marker` is a function in its stack trace.
+ * @typedef {{ marker: Function, lease: { held: boolean }, claim: Claim, ended: boolean }} Body
  */
 
 /** The running bodies of each client, by lock name. @type {WeakMap<object, Map<string, Set<Body>>>} */
@@ -50,7 +50,7 @@ function newMarker() {
 /** @template T @param {{ held: boolean }} lease @param {Claim} claim @param {() => T} start */
 async function inside(lease, claim, start) {
   const marker = newMarker()
-  const body = { marker, lease: new WeakRef(lease), claim, ended: false }
+  const body = { marker, lease, claim, ended: false }
   const unregister = register(body)
   try {
     if (!hears('warn')) return await marker(start)
@@ -83,8 +83,8 @@ function tellOfOwn({ client, kind, names, part, whole, wait: usual }, wait = usu
     bodies.length > 0 && bodies.reduce((sum, { claim }) => sum + claim.part, part) > whole
   for (const name of names) {
     const holders = [...(byName.get(name) ?? [])].filter(({ claim }) => claim.kind === kind)
-    if (leaveNoRoom(holders) && leaveNoRoom(aroundCaller(holders).filter(({ lease }) => lease.deref()?.held))) {
-      warn('possible deadlock: the lock is held by the very code that waits for it; to nest withLock calls, pass `reentrant: true` to both', { name })
+    if (leaveNoRoom(holders) && leaveNoRoom(aroundCaller(holders).filter(({ lease }) => lease.held))) {
+      warn('possible deadlock: the lock is held by the very code that waits for it; to nest calls, pass the outer lease as `within`', { name })
     }
   }
 }

@@ -15,6 +15,7 @@ const is = {
   provider: (value) => typeof value === 'function' || 'must be a function; pass a fixed password as password',
   array: (value) => Array.isArray(value) || 'must be an array',
   signal: (value) => typeof value?.addEventListener === 'function' || 'must be an AbortSignal',
+  lease: (value) => typeof value?.ensureHeld === 'function' || 'must be a lease',
   function: (value) => typeof value === 'function' || 'must be a function',
   body: (value) => (isGeneratorFunction(value) ? 'is a generator, which would not run' : is.function(value)),
   bytes: (value) => isUint8Array(value) || is.string(value) === true || 'must be a well-formed string or a Uint8Array',
@@ -32,10 +33,11 @@ const is = {
     'must be a 64-bit bigint or a safe integer',
 }
 
-const tryLock = { ttl: is.number, renew: is.boolean, maxHold: is.number, label: is.string, signal: is.signal }
+const tryLock = { ttl: is.number, renew: is.boolean, maxHold: is.number, label: is.string, signal: is.signal, within: is.lease }
 const lock = { ...tryLock, wait: is.number }
 const withLock = { ...lock, reentrant: is.boolean }
 const wait = { signal: is.signal }
+const begin = { ...wait, within: is.lease }
 const election = { ttl: is.number, wait: is.number, renew: is.boolean, label: is.string, lockDelay: is.number }
 const semaphore = { n: is.whole }
 const runOnce = {
@@ -50,7 +52,7 @@ const runOnce = {
   retryAfter: is.number,
   atLeastFor: is.number,
 }
-const runOnceNow = { ...runOnce, ...wait }
+const runOnceNow = { ...runOnce, ...begin }
 const client = {
   ttl: is.number,
   wait: is.number,
@@ -123,7 +125,7 @@ function checkClientOptions(options) {
 
 const types = {
   lock, tryLock, wait, semaphore, election, runOnce, runOnceNow, client, close, write, increment, decrement, transaction, replace, rate,
-  take, withLock,
+  take, withLock, begin,
 }
 
 module.exports = { is, types, check, checkClientOptions, checkOptions, checkStrings, hasRun }

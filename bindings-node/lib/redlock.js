@@ -6,7 +6,7 @@ const native = require('./native.js')
 const { port, run } = require('./calls.js')
 const { invalid, invalidSecret, orThrow } = require('./error.js')
 const { isIoredis, readIoredis } = require('./ioredis.js')
-const { Lease } = require('./lease.js')
+const { Lease, markInUse } = require('./lease.js')
 const { check, is } = require('./options.js')
 const { common, optionsOf, urlOf } = require('./redis_settings.js')
 const { probe, reasonToProbe } = require('./redlock_probe.js')
@@ -221,6 +221,7 @@ class Redlock extends EventEmitter {
       throw new Error('A lock `duration` must be at least 100ms greater than the `automaticExtensionThreshold` setting.')
     }
     const lease = new Lease(await this.#call(resources, settings, 'lease', duration), String(resources[0]))
+    markInUse(lease)
     /** @type {RedlockAbortSignal} */
     const signal = Object.assign(lease.signal, { fence: lease.fence })
     const explain = () => (signal.error = this.#translated(signal.reason, resources))

@@ -4,7 +4,7 @@ const native = require('./native.js')
 const { under } = require('./body.js')
 const { run, take } = require('./calls.js')
 const { decode, encode } = require('./codec.js')
-const { Lease } = require('./lease.js')
+const { Lease, nativeOf } = require('./lease.js')
 const { tellOfOwn } = require('./nesting.js')
 const { check, checkOptions, hasRun, is, types } = require('./options.js')
 const { warn } = require('./process.js')
@@ -33,11 +33,12 @@ class RunOnce {
 
   async attempt(body, options) {
     check('body', body, is.body)
-    const { signal } = checkOptions(options, types.wait)
+    const { signal, within } = checkOptions(options, types.begin)
+    const outer = nativeOf(within)
     tellOfOwn(this.#claim)
     let begun
     try {
-      begun = await take(this, (number) => this.#native.begin(number, signal !== undefined), signal)
+      begun = await take(this, (number) => this.#native.begin(number, signal !== undefined, outer), signal)
     } catch (error) {
       if (this.#skips && error.code === 'QUORLOCK_BUSY') return { how: 'skipped', value: null }
       throw error

@@ -48,7 +48,7 @@ class Telemetry {
     try {
       const answer = await begin()
       outcome = answer instanceof native.Lease ? 'acquired' : answer ? 'done' : 'busy'
-      if (outcome === 'acquired' && answer.held) this.#holds.set(answer, this.#holding(name, answer.accept()))
+      if (outcome === 'acquired' && answer.held && !answer.nested) this.#holds.set(answer, this.#holding(name, answer.accept()))
       return answer
     } catch (/** @type {any} */ error) {
       if (['busy', 'unavailable', 'refused'].includes(error.kind)) outcome = error.kind

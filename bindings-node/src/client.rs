@@ -7,7 +7,7 @@ use crate::environment;
 use crate::environment::blocks;
 use crate::error::{Failure, or_failure};
 use crate::inspect::LockInfo;
-use crate::lease::Lease;
+use crate::lease::{Lease, nest};
 use crate::option_names::camel_case_options;
 use crate::options::{self, ClientOptions, millis};
 use crate::plain::PlainLock;
@@ -92,9 +92,10 @@ impl Client {
         renew: Option<bool>,
         max_hold: Option<f64>,
         label: Option<String>,
+        within: Option<ClassInstance<Lease>>,
     ) -> Option<Attempt> {
         let lock = options::lock(ttl, wait, renew, max_hold, label).and_then(|options| self.lock(target, options));
-        let port = self.port.clone();
+        let (lock, port) = (lock.map(|lock| nest(lock, within, quorlock::Lock::within)), self.port.clone());
         let acquire = async move { lock?.acquire().await };
         let attempt = self.port.run(call, acquire, move |lease| Lease::new(lease, port));
         abortable.then_some(attempt)
@@ -111,9 +112,10 @@ impl Client {
         renew: Option<bool>,
         max_hold: Option<f64>,
         label: Option<String>,
+        within: Option<ClassInstance<Lease>>,
     ) -> Option<Attempt> {
         let lock = options::lock(ttl, None, renew, max_hold, label).and_then(|options| self.lock(target, options));
-        let port = self.port.clone();
+        let (lock, port) = (lock.map(|lock| nest(lock, within, quorlock::Lock::within)), self.port.clone());
         let attempt = async move { lock?.try_acquire().await };
         let attempt = self.port.run(call, attempt, move |lease| lease.map(|lease| Lease::new(lease, port)));
         abortable.then_some(attempt)

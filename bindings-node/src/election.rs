@@ -2,9 +2,10 @@
 
 use crate::environment::blocks;
 use crate::inspect::LockInfo;
-use crate::lease::Lease;
+use crate::lease::{Lease, nest};
 use crate::options::{self, millis};
 use crate::port::{Attempt, Port};
+use napi::bindgen_prelude::ClassInstance;
 use napi_derive::napi;
 use quorlock::{Error, Result};
 
@@ -40,14 +41,18 @@ impl Election {
     pub fn new(election: quorlock::Election, port: Port) -> Election {
         Election { election, port }
     }
+
+    fn for_caller(&self, within: Option<ClassInstance<Lease>>) -> quorlock::Election {
+        nest(self.election.clone().inside(blocks()), within, quorlock::Election::within)
+    }
 }
 
 #[napi]
 impl Election {
     /// Starts a campaign. If it is `abortable`, the returned handle can cancel it.
     #[napi(catch_unwind)]
-    pub fn campaign(&self, call: f64, abortable: bool) -> Option<Attempt> {
-        let (election, port) = (self.election.clone().inside(blocks()), self.port.clone());
+    pub fn campaign(&self, call: f64, abortable: bool, within: Option<ClassInstance<Lease>>) -> Option<Attempt> {
+        let (election, port) = (self.for_caller(within), self.port.clone());
         let campaign = async move { election.campaign().await };
         let attempt = self.port.run(call, campaign, move |lease| Lease::new(lease, port));
         abortable.then_some(attempt)
@@ -55,8 +60,8 @@ impl Election {
 
     /// Starts a campaign that retries through outages.
     #[napi(catch_unwind)]
-    pub fn next_term(&self, call: f64, abortable: bool) -> Option<Attempt> {
-        let (election, port) = (self.election.clone().inside(blocks()), self.port.clone());
+    pub fn next_term(&self, call: f64, abortable: bool, within: Option<ClassInstance<Lease>>) -> Option<Attempt> {
+        let (election, port) = (self.for_caller(within), self.port.clone());
         let campaign = async move { election.next_term().await };
         let attempt = self.port.run(call, campaign, move |lease| Lease::new(lease, port));
         abortable.then_some(attempt)

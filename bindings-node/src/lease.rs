@@ -3,7 +3,7 @@
 use crate::environment;
 use crate::error::Failure;
 use crate::port::{Call, Port};
-use napi::bindgen_prelude::Null;
+use napi::bindgen_prelude::{ClassInstance, Null};
 use napi_derive::napi;
 use quorlock::{Error, ErrorKind, Unit, bridge, duration};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,9 +33,10 @@ impl Drop for Held {
     /// protects, so the lease is left to its TTL. If the environment has ended, as when a worker thread is terminated, so has the work, and
     /// the lease is released. If the process is exiting, the core decides.
     fn drop(&mut self) {
-        let received = *self.accepted.get_mut() && self.lease.held();
-        let forgotten = received && !environment::has_ended();
-        if forgotten {
+        // A lost lease counts too, because a closed client may have left its lock on the servers.
+        let received = *self.accepted.get_mut() && !self.lease.released();
+        let forgotten = received && self.lease.held() && !environment::has_ended();
+        if received && !environment::has_ended() {
             self.lease.abandon();
         } else if received && environment::exiting() {
             bridge::keep_until_exit(&self.lease);
@@ -80,6 +81,17 @@ impl Lease {
     #[napi(catch_unwind)]
     pub fn make_reentrant(&self) {
         bridge::make_reentrant(&self.held.lease);
+    }
+
+    /// See `quorlock::bridge::mark_in_use`.
+    #[napi(catch_unwind)]
+    pub fn mark_in_use(&self) {
+        bridge::mark_in_use(&self.held.lease);
+    }
+
+    #[napi(getter, catch_unwind)]
+    pub fn nested(&self) -> bool {
+        bridge::is_nested(&self.held.lease)
     }
 
     #[napi(getter, catch_unwind)]
@@ -164,6 +176,14 @@ impl Lease {
             }
         };
         bridge::notify_on_lost(&self.held.lease, Box::new(notify));
+    }
+}
+
+/// Applies the caller's `within` option to a lock, an election or a job.
+pub fn nest<T>(target: T, outer: Option<ClassInstance<Lease>>, within: fn(T, &quorlock::Lease) -> T) -> T {
+    match outer {
+        Some(outer) => within(target, &outer.held.lease),
+        None => target,
     }
 }
 

@@ -1,7 +1,7 @@
 //! Run-once jobs. The job's body runs in JavaScript.
 
 use crate::environment::blocks;
-use crate::lease::Lease;
+use crate::lease::{Lease, nest};
 use crate::options::{self, count, millis};
 use crate::port::{Attempt, Port};
 use napi::bindgen_prelude::{Buffer, ClassInstance, Either, Null};
@@ -78,8 +78,9 @@ impl RunOnce {
 impl RunOnce {
     /// Starts the job. Resolves to its lease, or to its stored result. If it is `abortable`, the returned handle can cancel it.
     #[napi(catch_unwind)]
-    pub fn begin(&self, call: f64, abortable: bool) -> Option<Attempt> {
-        let (job, port) = (self.job.clone().inside(blocks()), self.port.clone());
+    pub fn begin(&self, call: f64, abortable: bool, within: Option<ClassInstance<Lease>>) -> Option<Attempt> {
+        let job = nest(self.job.clone().inside(blocks()), within, quorlock::RunOnce::within);
+        let port = self.port.clone();
         let attempt = self.port.run(call, async move { job.begin_given().await }, move |begun| match begun {
             Begun::Ours(lease) => Either::A(Lease::new(lease, port)),
             Begun::Done(given) => Either::B(Done::from(given)),

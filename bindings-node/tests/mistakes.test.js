@@ -23,7 +23,7 @@ test('without a subscriber, a warning goes to process.emitWarning, and is not re
     await child.end()
     return child.lines.filter((line) => line === 'event' || line.includes('name="job"'))
   }
-  assert.match((await run(false)).join('\n'), /^QuorlockWarning possible deadlock: .*`reentrant: true`.* name="job"$/)
+  assert.match((await run(false)).join('\n'), /^QuorlockWarning possible deadlock: .*`within`.* name="job"$/)
   assert.deepEqual(await run(true), ['event', 'event'])
 })
 
