@@ -964,8 +964,8 @@ void quorlock_client_free(struct quorlock_client *client);
 
 /**
  * Acquires the lock `name`, waiting up to wait_ms in FIFO order. NULL `options` select the client's defaults. Signals do not
- * interrupt the wait, and a failed call leaves nothing locked. The lock is not reentrant; see
- * quorlock_client_acquire_reentrant.
+ * interrupt the wait, and a failed call leaves nothing locked. To acquire a lock that you already hold, see
+ * quorlock_client_acquire_within.
  *
  * Returns QUORLOCK_OK with a `lease` that you must release and free, QUORLOCK_BUSY if the wait expired, or QUORLOCK_CANCELLED
  * after quorlock_client_interrupt. Other errors are QUORLOCK_INVALID, QUORLOCK_UNAVAILABLE, QUORLOCK_REFUSED or
@@ -1036,8 +1036,10 @@ quorlock_status quorlock_client_servers(const struct quorlock_client *client,
                                         void *user);
 
 /**
- * Shuts the client down gracefully. Waiting and new acquires return QUORLOCK_CLOSED. Holders have up to `drain_ms` to release
- * their leases; those still held are then reported as lost, and released. Handles stay valid until they are freed.
+ * Shuts the client down gracefully. Waiting and new acquires return QUORLOCK_CLOSED, except blocking ones on a thread that holds
+ * a lease, and those within a lease. Holders have up to `drain_ms` to release their leases. Those still held are then reported
+ * as lost, and are no longer renewed. A lock that another running thread acquired stays taken until its lease is released or
+ * freed, or its TTL expires. The other locks are released. Handles stay valid until they are freed.
  */
 quorlock_status quorlock_client_close(const struct quorlock_client *client,
                                       uint32_t drain_ms);
@@ -1267,6 +1269,30 @@ quorlock_status quorlock_client_acquire_write(const struct quorlock_client *clie
  */
 quorlock_status quorlock_lease_downgrade(const struct quorlock_lease *lease,
                                          struct quorlock_lease **reader);
+
+/**
+ * Acquires a lock for the work that holds `outer`, on any thread. If `outer` holds `name`, this returns another lease
+ * immediately, with the same fencing token and no network call, and the options have no effect. Release and free both leases;
+ * the last one releases the lock. Callers that pass the same `outer` do not exclude each other.
+ *
+ * For any other name, it behaves like quorlock_client_acquire, and is admitted while quorlock_client_close drains.
+ *
+ * Returns QUORLOCK_LOST if `outer` is lost, and QUORLOCK_INVALID if it was released or belongs to another client.
+ */
+quorlock_status quorlock_client_acquire_within(const struct quorlock_client *client,
+                                               const struct quorlock_lease *outer,
+                                               const char *name,
+                                               const struct quorlock_lock_options *options,
+                                               struct quorlock_lease **lease);
+
+/**
+ * Creates a handle to the same client, through which every acquire is nested in `outer` as by quorlock_client_acquire_within.
+ * Use it for multi-locks, read-write locks, permits, elections, jobs and the _start functions. Free it with
+ * quorlock_client_free; it may outlive `outer`.
+ */
+quorlock_status quorlock_client_within(const struct quorlock_client *client,
+                                       const struct quorlock_lease *outer,
+                                       struct quorlock_client **nested);
 
 /**
  * Acquires a reentrant lock. It behaves like quorlock_client_acquire, unless this thread already holds the lock through one of

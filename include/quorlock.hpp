@@ -200,10 +200,14 @@ public:
         return call(detail::made<quorlock_call>(quorlock_client_acquire_start, get(), detail::whole("name", name), options.get()));
     }
 
+    // Returns a handle whose acquires are nested in `outer`, as in client.within(outer).acquire(name).
+    client within(const lease &outer) const { return client(detail::made<quorlock_client>(quorlock_client_within, get(), outer.get())); }
+
     void interrupt() const noexcept { quorlock_client_interrupt(get()); }
     void close(duration drain = {}) const { check(quorlock_client_close(get(), detail::ms("drain", drain))); }
 
 private:
+    explicit client(quorlock_client *owned) noexcept : handle_(owned) {}
     template <class Function, class... Arguments> lease take(Function function, Arguments... arguments) const {
         return lease(detail::made<quorlock_lease>(function, get(), arguments...));
     }

@@ -48,8 +48,8 @@ pub extern "C" fn quorlock_client_free(client: Option<Box<quorlock_client>>) {
 }
 
 /// Acquires the lock `name`, waiting up to wait_ms in FIFO order. NULL `options` select the client's defaults. Signals do not
-/// interrupt the wait, and a failed call leaves nothing locked. The lock is not reentrant; see
-/// quorlock_client_acquire_reentrant.
+/// interrupt the wait, and a failed call leaves nothing locked. To acquire a lock that you already hold, see
+/// quorlock_client_acquire_within.
 ///
 /// Returns QUORLOCK_OK with a `lease` that you must release and free, QUORLOCK_BUSY if the wait expired, or QUORLOCK_CANCELLED
 /// after quorlock_client_interrupt. Other errors are QUORLOCK_INVALID, QUORLOCK_UNAVAILABLE, QUORLOCK_REFUSED or
@@ -264,8 +264,10 @@ pub extern "C" fn quorlock_client_servers(
     })
 }
 
-/// Shuts the client down gracefully. Waiting and new acquires return QUORLOCK_CLOSED. Holders have up to `drain_ms` to release
-/// their leases; those still held are then reported as lost, and released. Handles stay valid until they are freed.
+/// Shuts the client down gracefully. Waiting and new acquires return QUORLOCK_CLOSED, except blocking ones on a thread that holds
+/// a lease, and those within a lease. Holders have up to `drain_ms` to release their leases. Those still held are then reported
+/// as lost, and are no longer renewed. A lock that another running thread acquired stays taken until its lease is released or
+/// freed, or its TTL expires. The other locks are released. Handles stay valid until they are freed.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_client_close(client: Option<&quorlock_client>, drain_ms: u32) -> quorlock_status {
     status(client, || {

@@ -43,3 +43,4 @@ mod stats;
 mod transaction;
 mod value;
 mod version;
+mod within;

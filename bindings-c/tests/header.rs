@@ -5,7 +5,7 @@
 use std::path::Path;
 
 /// The sources with something for the header, in the order in which a reader wants it.
-const SOURCES: [&str; 26] = [
+const SOURCES: [&str; 27] = [
     "error.rs",
     "options.rs",
     "credentials.rs",
@@ -16,6 +16,7 @@ const SOURCES: [&str; 26] = [
     "inspect.rs",
     "semaphore.rs",
     "rw_lock.rs",
+    "within.rs",
     "reentrant.rs",
     "election.rs",
     "run_once.rs",

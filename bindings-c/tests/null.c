@@ -231,6 +231,14 @@ static void null_for_leases_of_other_kinds(quorlock_client *client) {
     INVALID_FOR("client", quorlock_client_acquire_read(NULL, "b", &options, &none));
     INVALID_FOR("name", quorlock_client_acquire_read(client, NULL, &options, &none));
     INVALID_FOR("lease", quorlock_client_acquire_read(client, "b", &options, NULL));
+    quorlock_client *nested;
+    INVALID_FOR("client", quorlock_client_acquire_within(NULL, NULL, "b", &options, &none));
+    INVALID_FOR("outer", quorlock_client_acquire_within(client, NULL, "b", &options, &none));
+    INVALID_FOR("name", quorlock_client_acquire_within(client, NULL, NULL, &options, &none));
+    INVALID_FOR("lease", quorlock_client_acquire_within(client, NULL, "b", &options, NULL));
+    INVALID_FOR("client", quorlock_client_within(NULL, NULL, &nested));
+    INVALID_FOR("outer", quorlock_client_within(client, NULL, &nested));
+    INVALID_FOR("nested", quorlock_client_within(client, NULL, NULL));
     INVALID_FOR("client", quorlock_client_acquire_reentrant(NULL, "b", &options, &none));
     INVALID_FOR("name", quorlock_client_acquire_reentrant(client, NULL, &options, &none));
     INVALID_FOR("lease", quorlock_client_acquire_reentrant(client, "b", &options, NULL));
@@ -545,6 +553,9 @@ static void panic_in_each_body_of_uses(quorlock_client *client) {
     PANICS(quorlock_client_acquire_permits(client, "b", 1, 1, NULL, &none) == QUORLOCK_INTERNAL);
     PANICS(quorlock_client_available(client, "b", 1, &available) == QUORLOCK_INTERNAL);
     PANICS(quorlock_client_holders(client, "b", ignore_lock, NULL) == QUORLOCK_INTERNAL);
+    quorlock_client *nested;
+    PANICS(quorlock_client_acquire_within(client, NULL, "b", NULL, &none) == QUORLOCK_INTERNAL);
+    PANICS(quorlock_client_within(client, NULL, &nested) == QUORLOCK_INTERNAL);
     PANICS(quorlock_client_acquire_reentrant(client, "b", NULL, &none) == QUORLOCK_INTERNAL);
     PANICS(quorlock_client_acquire_read_reentrant(client, "b", NULL, &none) == QUORLOCK_INTERNAL);
     PANICS(quorlock_client_acquire_write_reentrant(client, "b", NULL, &none) == QUORLOCK_INTERNAL);

@@ -30,6 +30,10 @@ int main(int, char **argv) {
     auto lease = client.acquire("job", lock_options().ttl(1.5min).label("report"));
     assert(lease.name() == "job" && lease.remaining() > 1min && !client.try_acquire("job"));
     assert(throws<quorlock::busy>("another client holds it", [&] { return client.acquire("job", lock_options().wait(0s)); }));
+    assert(client.within(lease).acquire("job").fence() == lease.fence() && lease.held());
+    quorlock_lease *inner = nullptr;
+    quorlock::check(quorlock_client_acquire_within(client.get(), lease.get(), "job", nullptr, &inner));
+    assert(quorlock::lease(inner).fence() == lease.fence());
     lease.extend(20s);
     assert(lease.remaining() <= 20s);
 
