@@ -326,6 +326,15 @@ static int step(const words *w, result *r) {
     int status = QUORLOCK_OK;
     strcpy(r->value, "ok");
     verb *run = verb_named(w->at[1]);
+    const char *within = option(w, 3, "within");
+    if (within) {
+        actor *owner = actor_of(within), nested = *a;
+        GIVES(OK, quorlock_client_within(a->client, owner->slot[within[1] ? atoi(within + 2) : 1], &nested.client));
+        status = run(&nested, w, r);
+        *slot_of(a, w) = *slot_of(&nested, w);
+        quorlock_client_free(nested.client);
+        return status;
+    }
     if (run) return run(a, w, r);
 #define IS(name) (strcmp(w->at[1], name) == 0)
     if (IS("release")) {

@@ -28,6 +28,7 @@ const options = {
   max_hold: ['maxHold', Number],
   renew: ['renew', (value) => value === 'on'],
   reentrant: ['reentrant', (value) => value === 'on'],
+  within: ['within', String],
   drift: ['drift', Number],
   prefix: ['prefix', String],
   label: ['label', String],
@@ -179,6 +180,11 @@ class Scenario {
     return 'held'
   }
 
+  lockOptions(list) {
+    const options = given(list)
+    return options.within ? { ...options, within: this.leases[options.within] } : options
+  }
+
   #chains = {}
 
   // Calls `withLock` from inside the actor's last reentrant body. The body never ends; the scenario releases its lease.
@@ -204,7 +210,7 @@ class Scenario {
       case 'acquire':
       case 'try': {
         const shared = rest.filter((word) => /^(permits|n|rw)=/.test(word))
-        const options = given(rest.slice(1).filter((word) => !shared.includes(word)))
+        const options = this.lockOptions(rest.slice(1).filter((word) => !shared.includes(word)))
         const way = verb === 'try' ? 'tryAcquire' : 'acquire'
         if (options.reentrant && shared.length === 0) return await this.enter(actor, (body) => client.withLock(rest[0], options, body))
         if (shared.length === 0) return await client[way](rest[0], options)
@@ -216,9 +222,9 @@ class Scenario {
       }
       case 'acquire-all':
         if (rest.includes('reentrant=on')) return await this.enter(actor, (body) => client.withLockAll(rest[0].split(','), given(rest.slice(1)), body))
-        return await client.acquireAll(rest[0].split(','), given(rest.slice(1)))
+        return await client.acquireAll(rest[0].split(','), this.lockOptions(rest.slice(1)))
       case 'try-all':
-        return await client.tryAcquireAll(rest[0].split(','), given(rest.slice(1)))
+        return await client.tryAcquireAll(rest[0].split(','), this.lockOptions(rest.slice(1)))
       case 'release':
         return `${await lease.release()}`
       case 'extend':

@@ -255,7 +255,10 @@ class Scenario:
 
     def call(self, client: Any, slot: str, verb: str, rest: list[str]) -> Any:
         if verb in ("acquire", "try", "acquire-all", "try-all"):
-            taken = lock_of(client, verb, rest[0], **options(rest[1:]))
+            chosen = options(rest[1:])
+            if "within" in chosen:
+                chosen["within"] = self.slots[chosen["within"]]
+            taken = lock_of(client, verb, rest[0], **chosen)
             if "reentrant=on" in rest and isinstance(taken, quorlock.AsyncLock):
                 return self.finish(self.owner.acquire(taken))
             return self.finish(taken.try_acquire() if verb.startswith("try") else taken.acquire())

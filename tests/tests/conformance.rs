@@ -66,6 +66,7 @@ scenarios! {
     break_what_several_hold
     causes_are_told
     claim_window_invalid
+    close_admits_holders
     close_drains
     close_ends_leases
     close_ends_waits
@@ -169,6 +170,8 @@ scenarios! {
     wait_that_ends_leaves_nothing
     wait_without_messages
     wait_zero_is_busy
+    within
+    within_shared
     wrong_type_is_refused
 }
 
@@ -430,7 +433,8 @@ impl Scenario {
             let client = Client::new(self.urls.clone()).map_err(|error| error.to_string())?;
             self.clients.insert(actor.clone(), client);
         }
-        let client = self.clients[&actor].clone();
+        let client = &self.clients[&actor];
+        let client = option(args, "within").map_or_else(|| client.clone(), |outer| client.within(&self.slots[outer]));
         let lease = self.slots.get(slot).cloned();
         let (verb, args) = (verb.clone(), args.to_vec());
         let kept = self.kept.entry(actor.clone()).or_default().clone();
