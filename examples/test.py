@@ -804,12 +804,12 @@ def documents(_: str) -> None:
     node = (ROOT / "bindings-node/index.d.ts").read_text()
     rows = re.findall(r"^\| `(\w+)` \|.*\|$", (ROOT / "docs/options.md").read_text(), re.MULTILINE)
     fields = re.findall(r"^    pub (\w+): Option", core.split("pub enum Unit")[0], re.MULTILINE)
-    # Each binding implements `reentrant` for its own kind of owner, so it is not among the core's options.
-    options = set(fields) - {"language"} | {"reentrant"}
+    # `reentrant` and `within` say who the caller is, so they are not among the core's options.
+    options = set(fields) - {"language"} | {"reentrant", "within"}
     assert set(rows) == options, set(rows) ^ options
     for name in rows:
         assert re.search(rf"  {re.sub(r'_(.)', lambda m: m[1].upper(), name)}\?:", node), f"{name} in index.d.ts"
-        in_c = {"reentrant": r" quorlock_client_acquire_reentrant\(", "tls_verify": " tls_skip_verify;"}
+        in_c = {"within": r" quorlock_client_within\(", "reentrant": r" quorlock_client_acquire_reentrant\(", "tls_verify": " tls_skip_verify;"}
         assert re.search(in_c.get(name, rf" \*?{name}(_ms)?;"), header), f"{name} in quorlock.h"
 
     errors = (ROOT / "docs/errors.md").read_text()
