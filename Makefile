@@ -439,7 +439,7 @@ test-outside-fast: $(OUTSIDE_NEEDS)
 	$(PYTEST) tests/outside -k 'not ($(OUTSIDE_SLOW))'
 	$(PYTHON) tests/store_mutants.py --check
 
-test-outside-slow: $(OUTSIDE_NEEDS) setup-curator $(TARGET)/outside/.$(PROFILE)
+test-outside-slow: $(OUTSIDE_NEEDS) $(BUILT)/libquorlock.so setup-curator $(TARGET)/outside/.$(PROFILE)
 	@$(MAKE) cli PROFILE=ci
 	$(PYTEST) tests/outside -k '$(OUTSIDE_SLOW)'
 	$(TARGET)/test-python/bin/python -B bench/on_stores.py $(if $(BEFORE),--before $(BEFORE)/env/ours-py/bin/python) 2
