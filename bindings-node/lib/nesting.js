@@ -38,12 +38,12 @@ function register(body) {
   }
 }
 
-/** Returns a function that belongs to one body and captures nothing. */
+// The name of every marker. It is a string, so that no minifier changes it.
+const MARKER = 'quorlock: under a lease'
+
+/** Returns a function that belongs to one body and captures nothing. @returns {<T>(start: () => T) => Promise<T>} */
 function newMarker() {
-  /** @template T @param {() => T} start */
-  return async function body(start) {
-    return await start()
-  }
+  return { [MARKER]: async (/** @type {() => any} */ start) => await start() }[MARKER]
 }
 
 // Runs `start` so that its own waits are known.
@@ -70,7 +70,7 @@ function aroundCaller(bodies) {
   rename((i) => `quorlock: body ${i}`)
   const names = new Set(callers())
   const found = bodies.filter(({ marker }) => names.has(marker.name))
-  rename(() => 'body')
+  rename(() => MARKER)
   return found
 }
 
@@ -105,14 +105,9 @@ function callers() {
   }
 }
 
-// Runs `body` under a lease. Its name, which no minifier changes, is seen in the stack of what it awaits.
-const name = 'quorlock: under a lease'
-/** @type {{ [name]: <L, T>(lease: L, body: (lease: L) => T) => Promise<T> }} */
-const { [name]: under } = { async [name](lease, body) { return await body(lease) } }
-
 // Whether a lease is held around the caller, by its stack: slow, and costs nothing until it is asked.
 function isUnder() {
-  return callers().includes(name)
+  return callers().includes(MARKER)
 }
 
-module.exports = { inside, isUnder, tellOfOwn, under }
+module.exports = { inside, isUnder, tellOfOwn }
