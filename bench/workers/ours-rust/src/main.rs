@@ -43,7 +43,9 @@ fn main() {
     };
     let ours = Ours(Client::with_options(driver::urls(&cfg), options).expect("the harness gives good options"));
     let rt = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    rt.block_on(async { quorlock::attach_runtime() });
+    if cfg["unattached"] != true {
+        rt.block_on(async { quorlock::attach_runtime() });
+    }
     let client = ours.0.clone();
     let info = format!("quorlock {}, redis-rs 1.8.1, tokio 1.54.1", quorlock::VERSION);
     driver::main(rt, ours, &info, |rt, command| {
