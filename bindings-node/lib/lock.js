@@ -32,7 +32,7 @@ class Lock {
 
   #take({ ttl, wait, renew, maxHold, label, signal, within }) {
     const outer = nativeOf(within)
-    if (outer === undefined) tellOfOwn(this.#claim, wait)
+    if (!within?.names.includes(this.name)) tellOfOwn(this.#claim, wait)
     const begin = (number) => this.#native.acquire(number, signal !== undefined, this.#what, ttl, wait, renew, maxHold, label, outer)
     return take(this, begin, signal)
   }

@@ -217,8 +217,19 @@ impl Client {
     }
 
     /// See `quorlock::bridge::begin_drain`.
-    fn begin_drain(&self, drain: Bound<'_, PyAny>, is_interrupted: bool) -> PyResult<bool> {
-        Ok(quorlock::bridge::begin_drain(&self.0, convert::duration("drain", &drain)?, is_interrupted))
+    fn begin_drain(&self, drain: Bound<'_, PyAny>, own: Vec<Bound<'_, Lease>>, is_interrupted: bool) -> PyResult<bool> {
+        let own: Vec<_> = own.iter().map(|lease| lease.get().core()).collect();
+        let own: Vec<_> = own.iter().map(AsRef::as_ref).collect();
+        Ok(quorlock::bridge::begin_drain(&self.0, convert::duration("drain", &drain)?, &own, is_interrupted))
+    }
+
+    fn wait_for_other_holders(&self) -> Call {
+        let client = self.0.clone();
+        let wait = async move {
+            quorlock::bridge::wait_for_other_holders(&client).await;
+            Ok(())
+        };
+        Call::new(wait, |py, ()| Ok(py.None()))
     }
 
     #[getter]

@@ -3,6 +3,7 @@
 
 import asyncio
 import contextlib
+import contextvars
 import gc
 import signal
 import threading
@@ -119,14 +120,18 @@ client = quorlock.Client(url)
 
 class Service:
     def stop(self, number, frame):
+        if how == "bare, without arguments":
+            del number, frame
+        else:
+            signal.signal(signal.SIGTERM, signal.SIG_DFL)
         client.close(drain=float(drain))
         print("draining", flush=True)
 
-signal.signal(signal.SIGTERM, Service().stop if how == "bare" else lambda *arguments: Service().stop(None, None))
+signal.signal(signal.SIGTERM, Service().stop if how.startswith("bare") else lambda *arguments: Service().stop(None, None))
 with contextlib.suppress(quorlock.ClosedError):
     while True:
         lease = client.acquire("report")
-        with contextlib.nullcontext() if how == "bare" else lease:
+        with contextlib.nullcontext() if how.startswith("bare") else lease:
             print("working", flush=True)
             if sys.stdin.readline() == "until lost\\n":
                 print(lease.wait_lost(), flush=True)
@@ -138,7 +143,7 @@ with contextlib.suppress(quorlock.ClosedError):
 """
 
 
-@pytest.mark.parametrize("how", ["block", "bare"])
+@pytest.mark.parametrize("how", ["block", "bare", "bare, without arguments"])
 def test_a_signal_handler_that_drains_does_not_freeze_the_main_threads_job(url, keys, how):
     worker = python(WORKER, url, "600", how)
     assert line(worker) == "working"
@@ -160,6 +165,89 @@ def test_a_main_thread_that_outlasts_the_drain_keeps_its_lock_until_it_ends(url,
         other.acquire("report", wait=0.5)
     finish(worker, "end\n")
     assert keys() == []
+
+
+TWO_JOBS = """
+import signal, sys, threading, quorlock
+url, ending = sys.argv[1:]
+client, started = quorlock.Client(url), threading.Event()
+
+def job():
+    with client.lock("job") as lease:
+        started.set()
+        sys.stdin.readline()
+        lease.confirm()
+        print("finished", flush=True)
+
+def stop(*_):
+    client.close(drain=600)
+    print("draining", flush=True)
+    if ending == "exit":
+        sys.exit()
+
+signal.signal(signal.SIGTERM, stop)
+singleton = client.acquire("singleton")
+threading.Thread(target=job, daemon=True).start()
+started.wait()
+signal.raise_signal(signal.SIGTERM)
+client.close()
+"""
+
+
+@pytest.mark.parametrize("ending", ["exit", "close"])
+def test_an_exit_or_a_second_close_waits_for_a_drain_in_the_background(url, keys, other, ending):
+    worker = python(TWO_JOBS, url, ending)
+    assert line(worker) == "draining"
+    with pytest.raises(quorlock.LockBusyError):
+        other.acquire("job", wait=0.5)
+    assert finish(worker, "go on\n")[0] == "finished\n" and worker.returncode == 0
+    assert keys() == []
+
+
+def test_a_drain_does_not_wait_for_a_helpers_block_that_is_nested_in_another_threads_lease(url):
+    client = Client(url)
+    with ThreadPoolExecutor(1) as pool, contextlib.ExitStack() as stack:
+        outer = pool.submit(client.acquire, "order").result()
+        inner = stack.enter_context(client.lock("order", within=outer))
+        client.close(drain=600)
+        inner.confirm()
+        outer.release()
+
+
+@pytest.mark.parametrize("same_client", [False, True])
+def test_a_drain_inside_a_block_waits_for_other_tasks(url, same_client):
+    async def main():
+        client, started, finished = AsyncClient(url), asyncio.Event(), []
+
+        async def job():
+            async with client.lock("job") as lease:
+                started.set()
+                with pytest.raises(ClosedError):
+                    await asyncio.create_task(client.acquire("job"), context=contextvars.Context())
+                await lease.confirm()
+                finished.append(True)
+
+        running = asyncio.create_task(job())
+        await started.wait()
+        async with (client if same_client else AsyncClient(url)).lock("leader"):
+            await client.close(drain=600)
+            assert finished
+        await running
+
+    asyncio.run(main())
+
+
+def test_a_drain_in_a_child_task_waits_for_its_parents_block(url):
+    async def main():
+        client = AsyncClient(url)
+        async with client.lock("order") as lease:
+            closing = asyncio.create_task(client.close(drain=600))
+            for _ in range(10):
+                await lease.confirm()
+            assert not closing.done()
+        await closing
+
+    asyncio.run(main())
 
 
 def test_a_drain_admits_a_holders_helpers_and_refuses_other_threads(url):

@@ -4,9 +4,7 @@ use crate::client::Client;
 use crate::error::{LostReason, Result};
 use crate::lease::handle::Lease;
 use crate::lease::loss_callback::RunOn;
-use crate::quorum::context::Stage;
 use crate::runtime::block_with_budget;
-use crate::runtime::owner_thread::OwnerThread;
 use crate::runtime::sync::Locked;
 use crate::runtime::sys::signals;
 use crate::runtime::{self, Process, callback_threads, event_loop, executor, owner_thread};
@@ -129,23 +127,22 @@ pub fn close_clients(clients: &[Client], budget: Duration) {
     });
 }
 
-/// Prepares [`Client::close`] with a `drain` for a thread that may have interrupted its own work, as a signal handler does in Python. The
-/// shutdown will not free the locks of this thread.
+/// Prepares [`Client::close`] with a `drain`, for a caller that cannot work under its `own` leases while it waits. If `is_interrupted`, as
+/// in a Python signal handler, that goes for all leases of this thread. The shutdown frees none of this thread's locks in either case.
 ///
-/// If the thread holds a lease and `is_interrupted`, waiting would freeze that holder. The shutdown then continues in the background, and
-/// this returns true. Otherwise the caller must wait for `close`.
-pub fn begin_drain(client: &Client, drain: Duration, is_interrupted: bool) -> bool {
-    let Some(state) = (!drain.is_zero()).then(|| client.handle.mark_closed()).flatten() else { return false };
-    // The drain starts first, so that no lease is granted to this thread after the check.
-    state.advance_to(Stage::Draining);
-    let caller = OwnerThread::current();
-    let own = state.leases_where(|lock| lock.owner.is(&caller) && lock.held());
-    own.iter().for_each(|lock| lock.mark_in_use());
-    let in_background = is_interrupted && !own.is_empty();
-    if in_background {
-        state.process.spawn(async move { state.close(drain, &caller).await });
+/// If the caller holds such a lease, the shutdown continues in the background, and this returns true. Otherwise the caller must wait for
+/// `close`.
+pub fn begin_drain(client: &Client, drain: Duration, own: &[&Lease], is_interrupted: bool) -> bool {
+    let state = (!drain.is_zero()).then(|| client.handle.mark_closed()).flatten();
+    let own: Vec<_> = own.iter().flat_map(|lease| lease.locks()).collect();
+    state.is_some_and(|state| state.begin_drain(drain, &own, is_interrupted))
+}
+
+/// Waits until a shutdown that [`begin_drain`] left in the background is over, or waits only for its caller's leases.
+pub async fn wait_for_other_holders(client: &Client) {
+    if let Some(state) = client.handle.existing_state() {
+        state.wait_for_other_holders().await;
     }
-    in_background
 }
 
 /// Returns whether `lease` has entered another lease's lock, instead of acquiring it.

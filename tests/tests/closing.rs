@@ -2,7 +2,7 @@
 
 use quorlock::blocking::Client;
 use quorlock::{ErrorKind, LostReason, Rate, RunOnceOptions, Wait};
-use quorlock_tests::{Server, eventually, ms, patient, run, waiting};
+use quorlock_tests::{Proxy, Server, eventually, left, ms, patient, run, waiting};
 use std::sync::mpsc;
 use std::thread;
 
@@ -178,4 +178,33 @@ fn a_drain_cancels_a_multi_lock_that_has_only_some_of_its_locks() {
         assert_eq!(result.recv_timeout(ms(30_000)).unwrap().unwrap_err().kind(), ErrorKind::Closed);
     });
     assert!(!server.exists("lock:{a}"));
+}
+
+#[test]
+fn an_awaited_drain_leaves_the_lock_of_a_future_in_the_same_task() {
+    let server = Server::start();
+    let client = quorlock::Client::new(server.url()).unwrap();
+    run(async {
+        let lease = client.lock("order").acquire().await.unwrap();
+        let (reason, closed) = tokio::join!(lease.lost(), client.close(ms(50)));
+        assert!(reason == LostReason::Closed && closed.is_ok() && server.exists("lock:{order}"));
+    });
+    eventually("the drop frees the lock", || !server.exists("lock:{order}"));
+}
+
+#[test]
+fn a_release_after_close_is_retried_through_an_outage() {
+    let server = Server::start();
+    let proxy = Proxy::start(server.address(), &[]);
+    let client = Client::new(proxy.url()).unwrap();
+    let lease = client.lock("order").ttl(ms(600_000)).acquire().unwrap();
+    elsewhere(|| client.close(ms(0))).unwrap();
+    proxy.refuse();
+    proxy.cut();
+    assert_eq!(lease.release().unwrap_err().kind(), ErrorKind::Lost);
+    // The outage must outlast the request timeout, for which a close waits anyway.
+    thread::sleep(ms(2500));
+    assert!(server.exists("lock:{order}"));
+    proxy.pass();
+    eventually("the lock is free and the client is gone", || left(&server).is_empty() && server.clients().is_empty());
 }

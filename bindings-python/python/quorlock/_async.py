@@ -1,5 +1,6 @@
 """The asyncio half: `AsyncClient`. Cancelling ends every call at once and leaves nothing locked."""
 
+import asyncio
 from collections.abc import Callable, Coroutine, Iterable
 from types import EllipsisType, TracebackType
 from typing import Any, Literal, Never, ParamSpec, Self, TypeVar, overload
@@ -598,14 +599,14 @@ class AsyncClient(BaseClient):
         block is still running, or another running thread acquired it, its lock stays taken until it is released or its
         TTL expires. The other locks are released.
 
-        With a drain, a call from inside a block returns immediately, so that the holder can finish. The
-        drain then continues in the background.
+        A drain does not wait for its own caller. Inside a block, this returns when the other holders have finished, and
+        the drain continues in the background.
 
         Args:
             drain: Seconds to wait for holders to release their leases. Defaults to 0.
         """
-        if _blocks.in_block() and self._native.begin_drain(drain, True):
-            return
+        if (own := _blocks.own_leases(task=asyncio.current_task())) and self._native.begin_drain(drain, own, False):
+            return await run(self._native.wait_for_other_holders())
         await run(self._native.close(drain))
         _events.rest()
 

@@ -75,10 +75,11 @@ class AsyncLock(BaseLock["asyncio.Task[Any] | None", "AsyncLease"], _habits.Asyn
         return lease
 
     async def __aenter__(self) -> "AsyncLease":
-        block = _blocks.Block(sys._getframe(1))
+        task = asyncio.current_task()
+        block = _blocks.Block(sys._getframe(1), task)
         lease = await acquire_lease(self._native, self._reentrant)
         lease._begin_block(block)
-        self._entered(block, asyncio.current_task(), lease)
+        self._leases[block.number] = task, lease
         return lease._enter(sys._getframe(1))
 
     async def __aexit__(
@@ -297,7 +298,8 @@ class AsyncLease(BaseLease, _habits.AsyncOnly):
     def _enter(self, frame: FrameType) -> Self:
         self._scope = Scope(self._native, frame)
         if self._block is None:
-            self._begin_block(_blocks.Block(frame))
+            self._begin_block(_blocks.Block(frame, asyncio.current_task()))
+            _blocks.remember(self)
         enter_block(self)
         return self
 

@@ -256,10 +256,6 @@ class BaseLock(Named[_quorlock.Lock], Generic[Owner, L]):
     if not TYPE_CHECKING:
         __getattr__ = _habits.missing_lock_attribute
 
-    def _entered(self, block: Block, owner: Owner, lease: L) -> None:
-        # Python looks for Ctrl-C at calls only: from here to the block it cannot strike.
-        self._leases[block.number] = owner, lease
-
     def _left(self, owner: Owner) -> L:
         """Remove and return the lease of the block that ends. Call it directly from `__exit__` or `__aexit__`."""
         try:

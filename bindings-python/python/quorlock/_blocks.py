@@ -10,11 +10,13 @@ import itertools
 import sys
 import weakref
 from contextvars import ContextVar
+from threading import get_ident
 from types import FrameType
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from ._base import BaseLease
+    from ._quorlock import Lease
 
 SOME_BLOCK = 2**64 - 1
 """The core's number for a caller that works for a holder."""
@@ -30,9 +32,10 @@ _numbers = itertools.count(1)
 class Block:
     """A block that `frame` enters. It does not keep the frame, which would keep the lease alive after a Ctrl-C."""
 
-    __slots__ = ("__weakref__", "_code", "_entry", "_place", "number")
+    __slots__ = ("__weakref__", "_code", "_entry", "_place", "number", "owner")
 
-    def __init__(self, frame: FrameType) -> None:
+    def __init__(self, frame: FrameType, task: object = None) -> None:
+        self.owner = get_ident(), task
         self._place, self._code, self._entry = id(frame), frame.f_code, frame.f_lasti
         self.number = next(_numbers)
 
@@ -81,6 +84,7 @@ def around(only: FrameType | None = None) -> list[int]:
     return found
 
 
-def in_block() -> bool:
-    """Return whether the caller is inside a block of its own."""
-    return any(number != SOME_BLOCK for number in around())
+def own_leases(*, bare: bool = False, task: object = None) -> "list[Lease]":
+    """Return the leases of the context's blocks that this thread and `task` have entered. With `bare`, return all of its leases."""
+    leases = [lease for held in _held.get() if (lease := held()) is not None]
+    return [lease._native for lease in leases if bare or ((block := lease._block) is not None and block.owner == (get_ident(), task))]

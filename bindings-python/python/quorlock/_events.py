@@ -143,6 +143,14 @@ def _exit() -> None:
             client._native.close(0).wait()
 
 
+def _finish_drains() -> None:
+    """Let daemon threads finish their jobs if a signal handler has left a drain in the background."""
+    for client in clients():
+        if client.closed:
+            client.wait_for_other_holders().wait()
+
+
 if sys.platform != "win32":
     os.register_at_fork(after_in_child=_forked)
 atexit.register(_exit)
+atexit.register(_finish_drains)

@@ -1,21 +1,26 @@
 """Signals: the opt-in that releases leases when one ends the process, and calls from a handler."""
 
 import inspect
+import signal
 import sys
 
 from . import _quorlock
 
 
 def in_handler() -> bool:
-    """Return whether a signal handler is running, which Python calls with the frame that it has interrupted.
+    """Return whether a signal handler is running. This decides only whether `close` waits, and never frees a lock.
 
-    This decides only whether `close` waits. It never frees a lock.
+    A handler is recognized by its code, or by its argument: the frame that it has interrupted. It may have uninstalled
+    itself, or deleted that argument.
     """
+    handlers = (signal.getsignal(number) for number in signal.valid_signals())
+    codes = [getattr(getattr(handler, "func", handler), "__code__", None) for handler in handlers if callable(handler)]
     frame = sys._getframe(1)
     while (interrupted := frame.f_back) is not None:
         names, varargs, _, values = inspect.getargvalues(frame)
         rest = values.get(varargs) if varargs else None
-        if any(value is interrupted for value in (*map(values.get, names), *(rest if isinstance(rest, tuple) else ()))):
+        arguments = (*map(values.get, names), *(rest if isinstance(rest, tuple) else ()))
+        if frame.f_code in codes or any(value is interrupted for value in arguments):
             return True
         frame = interrupted
     return False

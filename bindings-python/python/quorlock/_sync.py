@@ -590,16 +590,20 @@ class Client(BaseClient):
         block is still running, or another running thread acquired it, its lock stays taken until it is released or its
         TTL expires. The other locks are released.
 
-        With a drain, a call from a block, or from a signal handler that has interrupted a holder,
-        returns immediately, so that the holder can finish. The drain then continues in the background.
+        A drain does not wait for its own caller, and continues in the background instead. Inside a block, this returns
+        when the other holders have finished. In a signal handler that has interrupted a holder, it returns immediately,
+        and a later `close` or the exit waits for the other holders.
 
         Args:
             drain: Seconds to wait for holders to release their leases. Defaults to 0.
         """
-        if self._native.begin_drain(drain, bool(drain) and (_blocks.in_block() or _signals.in_handler())):
-            return
-        self._native.close(drain).wait()
-        _events.rest(0.2)
+        is_interrupted = _signals.in_handler()
+        in_background = self._native.begin_drain(drain, _blocks.own_leases(bare=is_interrupted), is_interrupted)
+        if not is_interrupted:
+            self._native.wait_for_other_holders().wait()
+        if not in_background:
+            self._native.close(drain).wait()
+            _events.rest(0.2)
 
     def __enter__(self) -> Self:
         return self

@@ -78,7 +78,8 @@ class Lock(BaseLock[int, "Lease"]):
         lease = acquire_lease(self._native, self._reentrant)
         lease._begin_block(block)
         enter_block(lease)
-        self._entered(block, owner, lease)
+        # Python looks for Ctrl-C at calls only: from here to the block it cannot strike.
+        self._leases[block.number] = owner, lease
         return lease
 
     def __exit__(
@@ -293,6 +294,7 @@ class Lease(BaseLease):
     def __enter__(self) -> Self:
         if self._block is None:
             self._begin_block(_blocks.Block(sys._getframe(1)))
+            _blocks.remember(self)
         enter_block(self)
         return self
 

@@ -11,7 +11,7 @@ use crate::error::backend::BackendError;
 use crate::lease::{client_handle::ClientHandle, handle::Lease};
 use crate::options::{self, ClientOptions};
 use crate::quorum::context::Stage;
-use crate::runtime::{self, owner_thread::OwnerThread};
+use crate::runtime::{self, block_on, owner_thread::OwnerThread};
 use crate::stats::{ServerStats, Stats};
 use futures_util::future::join_all;
 use std::fmt;
@@ -126,7 +126,7 @@ impl Client {
         .await
     }
 
-    /// Shuts the client down gracefully. Calling it again does nothing.
+    /// Shuts the client down gracefully. Calling it again can only shorten the drain.
     ///
     /// Waiting and new acquires fail with [`Closed`](crate::ErrorKind::Closed). Holders get up to `drain` to finish, and can keep using the
     /// client meanwhile. An acquire counts as a holder's if its thread, tokio task or [request](Client::for_request) holds a lease, or if
@@ -134,15 +134,19 @@ impl Client {
     ///
     /// Leases that are still held after the drain are reported as lost, and are no longer renewed. A lock stays taken until its lease is
     /// released or dropped, or its TTL expires, if another running thread or another task acquired it, or if a `run` function holds it.
-    /// The other locks are released.
+    /// After an awaited drain, so do the locks of the caller's own task. The other locks are released.
     ///
     /// # Cancel safety
     /// Dropping the future does not stop the shutdown.
     pub async fn close(&self, drain: Duration) -> Result<()> {
         let Some(client) = self.handle.mark_closed() else { return Ok(()) };
         client.advance_to(if drain.is_zero() { Stage::Closed } else { Stage::Draining });
+        let caller = OwnerThread::current();
+        // With `join!` or `select!`, a task can work under its leases while it awaits the drain.
+        let is_async = !block_on::is_blocking() && !caller.is_event_loop();
+        let caller = if is_async && !drain.is_zero() { OwnerThread::NOBODY } else { caller };
         runtime::run_to_completion(Box::pin(async move {
-            client.close(drain, &OwnerThread::current()).await;
+            client.close(drain, &caller).await;
             Ok(())
         }))
         .await

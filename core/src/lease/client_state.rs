@@ -2,7 +2,7 @@
 
 use super::{abandoned::ExitRelease, held_lock::HeldLock, registry::Registry};
 use crate::options::{Caller, MAX_DURATION};
-use crate::runtime::{Process, events, owner_thread::OwnerThread};
+use crate::runtime::{Process, events, owner_thread::OwnerThread, sync::Locked};
 use crate::runtime::{ShutdownCause, ShutdownHook};
 use crate::{error::LostReason, quorum::context::Stage};
 use futures_util::future::{BoxFuture, join, join_all};
@@ -84,6 +84,34 @@ impl ClientState {
                 client.abandoned.wait_for_holders().await;
                 client.release_and_disconnect(Vec::new(), Vec::new()).await;
             });
+        }
+    }
+
+    /// See [`bridge::begin_drain`](crate::bridge::begin_drain).
+    pub(crate) fn begin_drain(self: Arc<Self>, drain: Duration, own: &[&Arc<HeldLock>], is_interrupted: bool) -> bool {
+        // The drain starts first, so that no lease is granted to this thread after the check.
+        self.advance_to(Stage::Draining);
+        let caller = OwnerThread::current();
+        let of_thread = self.leases_where(|lock| lock.owner.is(&caller));
+        let own = own.iter().copied().filter(|lock| Arc::ptr_eq(&lock.client, &self));
+        own.clone().chain(&of_thread).for_each(|lock| lock.mark_in_use());
+        let frozen = own.chain(of_thread.iter().filter(|_| is_interrupted)).filter(|lock| lock.held());
+        let frozen: Vec<_> = frozen.map(|lock| lock.id).collect();
+        if !frozen.is_empty() {
+            self.closers_leases.locked().extend(&frozen);
+            self.process.spawn(async move { self.close(drain, &caller).await });
+        }
+        !frozen.is_empty()
+    }
+
+    /// See [`bridge::wait_for_other_holders`](crate::bridge::wait_for_other_holders).
+    pub(crate) async fn wait_for_other_holders(&self) {
+        loop {
+            let (work_ended, own) = (self.work_ended.notified(), self.closers_leases.locked().clone());
+            if own.is_empty() || self.find_lease(|lock| !own.contains(&lock.id) && lock.held()).is_none() {
+                return;
+            }
+            work_ended.await;
         }
     }
 

@@ -57,17 +57,16 @@ impl Within {
         if let Some(ended) = locks.iter().find(|lock| !lock.held()) {
             return Err(if ended.lost_reason().is_some() { ended.lost_error() } else { released() });
         }
+        if !locks[0].owner.is(&OwnerThread::current()) {
+            locks.iter().for_each(|lock| lock.mark_in_use());
+        }
         match coverage(locks, wanted) {
             Coverage::None if level.is_open() => Ok(None),
             Coverage::None => Err(released()),
             Coverage::Deadlock(error) => Err(error),
             Coverage::Complete => {
                 let names = wanted.iter().map(|(name, _)| name.clone()).collect();
-                let lease = Lease::from_level(level.enter(names).ok_or_else(released)?);
-                if !locks[0].owner.is(&OwnerThread::current()) {
-                    lease.mark_in_use();
-                }
-                Ok(Some(lease))
+                Ok(Some(Lease::from_level(level.enter(names).ok_or_else(released)?)))
             }
         }
     }

@@ -22,6 +22,8 @@ pub(crate) struct Registry<L> {
     pub(super) abandoned: Arc<Abandoned>,
     pub(super) running_acquires: AtomicUsize,
     next_id: AtomicU64,
+    /// The IDs of the leases whose own holder has started a drain, which runs in the background.
+    pub(super) closers_leases: Mutex<Vec<u64>>,
 }
 
 impl<L> Registry<L> {
@@ -36,6 +38,7 @@ impl<L> Registry<L> {
             abandoned: Arc::new(abandoned),
             running_acquires: AtomicUsize::new(0),
             next_id: AtomicU64::new(0),
+            closers_leases: Mutex::default(),
         }
     }
 

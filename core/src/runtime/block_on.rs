@@ -18,7 +18,7 @@ thread_local! {
 }
 
 /// Returns whether this thread is in a blocking call. Its event loop, if it has one, is then stalled.
-pub(super) fn is_blocking() -> bool {
+pub(crate) fn is_blocking() -> bool {
     IS_BLOCKING.get()
 }
 

@@ -65,6 +65,9 @@ thread_local! {
 }
 
 impl OwnerThread {
+    /// A caller that is none of the program's threads or tasks.
+    pub(crate) const NOBODY: OwnerThread = OwnerThread { thread: None, runs: Runs::Alone };
+
     /// Returns the thread on whose behalf this code runs.
     pub(crate) fn current() -> OwnerThread {
         let caller = CALLER.try_with(|slot| {

@@ -11,6 +11,7 @@ use crate::lease::{export::Export, rollback::release_in_background};
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::{self, Verdict};
 use crate::runtime::{clock::Moment, events, executor};
+use futures_util::future::join_all;
 use std::sync::{Arc, atomic::Ordering};
 use std::time::Duration;
 use tokio::sync::MutexGuard;
@@ -210,10 +211,15 @@ impl HeldLock {
     pub(in crate::lease) fn release_after_close(self: &Arc<Self>) -> impl Future<Output = Result<()>> + use<> {
         let (lock, pending) = (self.clone(), self.client.process.background.enter());
         async move {
+            lock.set_release_delay(lock.exit_delay());
             // The holder gets a Lost error, whatever the servers reply.
             let _ = lock.release().await;
-            lock.client.abandoned.remove(lock.id);
             drop(pending);
+            lock.client.process.spawn(async move {
+                // A release that failed is retried, which needs the connections too.
+                join_all(lock.client.backends.iter().map(|backend| backend.flushed())).await;
+                lock.client.abandoned.remove(lock.id);
+            });
             Ok(())
         }
     }

@@ -29,7 +29,7 @@ pub(super) const EXPORTED: i32 = -3;
 /// The state that a `Lease`, its watchdog and its client share.
 pub(crate) struct HeldLock {
     pub client: Arc<Registry<HeldLock>>,
-    pub(super) id: u64,
+    pub(in crate::lease) id: u64,
     pub name: String,
     pub(super) keys: Keys,
     pub(super) token: String,
@@ -59,7 +59,7 @@ pub(crate) struct HeldLock {
     /// The request for which the lock was acquired, or 0 if that is unknown.
     request: usize,
     /// The thread that acquired the lock.
-    pub owner: OwnerThread,
+    pub(in crate::lease) owner: OwnerThread,
     pub(super) acquired_at: Moment,
     state: AtomicI32,
     /// Whether the expiry on the servers may not match `deadline`: the last extension is unconfirmed, or the lock is not claimed yet.
@@ -239,7 +239,7 @@ impl HeldLock {
         (same_request || same_thread || in_block) && self.id < caller.first_new_lease && self.held()
     }
 
-    pub(crate) fn mark_in_use(&self) {
+    pub(in crate::lease) fn mark_in_use(&self) {
         self.in_use.store(true, Ordering::Release);
     }
 
@@ -345,7 +345,6 @@ impl HeldLock {
         let lost =
             self.held() && !self.left_to_holder.swap(true, Ordering::AcqRel) && self.end_as(LostReason::Closed as i32);
         if lost {
-            self.set_release_delay(self.exit_delay());
             self.leave_on_servers(self.server_ttl(self.ttl()));
         }
         lost
