@@ -2,7 +2,7 @@
 
 use quorlock::blocking::{Client, Lease};
 use quorlock::{ClientOptions, ErrorKind};
-use quorlock_tests::{Server, events, eventually, ms, patient};
+use quorlock_tests::{Server, all_have, events, eventually, ms, patient};
 
 const ROSTER: &str = "lock:client:servers:3";
 
@@ -74,6 +74,43 @@ fn the_roster_tells_a_new_client_of_a_restart_while_another_server_is_unreachabl
     two.kill();
     two.start_empty();
     assert_unavailable(&client([one.url(), two.url(), three.url()], 60_000), &holder);
+}
+
+#[test]
+fn a_restarted_majority_renews_leases_but_starts_none_while_a_server_is_away() {
+    let servers = Server::several::<3>();
+    let client = client(servers.each_ref().map(Server::url), 60_000);
+    let hold = |name| client.lock(name).ttl(ms(60_000)).acquire().unwrap();
+    let (kept, moved) = (hold("kept"), hold("moved"));
+    for server in &servers[..2] {
+        ["kept", "moved"].into_iter().for_each(|name| all_have(&servers, name));
+        server.kill();
+        server.start_empty();
+    }
+    ["kept", "moved"].into_iter().for_each(|name| all_have(&servers, name));
+    servers[2].kill();
+    kept.extend(None).unwrap();
+    assert_eq!(client.adopt(&moved.export().unwrap()).unwrap_err().kind(), ErrorKind::Unavailable);
+    eventually("the grace period is over, and the guard still holds", || {
+        let error = client.lock("new").ttl(ms(2000)).try_acquire().expect_err("the third server may have the lock");
+        error.servers()[..2].iter().all(|server| server.cause.contains("its vote does not count yet"))
+    });
+    servers[2].start_empty();
+    client.lock("new").wait(ms(20_000)).acquire().unwrap().release().unwrap();
+}
+
+#[test]
+fn a_rolling_restart_does_not_look_like_a_new_deployment_while_a_server_is_silent_or_rejects_the_login() {
+    let [one, two, three] = Server::several::<3>();
+    let locked = Server::with_args(&["--requirepass", "old"]);
+    let holder = hold_and_lose_contact([&two, &three]);
+    wait_for_uptime(&one, 5);
+    two.kill();
+    two.start_empty();
+    three.freeze();
+    for third in [locked.url().replace("//", "//:new@"), three.url()] {
+        assert_unavailable(&client([one.url(), two.url(), third], 60_000), &holder);
+    }
 }
 
 #[test]

@@ -21,7 +21,8 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
 // Reasons why a server's grant does not count, for error messages.
-const RESTARTED: &str = "restarted recently, perhaps without its locks: its vote does not count yet (restart_guard)";
+pub(super) const RESTARTED: &str =
+    "restarted recently, perhaps without its locks: its vote does not count yet (restart_guard)";
 pub(super) const FENCE_AHEAD: &str = "its fencing token is far ahead of the other servers': synchronize the clocks";
 
 /// A round that produced no lease. Dropping it rolls the round back.

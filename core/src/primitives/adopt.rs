@@ -58,7 +58,8 @@ pub(super) async fn replace_token(
     let started = client.clock.now();
     let grant = Grant { keys: &keys, token: &export.token, fence: export.fence, label: &export.label };
     let request = Adopt { grant, new_token: &adoption.token, ttl: server_ttl };
-    let mut ballot = Ballot::send_guarded(client, |backend| backend.adopt(&request), |adopted| *adopted);
+    let mut ballot =
+        Ballot::send_guarded(client, |backend| backend.adopt(&request), |adopted| *adopted).starting_lease();
     match ballot.decide().await {
         Verdict::Yes => {}
         Verdict::No => return Err(lost_error("it expired, or another client holds the lock")),

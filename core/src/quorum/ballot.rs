@@ -2,7 +2,7 @@
 
 use crate::backend::{interface::Backend, reply::Response};
 use crate::error::{self, Error, ErrorKind, Outcome, backend::BackendError, summary};
-use crate::quorum::votes::{Others, Tally, Verdict, elected, majority};
+use crate::quorum::votes::{Others, Tally, Verdict, elected, majority, upheld};
 use crate::quorum::{context::ClientContext, in_flight::InFlight};
 use crate::runtime::clock::Moment;
 use futures_util::future::BoxFuture;
@@ -24,6 +24,8 @@ struct RestartGuard {
     sent_at: Moment,
     /// For each server, whether its yes only shows that it does not object.
     provisional: Vec<bool>,
+    /// Whether a yes starts a new lease, instead of keeping one that is still valid.
+    starts_lease: bool,
 }
 
 impl<R: Send + 'static> Ballot<R> {
@@ -47,8 +49,17 @@ impl<R: Send + 'static> Ballot<R> {
 
     /// Applies the restart guard to the ballot that `send` creates. `provisional` servers have no vote, but can agree with the others.
     pub(crate) fn with_guard(context: &ClientContext, provisional: Vec<bool>, send: impl FnOnce() -> Self) -> Self {
-        let guard = || RestartGuard { backends: context.backends.to_vec(), sent_at: context.clock.now(), provisional };
+        let guard = || {
+            let (backends, sent_at) = (context.backends.to_vec(), context.clock.now());
+            RestartGuard { backends, sent_at, provisional, starts_lease: false }
+        };
         Ballot { guard: (context.backends.len() > 1).then(guard), ..send() }
+    }
+
+    /// Counts a guarded ballot by the stricter rule for a new lease.
+    pub(crate) fn starting_lease(mut self) -> Self {
+        self.guard.iter_mut().for_each(|guard| guard.starts_lease = true);
+        self
     }
 
     /// Like [`Ballot::send`], but `send` also gets the server's index.
@@ -84,10 +95,11 @@ impl<R: Send + 'static> Ballot<R> {
             Err(_) => self.tally.failed += 1,
         }
         self.results[server] = Some(result);
-        if let Some(RestartGuard { backends, sent_at, .. }) = &self.guard {
+        if let Some(RestartGuard { backends, sent_at, starts_lease, .. }) = &self.guard {
             // A no is not an objection here: a holder needs only its majority, and the other servers may have been granted to a waiter.
             let others = if self.tally.withheld == backends.len() { Others::Agree } else { Others::Absent };
-            if elected(backends.len(), self.yes_voters().map(|i| backends[i].vote(*sent_at)), others) {
+            let wins = if *starts_lease { elected } else { upheld };
+            if wins(backends.len(), self.yes_voters().map(|i| backends[i].vote(*sent_at)), others) {
                 self.tally.yes += std::mem::take(&mut self.tally.withheld);
             }
         }

@@ -225,6 +225,8 @@ mod tests {
         round.busy(2, None);
         assert!(matches!(round.step(), Step::Busy { .. }));
         round.failed(2, false);
+        assert_eq!(round.step(), Step::Pending, "a server that fails may still have the lock");
+        round.granted(2, 7);
         assert_eq!(round.step(), Step::Confirmed { fence: 7 });
     }
 

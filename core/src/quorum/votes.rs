@@ -21,18 +21,23 @@ pub(crate) enum Others {
     Object,
 }
 
-/// Whether `votes` are a majority of `n` servers under the restart guard. A restarted server may have forgotten a valid lease.
+/// Whether `votes` can start a new lease on `n` servers under the restart guard. A restarted server may have forgotten a valid lease.
 ///
 /// - Servers that have forgotten nothing always count.
 /// - Recently restarted servers count if all servers agree: while only a minority has restarted, some server would still have that lease.
-/// - Unless another server objects, the servers of a new deployment count. So does a restarted majority, for which nothing is guaranteed.
+/// - Unless another server objects, the servers of a new deployment count.
 pub(crate) fn elected(n: usize, votes: impl Iterator<Item = Vote> + Clone, others: Others) -> bool {
     let enough = |kinds: &[Vote]| votes.clone().filter(|vote| kinds.contains(vote)).count() >= majority(n);
     match others {
         Others::Agree => enough(&[Vote::Full, Vote::Unverified, Vote::Restarted, Vote::Suspect]),
-        Others::Absent => enough(&[Vote::Full, Vote::Unverified]) || enough(&[Vote::Restarted]),
+        Others::Absent => enough(&[Vote::Full, Vote::Unverified]),
         Others::Object => enough(&[Vote::Full]),
     }
+}
+
+/// Whether `votes` keep a lease that is still valid. A restarted majority does too: while it has the lock, no rival is [`elected`].
+pub(crate) fn upheld(n: usize, votes: impl Iterator<Item = Vote> + Clone, others: Others) -> bool {
+    elected(n, votes.clone(), others) || votes.filter(|vote| *vote == Vote::Restarted).count() >= majority(n)
 }
 
 /// Returns how long after its request was sent a lease can be relied on. `ttl * drift + 2 ms` is reserved for clock drift.
@@ -118,7 +123,7 @@ mod tests {
         let table = [
             ([Full, Full], [true, true, true]),
             ([Full, Unverified], [true, true, false]),
-            ([Restarted, Restarted], [true, true, false]),
+            ([Restarted, Restarted], [true, false, false]),
             ([Full, Restarted], [true, false, false]),
             ([Unverified, Restarted], [true, false, false]),
             ([Suspect, Suspect], [true, false, false]),
@@ -128,6 +133,13 @@ mod tests {
             let elects = |others| elected(3, votes.into_iter(), others);
             assert_eq!([Others::Agree, Others::Absent, Others::Object].map(elects), expected, "{votes:?}");
         }
+    }
+
+    #[test]
+    fn a_restarted_majority_renews_a_lease_but_a_mixed_one_does_not() {
+        let renews = |votes: [Vote; 2]| upheld(3, votes.into_iter(), Others::Absent);
+        assert!(renews([Vote::Restarted; 2]) && renews([Vote::Full; 2]));
+        assert!(!renews([Vote::Full, Vote::Restarted]) && !renews([Vote::Suspect; 2]));
     }
 
     #[test]

@@ -65,7 +65,7 @@ impl Waiter<'_> {
     }
 
     /// Whether the servers that `votes_yes` selects are a majority under the restart guard, for a claim that is sent after `sent`.
-    fn elected(&self, sent: Moment, votes_yes: impl Fn(&QueueEntry) -> bool) -> bool {
+    pub(super) fn elected(&self, sent: Moment, votes_yes: impl Fn(&QueueEntry) -> bool) -> bool {
         let is_absent = |(entry, backend): (&QueueEntry, &Arc<dyn Backend>)| match entry.last_result {
             Some(Err(_)) => true,
             Some(Ok(())) => entry.state == State::Ahead || entry.cannot_subscribe(),

@@ -3,12 +3,12 @@
 use super::entry::{QueueEntry, Request, State};
 use crate::backend::reply::{AcquireReply, Ownership};
 use crate::backend::subscriptions::{Subscription, SubscriptionState};
-use crate::backend::{keys::Keys, token};
+use crate::backend::{keys::Keys, token, vote::Vote};
 use crate::lease::acquire_state::{AcquireState, AttemptFailure};
 use crate::lease::grant::{Granted, presence_flags};
 use crate::lease::wakeups::{Mailbox, Message};
 use crate::lease::{client_state::ClientState, handle::Lease, held_lock::HeldLock};
-use crate::lease::{rivals::Rivals, rollback::roll_back, round::FENCE_AHEAD};
+use crate::lease::{rivals::Rivals, rollback::roll_back, round::FENCE_AHEAD, round::RESTARTED};
 use crate::quorum::{in_flight::InFlight, votes};
 use crate::runtime::{clock::Moment, events};
 use crate::{error::backend::BackendError, options::LockSettings};
@@ -110,7 +110,15 @@ impl<'a> Waiter<'a> {
     /// Returns why the wait expired without a lease. The failure from `before` the wait stands for servers that have not replied since.
     pub(super) fn timeout_reason(&self, before: AttemptFailure) -> AttemptFailure {
         let (was_busy, need) = (matches!(before, AttemptFailure::Busy { .. }), votes::majority(self.entries.len()));
-        if !was_busy && self.count(|entry| matches!(entry.last_result, Some(Ok(()))) && !entry.was_busy) >= need {
+        let granted = |entry: &QueueEntry| matches!(entry.state, State::Granted(_) | State::Claimed(_));
+        let failed = |entry: &QueueEntry| matches!(entry.last_result, Some(Err(_)));
+        if self.count(|entry| granted(entry) || failed(entry)) == self.entries.len()
+            && !self.elected(self.client.clock.now(), granted)
+        {
+            // Nobody else has the lock on the servers that reply, but their votes do not suffice.
+            AttemptFailure::NoQuorum
+        } else if !was_busy && self.count(|entry| matches!(entry.last_result, Some(Ok(()))) && !entry.was_busy) >= need
+        {
             // Nobody else had the lock, but the wait expired before the claim was confirmed.
             AttemptFailure::ConfirmedTooLate
         } else if self.count(|entry| entry.last_result.as_ref().map_or(was_busy, Result::is_ok)) >= need {
@@ -124,9 +132,11 @@ impl<'a> Waiter<'a> {
     pub(super) fn record_causes(&self, acquire: &mut AcquireState<'_>) {
         let maybe_applied = |entry: &QueueEntry| matches!(&entry.last_result, Some(Err(error)) if error.maybe_applied);
         acquire.outcome_unknown = self.entries.iter().any(|entry| entry.in_flight.is_some() || maybe_applied(entry));
-        for (entry, cause) in self.entries.iter().zip(&mut acquire.causes) {
+        for ((entry, cause), backend) in self.entries.iter().zip(&mut acquire.causes).zip(&self.client.backends) {
+            let is_guarded = || !matches!(backend.vote(self.client.clock.now()), Vote::Full | Vote::Unverified);
             *cause = Some(String::from(match (&entry.last_result, entry.state) {
                 (Some(Ok(())), State::Ahead) => FENCE_AHEAD,
+                (Some(Ok(())), State::Granted(_)) if is_guarded() => RESTARTED,
                 (Some(Ok(())), State::Granted(_) | State::Claimed(_)) => "granted",
                 (Some(Ok(())), _) => "held by others",
                 (Some(Err(error)), _) => &error.cause,

@@ -8,7 +8,7 @@ use crate::backend::redis::errors::CLUSTER_NODES_AS_QUORUM;
 use crate::backend::redis::info::{self, Info, RunId};
 use crate::backend::vote::Vote;
 use crate::error::backend::BackendError;
-use crate::net::url::Address;
+use crate::net::{tcp, url::Address};
 use crate::options::ClientSettings;
 use crate::runtime::clock::{Clock, Moment, SystemClock};
 use crate::runtime::events;
@@ -285,6 +285,14 @@ impl RestartGuard {
 
     pub(crate) fn on_disconnected(&self) {
         self.members.on_disconnected(self.index);
+    }
+
+    /// Records why a connection could not be opened.
+    pub(crate) fn on_dial_failed(&self, error: &BackendError) {
+        if tcp::is_refused(error) {
+            self.members.on_stopped(self.index);
+        }
+        self.on_disconnected();
     }
 
     async fn read_roster(&self, connection: &MultiplexedConnection) -> Result<Roster, BackendError> {

@@ -3,6 +3,9 @@
 //! A short uptime alone does not distinguish a restart from the first start of a new deployment, which must work immediately. A long
 //! uptime does not rule out that a standby has just taken over the address. So three more kinds of evidence are used: this client has seen
 //! another run ID at the address; another server's [`Roster`] has no room for this run ID; or another server is much older.
+//!
+//! Servers that started one after the other may also be in a rolling restart. They count as a new deployment only if no server can have
+//! an older lock: each of the others has been reached, or has been found not to run.
 
 use super::age::Age;
 use super::roster::{Entry, Replacement, Roster};
@@ -41,6 +44,10 @@ struct Member {
     connected: bool,
     /// Whether the first attempt to connect has ended.
     contacted: bool,
+    /// Whether a connection has ever succeeded.
+    reached: bool,
+    /// Whether nothing was listening at the address at some time. A server that is silent or rejects the login is still running.
+    seen_stopped: bool,
 }
 
 /// The state that the restart guards of one client share.
@@ -95,7 +102,7 @@ impl Members {
     pub(super) fn on_connected(&self, index: usize, identity: Option<Identity>) -> bool {
         let mut all = self.all.locked();
         let member = &mut all[index];
-        (member.connected, member.contacted) = (identity.is_some(), true);
+        (member.connected, member.contacted, member.reached) = (identity.is_some(), true, true);
         let Some(identity) = identity else { return false };
         let run = identity.run.clone();
         let previous = member.identity.replace(identity).filter(|previous| previous.run != run);
@@ -112,6 +119,10 @@ impl Members {
     pub(super) fn on_disconnected(&self, index: usize) {
         let member = &mut self.all.locked()[index];
         (member.connected, member.contacted) = (false, true);
+    }
+
+    pub(super) fn on_stopped(&self, index: usize) {
+        self.all.locked()[index].seen_stopped = true;
     }
 
     /// The server is a replica, so it counts as young until it reports when it was promoted.
@@ -221,9 +232,10 @@ impl Members {
         let oldest = all.iter().flat_map(|member| &member.identity).map(|other| other.uptime.at(now)).max();
         let behind = oldest.unwrap_or_default().saturating_sub(identity.primary_age.at(now));
         let certain = behind > self.young_period || replaced.is_some_and(|replaced| replaced.certain);
+        let may_be_rolling = behind >= SAME_START && all.iter().any(|member| !member.reached && !member.seen_stopped);
         if certain && young(identity.uptime) {
             Vote::Restarted
-        } else if certain || replaced.is_some() {
+        } else if certain || replaced.is_some() || may_be_rolling {
             Vote::Suspect
         } else if behind < SAME_START && all.iter().all(|member| member.contacted) {
             Vote::Full
@@ -297,7 +309,16 @@ mod tests {
     #[test]
     fn a_server_that_started_later_still_counts_when_the_first_is_old() {
         let members = client([Some(("a", 70, "a b")), Some(("b", 50, "a b")), None]);
+        members.on_stopped(2);
         assert_eq!(votes(&members)[..2], [Vote::Full, Vote::Unverified]);
+    }
+
+    #[test]
+    fn servers_that_started_apart_do_not_outvote_one_that_may_be_running() {
+        let members = client([Some(("a", 10, "")), Some(("b", 5, "")), None]);
+        assert_eq!(votes(&members)[..2], [Vote::Full, Vote::Suspect]);
+        connect(&members, 2, ("c", 1, ""));
+        assert_eq!(votes(&members), [Vote::Full, Vote::Unverified, Vote::Unverified]);
     }
 
     #[test]

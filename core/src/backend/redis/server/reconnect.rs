@@ -118,7 +118,7 @@ impl Inner {
             let message = crate::error::summary::connect_failure(&self.address, &error.cause);
             events::warn!(server = %self.address, cause = %error.cause, "{message}");
         }
-        self.guard.on_disconnected();
+        self.guard.on_dial_failed(&error);
         self.set_state(State::Down(BackendError { maybe_applied: false, ..error }));
     }
 
