@@ -28,8 +28,8 @@ export interface ClientOptions {
   /** How long a waiter has to claim a lock that is handed to it. Default: 1000. */
   claimWindow?: number | undefined
   /**
-   * The longest TTL in use, which determines how long the restart guard lasts. If you set it, longer TTLs are rejected. Default:
-   * 60000.
+   * How long the restart guard lasts. On a quorum, a lease is lost if no majority confirms it for this long, whatever its TTL.
+   * Elsewhere, longer TTLs are rejected if you set it. Default: 60000.
    */
   maxTtl?: number | undefined
   /**

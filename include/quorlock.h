@@ -511,8 +511,8 @@ typedef struct quorlock_client_options {
      */
     const char *client_key;
     /**
-     * The longest TTL in use, which determines how long the restart guard lasts. If set, longer TTLs are rejected. Default:
-     * 60000.
+     * How long the restart guard lasts. On a quorum, a lease is lost if no majority confirms it for this long, whatever its
+     * TTL. Elsewhere, longer TTLs are rejected if it is set. Default: 60000.
      */
     uint32_t max_ttl_ms;
     /**

@@ -37,8 +37,8 @@ pub struct quorlock_client_options {
     pub client_cert: *const c_char,
     /// The client certificate's private key, as a path or PEM content, or NULL.
     pub client_key: *const c_char,
-    /// The longest TTL in use, which determines how long the restart guard lasts. If set, longer TTLs are rejected. Default:
-    /// 60000.
+    /// How long the restart guard lasts. On a quorum, a lease is lost if no majority confirms it for this long, whatever its
+    /// TTL. Elsewhere, longer TTLs are rejected if it is set. Default: 60000.
     pub max_ttl_ms: u32,
     /// With 1, a restarted server does not vote until any lock that it forgot has expired. With 0, it votes immediately. By
     /// default, a quorum is guarded against a minority restarting, and a single server is not guarded.

@@ -2,6 +2,7 @@
 
 use crate::exit::{self, Failure};
 use crate::settings::{ServerFlags, may_be_secret};
+use crate::time::{time, ttl};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::ffi::OsString;
 use std::io::Write;
@@ -163,21 +164,6 @@ fn redact(message: String, arguments: &[OsString]) -> String {
         })
         .filter(|secret| !secret.is_empty())
         .fold(message, |message, secret| message.replace(secret, "(not shown)"))
-}
-
-/// A bare number is seconds, as for `flock` and `sleep`.
-fn time(text: &str) -> Result<Duration, &'static str> {
-    let text = text.trim().to_lowercase();
-    let time = match text.parse() {
-        Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
-        Err(_) => humantime::parse_duration(&text).ok(),
-    };
-    let time = time.ok_or("expected a time such as 500ms, 30s, 5m or 1h30m")?;
-    if time > quorlock::MAX_DURATION { Err("must not be over a year") } else { Ok(time) }
-}
-
-fn ttl(text: &str) -> Result<Duration, &'static str> {
-    Some(time(text)?).filter(|ttl| ttl.as_secs() > 0).ok_or("must be at least 1s, so that the command has time to stop")
 }
 
 fn max_time(text: &str) -> Result<Duration, &'static str> {

@@ -12,6 +12,7 @@ mod settings;
 mod show;
 #[cfg(unix)]
 mod signals;
+mod time;
 
 use arguments::{Command, RunArguments};
 use exit::Outcome;

@@ -4,6 +4,7 @@
 //! removed, an empty variable counts as unset, and anything ambiguous is refused.
 
 use crate::exit::{self, Failure};
+use crate::time;
 use clap::Args;
 use quorlock::{Client, ClientOptions};
 use std::env::VarError;
@@ -34,6 +35,9 @@ pub(crate) struct ServerFlags {
     /// Use the bare name as the key, as redis-py, redlock and their drop-ins do [env: QUORLOCK_EXACT_KEYS]
     #[arg(long)]
     exact_keys: bool,
+    /// The max_ttl of your programs, which sets how long a quorum's restart guard lasts [default: 60s] [env: QUORLOCK_MAX_TTL]
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    max_ttl: Option<String>,
     /// CA certificates to trust instead of the system's [env: QUORLOCK_CA_FILE]
     #[arg(long, value_name = "PEM")]
     ca_file: Option<String>,
@@ -66,7 +70,9 @@ impl Settings {
         };
         let path = |flag, name, field| single(flag, name, field).map(|value| value.filter(|value| !value.is_empty()));
         let prefix = single("--key-prefix", "QUORLOCK_KEY_PREFIX", |flags| &flags.key_prefix)?;
+        let max_ttl = single("--max-ttl", "QUORLOCK_MAX_TTL", |flags| &flags.max_ttl)?;
         let options = ClientOptions {
+            max_ttl: max_ttl.as_deref().map(parse_max_ttl).transpose()?,
             prefix: prefix.map(check_prefix).transpose()?,
             exact_keys: Some(flags.iter().any(|flags| flags.exact_keys) || boolean("QUORLOCK_EXACT_KEYS")?),
             ca_file: path("--ca-file", "QUORLOCK_CA_FILE", |flags| &flags.ca_file)?,
@@ -87,6 +93,7 @@ impl Settings {
     /// With `--exact-keys` on ZooKeeper, the session timeout follows `ttl`.
     pub(crate) fn client_with(&self, timeout: Duration, ttl: Option<Duration>) -> quorlock::Result<Client> {
         let ttl = ttl.filter(|_| self.exact_keys());
+        let timeout = self.options.max_ttl.map_or(timeout, |max_ttl| timeout.min(max_ttl / 3));
         Client::with_options(
             self.urls.clone(),
             ClientOptions { server_timeout: Some(timeout), ttl, ..self.options.clone() },
@@ -144,6 +151,10 @@ fn boolean(name: &str) -> Result<bool, Failure> {
         "0" | "false" | "f" | "no" | "n" | "off" => Ok(false),
         _ => Err(usage(format_args!("{name} = {}: must be true or false (or 1/0, yes/no, on/off)", quoted(&value)))),
     }
+}
+
+fn parse_max_ttl(text: &str) -> Result<Duration, Failure> {
+    time::ttl(text).map_err(|rule| usage(format_args!("--max-ttl or QUORLOCK_MAX_TTL = {}: {rule}", quoted(text))))
 }
 
 fn check_prefix(prefix: String) -> Result<String, Failure> {

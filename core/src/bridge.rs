@@ -161,6 +161,11 @@ pub fn keep_until_exit(lease: &Lease) {
     lease.keep_until_exit();
 }
 
+/// Returns for how long each renewal makes `lease` valid: its TTL, but at most `max_ttl` on a quorum.
+pub fn reliable_ttl(lease: &Lease) -> Duration {
+    lease.first_lock().reliable_ttl()
+}
+
 /// Makes the release of `lease` observe an election's `lock_delay`. Call it when the handle is freed because its
 /// interpreter has ended.
 pub fn apply_lock_delay(lease: &Lease) {

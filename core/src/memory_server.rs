@@ -49,7 +49,7 @@ impl MemoryServer {
     /// # Errors
     /// - [`Invalid`](crate::ErrorKind::Invalid): `name` is invalid.
     pub fn expire(&self, name: &str) -> Result<()> {
-        let (defaults, clients) = (ClientOptions::default().resolve()?, self.clients()?);
+        let (defaults, clients) = (ClientOptions::default().resolve_for(1)?, self.clients()?);
         keys::validate_name(name, &defaults)?;
         let settings = clients.iter().map(|client| &*client.settings).chain([&defaults]);
         let held: Vec<_> =

@@ -35,6 +35,7 @@ mod fuzz;
 mod input_limits;
 mod inspect;
 mod lock_all;
+mod long_ttl;
 mod memory;
 mod messages;
 mod nesting;

@@ -97,8 +97,8 @@ class BaseClient(ProcessBound):
         exact_keys: Whether to use a lock's name as its Redis key, to share locks with other libraries. Defaults to
             False.
         claim_window: How long a waiter has to claim a lock that is handed to it. Defaults to 1 s.
-        max_ttl: The longest TTL in use, which determines how long the restart guard lasts. Defaults to 60 s. If you set
-            it, longer TTLs are rejected.
+        max_ttl: How long the restart guard lasts. Defaults to 60 s. On a quorum, a lease is lost if no majority confirms
+            it for this long, whatever its TTL. Elsewhere, longer TTLs are rejected if you set it.
         keep_fence: How long a fencing token is retained beyond the TTL, and therefore how far a server's clock may be
             set back. Defaults to 1 h.
         restart_guard: If True, a restarted server does not vote until any lock that it forgot has expired. If False, it

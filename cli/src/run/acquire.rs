@@ -7,6 +7,7 @@
 use crate::arguments::RunArguments;
 use crate::exit::warn;
 use crate::show;
+use quorlock::bridge::reliable_ttl;
 use quorlock::{Begun, Client, Error, ErrorKind, Lease, LockOptions, Result, RunOnce, RunOnceOptions, Wait};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -32,6 +33,11 @@ impl Grant {
     /// The token of the last lease. A permit is acquired earlier, so its token may be lower than that of an exclusive job that ran since.
     pub(super) fn fence(&self) -> u64 {
         self.0[self.0.len() - 1].fence()
+    }
+
+    /// For how long each renewal makes the leases valid. On a quorum that can be less than `--ttl`.
+    pub(super) fn ttl(&self) -> Duration {
+        self.0.iter().map(reliable_ttl).min().unwrap_or_default()
     }
 
     pub(super) fn remaining(&self) -> Duration {
@@ -144,7 +150,7 @@ impl Request<'_> {
         }
         for lease in &leases {
             // A handoff first grants only the short claim window, which would look like a lease that is about to expire.
-            if lease.remaining() < self.arguments.ttl / 2 {
+            if lease.remaining() < reliable_ttl(lease) / 2 {
                 lease.extend(None).await?;
             }
         }

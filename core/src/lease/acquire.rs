@@ -14,7 +14,6 @@ use crate::options::{LockSettings, SOME_BLOCK};
 use crate::quorum::retry::{INITIAL_BACKOFF, MAX_BACKOFF, timeout_at};
 use crate::quorum::votes;
 use crate::runtime::{events, executor, interrupt::InterruptMark};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
@@ -39,7 +38,6 @@ pub(crate) async fn acquire(
     since: &InterruptMark,
 ) -> Result<Lease> {
     let started = client.clock.now();
-    warn_of_long_ttl(client, &settings);
     let _guard = client.track_acquire();
     let waiting = client.counters.start_acquire(|| client.clock.now().since(started));
     let mut state = AcquireState::new(client, &name, &keys, &settings, started);
@@ -62,19 +60,6 @@ pub(crate) async fn acquire(
     let result =
         result.and_then(|lease| if client.refuses(&settings.caller) { Err(client.refusal()) } else { Ok(lease) });
     result.map_err(|e| e.with_name(&name).with_label(settings.label.as_deref()))
-}
-
-/// Warns once per process if a quorum's restart guard is shorter than this lock's TTL.
-fn warn_of_long_ttl(client: &ClientState, settings: &LockSettings) {
-    static WARNED: AtomicBool = AtomicBool::new(false);
-    let guarded = client.backends.len() > 1 && client.settings.restart_guard != Some(false);
-    if guarded && settings.ttl > client.settings.max_ttl && !WARNED.swap(true, Ordering::Relaxed) {
-        events::warn!(
-            ttl_s = settings.ttl.as_secs(),
-            max_ttl_s = client.settings.max_ttl.as_secs(),
-            "ttl exceeds max_ttl, so a restarted server may grant this lock twice: raise max_ttl on all clients"
-        );
-    }
 }
 
 impl AcquireState<'_> {

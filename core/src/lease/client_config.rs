@@ -31,7 +31,7 @@ pub(super) struct ClientConfig {
 
 impl ClientConfig {
     pub(super) fn new(urls: &[String], options: ClientOptions) -> Result<ClientConfig> {
-        let mut settings = options.resolve()?;
+        let mut settings = options.resolve_for(urls.len())?;
         if urls.is_empty() {
             return Err(Error::invalid("urls", "[]", "at least one server is needed"));
         }

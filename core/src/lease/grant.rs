@@ -1,6 +1,7 @@
 //! A confirmed grant, from which a lease starts, and the times that a grant must respect.
 
-use crate::{options::LockSettings, quorum::votes, runtime::clock::Moment};
+use crate::options::{ClientSettings, LockSettings};
+use crate::{quorum::votes, runtime::clock::Moment};
 use futures_util::future::BoxFuture;
 use std::sync::{Arc, atomic::AtomicBool};
 use std::time::Duration;
@@ -13,6 +14,7 @@ pub(crate) struct Granted {
     pub fence: u64,
     /// The start of the lease's validity, read before the request was sent.
     pub started: Moment,
+    /// When the grant expires on the servers. The lease may have to be confirmed again before that.
     pub deadline: Moment,
     /// For each server, whether it may have granted the lock.
     pub may_hold: Vec<bool>,
@@ -26,10 +28,16 @@ pub(crate) fn presence_flags(servers: usize, confirms: impl Fn(usize) -> bool) -
 }
 
 impl LockSettings {
-    /// How soon after its request a grant must be confirmed, or `max_hold` would be over before the holder starts. The minimum keeps a
+    /// How soon after its request a grant must be confirmed, or the lease would be over before the holder starts. The minimum keeps a
     /// `max_hold` that is shorter than a round trip from making every grant late.
-    pub(crate) fn confirm_within(&self) -> Duration {
-        self.max_hold.map_or(self.ttl, |max_hold| max_hold.max(Duration::from_millis(100)))
+    pub(crate) fn confirm_within(&self, client: &ClientSettings) -> Duration {
+        let validity = self.validity(client);
+        self.max_hold.map_or(validity, |max_hold| max_hold.max(Duration::from_millis(100)).min(validity))
+    }
+
+    /// How long after its request the holder may rely on a grant.
+    pub(crate) fn validity(&self, client: &ClientSettings) -> Duration {
+        votes::validity(client.reliable_ttl(self.ttl, self.lock_delay), client.drift)
     }
 
     /// How long the servers keep the lock without renewal.

@@ -171,7 +171,8 @@ impl Lease {
     /// Returns how long the lease remains valid without renewal, by the local clock.
     ///
     /// The result is zero after a release or loss, and in another process. On a single server, a lease obtained by
-    /// waiting starts with the claim window, and has its full TTL a few milliseconds later.
+    /// waiting starts with the claim window, and has its full TTL a few milliseconds later. On a quorum, the result is
+    /// at most `max_ttl`: a longer lease is confirmed in the background until its TTL ends, even without renewal.
     pub fn remaining(&self) -> Duration {
         if !self.held() {
             return Duration::ZERO;
@@ -486,9 +487,10 @@ async fn release(lock: &Arc<HeldLock>) -> Result<bool> {
         let lock = Arc::clone(lock);
         return runtime::run_to_completion(Box::pin(async move { lock.release().await })).await;
     }
+    lock.release_if_lost_early();
     match lock.lost_reason() {
         None => Ok(false),
-        // The lock has expired on the servers too.
+        // The lock has expired on the servers too, or was released just now.
         Some(LostReason::Expired) => Err(lock.lost_error()),
         // This waits for the reply, because the process may be about to end without its exit handler.
         Some(_) if lock.take_pending_release() => {
@@ -543,6 +545,7 @@ impl Drop for Lease {
                 } else if lock.take_pending_release() {
                     lock.client.process.spawn(lock.release_after_close());
                 }
+                lock.release_if_lost_early();
                 lock.callback.set(None);
             }
         }

@@ -2,7 +2,7 @@
 //!
 //! It renews when a third of the TTL has passed. If that fails, it retries for as long as the lease is valid. The lease is lost at its
 //! deadline, or when the servers report that the lock is not ours or that a larger fence has been issued. Timers only wake the task; every
-//! decision reads the lease's clock.
+//! decision reads the lease's clock. On a quorum, a TTL above `max_ttl` has the schedule of `max_ttl` (see `held_lock/long_ttl.rs`).
 
 use super::{client_state::ClientState, grant::Granted, held_lock::HeldLock};
 use crate::runtime::{Process, clock::Moment, events, sys};
@@ -27,8 +27,9 @@ impl HeldLock {
         settings: &LockSettings,
         granted: Granted,
     ) -> Arc<HeldLock> {
-        let grant_deadline = granted.deadline;
+        let (grant_started, grant_expiry) = (granted.started, granted.deadline);
         let held = HeldLock::register(client, name, keys, settings, granted);
+        let grant_deadline = grant_expiry.min(held.reliable_until(grant_started));
         watch_suspend(client.process);
         let lock = held.clone();
         client.process.spawn(async move {
@@ -49,7 +50,8 @@ async fn watchdog(lock: &HeldLock, grant_deadline: Moment) {
     // When a lease without renewal repeats a check that failed, such as one after a restart.
     let mut retry_at = None;
     let (mut restore_at, mut restore_delay) = (started + RESTORE_DELAY, RESTORE_DELAY);
-    let mut renew_at = started + grant_deadline.since(started).saturating_sub(lock.ttl() * 2 / 3).max(CLAIM_DELAY);
+    let mut renew_at =
+        started + grant_deadline.since(started).saturating_sub(lock.reliable_ttl() * 2 / 3).max(CLAIM_DELAY);
     loop {
         let ended = lock.on_end.notified();
         let resumed = client.process.resumed.notified();
@@ -70,17 +72,17 @@ async fn watchdog(lock: &HeldLock, grant_deadline: Moment) {
             || lock.take_recheck()
             || client.recheck.requested_after(checked_at)
             || retry_at.is_some_and(|at| now >= at);
-        if check_due && !lock.renews() {
+        if check_due && !lock.needs_renewal() {
             checked_at = now;
             let result = while_valid(lock, Box::pin(lock.confirm_and_restore())).await;
             let failed = matches!(result, Some(Err(error)) if error.kind() == ErrorKind::Unavailable);
             retry_at = failed.then(|| clock.now() + retry_delay(lock));
             continue;
         }
-        if lock.renews() && (check_due || now >= renew_at) {
-            checked_at = now;
+        if lock.needs_renewal() && (check_due || now >= renew_at) {
+            (checked_at, retry_at) = (now, None);
             match while_valid(lock, Box::pin(lock.renew())).await {
-                Some(Ok(())) => renew_at = now + lock.ttl() / 3,
+                Some(Ok(())) => renew_at = now + lock.reliable_ttl() / 3,
                 Some(Err(e)) if e.kind() == ErrorKind::Unavailable => {
                     events::debug!(error = %e, "renewal failed; trying again while the lease is valid");
                     renew_at = clock.now() + retry_delay(lock);
@@ -90,20 +92,20 @@ async fn watchdog(lock: &HeldLock, grant_deadline: Moment) {
             }
             continue;
         }
-        let timers = [lock.renews().then_some(renew_at), retry_at, lock.missing_on().next().map(|_| restore_at)];
+        let timers = [lock.needs_renewal().then_some(renew_at), retry_at, lock.missing_on().next().map(|_| restore_at)];
         let wake_at = timers.into_iter().flatten().fold(lock.deadline(), Moment::min);
         tokio::select! {
             () = ended => return,
             () = sleep(wake_at.since(now)) => {}
             () = resumed => {}
             () = recheck_requested => {}
-            () = lock.wake_watchdog.notified() => renew_at = clock.now() + lock.ttl().min(lock.remaining()) / 3,
+            () = lock.wake_watchdog.notified() => renew_at = clock.now() + lock.ttl().min(lock.deadline().since(clock.now())) / 3,
         }
     }
 }
 
 fn retry_delay(lock: &HeldLock) -> Duration {
-    (lock.ttl() / 30).clamp(Duration::from_millis(10), Duration::from_millis(200))
+    (lock.reliable_ttl() / 30).clamp(Duration::from_millis(10), Duration::from_millis(200))
 }
 
 /// Runs `work` until the current deadline, or an earlier one that the holder sets meanwhile. So a loss is signalled on time even if a

@@ -81,7 +81,7 @@ impl Round {
             keys: keys.clone(),
             ttl: settings.ttl,
             server_ttl,
-            confirm_within: settings.confirm_within(),
+            confirm_within: settings.confirm_within(&client.settings),
             token,
             started,
             agreement: FenceAgreement::new(n),

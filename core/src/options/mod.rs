@@ -58,8 +58,8 @@ pub struct ClientOptions {
     /// How long a waiter has to claim a lock that is handed to it. Defaults to 1 s. A frozen or silently crashed waiter delays the queue
     /// by this long, once.
     pub claim_window: Option<Duration>,
-    /// The longest TTL in use, which determines how long the restart guard lasts. Defaults to 60 s. If you set it, longer TTLs are
-    /// rejected.
+    /// How long the restart guard lasts. Defaults to 60 s. On a quorum, a lease is lost if no majority confirms it for this long,
+    /// whatever its TTL. Elsewhere, longer TTLs are rejected if you set it.
     pub max_ttl: Option<Duration>,
     /// If true, a restarted server does not vote until any lock that it forgot has expired, a little over `max_ttl` later. By default, a
     /// quorum is guarded against a minority restarting, and a single server is not guarded.

@@ -34,8 +34,10 @@ pub(crate) struct ClientSettings {
     pub exact_keys: bool,
     pub claim_window: Duration,
     pub max_ttl: Duration,
-    /// Whether TTLs above `max_ttl` are rejected: the caller has set `max_ttl`, or relies on the restart guard.
+    /// Whether the caller has set `max_ttl`, or relies on the restart guard. Longer TTLs are then rejected, except on a guarded quorum.
     pub enforces_max_ttl: bool,
+    /// Whether the client has a quorum with a restart guard. A lease there is valid for at most `max_ttl` after each confirmation.
+    pub guards_quorum: bool,
     pub restart_guard: Option<bool>,
     pub confirm_replicas: u32,
     pub keep_fence: Duration,
@@ -82,7 +84,8 @@ pub(crate) struct Caller {
 }
 
 impl ClientOptions {
-    pub(crate) fn resolve(self) -> Result<ClientSettings> {
+    /// Validates the options of a client with this many URLs.
+    pub(crate) fn resolve_for(self, servers: usize) -> Result<ClientSettings> {
         let server_timeout = self.server_timeout.unwrap_or(DEFAULT_SERVER_TIMEOUT);
         check_at_least("server_timeout", server_timeout, Duration::from_millis(1))?;
         let drift = self.drift.unwrap_or(DEFAULT_DRIFT);
@@ -140,6 +143,7 @@ impl ClientOptions {
             claim_window: whole_ms(claim_window),
             max_ttl,
             enforces_max_ttl: self.max_ttl.is_some() || self.restart_guard == Some(true),
+            guards_quorum: servers > 1 && self.restart_guard != Some(false),
             restart_guard: self.restart_guard,
             confirm_replicas,
             keep_fence,
@@ -161,7 +165,25 @@ impl ClientOptions {
     }
 }
 
+#[cfg(test)]
+impl ClientOptions {
+    pub(crate) fn resolve(self) -> Result<ClientSettings> {
+        self.resolve_for(1)
+    }
+}
+
 impl ClientSettings {
+    /// Returns how much of `ttl` a holder may rely on after each confirmation by the servers.
+    ///
+    /// A restarted server of a quorum votes again after `max_ttl`, so the lease must end by then, and its `lock_delay` too. The delay
+    /// gets at most half of that time.
+    pub(crate) fn reliable_ttl(&self, ttl: Duration, lock_delay: Duration) -> Duration {
+        if !self.guards_quorum {
+            return ttl;
+        }
+        ttl.min((self.max_ttl - lock_delay.min(self.max_ttl / 2)).max(self.min_ttl()))
+    }
+
     /// Whether requests wait for a server that stalls, instead of timing out after the 50 ms that suit a quorum.
     pub(crate) fn waits_out_stalls(&self) -> bool {
         self.adaptive_timeout && self.one_url
@@ -203,7 +225,7 @@ impl ClientSettings {
     /// Validates a TTL. Errors call it `parameter`.
     pub(crate) fn check_ttl(&self, parameter: &str, ttl: Duration) -> Result<()> {
         self.check_lease_time(parameter, ttl)?;
-        if self.enforces_max_ttl && ttl > self.max_ttl {
+        if self.enforces_max_ttl && !self.guards_quorum && ttl > self.max_ttl {
             return Err(Error::invalid(parameter, ms(ttl), format!("must not exceed max_ttl ({})", ms(self.max_ttl))));
         }
         Ok(())

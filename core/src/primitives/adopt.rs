@@ -67,7 +67,7 @@ pub(super) async fn replace_token(
     }
     let deadline = started + votes::validity(settings.ttl, client.settings.drift);
     // The adoption takes effect at this reading of the clock.
-    if client.clock.now() >= deadline {
+    if client.clock.now() >= started + settings.validity(&client.settings) {
         return Err(lost_error("it expired before the adoption was confirmed"));
     }
     if client.refuses(caller) {

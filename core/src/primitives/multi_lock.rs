@@ -150,7 +150,9 @@ async fn try_acquire_atomically(
     };
     let deadline = started + votes::validity(settings.ttl, client.settings.drift);
     // The grant takes effect at this reading of the clock.
-    if client.clock.now() >= deadline.min(started + settings.confirm_within()) || client.refuses(&settings.caller) {
+    if client.clock.now() >= deadline.min(started + settings.confirm_within(&client.settings))
+        || client.refuses(&settings.caller)
+    {
         return Ok(None);
     }
     let mut leases = locks.iter().zip(attempts).map(|((name, keys), attempt)| {

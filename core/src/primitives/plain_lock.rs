@@ -20,7 +20,7 @@ use crate::quorum::ballot::Ballot;
 use crate::quorum::retry::{INITIAL_BACKOFF, Retry};
 use crate::quorum::votes::{self, Verdict};
 use crate::runtime::clock::Moment;
-use crate::runtime::{self, ProcessLocal};
+use crate::runtime::{self, ProcessLocal, events};
 use futures_util::future::{join_all, try_join_all};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -102,10 +102,11 @@ impl PlainLock {
     /// Errors and cancel safety are as for [`Lock::acquire`].
     pub async fn acquire(&self, token: Option<Vec<u8>>, ttl: Option<Duration>) -> Result<Grant> {
         let initial_ttl = ttl.map(check_ttl).transpose()?.filter(|ttl| (MIN_INITIAL_TTL..=MAX_DURATION).contains(ttl));
+        self.warn_of_long_ttl(ttl.unwrap_or(MAX_DURATION));
         let lease = self.acquire_lease(initial_ttl, false).await?;
         let needs_no_rewrite = initial_ttl.is_some() && token.is_none() && lease.locks().count() == 1;
         let token = token.unwrap_or_else(|| lease.first_lock().token().into());
-        let (fence, deadline) = (lease.fence(), lease.first_lock().deadline());
+        let (fence, deadline) = (lease.fence(), lease.first_lock().expiry());
         let mut grant = Grant { token, fence, lease, kept: AtomicBool::new(false), deadline };
         if needs_no_rewrite {
             return Ok(grant);
@@ -131,6 +132,7 @@ impl PlainLock {
     /// - [`Unavailable`](crate::ErrorKind::Unavailable), Refused, Invalid or Closed, as for [`Lock::acquire`].
     pub async fn extend(&self, token: Vec<u8>, ttl: Duration) -> Result<Duration> {
         let (locks, settings, ttl) = (self.locks.clone(), self.settings.clone(), check_ttl(ttl)?);
+        self.warn_of_long_ttl(ttl);
         let extend = |client: Arc<ClientState>| async move {
             let (started, retry) = (client.clock.now(), Retry::new(&client, settings.wait, settings.ttl));
             for (_, keys) in &locks {
@@ -139,6 +141,19 @@ impl PlainLock {
             Ok((started + validity(&client, ttl)).since(client.clock.now()))
         };
         self.lock.handle.run(self.lock.name(), extend).await
+    }
+
+    /// Warns once per process if the lock outlasts a quorum's restart guard. It has no watchdog that could confirm it in between.
+    fn warn_of_long_ttl(&self, ttl: Duration) {
+        static WARNED: AtomicBool = AtomicBool::new(false);
+        let settings = self.lock.handle.settings();
+        if settings.reliable_ttl(ttl, Duration::ZERO) < ttl && !WARNED.swap(true, Ordering::Relaxed) {
+            events::warn!(
+                ttl_s = ttl.as_secs(),
+                max_ttl_s = settings.max_ttl.as_secs(),
+                "ttl exceeds max_ttl, so a restarted server may grant this lock twice: raise max_ttl on all clients"
+            );
+        }
     }
 
     /// Releases the lock, and hands it to the first waiter.

@@ -110,7 +110,7 @@ impl<'a> Supervisor<'a> {
         self.update_deadline(grant, &mut progress);
         self.instruct(Instruction::Start { fence: grant.fence() });
         loop {
-            self.signals.wait(&self.guard.socket, Some(tick(self.arguments.ttl)));
+            self.signals.wait(&self.guard.socket, Some(tick(grant.ttl())));
             if let Some(end) = self.handle_events(&mut progress, warnings) {
                 return end;
             }
@@ -177,8 +177,8 @@ impl<'a> Supervisor<'a> {
         let (now, remaining) = (now(), grant.remaining());
         let deadline = match remaining {
             // The lock was broken or has expired. The job still gets a moment to clean up, within its last deadline.
-            Duration::ZERO => progress.deadline.min(now + self.arguments.ttl / 3),
-            _ => progress.deadline.max(now + remaining.saturating_sub(kill_margin(self.arguments.ttl))),
+            Duration::ZERO => progress.deadline.min(now + grant.ttl() / 3),
+            _ => progress.deadline.max(now + remaining.saturating_sub(kill_margin(grant.ttl()))),
         };
         if std::mem::replace(&mut progress.deadline, deadline) != deadline {
             self.instruct(Instruction::Deadline(deadline));
@@ -190,7 +190,7 @@ impl<'a> Supervisor<'a> {
         let remaining = self.update_deadline(grant, progress);
         // A command that has only just exited may have left nothing to stop.
         let may_be_over = progress.status.is_some() && !progress.draining;
-        if remaining < self.arguments.ttl / 3 && !may_be_over && !std::mem::replace(&mut progress.lease_failed, true) {
+        if remaining < grant.ttl() / 3 && !may_be_over && !std::mem::replace(&mut progress.lease_failed, true) {
             self.instruct(Instruction::TerminateAll);
             let error = grant.ensure_held().err();
             let reason = error.as_ref().map_or("the lease cannot be renewed", |error| error.message());

@@ -71,7 +71,7 @@ impl<'a> Supervisor<'a> {
         let (mut status, mut notice_at, mut running_at) = (None, None, started);
         loop {
             if status.is_none() {
-                status = job::wait(&mut command, tick(self.arguments.ttl));
+                status = job::wait(&mut command, tick(grant.ttl()));
                 // The command has got that Ctrl-C from the console, and decides what it means.
                 console::take_interrupt();
                 running_at = Instant::now();
@@ -103,9 +103,9 @@ impl<'a> Supervisor<'a> {
 
     /// Updates the guard's deadline. Returns an end if the lease may not last until the next check and the termination of the job.
     fn check_lease(&self, grant: &Grant, warnings: &Warnings) -> Option<End> {
-        let allowed = || grant.remaining().saturating_sub(kill_margin(self.arguments.ttl));
+        let allowed = || grant.remaining().saturating_sub(kill_margin(grant.ttl()));
         self.guard.allow(allowed);
-        let reason = if allowed() <= tick(self.arguments.ttl) {
+        let reason = if allowed() <= tick(grant.ttl()) {
             "the lease cannot be renewed"
         } else if self.guard.has_expired() {
             "quorlock was suspended until the lease had almost expired"

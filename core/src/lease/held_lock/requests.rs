@@ -46,7 +46,8 @@ impl HeldLock {
     pub(in crate::lease) async fn renew(&self) -> Result<()> {
         let work = async {
             let _sending = self.sending.lock().await;
-            let (mut ballot, server_ttl) = self.send_extend(None, true).await?;
+            let (mut ballot, server_ttl) =
+                if self.renews() { self.send_extend(None, true).await? } else { self.revalidate().await? };
             self.restore(&mut ballot, server_ttl).await;
             Ok(())
         };
@@ -61,21 +62,22 @@ impl HeldLock {
         // The caller does not wait while the lock is restored. The timeout keeps a slow server from delaying the next renewal.
         let lock = self.clone();
         self.client.process.spawn(async move {
-            lock.until_ended(tokio::time::timeout(lock.ttl() / 3, lock.restore(&mut ballot, server_ttl))).await;
+            lock.until_ended(tokio::time::timeout(lock.reliable_ttl() / 3, lock.restore(&mut ballot, server_ttl)))
+                .await;
             drop(sending);
         });
-        Ok(self.remaining())
+        Ok(self.deadline().since(self.client.clock.now()))
     }
 
     /// Sends one extension. Returns the replies, and how long the servers keep the lock. The caller must hold `sending`.
     async fn send_extend(&self, ttl: Option<Duration>, background: bool) -> Result<(Ballot<Ownership>, Duration)> {
         self.ensure_held()?;
-        let (started, old_deadline) = (self.client.clock.now(), self.deadline());
+        let (started, old_expiry) = (self.client.clock.now(), self.expiry());
         let ttl = ttl.map_or_else(|| self.ttl(), |ttl| Duration::from_millis(ttl.as_millis() as u64));
-        let new_deadline = earlier(started + votes::validity(ttl, self.client.settings.drift), self.max_hold_end());
-        if new_deadline < old_deadline {
+        let new_expiry = earlier(started + votes::validity(ttl, self.client.settings.drift), self.max_hold_end());
+        if new_expiry < old_expiry {
             // Servers never shorten a lock, so a shorter TTL takes effect locally, before it is sent.
-            self.deadline.store(new_deadline.0, Ordering::Release);
+            self.shorten_to(new_expiry);
             self.wake_watchdog.notify_one();
         }
         let server_ttl = self.server_ttl(ttl);
@@ -95,13 +97,12 @@ impl HeldLock {
         self.ensure_held()?;
         self.expiry_unknown.store(false, Ordering::Release);
         self.ttl_ms.store(ttl.as_millis() as u64, Ordering::Release);
-        self.deadline.store(new_deadline.0, Ordering::Release);
-        self.confirmed_at.fetch_max(started.0, Ordering::AcqRel);
+        self.on_extended(started, new_expiry);
         Ok((ballot, server_ttl))
     }
 
     /// Ends the lease because a request sent at `sent` found that the lock is no longer ours.
-    fn on_missing(&self, sent: Moment) {
+    pub(super) fn on_missing(&self, sent: Moment) {
         self.lose(LostReason::Taken);
         self.client.recheck.lock_missing(sent);
     }
@@ -224,9 +225,13 @@ impl HeldLock {
         }
     }
 
-    /// Releases the lock of an expired lease if the servers may have extended it without our knowledge.
+    /// Releases the lock of an expired lease if the servers may have extended it without our knowledge. A lease that was lost before its
+    /// expiry keeps its lock, because the program may count on the TTL.
     pub(in crate::lease) fn clean_up_after_expiry(self: &Arc<Self>) {
-        if self.lost_reason() == Some(LostReason::Expired) && self.expiry_unknown.load(Ordering::Acquire) {
+        if self.lost_reason() == Some(LostReason::Expired)
+            && self.expiry_unknown.load(Ordering::Acquire)
+            && !self.ends_early()
+        {
             self.release_in_background();
         }
     }

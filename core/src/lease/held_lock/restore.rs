@@ -58,7 +58,7 @@ impl HeldLock {
         ballot
     }
 
-    /// How long a server must keep the lock to cover the current deadline.
+    /// How long a server must keep the lock to cover the lease until it expires.
     pub(super) fn server_ttl_until_deadline(&self) -> Duration {
         votes::server_ttl(self.ttl(), Some(self.remaining()), self.client.settings.drift) + self.lock_delay
     }

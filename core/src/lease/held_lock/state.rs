@@ -47,6 +47,10 @@ pub(crate) struct HeldLock {
     release_delay_ms: AtomicU64,
     /// A [`Moment`].
     pub(super) deadline: AtomicU64,
+    /// The [`Moment`] at which the TTL ends. It is later than `deadline` only if the TTL outlasts a quorum's restart guard.
+    pub(super) expiry: AtomicU64,
+    /// Whether the program has released or abandoned a lease that was lost before its expiry.
+    pub(super) given_up: AtomicBool,
     /// The [`Moment`] at which the last request that a majority confirmed was sent.
     pub(super) confirmed_at: AtomicU64,
     max_hold_end: OnceLock<Moment>,
@@ -85,6 +89,7 @@ impl HeldLock {
     ) -> Arc<HeldLock> {
         let max_hold_end = settings.max_hold.map(|max_hold| granted.started + max_hold);
         let full_deadline = granted.started + votes::validity(settings.ttl, client.settings.drift);
+        let expiry = earlier(granted.deadline, max_hold_end);
         let lock = client.register(|id| HeldLock {
             client: client.clone(),
             id,
@@ -99,7 +104,9 @@ impl HeldLock {
             ttl_ms: AtomicU64::new(settings.ttl.as_millis() as u64),
             lock_delay: settings.lock_delay,
             release_delay_ms: AtomicU64::new(0),
-            deadline: AtomicU64::new(earlier(granted.deadline, max_hold_end).0),
+            deadline: AtomicU64::new(expiry.min(granted.started + settings.validity(&client.settings)).0),
+            expiry: AtomicU64::new(expiry.0),
+            given_up: AtomicBool::new(false),
             confirmed_at: AtomicU64::new(granted.started.0),
             max_hold_end: max_hold_end.map_or_else(OnceLock::new, OnceLock::from),
             block: AtomicU64::new(0),
@@ -166,9 +173,9 @@ impl HeldLock {
         Moment(self.deadline.load(Ordering::Acquire))
     }
 
-    /// The time until the deadline, even if the lease has ended.
+    /// The time until the lock expires, even if the lease has ended. The holder may rely on it only until [`HeldLock::deadline`].
     pub(crate) fn remaining(&self) -> Duration {
-        self.deadline().since(self.client.clock.now())
+        self.expiry().since(self.client.clock.now())
     }
 
     pub(super) fn max_hold_end(&self) -> Option<Moment> {
@@ -330,6 +337,7 @@ impl HeldLock {
 
     /// Ends the lease without a release, so that the lock expires with its TTL.
     pub(in crate::lease) fn abandon(&self) -> bool {
+        self.given_up.store(true, Ordering::Release);
         let abandoned = self.held() && self.end_as(ABANDONED);
         // If the client has closed, the lock no longer waits for a release either.
         self.take_pending_release();
@@ -454,6 +462,7 @@ impl HeldLock {
                 "was lost: the program has closed all descriptors"
             }
             Some(LostReason::Closed) => "was lost: the client was closed while it was held",
+            Some(LostReason::Expired) if self.ends_early() => &self.describe_early_loss(),
             Some(LostReason::Expired) | None => {
                 let (ttl, renew) = (self.ttl(), self.renews());
                 let why = if renew { " without a successful renewal" } else { "" };

@@ -54,7 +54,8 @@ impl Waiter<'_> {
             && self.elected(started, |it| it.state == State::Claimed(fence) && it.in_flight != Some(Request::Yield))
         {
             // This clock reading is the commit point: if it is in time, the lock is ours from here on.
-            let too_late = self.client.clock.now() >= deadline.min(started + self.settings.confirm_within());
+            let too_late =
+                self.client.clock.now() >= deadline.min(started + self.settings.confirm_within(&self.client.settings));
             return if too_late { Step::ReplaceToken } else { Step::Acquired(claim) };
         }
         self.send_claims();
