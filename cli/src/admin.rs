@@ -1,10 +1,10 @@
-//! The subcommands for operators: `status`, `watch`, `break` and `ping`.
+//! The subcommands for operators: `status`, `watch` and `break`.
 
 use crate::exit::{self, Failure, Outcome, warn};
-use crate::settings::{SERVER_TIMEOUT, Settings};
+use crate::settings::Settings;
 use crate::show;
 use quorlock::bridge::block_on;
-use quorlock::{Client, ErrorKind, ServerStatus, Status};
+use quorlock::{Client, ErrorKind, Status};
 use serde_json::Value;
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
-fn print(line: impl Display) -> io::Result<()> {
+pub(crate) fn print(line: impl Display) -> io::Result<()> {
     writeln!(io::stdout(), "{line}")
 }
 
@@ -170,15 +170,4 @@ fn confirm(lookup: &Lookup, shown: &Status) -> Result<(), Failure> {
         return Err(Failure::new(1, "nothing was broken: the lock has changed hands in the meantime"));
     }
     Ok(())
-}
-
-pub(crate) fn ping(settings: &Settings, json: bool) -> Outcome {
-    let servers = block_on(settings.client()?.ping(SERVER_TIMEOUT))?;
-    if json {
-        print(servers.iter().map(show::server_json).collect::<Value>())?;
-    } else {
-        servers.iter().map(show::server).try_for_each(print)?;
-    }
-    let usable = |server: &&ServerStatus| server.answer.is_ok() && server.role != Some("replica");
-    Ok(if servers.iter().filter(usable).count() * 2 > servers.len() { 0 } else { exit::UNAVAILABLE })
 }

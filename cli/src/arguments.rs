@@ -29,6 +29,13 @@ Exit status: the command's own, or
    76  lock was lost             77  servers refused access   124  --max-time expired
   126  command not executable   127  command not found";
 
+const PING: &str = "Examples:
+  export QUORLOCK_URL=redis://a,redis://b,redis://c
+  quorlock ping                           can locks be granted?
+  quorlock ping --unguarded --wait 5m     wait until the next server may be restarted
+
+Exit status: 0 if the check passes, 69 if it fails, 64 for invalid arguments";
+
 /// Run commands under a distributed lock, and inspect the locks of your programs
 #[derive(Parser)]
 #[command(name = "quorlock", bin_name = "quorlock", version, no_binary_name = true, after_help = EXAMPLES)]
@@ -73,12 +80,8 @@ pub(crate) enum Command {
         yes: bool,
     },
     /// Check each server, and fail unless a majority can grant locks
-    #[command(after_help = "Example:\n  quorlock ping --url redis://a,redis://b,redis://c")]
-    Ping {
-        /// Print JSON
-        #[arg(long)]
-        json: bool,
-    },
+    #[command(after_help = PING)]
+    Ping(PingArguments),
     /// Print a shell completion script
     #[command(after_help = "Example:\n  source <(quorlock completion bash)")]
     Completion {
@@ -86,6 +89,19 @@ pub(crate) enum Command {
         #[arg(ignore_case = true)]
         shell: clap_complete::Shell,
     },
+}
+
+#[derive(Args)]
+pub(crate) struct PingArguments {
+    /// Fail unless every server is up and past its restart guard. Use it between the steps of a rolling restart
+    #[arg(long)]
+    pub unguarded: bool,
+    /// How long to wait for the check to pass: a time such as 90s or 5m, or `forever`
+    #[arg(long, short, default_value = "0s", value_parser = wait, value_name = "TIME", allow_hyphen_values = true)]
+    pub wait: quorlock::Wait,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
 }
 
 #[derive(Args)]

@@ -7,6 +7,7 @@ mod console;
 mod exit;
 #[cfg(unix)]
 mod inherited;
+mod ping;
 mod run;
 mod settings;
 mod show;
@@ -66,7 +67,7 @@ fn execute(arguments: Vec<OsString>, run: impl FnOnce(&Settings, &RunArguments) 
             }
             Command::Watch { name, json } => admin::watch(&settings()?, &name, json),
             Command::Break { name, yes } => admin::break_lock(&settings()?, &name, yes),
-            Command::Ping { json } => admin::ping(&settings()?, json),
+            Command::Ping(arguments) => ping::ping(&settings()?, &arguments),
             Command::Completion { shell } => {
                 let mut script = Vec::new();
                 clap_complete::generate(shell, &mut arguments::definition(), "quorlock", &mut script);

@@ -111,6 +111,15 @@ impl Settings {
         other
     }
 
+    /// The same settings with `restart_guard` on, and a guard that lasts `margin` longer.
+    pub(crate) fn with_strict_guard(&self, margin: Duration) -> Settings {
+        let mut strict = self.clone();
+        let max_ttl = self.options.max_ttl.unwrap_or(quorlock::bridge::DEFAULT_MAX_TTL);
+        strict.options.max_ttl = Some((max_ttl + margin).min(quorlock::MAX_DURATION));
+        strict.options.restart_guard = Some(true);
+        strict
+    }
+
     /// Whether a server lives inside this process.
     pub(crate) fn uses_memory(&self) -> bool {
         self.urls.iter().any(|url| url.trim_start_matches(QUOTES).to_ascii_lowercase().starts_with("memory:"))

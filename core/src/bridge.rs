@@ -1,9 +1,10 @@
 //! Support for language bindings: runs a future on quorlock's runtime with a callback, or blocks on it while checking for signals.
 
-use crate::client::Client;
+use crate::client::{Client, ServerStatus};
 use crate::error::{LostReason, Result};
 use crate::lease::handle::Lease;
 use crate::lease::loss_callback::RunOn;
+use crate::quorum::votes::{self, Others};
 use crate::runtime::block_with_budget;
 use crate::runtime::sync::Locked;
 use crate::runtime::sys::signals;
@@ -13,7 +14,7 @@ use std::mem::ManuallyDrop;
 use std::sync::Mutex;
 use std::time::Duration;
 
-pub use crate::options::{SOME_BLOCK, read_text};
+pub use crate::options::{DEFAULT_MAX_TTL, SOME_BLOCK, read_text};
 pub use crate::primitives::plain_lock::{Grant, PlainLock};
 pub use crate::primitives::reentrant::{find_reentrant, make_reentrant, reenter};
 pub use crate::runtime::block_on::{block_on, wait};
@@ -159,6 +160,14 @@ pub fn mark_in_use(lease: &Lease) {
 /// handle.
 pub fn keep_until_exit(lease: &Lease) {
     lease.keep_until_exit();
+}
+
+/// Returns whether the servers that `client` has just pinged can grant a new lease: a majority is usable, and the restart guard counts it.
+pub fn can_grant(client: &Client, pinged: &[ServerStatus]) -> bool {
+    let Some(state) = client.handle.existing_state() else { return false };
+    let usable = state.backends.iter().zip(pinged).filter(|(_, it)| it.answer.is_ok() && it.role != Some("replica"));
+    let others = if usable.clone().count() == state.backends.len() { Others::Agree } else { Others::Absent };
+    votes::elected(state.backends.len(), usable.map(|(backend, _)| backend.vote(state.clock.now())), others)
 }
 
 /// Returns for how long each renewal makes `lease` valid: its TTL, but at most `max_ttl` on a quorum.

@@ -17,8 +17,8 @@ use std::time::Duration;
 pub(crate) use credentials::ProviderResult;
 pub use credentials::{Credentials, CredentialsProvider, CredentialsRequest};
 pub(crate) use pem::Pem;
-pub use settings::SOME_BLOCK;
 pub(crate) use settings::{Caller, ClientSettings, LockSettings, check_duration};
+pub use settings::{DEFAULT_MAX_TTL, SOME_BLOCK};
 pub use text_file::read_text;
 
 /// The timeout of an acquire.

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 const DEFAULT_TTL: Duration = Duration::from_secs(30);
 const DEFAULT_SERVER_TIMEOUT: Duration = Duration::from_millis(50);
-const DEFAULT_MAX_TTL: Duration = Duration::from_secs(60);
+/// The default of the client option `max_ttl`.
+pub const DEFAULT_MAX_TTL: Duration = Duration::from_secs(60);
 const DEFAULT_KEEP_FENCE: Duration = Duration::from_secs(3600);
 /// The minimum exceeds how far a proposed fence may be ahead of a server's clock, plus how far the next may be behind it. The maximum is
 /// how long the scripts keep a fence if the request has no `keep_fence`.
