@@ -17,6 +17,7 @@ mod cases_time;
 mod cases_tls;
 mod cases_urls;
 mod cases_waiting;
+mod clock_ahead;
 mod closing;
 mod cluster;
 mod cluster_addresses;

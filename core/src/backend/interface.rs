@@ -100,6 +100,10 @@ pub(crate) trait Backend: Send + Sync {
     fn vote(&self, _sent: Moment) -> Vote {
         Vote::Full
     }
+    /// The time by most clocks of a guarded quorum, in µs since the epoch. No server issues a fence far ahead of it.
+    fn quorum_time_us(&self) -> Option<u64> {
+        None
+    }
     /// Whether a request would be sent now. Only a member of a quorum is ever skipped.
     fn is_reachable(&self) -> bool {
         true

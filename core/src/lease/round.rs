@@ -11,7 +11,7 @@ use super::grant::{Granted, presence_flags};
 use super::{acquire_state::AttemptFailure, client_state::ClientState, rivals::Rivals, rollback::roll_back};
 use crate::backend::reply::{AcquireReply, Expiry, Ownership};
 use crate::backend::request::{Acquire, Grant, IfBusy};
-use crate::backend::{interface::Backend, keys::Keys, token};
+use crate::backend::{interface::Backend, keys::Keys, mode::Mode, token};
 use crate::quorum::fence_agreement::{FenceAgreement, Step};
 use crate::quorum::{in_flight::InFlight, retry::timeout_at, votes};
 use crate::runtime::{clock::Moment, events};
@@ -168,6 +168,10 @@ impl Round {
         // Refresh every vote, because a server that has just connected may have evidence about the others.
         for (i, backend) in self.client.backends.iter().enumerate() {
             self.agreement.set_vote(i, backend.vote(self.started));
+        }
+        // A reader keeps the fence of the last writer.
+        if self.keys.mode != Mode::Read && self.agreement.fence().is_none() {
+            self.agreement.set_min_fence(self.client.min_fence(self.started));
         }
         match reply {
             Reply::Acquire(Ok(AcquireReply::Granted { fence })) => {

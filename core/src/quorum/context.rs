@@ -3,11 +3,14 @@
 use crate::backend::interface::Backend;
 use crate::error::{Error, ErrorKind, Result, ServerReport};
 use crate::runtime::interrupt::{InterruptMark, Interrupts};
-use crate::runtime::{self, Process, ProcessLocal, clock::Clock, rng::Rng};
+use crate::runtime::{self, Process, ProcessLocal, clock::Clock, clock::Moment, rng::Rng};
 use crate::{options::ClientSettings, stats::Counters};
 use std::any::Any;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
+
+/// How far the scripts let a fence differ from the clock.
+const FENCE_TOLERANCE_US: u64 = 500_000;
 
 /// The part of a client's per-process state that knows nothing about leases.
 pub(crate) struct ClientContext {
@@ -102,6 +105,15 @@ impl ClientContext {
             interrupted = self.interrupts.wait(since) => Err(interrupted),
             result = work => result,
         }
+    }
+
+    /// Returns the smallest fence that a request sent at `sent` may agree on, once a majority has replied.
+    ///
+    /// Servers issue no fence ahead of the time in a request. That time is too early if the request was delayed, or if a client with a
+    /// slow clock sent it before it had read the servers' clocks. The fence could then be below one that the servers have forgotten.
+    pub(crate) fn min_fence(&self, sent: Moment) -> u64 {
+        let Some(now_us) = self.backends[0].quorum_time_us() else { return 0 };
+        now_us.saturating_sub(self.clock.now().since(sent).as_micros() as u64 + FENCE_TOLERANCE_US)
     }
 
     /// Builds an error's report on each server. `cause` returns `None` for a server that has not replied.

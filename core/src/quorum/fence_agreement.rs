@@ -41,6 +41,8 @@ pub(crate) struct FenceAgreement {
     fence: Option<u64>,
     /// The smallest fence that a server refused as too high. Only smaller ones can be confirmed.
     fence_limit: u64,
+    /// F is at least this, unless a server has refused as much.
+    min_fence: u64,
 }
 
 /// The outcome of a round so far.
@@ -60,11 +62,22 @@ pub(crate) enum Step {
 
 impl FenceAgreement {
     pub(crate) fn new(n: usize) -> Self {
-        Self { servers: vec![State::Pending; n], votes: vec![Vote::default(); n], fence: None, fence_limit: u64::MAX }
+        Self {
+            servers: vec![State::Pending; n],
+            votes: vec![Vote::default(); n],
+            fence: None,
+            fence_limit: u64::MAX,
+            min_fence: 0,
+        }
     }
 
     pub(crate) fn set_vote(&mut self, server: usize, vote: Vote) {
         self.votes[server] = vote;
+    }
+
+    /// Takes effect when F is chosen.
+    pub(crate) fn set_min_fence(&mut self, fence: u64) {
+        self.min_fence = fence;
     }
 
     /// Records that the server holds our lock with `fence`: its own, or the one that we raised it to.
@@ -192,7 +205,7 @@ impl FenceAgreement {
             Some(fence) => highest > fence && self.count(|state| can_confirm(state, fence)) < need,
         };
         if use_highest {
-            self.fence = Some(highest);
+            self.fence = Some(if self.min_fence < self.fence_limit { highest.max(self.min_fence) } else { highest });
         }
     }
 
@@ -248,6 +261,17 @@ mod tests {
         assert!(r.take_raises().is_empty(), "each is raised once");
         assert_eq!(r.step(), Step::Pending);
         r.granted(1, 9);
+        assert_eq!(r.step(), Step::Confirmed { fence: 9 });
+    }
+
+    #[test]
+    fn fences_below_the_minimum_are_raised_to_it() {
+        let mut r = FenceAgreement::new(3);
+        r.set_min_fence(9);
+        (0..2).for_each(|server| r.granted(server, 5));
+        assert_eq!(r.take_raises(), [(0, 9), (1, 9)]);
+        assert_eq!(r.step(), Step::Pending);
+        (0..2).for_each(|server| r.granted(server, 9));
         assert_eq!(r.step(), Step::Confirmed { fence: 9 });
     }
 

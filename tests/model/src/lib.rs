@@ -7,4 +7,5 @@ pub mod promises;
 pub mod restarts;
 pub mod rules;
 pub mod scripts;
+pub mod skew;
 pub mod state;

@@ -34,7 +34,7 @@ pub(crate) fn backends(endpoints: Vec<Endpoint>, setup: &Setup) -> Vec<Arc<dyn B
         } else {
             Arc::new(Cluster::new(connector, setup.clone()))
         };
-        Arc::new(Redis { link, setup: setup.clone(), in_quorum }) as Arc<dyn Backend>
+        Arc::new(Redis { link, setup: setup.clone(), in_quorum, members: members.clone() }) as Arc<dyn Backend>
     };
     endpoints.into_iter().enumerate().map(create).collect()
 }

@@ -64,7 +64,7 @@ impl Redis {
 
     fn release_call(&self, Release { keys, token, delay }: Release<'_>) -> Arc<Call> {
         let call = fenced(by_mode(keys, &lua::RELEASE, &lua::SHARED_RELEASE), keys, keys.all());
-        Arc::new(call.with((token, self.handoff(), delay.as_millis())))
+        Arc::new(call.with((token, self.handoff(), delay.as_millis(), self.quorum_time_us())))
     }
 }
 
@@ -80,7 +80,7 @@ impl Backend for Redis {
         let inquire = self.in_quorum;
         let mut call = fenced(by_mode(keys, &lua::TRY, &lua::SHARED_TRY), keys, keys.all())
             .with((token, ttl.as_millis(), proposal_us, label, enqueue))
-            .with((self.handoff(), inquire, (ttl + self.setup.settings.keep_fence).as_millis()));
+            .with((self.handoff(), inquire, (ttl + self.setup.settings.keep_fence).as_millis(), self.quorum_time_us()));
         (call.new_lease_ttl, call.background) = (new_lease_ttl, background);
         self.send(call, decode::acquire)
     }
@@ -129,19 +129,20 @@ impl Backend for Redis {
     fn adopt(&self, &Adopt { grant, new_token, ttl }: &Adopt<'_>) -> Response<bool> {
         let Grant { keys, token, fence, label } = grant;
         let call = fenced(by_mode(keys, &lua::ADOPT, &lua::SHARED_ADOPT), keys, keys.all());
-        self.send(call.with((token, fence, new_token, ttl.as_millis(), label, self.handoff())), decode::succeeded)
+        let call = call.with((token, fence, new_token, ttl.as_millis(), label));
+        self.send(call.with((self.handoff(), self.quorum_time_us())), decode::succeeded)
     }
 
     fn next_fence(&self, keys: &Keys, proposal_us: u64) -> Response<NewFence> {
         let call = fenced(by_mode(keys, &lua::OUTDATE, &lua::SHARED_OUTDATE), keys, first_keys(keys, 3));
-        self.send(call.with(proposal_us), decode::new_fence)
+        self.send(call.with((proposal_us, self.quorum_time_us())), decode::new_fence)
     }
 
     fn force_release(&self, request: &ForceRelease<'_>) -> Response<bool> {
         let &ForceRelease { keys, fence, delay_key, placeholder } = request;
         let call =
             fenced(by_mode(keys, &lua::BREAK, &lua::SHARED_BREAK), keys, keys.all().into_iter().chain(delay_key));
-        self.send(call.with((fence, self.handoff(), placeholder)), decode::succeeded)
+        self.send(call.with((fence, self.handoff(), placeholder, self.quorum_time_us())), decode::succeeded)
     }
 
     fn record_lock_delay(&self, &LockDelay { grant, key, ttl, delay }: &LockDelay<'_>) -> Response<bool> {
@@ -240,6 +241,10 @@ impl Backend for Redis {
         self.link.vote(sent)
     }
 
+    fn quorum_time_us(&self) -> Option<u64> {
+        self.members.time_us()
+    }
+
     fn is_reachable(&self) -> bool {
         self.link.is_reachable()
     }
@@ -268,7 +273,7 @@ impl Backend for Redis {
 impl Reconciliation for Redis {
     fn yield_grant(&self, Grant { keys, token, fence, .. }: Grant<'_>, ticket: i64) -> Response<(AcquireReply, bool)> {
         let call = fenced(by_mode(keys, &lua::YIELD, &lua::SHARED_YIELD), keys, keys.all());
-        self.send(call.with((token, fence, ticket, self.handoff())), |reply| {
+        self.send(call.with((token, fence, ticket, self.handoff(), self.quorum_time_us())), |reply| {
             let resent = reply.resent;
             Ok((decode::acquire(reply)?, resent))
         })

@@ -3,6 +3,7 @@
 use super::link::Link;
 use super::replicas;
 use super::reply::Reply;
+use super::restart_guard::Members;
 use super::script::Call;
 use crate::backend::reply::Response;
 use crate::backend::setup::Setup;
@@ -15,6 +16,7 @@ pub(super) struct Redis {
     pub setup: Setup,
     /// Whether it is one of several servers.
     pub in_quorum: bool,
+    pub members: Arc<Members>,
 }
 
 impl Redis {

@@ -109,8 +109,10 @@ impl Waiter<'_> {
         let proposal = self.client.clock.wall_us() + PROPOSAL_LEAD_US;
         // Readers propose nothing, because they keep the fence of the last writer, as far as they know it.
         let proposes = self.entries.len() > 1 && self.keys.mode != Mode::Read;
+        let min_fence =
+            Some(self.client.min_fence(self.client.clock.now())).filter(|min| proposes && *min < self.fence_limit);
         let is_near = proposal > highest && proposal - highest <= MAX_PROPOSAL_GAP_US;
-        let fence = if proposes && is_near { proposal } else { highest };
+        let fence = if proposes && is_near { proposal } else { highest }.max(min_fence.unwrap_or_default());
         self.start_claim(fence, self.client.clock.now());
         for server in 0..self.entries.len() {
             if let Some(granted) = self.entries[server].stable_fence() {

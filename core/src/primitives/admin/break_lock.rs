@@ -40,8 +40,9 @@ pub(crate) async fn break_lock(handle: &ClientHandle, name: &str) -> Result<u64>
 
 /// Breaks the locks at all of `keys` with one common fence.
 async fn break_all(client: &Arc<ClientState>, keys: &[Keys]) -> Result<u64> {
+    let started = client.clock.now();
     let issued = try_join_all(keys.iter().map(|keys| issue_fences(client, keys))).await?;
-    let fence = issued.iter().map(|fences| fences.majority).max().unwrap_or_default();
+    let fence = issued.iter().map(|fences| fences.majority).max().unwrap_or_default().max(client.min_fence(started));
     try_join_all(keys.iter().zip(&issued).map(|(keys, fences)| force_release(client, keys, fences, fence))).await?;
     Ok(fence)
 }

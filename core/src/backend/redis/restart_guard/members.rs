@@ -8,6 +8,7 @@
 //! an older lock: each of the others has been reached, or has been found not to run.
 
 use super::age::Age;
+use super::quorum_clock::QuorumClock;
 use super::roster::{Entry, Replacement, Roster};
 use crate::backend::vote::Vote;
 use crate::options::ClientSettings;
@@ -62,6 +63,8 @@ pub(crate) struct Members {
     /// Signalled when a server is identified or found to be superseded.
     pub(super) changes: watch::Sender<()>,
     all: Mutex<Vec<Member>>,
+    /// `None` if too many servers do not let the client read their clocks.
+    clock: Mutex<Option<QuorumClock>>,
 }
 
 impl Members {
@@ -73,6 +76,7 @@ impl Members {
             young_period: settings.max_ttl.mul_f64(1.0 + settings.drift) + MARGIN,
             changes: watch::Sender::new(()),
             all: Mutex::new((0..count).map(|_| Member::default()).collect()),
+            clock: Mutex::new(Some(QuorumClock::default())),
         }
     }
 
@@ -103,7 +107,10 @@ impl Members {
         let mut all = self.all.locked();
         let member = &mut all[index];
         (member.connected, member.contacted, member.reached) = (identity.is_some(), true, true);
-        let Some(identity) = identity else { return false };
+        let Some(identity) = identity else {
+            self.update_clock(&all);
+            return false;
+        };
         let run = identity.run.clone();
         let previous = member.identity.replace(identity).filter(|previous| previous.run != run);
         if let Some(previous) = &previous {
@@ -111,6 +118,7 @@ impl Members {
             member.replaced = Some(Replacement { age: Age::now(Duration::ZERO), certain: true });
         }
         self.detect_replacements(&mut all);
+        self.update_clock(&all);
         drop(all);
         self.changes.send_replace(());
         previous.is_some()
@@ -138,12 +146,30 @@ impl Members {
         if let Some(identity) = &mut all[index].identity {
             identity.roster = Some(roster.owned_by(&identity.run));
         }
+        self.update_clock(&all);
         let superseded = self.detect_superseded(&mut all, index);
         self.detect_replacements(&mut all);
         drop(all);
         if superseded {
             self.changes.send_replace(());
         }
+    }
+
+    /// Recomputes the quorum's time from the clocks that were read with the rosters.
+    fn update_clock(&self, all: &[Member]) {
+        let now = SystemClock.now();
+        let bounds = |member: &Member| Some(member.identity.as_ref()?.roster.as_ref()?.clock_bounds(now));
+        let unreadable = all.iter().filter(|member| member.reached && bounds(member).is_none()).count();
+        let clock = || QuorumClock::new(all.iter().filter_map(bounds), self.count);
+        *self.clock.locked() = (2 * unreadable < self.count).then(clock);
+    }
+
+    /// The [quorum's time](QuorumClock) in µs since the epoch, if the guard can tell it.
+    pub(crate) fn time_us(&self) -> Option<u64> {
+        if !self.uses_rosters() {
+            return None;
+        }
+        self.clock.locked().as_ref().map(|clock| clock.time_us(SystemClock.wall_us(), SystemClock.now()))
     }
 
     /// A replaced server may keep running, with its old connections. While clients use both servers, each client keeps finding its own

@@ -10,6 +10,7 @@
 mod age;
 mod guard;
 mod members;
+mod quorum_clock;
 mod roster;
 
 pub(crate) use guard::{Identification, RestartGuard};

@@ -9,7 +9,7 @@ use super::age::Age;
 use crate::backend::redis::errors::send_command;
 use crate::backend::redis::info;
 use crate::error::backend::BackendError;
-use crate::runtime::clock::{Clock, SystemClock};
+use crate::runtime::clock::{Clock, Moment, SystemClock};
 use redis::aio::MultiplexedConnection;
 use std::time::Duration;
 
@@ -49,14 +49,23 @@ pub(super) struct Roster {
     written: Age,
     /// The owner's clock: the time since its epoch.
     clock: Age,
+    /// How long it took to read the clock, which may be ahead of `clock` by as much.
+    clock_error: Duration,
 }
 
 impl Roster {
     pub(super) async fn read(connection: &MultiplexedConnection, key: &str) -> Result<Roster, BackendError> {
-        let mut get = redis::cmd("GET");
+        let (mut get, sent) = (redis::cmd("GET"), SystemClock.now());
         let (value, clock) =
             tokio::join!(biased; send_command(connection.clone(), get.arg(key)), info::server_time(connection));
-        Ok(Roster::parse(&info::into_string(value?), u64::try_from(clock?.as_millis()).unwrap_or(u64::MAX)))
+        let roster = Roster::parse(&info::into_string(value?), u64::try_from(clock?.as_millis()).unwrap_or(u64::MAX));
+        Ok(Roster { clock_error: SystemClock.now().since(sent), ..roster })
+    }
+
+    /// The earliest and the latest time that the owner's clock may show at `now`.
+    pub(super) fn clock_bounds(&self, now: Moment) -> (Duration, Duration) {
+        let earliest = self.clock.at(now);
+        (earliest, earliest.saturating_add(self.clock_error))
     }
 
     /// A malformed time counts as now.
@@ -70,7 +79,8 @@ impl Roster {
         };
         let mut words = text.split_whitespace();
         let (owner, written) = (words.next().unwrap_or_default().to_owned(), age(words.next().unwrap_or_default()));
-        Roster { owner, written, entries: words.map(entry).collect(), clock: Age::now(Duration::from_millis(now_ms)) }
+        let clock = Age::now(Duration::from_millis(now_ms));
+        Roster { owner, written, entries: words.map(entry).collect(), clock, clock_error: Duration::ZERO }
     }
 
     /// Makes `run` the owner. A roster from an earlier run's snapshot may be arbitrarily old, so it is emptied.
@@ -90,6 +100,7 @@ impl Roster {
             entries,
             written: Age::now(Duration::ZERO),
             clock: self.clock,
+            clock_error: self.clock_error,
         })
     }
 

@@ -3,7 +3,7 @@
 -- If the holder has recorded a lock delay (keep_delay.lua), the placeholder token holds the lock for that long instead.
 -- Replies 1, or -1 if the fence is too high.
 local lock_key, fence_key, label_key, queue_key, delay_key = unpack(KEYS)
-local fence, window_ms, prefix, placeholder = unpack(ARGV)
+local fence, window_ms, prefix, placeholder, quorum_us = unpack(ARGV)
 -- include fence.lua
 -- include hand_over.lua
 local stored_fence, new_fence = tonumber(redis.call('GET', fence_key) or '0'), tonumber(fence)

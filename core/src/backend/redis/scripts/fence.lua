@@ -31,14 +31,18 @@ end
 -- spread to the others.
 local function is_too_high(fence, now) return fence > now + 3600000000 or fence >= 9007199254740992 end
 
--- Stores and returns a fence above all earlier ones, or returns an error table. It starts from the client's proposal, or from the server's
--- clock if the two differ by more than 500 ms. Callers write the fence before the lock, so that a failed script leaves no lock behind.
+-- Stores and returns a fence above all earlier ones, or returns an error table. It starts from the client's proposal, or from the clock
+-- if the two differ by more than 500 ms. Callers write the fence before the lock, so that a failed script leaves no lock behind.
+--
+-- Needs the local quorum_us: the time by most clocks of a quorum, or nil. It replaces the clock of a server that is ahead, because the
+-- other servers could not continue above such a fence once they have forgotten it.
 local function next_fence(key, proposal_us, ttl_ms, retention_ms)
   local stored = redis.pcall('GET', key)
   if type(stored) == 'table' then return type_error(stored, 'NOTAFENCE', key) end
   local now = now_us()
+  local time = quorum_us and now > quorum_us + 500000 and tonumber(quorum_us) or now
   local fence = tonumber(proposal_us)
-  if math.abs(fence - now) > 500000 then fence = now end
+  if math.abs(fence - time) > 500000 then fence = time end
   if stored then
     local previous = tonumber(stored)
     if not previous then return redis.error_reply('NOTAFENCE string ' .. key) end

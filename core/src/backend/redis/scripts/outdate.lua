@@ -1,7 +1,7 @@
 -- The first step of a forced release, before break.lua. Issues a new fence, which makes the holder's fence stale.
 -- Replies {fence, the largest fence that this server would accept from other servers}.
 local lock_key, fence_key, label_key = unpack(KEYS)
-local proposal_us = unpack(ARGV)
+local proposal_us, quorum_us = unpack(ARGV)
 -- include fence.lua
 local owner = redis.pcall('GET', lock_key)
 if type(owner) == 'table' then return type_error(owner, 'NOTALOCK', lock_key) end

@@ -1,7 +1,7 @@
 -- Releases the lock and hands it off to the first waiter. If the token does not hold the lock, removes it from the queue instead. With a
 -- delay_ms other than 0, the lock is not deleted but expires after that time. Replies 1 if the token held the lock, or 0.
 local lock_key, fence_key, label_key, queue_key = unpack(KEYS)
-local token, window_ms, prefix, delay_ms = unpack(ARGV)
+local token, window_ms, prefix, delay_ms, quorum_us = unpack(ARGV)
 local is_owner = redis.pcall('GET', lock_key) == token
 local second_is_dead
 -- The fast paths come before the includes, as in try.lua.
@@ -17,7 +17,8 @@ if is_owner and delay_ms == '0' then
   local is_alive = (string.sub(head, 34, 41) ~= 'e8ac7e8a' or queue_key ~= lock_key .. ':queue')
     and (redis.pcall('PUBSUB', 'NUMSUB', channel)[2] or 0) > 0
   local previous = is_alive and tonumber(window_ms) <= 30000 and tonumber(redis.pcall('GET', fence_key) or '0')
-  if previous and previous < time[1] * 1000000 + time[2] then
+  local clock_us = time[1] * 1000000 + time[2]
+  if previous and previous < clock_us and not (quorum_us and clock_us > quorum_us + 500000) then
     local now = time[1] .. (#time[2] == 6 and time[2] or string.sub('00000' .. time[2], -6))
     if redis.pcall('SET', fence_key, now, 'PX', '86430000').err then return 1 end
     if redis.pcall('SET', lock_key, head, 'PX', window_ms).err then return 1 end

@@ -3,7 +3,7 @@
 -- With inquire = 1 (a quorum), the holder is notified when a waiter enters at the head of the queue, and the busy reply ends with a
 -- fingerprint of the holder's token.
 local lock_key, fence_key, label_key, queue_key = unpack(KEYS)
-local token, ttl_ms, proposal_us, label, if_busy, ticket, window_ms, prefix, inquire, fence_ttl_ms = unpack(ARGV)
+local token, ttl_ms, proposal_us, label, if_busy, ticket, window_ms, prefix, inquire, fence_ttl_ms, quorum_us = unpack(ARGV)
 
 -- Fast path: the lock is free, nobody waits, and the clock is past the last fence. It comes before the includes, because every command,
 -- function definition and number-to-string conversion costs server time.
@@ -11,8 +11,12 @@ local key_count = fence_ttl_ms and redis.pcall('EXISTS', lock_key, label_key, qu
 if key_count == 0 then
   local time, fence_string = redis.call('TIME'), proposal_us
   local fence = time[1] * 1000000 + time[2]
+  local is_ahead = quorum_us and fence > quorum_us + 500000
+  if is_ahead then fence = quorum_us + 0 end
   if fence_string ~= '0' and math.abs(fence_string - fence) <= 500000 then
     fence = fence_string + 0
+  elseif is_ahead then
+    fence_string = quorum_us
   else
     fence_string = time[1] .. (#time[2] == 6 and time[2] or string.sub('00000' .. time[2], -6))
   end

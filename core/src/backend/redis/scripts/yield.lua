@@ -2,7 +2,7 @@
 -- so that a delayed copy of this request cannot yield a later grant.
 -- Replies {1, fence} if the token keeps the lock, or {0, PTTL, rank, ticket} like try.lua.
 local lock_key, fence_key, label_key, queue_key = unpack(KEYS)
-local token, fence, ticket, window_ms, prefix = unpack(ARGV)
+local token, fence, ticket, window_ms, prefix, quorum_us = unpack(ARGV)
 -- include fence.lua
 -- include hand_over.lua
 if redis.call('GET', lock_key) ~= token or redis.call('GET', fence_key) ~= fence then

@@ -1,6 +1,6 @@
 -- Like ../adopt.lua, for a shared lock. A writer that downgrades to a reader admits waiting readers.
 local lock_key, fence_key, metadata_key, queue_key = unpack(KEYS)
-local old_token, fence, new_token, ttl_ms, label, window_ms, prefix = unpack(ARGV)
+local old_token, fence, new_token, ttl_ms, label, window_ms, prefix, quorum_us = unpack(ARGV)
 -- include shared/holders.lua
 local err = remove_expired()
 if err then return err end

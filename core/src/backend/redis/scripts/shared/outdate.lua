@@ -1,7 +1,7 @@
 -- Like ../outdate.lua, for a shared lock, but also removes all holders. Replies {0} if the lock has not been used recently.
 -- queue_key is not passed.
 local lock_key, fence_key, metadata_key, queue_key = unpack(KEYS)
-local proposal_us = unpack(ARGV)
+local proposal_us, quorum_us = unpack(ARGV)
 -- include shared/holders.lua
 if redis.call('EXISTS', lock_key, fence_key) == 0 then return {0} end
 local key_type = redis.call('TYPE', lock_key).ok

@@ -1,7 +1,7 @@
 -- Removes the token from the holders or from the queue, and admits the waiters that now have room. With a delay_ms above 0, the holder
 -- expires after that time instead. Replies 1 if the token was a holder, or 0.
 local lock_key, fence_key, metadata_key, queue_key = unpack(KEYS)
-local token, window_ms, prefix, delay_ms = unpack(ARGV)
+local token, window_ms, prefix, delay_ms, quorum_us = unpack(ARGV)
 delay_ms = tonumber(delay_ms) or 0
 -- include shared/holders.lua
 if remove_expired() then return 0 end

@@ -1,7 +1,7 @@
 -- Like ../try.lua, for a shared lock: admits the token if there is room and no live waiter is ahead. With if_busy = 2 the client cannot
 -- receive notifications, so it polls instead of queueing.
 local lock_key, fence_key, metadata_key, queue_key = unpack(KEYS)
-local token, ttl_ms, proposal_us, label, if_busy, ticket, window_ms, prefix, inquire = unpack(ARGV)
+local token, ttl_ms, proposal_us, label, if_busy, ticket, window_ms, prefix, inquire, _, quorum_us = unpack(ARGV)
 ttl_ms = tonumber(ttl_ms)
 -- include shared/holders.lua
 local err = remove_expired()

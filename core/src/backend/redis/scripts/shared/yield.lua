@@ -1,6 +1,6 @@
 -- Like ../yield.lua, for a shared lock.
 local lock_key, fence_key, metadata_key, queue_key = unpack(KEYS)
-local token, fence, ticket, window_ms, prefix = unpack(ARGV)
+local token, fence, ticket, window_ms, prefix, quorum_us = unpack(ARGV)
 -- include shared/holders.lua
 remove_expired()
 if not is_holder(token) or (mode_of(token) == 'w' and redis.call('GET', fence_key) ~= fence) then
