@@ -10,10 +10,13 @@ use crate::plan::Servers;
 use crate::servers::{Keys, LONG_UPTIME};
 use crate::world::{World, after};
 use quorlock::memory_parts::{Content, Engine};
+use quorlock::sim::Machine;
 
-/// The pause between the end of one restart and the next, in a rolling restart. The manual advises 5 s. It must outlast the grace period
+/// The pause between the end of one restart and the next, in a fast rolling restart. It must outlast the grace period
 /// of 2 s, in which new leases skip the restarted server, and the time that they need to restore their locks there.
 pub const ROLLING_PAUSE: Us = 3 * SECOND;
+/// The same in a password change. Uptime is in whole seconds, so after shorter pauses the servers may seem to have started together.
+pub const PASSWORD_PAUSE: Us = 5 * SECOND;
 
 /// What servers have lost so far.
 #[derive(Default)]
@@ -22,6 +25,7 @@ pub struct Losses {
     guarded: Vec<(Us, Token)>,
     flushed: bool,
     rolling_until: Us,
+    pub clock_stepped: bool,
 }
 
 impl World {
@@ -74,7 +78,7 @@ impl World {
         }
         self.fences.1 = self.fences.0;
         let behind = self.behind_forgotten_fences();
-        if behind + time > if guarded { self.plan.ttl + SECOND } else { 0 } {
+        if behind + time > if guarded { self.plan.max_ttl + SECOND } else { 0 } {
             self.excuse(Promise::Fences, time + behind.max(0));
         }
     }
@@ -83,6 +87,16 @@ impl World {
     fn behind_forgotten_fences(&self) -> Us {
         let proposed = if self.plan.voters() > 1 { 500 * MS } else { MS };
         self.nodes.iter().map(|node| node.clock.when(self.fences.1.min(1 << 53) + proposed)).max().expect("one") - now()
+    }
+
+    /// Returns the largest fence whose loss can be an excuse now. One clock that is ahead is none, so fences must follow the others.
+    pub fn largest_excusable_fence(&self) -> Us {
+        if !self.plan.clock_ahead || self.losses.clock_stepped {
+            return Us::MAX;
+        }
+        let servers = self.nodes.iter().enumerate().map(|(node, it)| it.clock.shows() - self.plan.clock_lead(node));
+        let clients = self.machines.iter().map(|machine| machine.system.wall_us() as Us);
+        servers.chain(clients).max().expect("one") + self.plan.moment()
     }
 
     pub fn flush(&mut self, node: usize) {
@@ -133,7 +147,9 @@ impl World {
         // Uptime reveals a restart, unless the strict guard is off and another server is as new.
         let among_new =
             self.nodes.iter().enumerate().any(|(other, it)| other != node && now() < it.started + young_period);
-        let needs_witness = kind == Kind::Replace || (plan.restart_guard.is_none() && among_new);
+        // After a password change, the servers that reject the login show that this is no new deployment.
+        let looks_new = plan.restart_guard.is_none() && among_new && kind != Kind::PasswordChange;
+        let needs_witness = kind == Kind::Replace || looks_new;
         let noticed = !needs_witness || self.is_witnessed(node);
         if !noticed {
             self.excuse(Promise::RestartNoticed, (self.troubled - now()).max(0) + 2 * plan.ttl);
@@ -214,7 +230,30 @@ impl World {
         self.excuse(Promise::Service, total + self.plan.aftermath());
     }
 
+    /// The running processes lose the restarted servers, and a new one cannot use the others, until `lasts` after the last restart.
+    pub fn change_password(&mut self, lasts: Us) {
+        if now() <= self.troubled || self.nodes.iter().any(|node| now() < node.started + self.plan.young_period()) {
+            return;
+        }
+        let (majority, down) = (self.plan.voters() / 2 + 1, self.plan.moment());
+        let restarts = (down + PASSWORD_PAUSE) * (majority - 1) as Us + down;
+        let end = now() + restarts + lasts;
+        self.losses.rolling_until = end;
+        for node in 0..majority {
+            after((down + PASSWORD_PAUSE) * node as Us, move |world| {
+                world.restart(node, Kind::PasswordChange, down);
+                world.machines.iter_mut().for_each(|machine| machine.rejected[node] = end);
+            });
+        }
+        after(restarts + MS, move |world| {
+            world.boot(world.machines.iter().map(|machine| machine.place).max().expect("one") + 1);
+            world.machines.last_mut().expect("it has booted").rejected[majority..].fill(end);
+        });
+        self.trouble(restarts + lasts);
+    }
+
     pub fn step_clock(&mut self, node: usize, by: Us) {
+        self.losses.clock_stepped = true;
         for node in if self.has_replicas() { 0..self.nodes.len() } else { node..node + 1 } {
             self.nodes[node].keyspace().remove_expired();
             let before = self.holders(node);

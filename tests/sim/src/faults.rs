@@ -41,8 +41,10 @@ pub enum Kind {
     RestartEmpty,
     /// It restarts from a snapshot, and answers LOADING for a while.
     RestartAndLoad,
-    /// All servers of a quorum restart empty, one by one, as the manual advises.
+    /// All servers of a quorum restart empty, one by one, without waiting for the restart guard.
     RollingRestart,
+    /// A majority restarts one by one with a new password, which only one new process has.
+    PasswordChange,
     /// An empty server that has been up for long takes over the address.
     Replace,
     Flush,
@@ -181,6 +183,7 @@ impl World {
             Kind::ClientClock => {
                 let (stepped, by) = (&machine.system.stepped, [lasts, -lasts, 7200 * SECOND][chance as usize % 3]);
                 stepped.set(by);
+                self.losses.clock_stepped = true;
                 after(lasts, |_| stepped.set(0));
             }
             Kind::Freeze => server.frozen_until = server.frozen_until.max(end),
@@ -193,6 +196,7 @@ impl World {
             }
             Kind::RestartAndLoad => self.restart_and_load(node, lasts),
             Kind::RollingRestart => return self.restart_one_by_one(lasts),
+            Kind::PasswordChange => return self.change_password(lasts),
             Kind::Flush => self.flush(node),
             Kind::Eviction => self.evict(node, chance),
             Kind::ClockForward => self.step_clock(node, lasts),

@@ -26,6 +26,8 @@ pub struct Machine {
     pub slow: [(Us, Us); 5],
     /// For each server: until when no message gets through.
     pub apart: [Us; 5],
+    /// For each server: until when it rejects the process's password.
+    pub rejected: [Us; 5],
     pub workers: usize,
     /// Calls that are in progress or hold a lease, with the deadlines that were last recorded.
     pub calls: BTreeMap<Call, (Weak<Lease>, [u64; 2])>,
@@ -73,10 +75,20 @@ impl World {
         let system = &*Box::leak(Box::new(System { process, clock, stepped: Cell::new(0), rng: RefCell::new(rng) }));
         let core = sim::Process::on(system);
         workers::of(self.plan, process).for_each(|worker| core.spawn(worker));
-        let (paused_until, pending_faults, slow, apart, calls) = Default::default();
+        let (paused_until, pending_faults, slow, apart, rejected, calls) = Default::default();
         let workers = self.plan.workers;
         spawn_local(tokio::task::unconstrained(run(process, core)));
-        self.machines.push(Machine { place, system, paused_until, pending_faults, slow, apart, workers, calls });
+        self.machines.push(Machine {
+            place,
+            system,
+            paused_until,
+            pending_faults,
+            slow,
+            apart,
+            rejected,
+            workers,
+            calls,
+        });
     }
 
     /// Ends the process immediately, without running any destructor.

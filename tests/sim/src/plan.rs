@@ -31,6 +31,7 @@ pub enum Use {
     Atomic,
 }
 
+pub const CLOCK_LEAD: Us = 300 * SECOND;
 pub const PERMITS: u32 = 3;
 /// How many tokens a rate limit grants in one TTL.
 pub const RATE: i64 = 8;
@@ -44,6 +45,8 @@ pub struct Plan {
     /// In each process.
     pub workers: usize,
     pub ttl: Us,
+    /// On some quorums it is below `ttl`.
+    pub max_ttl: Us,
     pub claim_window: Us,
     /// An election's `lock_delay`, a job's `retry_after`.
     pub delay: Us,
@@ -55,6 +58,8 @@ pub struct Plan {
     pub new_deployment: Option<Us>,
     /// Whether clocks differ in their rates, by as much as the option `drift` allows.
     pub drift: bool,
+    /// Whether the clock of a quorum's first server is [`CLOCK_LEAD`] ahead throughout.
+    pub clock_ahead: bool,
     /// The longest one-way delay of a message, without faults.
     pub latency: Us,
     /// Whether some replies are malformed. Then the only promise is that calls end without a panic.
@@ -79,13 +84,15 @@ impl Plan {
         let atomic = matches!(servers, One | Named | Sentinels) && seeded_rng(seed, "atomic", 0).u8(..8) == 0;
         let what = if atomic { Atomic } else { what };
         let ttl = pick(rng, &[1, 2, 3, 5, 10, 30]) * SECOND;
-        Plan {
+        let plan = Plan {
             seed,
             servers,
             what,
             processes: rng.usize(2..=4),
             workers: rng.usize(1..=2),
             ttl,
+            max_ttl: ttl,
+            clock_ahead: false,
             claim_window: pick(rng, &[SECOND, SECOND, 200 * MS]),
             delay: if matches!(what, Election | RunOnce) { pick(rng, &[0, ttl / 4, ttl]) } else { 0 },
             restart_guard: pick(rng, &[None, None, None, Some(true), Some(true), Some(false)]),
@@ -97,7 +104,20 @@ impl Plan {
             latency: pick(rng, &[1, 2, 5]) * MS,
             nonsense: rng.u8(..16) == 0,
             end: 30 * SECOND + 15 * ttl,
-        }
+        };
+        let one_in = |n, part| plan.guards_quorum() && seeded_rng(seed, part, 0).u8(..n) == 0;
+        let max_ttl = if ttl > SECOND && one_in(4, "max_ttl") { ttl / 2 } else { ttl };
+        let new_deployment = plan.new_deployment.map(|apart| apart.min(max_ttl));
+        Plan { max_ttl, new_deployment, clock_ahead: one_in(5, "clock ahead"), ..plan }
+    }
+
+    pub fn guards_quorum(&self) -> bool {
+        matches!(self.servers, Servers::Quorum(_)) && self.restart_guard != Some(false)
+    }
+
+    /// By how much a server's clock is ahead from the start.
+    pub fn clock_lead(&self, node: usize) -> Us {
+        Us::from(self.clock_ahead && node == 0) * CLOCK_LEAD
     }
 
     /// Returns the faults, which come in bursts of a few kinds, with time to recover in between.
@@ -130,8 +150,19 @@ impl Plan {
                 faults.extend((1..self.processes).map(pause));
             }
         }
+        if self.guards_quorum() {
+            faults.extend(self.maintenance());
+        }
         faults.sort_by_key(|fault| fault.at);
         faults
+    }
+
+    /// Returns the planned work on a quorum, if any.
+    fn maintenance(&self) -> Option<Fault> {
+        let rng = &mut seeded_rng(self.seed, "maintenance", 0);
+        let (at, lasts) = (rng.i64(self.young_period()..self.end / 2), rng.i64(MS..self.ttl));
+        let kind = if self.clock_ahead { Kind::RollingRestart } else { Kind::PasswordChange };
+        (self.clock_ahead || rng.u8(..4) == 0).then_some(Fault { at, kind, lasts, process: 0, node: 0, chance: 0 })
     }
 
     /// The number of servers that store keys.

@@ -41,7 +41,8 @@ impl Node {
         let sentinels = if plan.servers == Servers::Sentinels { 3 } else { 0 };
         let node = |node| {
             let alone = matches!(plan.servers, Servers::Quorum(_));
-            let clock = plan.clock(&mut seeded_rng(plan.seed, "server", if alone { node } else { 0 }));
+            let mut clock = plan.clock(&mut seeded_rng(plan.seed, "server", if alone { node } else { 0 }));
+            clock.ahead += plan.clock_lead(node);
             let mut engine = Engine::default();
             engine.keyspace.read_only = !alone && node % 2 == 1;
             let (restarted, loading_until, frozen_until, promoted, saved, lags_until, last_sent) = Default::default();
@@ -102,6 +103,9 @@ impl World {
         self.nodes[node].save();
         let (writes, loading) = (self.nodes[node].keyspace().writes, now() < self.nodes[node].loading_until);
         let reply = self.as_a_cluster(id, command).unwrap_or_else(|| match &command[0][..] {
+            _ if now() < self.machines[self.connections[id].process].rejected[node] => {
+                Reply::Error("WRONGPASS invalid username-password pair or user is disabled.".to_owned())
+            }
             b"INFO" => self.info(node),
             name if loading && !matches!(name, b"HELLO" | b"CLIENT" | b"SUBSCRIBE" | b"UNSUBSCRIBE") => {
                 Reply::Error("LOADING Redis is loading the dataset in memory".to_owned())
@@ -220,7 +224,7 @@ impl World {
             let (told, token) = (told.iter().map(|token| self.token(token)).collect(), self.token(token));
             let (name, said, after, deposed) =
                 (name_of(key), reply.clone(), self.lock(node, key), !self.is_primary(node));
-            self.fences.0 = self.fences.0.max(after.fence as Us);
+            self.fences.0 = self.fences.0.max((after.fence as Us).min(self.largest_excusable_fence()));
             let ran =
                 Ran { node, process, connection: id, script, name, token, said, before, after, told, listens, deposed };
             self.note(Event::Ran(Box::new(ran)));

@@ -39,7 +39,7 @@ pub fn of(plan: Plan, process: usize) -> impl Iterator<Item = impl Future<Output
     let options = ClientOptions {
         ttl: Some(duration(own.ttl)),
         keep_fence: own.keep_fence.map(duration),
-        max_ttl: Some(duration(plan.ttl)),
+        max_ttl: Some(duration(plan.max_ttl)),
         claim_window: Some(duration(plan.claim_window)),
         exact_keys: Some(plan.has_exact_keys(process)),
         restart_guard: plan.restart_guard,

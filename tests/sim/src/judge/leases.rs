@@ -1,14 +1,14 @@
 //! What a lease promises.
 
 use super::{Case, Rules, Verdict, ensure, fit};
-use crate::clock::{MS, Us};
+use crate::clock::{Clock, MS, Us};
 use crate::faults::Kind;
 use crate::history::{Call, End, Event, Name, Promise, Token, Wish};
-use crate::plan::Use;
+use crate::plan::{CLOCK_LEAD, Use};
 use quorlock::memory_parts::Reply;
 use std::collections::{BTreeMap, BTreeSet};
 
-pub const RULES: Rules = &[exclusion, backing, fences, signal];
+pub const RULES: Rules = &[exclusion, backing, fences, fences_on_time, signal];
 
 /// No two rely on what only one can have, unless the lock of one of them was broken or forgotten, or two primaries granted it.
 fn exclusion(case: &Case) -> Verdict {
@@ -43,6 +43,9 @@ fn exclusion(case: &Case) -> Verdict {
 /// Why they cannot: for each deadline, a majority that may vote together has had the lock until then, with exactly this fence. With `confirm_replicas`
 /// the replica has. An extension may also count a larger fence that the server has reported to the holder before. A fault shows here long before a
 /// rival happens to come at the right moment.
+///
+/// A vote on a guarded quorum lasts only until the server could have restarted and passed its guard, less the lock delay. Restarted servers
+/// grant a lease only together with all others.
 fn backing(case: &Case) -> Verdict {
     /// A server, until when it had the lock, its fence, and its age.
     type Vote = (usize, Us, u64, Us);
@@ -69,8 +72,10 @@ fn backing(case: &Case) -> Verdict {
             Event::Ran(ref ran) if !plan.confirm_replicas => {
                 let age = started.get(&ran.node).map_or(Us::MAX, |started| at - started);
                 let differs = matches!(&ran.said, Reply::List(words) if words.first() == Some(&Reply::Int(2)));
+                let guard_ends = at + plan.max_ttl - plan.delay.min(plan.max_ttl / 2);
                 for (token, until) in &ran.after.holders {
-                    votes.entry(*token).or_default().push((ran.node, *until, ran.after.fence, age));
+                    let until = if plan.guards_quorum() { guard_ends.min(*until) } else { *until };
+                    votes.entry(*token).or_default().push((ran.node, until, ran.after.fence, age));
                     // `lock_all` extends its locks before it returns.
                     let held = deadlines.contains_key(token) || (differs && ran.script == "extend");
                     if held && (differs || ran.before.until(*token).is_none()) {
@@ -111,12 +116,15 @@ fn backing(case: &Case) -> Verdict {
                 let unnoticed = || case.excused(Promise::RestartNoticed, life.asked - plan.young_period(), at);
                 let backed = match plan.restart_guard {
                     Some(true) if plan.voters() > 1 => {
-                        majority(&|age| age > plan.ttl) || (unnoticed() && majority(&|_| true))
+                        majority(&|age| age > plan.max_ttl) || (unnoticed() && majority(&|_| true))
                     }
                     None if plan.voters() > 1 => {
                         let unanimous = count(&|vote| vote.1 >= until) == plan.voters();
-                        majority(&|age| age > plan.ttl)
-                            || majority(&|age| age < plan.young_period())
+                        let granted = before.is_some()
+                            || most(&|vote| vote.3 > plan.max_ttl)
+                            || count(&|_| true) == plan.voters();
+                        majority(&|age| age > plan.max_ttl)
+                            || (granted && majority(&|age| age < plan.young_period()))
                             || ((unanimous || unnoticed()) && majority(&|_| true))
                     }
                     _ => majority(&|_| true),
@@ -167,6 +175,24 @@ fn fences(case: &Case) -> Verdict {
             let larger = larger.filter(|(done, _)| !reads || !case.excused(Promise::Memory, *done - case.plan.ttl, at));
             ensure!(larger.is_none(), at, "fences: {name} is given {fence} after {larger:?}");
             earlier.extend((!reads).then_some((at, fence)));
+        }
+    }
+    Ok(())
+}
+
+/// Why they can go on rising: no fence follows the one clock that is ahead. This shows long before all servers happen to forget such a fence.
+fn fences_on_time(case: &Case) -> Verdict {
+    for (at, event) in case.events().filter(|_| case.plan.clock_ahead) {
+        match *event {
+            // From here on, two clocks may be wrong.
+            Event::Fault(fault) if matches!(fault.kind, Kind::ClientClock | Kind::ClockForward | Kind::ClockBack) => {
+                break;
+            }
+            Event::Granted { fence, .. } | Event::Broken { fence, .. } => {
+                let lead = Clock { ahead: 0, gains: 0 }.when(fence as Us) - at;
+                ensure!(lead < CLOCK_LEAD / 2, at, "fences: {fence} follows the clock that is ahead");
+            }
+            _ => {}
         }
     }
     Ok(())

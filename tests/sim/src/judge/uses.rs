@@ -6,7 +6,7 @@ mod rates;
 
 use super::{Case, Life, Rules, Verdict, ensure};
 use crate::clock::Us;
-use crate::data_loss::ROLLING_PAUSE;
+use crate::data_loss::{PASSWORD_PAUSE, ROLLING_PAUSE};
 use crate::faults::{Fault, Kind};
 use crate::history::{Call, End, Event, Name, Promise, Wish};
 use crate::network::KEEPALIVE;
@@ -79,7 +79,8 @@ fn hold_time(case: &Case) -> Verdict {
             Event::Reported(Report::Terms { call, max_hold, renews }) => {
                 limits.extend(max_hold.map(|limit| (call, at + limit * 101 / 100)));
                 let life = &case.calls[&call];
-                let whole = Own::of(&case.plan, life.process).ttl.min(max_hold.unwrap_or(Us::MAX));
+                let whole =
+                    Own::of(&case.plan, life.process).ttl.min(max_hold.unwrap_or(Us::MAX)).min(case.plan.max_ttl);
                 let left = deadlines[&call].values().min().expect("a lock") - at;
                 let fixed = life.tokens.len() > 1 && (max_hold.is_some() || !renews);
                 let enough = left >= whole * 98 / 100 - case.plan.moment();
@@ -138,6 +139,7 @@ impl Case<'_> {
             Kind::LostCommand | Kind::LostAnswer | Kind::Kill => KEEPALIVE,
             Kind::Failover => fault.lasts + 2 * self.plan.aftermath(),
             Kind::RollingRestart => (self.plan.ttl / 10 + ROLLING_PAUSE) * self.plan.voters() as Us,
+            Kind::PasswordChange => PASSWORD_PAUSE * self.plan.voters() as Us + fault.lasts,
             _ => 2 * fault.lasts,
         };
         let active = self

@@ -30,7 +30,8 @@ impl Case<'_> {
         let Servers::Quorum(servers) = self.plan.servers else { return true };
         let lost: BTreeSet<_> =
             self.faults(since, at).filter(|fault| loses_data(fault)).map(|fault| fault.node).collect();
-        let all_lost = self.faults(since, at).any(|fault| fault.kind == Kind::RollingRestart);
+        let all_lost =
+            self.faults(since, at).any(|fault| matches!(fault.kind, Kind::RollingRestart | Kind::PasswordChange));
         all_lost || 2 * lost.len() > servers || self.faults(asked, at).any(|fault| !loses_data(fault))
     }
 

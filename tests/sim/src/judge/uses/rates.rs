@@ -10,7 +10,11 @@ use crate::reports::Report;
 impl Case<'_> {
     /// The options of every client that may have run: new processes join, or replace killed ones.
     fn limits(&self) -> Vec<Own> {
-        let new = self.faults.iter().filter(|(_, fault)| matches!(fault.kind, Kind::Kill | Kind::Join)).count();
+        let new = self
+            .faults
+            .iter()
+            .filter(|(_, fault)| matches!(fault.kind, Kind::Kill | Kind::Join | Kind::PasswordChange))
+            .count();
         (0..self.plan.processes + new).map(|process| Own::of(&self.plan, process)).collect()
     }
 }
