@@ -78,7 +78,9 @@ fn backing(case: &Case) -> Verdict {
                     votes.entry(*token).or_default().push((ran.node, until, ran.after.fence, age));
                     // `lock_all` extends its locks before it returns.
                     let held = deadlines.contains_key(token) || (differs && ran.script == "extend");
-                    if held && (differs || ran.before.until(*token).is_none()) {
+                    // The reply to a `try` has the fence, also if the server had handed the lock off before.
+                    let asked = ran.script == "try" && ran.token == *token;
+                    if held && (differs || asked || ran.before.until(*token).is_none()) {
                         reported.insert((*token, ran.node, ran.after.fence));
                     }
                 }
