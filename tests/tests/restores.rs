@@ -74,6 +74,22 @@ fn a_holder_takes_a_server_back_from_a_waiter() {
 }
 
 #[test]
+fn a_release_does_not_hand_the_lock_back_to_its_own_queue_entry() {
+    let server = Server::start();
+    let client = client(&[server.url()]);
+    let lease = client.lock("a").acquire().unwrap();
+    let token = server.get("lock:{a}").unwrap();
+    let waiter = std::thread::spawn(move || client.lock("a").acquire().unwrap());
+    eventually("it waits", || quorlock_tests::waiting(&server, "a") == 1);
+    // A restore leaves this entry on a server of a quorum that had not granted the lock.
+    server.cmd(&["ZADD", "lock:{a}:queue", "1", &token]);
+    let mut monitor = server.monitor();
+    lease.release().unwrap();
+    waiter.join().unwrap().release().unwrap();
+    assert!(!format!("{:?}", monitor.seen()).contains(&format!("granted {token}")));
+}
+
+#[test]
 fn a_holder_from_an_older_snapshot_gives_way() {
     let server = Server::start();
     let client = client(&[server.url()]);

@@ -8,6 +8,11 @@ local second_is_dead
 if is_owner and delay_ms == '0' then
   redis.call('DEL', lock_key, label_key)
   local waiters = redis.pcall('ZRANGE', queue_key, '0', '1')
+  if waiters[1] == token then
+    -- The lock was restored here while its token was still queued. It must not be handed back to that token.
+    redis.call('ZREM', queue_key, token)
+    waiters = redis.call('ZRANGE', queue_key, '0', '1')
+  end
   local head, second = waiters[1], waiters[2]
   if not head then return 1 end
 
