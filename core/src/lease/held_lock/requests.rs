@@ -90,12 +90,14 @@ impl HeldLock {
                 return Err(self.lost_error());
             }
             Verdict::NoQuorum | Verdict::Undecided => {
-                return Err(self.named(ballot.unavailable(&self.client, "extend the lease on", started)));
+                let error = self.named(ballot.unavailable(&self.client, "extend the lease on", started));
+                return Err(self.last_failure.record(error));
             }
         }
         // The extension counts only if the current deadline has not passed yet.
         self.ensure_held()?;
         self.expiry_unknown.store(false, Ordering::Release);
+        self.last_failure.clear();
         self.ttl_ms.store(ttl.as_millis() as u64, Ordering::Release);
         self.on_extended(started, new_expiry);
         Ok((ballot, server_ttl))

@@ -3,6 +3,7 @@
 //! Only the local clock decides: once the deadline has passed, the lease is lost, whatever the servers reply or fail to reply. The state
 //! changes exactly once, from held to released, exported, abandoned or lost.
 
+use super::expiry_cause::LastFailure;
 use super::quorum_view::QuorumView;
 use crate::backend::{keys::Keys, request::Grant};
 use crate::error::{Error, ErrorKind, LostReason, Result};
@@ -68,6 +69,7 @@ pub(crate) struct HeldLock {
     state: AtomicI32,
     /// Whether the expiry on the servers may not match `deadline`: the last extension is unconfirmed, or the lock is not claimed yet.
     pub(super) expiry_unknown: AtomicBool,
+    pub(super) last_failure: LastFailure,
     pub on_end: Notify,
     /// Notified when the deadline or the watchdog's schedule changes.
     pub(in crate::lease) wake_watchdog: Notify,
@@ -117,6 +119,7 @@ impl HeldLock {
             acquired_at: client.clock.now(),
             state: AtomicI32::new(HELD),
             expiry_unknown: AtomicBool::new(granted.deadline < full_deadline),
+            last_failure: LastFailure::default(),
             on_end: Notify::new(),
             wake_watchdog: Notify::new(),
             pending_acquire: Arc::default(),
@@ -408,7 +411,12 @@ impl HeldLock {
     }
 
     pub(in crate::lease) fn warn_of_loss(&self, reason: LostReason) {
-        events::warn!(name = %self.name, label = self.label(), fence = self.fence(), reason = reason.name(), "lease lost");
+        events::warn!(name = %self.name, label = self.label(), fence = self.fence(), reason = reason.name(),
+            cause = self.expiry_cause().filter(|_| reason == LostReason::Expired), "lease lost");
+    }
+
+    fn expiry_cause(&self) -> Option<String> {
+        self.last_failure.explain(self.renews(), self.expiry_unknown.load(Ordering::Acquire))
     }
 
     pub(in crate::lease) fn lose_silently(&self, reason: LostReason) -> bool {
@@ -465,9 +473,10 @@ impl HeldLock {
             Some(LostReason::Expired) if self.ends_early() => &self.describe_early_loss(),
             Some(LostReason::Expired) | None => {
                 let (ttl, renew) = (self.ttl(), self.renews());
-                let why = if renew { " without a successful renewal" } else { "" };
+                let why = self.expiry_cause().map(|cause| format!(" without a successful renewal: {cause}"));
+                let (why, servers) = (why.unwrap_or_default(), self.last_failure.servers());
                 let what = format!("expired after {} s{why}", ttl.as_millis() as f64 / 1000.0);
-                return self.lease_error(ErrorKind::Lost, &what).with_lease_options(ttl, renew);
+                return self.lease_error(ErrorKind::Lost, &what).with_lease_options(ttl, renew).with_servers(servers);
             }
         };
         self.lease_error(ErrorKind::Lost, what)
