@@ -91,6 +91,13 @@ impl AdaptiveTimeout {
         if self.fixed { self.configured.saturating_sub(elapsed) } else { self.request() }
     }
 
+    /// The least time that a request gets when it is resent, `elapsed` after its start. This runs out, so that a request ends however
+    /// often its connection is replaced.
+    pub(crate) fn for_resend(&self, elapsed: Duration) -> Duration {
+        let limit = if self.fixed { self.configured } else { self.connect() + self.when_healthy() };
+        self.when_healthy().min(limit.saturating_sub(elapsed))
+    }
+
     /// How long a connection may be idle before it needs a liveness check. The check costs one round trip, which is small in comparison.
     pub(crate) fn idle_threshold(&self) -> Duration {
         MIN_IDLE_THRESHOLD.max(self.round_trips(20))
@@ -201,6 +208,15 @@ mod tests {
         );
         let t = single(Some(ms(70)));
         assert_eq!((t.request(), t.connect(), t.for_request(Some(ms(30_000)), false)), (ms(70), ms(70), ms(70)));
+    }
+
+    #[test]
+    fn the_time_for_a_resend_runs_out() {
+        let t = with_server_timeout(None);
+        t.set_round_trip(ms(1));
+        assert_eq!([0, 50, 80, 100, 900].map(|elapsed| t.for_resend(ms(elapsed))), [50, 50, 20, 0, 0].map(ms));
+        let t = with_server_timeout(Some(ms(70)));
+        assert_eq!([0, 30, 70].map(|elapsed| t.for_resend(ms(elapsed))), [70, 40, 0].map(ms));
     }
 
     #[test]

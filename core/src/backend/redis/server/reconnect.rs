@@ -203,7 +203,7 @@ impl Inner {
                 if !session.health.suspect.swap(false, Ordering::Relaxed) {
                     sleep(PROBE_INTERVAL).await;
                 }
-                if let Ok(connected) = self.dial_and_identify().await {
+                if let Some(connected) = self.dial_and_run_script().await {
                     return connected;
                 }
             }
@@ -237,6 +237,23 @@ impl Inner {
             events::info!(server = %self.address, "reconnected to the server");
         }
         None
+    }
+
+    /// Opens a connection on which the server answers a script, if only with an error. A server that has paused writes still completes
+    /// handshakes, but a new connection to it would be as silent as the old one.
+    async fn dial_and_run_script(&self) -> Option<Identified> {
+        let (mut connected, identity) = self.dial_and_identify().await.ok()?;
+        // A proxy needs a key to choose a server. A cluster node would redirect one without waiting for the pause.
+        let key = (!self.guard.is_cluster()).then(|| self.guard.probe_key());
+        let mut script = redis::cmd("EVAL");
+        script.arg("return 1").arg(u8::from(key.is_some())).arg(key);
+        let is_answered = tokio::select! {
+            biased;
+            reply = connected.connection.send_packed_command(&script) => reply.is_ok(),
+            () = &mut connected.driver => false,
+            () = sleep(HANDSHAKE_TIMEOUT) => false,
+        };
+        is_answered.then_some((connected, identity))
     }
 
     /// Makes this connection available to calls. The returned tasks keep the client registered and its channels subscribed on it.

@@ -49,10 +49,15 @@ impl Inner {
                 Some(ready) => ready,
                 None => {
                     let ready = self.wait_for_session(started, self.timeouts.connect()).await;
-                    deadline = Instant::now() + self.timeouts.after_connect(started.elapsed()) + allowance;
+                    if !sent {
+                        deadline = Instant::now() + self.timeouts.after_connect(started.elapsed()) + allowance;
+                    }
                     ready
                 }
             };
+            if sent {
+                deadline = deadline.max(Instant::now() + self.timeouts.for_resend(started.elapsed()) + allowance);
+            }
             let mut session =
                 ready.map_err(|error| BackendError { maybe_applied: error.maybe_applied || sent, ..error })?;
             self.guard
@@ -108,7 +113,6 @@ impl Inner {
                         if call.at_most_once {
                             return Err(connection_lost());
                         }
-                        deadline = deadline.max(Instant::now() + self.timeouts.after_connect(started.elapsed()));
                     }
                 },
             }
@@ -152,7 +156,7 @@ impl Inner {
             if is_stale { Some(self.timeouts.probe_delay()) } else { self.timeouts.probe_delay_when_busy(timeout) };
         let mut reply = pin!(session.connection.send_packed_command(command));
         if let Some(delay) = overdue_after {
-            if let Some(reply) = self.process.timeout_at(started + delay, reply.as_mut()).await {
+            if let Some(reply) = self.process.timeout_at(deadline.min(started + delay), reply.as_mut()).await {
                 return Some(reply);
             }
             if session.health.replies() == seen {
