@@ -6,7 +6,7 @@
 //!
 //! **Waiters** subscribe on the slot's owner, because scripts treat those who are subscribed there as alive. Messages reach every node, so
 //! a client that is subscribed on several accepts only the owner's copy. Nothing notifies waiters when a slot moves, so the table is
-//! polled while any are waiting. They then subscribe on the new owner and retry with the same ticket. A slot may also have moved away and
+//! polled. They then subscribe on the new owner and retry with the same ticket. A slot may also have moved away and
 //! back between two polls, and its queue may have dropped them meanwhile. So all waiters retry whenever the cluster's epoch changes.
 //!
 //! **The redis crate's cluster client** is not used. It would resend calls that may have run, drop releases whose callers are gone, make

@@ -1,7 +1,7 @@
 //! Keeps the slot table current.
 //!
 //! No node announces a failover or a moved slot to its clients. The table is read when a call is redirected or a connection fails, and at
-//! intervals while the client holds or waits for a lock.
+//! intervals. An idle client reads it too: the grace period starts when a failover is noticed, and would otherwise fail its next call.
 
 use super::aliases;
 use super::state::Inner;
@@ -21,8 +21,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 pub(super) const REFRESH_BACKOFF: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(1));
 /// How often the table is read while the client holds a lease. After a failover, its lock is reserved for it for only 2 s.
 const INTERVAL_WHILE_HOLDING: Duration = Duration::from_millis(800);
-/// How often the table is read while the client waits for a lock.
-const INTERVAL_WHILE_WAITING: Duration = Duration::from_secs(5);
+/// How often the table is read otherwise.
+const INTERVAL: Duration = Duration::from_secs(5);
 /// The delay between two checks of the nodes' addresses: the first, and the longest.
 const ALIAS_BACKOFF: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(30));
 
@@ -58,9 +58,8 @@ impl Inner {
                 continue;
             }
             let is_due = || {
-                let has_waiters = || self.nodes().iter().any(|node| node.server.subscriptions().in_use());
-                (last_read.elapsed() >= INTERVAL_WHILE_HOLDING && self.setup.observer.holds_leases())
-                    || (last_read.elapsed() >= INTERVAL_WHILE_WAITING && has_waiters())
+                last_read.elapsed() >= INTERVAL
+                    || (last_read.elapsed() >= INTERVAL_WHILE_HOLDING && self.setup.observer.holds_leases())
             };
             let mut next_check = last_read + INTERVAL_WHILE_HOLDING;
             while !is_due() && timeout_at(next_check, self.stale.notified()).await.is_err() {
@@ -92,6 +91,10 @@ impl Inner {
         nodes.retain(|node| !node.is_down());
         let first = self.refresh_count.fetch_add(1, Ordering::Relaxed) % nodes.len().max(1);
         nodes.rotate_left(first);
+        if !self.setup.observer.holds_leases() && !nodes.iter().any(|node| node.server.subscriptions().in_use()) {
+            // An idle client must not end up with a connection to every node.
+            nodes.sort_by_key(|node| !node.server.is_started());
+        }
         // If all are gone, the URL's names may lead to others by now.
         let seed = self.table().seed.clone();
         nodes.extend(seed.filter(|seed| !nodes.iter().any(|node| Arc::ptr_eq(node, seed))));

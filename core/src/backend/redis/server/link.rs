@@ -29,6 +29,10 @@ impl Server {
         self.0.start();
     }
 
+    pub(crate) fn is_started(&self) -> bool {
+        self.0.started.load(Ordering::Relaxed)
+    }
+
     /// Runs a call within its timeout. Unlike [`Link::run`], it does not count in the statistics.
     pub(crate) async fn call(&self, call: &Call) -> Result<Reply, BackendError> {
         self.0.start().run(call).await
