@@ -41,6 +41,10 @@ struct State {
     last_good: Option<SocketAddr>,
     /// Addresses that have accepted a connection since then but had no usable server, oldest first.
     unusable: Vec<SocketAddr>,
+    /// Addresses of the last answer that have led to a replica, oldest first.
+    replicas: Vec<SocketAddr>,
+    /// The number of addresses in the last answer.
+    count: usize,
 }
 
 /// A lookup that is in flight, or whose answer has not been used yet.
@@ -61,7 +65,7 @@ impl HostResolver {
         HostResolver { resolve, state: Mutex::default() }
     }
 
-    /// Returns the addresses in the order in which to try them: IPv6 and IPv4 alternate, and unusable addresses come last.
+    /// Returns the addresses in the order in which to try them: IPv6 and IPv4 alternate, and replicas and unusable addresses come last.
     pub(crate) async fn addresses(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, BackendError> {
         if let Ok(ip) = host.parse::<IpAddr>() {
             return Ok(vec![(ip, port).into()]);
@@ -82,9 +86,13 @@ impl HostResolver {
         if addresses.is_empty() {
             return Err(unresolved("it has no addresses"));
         }
-        let state = self.state.locked();
+        let mut state = self.state.locked();
+        state.count = addresses.len();
+        state.replicas.retain(|replica| addresses.contains(replica));
         // `None` sorts first, and the sort is stable.
-        addresses.sort_by_key(|address| state.unusable.iter().position(|unusable| unusable == address));
+        addresses.sort_by_key(|address| {
+            [&state.unusable, &state.replicas].map(|list| list.iter().position(|listed| listed == address))
+        });
         Ok(addresses)
     }
 
@@ -107,6 +115,18 @@ impl HostResolver {
 
     pub(crate) fn last_good(&self) -> Option<SocketAddr> {
         self.state.locked().last_good
+    }
+
+    /// The number of addresses in the last answer; 0 for a host that is an IP address.
+    pub(crate) fn address_count(&self) -> usize {
+        self.state.locked().count
+    }
+
+    /// Records that an address leads to a replica, so that the others are tried first.
+    pub(crate) fn record_replica(&self, address: SocketAddr) {
+        let mut state = self.state.locked();
+        state.replicas.retain(|replica| *replica != address);
+        state.replicas.push(address);
     }
 
     /// Records whether an address that accepted a connection had a usable server.
@@ -188,6 +208,18 @@ mod tests {
         resolver.record_outcome(all[1], true);
         assert_eq!(answer(&resolver).await.unwrap(), all);
         assert_eq!(resolver.last_good(), Some(all[1]));
+    }
+
+    #[tokio::test]
+    async fn replicas_take_turns_behind_the_other_addresses() {
+        let resolver = HostResolver::new(|_, _| Ok(addresses(&["1.0.0.1:1", "1.0.0.2:1", "1.0.0.3:1"])));
+        let all = answer(&resolver).await.unwrap();
+        for expected in [all[1], all[2], all[0], all[1]] {
+            let first = answer(&resolver).await.unwrap()[0];
+            resolver.record_outcome(first, true);
+            resolver.record_replica(first);
+            assert_eq!(answer(&resolver).await.unwrap()[0], expected);
+        }
     }
 
     #[tokio::test]

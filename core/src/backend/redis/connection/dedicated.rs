@@ -11,7 +11,7 @@ use crate::runtime::timeout::transfer_time;
 use redis::aio::MultiplexedConnection;
 use redis::{Arg, Cmd, Pipeline, Value};
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
@@ -36,12 +36,15 @@ pub(crate) struct Pool {
     flags: Mutex<HashMap<Vec<u8>, Flags>>,
     /// An older connection is not used again.
     max_age: Option<Duration>,
+    /// How often the pool was cleared. A connection that was in use meanwhile is not used again.
+    generation: AtomicU64,
 }
 
 struct Socket {
     connection: MultiplexedConnection,
     driver_task: Task<()>,
     opened: Instant,
+    generation: u64,
 }
 
 /// A connection for one caller. Dropping it closes it, which also ends its WATCH. Return it to the pool to have it reused.
@@ -55,12 +58,14 @@ pub(crate) struct DedicatedConnection {
 
 impl Pool {
     pub(crate) fn new(demoted: Arc<Notify>, max_age: Option<Duration>) -> Pool {
-        let (idle, is_sweeping, flags) = Default::default();
-        Pool { idle, permits: Arc::new(Semaphore::new(MAX_CONNECTIONS)), demoted, is_sweeping, flags, max_age }
+        let (idle, is_sweeping, flags, generation) = Default::default();
+        let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+        Pool { idle, permits, demoted, is_sweeping, flags, max_age, generation }
     }
 
-    /// Closes the idle connections. Called when they lead to a former primary.
+    /// Closes the idle connections, and retires those in use. Called when they lead to a former primary.
     pub(crate) fn clear(&self) {
+        self.generation.fetch_add(1, Ordering::Relaxed);
         self.idle.locked().clear();
     }
 
@@ -96,6 +101,7 @@ impl Pool {
         let permit = tokio::time::timeout(wait, self.permits.clone().acquire_owned()).await;
         let permit = permit.map_err(|_| BackendError::not_sent(ALL_IN_USE))?;
         let permit = permit.map_err(|_| BackendError::not_sent("the client is closed"))?;
+        let generation = self.generation.load(Ordering::Relaxed);
         let reusable = {
             let mut idle = self.idle.locked();
             if fresh {
@@ -103,13 +109,14 @@ impl Pool {
                 idle.clear();
             }
             let is_young = |socket: &Socket| self.max_age.is_none_or(|age| socket.opened.elapsed() < age);
-            idle.retain(|(socket, _)| !socket.driver_task.is_finished() && is_young(socket));
+            let is_current = |socket: &Socket| socket.generation == generation && is_young(socket);
+            idle.retain(|(socket, _)| !socket.driver_task.is_finished() && is_current(socket));
             idle.pop()
         };
         let open = async {
             let (connection, driver) = dial.await?;
             let driver_task = process.executor.spawn(driver);
-            Ok::<_, BackendError>(Socket { connection, driver_task, opened: Instant::now() })
+            Ok::<_, BackendError>(Socket { connection, driver_task, opened: Instant::now(), generation })
         };
         let timeout = timeouts.request();
         let wrap = |socket| DedicatedConnection { socket, pool: self.clone(), process, timeout, _permit: permit };

@@ -45,7 +45,7 @@ impl Route {
                 Box::pin(self.sentinels.dial_primary(connector, hosts, name, sentinels)).await
             }
             Location::Cluster(nodes) => Box::pin(hosts.dial_cluster_node(connector, nodes)).await,
-            _ => connector.connect_shared().await,
+            _ => connector.connect_to_primary().await,
         }
     }
 

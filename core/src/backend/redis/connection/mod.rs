@@ -7,6 +7,7 @@ pub(super) mod dedicated;
 pub(super) mod dial;
 mod hosts;
 mod negotiate;
+pub(super) mod primary;
 pub(super) mod proxy;
 mod pubsub;
 mod pushes;

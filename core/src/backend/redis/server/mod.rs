@@ -8,7 +8,9 @@
 //! - Lock scripts are idempotent for a token, so a call whose connection breaks is resent on the next one, within its timeout. A call
 //!   that is not idempotent is never sent twice.
 //! - A release is delivered even if nobody waits for it.
+//! - A connection is replaced when its address has moved to another primary.
 
+mod address_check;
 mod delivery;
 mod demotion;
 mod link;

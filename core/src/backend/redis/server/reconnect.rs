@@ -9,6 +9,7 @@ use crate::error::backend::BackendError;
 use crate::net::adaptive_timeout::FIRST_CONNECT_TIMEOUT;
 use crate::runtime::events;
 use crate::runtime::executor::Task;
+use crate::runtime::sync::Locked;
 use futures_util::FutureExt;
 use redis::ProtocolVersion;
 use std::pin::pin;
@@ -163,6 +164,7 @@ impl Inner {
         loop {
             let new_primary = async {
                 self.demotion.noticed.notified().await;
+                self.route.note_replica();
                 if !self.guard.is_cluster() {
                     self.demotion.notify_others(&session.connection).await;
                 }
@@ -256,6 +258,15 @@ impl Inner {
         is_answered.then_some((connected, identity))
     }
 
+    fn on_identified(&self, identification: Identification) {
+        let previous = std::mem::replace(&mut *self.run_id.locked(), identification.run);
+        if previous.is_some() && previous != identification.run {
+            // The previous server may still be running, with the dedicated connections open.
+            self.pool.clear();
+        }
+        self.guard.on_connected(identification, &self.address);
+    }
+
     /// Makes this connection available to calls. The returned tasks keep the client registered and its channels subscribed on it.
     fn serve(
         self: &Arc<Inner>,
@@ -267,12 +278,12 @@ impl Inner {
         self.subscriptions.connection_lost();
         let mut tasks = Vec::new();
         if let Some(standing) = standing {
-            self.guard.on_connected(standing, &self.address);
+            self.on_identified(standing);
         } else {
             let (inner, connection) = (self.clone(), session.connection.clone());
             tasks.push(self.process.executor.spawn(async move {
                 if let Ok(standing) = inner.guard.identify(&connection, &inner.route, &inner.address).await {
-                    inner.guard.on_connected(standing, &inner.address);
+                    inner.on_identified(standing);
                 }
                 inner.notify_observer();
             }));
@@ -295,6 +306,8 @@ impl Inner {
             let (inner, connection) = (self.clone(), session.connection.clone());
             tasks.push(self.process.executor.spawn(async move { inner.reauthenticate(&connection, &cache).await }));
         }
+        let (inner, current) = (self.clone(), session.clone());
+        tasks.push(self.process.executor.spawn(async move { inner.follow_address(&current).await }));
         self.guard.notify_holders();
         self.notify_observer();
         let (inner, connection) = (self.clone(), session.connection.clone());

@@ -17,7 +17,7 @@ use crate::stats::Counter;
 use redis::aio::MultiplexedConnection;
 use redis::{RedisResult, Value};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
@@ -39,6 +39,10 @@ pub(super) struct Inner {
     /// Asks the connection task for a health check.
     pub probe: Notify,
     pub demotion: Arc<Demotion>,
+    /// The run ID of the server that was identified last, if it reports one.
+    pub run_id: Mutex<Option<RunId>>,
+    /// The address has led to several primaries in turn.
+    pub is_balanced: AtomicBool,
     /// Set by `Server::observe`.
     pub observer: OnceLock<Box<dyn Fn(bool) + Send + Sync>>,
     pub started: AtomicBool,
@@ -131,6 +135,8 @@ impl Inner {
             state: watch::Sender::new(State::Connecting),
             probe: Notify::new(),
             demotion: demotion.clone(),
+            run_id: Mutex::default(),
+            is_balanced: AtomicBool::new(false),
             observer: OnceLock::new(),
             started: AtomicBool::new(false),
             background: WaitGroup::default(),

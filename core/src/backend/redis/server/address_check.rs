@@ -1,0 +1,136 @@
+//! Follows a DNS name, a virtual IP or a proxy that moves to another primary while the old one keeps running.
+//!
+//! Nothing on an open connection reveals such a move, so old clients and new ones would grant the same locks on two servers. The client
+//! therefore checks at intervals where a new connection leads. A load balancer may lead to another server each time, so the client moves
+//! only when several checks in a row have found the same other primary. It then reconnects, and treats the change as a failover.
+
+use super::state::{Inner, Session};
+use crate::backend::redis::connection::primary::{Destination, ServerId};
+use crate::net::url::Location;
+use crate::runtime::events;
+use crate::runtime::rng::{Rng, SystemRng};
+use crate::runtime::sync::Locked;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// The longest time between two checks. With the confirmations, a move is followed within the 30 s that the manual states.
+const INTERVAL: Duration = Duration::from_secs(20);
+/// The delay before a check that confirms a move.
+const CONFIRM_DELAY: Duration = Duration::from_millis(50);
+/// The first delay after a check that found no primary. It doubles up to [`INTERVAL`].
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// How many checks in a row must find the same other primary.
+const CONFIRMATIONS: u32 = 8;
+/// The same, once the address has led to several primaries. A balancer that picks one of two at random does that once in a million times.
+const CONFIRMATIONS_IF_BALANCED: u32 = 20;
+
+/// The consecutive checks that have found the same other primary.
+#[derive(Default)]
+struct Streak(Option<(ServerId, u32)>);
+
+#[derive(Debug, PartialEq, Eq)]
+enum Finding {
+    Unchanged,
+    /// The address leads to several primaries.
+    Balanced,
+    Unconfirmed,
+    Moved,
+}
+
+impl Streak {
+    fn record(&mut self, destination: Destination, is_balanced: bool) -> Finding {
+        let (other, count) = match (destination, self.0.take()) {
+            (Destination::Current, None) => return Finding::Unchanged,
+            (Destination::Other(other), None) => (other, 1),
+            (Destination::Other(other), Some((before, count))) if other == before => (other, count + 1),
+            _ => return Finding::Balanced,
+        };
+        self.0 = Some((other, count));
+        let needed = if is_balanced { CONFIRMATIONS_IF_BALANCED } else { CONFIRMATIONS };
+        if count < needed { Finding::Unconfirmed } else { Finding::Moved }
+    }
+}
+
+/// Returns the time until the next regular check. Clients that have reconnected together must not stay in step.
+fn next_interval() -> Duration {
+    INTERVAL / 2 + SystemRng.jitter(INTERVAL / 2)
+}
+
+impl Inner {
+    /// Runs for as long as the connection is in use, and closes it if the address has moved.
+    pub(super) async fn follow_address(&self, session: &Session) {
+        // Sentinels and cluster nodes report their primaries themselves.
+        if !matches!(self.route.address.location, Location::Tcp { .. } | Location::Unix(_)) {
+            return;
+        }
+        let (mut streak, mut retry_delay, mut has_warned) = (Streak::default(), RETRY_DELAY, false);
+        let mut delay = INTERVAL;
+        loop {
+            sleep(if delay < INTERVAL { delay } else { next_interval() }).await;
+            if self.guard.is_cluster() {
+                return;
+            }
+            let current = *self.run_id.locked();
+            let destination = match self.route.destination(current).await {
+                Ok(destination) => destination,
+                Err(error) => {
+                    delay = if error.permanent { INTERVAL } else { retry_delay };
+                    retry_delay = (retry_delay * 2).min(INTERVAL);
+                    if delay == INTERVAL && !error.is_from_replica() && !std::mem::replace(&mut has_warned, true) {
+                        events::warn!(server = %self.address, cause = %error.cause,
+                            "cannot check whether the address has moved: staying on the open connection");
+                    }
+                    continue;
+                }
+            };
+            (delay, retry_delay, has_warned) = (INTERVAL, RETRY_DELAY, false);
+            match streak.record(destination, self.is_balanced.load(Ordering::Relaxed)) {
+                Finding::Unchanged => {}
+                Finding::Balanced => {
+                    if !self.is_balanced.swap(true, Ordering::Relaxed) {
+                        events::warn!(server = %self.address,
+                            "the address leads to several primaries: unless they share their data, two clients can hold the same lock");
+                    }
+                }
+                Finding::Unconfirmed => delay = CONFIRM_DELAY,
+                Finding::Moved => {
+                    events::warn!(server = %self.address, "the address now leads to another primary: moving to it");
+                    self.pool.clear();
+                    // Calls in flight are resent, because a grant from the old primary would be unknown to the new one.
+                    return self.abandon(session);
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn other(port: u16) -> Destination {
+        Destination::Other(ServerId::Address(([127, 0, 0, 1], port).into()))
+    }
+
+    #[test]
+    fn a_move_needs_more_confirmations_behind_a_balancer() {
+        for (is_balanced, needed) in [(false, CONFIRMATIONS), (true, CONFIRMATIONS_IF_BALANCED)] {
+            let mut streak = Streak::default();
+            assert_eq!(streak.record(Destination::Current, is_balanced), Finding::Unchanged);
+            assert!((1..needed).all(|_| streak.record(other(1), is_balanced) == Finding::Unconfirmed));
+            assert_eq!(streak.record(other(1), is_balanced), Finding::Moved);
+        }
+    }
+
+    #[test]
+    fn any_other_primary_ends_the_streak() {
+        for interruption in [Destination::Current, Destination::Several, other(2)] {
+            let mut streak = Streak::default();
+            for _ in 0..3 {
+                assert!((1..CONFIRMATIONS).all(|_| streak.record(other(1), false) == Finding::Unconfirmed));
+                assert_eq!(streak.record(interruption, false), Finding::Balanced);
+            }
+        }
+    }
+}
