@@ -40,6 +40,8 @@ pub(crate) trait Backend: Send + Sync {
     fn release(&self, request: Release<'_>, retry_for: Option<Duration>) -> Response<bool>;
     /// Sends a release, and retries it for about `retry_for`.
     fn release_in_background(&self, request: Release<'_>, retry_for: Duration);
+    /// Makes the backend repeat this release if a restart or a failover may have undone it within `ttl`. The token must never be used again.
+    fn remember_release(&self, _request: Release<'_>, _ttl: Duration) {}
     /// Replaces the holder's token. Replies whether the old token held the lock.
     fn adopt(&self, request: &Adopt<'_>) -> Response<bool>;
 

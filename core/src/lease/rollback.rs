@@ -24,7 +24,15 @@ pub(crate) fn roll_back(
     retry_for: Duration,
     needs: impl Fn(usize) -> bool,
 ) {
-    release_in_background(client, Release { keys, token: token.as_bytes(), delay: Duration::ZERO }, retry_for, needs);
+    let release = Release { keys, token: token.as_bytes(), delay: Duration::ZERO };
+    remember_release(client, release, retry_for, &needs);
+    release_in_background(client, release, retry_for, needs);
+}
+
+/// Makes the servers that `needs` selects get `release` again if a restart or a failover may have undone it within `ttl`.
+pub(crate) fn remember_release(client: &ClientContext, release: Release, ttl: Duration, needs: impl Fn(usize) -> bool) {
+    let backends = client.backends.iter().enumerate().filter(|(server, _)| needs(*server));
+    backends.for_each(|(_, backend)| backend.remember_release(release, ttl));
 }
 
 /// An owner token that may have been granted a lock. Dropping it rolls that back on every server.

@@ -14,6 +14,8 @@ mod link;
 pub(crate) mod memory;
 mod operations;
 mod rate_limiter;
+mod recent_releases;
+mod repeat_releases;
 mod replicas;
 mod reply;
 mod reply_shape;

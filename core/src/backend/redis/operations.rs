@@ -17,7 +17,8 @@ use crate::backend::request::{
 };
 use crate::backend::subscriptions::Subscription;
 use crate::backend::vote::Vote;
-use crate::runtime::clock::Moment;
+use crate::runtime::clock::{Clock, Moment, SystemClock};
+use crate::runtime::sync::Locked;
 use crate::stats::ServerStats;
 use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
@@ -62,9 +63,9 @@ impl Redis {
         (self.setup.settings.claim_window.as_millis(), &self.setup.settings.prefix)
     }
 
-    fn release_call(&self, Release { keys, token, delay }: Release<'_>) -> Arc<Call> {
+    pub(super) fn release_call(&self, Release { keys, token, delay }: Release<'_>) -> Call {
         let call = fenced(by_mode(keys, &lua::RELEASE, &lua::SHARED_RELEASE), keys, keys.all());
-        Arc::new(call.with((token, self.handoff(), delay.as_millis(), self.quorum_time_us())))
+        call.with((token, self.handoff(), delay.as_millis(), self.quorum_time_us()))
     }
 }
 
@@ -115,7 +116,7 @@ impl Backend for Redis {
     }
 
     fn release(&self, request: Release<'_>, retry_for: Option<Duration>) -> Response<bool> {
-        let (call, link) = (self.release_call(request), self.link.clone());
+        let (call, link) = (Arc::new(self.release_call(request)), self.link.clone());
         let reply = link
             .run(call.clone())
             .inspect_err(move |_| retry_for.into_iter().for_each(|time| link.run_in_background(call.clone(), time)));
@@ -123,7 +124,13 @@ impl Backend for Redis {
     }
 
     fn release_in_background(&self, request: Release<'_>, retry_for: Duration) {
-        self.link.run_in_background(self.release_call(request), retry_for);
+        self.link.run_in_background(Arc::new(self.release_call(request)), retry_for);
+    }
+
+    fn remember_release(&self, request: Release<'_>, ttl: Duration) {
+        // A delay must not end early because this clock runs fast.
+        let delay = request.delay.mul_f64(1.0 + self.setup.settings.drift);
+        self.recent_releases.locked().record(Release { delay, ..request }, ttl, SystemClock.now());
     }
 
     fn adopt(&self, &Adopt { grant, new_token, ttl }: &Adopt<'_>) -> Response<bool> {
@@ -230,6 +237,7 @@ impl Backend for Redis {
     }
 
     fn close(&self) {
+        *self.repeating.locked() = None;
         self.link.close();
     }
 

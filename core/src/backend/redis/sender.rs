@@ -1,6 +1,7 @@
 //! The state of the Redis backend, and the path by which it sends a call and decodes the reply.
 
 use super::link::Link;
+use super::recent_releases::RecentReleases;
 use super::replicas;
 use super::reply::Reply;
 use super::restart_guard::Members;
@@ -8,7 +9,8 @@ use super::script::Call;
 use crate::backend::reply::Response;
 use crate::backend::setup::Setup;
 use crate::error::backend::BackendError;
-use std::sync::Arc;
+use crate::runtime::{Process, executor::Task};
+use std::sync::{Arc, Mutex};
 
 /// One Redis server, Sentinel deployment or cluster.
 pub(super) struct Redis {
@@ -17,6 +19,10 @@ pub(super) struct Redis {
     /// Whether it is one of several servers.
     pub in_quorum: bool,
     pub members: Arc<Members>,
+    pub process: &'static Process,
+    pub recent_releases: Mutex<RecentReleases>,
+    /// The task that repeats them after a restart or a failover.
+    pub repeating: Mutex<Option<Task<()>>>,
 }
 
 impl Redis {

@@ -7,7 +7,8 @@ use super::state::{EXPORTED, HeldLock, earlier};
 use crate::backend::request::{Grant, Release};
 use crate::backend::{interface::Backend, reply::Ownership};
 use crate::error::{ErrorKind, LostReason, Result};
-use crate::lease::{export::Export, rollback::release_in_background};
+use crate::lease::export::Export;
+use crate::lease::rollback::{release_in_background, remember_release};
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::{self, Verdict};
 use crate::runtime::{clock::Moment, events, executor};
@@ -81,6 +82,7 @@ impl HeldLock {
             self.wake_watchdog.notify_one();
         }
         let server_ttl = self.server_ttl(ttl);
+        self.kept_until.fetch_max((started + server_ttl).0, Ordering::AcqRel);
         self.expiry_unknown.store(true, Ordering::Release);
         let ballot = self.vote(&|backend, grant| backend.extend(grant, server_ttl, background)).await;
         match ballot.tally.verdict() {
@@ -167,6 +169,7 @@ impl HeldLock {
         let (client, started) = (&self.client, self.client.clock.now());
         self.on_end.notify_waiters();
         let _exclusive = self.send_exclusively().await;
+        self.remember_release();
         let majority = votes::majority(client.backends.len());
         let retry_for = |server| self.may_hold(server).then(|| self.server_ttl(self.ttl()));
         let release = |server, backend: &dyn Backend| backend.release(self.release_request(), retry_for(server));
@@ -202,6 +205,7 @@ impl HeldLock {
             let _pending = pending;
             lock.on_end.notify_waiters();
             let _exclusive = lock.send_exclusively().await;
+            lock.remember_release();
             release_in_background(&lock.client, lock.release_request(), lock.server_ttl(lock.ttl()), |server| {
                 lock.may_hold(server)
             });
@@ -242,6 +246,12 @@ impl HeldLock {
     /// on its connection.
     async fn send_exclusively(&self) -> (MutexGuard<'_, ()>, MutexGuard<'_, ()>) {
         (self.sending.lock().await, self.pending_acquire.lock().await)
+    }
+
+    fn remember_release(&self) {
+        let kept_for = Moment(self.kept_until.load(Ordering::Acquire)).since(self.client.clock.now());
+        let ttl = kept_for.max(self.server_ttl(self.ttl()));
+        remember_release(&self.client, self.release_request(), ttl, |server| self.may_hold(server));
     }
 
     fn release_request(&self) -> Release<'_> {

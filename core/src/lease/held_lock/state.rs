@@ -54,6 +54,8 @@ pub(crate) struct HeldLock {
     pub(super) given_up: AtomicBool,
     /// The [`Moment`] at which the last request that a majority confirmed was sent.
     pub(super) confirmed_at: AtomicU64,
+    /// The latest [`Moment`] until which a server was asked to keep the lock. A shorter TTL does not shorten that.
+    pub(super) kept_until: AtomicU64,
     max_hold_end: OnceLock<Moment>,
     /// The code block for which the lock is held, or 0.
     block: AtomicU64,
@@ -111,6 +113,7 @@ impl HeldLock {
             given_up: AtomicBool::new(false),
             confirmed_at: AtomicU64::new(granted.started.0),
             max_hold_end: max_hold_end.map_or_else(OnceLock::new, OnceLock::from),
+            kept_until: AtomicU64::new((granted.started + settings.ttl + settings.lock_delay).0),
             block: AtomicU64::new(0),
             in_use: AtomicBool::new(false),
             left_to_holder: AtomicBool::new(false),

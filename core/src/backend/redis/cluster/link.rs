@@ -27,8 +27,9 @@ use tokio::time::Instant;
 pub(crate) struct Cluster(Arc<Inner>);
 
 impl Cluster {
-    pub(crate) fn new(url: Connector, setup: Setup) -> Cluster {
-        Cluster(Inner::new(url, setup))
+    /// `on_change` is called when a node has restarted or was replaced.
+    pub(crate) fn new(url: Connector, setup: Setup, on_change: Arc<dyn Fn() + Send + Sync>) -> Cluster {
+        Cluster(Inner::new(url, setup, on_change))
     }
 }
 

@@ -21,6 +21,7 @@ pub(super) struct Inner {
     /// The address for messages.
     pub address: String,
     pub setup: Setup,
+    on_change: Arc<dyn Fn() + Send + Sync>,
     table: RwLock<Table>,
     pub aliases: Aliases,
     pub refreshed: Notify,
@@ -38,13 +39,14 @@ pub(super) struct Inner {
 }
 
 impl Inner {
-    pub(super) fn new(url: Connector, setup: Setup) -> Arc<Inner> {
+    pub(super) fn new(url: Connector, setup: Setup, on_change: Arc<dyn Fn() + Send + Sync>) -> Arc<Inner> {
         Arc::new_cyclic(|this| {
             let inner = Inner {
                 this: this.clone(),
                 address: url.address.location.to_string(),
                 url,
                 setup,
+                on_change,
                 table: RwLock::default(),
                 aliases: Aliases::default(),
                 refreshed: Notify::new(),
@@ -77,8 +79,7 @@ impl Inner {
 
     /// Creates a node. `is_successor` means that it has just replaced another, possibly without the latest locks.
     pub(super) fn new_node(&self, location: Location, is_successor: bool) -> Arc<Node> {
-        let (settings, observer) = (&self.setup.settings, self.setup.observer.clone());
-        let on_change = Arc::new(move || observer.server_changed());
+        let (settings, on_change) = (&self.setup.settings, self.on_change.clone());
         let guard = RestartGuard::new(settings, 0, Arc::new(Members::new(settings, 1)), on_change);
         let guard = if is_successor { guard.after_failover() } else { guard };
         let mut connector = self.url.with_location(location.clone());
