@@ -46,7 +46,7 @@ impl World {
             b"GET" | b"SET" | b"DEL" | b"EXPIRE" | b"EXISTS" => &command[1..2],
             _ => return None,
         };
-        let (node, of) = (self.connections[id].node, slot_of(&keys[0]));
+        let (node, of) = (self.connections[id].node, slot_of(keys.first()?));
         let ((owner, next), moving) = (self.owner(of), self.slots.moving && of == slot("a"));
         let missing = keys.iter().filter(|key| self.nodes[node].keyspace().get(key).is_none()).count();
         let importing = moving && node == next && asking;

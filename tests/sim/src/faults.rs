@@ -55,6 +55,14 @@ pub enum Kind {
     ReplicaLag,
     Failover,
     SlotMove,
+    /// `CLIENT PAUSE WRITE`. This and the following are in `maintenance.rs`.
+    PauseWrites,
+    /// The servers reject scripts with NOREPLICAS.
+    NoReplicas,
+    /// The name moves to the promoted replica, and the old primary keeps running.
+    MoveName,
+    /// A failover, or a restart from a snapshot, loses the writes of the last seconds.
+    LoseRecentWrites,
 }
 
 #[derive(Debug, Clone, Copy, Hash)]
@@ -98,6 +106,7 @@ impl World {
             Pause | Kill => fault.chance % 60,
             LostCommand | LostAnswer | CutUnderWay | LateCommand => fault.chance % 7,
             Abandon | Break => 0,
+            PauseWrites | NoReplicas | MoveName | LoseRecentWrites => return self.maintain(fault),
             _ => return self.strike(Fault { process, ..fault }),
         };
         self.machines[process].pending_faults.push((fault, passing));

@@ -65,6 +65,19 @@ pub enum Event {
     Loaded {
         node: usize,
     },
+    /// A server that has just lost its recent writes has this token's lock.
+    Recovered {
+        token: Token,
+    },
+    /// It still has it, although every client has had time to notice the loss.
+    StillHolds {
+        token: Token,
+        since: Us,
+    },
+    Connected {
+        process: usize,
+        node: usize,
+    },
     /// A server lost this token's lock early, and the restart guard does not cover that.
     Forgot {
         token: Token,

@@ -1,6 +1,7 @@
 //! Reads a history, and reports the first promise that was broken without an excuse. A verdict begins with the name of its rule.
 
 mod leases;
+mod maintenance;
 mod recovery;
 mod scripts;
 mod service;
@@ -50,7 +51,8 @@ pub fn judge(plan: Plan, history: &History) -> Verdict {
         return Ok(());
     }
     let case = Case::new(plan, history);
-    let rules = [leases::RULES, recovery::RULES, scripts::RULES, service::RULES, uses::RULES].concat();
+    let rules =
+        [leases::RULES, maintenance::RULES, recovery::RULES, scripts::RULES, service::RULES, uses::RULES].concat();
     rules.into_iter().filter_map(|rule| rule(&case).err()).min().map_or(Ok(()), Err)
 }
 

@@ -8,6 +8,7 @@ mod faults;
 mod history;
 mod judge;
 mod machine;
+mod maintenance;
 mod network;
 mod nonsense;
 mod options;

@@ -56,6 +56,7 @@ impl World {
         if self.nodes[node].started > now() {
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
+        self.note(Event::Connected { process, node });
         let (id, (theirs, ours)) = (self.connections.len(), tokio::io::duplex(usize::MAX));
         let ((from, to), (sent, packets), (replies, incoming)) =
             (tokio::io::split(ours), unbounded_channel(), unbounded_channel());
@@ -139,7 +140,8 @@ async fn serve(id: usize, mut packets: UnboundedReceiver<Packet>) {
     let node = with(|world| world.connections[id].node);
     while let Some((commands, sent, due)) = packets.recv().await {
         for command in commands {
-            until(|w| due.max(w.apart_until(id)).max(w.connections[id].late).max(w.nodes[node].frozen_until)).await;
+            let due = |world: &World| due.max(world.postponed_until(node, &command));
+            until(|w| due(w).max(w.apart_until(id)).max(w.connections[id].late).max(w.nodes[node].frozen_until)).await;
             if !with(|world| world.connections[id].heard) {
                 return;
             }

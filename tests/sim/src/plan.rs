@@ -2,6 +2,7 @@
 
 use crate::clock::{Clock, MS, SECOND, Us};
 use crate::faults::{Fault, Kind};
+use crate::maintenance::{self, Maintenance};
 use fastrand::Rng;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,6 +65,7 @@ pub struct Plan {
     pub latency: Us,
     /// Whether some replies are malformed. Then the only promise is that calls end without a panic.
     pub nonsense: bool,
+    pub maintenance: Maintenance,
     /// No work and no fault begins later.
     pub end: Us,
 }
@@ -103,6 +105,7 @@ impl Plan {
             drift: rng.u8(..3) == 0,
             latency: pick(rng, &[1, 2, 5]) * MS,
             nonsense: rng.u8(..16) == 0,
+            maintenance: Maintenance::of(seed, servers),
             end: 30 * SECOND + 15 * ttl,
         };
         let one_in = |n, part| plan.guards_quorum() && seeded_rng(seed, part, 0).u8(..n) == 0;
@@ -153,6 +156,7 @@ impl Plan {
         if self.guards_quorum() {
             faults.extend(self.maintenance());
         }
+        maintenance::schedule(self, &mut faults);
         faults.sort_by_key(|fault| fault.at);
         faults
     }

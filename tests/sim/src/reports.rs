@@ -17,6 +17,15 @@ pub enum Report {
         max_hold: Option<Us>,
         renews: bool,
     },
+    /// A call of `release` has returned.
+    Released {
+        began: Us,
+    },
+    /// A lease has expired although it was to be renewed.
+    Expired {
+        call: Call,
+        names_no_replicas: bool,
+    },
     /// The job with this fence has done its work. Its result may be kept from now on.
     Finishing {
         fence: u64,

@@ -23,6 +23,8 @@ pub struct Node {
     pub restarted: Option<Us>,
     pub loading_until: Us,
     pub frozen_until: Us,
+    pub writes_paused_until: Us,
+    pub lacks_replicas_until: Us,
     /// When it was promoted; 0 for never.
     pub promoted: Us,
     /// What it had at the start of this second, and which that is.
@@ -57,6 +59,8 @@ impl Node {
                 restarted,
                 loading_until,
                 frozen_until,
+                writes_paused_until: 0,
+                lacks_replicas_until: 0,
                 promoted,
                 saved,
                 replicated,
@@ -112,6 +116,11 @@ impl World {
             }
             b"WAIT" => Reply::Int(self.is_replicated(id).into()),
             b"SENTINEL" => self.as_a_sentinel(node, command),
+            // A client's health check.
+            b"EVAL" if command[1] == b"return 1" => Reply::Int(1),
+            b"EVAL" | b"EVALSHA" if now() < self.nodes[node].lacks_replicas_until => {
+                Reply::Error("NOREPLICAS Not enough good replicas to write.".to_owned())
+            }
             b"EVAL" | b"EVALSHA" => self.script(id, command),
             _ => self.nodes[node].engine.run(&mut self.lua, id as u64, command),
         });

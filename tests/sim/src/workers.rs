@@ -202,6 +202,10 @@ impl Worker {
         }
         if !lease.held() {
             let unexpected = self.renews && lease.lost_reason() != Some(LostReason::MaxHold);
+            if unexpected && lease.lost_reason() == Some(LostReason::Expired) {
+                let names_no_replicas = lease.ensure_held().is_err_and(|it| it.to_string().contains("NOREPLICAS"));
+                report(Report::Expired { call: held.0, names_no_replicas });
+            }
             self.end(held, if unexpected { End::Lost } else { End::RanOut });
             self.leaves_it_for(ttl / 2);
             return None;
@@ -220,7 +224,9 @@ impl Worker {
         } else {
             self.end(&held, End::Released);
             if self.rng.u8(..5) > 0 {
+                let began = now();
                 self.maybe_cancel(held.1.release()).await;
+                report(Report::Released { began });
             }
         }
         Some(())
