@@ -74,6 +74,16 @@ impl Aliases {
         }
     }
 
+    /// Returns the IDs of the nodes in the last table.
+    pub(super) fn node_ids(&self) -> Vec<String> {
+        self.0.locked().announced.iter().map(|node| node.id.clone()).collect()
+    }
+
+    /// Forgets everything, because the URL leads to another cluster.
+    pub(super) fn clear(&self) {
+        *self.0.locked() = Known::default();
+    }
+
     /// Whether a node is reached through the URL instead of its announced address.
     pub(super) fn in_use(&self) -> bool {
         self.0.locked().aliased_table.is_some()

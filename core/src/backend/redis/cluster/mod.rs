@@ -16,6 +16,7 @@ mod aliases;
 mod link;
 mod redirects;
 mod refresh;
+mod replacement;
 mod state;
 mod table;
 

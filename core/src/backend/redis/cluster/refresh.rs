@@ -37,11 +37,23 @@ impl Inner {
             && !self.closed.load(Ordering::Acquire)
             && let Some(this) = self.this.upgrade()
         {
-            *task = Some(self.url.process.executor.spawn(async move {
-                tokio::join!(this.refresh_loop(), this.alias_loop());
-            }));
+            *task = Some(self.url.process.executor.spawn(async move { this.follow_url().await }));
         }
         self.stale.notify_one();
+    }
+
+    /// Keeps the table current, and replaces it whenever the URL has moved to another cluster.
+    async fn follow_url(&self) {
+        loop {
+            tokio::select! {
+                biased;
+                _ = async { tokio::join!(self.refresh_loop(), self.alias_loop()) } => {}
+                () = self.until_url_moved() => {}
+            }
+            let former_nodes = self.leave_cluster();
+            self.refresh().await;
+            self.wake(former_nodes.iter(), true);
+        }
     }
 
     fn has_down_node(&self) -> bool {

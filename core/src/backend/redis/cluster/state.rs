@@ -3,6 +3,7 @@
 use super::aliases::Aliases;
 use super::table::{Node, Table};
 use crate::backend::hash_tag::hash_slot;
+use crate::backend::redis::address_check::AddressCheck;
 use crate::backend::redis::restart_guard::{Members, RestartGuard};
 use crate::backend::redis::{connection::Connector, server::Server};
 use crate::backend::setup::Setup;
@@ -24,6 +25,7 @@ pub(super) struct Inner {
     on_change: Arc<dyn Fn() + Send + Sync>,
     table: RwLock<Table>,
     pub aliases: Aliases,
+    pub address_check: AddressCheck,
     pub refreshed: Notify,
     pub table_changes: watch::Sender<()>,
     /// Notified when the table is wrong, or a node does not answer.
@@ -49,6 +51,7 @@ impl Inner {
                 on_change,
                 table: RwLock::default(),
                 aliases: Aliases::default(),
+                address_check: AddressCheck::default(),
                 refreshed: Notify::new(),
                 table_changes: watch::Sender::new(()),
                 stale: Notify::new(),

@@ -42,6 +42,8 @@ pub(super) struct Table {
     replicas: Vec<(Location, Location)>,
     /// Increases whenever a slot moves to another node.
     pub epoch: Option<u64>,
+    /// The URL has just moved here from another cluster, so every node is a successor.
+    replaces_cluster: bool,
 }
 
 /// Returns a field of the reply to CLUSTER INFO.
@@ -98,6 +100,10 @@ fn announced(node: &Value, source: &Location) -> Option<Announced> {
 }
 
 impl Table {
+    pub(super) fn replacing_a_cluster(seed: Arc<Node>) -> Table {
+        Table { seed: Some(seed), replaces_cluster: true, ..Table::default() }
+    }
+
     /// Whether no slot has a known owner. The server may then not be a cluster at all.
     pub(super) fn is_empty(&self) -> bool {
         self.ranges.is_empty() && self.moved.is_empty()
@@ -140,7 +146,7 @@ impl Table {
             // Nodes do not list every replica.
             was_replica || (owner.location != *location && owner.is_down())
         };
-        if self.owner(slot).is_some_and(is_successor) {
+        if self.replaces_cluster || self.owner(slot).is_some_and(is_successor) {
             return Err(true);
         }
         self.seed.iter().find(is_match).cloned().ok_or(false)

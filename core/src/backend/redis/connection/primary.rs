@@ -9,11 +9,14 @@ use crate::net::tcp::first_success;
 use crate::net::url::Location;
 use std::net::{IpAddr, SocketAddr};
 
-/// What distinguishes one server from another: its run ID, or its address if it does not allow `INFO`.
+/// What distinguishes one destination from another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ServerId {
     Run(RunId),
+    /// For a server that does not allow `INFO`.
     Address(SocketAddr),
+    /// A hash of the smallest node ID.
+    Cluster(u64),
 }
 
 /// Where a new connection to the host would lead, compared with the server that is in use.
@@ -76,8 +79,8 @@ impl Connector {
         })
     }
 
-    /// Returns the run ID of the server at `peer`. Fails with READONLY if that is a replica.
-    async fn primary_at(&self, peer: Option<SocketAddr>) -> Result<RunId, BackendError> {
+    /// Opens a connection for a check, with the shortest handshake. It has no effect on where other connections go.
+    pub(crate) async fn connect_for_check(&self, peer: Option<SocketAddr>) -> Result<Connected, BackendError> {
         let connect = |login: Login| async move {
             let mut peer = peer;
             match self.connect(Greeting::Minimal, &login, &mut peer).await {
@@ -90,11 +93,15 @@ impl Connector {
         };
         // A call of the credentials provider may cost money, so it is made only if its last result is rejected.
         let latest = self.credentials.as_ref().and_then(|cache| cache.latest());
-        let mut connected = match connect(self.login(latest.as_ref())).await {
-            Err(error) if error.permanent && latest.is_some() => self.log_in(connect).await?,
-            result => result?,
-        };
-        let info = connected.fetch_role().await?;
+        match connect(self.login(latest.as_ref())).await {
+            Err(error) if error.permanent && latest.is_some() => self.log_in(connect).await,
+            result => result,
+        }
+    }
+
+    /// Returns the run ID of the server at `peer`. Fails with READONLY if that is a replica.
+    async fn primary_at(&self, peer: Option<SocketAddr>) -> Result<RunId, BackendError> {
+        let info = self.connect_for_check(peer).await?.fetch_role().await?;
         if info.run_id.is_empty() {
             return Err(BackendError::not_sent("the server does not answer INFO"));
         }
@@ -104,5 +111,107 @@ impl Connector {
             return Err(BackendError { code: "READONLY".to_owned(), ..error });
         }
         Ok(RunId::of(&info))
+    }
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use super::*;
+    use crate::net::dns::{HostResolver, ResolveFn};
+    use crate::net::{endpoint::Endpoint, url::Address};
+    use crate::runtime::sync::Locked;
+    use std::net::{TcpListener, TcpStream};
+    use std::process::{Child, Command, Stdio};
+    use std::sync::{Arc, LazyLock, Mutex};
+    use std::time::Duration;
+
+    /// A real server. The integration tests cannot choose what a name resolves to.
+    struct Server(Child, SocketAddr);
+
+    impl Server {
+        fn start(args: &[&str]) -> Server {
+            loop {
+                let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+                let mut command = Command::new("redis-server");
+                command.args(["--bind", "127.0.0.1", "--save", "", "--port", &address.port().to_string()]).args(args);
+                let mut server = Server(command.stdout(Stdio::null()).spawn().unwrap(), address);
+                // It exits if another test has taken the port meanwhile.
+                while server.0.try_wait().unwrap().is_none() {
+                    if TcpStream::connect(address).is_ok() {
+                        return server;
+                    }
+                    std::thread::sleep(Duration::from_millis(5));
+                }
+            }
+        }
+
+        /// Starts a replica of a primary that never answers.
+        fn replica() -> Server {
+            static SILENT: LazyLock<TcpListener> = LazyLock::new(|| TcpListener::bind("127.0.0.1:0").unwrap());
+            Server::start(&["--replicaof", "127.0.0.1", &SILENT.local_addr().unwrap().port().to_string()])
+        }
+    }
+
+    impl Drop for Server {
+        fn drop(&mut self) {
+            let _ = (self.0.kill(), self.0.wait());
+        }
+    }
+
+    fn connector(resolve: ResolveFn) -> Connector {
+        let endpoint = Endpoint {
+            address: Address::parse("redis://server").unwrap(),
+            process: crate::runtime::process().unwrap(),
+            credentials: None,
+            #[cfg(feature = "_tls")]
+            tls: None,
+        };
+        Connector { resolver: HostResolver::new(resolve), ..Connector::new(endpoint, Arc::new(|_, _| ())) }
+    }
+
+    /// Retries for as long as a slow machine makes the DNS lookup time out.
+    async fn patiently<T>(attempt: impl AsyncFn() -> Result<T, BackendError>) -> T {
+        loop {
+            match attempt().await {
+                Ok(result) => return result,
+                Err(error) => assert!(error.cause.contains("without an answer"), "{error:?}"),
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn replicas_are_passed_over_unless_there_is_no_primary() {
+        static ADDRESSES: Mutex<Vec<SocketAddr>> = Mutex::new(Vec::new());
+        let (replicas, primary) = ([Server::replica(), Server::replica()], Server::start(&[]));
+        *ADDRESSES.locked() = vec![replicas[0].1, replicas[1].1, primary.1];
+        let connector = connector(|_, _| Ok(ADDRESSES.locked().clone()));
+        let role = async || connector.connect_to_primary().await?.fetch_role().await.map(|info| info.role);
+        assert_eq!(patiently(role).await, "master");
+        assert_eq!(connector.resolver.last_good(), Some(primary.1));
+        drop(primary);
+        assert_eq!(patiently(role).await, "slave");
+    }
+
+    #[tokio::test]
+    async fn a_name_has_moved_only_if_none_of_its_addresses_leads_to_the_current_server() {
+        static ADDRESSES: Mutex<Vec<SocketAddr>> = Mutex::new(Vec::new());
+        let (old, new, replica) = (Server::start(&[]), Server::start(&[]), Server::replica());
+        *ADDRESSES.locked() = vec![old.1];
+        let connector = connector(|_, _| Ok(ADDRESSES.locked().clone()));
+        let current = RunId::of(&patiently(async || connector.connect_to_primary().await?.fetch_role().await).await);
+        let other = Destination::Other(ServerId::Run(connector.primary_at(Some(new.1)).await.unwrap()));
+        for (addresses, with_info, without_info) in [
+            (vec![replica.1, old.1], Destination::Current, Destination::Current),
+            (vec![new.1, old.1], Destination::Several, Destination::Current),
+            (vec![new.1], other, Destination::Other(ServerId::Address(new.1))),
+            (vec![replica.1, new.1], other, Destination::Other(ServerId::Address(new.1.min(replica.1)))),
+        ] {
+            *ADDRESSES.locked() = addresses;
+            let found = patiently(async || connector.destination(Some(current)).await).await;
+            // On a slow machine, the second address may answer first.
+            assert!(found == with_info || (with_info, found) == (Destination::Several, Destination::Current));
+            assert_eq!(patiently(async || connector.destination(None).await).await, without_info);
+        }
+        assert_eq!(connector.resolver.last_good(), Some(old.1), "dedicated connections stay with the shared one");
     }
 }

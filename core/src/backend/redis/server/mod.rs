@@ -10,7 +10,6 @@
 //! - A release is delivered even if nobody waits for it.
 //! - A connection is replaced when its address has moved to another primary.
 
-mod address_check;
 mod delivery;
 mod demotion;
 mod link;

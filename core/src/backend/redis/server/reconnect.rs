@@ -1,12 +1,13 @@
 //! The connection task: it dials, monitors the connection, and reconnects with backoff until the link is closed.
 
 use super::state::{Inner, Session, State};
-use crate::backend::redis::connection::{Connected, HANDSHAKE_TIMEOUT, closed_by_server};
+use crate::backend::redis::connection::{Connected, HANDSHAKE_TIMEOUT, closed_by_server, primary::Destination};
 use crate::backend::redis::{errors::send_command, restart_guard::Identification, script::Call};
 use crate::backend::registration;
 use crate::backend::subscriptions::next_generation;
 use crate::error::backend::BackendError;
 use crate::net::adaptive_timeout::FIRST_CONNECT_TIMEOUT;
+use crate::net::url::Location;
 use crate::runtime::events;
 use crate::runtime::executor::Task;
 use crate::runtime::sync::Locked;
@@ -256,6 +257,22 @@ impl Inner {
             () = sleep(HANDSHAKE_TIMEOUT) => false,
         };
         is_answered.then_some((connected, identity))
+    }
+
+    /// Runs for as long as the connection is in use, and closes it if the address has moved.
+    async fn follow_address(&self, session: &Session) {
+        // The sentinels are polled instead, and a cluster's link checks its URL itself.
+        if !matches!(self.route.address.location, Location::Tcp { .. } | Location::Unix(_)) {
+            return;
+        }
+        let check = || async {
+            let current = *self.run_id.locked();
+            if self.guard.is_cluster() { Ok(Destination::Current) } else { self.route.destination(current).await }
+        };
+        self.address_check.until_moved(&self.address, check).await;
+        self.pool.clear();
+        // Calls in flight are resent, because a grant from the old primary would be unknown to the new one.
+        self.abandon(session);
     }
 
     fn on_identified(&self, identification: Identification) {

@@ -1,6 +1,7 @@
 //! The state that a server's callers and its connection task share: the current connection and its health.
 
 use super::demotion::Demotion;
+use crate::backend::redis::address_check::AddressCheck;
 use crate::backend::redis::connection::{dedicated::Pool, dial::Route};
 use crate::backend::redis::reply_shape::{self, Shape};
 use crate::backend::redis::{connection::Connector, errors::Outcome, info::RunId, restart_guard::RestartGuard};
@@ -41,8 +42,7 @@ pub(super) struct Inner {
     pub demotion: Arc<Demotion>,
     /// The run ID of the server that was identified last, if it reports one.
     pub run_id: Mutex<Option<RunId>>,
-    /// The address has led to several primaries in turn.
-    pub is_balanced: AtomicBool,
+    pub address_check: AddressCheck,
     /// Set by `Server::observe`.
     pub observer: OnceLock<Box<dyn Fn(bool) + Send + Sync>>,
     pub started: AtomicBool,
@@ -136,7 +136,7 @@ impl Inner {
             probe: Notify::new(),
             demotion: demotion.clone(),
             run_id: Mutex::default(),
-            is_balanced: AtomicBool::new(false),
+            address_check: AddressCheck::default(),
             observer: OnceLock::new(),
             started: AtomicBool::new(false),
             background: WaitGroup::default(),

@@ -4,13 +4,11 @@
 //! therefore checks at intervals where a new connection leads. A load balancer may lead to another server each time, so the client moves
 //! only when several checks in a row have found the same other primary. It then reconnects, and treats the change as a failover.
 
-use super::state::{Inner, Session};
-use crate::backend::redis::connection::primary::{Destination, ServerId};
-use crate::net::url::Location;
+use super::connection::primary::{Destination, ServerId};
+use crate::error::backend::BackendError;
 use crate::runtime::events;
 use crate::runtime::rng::{Rng, SystemRng};
-use crate::runtime::sync::Locked;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -57,28 +55,30 @@ fn next_interval() -> Duration {
     INTERVAL / 2 + SystemRng.jitter(INTERVAL / 2)
 }
 
-impl Inner {
-    /// Runs for as long as the connection is in use, and closes it if the address has moved.
-    pub(super) async fn follow_address(&self, session: &Session) {
-        // Sentinels and cluster nodes report their primaries themselves.
-        if !matches!(self.route.address.location, Location::Tcp { .. } | Location::Unix(_)) {
-            return;
-        }
+/// The checks of one address.
+#[derive(Default)]
+pub(super) struct AddressCheck {
+    /// The address has led to several primaries in turn.
+    is_balanced: AtomicBool,
+}
+
+impl AddressCheck {
+    /// Runs `check` at intervals, and returns when the address has moved.
+    pub(super) async fn until_moved<F>(&self, server: &str, check: impl Fn() -> F)
+    where
+        F: Future<Output = Result<Destination, BackendError>>,
+    {
         let (mut streak, mut retry_delay, mut has_warned) = (Streak::default(), RETRY_DELAY, false);
         let mut delay = INTERVAL;
         loop {
             sleep(if delay < INTERVAL { delay } else { next_interval() }).await;
-            if self.guard.is_cluster() {
-                return;
-            }
-            let current = *self.run_id.locked();
-            let destination = match self.route.destination(current).await {
+            let destination = match check().await {
                 Ok(destination) => destination,
                 Err(error) => {
                     delay = if error.permanent { INTERVAL } else { retry_delay };
                     retry_delay = (retry_delay * 2).min(INTERVAL);
                     if delay == INTERVAL && !error.is_from_replica() && !std::mem::replace(&mut has_warned, true) {
-                        events::warn!(server = %self.address, cause = %error.cause,
+                        events::warn!(server, cause = %error.cause,
                             "cannot check whether the address has moved: staying on the open connection");
                     }
                     continue;
@@ -87,18 +87,14 @@ impl Inner {
             (delay, retry_delay, has_warned) = (INTERVAL, RETRY_DELAY, false);
             match streak.record(destination, self.is_balanced.load(Ordering::Relaxed)) {
                 Finding::Unchanged => {}
-                Finding::Balanced => {
-                    if !self.is_balanced.swap(true, Ordering::Relaxed) {
-                        events::warn!(server = %self.address,
-                            "the address leads to several primaries: unless they share their data, two clients can hold the same lock");
-                    }
-                }
+                Finding::Balanced if self.is_balanced.swap(true, Ordering::Relaxed) => {}
+                Finding::Balanced => events::warn!(
+                    server,
+                    "the address leads to several primaries: unless they share their data, two clients can hold the same lock"
+                ),
                 Finding::Unconfirmed => delay = CONFIRM_DELAY,
                 Finding::Moved => {
-                    events::warn!(server = %self.address, "the address now leads to another primary: moving to it");
-                    self.pool.clear();
-                    // Calls in flight are resent, because a grant from the old primary would be unknown to the new one.
-                    return self.abandon(session);
+                    return events::warn!(server, "the address now leads to another primary: moving to it");
                 }
             }
         }
