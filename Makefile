@@ -355,7 +355,7 @@ TESTS_A_CORE := 2
 RUST_TESTS := cargo test --profile ci -p quorlock -p quorlock-tests $(RING) --no-fail-fast
 THREADS = --test-threads=$$(($(TESTS_A_CORE) * $$(nproc)))
 RUST_SLOW := credentials::an_idle_ credentials::a_hanging_ cases_growth:: atomic::o72_ atomic_chaos:: cases_ownership::o15_ rate_limit::never_more_is_admitted scale:: fuzz:: \
-  two_engines:: conformance::on_a_cluster:: failovers:: sentinel::a_stale_ sentinel::a_connection_ sentinel::one_sentinel_ \
+  two_engines:: conformance::on_a_cluster:: failovers:: moved_addresses:: undone_releases::a_failover_ sentinel::a_stale_ sentinel::a_connection_ sentinel::one_sentinel_ \
   lock_all::the_ttl_and_max_hold input_limits::keys_and_commands run_once::an_attempt_counts rate_limit_shared::cancelled_waits
 
 .PHONY: test-rust test-rust-fast test-rust-slow test-model

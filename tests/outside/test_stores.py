@@ -131,6 +131,16 @@ def test_holder_and_waiter_outlast_their_connections(connect, proxied, bed, stor
 
 
 @on()
+def test_an_expired_lease_names_the_last_failure(connect, proxied, bed, caplog):
+    lease = connect(proxied, server_timeout=1).acquire("job", ttl=4)
+    bed.ask("proxy-set", 0, "refuse")
+    lease.wait_lost()
+    with pytest.raises(quorlock.LockLostError, match=r"without a successful renewal: .*127\.0\.0\.1.*connection refused"):
+        lease.ensure_held()
+    eventually(lambda: any("lease lost" in line and "connection refused" in line for line in caplog.messages))
+
+
+@on()
 def test_what_a_frozen_store_grants_late_is_undone(connect, client, store):
     impatient = connect(server_timeout=0.5)
     short = impatient.acquire("short", ttl=2)

@@ -8,6 +8,7 @@
 //!
 //! All calls block and panic on surprise: they are for tests, and the clients under test have threads of their own.
 
+mod acl;
 mod cluster;
 mod events;
 mod monitor;
@@ -19,6 +20,7 @@ mod sentinels;
 mod server;
 pub mod words;
 
+pub use acl::as_lock_user;
 pub use cluster::Cluster;
 pub use events::events;
 pub use monitor::{Monitor, Seen, Source};

@@ -31,7 +31,8 @@ pub struct Proxy {
 }
 
 struct Shared {
-    server: Mutex<SocketAddr>,
+    /// Each new connection goes to the first, which then becomes the last.
+    servers: Mutex<Vec<SocketAddr>>,
     without: Vec<String>,
     delay: Mutex<Duration>,
     late: Mutex<Option<(String, Duration)>>,
@@ -54,7 +55,7 @@ impl Proxy {
     /// Before any server of the test. It answers itself that these commands of Redis are unknown.
     pub fn start(server: SocketAddr, without: &[&str]) -> Proxy {
         let shared = Shared {
-            server: Mutex::new(server),
+            servers: Mutex::new(vec![server]),
             without: without.iter().map(|name| name.to_ascii_uppercase()).collect(),
             delay: Mutex::default(),
             late: Mutex::default(),
@@ -81,7 +82,12 @@ impl Proxy {
 
     /// New connections lead to that server, as behind a name or an address that moves at a failover.
     pub fn lead_to(&self, server: &crate::Server) {
-        *self.shared.server.lock().unwrap() = server.address();
+        self.balance(&[server]);
+    }
+
+    /// New connections lead to these servers in turn, as behind a load balancer.
+    pub fn balance(&self, servers: &[&crate::Server]) {
+        *self.shared.servers.lock().unwrap() = servers.iter().map(|server| server.address()).collect();
     }
 
     /// Back to normal, without delay. Connections that were ended or swallowed stay so.
@@ -198,7 +204,11 @@ impl Shared {
         let shared = self.clone();
         let own_fate = fate.clone();
         let task = RUNTIME.spawn(async move {
-            let server = *shared.server.lock().unwrap();
+            let server = {
+                let mut servers = shared.servers.lock().unwrap();
+                servers.rotate_left(1);
+                servers[servers.len() - 1]
+            };
             let Ok(server) = TcpStream::connect(server).await else { return };
             let _ = (client.set_nodelay(true), server.set_nodelay(true));
             let (from_client, to_client) = client.into_split();

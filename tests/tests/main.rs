@@ -28,6 +28,7 @@ mod election;
 mod ending;
 mod event_loops;
 mod exact_keys;
+mod expiry_causes;
 mod export;
 mod failovers;
 mod far_servers;
@@ -39,6 +40,7 @@ mod lock_all;
 mod long_ttl;
 mod memory;
 mod messages;
+mod moved_addresses;
 mod nesting;
 mod proxies;
 mod rate_limit;
@@ -59,8 +61,10 @@ mod stalls;
 mod testbed;
 mod transactions;
 mod two_engines;
+mod undone_releases;
 mod user_code;
 mod uses_faults;
+mod write_pauses;
 
 const TESTBED: &str = env!("CARGO_BIN_EXE_quorlock-testbed");
 

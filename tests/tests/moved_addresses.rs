@@ -1,0 +1,168 @@
+//! A client follows an address that moves to another primary, without any call of its own.
+
+use quorlock::atomic::TransactionOptions;
+use quorlock::blocking::Client;
+use quorlock::log::Level;
+use quorlock::{ClientOptions, Error};
+use quorlock_tests::{Cluster, Monitor, Proxy, Server, as_lock_user, events, eventually, ms, waiting};
+use std::time::{Duration, Instant};
+
+/// The time in which the manual says that a move is followed.
+const LIMIT: Duration = ms(30_000);
+const GRACE_PERIOD: Duration = ms(2000);
+const MOVED: &str = "the address now leads to another primary: moving to it";
+
+/// No renewal happens during a test.
+fn client(url: &str) -> Client {
+    let client = Client::with_options(url, ClientOptions { ttl: Some(ms(600_000)), ..Default::default() }).unwrap();
+    client.lock("warm").wait(ms(10_000)).acquire().unwrap().release().unwrap();
+    client
+}
+
+fn within_limit(what: &str, mut condition: impl FnMut() -> bool) {
+    let began = Instant::now();
+    while !condition() {
+        assert!(began.elapsed() < LIMIT, "not within {LIMIT:?}: {what}");
+        std::thread::sleep(ms(50));
+    }
+}
+
+fn warnings(name: &Proxy) -> Vec<String> {
+    let logged = events("server", &name.address().to_string()).into_iter();
+    logged.filter(|event| event.level == Level::Warn).map(|event| event.message).collect()
+}
+
+/// Returns an address that leads to `server` for now.
+fn name_of(server: &Server) -> Proxy {
+    let name = server.proxy();
+    warnings(&name);
+    name
+}
+
+fn has_seen(monitor: &mut Monitor, words: &[&str]) -> bool {
+    monitor.seen().iter().any(|seen| seen.args == words)
+}
+
+/// Waits until a client has found that this server accepts writes, and then for the grace period.
+fn await_grace_period(monitor: &mut Monitor) {
+    within_limit("the client has moved", || has_seen(monitor, &["DEL", "lock:boot:probe"]));
+    std::thread::sleep(GRACE_PERIOD + ms(1000));
+}
+
+#[test]
+fn a_holder_moves_and_restores_its_lock_while_the_old_primary_keeps_running() {
+    let old = Server::start();
+    let new = old.replica();
+    [&old, &new].iter().for_each(|server| server.add_lock_user(&[]));
+    let name = name_of(&old);
+    let holder = client(&as_lock_user(&name.url()));
+    new.cmd(&["REPLICAOF", "NO", "ONE"]);
+    name.lead_to(&new);
+    let [kept, taken] = ["kept", "taken"].map(|name| holder.lock(name).acquire().unwrap());
+    let _rival = client(&new.url()).lock("taken").acquire().unwrap();
+
+    within_limit("the lock is restored", || new.exists("lock:{kept}"));
+    assert_eq!(new.get("lock:{kept}"), old.get("lock:{kept}"));
+    eventually("the overtaken holder is notified", || !taken.held());
+    assert!(kept.held());
+    assert_eq!(warnings(&name), [MOVED]);
+    eventually("nothing is connected to the old primary", || old.clients().is_empty());
+}
+
+#[test]
+fn holders_and_waiters_move_to_another_cluster_while_the_old_one_keeps_running() {
+    let [old, new] = [(); 2].map(|()| Cluster::start(2, 0, &[]));
+    let name = name_of(&old.0[0]);
+    let (holder, waiter) = (client(&name.url()), client(&name.url()));
+    // One for each shard.
+    let names = ["a", "b"];
+    assert_ne!(new.owner("a").address(), new.owner("b").address());
+    let [first, second] = names.map(|name| holder.lock(name).acquire().unwrap());
+    // The waiter may move before the holder, so it waits for a lock that is taken in both clusters.
+    let _blocker = client(&old.url()).lock("c").acquire().unwrap();
+    let blocker = client(&new.url()).lock("c").acquire().unwrap();
+    std::thread::scope(|threads| {
+        let waited = threads.spawn(|| waiter.lock("c").wait(ms(60_000)).acquire().unwrap());
+        eventually("it waits", || waiting(old.owner("c"), "c") == 1);
+        name.lead_to(&new.0[0]);
+        within_limit("the locks are restored, and the waiter has moved", || {
+            names.iter().all(|name| new.owner(name).exists(&format!("lock:{{{name}}}")))
+                && waiting(new.owner("c"), "c") == 1
+        });
+        assert!(blocker.release().unwrap());
+        assert!(waited.join().unwrap().fence() > blocker.fence());
+    });
+    assert!(first.release().unwrap() && second.release().unwrap());
+    assert_eq!(warnings(&name), [MOVED, MOVED]);
+}
+
+#[test]
+fn a_connection_that_was_in_a_transaction_during_the_move_is_not_used_again() {
+    let [old, new] = Server::several::<2>();
+    let name = name_of(&old);
+    let atomic = client(&name.url()).atomic();
+    let write = |key: &str, before: &dyn Fn()| {
+        atomic.transaction([key], TransactionOptions::default(), |tx| {
+            tx.get(key)?;
+            before();
+            tx.queue(&[b"SET", key.as_bytes(), b"1"])?;
+            Ok::<_, Error>(())
+        })
+    };
+    let _ = write("during", &|| {
+        name.lead_to(&new);
+        within_limit("the client has moved", || !new.keys("lock:client:*").is_empty());
+    });
+    write("after", &|| ()).unwrap();
+    assert!(new.exists("after") && !old.exists("after"));
+}
+
+#[test]
+fn a_balancer_does_not_make_a_client_move() {
+    let [first, second] = Server::several::<2>();
+    let replica = first.replica();
+    let name = name_of(&first);
+    let holder = client(&name.url());
+    let lease = holder.lock("a").acquire().unwrap();
+    name.balance(&[&replica, &second, &second, &second, &first]);
+    within_limit("the client has checked", || !warnings(&name).is_empty());
+    assert!(matches!(&warnings(&name)[..], [only] if only.starts_with("the address leads to several primaries")));
+    lease.confirm().unwrap();
+    assert!(second.keys("lock:*").is_empty());
+}
+
+#[test]
+fn a_rejected_check_is_logged_and_leaves_the_connection_alone() {
+    let server = Server::start();
+    server.add_lock_user(&[]);
+    let name = name_of(&server);
+    let holder = client(&as_lock_user(&name.url()));
+    server.cmd(&["ACL", "SETUSER", "locks", "resetpass", ">rotated"]);
+    within_limit("the client has checked", || !warnings(&name).is_empty());
+    assert!(warnings(&name)[0].starts_with("cannot check whether the address has moved"));
+    assert!(holder.lock("a").try_acquire().unwrap().is_some());
+}
+
+#[test]
+fn the_first_call_of_an_idle_client_succeeds_after_its_primary_has_become_a_replica() {
+    let [old, new] = Server::several::<2>();
+    let (name, mut monitor) = (name_of(&old), new.monitor());
+    let idle = client(&name.url());
+    old.cmd(&["REPLICAOF", "127.0.0.1", &new.address().port().to_string()]);
+    name.lead_to(&new);
+    await_grace_period(&mut monitor);
+    assert!(idle.lock("a").try_acquire().unwrap().is_some());
+}
+
+#[test]
+fn the_first_call_of_an_idle_client_succeeds_after_a_failover_in_a_cluster() {
+    let cluster = Cluster::start(1, 1, &[]);
+    let (idle, mut monitor) = (client(&cluster.url()), cluster.replica("{x}").monitor());
+    idle.ping(ms(10_000)).unwrap();
+    // The refreshes that follow the first one are over.
+    let mut old = cluster.owner("{x}").monitor();
+    eventually("it reads the table while idle", || has_seen(&mut old, &["CLUSTER", "SLOTS"]));
+    cluster.failover("{x}");
+    await_grace_period(&mut monitor);
+    assert!(idle.lock("{x}").try_acquire().unwrap().is_some());
+}
