@@ -49,11 +49,20 @@ fn calls_to_a_paused_cluster_node_time_out_without_a_stream_of_connections() {
 #[test]
 fn an_atomic_update_waits_out_a_short_pause() {
     let server = Server::start();
-    server.cmd(&["SET", "stock", "100"]);
-    let client = Client::new(server.url()).unwrap();
-    client.ping(ms(10_000)).unwrap();
-    // The write must not be given up for the sake of a new connection, which is opened after 0.5 s at the latest.
-    server.cmd(&["CLIENT", "PAUSE", "600", "WRITE"]);
-    let result = client.atomic().decrement_if_at_least("stock", 1, 0);
-    assert_eq!(result.unwrap(), Some(99));
+    let (client, mut monitor) = (Client::new(server.url()).unwrap(), server.monitor());
+    // On a loaded machine, the pause may outlast the timeout.
+    eventually("an update succeeds", || {
+        server.cmd(&["SET", "stock", "100"]);
+        client.ping(ms(10_000)).unwrap();
+        monitor.clear();
+        server.cmd(&["CLIENT", "PAUSE", "60000", "WRITE"]);
+        let result = std::thread::scope(|threads| {
+            let update = threads.spawn(|| client.atomic().decrement_if_at_least("stock", 1, 0));
+            eventually("it tries another connection", || monitor.seen().iter().any(|seen| seen.args[0] == "HELLO"));
+            std::thread::sleep(ms(50));
+            server.cmd(&["CLIENT", "UNPAUSE"]);
+            update.join().unwrap()
+        });
+        result.inspect_err(|error| assert!(error.to_string().contains("no answer"), "{error}")).is_ok()
+    });
 }

@@ -24,6 +24,8 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 pub(super) const BACKOFF: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(100));
 /// The delay between dials after a permanent error (a wrong password) or a long outage, and between probes of an unresponsive server.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest time for which a new connection that has answered waits for the old one to answer too.
+const OLD_CONNECTION_HEAD_START: Duration = Duration::from_millis(50);
 
 /// A connection, and the identity of its server if the restart guard needed that first.
 type Identified = (Connected, Option<Identification>);
@@ -250,12 +252,15 @@ impl Inner {
         let key = (!self.guard.is_cluster()).then(|| self.guard.probe_key());
         let mut script = redis::cmd("EVAL");
         script.arg("return 1").arg(u8::from(key.is_some())).arg(key);
+        let sent = Instant::now();
         let is_answered = tokio::select! {
             biased;
             reply = connected.connection.send_packed_command(&script) => reply.is_ok(),
             () = &mut connected.driver => false,
             () = sleep(HANDSHAKE_TIMEOUT) => false,
         };
+        // When a pause ends, the server answers both connections together. The old one must win, because it has the calls.
+        sleep(sent.elapsed().min(OLD_CONNECTION_HEAD_START)).await;
         is_answered.then_some((connected, identity))
     }
 
