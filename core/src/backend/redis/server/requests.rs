@@ -173,7 +173,9 @@ impl Inner {
                 return None;
             }
             seen = replies;
-            deadline = Instant::now() + timeout;
+            // The timeout counts from the last of those replies, which may have been the only one.
+            let least = timeout.min(self.timeouts.when_healthy());
+            deadline = Instant::now() + timeout.saturating_sub(session.health.silence()).max(least);
         }
     }
 

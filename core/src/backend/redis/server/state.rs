@@ -94,6 +94,11 @@ impl Health {
     pub(super) fn replies(&self) -> u64 {
         self.replies.load(Ordering::Relaxed)
     }
+
+    /// The time since the last reply.
+    pub(super) fn silence(&self) -> Duration {
+        SystemClock.now().since(Moment(self.last_reply.load(Ordering::Relaxed)))
+    }
 }
 
 impl Session {
@@ -109,7 +114,7 @@ impl Session {
     /// Whether the connection has been idle for so long that it may have died unnoticed. This process or machine may have been
     /// suspended, and a gateway may have dropped the connection.
     pub(super) fn is_stale(&self, timeouts: &AdaptiveTimeout) -> bool {
-        SystemClock.now().since(Moment(self.health.last_reply.load(Ordering::Relaxed))) > timeouts.idle_threshold()
+        self.health.silence() > timeouts.idle_threshold()
     }
 
     pub(super) fn note_reply(&self) {
