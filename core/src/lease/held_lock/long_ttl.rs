@@ -61,10 +61,12 @@ impl HeldLock {
             Verdict::Yes => {}
             Verdict::No => self.on_missing(started),
             Verdict::NoQuorum | Verdict::Undecided => {
-                return Err(self.named(ballot.unavailable(&self.client, "confirm the lease on", started)));
+                let error = self.named(ballot.unavailable(&self.client, "confirm the lease on", started));
+                return Err(self.last_failure.record(error));
             }
         }
         self.ensure_held()?;
+        self.last_failure.clear();
         self.on_extended(started, self.expiry());
         Ok((ballot, server_ttl))
     }
@@ -79,8 +81,9 @@ impl HeldLock {
 
     pub(super) fn describe_early_loss(&self) -> String {
         let seconds = self.reliable_ttl().as_millis() as f64 / 1000.0;
+        let cause = self.expiry_cause().map(|cause| format!(": {cause}")).unwrap_or_default();
         format!(
-            "was lost: no majority confirmed it for {seconds} s, so a restarted server may grant the lock again (max_ttl)"
+            "was lost: no majority confirmed it for {seconds} s, so a restarted server may grant the lock again (max_ttl){cause}"
         )
     }
 }

@@ -418,8 +418,8 @@ impl HeldLock {
             cause = self.expiry_cause().filter(|_| reason == LostReason::Expired), "lease lost");
     }
 
-    fn expiry_cause(&self) -> Option<String> {
-        self.last_failure.explain(self.renews(), self.expiry_unknown.load(Ordering::Acquire))
+    pub(crate) fn expiry_cause(&self) -> Option<String> {
+        self.last_failure.explain(self.needs_renewal(), self.expiry_unknown.load(Ordering::Acquire))
     }
 
     pub(in crate::lease) fn lose_silently(&self, reason: LostReason) -> bool {
