@@ -154,7 +154,7 @@ impl Plan {
             }
         }
         if self.guards_quorum() {
-            faults.extend(self.maintenance());
+            faults.extend(self.rolling_restart());
         }
         maintenance::schedule(self, &mut faults);
         faults.sort_by_key(|fault| fault.at);
@@ -162,7 +162,7 @@ impl Plan {
     }
 
     /// Returns the planned work on a quorum, if any.
-    fn maintenance(&self) -> Option<Fault> {
+    fn rolling_restart(&self) -> Option<Fault> {
         let rng = &mut seeded_rng(self.seed, "maintenance", 0);
         let (at, lasts) = (rng.i64(self.young_period()..self.end / 2), rng.i64(MS..self.ttl));
         let kind = if self.clock_ahead { Kind::RollingRestart } else { Kind::PasswordChange };
