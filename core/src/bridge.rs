@@ -175,6 +175,11 @@ pub fn reliable_ttl(lease: &Lease) -> Duration {
     lease.first_lock().reliable_ttl()
 }
 
+/// Returns why `lease` has not been renewed, for a caller that gives up before it expires.
+pub fn renewal_failure(lease: &Lease) -> Option<String> {
+    lease.first_lock().expiry_cause()
+}
+
 /// Makes the release of `lease` observe an election's `lock_delay`. Call it when the handle is freed because its
 /// interpreter has ended.
 pub fn apply_lock_delay(lease: &Lease) {

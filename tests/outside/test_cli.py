@@ -98,7 +98,7 @@ def test_all_of_the_command_is_gone_before_the_next_holder_begins(run, client, b
         assert not is_alive(pid)
     job.process.send_signal(signal.SIGCONT)
     job.ends(-9 if fault == "SIGKILL" else 76)
-    assert fault != "cut off" or ("told" in job.out and "cannot be renewed" in job.err)
+    assert fault != "cut off" or ("told" in job.out and "cannot be renewed: cannot connect" in job.err)
 
 
 def test_a_short_outage_stops_nothing_and_a_break_does(run, client, bed):

@@ -7,7 +7,7 @@
 use crate::arguments::RunArguments;
 use crate::exit::warn;
 use crate::show;
-use quorlock::bridge::reliable_ttl;
+use quorlock::bridge::{reliable_ttl, renewal_failure};
 use quorlock::{Begun, Client, Error, ErrorKind, Lease, LockOptions, Result, RunOnce, RunOnceOptions, Wait};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -38,6 +38,12 @@ impl Grant {
     /// For how long each renewal makes the leases valid. On a quorum that can be less than `--ttl`.
     pub(super) fn ttl(&self) -> Duration {
         self.0.iter().map(reliable_ttl).min().unwrap_or_default()
+    }
+
+    /// Says why the lease that is closest to its deadline was not renewed.
+    pub(super) fn describe_failure(&self) -> String {
+        let cause = self.0.iter().min_by_key(|lease| lease.remaining()).and_then(renewal_failure);
+        format!("the lease cannot be renewed{}", cause.map(|cause| format!(": {cause}")).unwrap_or_default())
     }
 
     pub(super) fn remaining(&self) -> Duration {

@@ -192,8 +192,8 @@ impl<'a> Supervisor<'a> {
         let may_be_over = progress.status.is_some() && !progress.draining;
         if remaining < grant.ttl() / 3 && !may_be_over && !std::mem::replace(&mut progress.lease_failed, true) {
             self.instruct(Instruction::TerminateAll);
-            let error = grant.ensure_held().err();
-            let reason = error.as_ref().map_or("the lease cannot be renewed", |error| error.message());
+            let reason =
+                grant.ensure_held().map_or_else(|error| error.message().to_owned(), |()| grant.describe_failure());
             warnings.warn(format_args!("{:?}: {reason}; stopping the job", self.arguments.name));
         }
     }

@@ -106,7 +106,7 @@ impl<'a> Supervisor<'a> {
         let allowed = || grant.remaining().saturating_sub(kill_margin(grant.ttl()));
         self.guard.allow(allowed);
         let reason = if allowed() <= tick(grant.ttl()) {
-            "the lease cannot be renewed"
+            &grant.describe_failure()
         } else if self.guard.has_expired() {
             "quorlock was suspended until the lease had almost expired"
         } else if self.guard.has_exited() {

@@ -39,7 +39,15 @@ pub(crate) fn backends(endpoints: Vec<Endpoint>, setup: &Setup) -> Vec<Arc<dyn B
                 Arc::new(Cluster::new(connector, setup.clone(), on_change))
             };
             let (recent_releases, repeating) = (Mutex::new(RecentReleases::new(count)), Mutex::default());
-            Redis { link, setup: setup.clone(), in_quorum, members: members.clone(), process, recent_releases, repeating }
+            Redis {
+                link,
+                setup: setup.clone(),
+                in_quorum,
+                members: members.clone(),
+                process,
+                recent_releases,
+                repeating,
+            }
         }) as Arc<dyn Backend>
     };
     endpoints.into_iter().enumerate().map(create).collect()
