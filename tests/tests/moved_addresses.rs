@@ -4,7 +4,7 @@ use quorlock::atomic::TransactionOptions;
 use quorlock::blocking::Client;
 use quorlock::log::Level;
 use quorlock::{ClientOptions, Error};
-use quorlock_tests::{Cluster, Monitor, Proxy, Server, as_lock_user, events, eventually, ms, waiting};
+use quorlock_tests::{Cluster, Monitor, Proxy, Sentinels, Server, as_lock_user, events, eventually, ms, waiting};
 use std::time::{Duration, Instant};
 
 /// The time in which the manual says that a move is followed.
@@ -28,7 +28,11 @@ fn within_limit(what: &str, mut condition: impl FnMut() -> bool) {
 }
 
 fn warnings(name: &Proxy) -> Vec<String> {
-    let logged = events("server", &name.address().to_string()).into_iter();
+    warnings_about(&name.address().to_string())
+}
+
+fn warnings_about(server: &str) -> Vec<String> {
+    let logged = events("server", server).into_iter();
     logged.filter(|event| event.level == Level::Warn).map(|event| event.message).collect()
 }
 
@@ -37,6 +41,16 @@ fn name_of(server: &Server) -> Proxy {
     let name = server.proxy();
     warnings(&name);
     name
+}
+
+/// Returns a client of the sentinels behind `names`, and what its log calls the server.
+fn sentinel_client(names: &[Proxy]) -> (Client, String) {
+    let hosts: Vec<_> = names.iter().map(|name| name.address().to_string()).collect();
+    (client(&format!("redis+sentinel://{}/mymaster", hosts.join(","))), format!("mymaster ({})", hosts.join(", ")))
+}
+
+fn moves(server: &str) -> usize {
+    warnings_about(server).iter().filter(|warning| *warning == MOVED).count()
 }
 
 fn has_seen(monitor: &mut Monitor, words: &[&str]) -> bool {
@@ -94,6 +108,63 @@ fn holders_and_waiters_move_to_another_cluster_while_the_old_one_keeps_running()
     });
     assert!(first.release().unwrap() && second.release().unwrap());
     assert_eq!(warnings(&name), [MOVED, MOVED]);
+}
+
+#[test]
+fn holders_move_to_other_sentinels_while_the_old_ones_keep_running() {
+    let [old, new] = Server::several::<2>();
+    let [old_set, new_set] = [&old, &new].map(|primary| Sentinels::watch(primary, 3, &[]));
+    // One client has all sentinels in its URL. The other has one, and learns the rest.
+    let all: Vec<_> = old_set.0.iter().map(name_of).collect();
+    let one = [name_of(&old_set.0[0])];
+    let [(first, first_server), (second, second_server)] = [&all[..], &one[..]].map(sentinel_client);
+    let leases = [first.lock("a").acquire().unwrap(), second.lock("b").acquire().unwrap()];
+    for names in [&all[..], &one[..]] {
+        names.iter().zip(&new_set.0).for_each(|(name, sentinel)| name.lead_to(sentinel));
+    }
+
+    within_limit("the locks are restored", || new.exists("lock:{a}") && new.exists("lock:{b}"));
+    for key in ["lock:{a}", "lock:{b}"] {
+        assert_eq!(new.get(key), old.get(key));
+    }
+    assert_eq!([moves(&first_server), moves(&second_server)], [1, 1]);
+    assert!(leases.iter().all(|lease| lease.release().unwrap()));
+    assert!(!new.exists("lock:{a}") && !new.exists("lock:{b}"));
+}
+
+#[test]
+fn a_client_moves_to_other_sentinels_while_the_old_ones_report_a_stopped_primary() {
+    let [old, new] = Server::several::<2>();
+    let [old_set, new_set] = [&old, &new].map(|primary| Sentinels::watch(primary, 3, &[]));
+    let name = [name_of(&old_set.0[0])];
+    let (_idle, server) = sentinel_client(&name);
+    let is_polled = |sentinel: &Server| sentinel.cmd(&["CLIENT", "LIST"]).to_string().contains("cmd=sentinel");
+    eventually("it has learned the others", || old_set.0[1..].iter().all(is_polled));
+    old.kill();
+    name[0].lead_to(&new_set.0[0]);
+    within_limit("the client has moved", || !new.keys("lock:client:*").is_empty());
+    assert_eq!(moves(&server), 1);
+}
+
+#[test]
+fn a_stray_sentinel_does_not_make_a_client_move() {
+    let [primary, former, other, last] = Server::several::<4>();
+    let sentinels = Sentinels::watch(&primary, 3, &[]);
+    let name = [name_of(&sentinels.0[0])];
+    let (holder, server) = sentinel_client(&name);
+    let lease = holder.lock("a").acquire().unwrap();
+    // Each of these reports a writable primary of its own. One has a known ID, and the other a new one.
+    let (stale, replaced) = (&sentinels.0[2], Sentinels::watch(&other, 1, &[]));
+    stale.cmd(&["SENTINEL", "REMOVE", "mymaster"]);
+    stale.cmd(&["SENTINEL", "MONITOR", "mymaster", "127.0.0.1", &former.address().port().to_string(), "2"]);
+    // The third check reaches `last`, which rejects it. If the first two had counted, they would have logged several primaries.
+    let errors = || last.cmd(&["INFO", "errorstats"]);
+    let before = errors();
+    name[0].balance(&[stale, &replaced.0[0], &last]);
+    within_limit("the client has checked three times", || errors() != before);
+    assert!(!warnings_about(&server).iter().any(|warning| warning.starts_with("the address")));
+    lease.confirm().unwrap();
+    assert!(former.keys("lock:*").is_empty() && other.keys("lock:*").is_empty());
 }
 
 #[test]

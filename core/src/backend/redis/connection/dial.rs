@@ -2,6 +2,7 @@
 
 use super::connector::{Connected, Connection, Connector};
 use super::hosts::Hosts;
+use super::primary::Destination;
 use crate::backend::redis::sentinel::Sentinels;
 use crate::error::backend::BackendError;
 use crate::net::url::{Address, Location};
@@ -47,6 +48,17 @@ impl Route {
             Location::Cluster(nodes) => Box::pin(hosts.dial_cluster_node(connector, nodes)).await,
             _ => connector.connect_to_primary().await,
         }
+    }
+
+    /// Finds out where the URL's sentinels would send a new client.
+    pub(crate) async fn sentinel_destination(&self) -> Result<Destination, BackendError> {
+        let Location::Sentinel { name, sentinels } = &self.address.location else { return Ok(Destination::Current) };
+        self.sentinels.destination(&self.connector, name, self.hosts.connectors(&self.connector, sentinels)).await
+    }
+
+    /// Forgets the learned sentinels and the primary that they chose.
+    pub(crate) fn reset_sentinels(&self) {
+        self.sentinels.reset();
     }
 
     /// Opens a connection for one caller's exclusive use, to the same server as the shared one.

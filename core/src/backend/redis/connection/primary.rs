@@ -17,6 +17,8 @@ pub(crate) enum ServerId {
     Address(SocketAddr),
     /// A hash of the smallest node ID.
     Cluster(u64),
+    /// A hash of the address that sentinels report.
+    Reported(u64),
 }
 
 /// Where a new connection to the host would lead, compared with the server that is in use.

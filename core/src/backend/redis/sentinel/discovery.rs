@@ -2,6 +2,8 @@
 
 use super::roster::Roster;
 use super::session::{Report, Session};
+use super::tally;
+use crate::backend::redis::connection::primary::{Destination, ServerId};
 use crate::backend::redis::connection::{Connected, Connector, Hosts};
 use crate::error::backend::BackendError;
 use crate::net::url::{Address, Location};
@@ -9,6 +11,7 @@ use crate::runtime::sync::Locked;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::sleep;
@@ -31,8 +34,7 @@ impl Sentinels {
         sentinels: &[Address],
     ) -> Result<Connected, BackendError> {
         self.0.locked().restart(hosts.connectors(url, sentinels));
-        let (polled, queries) = Default::default();
-        let mut watch = Watch { name: name.to_owned(), roster: self.0.clone(), polled, queries };
+        let mut watch = Watch::new(name, self.0.clone());
         let location = watch.primary().await?;
         let connector = hosts.current().filter(|current| current.address.location == location).unwrap_or_else(|| {
             let connector = Arc::new(url.with_location(location.clone()));
@@ -57,6 +59,43 @@ impl Sentinels {
         });
         Ok(Connected { connection, driver, protocol, round_trip })
     }
+
+    /// Finds out which primary a new client would get from the sentinels `in_url`. Fails if that is another one, but they may belong to the
+    /// deployment in use: a failover or a stale sentinel is left to the vote of all known sentinels.
+    pub(crate) async fn destination(
+        &self,
+        url: &Connector,
+        name: &str,
+        in_url: &[Arc<Connector>],
+    ) -> Result<Destination, BackendError> {
+        if self.0.locked().chosen().is_none() {
+            return Ok(Destination::Current);
+        }
+        let found = Arc::new(Mutex::new(Roster::default()));
+        found.locked().restart(in_url);
+        let location = Watch::new(name, found.clone()).primary().await?;
+        let unconfirmed =
+            |cause: &str| BackendError::not_sent(format!("the sentinels in the URL report {location}: {cause}"));
+        {
+            let known = self.0.locked();
+            if known.chosen() == Some(&location) {
+                return Ok(Destination::Current);
+            }
+            tally::check_other_deployment(known.deployment(), found.locked().deployment()).map_err(unconfirmed)?;
+        }
+        // The client leaves a working primary only for one that it can use.
+        let role = async { url.with_location(location.clone()).connect_for_check(None).await?.fetch_role().await };
+        if role.await.map_err(|error| unconfirmed(&error.cause))?.role == "slave" {
+            return Err(unconfirmed("the server is a replica"));
+        }
+        let id = BuildHasherDefault::<DefaultHasher>::new().hash_one(location.to_string());
+        Ok(Destination::Other(ServerId::Reported(id)))
+    }
+
+    /// Starts again from the sentinels in the URL. A dial that is in progress does so too.
+    pub(crate) fn reset(&self) {
+        self.0.locked().reset();
+    }
 }
 
 /// Connects to a server unless it is a replica, which a new primary still is until the failover ends.
@@ -78,6 +117,10 @@ struct Watch {
 }
 
 impl Watch {
+    fn new(name: &str, roster: Arc<Mutex<Roster>>) -> Watch {
+        Watch { name: name.to_owned(), roster, polled: Vec::new(), queries: FuturesUnordered::new() }
+    }
+
     /// Waits until the sentinels agree on a primary, or all have answered or timed out.
     async fn primary(&mut self) -> Result<Location, BackendError> {
         loop {

@@ -6,6 +6,7 @@ use crate::backend::redis::connection::Connector;
 use crate::error::backend::BackendError;
 use crate::net::url::Location;
 use crate::net::{dns, tcp};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -21,6 +22,8 @@ pub(super) struct Roster {
     members: Vec<Member>,
     /// The primary that they last agreed on.
     chosen: Option<Primary>,
+    /// The IDs of the sentinels that reported it then, and of their peers.
+    deployment: BTreeSet<String>,
 }
 
 struct Member {
@@ -74,6 +77,26 @@ impl Roster {
         self.members.iter_mut().for_each(|member| member.answer = None);
     }
 
+    /// Forgets the learned sentinels and the chosen primary.
+    pub(super) fn reset(&mut self) {
+        // The connectors are new, so that no answer counts which arrives on a connection that is already open.
+        let in_url = self.members.iter().filter(|member| member.in_url);
+        let in_url: Vec<_> =
+            in_url.map(|member| Arc::new(member.connector.with_location(member.location().clone()))).collect();
+        *self = Roster::default();
+        self.restart(&in_url);
+    }
+
+    /// Returns the primary that was chosen last.
+    pub(super) fn chosen(&self) -> Option<&Location> {
+        self.chosen.as_ref().map(|primary| &primary.location)
+    }
+
+    /// Returns the IDs of the sentinels behind the last decision.
+    pub(super) fn deployment(&self) -> &BTreeSet<String> {
+        &self.deployment
+    }
+
     pub(super) fn connectors(&self) -> impl Iterator<Item = &Arc<Connector>> {
         self.members.iter().map(|member| &member.connector)
     }
@@ -119,6 +142,10 @@ impl Roster {
         if self.members.iter().all(|member| !member.in_url || member.answer.is_some()) {
             self.learn(&winner.location);
         }
+        let agrees = |member: &&Member| member.primary().is_some_and(|reported| reported.location == winner.location);
+        self.deployment = (self.members.iter().filter(agrees))
+            .flat_map(|member| member.id.iter().chain(member.peers.iter().map(|peer| &peer.id)).cloned())
+            .collect();
         Some(self.chosen.insert(winner).location.clone())
     }
 

@@ -4,6 +4,7 @@
 //! answer may know better, and counts against every candidate. One that is known to have no opinion does not count at all.
 
 use crate::net::url::Location;
+use std::collections::BTreeSet;
 
 /// A primary, as a sentinel reports it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,6 +57,20 @@ fn newest<'a>(answers: &[&'a Primary]) -> Option<&'a Primary> {
     answers.iter().all(agrees_or_is_older).then_some(newest)
 }
 
+/// Checks that the sentinels with the IDs `found` are another deployment than those with the IDs `known`. The error says why they may not be.
+pub(super) fn check_other_deployment(known: &BTreeSet<String>, found: &BTreeSet<String>) -> Result<(), &'static str> {
+    if known.is_empty() || found.is_empty() {
+        Err("SENTINEL MYID is not available to tell deployments apart")
+    } else if !known.is_disjoint(found) {
+        Err("they share a sentinel with the deployment in use")
+    } else if found.len() == 1 && known.len() > 1 {
+        // A sentinel that was replaced has a new ID, and has no peers while it monitors a former primary.
+        Err("a single sentinel does not outvote the deployment in use")
+    } else {
+        Ok(())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::Opinion::{Abstains, Pending, Reports, Silent};
@@ -86,6 +101,24 @@ mod tests {
             (vec![Silent, Abstains], None),
         ] {
             assert_eq!(decide(&opinions, None), expected, "{opinions:?}");
+        }
+    }
+
+    #[test]
+    fn another_deployment_shares_no_sentinel_and_is_not_one_stray_sentinel() {
+        let ids = |letters: &str| letters.chars().map(String::from).collect();
+        for (known, found, expected) in [
+            ("abc", "xyz", true),
+            ("abc", "xy", true),
+            ("a", "x", true),
+            ("abc", "abc", false),
+            ("abc", "xyc", false),
+            ("abc", "a", false),
+            ("abc", "x", false),
+            ("abc", "", false),
+            ("", "xyz", false),
+        ] {
+            assert_eq!(check_other_deployment(&ids(known), &ids(found)).is_ok(), expected, "{known} {found}");
         }
     }
 

@@ -43,6 +43,8 @@ impl Inner {
         let mut closed = self.state.subscribe();
         let mut backoff = BACKOFF.0;
         let mut down_since = None;
+        let _following = matches!(self.route.address.location, Location::Sentinel { .. })
+            .then(|| self.process.executor.spawn(self.clone().follow_sentinels()));
         loop {
             let dialled = tokio::select! {
                 dialled = self.dial(&mut down_since) => dialled,
@@ -266,7 +268,7 @@ impl Inner {
 
     /// Runs for as long as the connection is in use, and closes it if the address has moved.
     async fn follow_address(&self, session: &Session) {
-        // The sentinels are polled instead, and a cluster's link checks its URL itself.
+        // Sentinels have `follow_sentinels`, and a cluster's link checks its URL itself.
         if !matches!(self.route.address.location, Location::Tcp { .. } | Location::Unix(_)) {
             return;
         }
@@ -278,6 +280,20 @@ impl Inner {
         self.pool.clear();
         // Calls in flight are resent, because a grant from the old primary would be unknown to the new one.
         self.abandon(session);
+    }
+
+    /// Moves to another deployment whenever the URL's sentinels have. It also runs between connections, because the learned sentinels may
+    /// keep reporting a primary that has been shut down.
+    async fn follow_sentinels(self: Arc<Inner>) {
+        loop {
+            self.address_check.until_moved(&self.address, || self.route.sentinel_destination()).await;
+            self.route.reset_sentinels();
+            self.pool.clear();
+            let session = if let State::Up(session) = &*self.state.borrow() { Some(session.clone()) } else { None };
+            if let Some(session) = session {
+                self.abandon(&session);
+            }
+        }
     }
 
     fn on_identified(&self, identification: Identification) {
