@@ -237,3 +237,34 @@ fn the_first_call_of_an_idle_client_succeeds_after_a_failover_in_a_cluster() {
     await_grace_period(&mut monitor);
     assert!(idle.lock("{x}").try_acquire().unwrap().is_some());
 }
+
+#[test]
+fn a_client_leaves_a_cluster_for_a_plain_server() {
+    let (old, new) = (Cluster::start(1, 0, &[]), Server::start());
+    let name = name_of(&old.0[0]);
+    let holder = client(&name.url());
+    let _lease = holder.lock("a").acquire().unwrap();
+    name.lead_to(&new);
+    within_limit("the lock is restored", || new.exists("lock:{a}"));
+}
+
+#[test]
+fn a_user_that_may_not_read_the_slots_moves_to_another_cluster() {
+    let [old, new] = [(); 2].map(|()| Cluster::start(1, 0, &[]));
+    [&old, &new].iter().for_each(|cluster| cluster.0[0].add_lock_user(&[]));
+    let name = name_of(&old.0[0]);
+    let holder = client(&as_lock_user(&name.url()));
+    let _lease = holder.lock("a").acquire().unwrap();
+    name.lead_to(&new.0[0]);
+    within_limit("the lock is restored", || new.0[0].exists("lock:{a}"));
+}
+
+#[test]
+fn a_client_moves_in_time_to_a_primary_among_replicas() {
+    let [old, new] = Server::several::<2>();
+    let replica = new.replica();
+    let name = name_of(&old);
+    let _idle = client(&name.url());
+    name.balance(&[&replica, &replica, &replica, &new]);
+    within_limit("the client has moved", || warnings(&name).iter().any(|warning| warning == MOVED));
+}

@@ -18,6 +18,8 @@ const INTERVAL: Duration = Duration::from_secs(20);
 const CONFIRM_DELAY: Duration = Duration::from_millis(50);
 /// The first delay after a check that found no primary. It doubles up to [`INTERVAL`].
 const RETRY_DELAY: Duration = Duration::from_millis(500);
+/// After this many checks in a row have found a replica, the checks back off.
+const MAX_REPLICAS_IN_A_ROW: u32 = 16;
 /// How many checks in a row must find the same other primary.
 const CONFIRMATIONS: u32 = 8;
 /// The same, once the address has led to several primaries. A balancer that picks one of two at random does that once in a million times.
@@ -69,11 +71,16 @@ impl AddressCheck {
         F: Future<Output = Result<Destination, BackendError>>,
     {
         let (mut streak, mut retry_delay, mut has_warned) = (Streak::default(), RETRY_DELAY, false);
-        let mut delay = INTERVAL;
+        let (mut delay, mut replicas) = (INTERVAL, 0);
         loop {
             sleep(if delay < INTERVAL { delay } else { next_interval() }).await;
             let destination = match check().await {
                 Ok(destination) => destination,
+                // A balancer may have the primary among replicas.
+                Err(error) if error.is_from_replica() && replicas < MAX_REPLICAS_IN_A_ROW => {
+                    (delay, replicas) = (CONFIRM_DELAY, replicas + 1);
+                    continue;
+                }
                 Err(error) => {
                     delay = if error.permanent { INTERVAL } else { retry_delay };
                     retry_delay = (retry_delay * 2).min(INTERVAL);
@@ -84,7 +91,7 @@ impl AddressCheck {
                     continue;
                 }
             };
-            (delay, retry_delay, has_warned) = (INTERVAL, RETRY_DELAY, false);
+            (delay, retry_delay, has_warned, replicas) = (INTERVAL, RETRY_DELAY, false, 0);
             match streak.record(destination, self.is_balanced.load(Ordering::Relaxed)) {
                 Finding::Unchanged => {}
                 Finding::Balanced if self.is_balanced.swap(true, Ordering::Relaxed) => {}

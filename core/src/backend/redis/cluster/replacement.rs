@@ -10,6 +10,7 @@ use crate::backend::redis::connection::{Connector, HANDSHAKE_TIMEOUT};
 use crate::backend::redis::{errors::send_command, link::Link};
 use crate::error::backend::BackendError;
 use crate::net::tcp::first_success;
+use futures_util::future::join_all;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use tokio::time::timeout;
@@ -25,12 +26,30 @@ impl Inner {
     /// Finds out which cluster a new client would use.
     async fn destination(&self, hosts: &[Connector]) -> Result<Destination, BackendError> {
         if self.aliases.node_ids().is_empty() {
-            return Ok(Destination::Current);
+            return self.destination_by_run_id(hosts).await;
         }
         let ids = first_success(hosts.iter().map(node_ids)).await?;
         let is_current = self.aliases.node_ids().iter().any(|known| ids.contains(known));
         let id = BuildHasherDefault::<DefaultHasher>::new().hash_one(ids.iter().min());
         Ok(if is_current { Destination::Current } else { Destination::Other(ServerId::Cluster(id)) })
+    }
+
+    /// The same for a user that may not read the slot table. A node that the client has not used yet looks like another cluster, but a
+    /// needless move costs only a grace period.
+    async fn destination_by_run_id(&self, hosts: &[Connector]) -> Result<Destination, BackendError> {
+        let mut nodes = self.nodes();
+        nodes.extend(self.table().seed.clone());
+        let known: Vec<_> =
+            nodes.iter().filter(|node| node.server.is_cluster()).filter_map(|node| node.server.run_id()).collect();
+        // A server that is not in a cluster checks its own address.
+        let Some(&first) = known.first() else { return Ok(Destination::Current) };
+        let found = join_all(hosts.iter().map(|host| host.destination(Some(first)))).await;
+        let is_unknown =
+            |it: &Destination| matches!(it, Destination::Other(ServerId::Run(run)) if !known.contains(run));
+        if !found.iter().flatten().all(is_unknown) {
+            return Ok(Destination::Current);
+        }
+        found.into_iter().reduce(Result::or).unwrap_or(Ok(Destination::Current))
     }
 
     /// Closes the connections to all nodes, and starts again from the URL. Returns the nodes that were in use.
@@ -49,13 +68,16 @@ impl Inner {
     }
 }
 
-/// Returns the IDs of the nodes in the cluster that `host` leads to.
+/// Returns the IDs of the nodes in the cluster that `host` leads to, or none if it leads to a server that is not in a cluster.
 async fn node_ids(host: &Connector) -> Result<Vec<String>, BackendError> {
     let connected = host.connect_for_check(None).await?;
     let _driver = host.process.executor.spawn(connected.driver);
     let slots =
         timeout(HANDSHAKE_TIMEOUT, send_command(connected.connection, redis::cmd("CLUSTER").arg("SLOTS"))).await;
-    let slots = slots.map_err(|_| BackendError::timed_out(HANDSHAKE_TIMEOUT))??;
+    let slots = match slots.map_err(|_| BackendError::timed_out(HANDSHAKE_TIMEOUT))? {
+        Err(error) if error.cause.contains("cluster support disabled") => return Ok(Vec::new()),
+        slots => slots?,
+    };
     let shards = Shard::parse(&slots, &host.address.location);
     let shards = shards.ok_or_else(|| BackendError::not_sent("the node has no slot map"))?;
     Ok(shards.iter().flat_map(Shard::nodes).map(|node| node.id.clone()).collect())

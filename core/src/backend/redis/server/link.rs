@@ -2,6 +2,7 @@
 
 use super::state::{Inner, State};
 use crate::backend::redis::connection::{Connector, dedicated::DedicatedConnection};
+use crate::backend::redis::info::RunId;
 use crate::backend::redis::{link::Link, reply::Reply, restart_guard::RestartGuard, scan::scan, script::Call};
 use crate::backend::reply::{Pong, Response, Scanned};
 use crate::backend::setup::Setup;
@@ -10,6 +11,7 @@ use crate::backend::vote::Vote;
 use crate::error::backend::BackendError;
 use crate::net::url::Location;
 use crate::runtime::clock::Moment;
+use crate::runtime::sync::Locked;
 use crate::stats::ServerStats;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
@@ -50,6 +52,11 @@ impl Server {
 
     pub(crate) fn is_cluster(&self) -> bool {
         self.0.guard.is_cluster()
+    }
+
+    /// The run ID of the server that was last connected, if it reports one.
+    pub(crate) fn run_id(&self) -> Option<RunId> {
+        *self.0.run_id.locked()
     }
 
     pub(crate) fn current_location(&self) -> Location {
