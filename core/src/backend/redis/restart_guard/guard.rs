@@ -289,9 +289,7 @@ impl RestartGuard {
 
     /// Records why a connection could not be opened.
     pub(crate) fn on_dial_failed(&self, error: &BackendError) {
-        if tcp::is_refused(error) {
-            self.members.on_stopped(self.index);
-        }
+        self.members.set_stopped(self.index, tcp::is_refused(error));
         self.on_disconnected();
     }
 

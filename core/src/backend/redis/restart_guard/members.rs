@@ -47,7 +47,7 @@ struct Member {
     contacted: bool,
     /// Whether a connection has ever succeeded.
     reached: bool,
-    /// Whether nothing was listening at the address at some time. A server that is silent or rejects the login is still running.
+    /// Whether nothing was listening at the address at the last attempt. A server that is silent or rejects the login is still running.
     seen_stopped: bool,
 }
 
@@ -129,8 +129,8 @@ impl Members {
         (member.connected, member.contacted) = (false, true);
     }
 
-    pub(super) fn on_stopped(&self, index: usize) {
-        self.all.locked()[index].seen_stopped = true;
+    pub(super) fn set_stopped(&self, index: usize, stopped: bool) {
+        self.all.locked()[index].seen_stopped = stopped;
     }
 
     /// The server is a replica, so it counts as young until it reports when it was promoted.
@@ -335,7 +335,7 @@ mod tests {
     #[test]
     fn a_server_that_started_later_still_counts_when_the_first_is_old() {
         let members = client([Some(("a", 70, "a b")), Some(("b", 50, "a b")), None]);
-        members.on_stopped(2);
+        members.set_stopped(2, true);
         assert_eq!(votes(&members)[..2], [Vote::Full, Vote::Unverified]);
     }
 
