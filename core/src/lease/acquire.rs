@@ -5,6 +5,7 @@
 //! with more rounds instead: at least twice a second, and without a queue entry.
 
 use super::acquire_state::{AcquireState, AttemptFailure};
+use super::rollback::roll_back;
 use super::round::{FailedRound, Round};
 use super::wait_queue::{self, Outcome};
 use super::{client_state::ClientState, handle::Lease, held_lock::HeldLock};
@@ -235,7 +236,16 @@ impl AcquireState<'_> {
     async fn round(&mut self) -> Result<Lease, FailedRound> {
         self.count_attempt();
         let if_busy = if self.polling { IfBusy::Poll } else { IfBusy::Return };
-        let granted = Round::start(self.client, self.keys, self.settings, if_busy).run(self.wait_deadline).await?;
+        let run = || Round::start(self.client, self.keys, self.settings, if_busy).run(self.wait_deadline);
+        let has_time = || self.client.backends[0].quorum_time_us().is_some();
+        let sent_time = has_time();
+        let mut granted = run().await?;
+        if sent_time && !has_time() {
+            // The first request carried this client's clock, and the servers do not let it check that. If it is slow, so is the fence.
+            roll_back(self.client, self.keys, &granted.token, self.settings.ttl, |_| true);
+            executor::yield_now().await;
+            granted = run().await?;
+        }
         Ok(Lease::new(HeldLock::start(self.client, self.name, self.keys, self.settings, granted)))
     }
 
