@@ -115,3 +115,17 @@ fn a_later_holder_restores_its_lock_before_a_repeated_release_wakes_a_waiter() {
         held.release().unwrap();
     });
 }
+
+#[test]
+fn a_snapshot_from_before_an_adoption_leaves_no_lock() {
+    let server = Server::start();
+    let [exporter, adopter] = [(); 2].map(|()| client(&[server.url()]));
+    let exports = ["released", "held"].map(|name| exporter.lock(name).acquire().unwrap().export().unwrap());
+    server.cmd(&["SAVE"]);
+    let [released, held] = exports.map(|export| adopter.adopt(&export).unwrap());
+    assert!(released.release().unwrap());
+    restart_from_snapshot(&server);
+    eventually("the adopter is notified", || !held.held());
+    assert!(held.release().is_err());
+    eventually("both are free", || left(&server).is_empty());
+}

@@ -90,6 +90,7 @@ pub(super) async fn replace_token(
         present,
     };
     let lock = HeldLock::start(client, &export.name, &keys, settings, granted);
+    lock.adopted_token.get_or_init(|| export.token.clone());
     events::debug!(name = %export.name, fence = export.fence, "adopted");
     Ok(Lease::new(lock))
 }

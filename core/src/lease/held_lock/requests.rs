@@ -232,12 +232,14 @@ impl HeldLock {
     }
 
     /// Releases the lock of an expired lease if the servers may have extended it without our knowledge. A lease that was lost before its
-    /// expiry keeps its lock, because the program may count on the TTL.
+    /// expiry keeps its lock until its release or the exit, because the program may count on the TTL.
     pub(in crate::lease) fn clean_up_after_expiry(self: &Arc<Self>) {
-        if self.lost_reason() == Some(LostReason::Expired)
-            && self.expiry_unknown.load(Ordering::Acquire)
-            && !self.ends_early()
-        {
+        if self.lost_reason() != Some(LostReason::Expired) {
+            return;
+        }
+        if self.ends_early() {
+            self.client.abandoned.clone().insert(self.id, self.exit_release(), self.remaining(), self.client.process);
+        } else if self.expiry_unknown.load(Ordering::Acquire) {
             self.release_in_background();
         }
     }
@@ -252,6 +254,14 @@ impl HeldLock {
         let kept_for = Moment(self.kept_until.load(Ordering::Acquire)).since(self.client.clock.now());
         let ttl = kept_for.max(self.server_ttl(self.ttl()));
         remember_release(&self.client, self.release_request(), ttl, |server| self.may_hold(server));
+        if let Some(token) = self.adopted_token.get() {
+            let release = Release { token: token.as_bytes(), ..self.release_request() };
+            remember_release(&self.client, release, ttl, |_| true);
+            if self.lost_reason() == Some(LostReason::Taken) {
+                // The adoption may have been undone already.
+                release_in_background(&self.client, release, ttl, |_| true);
+            }
+        }
     }
 
     fn release_request(&self) -> Release<'_> {

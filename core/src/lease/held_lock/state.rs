@@ -34,6 +34,8 @@ pub(crate) struct HeldLock {
     pub name: String,
     pub(super) keys: Keys,
     pub(super) token: String,
+    /// The exported token that this one has replaced. A failover or a snapshot can bring it back.
+    pub adopted_token: OnceLock<String>,
     pub(super) fence: AtomicU64,
     pub(super) label: String,
     /// For each server, whether it may hold our lock, so that the release must reach it.
@@ -100,6 +102,7 @@ impl HeldLock {
             name: name.to_owned(),
             keys: keys.clone(),
             token: granted.token,
+            adopted_token: OnceLock::new(),
             fence: AtomicU64::new(granted.fence),
             label: settings.label.clone().unwrap_or_default(),
             may_hold: granted.may_hold.into_iter().map(AtomicBool::new).collect(),
