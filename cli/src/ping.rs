@@ -57,7 +57,7 @@ fn check(client: &Client, unguarded: bool) -> quorlock::Result<(Vec<ServerStatus
     }
     let obstacle = servers.iter().find_map(|server| {
         let state = match server {
-            ServerStatus { answer: Err(_), .. } => "is down",
+            ServerStatus { answer: Err(cause), .. } => &format!("is unusable: {cause}"),
             ServerStatus { role: Some("replica"), .. } => "is a replica",
             ServerStatus { guarded: Some(_), .. } => "is still guarded",
             _ => return None,

@@ -93,10 +93,12 @@ impl Settings {
     /// With `--exact-keys` on ZooKeeper, the session timeout follows `ttl`.
     pub(crate) fn client_with(&self, timeout: Duration, ttl: Option<Duration>) -> quorlock::Result<Client> {
         let ttl = ttl.filter(|_| self.exact_keys());
-        let timeout = self.options.max_ttl.map_or(timeout, |max_ttl| timeout.min(max_ttl / 3));
+        // It only sets the length of the restart guard. Without one, it would reject a longer `--ttl`.
+        let max_ttl = self.options.max_ttl.filter(|_| self.urls.len() > 1 || self.options.restart_guard == Some(true));
+        let timeout = max_ttl.map_or(timeout, |max_ttl| timeout.min(max_ttl / 3));
         Client::with_options(
             self.urls.clone(),
-            ClientOptions { server_timeout: Some(timeout), ttl, ..self.options.clone() },
+            ClientOptions { server_timeout: Some(timeout), ttl, max_ttl, ..self.options.clone() },
         )
     }
 

@@ -18,6 +18,10 @@ def test_a_job_with_a_long_ttl_runs_until_no_majority_confirms_it(run, bed, url)
     assert "stopping the job" in job.ends(76).err
 
 
+def test_max_ttl_does_not_limit_a_job_on_one_server(run):
+    run("true", QUORLOCK_MAX_TTL="10").ends()
+
+
 def test_an_invalid_max_ttl_is_named(cli):
     assert 'QUORLOCK_MAX_TTL = "soon"' in cli("ping", QUORLOCK_MAX_TTL="soon").ends(64).err
 
