@@ -17,11 +17,15 @@ def in_handler() -> bool:
     codes = [getattr(getattr(handler, "func", handler), "__code__", None) for handler in handlers if callable(handler)]
     frame = sys._getframe(1)
     while (interrupted := frame.f_back) is not None:
-        names, varargs, _, values = inspect.getargvalues(frame)
-        rest = values.get(varargs) if varargs else None
-        arguments = (*map(values.get, names), *(rest if isinstance(rest, tuple) else ()))
-        if frame.f_code in codes or any(value is interrupted for value in arguments):
+        code = frame.f_code
+        if code in codes:
             return True
+        # Reading a frame's variables keeps them alive until it returns, so skip those that cannot be a handler.
+        if code.co_argcount >= 2 or code.co_flags & inspect.CO_VARARGS:
+            names, varargs, _, values = inspect.getargvalues(frame)
+            rest = values.get(varargs) if varargs else None
+            if any(value is interrupted for value in (*map(values.get, names), *(rest if isinstance(rest, tuple) else ()))):
+                return True
         frame = interrupted
     return False
 

@@ -597,7 +597,7 @@ class Client(BaseClient):
         Args:
             drain: Seconds to wait for holders to release their leases. Defaults to 0.
         """
-        is_interrupted = _signals.in_handler()
+        is_interrupted = bool(drain or self._native.closed) and _signals.in_handler()
         in_background = self._native.begin_drain(drain, _blocks.own_leases(bare=is_interrupted), is_interrupted)
         if not is_interrupted:
             self._native.wait_for_other_holders().wait()
