@@ -25,8 +25,12 @@ impl Inner {
 
     /// Finds out which cluster a new client would use.
     async fn destination(&self, hosts: &[Connector]) -> Result<Destination, BackendError> {
-        if self.aliases.node_ids().is_empty() {
+        if !self.table().was_read() {
             return self.destination_by_run_id(hosts).await;
+        }
+        // The client has left the URL's own node by now, so without node IDs every check would look like a move.
+        if self.aliases.node_ids().is_empty() {
+            return Ok(Destination::Current);
         }
         let ids = first_success(hosts.iter().map(node_ids)).await?;
         let is_current = self.aliases.node_ids().iter().any(|known| ids.contains(known));

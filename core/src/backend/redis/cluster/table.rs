@@ -104,6 +104,11 @@ impl Table {
         Table { seed: Some(seed), replaces_cluster: true, ..Table::default() }
     }
 
+    /// Whether the slots have been read, and not only learned from redirects.
+    pub(super) fn was_read(&self) -> bool {
+        !self.ranges.is_empty()
+    }
+
     /// Whether no slot has a known owner. The server may then not be a cluster at all.
     pub(super) fn is_empty(&self) -> bool {
         self.ranges.is_empty() && self.moved.is_empty()
