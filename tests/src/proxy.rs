@@ -35,6 +35,9 @@ struct Shared {
     servers: Mutex<Vec<SocketAddr>>,
     without: Vec<String>,
     delay: Mutex<Duration>,
+    login_delay: Mutex<Duration>,
+    /// How many pieces of data have arrived from clients.
+    requests: AtomicUsize,
     late: Mutex<Option<(String, Duration)>>,
     hang_ups: Mutex<HashMap<String, u32>>,
     mute_at: Mutex<Option<String>>,
@@ -58,6 +61,8 @@ impl Proxy {
             servers: Mutex::new(vec![server]),
             without: without.iter().map(|name| name.to_ascii_uppercase()).collect(),
             delay: Mutex::default(),
+            login_delay: Mutex::default(),
+            requests: AtomicUsize::default(),
             late: Mutex::default(),
             hang_ups: Mutex::default(),
             mute_at: Mutex::default(),
@@ -93,6 +98,12 @@ impl Proxy {
     /// Back to normal, without delay. Connections that were ended or swallowed stay so.
     pub fn pass(&self) {
         self.delay(Duration::ZERO);
+        self.delay_logins(Duration::ZERO);
+        self.accept();
+    }
+
+    /// Ends [`Proxy::refuse`], and keeps the delays.
+    pub fn accept(&self) {
         let mut listening = self.listening.lock().unwrap();
         if listening.is_none() {
             let listener = self.port.listen();
@@ -110,6 +121,16 @@ impl Proxy {
     /// Everything that arrives from now on is passed on this much later, each way.
     pub fn delay(&self, delay: Duration) {
         *self.shared.delay.lock().unwrap() = delay;
+    }
+
+    /// Connections that are made from now on are accepted immediately, but reach the server this much later.
+    pub fn delay_logins(&self, delay: Duration) {
+        *self.shared.login_delay.lock().unwrap() = delay;
+    }
+
+    /// How many requests clients have sent. Those that arrive together count as one.
+    pub fn requests(&self) -> usize {
+        self.shared.requests.load(Ordering::SeqCst)
     }
 
     /// On connections made from now on, this command (its name) reaches the server this much later, and with it all that
@@ -204,6 +225,10 @@ impl Shared {
         let shared = self.clone();
         let own_fate = fate.clone();
         let task = RUNTIME.spawn(async move {
+            let login_delay = *shared.login_delay.lock().unwrap();
+            if !login_delay.is_zero() {
+                tokio::time::sleep(login_delay).await;
+            }
             let server = {
                 let mut servers = shared.servers.lock().unwrap();
                 servers.rotate_left(1);
@@ -239,6 +264,7 @@ impl Shared {
             let mut chunk = vec![0; 1 << 16];
             loop {
                 let length = from.read(&mut chunk).await.unwrap_or(0);
+                self.requests.fetch_add(usize::from(commands && length > 0), Ordering::SeqCst);
                 if fate.load(Ordering::SeqCst) >= lost_at {
                     if length == 0 {
                         // The other end must not learn of it.

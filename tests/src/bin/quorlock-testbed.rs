@@ -100,6 +100,12 @@ impl Testbed {
                 self.servers.extend([primary, replica]);
                 Ok(url)
             }
+            ["watch", i, count] => {
+                let sentinels = Sentinels::watch(self.server(i)?, index(count)?, &[]);
+                let url = sentinels.url();
+                self.servers.extend(sentinels.0);
+                Ok(url)
+            }
             ["cluster", count, ref args @ ..] => {
                 let (replicas, args) = match args {
                     [first, rest @ ..] if first.starts_with("replicas=") => (&first["replicas=".len()..], rest),
@@ -190,6 +196,9 @@ impl Testbed {
                 fault(proxy, what)?;
                 done
             }
+            ["proxy-requests", k] => {
+                Ok(self.proxies.get(index(k)?).ok_or_else(|| format!("no proxy {k}"))?.requests().to_string())
+            }
             ["fake", i, ref names @ ..] => {
                 let names = if names.is_empty() { &["HELLO", "CLIENT"] } else { names };
                 let fake = self.server(i)?.front_without(names);
@@ -279,13 +288,16 @@ fn act(server: &Server, what: &str) {
 }
 
 fn fault(proxy: &Proxy, what: &str) -> Result<(), String> {
+    let time = |ms: &str| ms.parse().map(Duration::from_millis).map_err(|_| format!("not a delay: {what}"));
     match what.split_once('=').unwrap_or((what, "")) {
         ("pass", "") => proxy.pass(),
         ("cut", "") => proxy.cut(),
         ("swallow", "") => proxy.swallow(),
         ("mute", "") => proxy.mute(),
         ("refuse", "") => proxy.refuse(),
-        ("delay", ms) => proxy.delay(Duration::from_millis(ms.parse().map_err(|_| format!("not a delay: {what}"))?)),
+        ("accept", "") => proxy.accept(),
+        ("delay", ms) => proxy.delay(time(ms)?),
+        ("login-delay", ms) => proxy.delay_logins(time(ms)?),
         _ => return Err(format!("no such fault: {what}")),
     }
     Ok(())
