@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 /// The timeout for each address.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long an attempt runs alone before the next one starts too.
-const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+pub(crate) const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 const REFUSED: &str = "connection refused";
 
 /// Connects to one of `addresses`, which must not be empty.
@@ -40,7 +40,7 @@ pub(crate) async fn first_success<T, F: Future<Output = Result<T, BackendError>>
     }
 }
 
-async fn connect_to(address: SocketAddr) -> Result<TcpStream, BackendError> {
+pub(crate) async fn connect_to(address: SocketAddr) -> Result<TcpStream, BackendError> {
     let connect = async {
         let stream = sys::connect_tcp(address).await?;
         configure(&stream)?;

@@ -1,11 +1,11 @@
-//! Maintains the connection to a database: connects when a call or a waiter needs it, and moves to the next node when one fails.
+//! Maintains the connection to a database: connects when it is needed, and moves to the next node when one fails.
 
-use super::login_backoff::{AFTER_FAILURE, LOGIN_TIMEOUT, LoginBackoff, not_connected};
-use super::{CALL_TIMEOUT, Database, DatabaseSession, DbResult, Driver};
+use super::login_backoff::{AFTER_FAILURE, LOGIN_TIMEOUT, not_connected};
+use super::login_race::{self, AllFailed, Previous};
+use super::{CALL_TIMEOUT, Database, DatabaseSession, DbResult};
 use crate::backend::subscriptions::{SubscriptionState, Subscriptions, next_generation};
 use crate::error::backend::BackendError;
 use crate::net::credentials::Login;
-use crate::net::tcp::first_success;
 use crate::runtime::events;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -104,7 +104,7 @@ impl<S: DatabaseSession> Connector<S> {
     /// Shortens the login backoff so that a lease with this TTL survives a brief refusal. After four logins at most, it has expired.
     pub(super) fn shorten_backoff(&self, ttl: Duration) {
         let max = (ttl / 5).max(AFTER_FAILURE.1);
-        if self.is_down() && self.database.backoffs.iter().filter(|node| node.end_backoff_after(max)).count() > 0 {
+        if self.is_down() && self.database.nodes.end_backoffs_after(max) {
             self.backoff_ended.notify_one();
         }
     }
@@ -114,7 +114,7 @@ impl<S: DatabaseSession> Connector<S> {
         let Some(cache) = &self.database.endpoint.credentials else { return self.backoff_ended.notified().await };
         tokio::select! {
             () = self.backoff_ended.notified() => {}
-            () = cache.replaced() => self.database.backoffs.iter().for_each(|node| _ = node.end_backoff_after(Duration::ZERO)),
+            () = cache.replaced() => { self.database.nodes.end_backoffs_after(Duration::ZERO); }
         }
     }
 
@@ -159,13 +159,12 @@ impl<S: DatabaseSession> Connector<S> {
 
     /// Connects and reconnects as needed, forever. `register` runs on each connection.
     pub(super) async fn run<F: Future<Output = ()>>(&self, register: impl Fn() -> F) {
-        let (mut first, mut last_used, mut backoff, mut warned) = (0, None, AFTER_FAILURE.0, false);
+        let (mut previous, mut backoff, mut warned) = (None, AFTER_FAILURE.0, false);
         loop {
             self.needed().await;
-            let (node, session, mut driver) = match self.connect(first).await {
+            let (node, session, mut driver) = match login_race::log_in::<S>(&self.database, previous).await {
                 Ok(connected) => connected,
-                Err(last) => {
-                    let (error, retry_at) = self.combined_error(last_used).unwrap_or((last, Instant::now()));
+                Err(AllFailed { error, retry_at }) => {
                     if !std::mem::replace(&mut warned, true) {
                         let server = self.database.endpoint.address.location.to_string();
                         let message = crate::error::summary::connect_failure(&server, &error.cause);
@@ -192,7 +191,7 @@ impl<S: DatabaseSession> Connector<S> {
             // A node that only closed an idle connection is tried first again.
             let lasted = since.elapsed() > AFTER_FAILURE.1;
             let is_suspect = !lasted || session.timed_out.get() == Some(&true);
-            (first, last_used, warned) = (node + usize::from(is_suspect), Some(node), false);
+            (previous, warned) = (Some(Previous { node, is_suspect }), false);
             let closing = self.database.endpoint.process.background.enter();
             self.database.endpoint.process.spawn(async move {
                 let _ = timeout(CALL_TIMEOUT, session.close()).await;
@@ -207,41 +206,17 @@ impl<S: DatabaseSession> Connector<S> {
         }
     }
 
-    /// Returns when a call or a waiter needs a connection. A lease needs one when it is renewed, which is a call.
+    /// Returns when a call, a waiter or the backend needs a connection. A lease needs one when it is renewed, which is a call.
     async fn needed(&self) {
+        if S::needs_connection(&self.database) {
+            return;
+        }
         let mut state = self.state.subscribe();
         let called = async { drop(state.wait_for(|state| matches!(state, State::Connecting(_))).await) };
         tokio::select! {
             () = called => {}
             () = self.subscriptions.subscription_needed() => {}
         }
-    }
-
-    /// Connects to whichever node accepts, beginning with `first`.
-    async fn connect(&self, first: usize) -> DbResult<(usize, S, Driver)> {
-        let count = self.database.url.nodes.len();
-        first_success((first..first + count).map(|node| async move {
-            let node = node % count;
-            let (session, driver) = self.database.backoffs[node].attempt(S::connect(&self.database, node)).await?;
-            Ok((node, session, driver))
-        }))
-        .await
-    }
-
-    /// Returns the error to report when no node has accepted a login, and when the first backoff ends.
-    ///
-    /// Only a refusal by the last used node is permanent: a standby may refuse the login while the primary restarts.
-    fn combined_error(&self, last_used: Option<usize>) -> Option<(BackendError, Instant)> {
-        let nodes = self.database.backoffs.iter().map(LoginBackoff::last_failed).collect::<Option<Vec<_>>>()?;
-        let retry_at = nodes.iter().map(|node| node.retry_at).min()?;
-        let decisive = last_used.or_else(|| nodes.iter().position(|node| node.error.permanent)).unwrap_or(0);
-        let mut error = nodes[decisive].error.clone();
-        if nodes.iter().any(|node| node.error.cause != error.cause) {
-            let pairs = self.database.url.nodes.iter().zip(&nodes);
-            let causes = pairs.map(|(address, node)| format!("{}: {}", address.location, node.error.cause));
-            error.cause = causes.collect::<Vec<_>>().join("; ");
-        }
-        Some((error, retry_at))
     }
 
     async fn wake_waiters(&self, session: &S) {

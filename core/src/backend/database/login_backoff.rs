@@ -1,6 +1,6 @@
-//! Limits how often a client logs in to one host.
+//! Limits how often a client logs in to one node.
 //!
-//! Servers lock an account, or ban an address, after some failed logins. So logins to a host run one at a time, and after a failure
+//! Servers lock an account, or ban an address, after some failed logins. So logins to a node run one at a time, and after a failure
 //! callers get that failure again until a backoff has passed.
 
 use super::{DbFuture, DbResult};
@@ -28,10 +28,10 @@ pub(crate) struct LoginBackoff {
 }
 
 #[derive(Clone)]
-pub(super) struct FailedLogin {
-    pub error: BackendError,
+struct FailedLogin {
+    error: BackendError,
     at: Instant,
-    pub retry_at: Instant,
+    retry_at: Instant,
     backoff: Duration,
     /// The backoff after the last refusal since a login succeeded.
     refusal_backoff: Duration,
@@ -52,8 +52,14 @@ impl FailedLogin {
 }
 
 impl LoginBackoff {
-    pub(super) fn last_failed(&self) -> Option<FailedLogin> {
-        self.last.locked().clone()
+    /// When the next login may begin.
+    pub(super) fn retry_at(&self) -> Instant {
+        self.last.locked().as_ref().map_or_else(Instant::now, |last| last.retry_at)
+    }
+
+    /// Whether the last failure still matters for the next backoff.
+    pub(super) fn has_failed_recently(&self) -> bool {
+        self.last.locked().as_ref().is_some_and(|last| last.at.elapsed() < 2 * AFTER_REFUSAL.1)
     }
 
     /// Ends the backoff if it has lasted this long, and returns whether it did.
@@ -63,7 +69,7 @@ impl LoginBackoff {
         overdue.map(|last| last.retry_at = now).is_some()
     }
 
-    /// Runs `login`, unless the host is in its backoff.
+    /// Runs `login`, unless the node is in its backoff.
     pub(super) async fn attempt<T>(&self, login: impl DbFuture<T>) -> DbResult<T> {
         self.attempt_from(|last| last.retry_at, login).await
     }
@@ -77,7 +83,7 @@ impl LoginBackoff {
 
     async fn attempt_from<T>(&self, retry_at: fn(&FailedLogin) -> Instant, login: impl DbFuture<T>) -> DbResult<T> {
         let _guard = self.in_progress.lock().await;
-        let previous = self.last_failed();
+        let previous = self.last.locked().clone();
         if let Some(last) = previous.as_ref().filter(|last| retry_at(last) > Instant::now()) {
             return Err(last.error.clone());
         }

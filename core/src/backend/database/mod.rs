@@ -9,15 +9,18 @@ pub(super) mod cancellation;
 mod connector;
 mod executor;
 mod login_backoff;
+mod login_race;
 mod nodes;
 mod session;
+mod streams;
 
 pub(super) use adapter::Adapter;
 pub(super) use login_backoff::LOGIN_TIMEOUT;
-pub(super) use nodes::{CALL_TIMEOUT, Database, Stream, TRY_OTHER_TRANSPORT, no_tls_on_server};
+pub(super) use nodes::Node;
 pub(super) use session::{
     Attempt, Contender, DatabaseSession, Driver, HolderEntry, Snapshot, admits, busy, demand, queues_behind,
 };
+pub(super) use streams::{CALL_TIMEOUT, Database, Stream, TRY_OTHER_TRANSPORT, no_tls_on_server};
 
 pub(super) type DbResult<T> = Result<T, crate::error::backend::BackendError>;
 

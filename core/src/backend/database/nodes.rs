@@ -1,176 +1,64 @@
-//! A database's nodes and settings: opens TCP and TLS streams to the nodes, and notifies the client's waiters.
+//! The nodes of a database: one for each address of each host in its URL.
+//!
+//! One name often has the addresses of all members. A member that is frozen, or read-only, still accepts TCP, so only a login shows
+//! whether an address is usable.
 
+use super::DbResult;
 use super::login_backoff::LoginBackoff;
-use super::{DbFuture, DbResult};
-use crate::backend::reply::Notification;
-use crate::backend::setup::Setup;
-use crate::error::backend::BackendError;
-use crate::net::credentials::Login;
 use crate::net::dns::HostResolver;
-use crate::net::endpoint::Endpoint;
-use crate::net::tcp;
-use crate::net::url::{DatabaseUrl, Location, TlsMode};
-use crate::runtime::executor::Task;
-use crate::runtime::sys;
-use std::io;
-use std::sync::Arc;
+use crate::net::url::{DatabaseUrl, Location};
+use crate::runtime::sync::Locked;
+use futures_util::future::join_all;
+use std::collections::HashMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite};
 
-/// The default timeout of a call. It is long because a database writes to disk.
-pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(1);
-/// The code of a failed login that may succeed with TLS if it had none, or without TLS if it had it.
-pub(crate) const TRY_OTHER_TRANSPORT: &str = "TRANSPORT";
+/// One server. A client's additional connections use the same node as its first one, whatever the name resolves to by then.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct Node {
+    /// The position of its host in the URL.
+    pub host: usize,
+    /// `None` for a Unix socket, and for a name that could not be resolved.
+    pub(super) address: Option<SocketAddr>,
+}
 
-pub(crate) trait AsyncStream: AsyncRead + AsyncWrite + Unpin + Send {}
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> AsyncStream for S {}
-/// A TCP or Unix socket, with or without TLS.
-pub(crate) type Stream = Box<dyn AsyncStream>;
+/// A node to try, with the outcome of its host's lookup.
+pub(super) type Candidate = (Node, DbResult<()>);
 
-pub(crate) struct Database {
-    pub url: DatabaseUrl,
-    /// One for each node.
+pub(super) struct Nodes {
+    /// One for each host.
     resolvers: Vec<HostResolver>,
-    /// One for each node. Every connection that authenticates goes through it.
-    pub backoffs: Vec<LoginBackoff>,
-    pub endpoint: Endpoint,
-    pub setup: Setup,
-    backend_state: std::sync::OnceLock<Arc<dyn std::any::Any + Send + Sync>>,
+    backoffs: Mutex<HashMap<Node, Arc<LoginBackoff>>>,
 }
 
-impl Database {
-    pub(crate) fn new(url: DatabaseUrl, endpoint: Endpoint, setup: Setup) -> Arc<Database> {
-        let (resolvers, backoffs) = url.nodes.iter().map(|_| Default::default()).unzip();
-        Arc::new(Database { url, resolvers, backoffs, endpoint, setup, backend_state: Default::default() })
+impl Nodes {
+    pub(super) fn new(url: &DatabaseUrl) -> Nodes {
+        Nodes { resolvers: url.nodes.iter().map(|_| HostResolver::default()).collect(), backoffs: Mutex::default() }
     }
 
-    /// Returns what the backend keeps from one connection to the next.
-    pub(crate) fn state<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
-        self.backend_state
-            .get_or_init(|| Arc::new(T::default()))
-            .clone()
-            .downcast()
-            .expect("a database has one backend")
-    }
-
-    /// The client's ID, with which its tokens start.
-    pub(crate) fn client(&self) -> &str {
-        self.setup.channel.rsplit(':').next().unwrap_or_default()
-    }
-
-    /// The user and password that the client currently logs in with.
-    pub(crate) fn login(&self) -> Login {
-        let latest = self.endpoint.credentials.as_ref().and_then(|cache| cache.latest());
-        self.endpoint.login(latest.as_ref())
-    }
-
-    /// How long a caller waits for a reply.
-    pub(crate) fn call_timeout(&self) -> Duration {
-        if self.setup.settings.adaptive_timeout { CALL_TIMEOUT } else { self.setup.settings.server_timeout }
-    }
-
-    /// How long a call may run before its connection is given up.
-    pub(crate) fn abandon_after(&self) -> Duration {
-        self.call_timeout() + CALL_TIMEOUT
-    }
-
-    /// `abandon_after`, rounded up to seconds.
-    pub(crate) fn abandon_after_seconds(&self) -> u64 {
-        self.abandon_after().as_millis().div_ceil(1000) as u64
-    }
-
-    /// Notifies a waiter that it should check the lock in `in_ms` milliseconds at the latest.
-    pub(crate) fn wake(&self, token: &str, in_ms: u64) {
-        self.setup.observer.notify(0, token, None, Notification::CheckIn(Duration::from_millis(in_ms)));
-    }
-
-    /// Runs `work` until the returned task is dropped.
-    pub(crate) fn start(&self, work: impl Future<Output = ()> + Send + 'static) -> Task<()> {
-        self.endpoint.process.executor.spawn(work)
-    }
-
-    /// Connects to a node, without TLS.
-    pub(crate) async fn open_stream(&self, node: usize) -> DbResult<Stream> {
-        let (sockets, unreached) = (&self.endpoint.process.reactor.sockets, |error| tcp::connect_error(&error));
-        match &self.url.nodes[node].location {
-            Location::Tcp { host, port, .. } => {
-                let stream = tcp::connect(&self.resolvers[node].addresses(host, *port).await?).await?;
-                Ok(Box::new(sockets.tcp(stream).map_err(unreached)?))
+    /// Looks up all hosts, and returns their nodes in the order of the URL. Each host has at least one.
+    pub(super) async fn resolve(&self, url: &DatabaseUrl) -> Vec<Candidate> {
+        let lookups = url.nodes.iter().zip(&self.resolvers).enumerate().map(|(host, (entry, resolver))| async move {
+            let node = |address| Node { host, address };
+            let Location::Tcp { host: name, port, .. } = &entry.location else { return vec![(node(None), Ok(()))] };
+            match resolver.addresses(name, *port).await {
+                Ok(addresses) => addresses.into_iter().map(|address| (node(Some(address)), Ok(()))).collect(),
+                Err(error) => vec![(node(None), Err(error))],
             }
-            Location::Unix(path) => {
-                Ok(Box::new(sys::connect(path).await.and_then(|stream| sockets.unix(stream)).map_err(unreached)?))
-            }
-            _ => Err(BackendError::not_sent("the server's address is not known")),
-        }
+        });
+        let candidates = join_all(lookups).await.concat();
+        // A name may return only some of its addresses at a time, so a backoff outlasts its address.
+        self.backoffs.locked().retain(|_, backoff| Arc::strong_count(backoff) > 1 || backoff.has_failed_recently());
+        candidates
     }
 
-    /// A Unix socket never has TLS.
-    pub(crate) fn tls_mode(&self, node: usize) -> TlsMode {
-        if self.url.nodes[node].uses_tls() { self.url.tls } else { TlsMode::Disable }
+    pub(super) fn backoff(&self, node: Node) -> Arc<LoginBackoff> {
+        self.backoffs.locked().entry(node).or_default().clone()
     }
 
-    /// Calls `login` with whether to ask for TLS. Where TLS is optional, it falls back to the other transport.
-    pub(crate) async fn negotiate<T, F: DbFuture<T>>(&self, node: usize, login: impl Fn(bool) -> F) -> DbResult<T> {
-        let mode = self.tls_mode(node);
-        let is_optional = matches!(mode, TlsMode::Allow | TlsMode::Prefer);
-        let first = match login(mode >= TlsMode::Prefer).await {
-            Err(first) if first.code == TRY_OTHER_TRANSPORT && is_optional => first,
-            outcome => return outcome,
-        };
-        login(mode == TlsMode::Allow).await.map_err(|second| {
-            if second.code != TRY_OTHER_TRANSPORT || second.cause == first.cause {
-                return second;
-            }
-            let cause = format!("{}; {}", first.cause, second.cause);
-            BackendError { cause, permanent: first.permanent && second.permanent, ..second }
-        })
+    /// Ends the backoffs that have lasted this long, and returns whether there were any.
+    pub(super) fn end_backoffs_after(&self, max: Duration) -> bool {
+        self.backoffs.locked().values().filter(|backoff| backoff.end_backoff_after(max)).count() > 0
     }
-
-    /// The name that a node's certificate must have.
-    #[cfg(feature = "_tls")]
-    fn server_name(&self, node: usize) -> &str {
-        match (self.url.server_names.get(node), &self.url.nodes[node].location) {
-            (Some(name), _) | (None, Location::Tcp { host: name, .. }) => name,
-            _ => "localhost",
-        }
-    }
-
-    /// Does the TLS handshake. `protocol` is the name for ALPN.
-    #[cfg_attr(not(feature = "_tls"), allow(unused_variables))]
-    pub(crate) async fn encrypt(&self, node: usize, stream: Stream, protocol: Option<&str>) -> DbResult<Stream> {
-        let error = match () {
-            #[cfg(feature = "_tls")]
-            () if self.endpoint.tls.is_some() => match self.handshake(node, stream, protocol).await {
-                Ok(stream) => return Ok(stream),
-                Err(error) => {
-                    self.tls_refusal(node, &error).unwrap_or_else(|| BackendError::not_sent(format!("TLS: {error}")))
-                }
-            },
-            () => BackendError::refused("this build has no TLS"),
-        };
-        Err(BackendError { code: TRY_OTHER_TRANSPORT.into(), ..error })
-    }
-
-    #[cfg(feature = "_tls")]
-    async fn handshake(&self, node: usize, stream: Stream, protocol: Option<&str>) -> io::Result<Stream> {
-        let tls = self.endpoint.tls.as_ref().ok_or(io::ErrorKind::Unsupported)?.connector().await;
-        let name = self.server_name(node).to_owned().try_into().map_err(io::Error::other)?;
-        Ok(Box::new(tls.with_alpn(protocol.into_iter().map(Vec::from).collect()).connect(name, stream).await?))
-    }
-
-    /// Returns a refusal if a certificate caused this error. In TLS 1.3, a client certificate is rejected only after the handshake.
-    #[cfg_attr(not(feature = "_tls"), allow(unused_variables))]
-    pub(crate) fn tls_refusal(&self, node: usize, error: &io::Error) -> Option<BackendError> {
-        #[cfg(feature = "_tls")]
-        return crate::net::tls::describe_certificate_error(error, self.server_name(node)).map(BackendError::refused);
-        #[cfg(not(feature = "_tls"))]
-        None
-    }
-}
-
-/// The refusal for a server without TLS.
-pub(crate) fn no_tls_on_server() -> BackendError {
-    BackendError::refused(
-        "the server does not offer TLS, which the connection settings require (sslmode, channel_binding or ca_file)",
-    )
 }

@@ -4,7 +4,7 @@
 //! own weight, that of all holders, and that of all earlier waiters whose capacity is at least as large. FIFO order, semaphores and
 //! read-write locks all follow from this rule.
 
-use super::{Database, DbFuture};
+use super::{Database, DbFuture, Node};
 use crate::backend::mode::Mode;
 use crate::backend::reply::{AcquireReply, Busy, Expiry};
 use futures_util::future::BoxFuture;
@@ -93,9 +93,11 @@ pub(crate) trait DatabaseSession: Sized + Send + Sync + 'static {
     /// How many operations may be in flight, not counting renewals.
     const IN_FLIGHT: usize = 16;
     const RENEWALS_IN_FLIGHT: usize = Self::IN_FLIGHT;
+    /// Whether every node takes writes. Otherwise they are tried in the order of the URL.
+    const HAS_EQUAL_NODES: bool = false;
 
     /// Logs in at this node if it is writable, and creates or upgrades the schema.
-    fn connect(database: &Arc<Database>, node: usize) -> impl DbFuture<(Self, Driver)>;
+    fn connect(database: &Arc<Database>, node: Node) -> impl DbFuture<(Self, Driver)>;
     /// Delivers notifications to waiters while the returned driver runs. After a permanent error, waiters poll instead.
     fn listen(&self) -> impl DbFuture<Driver> {
         async { Ok(Box::pin(std::future::pending()) as Driver) }
@@ -103,6 +105,10 @@ pub(crate) trait DatabaseSession: Sized + Send + Sync + 'static {
     /// Cancels what is still running, before the connection is dropped.
     fn close(&self) -> impl Future<Output = ()> + Send {
         async {}
+    }
+    /// Whether the client must stay connected without any call, because it has state on the server that only it can remove in time.
+    fn needs_connection(_database: &Database) -> bool {
+        false
     }
     /// Announces an acquire before it waits for a connection, so that `connect` can prepare for it.
     fn expect_acquire(_database: &Database, _ttl: Duration) {}

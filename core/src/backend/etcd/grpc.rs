@@ -4,7 +4,7 @@ use super::leases::whole_seconds;
 use super::protobuf::Message;
 use super::transport::Transport;
 use super::watches::{Watch, Watches};
-use crate::backend::database::{Database, DbResult, Driver};
+use crate::backend::database::{Database, DbResult, Driver, Node};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -134,7 +134,7 @@ pub(super) struct Grpc {
 }
 
 impl Grpc {
-    pub(super) async fn connect(database: &Arc<Database>, node: usize) -> DbResult<(Grpc, Driver)> {
+    pub(super) async fn connect(database: &Arc<Database>, node: Node) -> DbResult<(Grpc, Driver)> {
         let (transport, driver) = Transport::connect(database, node).await?;
         Ok((Grpc { database: database.clone(), transport, watches: Arc::default(), revision: Arc::default() }, driver))
     }

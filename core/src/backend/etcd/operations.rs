@@ -5,7 +5,7 @@ use super::leases::{Lease, Leases};
 use super::session::{Etcd, lease_id};
 use super::{expiry, transport};
 use crate::backend::database::{
-    Attempt, CALL_TIMEOUT, Contender, Database, DatabaseSession, DbResult, Driver, HolderEntry, Snapshot,
+    Attempt, CALL_TIMEOUT, Contender, Database, DatabaseSession, DbResult, Driver, HolderEntry, Node, Snapshot,
     TRY_OTHER_TRANSPORT,
 };
 use crate::backend::reply::AcquireReply;
@@ -20,8 +20,9 @@ use tokio::time::timeout;
 impl DatabaseSession for Etcd {
     /// Large, because the gRPC proxy forwards keep-alives only twice a second.
     const RENEWALS_IN_FLIGHT: usize = 256;
+    const HAS_EQUAL_NODES: bool = true;
 
-    async fn connect(database: &Arc<Database>, node: usize) -> DbResult<(Etcd, Driver)> {
+    async fn connect(database: &Arc<Database>, node: Node) -> DbResult<(Etcd, Driver)> {
         let connected = async {
             let (grpc, driver) = Grpc::connect(database, node).await?;
             let (leases, contention, epoch, slow_keep_alives) =

@@ -1,7 +1,7 @@
 //! gRPC over one HTTP/2 connection to an etcd member, and what its errors mean.
 
 use super::protobuf::Message;
-use crate::backend::database::{CALL_TIMEOUT, Database, DbResult, Driver};
+use crate::backend::database::{CALL_TIMEOUT, Database, DbResult, Driver, Node};
 use crate::error::backend::BackendError;
 use crate::net::credentials::Login;
 use crate::net::url::TlsMode;
@@ -37,18 +37,18 @@ pub(super) struct GrpcStream {
 }
 
 impl Transport {
-    pub(super) async fn connect(database: &Database, node: usize) -> DbResult<(Transport, Driver)> {
+    pub(super) async fn connect(database: &Database, node: Node) -> DbResult<(Transport, Driver)> {
         database.endpoint.log_in(|login| Transport::connect_as(login, database, node)).await
     }
 
-    async fn connect_as(login: Login, database: &Database, node: usize) -> DbResult<(Transport, Driver)> {
+    async fn connect_as(login: Login, database: &Database, node: Node) -> DbResult<(Transport, Driver)> {
         let (mut stream, tls) = (database.open_stream(node).await?, database.tls_mode(node) != TlsMode::Disable);
         if tls {
             stream = database.encrypt(node, stream, Some("h2")).await?;
         }
         let (requests, connection) = h2::client::handshake(stream).await.map_err(broken)?;
         let driver = database.start(async { _ = connection.await });
-        let origin = format!("{}://{}", if tls { "https" } else { "http" }, database.url.nodes[node].location);
+        let origin = format!("{}://{}", if tls { "https" } else { "http" }, database.host(node).location);
         let mut transport = Transport { requests, origin, token: Bytes::new(), skipped_login: false };
         if let Some(user) = &login.username {
             let login = Message::default().with(1, user).with(2, login.password.as_deref().unwrap_or_default());
@@ -140,7 +140,7 @@ impl GrpcStream {
 }
 
 /// Checks whether a TLS misconfiguration caused a failed login. HTTP/2 only reports that the connection broke.
-pub(super) async fn diagnose(database: &Database, node: usize) -> Option<BackendError> {
+pub(super) async fn diagnose(database: &Database, node: Node) -> Option<BackendError> {
     let uses_tls = database.tls_mode(node) != TlsMode::Disable;
     let mut stream = database.open_stream(node).await.ok()?;
     if !uses_tls {

@@ -4,7 +4,7 @@
 use super::login::login;
 use super::wire::{Outcome, Row, Wire};
 use crate::backend::database::cancellation::{self, RunningStatement, StatementControl, TAG};
-use crate::backend::database::{Database, DbResult, ignore_server_error};
+use crate::backend::database::{Database, DbResult, Node, ignore_server_error};
 use crate::error::backend::BackendError;
 
 /// `read_only` does not stop a user with all privileges, so each statement checks it. Newer MariaDB versions report `OFF` instead of 0.
@@ -51,7 +51,7 @@ pub(super) fn check_writable(row: Option<&Row>, column: usize) -> DbResult<()> {
 
 impl Connection {
     /// Opens a client's first connection. Also returns whether the table exists and no statement needs to be stopped.
-    pub(super) async fn open_first(database: &Database, node: usize) -> DbResult<(Connection, bool)> {
+    pub(super) async fn open_first(database: &Database, node: Node) -> DbResult<(Connection, bool)> {
         let mut connection = Connection::log_in(database, node, "").await?;
         let is_overdue = "TIME >= SUBSTRING_INDEX(SUBSTRING_INDEX(INFO, ' ', 4), ' ', -1) + 0";
         let client = database.client();
@@ -70,16 +70,16 @@ impl Connection {
 
     /// Opens an additional connection, unless the node is in its login backoff. `settings` are additional assignments for SET, each
     /// preceded by a comma.
-    pub(super) async fn open_optional(database: &Database, node: usize, settings: &str) -> DbResult<Connection> {
+    pub(super) async fn open_optional(database: &Database, node: Node, settings: &str) -> DbResult<Connection> {
         let open = async {
             let mut connection = Connection::log_in(database, node, settings).await?;
             connection.probe("FALSE").await?;
             connection.send_pending().await.map(|()| connection)
         };
-        database.backoffs[node].attempt_optional(open).await
+        database.backoff(node).attempt_optional(open).await
     }
 
-    async fn log_in(database: &Database, node: usize, settings: &str) -> DbResult<Connection> {
+    async fn log_in(database: &Database, node: Node, settings: &str) -> DbResult<Connection> {
         let connect =
             |user| async move { database.negotiate(node, |use_tls| login(database, node, &user, use_tls)).await };
         let (wire, id) = database.endpoint.log_in(connect).await?;

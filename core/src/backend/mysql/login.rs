@@ -1,7 +1,7 @@
 //! The handshake with MySQL or MariaDB: TLS and the authentication plugins.
 
 use super::wire::{Error, MAX_PACKET, Wire, malformed};
-use crate::backend::database::{Database, DbResult, TRY_OTHER_TRANSPORT, no_tls_on_server};
+use crate::backend::database::{Database, DbResult, Node, TRY_OTHER_TRANSPORT, no_tls_on_server};
 use crate::error::backend::BackendError;
 use crate::net::credentials::Login;
 use crate::net::url::{Location, TlsMode};
@@ -35,7 +35,7 @@ fn serialized(packet: &impl MySerialize) -> Vec<u8> {
 }
 
 /// Returns the logged-in connection and the ID that the server gave it.
-pub(super) async fn login(database: &Database, node: usize, user: &Login, ask_for_tls: bool) -> DbResult<(Wire, u64)> {
+pub(super) async fn login(database: &Database, node: Node, user: &Login, ask_for_tls: bool) -> DbResult<(Wire, u64)> {
     let mut wire = Wire::new(database.open_stream(node).await?);
     let greeting = wire.receive().await?;
     let greeting = ParseBuf(&greeting).parse::<HandshakePacket<'_>>(()).map_err(|_| malformed())?;
@@ -49,7 +49,7 @@ pub(super) async fn login(database: &Database, node: usize, user: &Login, ask_fo
     } else if is_verified {
         return Err(no_tls_on_server());
     }
-    let is_socket = matches!(database.url.nodes[node].location, Location::Unix(_));
+    let is_socket = matches!(database.host(node).location, Location::Unix(_));
     let mut authentication = Authentication {
         password: user.password.as_deref().unwrap_or_default(),
         plugin: match greeting.auth_plugin() {

@@ -8,7 +8,7 @@ use super::queue::Queue;
 use super::schema::{self, HANDOFF_LOCK, NOW, QUEUE_LOCK};
 use super::{pool, wire};
 use crate::backend::database::{
-    Attempt, Contender, Database, DatabaseSession, DbResult, Driver, HolderEntry, Snapshot, busy, cancellation,
+    Attempt, Contender, Database, DatabaseSession, DbResult, Driver, HolderEntry, Node, Snapshot, busy, cancellation,
 };
 use crate::backend::reply::AcquireReply;
 use std::sync::Arc;
@@ -152,7 +152,7 @@ impl MySql {
 impl DatabaseSession for MySql {
     const IN_FLIGHT: usize = pool::MAX_CONNECTIONS / 2;
 
-    async fn connect(database: &Arc<Database>, node: usize) -> DbResult<(MySql, Driver)> {
+    async fn connect(database: &Arc<Database>, node: Node) -> DbResult<(MySql, Driver)> {
         let (mut connection, is_ready) = Connection::open_first(database, node).await?;
         let mut deferred = Vec::new();
         if is_ready && connection.allows_session_state() {

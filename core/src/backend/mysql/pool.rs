@@ -2,7 +2,7 @@
 
 use super::connection::Connection;
 use super::wire::{Outcome, Row};
-use crate::backend::database::{Database, DbResult};
+use crate::backend::database::{Database, DbResult, Node};
 use crate::error::backend::BackendError;
 use crate::runtime::executor::Task;
 use crate::runtime::sync::Locked;
@@ -21,7 +21,7 @@ const SHRINK_AFTER: Duration = Duration::from_secs(2);
 
 pub(super) struct Pool {
     database: Arc<Database>,
-    node: usize,
+    node: Node,
     /// One permit for each idle connection. The semaphore is closed when a connection breaks.
     available: Semaphore,
     state: Mutex<State>,
@@ -67,7 +67,7 @@ fn broken() -> BackendError {
 }
 
 impl Pool {
-    pub(super) fn new(database: Arc<Database>, node: usize, first: Connection, deferred: Vec<String>) -> Arc<Pool> {
+    pub(super) fn new(database: Arc<Database>, node: Node, first: Connection, deferred: Vec<String>) -> Arc<Pool> {
         let state =
             State { idle: vec![(first, Instant::now())], count: 1, is_growing: false, extras: Vec::new(), deferred };
         Arc::new(Pool { database, node, available: Semaphore::new(1), state: Mutex::new(state) })

@@ -11,7 +11,7 @@
 use super::connection::{Connection, hex};
 use super::pool::Pool;
 use super::schema::{HANDOFF_LOCK, NOW, QUEUE_LOCK};
-use crate::backend::database::{Contender, Database, DbResult, ignore_server_error};
+use crate::backend::database::{Contender, Database, DbResult, Node, ignore_server_error};
 use crate::error::backend::BackendError;
 use crate::runtime::sync::Locked;
 use futures_util::future::join;
@@ -53,7 +53,7 @@ pub(super) struct Queue {
 
 struct Connections {
     database: Arc<Database>,
-    node: usize,
+    node: Node,
     pool: Arc<Pool>,
     slots: Semaphore,
     spares: Mutex<Vec<(Connection, Instant)>>,
@@ -88,7 +88,7 @@ struct Waiter {
 }
 
 impl Queue {
-    pub(super) fn new(database: Arc<Database>, node: usize, pool: Arc<Pool>) -> Queue {
+    pub(super) fn new(database: Arc<Database>, node: Node, pool: Arc<Pool>) -> Queue {
         let (slots, spares, interrupting) = (Semaphore::new(MAX_CONNECTIONS), Mutex::default(), Default::default());
         let connections = Arc::new(Connections { database, node, pool, slots, spares, interrupting });
         Queue { connections, waiters: Mutex::default(), holders: Mutex::default() }

@@ -2,7 +2,7 @@
 
 use crate::backend::database::cancellation::{self, RunningStatement, StatementControl, TAG};
 use crate::backend::database::{
-    Database, DbResult, Driver, LOGIN_TIMEOUT, Stream, TRY_OTHER_TRANSPORT, no_tls_on_server,
+    Database, DbResult, Driver, LOGIN_TIMEOUT, Node, Stream, TRY_OTHER_TRANSPORT, no_tls_on_server,
 };
 use crate::error::backend::BackendError;
 use crate::net::credentials::Login;
@@ -72,7 +72,7 @@ fn classify(error: Error) -> BackendError {
 }
 
 /// `switchable` is true if the other transport (with or without TLS) has not been ruled out.
-fn classify_login(error: Error, database: &Database, node: usize, switchable: bool) -> BackendError {
+fn classify_login(error: Error, database: &Database, node: Node, switchable: bool) -> BackendError {
     let tls_error = error.source().and_then(|source| database.tls_refusal(node, source.downcast_ref()?));
     let is_bad_option = error.code().is_some_and(|code| matches!(code.code(), "22023" | "55P02"));
     let is_transport_error = tls_error.is_some();
@@ -94,7 +94,7 @@ fn classify_login(error: Error, database: &Database, node: usize, switchable: bo
 }
 
 /// Returns the stream, and whether it is encrypted.
-async fn transport(database: &Database, node: usize, ask_for_tls: bool) -> DbResult<(Stream, bool)> {
+async fn transport(database: &Database, node: Node, ask_for_tls: bool) -> DbResult<(Stream, bool)> {
     let mut stream = database.open_stream(node).await?;
     if !ask_for_tls {
         return Ok((stream, false));
@@ -110,12 +110,12 @@ async fn transport(database: &Database, node: usize, ask_for_tls: bool) -> DbRes
     }
 }
 
-fn config(login: Login, database: &Database, node: usize, options: Option<&str>) -> Config {
+fn config(login: Login, database: &Database, node: Node, options: Option<&str>) -> Config {
     let mut config = Config::new();
     // TLS is negotiated before the driver gets the stream.
     config.dbname(&database.url.database).application_name("quorlock").ssl_mode(SslMode::Disable);
     login.username.iter().for_each(|user| _ = config.user(user));
-    if let Some(password) = login.password.as_ref().or(database.url.nodes[node].password.as_ref()) {
+    if let Some(password) = login.password.as_ref().or(database.host(node).password.as_ref()) {
         config.password(password);
     }
     let options: Vec<_> = database.url.options.as_deref().into_iter().chain(options).collect();
@@ -127,11 +127,11 @@ fn config(login: Login, database: &Database, node: usize, options: Option<&str>)
 
 impl Connection {
     /// `options` are appended to the URL's startup options.
-    pub(super) async fn open(database: &Arc<Database>, node: usize, options: Option<&str>) -> DbResult<(Self, Driver)> {
+    pub(super) async fn open(database: &Arc<Database>, node: Node, options: Option<&str>) -> DbResult<(Self, Driver)> {
         database.endpoint.log_in(|login| Self::open_with(config(login, database, node, options), database, node)).await
     }
 
-    async fn open_with(config: Config, database: &Arc<Database>, node: usize) -> DbResult<(Connection, Driver)> {
+    async fn open_with(config: Config, database: &Arc<Database>, node: Node) -> DbResult<(Connection, Driver)> {
         let config = &config;
         let connect = |ask_for_tls| async move {
             let (stream, encrypted) = transport(database, node, ask_for_tls).await?;
@@ -187,7 +187,7 @@ impl Connection {
     /// Cancels the statements without a reply. This needs no login, so it also works on a server at its connection limit.
     ///
     /// Behind a pooler it does nothing, and the next login stops them: PgBouncer 1.18 crashes if a cancelling client disconnects too early.
-    pub(super) async fn cancel(&self, database: &Database, node: usize, backend_pid: i32) -> Option<()> {
+    pub(super) async fn cancel(&self, database: &Database, node: Node, backend_pid: i32) -> Option<()> {
         self.cancelled.store(true, Ordering::SeqCst);
         let mut request = Vec::new();
         let recorder = tokio::io::join(tokio::io::empty(), &mut request);

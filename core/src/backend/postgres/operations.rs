@@ -7,7 +7,8 @@
 use super::connection::{Connection, column, unsigned};
 use super::schema;
 use crate::backend::database::{
-    Attempt, Contender, Database, DatabaseSession, DbResult, Driver, HolderEntry, Snapshot, busy, cancellation, demand,
+    Attempt, Contender, Database, DatabaseSession, DbResult, Driver, HolderEntry, Node, Snapshot, busy, cancellation,
+    demand,
 };
 use crate::backend::reply::AcquireReply;
 use crate::error::backend::BackendError;
@@ -25,7 +26,7 @@ const READ_COMMITTED: &str = r"-c default_transaction_isolation=read\ committed"
 
 pub(crate) struct PostgreSql {
     database: Arc<Database>,
-    node: usize,
+    node: Node,
     connection: Connection,
     backend_pid: i32,
 }
@@ -67,7 +68,7 @@ impl PostgreSql {
 }
 
 impl DatabaseSession for PostgreSql {
-    async fn connect(database: &Arc<Database>, node: usize) -> DbResult<(PostgreSql, Driver)> {
+    async fn connect(database: &Arc<Database>, node: Node) -> DbResult<(PostgreSql, Driver)> {
         let (mut connection, mut driver) = Connection::open(database, node, None).await?;
         let settings = connection.query(SETTINGS, &[]);
         let (settings, version, stopped) = tokio::join!(settings, schema::version(&connection), async {
@@ -94,7 +95,7 @@ impl DatabaseSession for PostgreSql {
 
     async fn listen(&self) -> DbResult<Driver> {
         let login = Connection::open(&self.database, self.node, None);
-        let (listener, driver) = self.database.backoffs[self.node].attempt_optional(login).await?;
+        let (listener, driver) = self.database.backoff(self.node).attempt_optional(login).await?;
         let client = self.database.client();
         listener.execute(&format!("LISTEN quorlock_{client}")).await?;
         self.connection.execute(&format!("NOTIFY quorlock_{client}")).await?;

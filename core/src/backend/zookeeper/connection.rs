@@ -93,20 +93,20 @@ impl Connection {
     /// Serves a stream after its handshake, until the returned task ends or is dropped. `on_event` gets the path of a watched node that has
     /// changed, and whether it was deleted.
     pub(super) fn start(
-        database: &Database,
+        database: &Arc<Database>,
         stream: Stream,
         session: Handshake,
         on_event: impl Fn(&str, bool) + Send + 'static,
     ) -> (Connection, Task<()>) {
         let ((requests, inbox), shared) = (mpsc::unbounded_channel(), Arc::<Shared>::default());
-        let (timeout, max_silence) = (session.timeout, database.abandon_after());
+        let (timeout, shared_database) = (session.timeout, database.clone());
         let (state, pings) = (Ending(shared.clone()), requests.clone());
         let task = database.start(async move {
             let (reader, writer) = tokio::io::split(stream);
             let Err(error) = tokio::select! {
                 biased;
                 ended = state.0.read(reader, on_event) => ended,
-                ended = state.0.ping(pings, timeout, max_silence) => ended,
+                ended = state.0.ping(pings, timeout, &shared_database) => ended,
                 ended = state.0.write(writer, inbox) => ended,
             };
             let closed = error.kind() == io::ErrorKind::UnexpectedEof;
@@ -223,10 +223,11 @@ impl Shared {
     }
 
     /// Sends heartbeats, and ends when the server has been silent for too long. The session can then still move to another server.
-    async fn ping(&self, requests: mpsc::UnboundedSender<Request>, timeout: Duration, max_silence: Duration) -> Ended {
+    async fn ping(&self, requests: mpsc::UnboundedSender<Request>, timeout: Duration, database: &Database) -> Ended {
         let interval = HEARTBEAT_INTERVAL.min(timeout / 5);
         loop {
             sleep(interval).await;
+            let max_silence = database.abandon_after();
             // Heartbeats are counted instead of time, because this process may have been paused.
             if interval * self.silent_for.fetch_add(1, Ordering::Relaxed) >= max_silence {
                 return Err(io::Error::other(BackendError::timed_out(max_silence).cause));
@@ -253,5 +254,5 @@ async fn read_frame(stream: &mut (impl AsyncRead + Unpin), limit: usize) -> io::
 }
 
 pub(super) fn malformed() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "the reply is not valid ZooKeeper protocol; check the port")
+    io::Error::new(io::ErrorKind::InvalidData, "the reply is not valid ZooKeeper protocol")
 }

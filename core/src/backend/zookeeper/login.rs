@@ -2,14 +2,17 @@
 //!
 //! A login ends with a write. That proves the password, the permissions and the server's majority. The server has then also applied
 //! whatever the session's earlier connections got through.
+//!
+//! A session belongs to the member that has validated it last, so a second handshake would take it from a login that then wins the race.
+//! Logins therefore race only up to their TCP and TLS connection, and resume the session one at a time.
 
 use super::connection::{Connection, HEARTBEAT_INTERVAL, Handshake, SessionKey, report_delay};
 use super::layout::Layout;
-use super::protocol::{ANY_VERSION, AUTH, Acl, CLOSE_SESSION, GET_ACL, INVALID_ACL, Kind, Reader, Txn, Writer};
+use super::protocol::{ANY_VERSION, AUTH, Acl, CLOSE_SESSION, GET_ACL, INVALID_ACL, Kind, Reader, SYNC, Txn, Writer};
 use super::session::{ClientState, Session, nodes_deleted};
 use super::stamp::BASE_LIFETIME;
 use super::waiters::Waiters;
-use crate::backend::database::{CALL_TIMEOUT, Database, DbFuture, DbResult, Stream};
+use crate::backend::database::{CALL_TIMEOUT, Database, DbFuture, DbResult, Node, Stream};
 use crate::error::backend::BackendError;
 use crate::net::credentials::Login;
 use crate::net::url::TlsMode;
@@ -17,10 +20,12 @@ use crate::runtime::clock::{Clock, SystemClock};
 use crate::runtime::executor::Task;
 use crate::runtime::sync::Locked;
 use futures_util::future::{try_join, try_join_all, try_join3};
+use std::collections::HashMap;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tokio::sync::MutexGuard;
 use tokio::time::{Instant, timeout};
 
 /// The session timeout to ask for. A crashed waiter blocks those behind it for this long.
@@ -29,6 +34,9 @@ const NOT_SERVING: &str = "the server closed the connection: it has no quorum, i
     or is not ZooKeeper";
 
 static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+
+/// The right to resume the session.
+type Turn<'a> = MutexGuard<'a, HashMap<Node, Duration>>;
 
 /// Returns the session timeout to ask for. Other libraries see only queue nodes, so with `exact_keys` it must cover the TTL.
 fn session_timeout(database: &Database) -> Duration {
@@ -51,9 +59,9 @@ fn longest_ttl(timeout: Duration) -> Duration {
 }
 
 /// Connects to a server. The connection is served until the returned task ends or is dropped.
-pub(super) async fn log_in(database: &Arc<Database>, node: usize, login: Login) -> DbResult<(Arc<Session>, Task<()>)> {
+pub(super) async fn log_in(database: &Arc<Database>, node: Node, login: Login) -> DbResult<(Arc<Session>, Task<()>)> {
     let client = database.state::<ClientState>();
-    let (stream, handshake) = resume_session(database, node, &client).await?;
+    let (stream, handshake, turn) = resume_session(database, node, &client).await?;
     let waiters = Arc::<Mutex<Waiters>>::default();
     let (to_wake, notifier) = (waiters.clone(), database.clone());
     let (connection, task) = Connection::start(database, stream, handshake, move |path, is_deleted| {
@@ -63,7 +71,7 @@ pub(super) async fn log_in(database: &Arc<Database>, node: usize, login: Login) 
     let session = Session {
         id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
         database: database.clone(),
-        client,
+        client: client.clone(),
         connection,
         layout: Layout::new(&database.url.database, database.setup.settings.clone()),
         username: login.username.clone(),
@@ -76,43 +84,78 @@ pub(super) async fn log_in(database: &Arc<Database>, node: usize, login: Login) 
     };
     try_join(session.authenticate(login), session.prepare()).await?;
     *session.client.session.locked() = (session.connection.session.key.clone(), Some(session.id));
+    if let Some(mut timeouts) = turn {
+        timeouts.clear();
+    }
     Ok((Arc::new(session), task))
 }
 
-/// Resumes the client's session, which keeps its waiters' positions, or starts a new one if that has expired.
-async fn resume_session(database: &Database, node: usize, client: &ClientState) -> DbResult<(Stream, Handshake)> {
-    let mut key = {
-        let (key, may_close) = &mut *client.session.locked();
-        *may_close = None;
-        key.clone()
-    };
-    loop {
-        let mut stream = database.open_stream(node).await?;
-        if database.tls_mode(node) != TlsMode::Disable {
-            stream = match database.encrypt(node, stream, None).await {
-                Err(error) if !error.permanent => return Err(diagnose(database, node).await.unwrap_or(error)),
-                encrypted => encrypted?,
-            };
+/// Resumes the client's session, which keeps its waiters' positions, or starts a new one if there is none. For a resumed session, it also
+/// returns the guard that keeps other logins away from it.
+async fn resume_session<'a>(
+    database: &Database,
+    node: Node,
+    client: &'a ClientState,
+) -> DbResult<(Stream, Handshake, Option<Turn<'a>>)> {
+    client.session.locked().1 = None;
+    let mut stream = open(database, node).await?;
+    let mut timeouts = client.handshake_timeouts.lock().await;
+    let key = client.session.locked().0.clone();
+    if key.id != 0 {
+        // A frozen member must not keep the others waiting, but a slow one must succeed in the end.
+        let limit = timeouts.get(&node).map_or(database.call_timeout(), |last| 2 * *last);
+        let Ok(resumed) = timeout(limit, shake_hands(database, node, &mut stream, &key)).await else {
+            timeouts.insert(node, limit);
+            return Err(BackendError::not_sent(BackendError::timed_out(limit).cause));
+        };
+        if let Some(handshake) = resumed? {
+            return Ok((stream, handshake, Some(timeouts)));
         }
-        match Handshake::run(&mut stream, &key, session_timeout(database)).await {
-            Ok(Some(handshake)) => return Ok((stream, handshake)),
-            Ok(None) if key.id != 0 => key = SessionKey::default(),
-            Ok(None) => return Err(BackendError::not_sent(NOT_SERVING)),
-            Err(error) => {
-                let is_malformed = error.kind() == io::ErrorKind::InvalidData;
-                let cause = if is_malformed { error.to_string() } else { NOT_SERVING.to_owned() };
-                return Err(match database.tls_refusal(node, &error) {
-                    None if database.tls_mode(node) == TlsMode::Disable => diagnose(database, node).await,
-                    refusal => refusal,
-                }
-                .unwrap_or(BackendError::not_sent(cause)));
-            }
-        }
+        client.session.locked().0 = SessionKey::default();
+        timeouts.clear();
+    }
+    drop(timeouts);
+    if key.id != 0 {
+        stream = open(database, node).await?;
+    }
+    let started = shake_hands(database, node, &mut stream, &SessionKey::default()).await?;
+    Ok((stream, started.ok_or_else(|| BackendError::not_sent(NOT_SERVING))?, None))
+}
+
+async fn open(database: &Database, node: Node) -> DbResult<Stream> {
+    let stream = database.open_stream(node).await?;
+    if database.tls_mode(node) == TlsMode::Disable {
+        return Ok(stream);
+    }
+    match database.encrypt(node, stream, None).await {
+        Err(error) if !error.permanent => Err(diagnose(database, node).await.unwrap_or(error)),
+        encrypted => encrypted,
     }
 }
 
+/// Returns `None` if the session has expired.
+async fn shake_hands(
+    database: &Database,
+    node: Node,
+    stream: &mut Stream,
+    key: &SessionKey,
+) -> DbResult<Option<Handshake>> {
+    let error = match Handshake::run(stream, key, session_timeout(database)).await {
+        Ok(handshake) => return Ok(handshake),
+        Err(error) => error,
+    };
+    let is_malformed = error.kind() == io::ErrorKind::InvalidData;
+    let cause = if is_malformed { format!("{error}; check the port") } else { NOT_SERVING.to_owned() };
+    let refusal = match database.tls_refusal(node, &error) {
+        // A client that has a session has the right scheme.
+        None if database.tls_mode(node) == TlsMode::Disable && key.id == 0 => diagnose(database, node).await,
+        refusal => refusal,
+    };
+    Err(refusal.unwrap_or(BackendError::not_sent(cause)))
+}
+
 /// Checks whether a login failed because the URL has the wrong scheme for this port.
-async fn diagnose(database: &Database, node: usize) -> Option<BackendError> {
+async fn diagnose(database: &Database, node: Node) -> Option<BackendError> {
     let probe = async {
         let mut stream = database.open_stream(node).await.ok()?;
         if database.tls_mode(node) == TlsMode::Disable {
@@ -144,10 +187,12 @@ impl Session {
     async fn prepare(&self) -> DbResult<()> {
         let layout = &self.layout;
         let (now, mut election) = loop {
-            self.sync();
+            // A server that requires a login reports that in its first reply, and closes the connection.
+            let synced = self.request(SYNC, Writer::default().bytes(&layout.root), |_| Some(()));
             let nodes = try_join_all(layout.permanent_nodes().map(|path| self.get(path, false)));
             let election = self.get(&layout.election, false);
             let first_write = try_join3(self.read_clock(), self.refresh(), election).await;
+            synced.await?;
             if nodes.await?.iter().all(Option::is_some) {
                 let (now, (), election) = first_write?;
                 break (now, election.ok_or_else(nodes_deleted)?.1);

@@ -2,14 +2,16 @@
 
 use super::layout::key_of;
 use super::login::log_in;
-use super::session::Session;
-use crate::backend::database::{Attempt, Contender, Database, DatabaseSession, DbResult, Driver, Snapshot};
+use super::session::{ClientState, Session};
+use crate::backend::database::{Attempt, Contender, Database, DatabaseSession, DbResult, Driver, Node, Snapshot};
 use crate::backend::reply::AcquireReply;
 use std::sync::Arc;
 use std::time::Duration;
 
 impl DatabaseSession for Arc<Session> {
-    async fn connect(database: &Arc<Database>, node: usize) -> DbResult<(Self, Driver)> {
+    const HAS_EQUAL_NODES: bool = true;
+
+    async fn connect(database: &Arc<Database>, node: Node) -> DbResult<(Self, Driver)> {
         let (session, connection) = database.endpoint.log_in(|login| log_in(database, node, login)).await?;
         let this = session.clone();
         let driver = async move {
@@ -20,6 +22,11 @@ impl DatabaseSession for Arc<Session> {
             }
         };
         Ok((session, Box::pin(driver)))
+    }
+
+    /// Only this client deletes its queue nodes while its session lasts. The session also protects its leases from a jump of the clock.
+    fn needs_connection(database: &Database) -> bool {
+        !database.state::<ClientState>().registry.is_empty()
     }
 
     async fn close(&self) {

@@ -13,7 +13,7 @@ use super::record::Stored;
 use super::registry::{ABANDONED_AFTER, Own, Registry};
 use super::stamp::Base;
 use super::waiters::Waiters;
-use crate::backend::database::{Contender, Database, DbFuture, DbResult};
+use crate::backend::database::{Contender, Database, DbFuture, DbResult, Node};
 use crate::error::backend::BackendError;
 use crate::runtime::clock::{Clock, Moment, SystemClock};
 use crate::runtime::sync::Locked;
@@ -30,6 +30,8 @@ pub(super) struct ClientState {
     pub registry: Registry,
     /// The session to resume, and the ID of the connection that may close it.
     pub session: Mutex<(SessionKey, Option<u64>)>,
+    /// For each node, the timeout that its last handshake has exceeded. Only the login that holds this mutex may resume the session.
+    pub handshake_timeouts: tokio::sync::Mutex<HashMap<Node, Duration>>,
     /// For each lock that is being broken, the node of its holder from another library.
     pub foreign_holders: Mutex<HashMap<String, String>>,
 }
