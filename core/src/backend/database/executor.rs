@@ -250,11 +250,12 @@ impl<S: DatabaseSession> Executor<S> {
             return Ok(Err(BackendError::not_sent("connection lost")));
         }
         let (this, process, began) = (self.clone(), self.database.endpoint.process, Instant::now());
-        let ((sender, receiver), call_timeout) = (oneshot::channel(), self.database.call_timeout());
+        let ((sender, receiver), call_timeout) = (oneshot::channel(), self.database.timeout.at(began));
         let (running, used) = (body(session.clone(), Operation { resent, ..operation.clone() }), session.clone());
         process.spawn(async move {
             let result = process.timeout_at(began + this.database.abandon_after(), running).await;
             let timed_out = result.is_none();
+            this.database.timeout.record(began, Instant::now());
             let result = result.unwrap_or_else(|| Err(BackendError::timed_out(call_timeout)));
             if result.as_ref().is_err_and(|error| error.code.is_empty()) {
                 this.connector.give_up(&session, timed_out);

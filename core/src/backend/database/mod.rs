@@ -5,6 +5,7 @@
 )]
 
 mod adapter;
+mod call_timeout;
 pub(super) mod cancellation;
 mod connector;
 mod executor;
@@ -15,12 +16,13 @@ mod session;
 mod streams;
 
 pub(super) use adapter::Adapter;
+pub(super) use call_timeout::CALL_TIMEOUT;
 pub(super) use login_backoff::LOGIN_TIMEOUT;
 pub(super) use nodes::Node;
 pub(super) use session::{
     Attempt, Contender, DatabaseSession, Driver, HolderEntry, Snapshot, admits, busy, demand, queues_behind,
 };
-pub(super) use streams::{CALL_TIMEOUT, Database, Stream, TRY_OTHER_TRANSPORT, no_tls_on_server};
+pub(super) use streams::{Database, Stream, TRY_OTHER_TRANSPORT, no_tls_on_server};
 
 pub(super) type DbResult<T> = Result<T, crate::error::backend::BackendError>;
 

@@ -1,5 +1,6 @@
 //! A database's settings: opens TCP and TLS streams to its nodes, and notifies the client's waiters.
 
+use super::call_timeout::{CALL_TIMEOUT, CallTimeout};
 use super::login_backoff::LoginBackoff;
 use super::nodes::{Node, Nodes};
 use super::{DbFuture, DbResult};
@@ -16,9 +17,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::Instant;
 
-/// The default timeout of a call. It is long because a database writes to disk.
-pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The code of a failed login that may succeed with TLS if it had none, or without TLS if it had it.
 pub(crate) const TRY_OTHER_TRANSPORT: &str = "TRANSPORT";
 
@@ -30,6 +30,7 @@ pub(crate) type Stream = Box<dyn AsyncStream>;
 pub(crate) struct Database {
     pub url: DatabaseUrl,
     pub(super) nodes: Nodes,
+    pub(super) timeout: CallTimeout,
     pub endpoint: Endpoint,
     pub setup: Setup,
     backend_state: std::sync::OnceLock<Arc<dyn std::any::Any + Send + Sync>>,
@@ -37,8 +38,8 @@ pub(crate) struct Database {
 
 impl Database {
     pub(crate) fn new(url: DatabaseUrl, endpoint: Endpoint, setup: Setup) -> Arc<Database> {
-        let nodes = Nodes::new(&url);
-        Arc::new(Database { nodes, url, endpoint, setup, backend_state: Default::default() })
+        let (nodes, timeout) = (Nodes::new(&url), CallTimeout::new(&setup.settings));
+        Arc::new(Database { nodes, timeout, url, endpoint, setup, backend_state: Default::default() })
     }
 
     /// The URL's entry for a node.
@@ -71,14 +72,14 @@ impl Database {
         self.endpoint.login(latest.as_ref())
     }
 
-    /// How long a caller waits for a reply.
+    /// How long a caller waits for a reply, unless the database has been slow.
     pub(crate) fn call_timeout(&self) -> Duration {
-        if self.setup.settings.adaptive_timeout { CALL_TIMEOUT } else { self.setup.settings.server_timeout }
+        self.timeout.configured
     }
 
-    /// How long a call may run before its connection is given up.
+    /// How long a call that starts now may run before its connection is given up.
     pub(crate) fn abandon_after(&self) -> Duration {
-        self.call_timeout() + CALL_TIMEOUT
+        self.timeout.at(Instant::now()) + CALL_TIMEOUT
     }
 
     /// `abandon_after`, rounded up to seconds.

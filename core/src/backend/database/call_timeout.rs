@@ -1,0 +1,79 @@
+//! The timeout of a call: `server_timeout` if the program sets it, and otherwise one that grows while the database is slow.
+//!
+//! With a fixed timeout, a cluster on a slow disk would fail every renewal although it is working, and the reconnects would add to its load.
+
+use crate::options::ClientSettings;
+use crate::runtime::sync::Locked;
+use std::sync::Mutex;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The default timeout of a call. It is long because a database writes to disk.
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(1);
+/// The longest timeout. A lease with the default TTL still has time to move from a frozen node to another.
+const MAX_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a slow call lengthens the timeout. It covers several renewals with the default TTL.
+const REMEMBER_FOR: Duration = Duration::from_secs(30);
+
+pub(super) struct CallTimeout {
+    pub configured: Duration,
+    is_fixed: bool,
+    /// A longer timeout, and until when it applies.
+    lengthened: Mutex<Option<(Duration, Instant)>>,
+}
+
+impl CallTimeout {
+    pub(super) fn new(settings: &ClientSettings) -> CallTimeout {
+        let is_fixed = !settings.adaptive_timeout;
+        CallTimeout {
+            configured: if is_fixed { settings.server_timeout } else { CALL_TIMEOUT },
+            is_fixed,
+            lengthened: Mutex::default(),
+        }
+    }
+
+    pub(super) fn at(&self, now: Instant) -> Duration {
+        self.lengthened.locked().filter(|(_, until)| now < *until).map_or(self.configured, |(timeout, _)| timeout)
+    }
+
+    /// Records a call that has ended or was abandoned. Later calls may take twice as long.
+    pub(super) fn record(&self, began: Instant, now: Instant) {
+        let needed = (2 * (now - began)).min(MAX_TIMEOUT);
+        if self.is_fixed || needed <= self.configured {
+            return;
+        }
+        let current = self.at(now);
+        if 2 * needed >= current {
+            *self.lengthened.locked() = Some((needed.max(current), now + REMEMBER_FOR));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::options::ClientOptions;
+
+    /// Records calls that end at these seconds and took these milliseconds, and returns the timeout after each.
+    fn timeouts_ms(server_timeout: Option<Duration>, calls: &[(u64, u64)]) -> Vec<u128> {
+        let timeout = CallTimeout::new(&ClientOptions { server_timeout, ..Default::default() }.resolve().unwrap());
+        let start = Instant::now();
+        let after = |&(second, took_ms): &(u64, u64)| {
+            let now = start + Duration::from_secs(second);
+            timeout.record(now - Duration::from_millis(took_ms), now);
+            timeout.at(now).as_millis()
+        };
+        calls.iter().map(after).collect()
+    }
+
+    #[test]
+    fn slow_calls_lengthen_the_default_timeout_for_a_while() {
+        let calls = [(1, 400), (2, 800), (4, 2000), (5, 1), (30, 1100), (59, 1), (61, 1), (70, 9000)];
+        assert_eq!(timeouts_ms(None, &calls), [1000, 1600, 4000, 4000, 4000, 4000, 1000, 5000]);
+    }
+
+    #[test]
+    fn server_timeout_is_a_hard_limit() {
+        assert_eq!(timeouts_ms(Some(Duration::from_millis(300)), &[(2, 1300)]), [300]);
+    }
+}
