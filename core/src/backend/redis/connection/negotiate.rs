@@ -57,6 +57,9 @@ impl Connector {
             }
             break self.connect(Greeting::Resp2WithoutPassword, login, &mut peer).await;
         };
+        if let Some(peer) = peer {
+            self.resolver.record_outcome(peer, result.is_ok());
+        }
         let connected = result.map_err(ConnectError::into_error)?;
         Ok((connected.connection, connected.driver))
     }

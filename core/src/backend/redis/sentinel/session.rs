@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
-/// Timeout for connecting to a sentinel and getting its answer.
+/// Timeout for a sentinel's answer.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// How often the list of peers is read while their number stays the same.
 const LIST_PEERS_EVERY: Duration = Duration::from_secs(30);
@@ -60,22 +60,23 @@ impl Session {
 
     /// Asks for the primary. A connection that does not answer in time is closed, so the next query opens a new one.
     pub(super) async fn query(&mut self) -> Result<Report, BackendError> {
-        let attempt = async {
-            if let Some(mut open) = self.open.take()
-                && let Ok(report) = self.query_on(&mut open).await
-            {
-                return Ok((open, report));
-            }
-            let (connection, driver) = self.connector.connect_sentinel().await?;
-            let driver = self.connector.process.executor.spawn(driver);
-            let mut open =
-                OpenConnection { connection, _driver: driver, id: None, denies_details: false, listed: None };
-            let report = self.query_on(&mut open).await?;
-            Ok((open, report))
-        };
-        let timed_out = |_| Err(BackendError::not_sent(format!("no answer within {} ms", TIMEOUT.as_millis())));
-        let (open, report) = timeout(TIMEOUT, attempt).await.unwrap_or_else(timed_out)?;
-        self.open = Some(open);
+        if let Some(open) = self.open.take()
+            && let Ok(report) = self.query_in_time(open).await?
+        {
+            return Ok(report);
+        }
+        // Connecting has timeouts of its own, after which the next attempt uses another address of the name.
+        let (connection, driver) = self.connector.connect_sentinel().await?;
+        let driver = self.connector.process.executor.spawn(driver);
+        let open = OpenConnection { connection, _driver: driver, id: None, denies_details: false, listed: None };
+        self.query_in_time(open).await?
+    }
+
+    /// Keeps the connection if the query succeeds. The outer error is a timeout.
+    async fn query_in_time(&mut self, mut open: OpenConnection) -> Result<Result<Report, BackendError>, BackendError> {
+        let timed_out = |_| BackendError::not_sent(format!("no answer within {} ms", TIMEOUT.as_millis()));
+        let report = timeout(TIMEOUT, self.query_on(&mut open)).await.map_err(timed_out)?;
+        self.open = report.is_ok().then_some(open);
         Ok(report)
     }
 
