@@ -15,6 +15,7 @@ use crate::options::{LockSettings, SOME_BLOCK};
 use crate::quorum::retry::{INITIAL_BACKOFF, MAX_BACKOFF, timeout_at};
 use crate::quorum::votes;
 use crate::runtime::{events, executor, interrupt::InterruptMark};
+use futures_util::future::join_all;
 use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::time::Instant;
 
@@ -96,6 +97,14 @@ impl AcquireState<'_> {
                 Ok(lease) => return Ok(lease),
                 Err(failed) => failed,
             };
+            // The first round may have spent most of the TTL on logging in.
+            let was_valid = sent.elapsed() < self.settings.validity(&self.client.settings);
+            if failed.reason == AttemptFailure::ConfirmedTooLate && was_valid && self.attempts == 1 {
+                drop(failed);
+                let rollback = join_all(self.client.backends.iter().map(|backend| backend.flushed()));
+                let _ = tokio::time::timeout(self.client.backends[0].timeout(), rollback).await;
+                continue;
+            }
             if !matches!(failed.reason, AttemptFailure::Busy { .. }) || failed.round.finds_holder().await {
                 return Err(self.give_up(failed).await);
             }

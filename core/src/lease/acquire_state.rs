@@ -16,7 +16,7 @@ pub(super) enum AttemptFailure {
     SplitVote,
     /// Too few servers gave a usable reply.
     NoQuorum,
-    /// The lease would already have been over when the grant was confirmed.
+    /// When the grant was confirmed, the lease would have been over, or too close to that to be renewed.
     ConfirmedTooLate,
     /// A majority rejected the request permanently.
     Refused,

@@ -28,11 +28,14 @@ pub(crate) fn presence_flags(servers: usize, confirms: impl Fn(usize) -> bool) -
 }
 
 impl LockSettings {
-    /// How soon after its request a grant must be confirmed, or the lease would be over before the holder starts. The minimum keeps a
-    /// `max_hold` that is shorter than a round trip from making every grant late.
+    /// How soon after its request a grant must be confirmed, or the lease would be over before the holder starts. A lease that is renewed
+    /// must have as much time left as the grant took, because its renewal may take as long. The minimum keeps a `max_hold` that is shorter
+    /// than a round trip from making every grant late.
     pub(crate) fn confirm_within(&self, client: &ClientSettings) -> Duration {
         let validity = self.validity(client);
-        self.max_hold.map_or(validity, |max_hold| max_hold.max(Duration::from_millis(100)).min(validity))
+        let needs_renewal = self.renew && self.max_hold.is_none_or(|max_hold| max_hold > validity);
+        let limit = if needs_renewal { validity / 2 } else { validity };
+        self.max_hold.map_or(limit, |max_hold| max_hold.max(Duration::from_millis(100)).min(limit))
     }
 
     /// How long after its request the holder may rely on a grant.

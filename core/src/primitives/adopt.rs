@@ -92,7 +92,12 @@ pub(super) async fn replace_token(
     let lock = HeldLock::start(client, &export.name, &keys, settings, granted);
     lock.adopted_token.get_or_init(|| export.token.clone());
     events::debug!(name = %export.name, fence = export.fence, "adopted");
-    Ok(Lease::new(lock))
+    let lease = Lease::new(lock);
+    // An adoption cannot be repeated, so one that has left too little time for a renewal is renewed before the holder starts.
+    if settings.renew && client.clock.now() >= started + settings.confirm_within(&client.settings) {
+        lease.first_lock().extend(None).await?;
+    }
+    Ok(lease)
 }
 
 fn lost_error(reason: &str) -> Error {
