@@ -95,7 +95,7 @@ impl<'a> Reader<'a> {
 /// A node's metadata.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Stat {
-    /// The ID of the transaction that last wrote the node's data. Its upper half counts the leader elections.
+    /// The ID of the transaction that last wrote the node's data. IDs rise, and an election skips to the next multiple of 2^32.
     pub zxid: u64,
     /// The time of that transaction by the leader's clock.
     pub modified_ms: u64,

@@ -53,10 +53,11 @@ impl Stored {
 
     /// Returns the time that is left at `now_ms` by the leader's clock. `election` is the first write of any client under this leader.
     ///
-    /// An earlier leader had another clock, so the TTL of a lock that was last renewed under it starts again at `election`.
+    /// An earlier leader had another clock, so the TTL of a lock that was last renewed under it starts again at `election`. Only the order
+    /// of the two writes tells that: the upper half of a transaction ID also rises when a standalone server passes 2^32 transactions.
     pub(super) fn remaining(&self, now_ms: u64, election: &Stat) -> Duration {
         let mut start = self.stat.modified_ms;
-        if self.record.is_held && self.stat.zxid >> 32 != election.zxid >> 32 {
+        if self.record.is_held && self.stat.zxid < election.zxid {
             start = election.modified_ms.min(start.saturating_add(MAX_CLOCK_DIFFERENCE_MS));
         }
         // A time is rounded down, so the write may have been up to a millisecond later.
@@ -81,6 +82,13 @@ mod tests {
         assert_eq!(left("held", 2, 1_060_000, 1_061_000), 29_001, "the new leader's clock may be a minute ahead");
         assert_eq!(left("held", 2, 9_000_000, 9_000_000), 0, "the holder crashed hours ago");
         assert_eq!(left("kept", 2, 1_060_000, 1_061_000), 0);
+    }
+
+    #[test]
+    fn a_carry_in_the_transaction_id_is_no_election() {
+        let election = Stat { zxid: (1 << 32) - 1, modified_ms: 1_000, ..Stat::default() };
+        let written = Stat { zxid: 1 << 32, modified_ms: 1_000_000, ..Stat::default() };
+        assert_eq!(Stored::new(b"30000 held 5 0 ", written).remaining(1_010_000, &election).as_millis(), 20_001);
     }
 
     #[test]
