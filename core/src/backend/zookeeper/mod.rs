@@ -11,6 +11,7 @@
 
 mod acquire;
 mod connection;
+mod errors;
 mod fences;
 mod holders;
 mod layout;

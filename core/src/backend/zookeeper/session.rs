@@ -3,11 +3,12 @@
 //! A method that returns `impl DbFuture` sends its request when it is called, not when it is awaited.
 
 use super::connection::{Connection, Reply, SessionKey, malformed};
+use super::errors;
 use super::layout::Layout;
 use super::listing::Listing;
 use super::protocol::{
-    ANY_VERSION, Acl, Applied, BAD_VERSION, Conflict, GET_CHILDREN, GET_DATA, INVALID_ACL, MULTI, NO_NODE, NODE_EXISTS,
-    NOT_EMPTY, Reader, SYNC, Stat, Txn, Writer,
+    ANY_VERSION, Acl, Applied, BAD_VERSION, Conflict, GET_CHILDREN, GET_DATA, MULTI, NO_NODE, NODE_EXISTS, NOT_EMPTY,
+    Reader, SYNC, Stat, Txn, Writer,
 };
 use super::record::Stored;
 use super::registry::{ABANDONED_AFTER, Own, Registry};
@@ -169,36 +170,7 @@ impl Session {
 
     /// Describes a server's error code.
     pub(super) fn error(&self, code: i32) -> BackendError {
-        let root = &self.layout.root;
-        let refusal = match (code, &self.username) {
-            // ZooKeeper accepts any digest login, so a wrong password shows only as a missing permission.
-            (-102, Some(user)) => format!(
-                "authentication failed, or the user {user:?} lacks a permission: check the password, and the ACLs of {root}, \
-                 its parent and the nodes below it"
-            ),
-            (-102 | -124, None) => {
-                format!("a password is needed for {root} or a node below it: write zookeeper://USER:PASSWORD@host")
-            }
-            (-115 | -124, _) => "authentication failed: the server does not accept digest authentication".into(),
-            (INVALID_ACL, _) => {
-                format!("cannot copy the ACL of {root} or its parent: the user needs the admin permission there")
-            }
-            (-6, _) => "the server is too old: quorlock needs ZooKeeper 3.5.3 or later".into(),
-            (-108, _) => "the lock's path leads through an ephemeral node".into(),
-            (-8, _) => "the server rejects a node's path".into(),
-            (-125, _) => format!("the quota of {root} is exceeded"),
-            (-127, _) => {
-                return BackendError {
-                    code: code.to_string(),
-                    ..BackendError::not_sent("the server is throttling requests")
-                };
-            }
-            (-112, _) => return BackendError::not_sent("the session has expired"),
-            (-118, _) => return BackendError::not_sent("the session has moved to another server"),
-            (-119, _) => return BackendError::not_sent("the server is read-only"),
-            _ => return BackendError::outcome_unknown(format!("ZooKeeper error {code}")),
-        };
-        BackendError { code: code.to_string(), ..BackendError::refused(refusal) }
+        errors::describe(code, &self.layout.root, self.username.as_deref())
     }
 }
 
