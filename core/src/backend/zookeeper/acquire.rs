@@ -4,8 +4,6 @@
 //! children and applies the admission rule. Those who come later count its queue node, so it can then add its holder node without a race.
 //! Two changes could escape that count: a holder that gets a new token, and a waiter that is overtaken. Both write the lock's own node,
 //! whose version each admission checks.
-//!
-//! Each waiter watches the waiter ahead of it, and the first one watches the holders.
 
 use super::layout::{CURATOR_MARKER, KAZOO_MARKER, holder_node, queue_node};
 use super::listing::{Entry, Listing};
@@ -15,22 +13,16 @@ use super::registry::{ABANDONED_AFTER, Own};
 use super::session::{Session, nodes_deleted};
 use super::stamp::{BASE_LIFETIME, Stamp};
 use super::waiters::Usage;
-use crate::backend::database::{Attempt, Contender, DbResult, busy, demand};
+use crate::backend::database::{Attempt, Contender, DbResult, busy};
 use crate::backend::mode::Mode;
 use crate::backend::reply::AcquireReply;
 use crate::error::backend::BackendError;
 use crate::runtime::sync::Locked;
-use futures_util::future::{try_join, try_join_all};
+use futures_util::future::try_join;
 use std::time::Duration;
 
-/// A waiter checks the lock this often if nothing wakes it.
-const CHECK_INTERVAL: Duration = Duration::from_secs(30);
-/// How often the first waiter checks whether the session of an expired holder has ended.
-const SESSION_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// How long readers get the last writer's fence.
 const LAST_WRITER_TTL: Duration = Duration::from_secs(3600);
-/// A waiter that needs all holders to leave watches only this many at a time.
-const MAX_WATCHED: usize = 16;
 /// How long a change of the ACL may go unnoticed by a new contender.
 const MAX_ACL_AGE: Duration = Duration::from_secs(10);
 /// Sequence numbers have 31 bits, and no longer give the order once they overflow.
@@ -210,39 +202,5 @@ impl Session {
             return self.renew(own, ttl, 0).await;
         }
         self.delete_nodes(own).await.map(|_| None)
-    }
-
-    /// Reads the nodes that block a contender, and watches them if it `waits`. Returns when it should ask again, or `None` for now.
-    async fn watch(&self, contender: Contender<'_>, listing: &Listing, waits: bool) -> DbResult<Option<Duration>> {
-        let token = contender.token;
-        let register = |paths: Vec<String>| {
-            if waits {
-                self.waiters.locked().watch(token, paths, listing.clone());
-            }
-        };
-        if let Some(ahead) = listing.waiters_ahead(token).last() {
-            if !waits {
-                return Ok(Some(CHECK_INTERVAL));
-            }
-            register(vec![ahead.queued[0].clone()]);
-            let holder = holder_node(&listing.lock, &ahead.token);
-            let (queued, holder) = try_join(self.get(&ahead.queued[0], true), self.get(&holder, false)).await?;
-            return Ok((queued.is_some() && (holder.is_none() || ahead.is_foreign())).then_some(CHECK_INTERVAL));
-        }
-        let limit = if demand(token).weight >= demand(token).capacity { MAX_WATCHED } else { usize::MAX };
-        let holders: Vec<_> = listing.holders().take(limit).collect();
-        let paths: Vec<_> = holders.iter().filter_map(|entry| entry.holder.clone()).collect();
-        register(paths.clone());
-        let records = try_join_all(paths.iter().map(|path| self.get_record(path, waits))).await?;
-        let mut retry_in = CHECK_INTERVAL;
-        for (entry, stored) in holders.into_iter().zip(records) {
-            let Some(stored) = stored else { return Ok(None) };
-            if self.has_expired(entry, &stored) {
-                return self.delete_expired(contender.key).await.map(|()| None);
-            }
-            let remaining = self.remaining(&stored);
-            retry_in = retry_in.min(if remaining.is_zero() { SESSION_CHECK_INTERVAL } else { remaining });
-        }
-        Ok(Some(retry_in))
     }
 }

@@ -113,10 +113,15 @@ impl Session {
     }
 
     /// Keeps a lock taken for `delay` after its release. Returns false if the token does not hold it.
-    pub(super) async fn release_later(&self, own: &Own<'_>, delay: Duration) -> DbResult<bool> {
+    pub(super) async fn release_later(&self, own: &mut Own<'_>, delay: Duration) -> DbResult<bool> {
         while let Some((entry, stored)) = self.read_holder(own.contender()).await? {
             let record = Record { ttl: delay, is_held: false, stamp: Stamp::exactly(stored.fence()), ..stored.record };
-            if self.commit(self.txn().set(&entry.nodes()[0], record.encode(), stored.stat.version)).await?.is_ok() {
+            // Deleting the queue node makes the first waiter read the new TTL. Other libraries see only that node, so they need it.
+            let mut kept = entry.nodes();
+            let deleted = if self.layout.is_exact(own.contender().key) { Vec::new() } else { kept.split_off(1) };
+            let txn = self.txn().set(&kept[0], record.encode(), stored.stat.version).delete_all(&deleted);
+            if self.commit(txn).await?.is_ok() {
+                own.paths = kept;
                 own.delete_after(delay);
                 return Ok(true);
             }
@@ -150,9 +155,10 @@ impl Session {
         self.remaining(stored).is_zero() && (entry.queued.is_empty() || !stored.record.is_held)
     }
 
-    /// Deletes a lock's expired holders, after reading the leader's time anew.
-    pub(super) async fn delete_expired(&self, key: &str) -> DbResult<()> {
-        let (_, base, listing) = try_join3(self.read_clock(), self.read_base(), self.list(key)).await?;
+    /// Deletes those of these holders that have expired, after reading them and the leader's time anew.
+    pub(super) async fn delete_expired(&self, key: &str, tokens: &[String]) -> DbResult<()> {
+        let (_, base, mut listing) = try_join3(self.read_clock(), self.read_base(), self.list(key)).await?;
+        listing.entries.retain(|entry| tokens.contains(&entry.token));
         let holders = self.read_holders(&listing).await?;
         let expired = holders.iter().filter(|(entry, stored)| self.has_expired(entry, stored));
         let delete = |(entry, stored): &(&Entry, Stored)| {
@@ -162,10 +168,14 @@ impl Session {
         try_join_all(expired.map(delete)).await.map(drop)
     }
 
-    /// Whether the lock has a holder that [`Session::delete_expired`] would delete.
-    pub(super) async fn has_expired_holder(&self, key: &str) -> DbResult<bool> {
+    /// Returns the tokens of the holders that [`Session::delete_expired`] would delete.
+    pub(super) async fn expired_holders(&self, key: &str) -> DbResult<Vec<String>> {
         let listing = self.list(key).await?;
-        Ok(self.read_holders(&listing).await?.iter().any(|(entry, stored)| self.has_expired(entry, stored)))
+        let holders = self.read_holders(&listing).await?.into_iter();
+        Ok(holders
+            .filter(|(entry, stored)| self.has_expired(entry, stored))
+            .map(|(entry, _)| entry.token.clone())
+            .collect())
     }
 
     /// Notes the holder from another library, which has no fence, for [`Session::evict_below`]. A repeated eviction then spares the next.

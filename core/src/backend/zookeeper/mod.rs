@@ -26,5 +26,6 @@ mod stamp;
 mod sweep;
 mod values;
 mod waiters;
+mod watch;
 
 pub(super) type ZooKeeper = std::sync::Arc<session::Session>;

@@ -43,7 +43,7 @@ impl DatabaseSession for Arc<Session> {
 
     async fn release(&self, contender: Contender<'_>, delay: Duration) -> DbResult<bool> {
         let mut own = self.own(contender).await;
-        if !delay.is_zero() && self.release_later(&own, delay).await? {
+        if !delay.is_zero() && self.release_later(&mut own, delay).await? {
             return Ok(true);
         }
         self.delete_nodes(&mut own).await

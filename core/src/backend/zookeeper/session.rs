@@ -90,7 +90,15 @@ impl Session {
     }
 
     pub(super) fn children<'a>(&'a self, path: &str) -> impl DbFuture<Option<(Vec<String>, Stat)>> + use<'a> {
-        self.request(GET_CHILDREN, Writer::default().bytes(path).flag(false), read_children)
+        self.children_with_watch(path, false)
+    }
+
+    pub(super) fn children_with_watch<'a>(
+        &'a self,
+        path: &str,
+        watch: bool,
+    ) -> impl DbFuture<Option<(Vec<String>, Stat)>> + use<'a> {
+        self.request(GET_CHILDREN, Writer::default().bytes(path).flag(watch), read_children)
     }
 
     /// Makes the reads that follow see everything that the leader has committed.

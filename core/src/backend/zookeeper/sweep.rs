@@ -76,9 +76,10 @@ impl Session {
     }
 
     async fn sweep_lock(&self, key: String) -> DbResult<()> {
-        if !self.layout.is_exact(&key) && self.has_expired_holder(&key).await? {
-            self.delete_expired(&key).await?;
+        if self.layout.is_exact(&key) {
+            return Ok(());
         }
-        Ok(())
+        let expired = self.expired_holders(&key).await?;
+        if expired.is_empty() { Ok(()) } else { self.delete_expired(&key, &expired).await }
     }
 }

@@ -3,7 +3,9 @@
 //! Nothing here decides who holds a lock. A write that relies on an outdated guess fails.
 
 use super::listing::Listing;
+use super::record::Stored;
 use std::collections::HashMap;
+use std::sync::{Arc, OnceLock};
 
 /// The usage of more locks than this is not remembered.
 const MAX_REMEMBERED: usize = 4096;
@@ -26,6 +28,8 @@ struct Waiter {
 pub(super) struct Waiters {
     by_token: HashMap<String, Waiter>,
     usage: HashMap<String, Usage>,
+    /// The holder nodes that are watched, by path. Each has an event to come, which removes it.
+    records: HashMap<String, Arc<OnceLock<Stored>>>,
 }
 
 impl Waiters {
@@ -41,6 +45,7 @@ impl Waiters {
 
     /// Returns the tokens to wake for a node that has changed.
     pub(super) fn on_event(&mut self, path: &str, is_deleted: bool) -> Vec<String> {
+        self.forget_record(path);
         let watching = self.by_token.iter_mut().filter(|(_, waiter)| waiter.watched.iter().any(|node| node == path));
         let woken = watching.map(|(token, Waiter { listing, .. })| {
             // The queue node of a waiter of ours does not count, because that may have left a holder node behind.
@@ -51,6 +56,20 @@ impl Waiters {
             token.clone()
         });
         woken.collect()
+    }
+
+    /// Returns a watched holder node that has not changed since it was read.
+    pub(super) fn record(&self, path: &str) -> Option<Stored> {
+        self.records.get(path)?.get().cloned()
+    }
+
+    /// Returns the slot for a holder node that is about to be read and watched. An event that comes before it is filled discards it too.
+    pub(super) fn expect_record(&mut self, path: &str) -> Arc<OnceLock<Stored>> {
+        self.records.entry(path.to_owned()).or_default().clone()
+    }
+
+    pub(super) fn forget_record(&mut self, path: &str) {
+        self.records.remove(path);
     }
 
     pub(super) fn usage(&self, key: &str) -> Option<Usage> {
