@@ -7,7 +7,8 @@
 
 use super::layout::{CURATOR_MARKER, KAZOO_MARKER, holder_node, queue_node};
 use super::listing::{Entry, Listing};
-use super::protocol::{ANY_VERSION, Kind, NO_NODE, Txn};
+use super::protocol::{ANY_VERSION, Acl, Kind, NO_NODE, Txn};
+use super::readers::MAX_ACL_AGE;
 use super::record::Record;
 use super::registry::{ABANDONED_AFTER, Own};
 use super::session::{Session, nodes_deleted};
@@ -18,13 +19,11 @@ use crate::backend::mode::Mode;
 use crate::backend::reply::AcquireReply;
 use crate::error::backend::BackendError;
 use crate::runtime::sync::Locked;
-use futures_util::future::try_join;
+use futures_util::future::{try_join, try_join3};
 use std::time::Duration;
 
 /// How long readers get the last writer's fence.
 const LAST_WRITER_TTL: Duration = Duration::from_secs(3600);
-/// How long a change of the ACL may go unnoticed by a new contender.
-const MAX_ACL_AGE: Duration = Duration::from_secs(10);
 /// Sequence numbers have 31 bits, and no longer give the order once they overflow.
 const MAX_POSITION: i64 = 2_000_000_000;
 
@@ -111,19 +110,26 @@ impl Session {
     }
 
     async fn list_for_admission(&self, key: &str) -> DbResult<Listing> {
-        Ok(try_join(self.list(key), self.refresh_if_old()).await?.0)
+        Ok(try_join3(self.list(key), self.refresh_if_old(), self.readers_of(key)).await?.0)
     }
 
     /// Adds the creation of a contender's queue nodes. Kazoo shows their data as the contender's identifier.
-    pub(super) fn with_queue_nodes(&self, txn: Txn, Contender { key, token }: Contender, label: &[u8]) -> Txn {
+    pub(super) fn with_queue_nodes(
+        &self,
+        txn: Txn,
+        Contender { key, token }: Contender,
+        label: &[u8],
+        acl: &Acl,
+    ) -> Txn {
         let markers = if self.layout.is_exact(key) { &[KAZOO_MARKER, CURATOR_MARKER][..] } else { &[KAZOO_MARKER] };
         let paths = markers.iter().map(|marker| queue_node(&self.layout.lock(key), token, marker));
-        paths.fold(txn, |txn, path| txn.create(&path, label, Kind::EphemeralSequential))
+        paths.fold(txn, |txn, path| txn.create_with_acl(&path, label, Kind::EphemeralSequential, acl))
     }
 
     /// Returns the lock's state after joining, or `None` if the lock's node does not exist.
     async fn join_queue(&self, attempt: &Attempt<'_>, own: &mut Own<'_>) -> DbResult<Option<Listing>> {
-        let join = self.commit(self.with_queue_nodes(self.txn(), attempt.contender, attempt.label));
+        let acl = self.queue_acl(attempt.contender.key).await?;
+        let join = self.commit(self.with_queue_nodes(self.txn(), attempt.contender, attempt.label, &acl));
         let (joined, listing) =
             try_join(Self::creating(own, join), self.list_for_admission(attempt.contender.key)).await?;
         own.paths = listing.find(attempt.contender.token).map(Entry::nodes).unwrap_or_default();

@@ -52,7 +52,8 @@ impl Session {
                 Some(_) => self.commit(txn).await?,
                 // The session has expired since the last renewal.
                 None => {
-                    let commit = self.commit(self.with_queue_nodes(txn, own.contender(), &record.payload));
+                    let acl = self.queue_acl(own.contender().key).await?;
+                    let commit = self.commit(self.with_queue_nodes(txn, own.contender(), &record.payload, &acl));
                     Self::creating(own, commit).await?
                 }
             };
@@ -78,7 +79,8 @@ impl Session {
     pub(super) async fn transfer(&self, old: Contender<'_>, own: &mut Own<'_>, ttl: Duration) -> DbResult<bool> {
         let (lock, token) = (self.layout.lock(old.key), own.contender().token.to_owned());
         own.require_room()?;
-        self.refresh_if_old().await?;
+        try_join(self.refresh_if_old(), self.readers_of(old.key)).await?;
+        let acl = self.queue_acl(old.key).await?;
         loop {
             let Some((entry, stored)) = self.read_holder(old).await? else {
                 // An earlier copy of this request may have been applied.
@@ -99,10 +101,10 @@ impl Session {
             let mut txn = txn.create(&holder_node(&lock, &token), record.encode(), Kind::Persistent);
             // The new queue nodes keep the old sequence numbers, which other libraries go by.
             for path in &entry.queued {
-                txn = txn.create(&path.replace(old.token, &token), &record.payload, Kind::Ephemeral);
+                txn = txn.create_with_acl(&path.replace(old.token, &token), &record.payload, Kind::Ephemeral, &acl);
             }
             if entry.queued.is_empty() {
-                txn = self.with_queue_nodes(txn, own.contender(), &record.payload);
+                txn = self.with_queue_nodes(txn, own.contender(), &record.payload, &acl);
             }
             if let Ok(applied) = Self::creating(own, self.commit(txn)).await? {
                 own.paths = applied.created;

@@ -19,6 +19,7 @@ mod listing;
 mod login;
 mod operations;
 mod protocol;
+mod readers;
 mod record;
 mod registry;
 mod session;

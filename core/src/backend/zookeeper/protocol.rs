@@ -107,6 +107,8 @@ pub(super) struct Stat {
 
 /// An encoded access control list.
 pub(super) type Acl = Arc<[u8]>;
+/// The scheme and the ID of an ACL entry.
+pub(super) type Identity = (String, String);
 
 #[derive(Clone, Copy)]
 pub(super) enum Kind {
@@ -152,8 +154,13 @@ impl Txn {
     }
 
     pub(super) fn create(self, path: &str, data: impl AsRef<[u8]>, kind: Kind) -> Txn {
-        let (acl, operation) = (self.acl.clone(), if let Kind::Container = kind { CREATE_CONTAINER } else { CREATE });
-        self.add(operation, path, |body| body.bytes(data).raw(&acl).int(kind as i32))
+        let acl = self.acl.clone();
+        self.create_with_acl(path, data, kind, &acl)
+    }
+
+    pub(super) fn create_with_acl(self, path: &str, data: impl AsRef<[u8]>, kind: Kind, acl: &Acl) -> Txn {
+        let operation = if let Kind::Container = kind { CREATE_CONTAINER } else { CREATE };
+        self.add(operation, path, |body| body.bytes(data).raw(acl).int(kind as i32))
     }
 
     pub(super) fn set(self, path: &str, data: impl AsRef<[u8]>, version: i32) -> Txn {

@@ -7,8 +7,8 @@ use super::errors;
 use super::layout::Layout;
 use super::listing::Listing;
 use super::protocol::{
-    ANY_VERSION, Acl, Applied, BAD_VERSION, Conflict, GET_CHILDREN, GET_DATA, MULTI, NO_NODE, NODE_EXISTS, NOT_EMPTY,
-    Reader, SYNC, Stat, Txn, Writer,
+    ANY_VERSION, Acl, Applied, BAD_VERSION, Conflict, GET_CHILDREN, GET_DATA, Identity, MULTI, NO_NODE, NODE_EXISTS,
+    NOT_EMPTY, Reader, SYNC, Stat, Txn, Writer,
 };
 use super::record::Stored;
 use super::registry::{ABANDONED_AFTER, Own, Registry};
@@ -35,6 +35,14 @@ pub(super) struct ClientState {
     pub handshake_timeouts: tokio::sync::Mutex<HashMap<Node, Duration>>,
     /// For each lock that is being broken, the node of its holder from another library.
     pub foreign_holders: Mutex<HashMap<String, String>>,
+    pub readers: Mutex<Readers>,
+}
+
+/// Remembers who may read each shared lock's node, and when that was read.
+#[derive(Default)]
+pub(super) struct Readers {
+    pub by_lock: HashMap<String, (Instant, Vec<Identity>)>,
+    pub has_warned: bool,
 }
 
 pub(crate) struct Session {
