@@ -67,6 +67,10 @@ class Znodes:
             return None
         return reply[4:-68], int.from_bytes(reply[-44:-36], "big")
 
+    def version(self, path):
+        """Returns how often the node's data was written."""
+        return int.from_bytes(self.call(4, path, bytearray(1))[-36:-32], "big")
+
     def set(self, path, data):
         self.call(5, path, data, -1)
 

@@ -95,6 +95,31 @@ def test_a_jump_of_the_servers_clock_takes_no_lock_from_a_connected_holder(conne
     assert lease.extend() > 0 and lease.release()
 
 
+def test_a_lock_keeps_its_ttl_when_a_standalone_server_passes_2_32_transactions(own_store, stack):
+    server = own_store()
+    # A server takes its transaction count from the name of its snapshot.
+    server.kill()
+    data = server.folder / "0/version-2"
+    (data / "snapshot.0").rename(data / "snapshot.ffffff00")
+    for log in data.glob("log.*"):
+        log.unlink()
+    server.start()
+    with server.admin() as nodes:
+        nodes.create("/apps", ["world:anyone:cdrwa"])
+    holder, other = (stack.enter_context(quorlock.Client(server.url, wait=20)) for _ in range(2))
+    clock = holder.acquire("clock", ttl=600)
+    other.ping(30)
+    eventually(lambda: clock.remaining < 586)
+    assert "Zxid: 0xffffff" in server.ask(0, "srvr")
+    with server.admin() as nodes:
+        for _ in range(256):
+            nodes.set("/apps", b"")
+        lease = holder.acquire("job", ttl=6)
+        # To other clients, this looks like the end of the holder's session.
+        nodes.delete(next(path for path in contenders(server) if "/q_" in path))
+    assert other.try_acquire("job") is None and lease.held
+
+
 @pytest.mark.parametrize("contended", [False, True])
 def test_a_create_whose_reply_was_lost_leaves_no_orphan(connect, proxied, bed, store, contended):
     client, holder = connect(proxied, ttl=600), connect()

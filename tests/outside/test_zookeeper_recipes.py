@@ -1,5 +1,6 @@
 """With exact_keys, quorlock and the lock recipes of Kazoo and Curator exclude each other."""
 
+import contextlib
 import os
 import time
 
@@ -11,6 +12,7 @@ from kazoo.client import KazooClient
 from programs import eventually
 from store_support import on
 from test_stores_logins import is_refused
+from znodes import Znodes, digest
 
 pytestmark = on("zookeeper")
 
@@ -24,8 +26,8 @@ def url(store):
 
 @pytest.fixture
 def kazoo(store, stack):
-    def kazoo():
-        client = KazooClient(store.hosts[0] + store.CHROOT, auth_data=[("digest", f"app:{PASSWORD}")], timeout=30)
+    def kazoo(login=f"app:{PASSWORD}"):
+        client = KazooClient(store.hosts[0] + store.CHROOT, auth_data=[("digest", login)], timeout=30)
         client.start(60)
         stack.callback(client.close)
         stack.callback(client.stop)
@@ -56,6 +58,48 @@ def test_kazoo_and_quorlock_share_one_queue(client, kazoo, pool):
     assert waiting.result() and client.try_acquire(PATH) is None
     third.release()
     assert client.acquire(PATH, wait=0).release() and first.acquire(blocking=False)
+
+
+def share_path(store, own_permissions):
+    """Gives the user `legacy` permissions on the lock's path only."""
+    acl = [f"digest:{digest('app', PASSWORD)}:{own_permissions}", f"digest:{digest('legacy', 'pw')}:cdrw", f"digest:{digest('blind', 'pw')}:c"]
+    with store.admin() as nodes:
+        nodes.create(f"{store.CHROOT}/locks", acl[:1])
+        nodes.create(store.CHROOT + PATH, acl)
+
+
+@pytest.mark.parametrize("adopted", [False, True])
+def test_kazoo_needs_permissions_only_on_the_locks_path(connect, client, kazoo, store, pool, adopted):
+    share_path(store, "cdrwa")
+    lease, lock = client.acquire(PATH, label="new"), kazoo("legacy:pw")
+    if adopted:
+        lease = connect(exact_keys=True).adopt(lease.export())
+    waiter = pool.submit(lock.acquire, timeout=60)
+    eventually(lambda: waiter.done() or client.inspect(PATH).waiters == 1)
+    assert lock.contenders() == ["new", "legacy-7"]
+    holder, *queued = sorted(path for path in store.nodes(PATH) if "/h_" in path or "/q_" in path)
+    with contextlib.closing(Znodes(store.hosts[0], "legacy:pw")) as legacy, contextlib.closing(Znodes(store.hosts[0], "blind:pw")) as blind:
+        assert all(map(legacy.get, queued))
+        for call in (lambda: legacy.get(holder), lambda: legacy.set(queued[0], b""), lambda: blind.get(queued[0])):
+            with pytest.raises(RuntimeError, match="-102"):
+                call()
+    assert not waiter.done() and lease.release() and waiter.result()
+
+
+def test_a_shared_lock_whose_acl_is_hidden_works_with_a_warning(client, store, caplog):
+    share_path(store, "cdrw")
+    assert client.acquire(PATH).release()
+    eventually(lambda: "admin permission on the lock's path" in caplog.text)
+
+
+def test_a_lease_without_its_queue_nodes_is_lost(client, kazoo, store):
+    lease = client.acquire(PATH)
+    with store.admin() as nodes:
+        for path in store.nodes(PATH):
+            if "/q_" in path:
+                nodes.delete(path)
+    with kazoo(), pytest.raises(quorlock.LockLostError):
+        lease.extend()
 
 
 def test_no_overlap_with_kazoo(connect, kazoo, pool):
