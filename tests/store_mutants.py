@@ -1,16 +1,21 @@
-"""Injects one bug at a time into a copy of the core, and checks that the named test in outside/test_stores*.py fails.
+"""Injects one bug at a time into a copy of the core, and checks that the named test in outside/ fails.
 
 `--check` only verifies that every edit still applies. Other arguments select the mutants whose names contain one of them.
+
+Each mutant in this file needs its own build. Those in zookeeper_mutants.toml share one, and their names begin with "ZooKeeper: ".
 """
 
 import os
+import re
 import shutil
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
 COPY = ROOT / "target/store-mutants"
+PACKAGE = COPY / "bindings-python/python"
 SQL, ETCD, MYSQL = "backend/postgres/schema.sql", "backend/etcd/acquire.rs", "backend/mysql/operations.rs"
 AT_ONCE, PASSED = "of_those_who_try_at_once_one_gets_in", "a_waiter_that_does_not_come_is_passed"
 # Each mutant is a file in core/src, its edits (a string that occurs exactly once, and its replacement), and the test that must fail.
@@ -74,45 +79,83 @@ MUTANTS = {
     ),
     "names are case-insensitive": ("backend/mysql/schema.rs", {"VARBINARY(2100)": "VARCHAR(2100) CHARACTER SET latin1"}, "names_stay_text[mysql]"),
 }
+ZOOKEEPER = {f"ZooKeeper: {name}": mutant for name, mutant in tomllib.loads((ROOT / "tests/zookeeper_mutants.toml").read_text()).items()}
+SWITCH = 'static MUTANT: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| std::env::var("MUTANT").unwrap());'
 
 
-def test_id(test):
+def test_id(test: str) -> str:
     definition = f"def test_{test.partition('[')[0]}("
-    (file,) = (file for file in ROOT.glob("tests/outside/test_stores*.py") if definition in file.read_text())
+    files = [*ROOT.glob("tests/outside/test_stores*.py"), *ROOT.glob("tests/outside/test_zookeeper*.py")]
+    (file,) = (file for file in files if definition in file.read_text())
     return f"{file}::test_{test}"
 
 
-def outcome(*tests):
-    """Builds the copy, runs the tests on it, and returns pytest's exit status."""
+def zookeeper_test(mutant: str) -> str:
+    """Adds the backend, which is the last parameter of each test."""
+    test = ZOOKEEPER[mutant]["test"]
+    return f"{test[:-1]}-zookeeper]" if test.endswith("]") else f"{test}[zookeeper]"
+
+
+def zookeeper_sources() -> dict[str, str]:
+    """Returns the files of core/src that change, with all ZooKeeper mutants in them."""
+    sources = {"backend/zookeeper/mod.rs": (ROOT / "core/src/backend/zookeeper/mod.rs").read_text() + SWITCH}
+    for name, mutant in ZOOKEEPER.items():
+        for file, old, new in mutant["edits"]:
+            path = f"backend/zookeeper/{file}"
+            source = sources.get(path) or (ROOT / "core/src" / path).read_text()
+            assert source.count(old) == 1, f"{name}: {old!r} must occur exactly once in {path}"
+            sources[path] = source.replace(old, re.sub(r"\bON\b", f'(*super::MUTANT == "{name}")', new).replace("OLD", old))
+    return sources
+
+
+def build(sources: dict[str, str]) -> None:
+    """Builds the copy with these files of core/src replaced."""
     cargo = "cargo build -q --profile ci -p quorlock-python --config profile.ci.package.quorlock.opt-level=0"
-    subprocess.run(cargo.split(), cwd=COPY, env=os.environ | {"CARGO_TARGET_DIR": "target"}, check=True, capture_output=True)
-    package = COPY / "bindings-python/python"
-    shutil.copy(COPY / "target/ci/lib_quorlock.so", package / "quorlock/_quorlock.abi3.so")
+    try:
+        for file, text in sources.items():
+            (COPY / "core/src" / file).write_text(text)
+        built = subprocess.run(cargo.split(), cwd=COPY, env=os.environ | {"CARGO_TARGET_DIR": "target"}, capture_output=True, text=True)
+    finally:
+        for file in sources:
+            shutil.copy(ROOT / "core/src" / file, COPY / "core/src" / file)
+    assert built.returncode == 0, built.stderr
+    shutil.copy(COPY / "target/ci/lib_quorlock.so", PACKAGE / "quorlock/_quorlock.abi3.so")
+
+
+def run(*tests: str, mutant: str = "") -> subprocess.CompletedProcess[str]:
+    """Runs the tests on the last build."""
     command = [sys.executable, "-m", "pytest", *map(test_id, tests)]
-    return subprocess.run(command, env=os.environ | {"PYTHONPATH": str(package)}, capture_output=True).returncode
+    return subprocess.run(command, env=os.environ | {"PYTHONPATH": str(PACKAGE), "MUTANT": mutant}, capture_output=True, text=True)
 
 
-def main(words):
-    for name, (file, edits, test) in MUTANTS.items():
-        test_id(test)
+def main(words: list[str]) -> bool:
+    for name, (file, edits, _) in MUTANTS.items():
         for old in edits:
             assert (ROOT / "core/src" / file).read_text().count(old) == 1, f"{name}: {old!r} must occur exactly once in {file}"
+    switched = zookeeper_sources()
+    tests = {name: zookeeper_test(name) for name in ZOOKEEPER} | {name: test for name, (_, _, test) in MUTANTS.items()}
+    for test in tests.values():
+        test_id(test)
     if words == ["--check"]:
         return False
+    chosen = {name: test for name, test in tests.items() if not words or any(word in name for word in words)}
+    assert chosen, "no mutant has such a name"
     if not COPY.exists():
         shutil.copytree(ROOT / "target/ci", COPY / "target/ci", ignore=shutil.ignore_patterns("incremental"))
     subprocess.run(["sh", "-c", 'git ls-files -z | xargs -0 cp --parents -t "$0"', COPY], cwd=ROOT, check=True)
-    chosen = {name: mutant for name, mutant in MUTANTS.items() if not words or any(word in name for word in words)}
-    assert outcome(*{mutant[2] for mutant in chosen.values()}) == 0, "the tests fail without a fault"
+    # The ZooKeeper mutants come first, because they use this build.
+    build(switched)
+    baseline = run(*dict.fromkeys(chosen.values()))
+    assert baseline.returncode == 0, f"the tests fail without a fault:\n{baseline.stdout}"
     missed = False
-    for name, (file, edits, test) in chosen.items():
-        source = COPY / "core/src" / file
-        original = mutated = source.read_text()
-        for old, new in edits.items():
-            mutated = mutated.replace(old, new)
-        source.write_text(mutated)
-        caught = outcome(test) == 1
-        source.write_text(original)
+    for name, test in chosen.items():
+        if name in MUTANTS:
+            file, edits, _ = MUTANTS[name]
+            mutated = (ROOT / "core/src" / file).read_text()
+            for old, new in edits.items():
+                mutated = mutated.replace(old, new)
+            build({file: mutated})
+        caught = run(test, mutant=name).returncode == 1
         print("ok" if caught else "MISSED", f"{name}: test_{test}", flush=True)
         missed |= not caught
     return missed
