@@ -1,6 +1,7 @@
 """Races on ZooKeeper: a client's transaction is held back while another client changes what it has read."""
 
 import contextlib
+import time
 
 import pytest
 import quorlock
@@ -31,6 +32,14 @@ def slow(store, stack, connect):
     return slow
 
 
+@pytest.fixture
+def fixed_base(store, connect):
+    """Puts the base of the fences an hour ahead. Raising it would fail a held transaction too, and hide a missing check."""
+    connect().ping(30)
+    with store.admin() as nodes:
+        nodes.set(f"{store.CHROOT}/quorlock/fence", str(int((time.time() + 3600) * 1e6)))
+
+
 def is_granted_on_resume(proxy, waiter):
     """A waiter that is not admitted keeps listing the lock."""
     proxy.resume()
@@ -39,13 +48,13 @@ def is_granted_on_resume(proxy, waiter):
     return waiter.done()
 
 
-def test_an_eviction_spares_a_holder_that_has_just_renewed(slow, connect, store, pool):
+def test_an_eviction_spares_a_holder_that_has_just_renewed(fixed_base, slow, connect, store, pool):
     lease, (evictor, proxy) = connect().acquire("job", ttl=600), slow()
     holder, queued = sorted(contenders(store))
     with store.admin() as nodes:
         nodes.delete(queued)
     edit_ttl(store, holder, 0)
-    proxy.hold("/h_")
+    proxy.hold(holder)
     attempt = pool.submit(evictor.try_acquire, "job")
     eventually(lambda: proxy.held)
     lease.extend()
@@ -53,7 +62,7 @@ def test_an_eviction_spares_a_holder_that_has_just_renewed(slow, connect, store,
     assert attempt.result() is None and lease.release()
 
 
-def test_a_transfer_admits_no_waiter(slow, connect, queue):
+def test_a_transfer_admits_no_waiter(fixed_base, slow, connect, queue):
     lease, (client, proxy) = connect().acquire("job"), slow()
     waiter = queue(client)
     eventually(lambda: proxy.count(GET_CHILDREN, "/locks/") > 2)
@@ -66,7 +75,7 @@ def test_a_transfer_admits_no_waiter(slow, connect, queue):
 
 
 @pytest.mark.parametrize("winner", ["overtaken", "overtaking"])
-def test_a_waiter_and_one_that_overtakes_it_are_not_both_admitted(slow, connect, pool, winner):
+def test_a_waiter_and_one_that_overtakes_it_are_not_both_admitted(fixed_base, slow, connect, pool, winner):
     """Each wants all permits, and a waiter with a larger total does not queue behind one with a smaller."""
     lease, waiters = connect().semaphore("pool", 1).acquire(), {}
     for name, permits in (("overtaken", 1), ("overtaking", 2)):
