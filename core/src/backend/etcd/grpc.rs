@@ -1,8 +1,12 @@
-//! A client for etcd's API v3: transactions, leases and watches. The numbers are field numbers from its `rpc.proto` and `kv.proto`.
+//! A client for etcd's API v3: transactions, leases and watches.
 
 use super::leases::whole_seconds;
-use super::protobuf::Message;
-use super::transport::Transport;
+use super::messages::{
+    self, Compare, CompareResult, CompareTarget, DeleteRangeRequest, Empty, FilterType, KeyValue, LeaseGrantRequest,
+    LeaseRequest, LeaseResponse, LeaseTimeToLiveResponse, Operand, Operation, PutRequest, RangeRequest, RequestOp,
+    ResponseHeader, TxnRequest, WatchCreateRequest,
+};
+use super::transport::{Transport, not_etcd};
 use super::watches::{Watch, Watches};
 use crate::backend::database::{Database, DbResult, Driver, Node};
 use std::ops::Range;
@@ -35,23 +39,21 @@ pub(super) struct Entry {
 
 /// A transaction: conditions, and the operations that run if all of them hold.
 #[derive(Default)]
-pub(super) struct Txn(Message);
+pub(super) struct Txn(TxnRequest);
 
-fn range(keys: &KeyRange) -> Message {
-    let start = Message::default().with(1, &keys.start);
-    if keys.end.is_empty() { start } else { start.with(2, &keys.end) }
+fn range(keys: &KeyRange) -> RangeRequest {
+    RangeRequest { key: keys.start.clone(), range_end: keys.end.clone(), ..RangeRequest::default() }
 }
 
 impl Txn {
     /// Requires that the entry is unchanged since it was read. With a `mod_revision` of 0, requires that the key is missing.
     pub(super) fn if_unchanged(self, entry: &Entry) -> Txn {
-        Txn(self.0.with(1, Message::default().with_number(2, 2).with(3, &entry.key).with_number(6, entry.mod_revision)))
+        self.compare(&single_key(&entry.key), CompareResult::Equal, Operand::ModRevision(entry.mod_revision))
     }
 
     /// Requires that no existing key in the range was written after `revision`.
     pub(super) fn if_unchanged_since(self, keys: &KeyRange, revision: u64) -> Txn {
-        let compare = Message::default().with_number(1, 2).with_number(2, 2).with_number(6, revision + 1);
-        Txn(self.0.with(1, compare.with(3, &keys.start).with(64, &keys.end)))
+        self.compare(keys, CompareResult::Less, Operand::ModRevision(revision + 1))
     }
 
     /// Requires that the range has no keys.
@@ -61,52 +63,66 @@ impl Txn {
 
     /// Requires that the entry is unchanged, and that no other key in the range was written before it.
     pub(super) fn if_oldest(self, entry: &Entry, keys: &KeyRange) -> Txn {
-        let compare = Message::default().with_number(1, 1).with_number(2, 2).with_number(6, entry.mod_revision - 1);
-        Txn(self.if_unchanged(entry).0.with(1, compare.with(3, &keys.start).with(64, &keys.end)))
+        self.if_unchanged(entry).compare(keys, CompareResult::Greater, Operand::ModRevision(entry.mod_revision - 1))
     }
 
     /// Requires that the key exists and that its value sorts strictly between the decimal forms of two numbers.
     pub(super) fn if_between(self, key: &str, above: u64, below: u64) -> Txn {
-        let compare = |result, number: u64| {
-            Message::default().with_number(1, result).with_number(2, 3).with(3, key).with(7, number.to_string())
-        };
-        Txn(self.0.with(1, compare(1, above)).with(1, compare(2, below)))
+        let (key, decimal) = (single_key(key), |number: u64| Operand::Value(number.to_string().into()));
+        self.compare(&key, CompareResult::Greater, decimal(above)).compare(&key, CompareResult::Less, decimal(below))
     }
 
     /// Runs a nested transaction, whose conditions affect only its own operations.
     pub(super) fn nest(self, inner: Txn) -> Txn {
-        self.operation(4, inner.0)
+        self.operation(Operation::Txn(inner.0))
     }
 
     /// Reads the range if a condition does not hold.
-    pub(super) fn else_read(self, keys: &KeyRange) -> Txn {
-        Txn(self.0.with(3, Message::default().with(1, range(keys))))
+    pub(super) fn else_read(mut self, keys: &KeyRange) -> Txn {
+        self.0.failure.push(RequestOp { request: Some(Operation::Range(range(keys))) });
+        self
     }
 
     /// Reads the first key of a range, without its value.
     pub(super) fn list_first(self, keys: &KeyRange) -> Txn {
-        self.operation(1, range(keys).with_number(3, 1).with_number(8, 1))
+        self.operation(Operation::Range(RangeRequest { limit: 1, keys_only: true, ..range(keys) }))
     }
 
     pub(super) fn read(self, keys: &KeyRange) -> Txn {
-        self.operation(1, range(keys))
+        self.operation(Operation::Range(range(keys)))
     }
 
     /// Reads keys without their values.
     pub(super) fn list(self, keys: &KeyRange) -> Txn {
-        self.operation(1, range(keys).with_number(8, 1))
+        self.operation(Operation::Range(RangeRequest { keys_only: true, ..range(keys) }))
     }
 
     pub(super) fn put(self, key: &str, value: impl AsRef<[u8]>, lease: u64) -> Txn {
-        self.operation(2, Message::default().with(1, key).with(2, value).with_number(3, lease))
+        self.operation(Operation::Put(PutRequest { key: key.into(), value: value.as_ref().into(), lease }))
     }
 
     pub(super) fn delete(self, key: &str) -> Txn {
-        self.operation(3, range(&single_key(key)))
+        self.operation(Operation::DeleteRange(DeleteRangeRequest { key: key.into() }))
     }
 
-    fn operation(self, kind: u64, request: Message) -> Txn {
-        Txn(self.0.with(2, Message::default().with(kind, request)))
+    fn compare(mut self, keys: &KeyRange, result: CompareResult, operand: Operand) -> Txn {
+        let target = match operand {
+            Operand::ModRevision(_) => CompareTarget::Mod,
+            Operand::Value(_) => CompareTarget::Value,
+        };
+        self.0.compare.push(Compare {
+            result: result.into(),
+            target: target.into(),
+            key: keys.start.clone(),
+            target_union: Some(operand),
+            range_end: keys.end.clone(),
+        });
+        self
+    }
+
+    fn operation(mut self, request: Operation) -> Txn {
+        self.0.success.push(RequestOp { request: Some(request) });
+        self
     }
 }
 
@@ -144,65 +160,65 @@ impl Grpc {
         self.revision.load(Ordering::Relaxed)
     }
 
-    /// A unary call whose response starts with a header.
-    async fn call(&self, method: &str, request: Message) -> DbResult<Message> {
-        let response = self.transport.call(method, request).await?;
-        self.revision.fetch_max(response.message(1).number(3), Ordering::Relaxed);
-        Ok(response)
+    /// Records the revision of a response. A response without a header is malformed.
+    fn observe(&self, header: Option<ResponseHeader>) -> DbResult<ResponseHeader> {
+        let header = header.ok_or_else(not_etcd)?;
+        self.revision.fetch_max(header.revision, Ordering::Relaxed);
+        Ok(header)
     }
 
     pub(super) async fn run(&self, txn: Txn) -> DbResult<TxnResponse> {
-        let response = self.call("KV/Txn", txn.0).await?;
-        let entry = |kv: Message| Entry {
-            key: String::from_utf8_lossy(&kv.message(1).0).into_owned(),
-            mod_revision: kv.number(3),
-            value: kv.message(5).0,
-            lease: kv.number(6),
+        let messages::TxnResponse { header, succeeded, responses } = self.transport.call("KV/Txn", txn.0).await?;
+        let ResponseHeader { revision, raft_term: term } = self.observe(header)?;
+        let entry = |KeyValue { key, mod_revision, value, lease }| Entry {
+            key: String::from_utf8_lossy(&key).into_owned(),
+            mod_revision,
+            value,
+            lease,
         };
-        let entries =
-            response.messages(3).flat_map(|op| op.message(1).messages(2).map(entry).collect::<Vec<_>>()).collect();
-        let (header, succeeded) = (response.message(1), response.number(2) == 1);
-        Ok(TxnResponse { succeeded, revision: header.number(3), term: header.number(4), entries })
+        let entries = responses.into_iter().filter_map(|op| op.response_range).flat_map(|range| range.kvs);
+        Ok(TxnResponse { succeeded, revision, term, entries: entries.map(entry).collect() })
     }
 
     /// Creates or renews the lease with this ID, so that it lasts for at least `ttl`. Returns the ID.
     pub(super) async fn grant(&self, lease: u64, ttl: Duration) -> DbResult<u64> {
         match self.request_lease(lease, ttl).await {
             Err(error) if error.code == EXISTS && self.renew(lease).await? >= ttl => Ok(lease),
-            granted => Ok(granted?.number(2)),
+            granted => Ok(granted?.lease),
         }
     }
 
     /// Creates a lease that lasts for at least `ttl`, with an ID that the server chooses.
     pub(super) async fn grant_any(&self, ttl: Duration) -> DbResult<LeaseGrant> {
-        let response = self.request_lease(0, ttl).await?;
-        Ok(LeaseGrant { lease: response.number(2), term: response.message(1).number(4) })
+        self.request_lease(0, ttl).await
     }
 
-    async fn request_lease(&self, lease: u64, ttl: Duration) -> DbResult<Message> {
-        let seconds = whole_seconds(ttl).as_secs();
-        self.call("Lease/LeaseGrant", Message::default().with_number(1, seconds).with_number(2, lease)).await
+    async fn request_lease(&self, id: u64, ttl: Duration) -> DbResult<LeaseGrant> {
+        let request = LeaseGrantRequest { ttl: whole_seconds(ttl).as_secs().cast_signed(), id };
+        let response: LeaseResponse = self.transport.call("Lease/LeaseGrant", request).await?;
+        Ok(LeaseGrant { lease: response.id, term: self.observe(response.header)?.raft_term })
     }
 
     /// Renews a lease and returns its TTL, or zero if it has expired.
     pub(super) async fn renew(&self, lease: u64) -> DbResult<Duration> {
         // The gRPC proxy cancels a keep-alive stream that ends before it has answered.
         let mut stream = self.transport.open("Lease/LeaseKeepAlive").await?;
-        stream.send(&Message::default().with_number(1, lease), false)?;
-        let response = stream.next().await?;
+        stream.send(&LeaseRequest { id: lease }, false)?;
+        let response: LeaseResponse = stream.next().await?;
         self.database.endpoint.process.spawn(stream.finish());
-        Ok(seconds(response.number(3)))
+        Ok(seconds(response.ttl))
     }
 
     /// Returns the time until a lease expires, rounded up.
     pub(super) async fn time_to_live(&self, lease: u64) -> DbResult<Duration> {
-        let response = self.transport.call("Lease/LeaseTimeToLive", Message::default().with_number(1, lease)).await?;
-        Ok(seconds(response.number(3).wrapping_add(1)).min(seconds(response.number(4))))
+        let response: LeaseTimeToLiveResponse =
+            self.transport.call("Lease/LeaseTimeToLive", LeaseRequest { id: lease }).await?;
+        Ok(seconds(response.ttl.saturating_add(1).min(response.granted_ttl)))
     }
 
     /// Revokes a lease, which deletes its keys.
     pub(super) async fn revoke(&self, lease: u64) -> DbResult<()> {
-        match self.transport.call("Lease/LeaseRevoke", Message::default().with_number(1, lease)).await {
+        match self.transport.call::<Empty>("Lease/LeaseRevoke", LeaseRequest { id: lease }).await {
             Err(error) if error.code != NOT_FOUND => Err(error),
             _ => Ok(()),
         }
@@ -210,10 +226,12 @@ impl Grpc {
 
     /// Watches `keys` for deletions after the returned revision. A watch from an earlier revision would be up to 100 ms late.
     pub(super) async fn watch(&self, keys: &KeyRange) -> DbResult<(u64, Watch)> {
-        self.watches.create(&self.database, &self.transport, range(keys).with_number(5, 0)).await
+        let (key, range_end, filters) = (keys.start.clone(), keys.end.clone(), vec![FilterType::NoPut.into()]);
+        let request = WatchCreateRequest { key, range_end, filters, watch_id: 0 };
+        self.watches.create(&self.database, &self.transport, request).await
     }
 }
 
-fn seconds(signed: u64) -> Duration {
-    Duration::from_secs(signed.cast_signed().max(0).cast_unsigned())
+fn seconds(signed: i64) -> Duration {
+    Duration::from_secs(signed.max(0).cast_unsigned())
 }

@@ -1,6 +1,6 @@
 //! gRPC over one HTTP/2 connection to an etcd member, and what its errors mean.
 
-use super::protobuf::Message;
+use super::messages::{AuthenticateRequest, AuthenticateResponse};
 use crate::backend::database::{CALL_TIMEOUT, Database, DbResult, Driver, Node};
 use crate::error::backend::BackendError;
 use crate::net::credentials::Login;
@@ -10,6 +10,7 @@ use h2::client::{ResponseFuture, SendRequest};
 use h2::{RecvStream, SendStream};
 use http::{HeaderMap, Request, StatusCode};
 use percent_encoding::percent_decode;
+use prost::Message;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
@@ -51,10 +52,11 @@ impl Transport {
         let origin = format!("{}://{}", if tls { "https" } else { "http" }, database.host(node).location);
         let mut transport = Transport { requests, origin, token: Bytes::new(), skipped_login: false };
         if let Some(user) = &login.username {
-            let login = Message::default().with(1, user).with(2, login.password.as_deref().unwrap_or_default());
-            match transport.call("Auth/Authenticate", login).await {
+            let login =
+                AuthenticateRequest { name: user.clone(), password: login.password.clone().unwrap_or_default() };
+            match transport.call::<AuthenticateResponse>("Auth/Authenticate", login).await {
                 Err(error) if error.cause.contains("not enabled") => transport.skipped_login = true,
-                response => transport.token = response?.message(2).0.into(),
+                response => transport.token = response?.token.into(),
             }
         }
         Ok((transport, Box::pin(async { _ = driver.await })))
@@ -76,7 +78,7 @@ impl Transport {
     }
 
     /// A unary call.
-    pub(super) async fn call(&self, method: &str, message: Message) -> DbResult<Message> {
+    pub(super) async fn call<R: Message + Default>(&self, method: &str, message: impl Message) -> DbResult<R> {
         let mut stream = self.open(method).await?;
         stream.send(&message, true)?;
         let response = stream.next().await?;
@@ -85,14 +87,15 @@ impl Transport {
 }
 
 impl GrpcStream {
-    pub(super) fn send(&mut self, message: &Message, is_last: bool) -> DbResult<()> {
-        let framed = [&[0][..], &(message.0.len() as u32).to_be_bytes(), &message.0].concat();
+    pub(super) fn send(&mut self, message: &impl Message, is_last: bool) -> DbResult<()> {
+        let encoded = message.encode_to_vec();
+        let framed = [&[0][..], &(encoded.len() as u32).to_be_bytes(), &encoded].concat();
         self.request.send_data(framed.into(), is_last).map_err(broken)
     }
 
     /// Cancel safe.
-    pub(super) async fn next(&mut self) -> DbResult<Message> {
-        self.receive().await?.ok_or_else(not_etcd)
+    pub(super) async fn next<R: Message + Default>(&mut self) -> DbResult<R> {
+        self.receive().await?.and_then(|encoded| R::decode(&encoded[..]).ok()).ok_or_else(not_etcd)
     }
 
     /// Ends a stream on which more requests could have followed. Dropping it would reset it, which proxies count as abuse.
@@ -107,8 +110,8 @@ impl GrpcStream {
         Ok(())
     }
 
-    /// Returns `None` at the end of the stream.
-    async fn receive(&mut self) -> DbResult<Option<Message>> {
+    /// Returns the next encoded message, or `None` at the end of the stream.
+    async fn receive(&mut self) -> DbResult<Option<Vec<u8>>> {
         let body = match &mut self.body {
             Some(body) => body,
             none => {
@@ -126,7 +129,7 @@ impl GrpcStream {
                 }
                 if let Some(message) = rest.get(..length).map(<[u8]>::to_vec) {
                     self.buffer.drain(..5 + length);
-                    return Ok(Some(Message(message)));
+                    return Ok(Some(message));
                 }
             }
             let Some(chunk) = body.data().await.transpose().map_err(broken)? else {
@@ -163,7 +166,7 @@ pub(super) fn broken(error: impl ToString) -> BackendError {
     BackendError::outcome_unknown(error.to_string())
 }
 
-fn not_etcd() -> BackendError {
+pub(super) fn not_etcd() -> BackendError {
     broken("the reply is not valid etcd gRPC; check the port")
 }
 

@@ -1,7 +1,7 @@
 //! Multiplexes all watches of a connection on one HTTP/2 stream. Servers limit the streams per connection, and renewals need some of them.
 
-use super::protobuf::Message;
-use super::transport::{Transport, broken};
+use super::messages::{WatchAction, WatchCancelRequest, WatchCreateRequest, WatchRequest, WatchResponse};
+use super::transport::{Transport, broken, not_etcd};
 use crate::backend::database::{Database, DbResult};
 use crate::runtime::executor::Task;
 use crate::runtime::sync::Locked;
@@ -23,8 +23,8 @@ enum Command {
 }
 
 struct Request {
-    /// A `WatchCreateRequest` without an ID.
-    message: Message,
+    /// Its ID is assigned when it is sent.
+    message: WatchCreateRequest,
     created: oneshot::Sender<u64>,
     fired: oneshot::Sender<()>,
 }
@@ -54,7 +54,7 @@ impl Watches {
         &self,
         database: &Database,
         via: &Transport,
-        message: Message,
+        message: WatchCreateRequest,
     ) -> DbResult<(u64, Watch)> {
         let commands = {
             let mut running = self.0.locked();
@@ -88,35 +88,36 @@ async fn serve(transport: Transport, mut inbox: mpsc::UnboundedReceiver<Command>
                 None => return Ok(()),
             },
             response = stream.next() => {
-                let response = response?;
-                let (id, is_created, is_cancelled) = (response.number(2), response.number(3) == 1, response.number(4) == 1);
+                let WatchResponse { header, watch_id: id, created: is_created, canceled: is_cancelled, events } = response?;
                 if is_created {
                     keeps_our_ids = creating.contains_key(&id);
                     let request = creating.remove(if keeps_our_ids { &id } else { &next_id });
                     let Some(Request { created, fired, .. }) = request.filter(|_| !is_cancelled) else {
                         return Err(broken("the server refused a watch"));
                     };
-                    match created.send(response.message(1).number(3)) {
+                    match created.send(header.ok_or_else(not_etcd)?.revision) {
                         Ok(()) => drop(active.insert(id, fired)),
                         Err(_) => ended.push(id),
                     }
                 } else if is_cancelled {
                     active.remove(&id);
-                } else if response.messages(11).next().is_some() && let Some(fired) = active.remove(&id) {
+                } else if !events.is_empty() && let Some(fired) = active.remove(&id) {
                     let _ = fired.send(());
                     ended.push(id);
                 }
             }
         }
         for id in ended {
-            stream.send(&Message::default().with(2, Message::default().with_number(1, id)), false)?;
+            let cancel = WatchAction::Cancel(WatchCancelRequest { watch_id: id });
+            stream.send(&WatchRequest { request_union: Some(cancel) }, false)?;
         }
         while (keeps_our_ids || creating.is_empty())
             && let Some(request) = queued.pop_front()
         {
             if !request.created.is_closed() {
                 next_id += 1;
-                stream.send(&Message::default().with(1, request.message.clone().with_number(7, next_id)), false)?;
+                let create = WatchAction::Create(WatchCreateRequest { watch_id: next_id, ..request.message.clone() });
+                stream.send(&WatchRequest { request_union: Some(create) }, false)?;
                 creating.insert(next_id, request);
             }
         }
