@@ -140,6 +140,20 @@ pub(super) struct LeaseGrant {
     pub term: u64,
 }
 
+pub(super) struct LeaseTime {
+    /// Rounded down to whole seconds.
+    pub remaining: Duration,
+    /// The TTL that a keep-alive restarts.
+    pub granted: Duration,
+}
+
+impl LeaseTime {
+    /// The remaining time, rounded up.
+    pub(super) fn rounded_up(self) -> Duration {
+        (self.remaining + Duration::from_secs(1)).min(self.granted)
+    }
+}
+
 /// A connection to one member. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Grpc {
@@ -209,11 +223,11 @@ impl Grpc {
         Ok(seconds(response.ttl))
     }
 
-    /// Returns the time until a lease expires, rounded up.
-    pub(super) async fn time_to_live(&self, lease: u64) -> DbResult<Duration> {
-        let response: LeaseTimeToLiveResponse =
+    /// Returns `None` if the lease has expired.
+    pub(super) async fn lease_time(&self, lease: u64) -> DbResult<Option<LeaseTime>> {
+        let LeaseTimeToLiveResponse { ttl, granted_ttl } =
             self.transport.call("Lease/LeaseTimeToLive", LeaseRequest { id: lease }).await?;
-        Ok(seconds(response.ttl.saturating_add(1).min(response.granted_ttl)))
+        Ok((ttl >= 0).then(|| LeaseTime { remaining: seconds(ttl), granted: seconds(granted_ttl) }))
     }
 
     /// Revokes a lease, which deletes its keys.

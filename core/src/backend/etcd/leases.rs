@@ -42,10 +42,20 @@ pub(super) fn whole_seconds(ttl: Duration) -> Duration {
     Duration::from_secs(ttl.as_millis().div_ceil(1000) as u64)
 }
 
+fn insert(leases: &mut HashMap<String, Lease>, key: &str, lease: Lease) {
+    if leases.len() == leases.capacity() {
+        // Locks that were exported or left to expire are never released.
+        leases.retain(|_, lease| lease.renewed.elapsed() < lease.ttl * 2);
+    }
+    leases.insert(key.to_owned(), lease);
+}
+
 #[derive(Default)]
 pub(super) struct Leases {
     /// By the etcd key that was written with the lease.
     in_use: HashMap<String, Lease>,
+    /// The latest lease of each key, for its TTL only. It saves a renewal the question, also after a reconnect or a move to a new lease.
+    ttls: HashMap<String, Lease>,
     /// Oldest first.
     idle: VecDeque<Lease>,
     /// The TTL of the latest acquire. A new connection grants such a lease while it checks the member.
@@ -78,11 +88,17 @@ impl Leases {
 
     /// Records that `key` is about to be written with `lease`.
     pub(super) fn begin_write(&mut self, key: &str, lease: Lease) {
-        if self.in_use.len() == self.in_use.capacity() {
-            // Locks that were exported or left to expire are never released.
-            self.in_use.retain(|_, lease| lease.renewed.elapsed() < lease.ttl * 2);
-        }
-        self.in_use.insert(key.to_owned(), Lease { unanswered_writes: lease.unanswered_writes + 1, ..lease });
+        insert(&mut self.in_use, key, Lease { unanswered_writes: lease.unanswered_writes + 1, ..lease });
+        self.record_ttl(key, lease.id, lease.ttl);
+    }
+
+    /// Records the TTL that was requested for the lease of `key`. etcd may have raised it to its minimum.
+    pub(super) fn record_ttl(&mut self, key: &str, id: u64, ttl: Duration) {
+        insert(&mut self.ttls, key, Lease::new(id, ttl));
+    }
+
+    pub(super) fn recorded_ttl(&self, key: &str, id: u64) -> Option<Duration> {
+        self.ttls.get(key).filter(|lease| lease.id == id).map(|lease| lease.ttl)
     }
 
     /// Records that the server has answered a write of `key`.
@@ -93,7 +109,7 @@ impl Leases {
     }
 
     pub(super) fn renewed(&mut self, key: &str) {
-        if let Some(lease) = self.in_use.get_mut(key) {
+        for lease in [self.in_use.get_mut(key), self.ttls.get_mut(key)].into_iter().flatten() {
             lease.renewed = Instant::now();
         }
     }
@@ -104,6 +120,7 @@ impl Leases {
     }
 
     pub(super) fn remove(&mut self, key: &str) -> Option<Lease> {
+        self.ttls.remove(key);
         self.in_use.remove(key)
     }
 

@@ -4,6 +4,7 @@ mod acquire;
 mod contention;
 mod entries;
 mod expiry;
+mod extend;
 mod grpc;
 mod leases;
 mod messages;

@@ -1,6 +1,6 @@
 //! Implements [`DatabaseSession`] for etcd.
 
-use super::grpc::{Grpc, Txn, TxnResponse, single_key, with_prefix};
+use super::grpc::{Grpc, LeaseTime, Txn, TxnResponse, single_key, with_prefix};
 use super::leases::{Lease, Leases};
 use super::session::{Etcd, lease_id};
 use super::{expiry, transport};
@@ -50,16 +50,7 @@ impl DatabaseSession for Etcd {
     }
 
     async fn extend(&self, holder: Contender<'_>, ttl: Duration, fence: u64) -> DbResult<bool> {
-        // Read the key first, because the lease of an evicted holder can still be renewed.
-        let Some(own) = self.get(&self.holder_key(holder)).await? else { return Ok(false) };
-        let renewed_for = self.grpc.renew(own.lease).await?;
-        self.leases.locked().renewed(&own.key);
-        match renewed_for {
-            Duration::ZERO => Ok(false),
-            time if time < ttl => self.rewrite(&own, &own.key, self.grpc.grant_any(ttl).await?.lease, fence).await,
-            _ if fence > own.fence() => self.rewrite(&own, &own.key, own.lease, fence).await,
-            _ => Ok(true),
-        }
+        self.extend_holder(holder, ttl, fence).await
     }
 
     async fn release(&self, contender: Contender<'_>, delay: Duration) -> DbResult<bool> {
@@ -135,7 +126,7 @@ impl DatabaseSession for Etcd {
         let waiters = state.waiters.iter().map(|waiter| waiter.token().to_owned()).collect();
         let holders = state.holders.into_iter().map(|entry| async move {
             let (fence, label) = entry.fence_and_label();
-            let remaining = self.grpc.time_to_live(entry.lease).await?;
+            let remaining = self.grpc.lease_time(entry.lease).await?.map_or(Duration::ZERO, LeaseTime::rounded_up);
             DbResult::Ok(HolderEntry { token: entry.token().to_owned(), fence, remaining, label: label.to_vec() })
         });
         Ok(Snapshot { holders: try_join_all(holders).await?, waiters, last_fence: None })
