@@ -51,8 +51,8 @@ MUTANTS = {
         "a_break_lies_between_holder_and_waiter[etcd]",
     ),
     "renewal succeeds without the key": (
-        "backend/etcd/operations.rs",
-        {"return Ok(false) };\n        let renewed_for": "return Ok(true) };\n        let renewed_for"},
+        "backend/etcd/extend.rs",
+        {"return Ok(false) };\n            let Some(lease)": "return Ok(true) };\n            let Some(lease)"},
         "a_break_lies_between_holder_and_waiter[etcd]",
     ),
     "names are not escaped": ("backend/etcd/session.rs", {""".replace('/', "%2F")""": ""}, "names_stay_text[etcd]"),
