@@ -4,7 +4,7 @@ use super::leases::whole_seconds;
 use super::messages::{
     self, Compare, CompareResult, CompareTarget, DeleteRangeRequest, Empty, FilterType, KeyValue, LeaseGrantRequest,
     LeaseRequest, LeaseResponse, LeaseTimeToLiveResponse, Operand, Operation, PutRequest, RangeRequest, RequestOp,
-    ResponseHeader, TxnRequest, WatchCreateRequest,
+    ResponseHeader, StatusResponse, TxnRequest, WatchCreateRequest,
 };
 use super::transport::{Transport, not_etcd};
 use super::watches::{Watch, Watches};
@@ -192,6 +192,11 @@ impl Grpc {
         };
         let entries = responses.into_iter().filter_map(|op| op.response_range).flat_map(|range| range.kvs);
         Ok(TxnResponse { succeeded, revision, term, entries: entries.map(entry).collect() })
+    }
+
+    /// Returns the member's version, such as `3.5.13`.
+    pub(super) async fn version(&self) -> DbResult<String> {
+        Ok(self.transport.call::<StatusResponse>("Maintenance/Status", Empty {}).await?.version)
     }
 
     /// Creates or renews the lease with this ID, so that it lasts for at least `ttl`. Returns the ID.

@@ -6,9 +6,7 @@
 //!
 //! Safety does not depend on the expiry times in this file. An acquire renews a reused lease and waits for the reply.
 
-use crate::backend::database::Database;
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -63,11 +61,6 @@ pub(super) struct Leases {
 }
 
 impl Leases {
-    /// Returns the client's leases. They outlive a connection, because a release must revoke the lease of a write that got no reply.
-    pub(super) fn of(database: &Database) -> Arc<Mutex<Leases>> {
-        database.state()
-    }
-
     /// Forgets the leases of earlier connections, unless they are in doubt. Returns the TTL to grant a lease for, if an acquire may need one.
     ///
     /// The cluster may have been restored from a snapshot in which a lease still has an earlier key. Reuse would keep that key alive.

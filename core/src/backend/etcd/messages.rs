@@ -229,6 +229,12 @@ pub(super) struct LeaseTimeToLiveResponse {
 }
 
 #[derive(Message)]
+pub(super) struct StatusResponse {
+    #[prost(string, tag = "2")]
+    pub version: String,
+}
+
+#[derive(Message)]
 #[prost(skip_debug)]
 pub(super) struct AuthenticateRequest {
     #[prost(string, tag = "1")]

@@ -11,6 +11,7 @@ mod messages;
 mod operations;
 mod session;
 mod transport;
+mod version;
 mod watches;
 
 pub(super) use session::Etcd;

@@ -1,16 +1,16 @@
 //! Implements [`DatabaseSession`] for etcd.
 
 use super::grpc::{Grpc, LeaseTime, Txn, TxnResponse, single_key, with_prefix};
-use super::leases::{Lease, Leases};
-use super::session::{Etcd, lease_id};
-use super::{expiry, transport};
+use super::leases::Lease;
+use super::session::{Etcd, Shared, lease_id};
+use super::{expiry, transport, version};
 use crate::backend::database::{
     Attempt, CALL_TIMEOUT, Contender, Database, DatabaseSession, DbResult, Driver, HolderEntry, Node, Snapshot,
     TRY_OTHER_TRANSPORT,
 };
 use crate::backend::reply::AcquireReply;
 use crate::runtime::sync::Locked;
-use futures_util::future::{try_join, try_join_all};
+use futures_util::future::{join3, try_join_all};
 use percent_encoding::percent_decode_str;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -25,12 +25,18 @@ impl DatabaseSession for Etcd {
     async fn connect(database: &Arc<Database>, node: Node) -> DbResult<(Etcd, Driver)> {
         let connected = async {
             let (grpc, driver) = Grpc::connect(database, node).await?;
+            let shared = database.state::<Shared>();
             let (leases, contention, epoch, slow_keep_alives) =
-                (Leases::of(database), Mutex::default(), AtomicU64::new(0), AtomicU32::new(0));
+                (shared.leases.clone(), Mutex::default(), AtomicU64::new(0), AtomicU32::new(0));
             let etcd = Etcd { database: database.clone(), grpc, leases, contention, epoch, slow_keep_alives };
             // Only a member that is part of a majority answers this read.
-            let (epoch, ()) = try_join(etcd.get(&etcd.epoch_key()), etcd.grant_ahead()).await?;
-            etcd.epoch.store(epoch.unwrap_or_default().fence(), Ordering::Relaxed);
+            let (epoch, reported, ()) =
+                join3(etcd.get(&etcd.epoch_key()), etcd.grpc.version(), etcd.grant_ahead()).await;
+            // A proxy or a missing permission may hide the version.
+            if let Ok(reported) = reported {
+                version::check(&reported, &database.endpoint.address.location.to_string(), &shared.warned_of_version)?;
+            }
+            etcd.epoch.store(epoch?.unwrap_or_default().fence(), Ordering::Relaxed);
             DbResult::Ok((etcd, driver))
         };
         match connected.await {
@@ -42,7 +48,7 @@ impl DatabaseSession for Etcd {
     }
 
     fn expect_acquire(database: &Database, ttl: Duration) {
-        Leases::of(database).locked().expected_ttl = Some(ttl);
+        database.state::<Shared>().leases.locked().expected_ttl = Some(ttl);
     }
 
     async fn acquire(&self, attempt: Attempt<'_>) -> DbResult<AcquireReply> {

@@ -12,11 +12,19 @@ use super::leases::{Lease, Leases};
 use crate::backend::database::{Contender, Database, DbResult};
 use crate::backend::mode::Mode;
 use crate::runtime::sync::Locked;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 /// A connection stops reusing leases after this many slow keep-alives in a row. The gRPC proxy forwards them only twice a second.
 const MAX_SLOW_KEEP_ALIVES: u32 = 3;
+
+/// What a client keeps from one connection to the next.
+#[derive(Default)]
+pub(super) struct Shared {
+    /// A release must revoke the lease of a write that got no reply on an earlier connection.
+    pub leases: Arc<Mutex<Leases>>,
+    pub warned_of_version: AtomicBool,
+}
 
 pub(crate) struct Etcd {
     pub(super) database: Arc<Database>,
@@ -156,7 +164,7 @@ impl Etcd {
     }
 
     /// Grants the lease that the acquire which is waiting for this connection will need. If that fails, the acquire reports the error.
-    pub(super) async fn grant_ahead(&self) -> DbResult<()> {
+    pub(super) async fn grant_ahead(&self) {
         let expected_ttl = self.leases.locked().begin_connection();
         if let Some(ttl) = expected_ttl
             && let Ok(granted) = self.grpc.grant_any(ttl).await
@@ -164,7 +172,6 @@ impl Etcd {
             let unused = self.leases.locked().add_idle(Lease::new(granted.lease, ttl));
             unused.into_iter().for_each(|lease| self.revoke_later(lease));
         }
-        Ok(())
     }
 
     /// Revokes an unused lease in the background, because etcd limits how many leases expire per second.

@@ -18,6 +18,10 @@ const MAX_MESSAGE: usize = 64 << 20;
 /// HTTP/2's client preface and an empty SETTINGS frame.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
+/// The names of gRPC's status codes, in numeric order.
+const STATUS_NAMES: &str = "OK CANCELLED UNKNOWN INVALID_ARGUMENT DEADLINE_EXCEEDED NOT_FOUND ALREADY_EXISTS PERMISSION_DENIED \
+    RESOURCE_EXHAUSTED FAILED_PRECONDITION ABORTED OUT_OF_RANGE UNIMPLEMENTED INTERNAL UNAVAILABLE DATA_LOSS UNAUTHENTICATED";
+
 /// Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Transport {
@@ -180,19 +184,40 @@ fn http_status(status: StatusCode) -> DbResult<()> {
     }
 }
 
+/// Returns the server's message, or else the name of its status code. Adds what an operator must do if the cluster is out of order.
+fn describe_status(code: &str, message: String) -> String {
+    let advice = match code {
+        _ if message.contains("space exceeded") => {
+            ": etcd has reached its quota; run etcdctl compact, defrag and alarm disarm"
+        }
+        _ if message.contains("no leader") => ": a majority of the etcd members must be running and reach each other",
+        "15" => ": etcd has found corrupt data; see etcdctl alarm list",
+        _ => "",
+    };
+    if !message.is_empty() {
+        return message + advice;
+    }
+    let name = code.parse().ok().and_then(|code: usize| STATUS_NAMES.split(' ').nth(code));
+    format!("gRPC status {}{advice}", name.unwrap_or("UNKNOWN"))
+}
+
 fn grpc_status(headers: &HeaderMap, skipped_login: bool) -> DbResult<()> {
     let header =
         |name| percent_decode(headers.get(name).map_or(b"", |value| value.as_bytes())).decode_utf8_lossy().into_owned();
-    let (code, cause) = (header("grpc-status"), header("grpc-message"));
+    let (code, message) = (header("grpc-status"), header("grpc-message"));
+    if matches!(&*code, "" | "0") {
+        return Ok(());
+    }
+    let cause = describe_status(&code, message);
     let is_anonymous = cause.contains("user name is empty");
     let advice = match &*code {
-        "" | "0" => return Ok(()),
         // This member has no leader, the token has expired, or authentication was turned on: log in again.
         "14" | "16" => return Err(broken(cause)),
         _ if cause.contains("is old") || cause.contains("invalid auth token") => return Err(broken(cause)),
         _ if skipped_login && (is_anonymous || cause.contains("permission denied")) => return Err(broken(cause)),
         _ if is_anonymous => ": authentication is on; write etcd://USER:PASSWORD@host",
         "7" => ": the user's role needs readwrite permission on the client's prefix (lock: by default)",
+        "12" => ": the server must be etcd, with API v3; check the port",
         "3" => "",
         // The gRPC proxy passes some errors on without their code.
         _ if cause.contains("authentication failed") || cause.contains("permission denied") => "",
