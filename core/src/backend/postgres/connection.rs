@@ -8,11 +8,13 @@ use crate::error::backend::BackendError;
 use crate::net::credentials::Login;
 use crate::net::tcp::connect_error;
 use crate::net::url::TlsMode;
+use crate::runtime::sync::Locked;
+use futures_util::future::join3;
 use std::error::Error as _;
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Notify;
@@ -34,12 +36,23 @@ const POOLER_REFUSALS: [&str; 7] = [
     "unsupported startup parameter",
     "not allowed",
 ];
+/// A serialization failure, a deadlock, or the `lock_timeout` of the user or database. The transaction was rolled back.
+const CONFLICTS: [&str; 3] = ["40001", "40P01", "55P03"];
+const MAX_RETRIES: usize = 5;
+/// The error of the schema's functions in a transaction with another isolation level. They raise it before they write.
+const WRONG_ISOLATION: &str = "quorlock needs the isolation READ COMMITTED";
 
 pub(super) struct Connection {
     client: Client,
     encrypted: bool,
     /// The comment before each statement.
     tag: String,
+    /// The statements that begin an explicit transaction.
+    begin: String,
+    /// Whether queries need no explicit transaction, because the default isolation level is known to be READ COMMITTED.
+    uses_default_isolation: AtomicBool,
+    /// Held while a request queues its statements, so that no other statement gets into its transaction.
+    sending: Mutex<()>,
     /// The number of statements without a reply, including those whose caller has gone.
     unanswered: AtomicUsize,
     /// Once a statement is cancelled, no reply is trusted: a commit reports success if its wait for the standby is cancelled.
@@ -110,7 +123,7 @@ async fn transport(database: &Database, node: Node, ask_for_tls: bool) -> DbResu
     }
 }
 
-fn config(login: Login, database: &Database, node: Node, options: Option<&str>) -> Config {
+fn config(login: Login, database: &Database, node: Node) -> Config {
     let mut config = Config::new();
     // TLS is negotiated before the driver gets the stream.
     config.dbname(&database.url.database).application_name("quorlock").ssl_mode(SslMode::Disable);
@@ -118,17 +131,15 @@ fn config(login: Login, database: &Database, node: Node, options: Option<&str>) 
     if let Some(password) = login.password.as_ref().or(database.host(node).password.as_ref()) {
         config.password(password);
     }
-    let options: Vec<_> = database.url.options.as_deref().into_iter().chain(options).collect();
-    if !options.is_empty() {
-        config.options(options.join(" "));
+    if let Some(options) = database.url.options.as_deref().filter(|options| !options.is_empty()) {
+        config.options(options);
     }
     config
 }
 
 impl Connection {
-    /// `options` are appended to the URL's startup options.
-    pub(super) async fn open(database: &Arc<Database>, node: Node, options: Option<&str>) -> DbResult<(Self, Driver)> {
-        database.endpoint.log_in(|login| Self::open_with(config(login, database, node, options), database, node)).await
+    pub(super) async fn open(database: &Arc<Database>, node: Node) -> DbResult<(Self, Driver)> {
+        database.endpoint.log_in(|login| Self::open_with(config(login, database, node), database, node)).await
     }
 
     async fn open_with(config: Config, database: &Arc<Database>, node: Node) -> DbResult<(Connection, Driver)> {
@@ -139,8 +150,23 @@ impl Connection {
             Ok((config.connect_raw(stream, NoTls).await.map_err(classify)?, encrypted))
         };
         let ((client, mut connection), encrypted) = database.negotiate(node, connect).await?;
-        let (tag, unanswered) = (cancellation::tag(database, database.abandon_after_seconds()), AtomicUsize::new(0));
-        let opened = Connection { client, encrypted, tag, unanswered, cancelled: Arc::default(), echo: Arc::default() };
+        let tag = cancellation::tag(database, database.abandon_after_seconds());
+        // If the COMMIT never arrives, the timeout ends the transaction, which would block every other call for its key.
+        let idle_ms = database.abandon_after().as_millis().min(i32::MAX as u128);
+        let begin = format!(
+            "{tag}BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL idle_in_transaction_session_timeout = {idle_ms}"
+        );
+        let opened = Connection {
+            client,
+            encrypted,
+            tag,
+            begin,
+            uses_default_isolation: AtomicBool::new(false),
+            sending: Mutex::default(),
+            unanswered: AtomicUsize::new(0),
+            cancelled: Arc::default(),
+            echo: Arc::default(),
+        };
         let (notifier, cancelled, echo) = (database.clone(), opened.cancelled.clone(), opened.echo.clone());
         let driver = database.start(async move {
             while let Some(Ok(message)) = poll_fn(|context| connection.poll_message(context)).await {
@@ -160,8 +186,39 @@ impl Connection {
         Ok((opened, Box::pin(async { _ = driver.await })))
     }
 
+    /// Saves the explicit transaction around each query. Call it if the default isolation level is READ COMMITTED.
+    pub(super) fn use_default_isolation(&self) {
+        self.uses_default_isolation.store(true, Ordering::Relaxed);
+    }
+
+    /// Runs a statement in a READ COMMITTED transaction of its own, and retries it after a conflict.
     pub(super) async fn query(&self, statement: &str, arguments: &[(&(dyn ToSql + Sync), Type)]) -> DbResult<Vec<Row>> {
-        self.run(self.client.query_typed(&format!("{}{statement}", self.tag), arguments)).await
+        let (statement, mut retries) = (format!("{}{statement}", self.tag), 0);
+        loop {
+            match self.run(self.transaction(&statement, arguments)).await {
+                Err(error) if retries == MAX_RETRIES => return Err(error),
+                // Behind a pooler, each transaction may get a session with another default.
+                Err(error) if error.cause == WRONG_ISOLATION => {
+                    self.uses_default_isolation.store(false, Ordering::Relaxed)
+                }
+                Err(error) if CONFLICTS.contains(&&*error.code) => {}
+                outcome => return outcome,
+            }
+            retries += 1;
+        }
+    }
+
+    /// Takes one round trip. A startup option would be rejected by PgBouncer, and a session setting would affect its other clients.
+    async fn transaction(&self, statement: &str, arguments: &[(&(dyn ToSql + Sync), Type)]) -> Result<Vec<Row>, Error> {
+        let query = self.client.query_typed(statement, arguments);
+        if self.uses_default_isolation.load(Ordering::Relaxed) {
+            return query.await;
+        }
+        // The first poll queues all three in order. After an error, the COMMIT rolls back.
+        let commit = format!("{}COMMIT", self.tag);
+        let (begun, rows, committed) =
+            join3(self.client.batch_execute(&self.begin), query, self.client.batch_execute(&commit)).await;
+        begun.and(rows).and_then(|rows| committed.map(|()| rows))
     }
 
     pub(super) async fn execute(&self, statements: &str) -> DbResult<()> {
@@ -176,7 +233,12 @@ impl Connection {
 
     async fn run<T>(&self, request: impl Future<Output = Result<T, Error>>) -> DbResult<T> {
         self.unanswered.fetch_add(1, Ordering::SeqCst);
-        let result = request.await;
+        let mut request = pin!(request);
+        let result = poll_fn(|context| {
+            let _sending = self.sending.locked();
+            request.as_mut().poll(context)
+        })
+        .await;
         self.unanswered.fetch_sub(1, Ordering::SeqCst);
         if self.cancelled.load(Ordering::SeqCst) {
             return Err(BackendError::outcome_unknown("the statement was cancelled"));

@@ -1,8 +1,8 @@
 //! Locks on PostgreSQL. Each holder or waiter is a row that expires by the server's clock. Each operation calls a function in `schema.sql`.
 //!
 //! Session-level advisory locks would get lost in a pooler, cost a connection each, and outlive a dead machine. Each call here is one
-//! unnamed statement, so it works in PgBouncer's transaction mode. While the client has waiters, a second connection listens for
-//! notifications, and holds an advisory lock to show that it is alive.
+//! unnamed statement and changes no session setting, so it works in PgBouncer's transaction mode. While the client has waiters, a second
+//! connection listens for notifications, and holds an advisory lock to show that it is alive.
 
 use super::connection::{Connection, column, unsigned};
 use super::schema;
@@ -20,9 +20,11 @@ use tokio_postgres::types::{FromSqlOwned, ToSql, Type};
 
 /// How long a test notification may take from one of the client's connections to the other.
 const ECHO_TIMEOUT: Duration = Duration::from_secs(2);
-const SETTINGS: &str = "SELECT current_setting('transaction_read_only') = 'on', current_setting('transaction_isolation') = 'read committed', pg_backend_pid()";
-/// A startup option, because `SET` would stay on a pooler's connection and affect its other clients.
-const READ_COMMITTED: &str = r"-c default_transaction_isolation=read\ committed";
+const SETTINGS: &str = "SELECT current_setting('transaction_read_only') = 'on', \
+    current_setting('default_transaction_isolation') = 'read committed', pg_backend_pid(), \
+    current_setting('server_version_num')::int8";
+/// The schema needs `hashtextextended`.
+const OLDEST_VERSION: u64 = 110_000;
 
 pub(crate) struct PostgreSql {
     database: Arc<Database>,
@@ -69,22 +71,23 @@ impl PostgreSql {
 
 impl DatabaseSession for PostgreSql {
     async fn connect(database: &Arc<Database>, node: Node) -> DbResult<(PostgreSql, Driver)> {
-        let (mut connection, mut driver) = Connection::open(database, node, None).await?;
+        let (connection, driver) = Connection::open(database, node).await?;
         let settings = connection.query(SETTINGS, &[]);
         let (settings, version, stopped) = tokio::join!(settings, schema::version(&connection), async {
             cancellation::stop_all(database, &mut &connection).await
         });
         let settings = settings?;
+        if unsigned(settings.first(), 3)? < OLDEST_VERSION {
+            return Err(BackendError::refused("the server is too old for quorlock: upgrade to PostgreSQL 11 or later"));
+        }
         if column(settings.first(), 0)? {
             return Err(BackendError::not_sent("the server is read-only: connect to the primary"));
         }
         stopped?;
-        let mut backend_pid = column(settings.first(), 2)?;
-        if !column::<bool>(settings.first(), 1)? {
-            drop((connection, driver));
-            (connection, driver) = Connection::open(database, node, Some(READ_COMMITTED)).await?;
-            backend_pid = column(connection.query(SETTINGS, &[]).await?.first(), 2)?;
+        if column(settings.first(), 1)? {
+            connection.use_default_isolation();
         }
+        let backend_pid = column(settings.first(), 2)?;
         schema::prepare(&connection, version?, database).await?;
         Ok((PostgreSql { database: database.clone(), node, connection, backend_pid }, driver))
     }
@@ -94,7 +97,7 @@ impl DatabaseSession for PostgreSql {
     }
 
     async fn listen(&self) -> DbResult<Driver> {
-        let login = Connection::open(&self.database, self.node, None);
+        let login = Connection::open(&self.database, self.node);
         let (listener, driver) = self.database.backoff(self.node).attempt_optional(login).await?;
         let client = self.database.client();
         listener.execute(&format!("LISTEN quorlock_{client}")).await?;

@@ -5,7 +5,7 @@
 --
 -- The comment on quorlock.places holds the version; version 1 has no comment. Clients of all versions share the schema, so a new version
 -- must keep the name, parameters and meaning of every function. Replacing a function keeps its grants.
-BEGIN;
+BEGIN ISOLATION LEVEL READ COMMITTED;
 SET LOCAL search_path = pg_catalog, pg_temp;
 SET LOCAL client_min_messages = warning;
 SET LOCAL lock_timeout = '3s';
