@@ -55,6 +55,8 @@ class DelayingProxy:
         self.port, self.listener = port, socket.create_server(("127.0.0.1", 0))
         self.url = f"etcd://127.0.0.1:{self.listener.getsockname()[1]}"
         self.withhold_next = False
+        # Each action runs once, before the first request that contains its key is forwarded.
+        self.before: dict[bytes, Callable[[], object]] = {}
         self.deliver, self.answered = threading.Event(), threading.Event()
         threading.Thread(target=self.accept, daemon=True).start()
 
@@ -66,6 +68,8 @@ class DelayingProxy:
     def forward(self, client: socket.socket) -> None:
         with contextlib.suppress(OSError), client, socket.create_connection(("127.0.0.1", self.port)) as server:
             while data := (source := select.select([client, server], [], [])[0][0]).recv(1 << 16):
+                for part in [part for part in self.before if source is client and part in data]:
+                    self.before.pop(part)()
                 if source is client and self.withhold_next and KEY.encode() in data:
                     self.withhold_next = False
                     client.close()
@@ -232,6 +236,15 @@ def test_a_late_release_does_not_end_a_later_lock(store: Etcd, connect: Connect,
     with client.lock("job") as second:
         proxy.deliver_late()
         second.extend()
+
+
+def test_a_break_keeps_the_lock_delay_when_the_holder_changes_its_lease(store: Etcd, connect: Connect, proxy: DelayingProxy) -> None:
+    term = connect(ttl=600).election("job", lock_delay=60).campaign()
+    placeholder = f"{KEY}/h{'0' * 32}".encode()
+    proxy.before[placeholder] = lambda: term.extend(900)
+    connect(proxy.url).break_lock("job")
+    assert not proxy.before
+    assert connect().try_acquire("job") is None
 
 
 @pytest.mark.parametrize("change", ["raised", "longer", "deleted"])

@@ -93,14 +93,19 @@ impl DatabaseSession for Etcd {
     async fn adopt(&self, old: Contender<'_>, new_token: &str, ttl: Duration) -> DbResult<bool> {
         let new = Contender { token: new_token, ..old };
         let key = self.holder_key(new);
-        match self.get(&self.holder_key(old)).await? {
-            Some(entry) => {
-                // The write is never marked as answered: a repeated adopt derives the same ID, so the lease must not be reused.
-                self.leases.locked().begin_write(&key, Lease::new(lease_id(&key), ttl));
-                self.rewrite(&entry, &key, self.grpc.grant(lease_id(&key), ttl).await?, 0).await
+        while let Some(entry) = self.get(&self.holder_key(old)).await? {
+            // The write is never marked as answered: a repeated adopt derives the same ID, so the lease must not be reused.
+            let lease = lease_id(&format!("{key}{}", entry.mod_revision));
+            self.leases.locked().begin_write(&key, Lease::new(lease, ttl));
+            if self.rewrite(&entry, &key, self.grpc.grant(lease, ttl).await?, 0).await? {
+                return Ok(true);
             }
-            None => self.extend(new, ttl, 0).await,
+            // If the key still exists, its holder has moved it to another lease. If not, the new key may have the lease that is being revoked.
+            if self.get(&entry.key).await?.is_none() {
+                return Ok(false);
+            }
         }
+        self.extend(new, ttl, 0).await
     }
 
     async fn next_fence(&self, key: &str) -> DbResult<u64> {
