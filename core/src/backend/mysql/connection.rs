@@ -2,6 +2,8 @@
 //! Several statements share a query only on a direct connection, because a proxy may route a batch by its first statement.
 
 use super::login::login;
+use super::queue::WAITS_FOR;
+use super::sessions::{self, Session};
 use super::wire::{Outcome, Row, Wire};
 use crate::backend::database::cancellation::{self, RunningStatement, StatementControl, TAG};
 use crate::backend::database::{Database, DbResult, Node, ignore_server_error};
@@ -16,8 +18,6 @@ const DEADLOCK_RETRIES: usize = 5;
 /// Whether the table exists and the user has a privilege on it.
 const HAS_TABLE: &str =
     "EXISTS (SELECT 1 FROM information_schema.TABLES WHERE TABLE_SCHEMA = DATABASE() AND TABLE_NAME = 'quorlock')";
-/// The statements of other sessions in this database.
-const OTHER_SESSIONS: &str = "information_schema.PROCESSLIST WHERE ID <> CONNECTION_ID() AND DB = DATABASE()";
 
 pub(super) struct Connection {
     pub wire: Wire,
@@ -53,15 +53,10 @@ impl Connection {
     /// Opens a client's first connection. Also returns whether the table exists and no statement needs to be stopped.
     pub(super) async fn open_first(database: &Database, node: Node) -> DbResult<(Connection, bool)> {
         let mut connection = Connection::log_in(database, node, "").await?;
-        let is_overdue = "TIME >= SUBSTRING_INDEX(SUBSTRING_INDEX(INFO, ' ', 4), ' ', -1) + 0";
-        let client = database.client();
         // This must not read the table itself, which may be locked, because the lock timeouts are not set yet.
-        let is_ready = format!(
-            "{HAS_TABLE} AND NOT EXISTS (SELECT 1 FROM {OTHER_SESSIONS} \
-             AND (LOCATE('{client}', INFO) OR INFO LIKE '{TAG}%' AND {is_overdue}))"
-        );
+        let is_ready = format!("{HAS_TABLE} AND {}", sessions::nothing_to_stop(database.client()));
         let is_ready = match connection.probe(&is_ready).await {
-            // A proxy may refuse information_schema.
+            // The process list may be unreadable, and a proxy may refuse information_schema.
             Err(_) if connection.wire.ready => connection.probe("FALSE").await,
             outcome => outcome,
         }?;
@@ -154,6 +149,16 @@ impl Connection {
         Ok(self.wire.query(statement).await?)
     }
 
+    /// The comment before each statement.
+    pub(super) fn tag(&self) -> &str {
+        &self.tag
+    }
+
+    /// Runs a statement without retrying it.
+    pub(super) async fn query_once(&mut self, statement: &str) -> DbResult<Outcome> {
+        self.send(&format!("{}{statement}", self.tag)).await
+    }
+
     pub(super) async fn query(&mut self, statement: &str) -> DbResult<Outcome> {
         let (statement, mut retries) = (format!("{}{statement}", self.tag), 0);
         loop {
@@ -188,17 +193,9 @@ impl Connection {
 
 impl StatementControl for Connection {
     async fn running(&mut self) -> DbResult<Vec<RunningStatement>> {
-        let query = format!(
-            "SELECT ID, TIME, LEFT(INFO, 140), USER, USER() FROM {OTHER_SESSIONS} \
-             AND (INFO LIKE '{TAG}%' OR INFO LIKE 'SELECT GET_LOCK(%')"
-        );
-        // A user with the PROCESS privilege sees everybody's sessions. USER() is `name@host`.
-        let is_same_user = |row: &&Row| row.bytes(4).rsplitn(2, |byte| *byte == b'@').nth(1) == Some(row.bytes(3));
-        let running = |row: &Row| {
-            let text = String::from_utf8_lossy(row.bytes(2)).into_owned();
-            Ok(RunningStatement { session: row.get(0)?, seconds: row.get(1).unwrap_or_default(), text })
-        };
-        self.query(&query).await?.rows.iter().filter(is_same_user).map(running).collect()
+        let sessions =
+            sessions::list(self, &[TAG, WAITS_FOR]).await?.into_iter().filter(|session| session.is_same_user);
+        Ok(sessions.map(|Session { id, seconds, text, .. }| RunningStatement { session: id, seconds, text }).collect())
     }
 
     async fn stop(&mut self, statement: &RunningStatement) -> DbResult<()> {

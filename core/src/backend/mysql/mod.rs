@@ -6,6 +6,7 @@ mod operations;
 mod pool;
 mod queue;
 mod schema;
+mod sessions;
 mod wire;
 
 pub(super) use operations::MySql;

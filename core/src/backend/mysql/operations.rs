@@ -256,12 +256,7 @@ impl DatabaseSession for MySql {
         if has_waiter {
             // The server does not reveal who the first waiter is.
             waiters.push(String::new());
-            let blocked = format!(
-                "FROM information_schema.PROCESSLIST WHERE INFO LIKE 'SELECT GET_LOCK(_{queue_lock}%' AND STATE = 'User lock'"
-            );
-            for row in self.pool.rows(&format!("SELECT SUBSTRING(INFO, -33, 32) {blocked} ORDER BY TIME DESC")).await? {
-                waiters.push(row.get(0)?);
-            }
+            waiters.extend(self.queue.blocked_clients(&queue_lock).await?);
         }
         let holder = (remaining_us > 0).then(|| HolderEntry { token, fence, remaining: time(remaining_us), label });
         Ok(Snapshot { holders: holder.into_iter().collect(), waiters, last_fence: Some(fence) })

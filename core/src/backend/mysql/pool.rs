@@ -1,6 +1,7 @@
 //! The connections on which a client's statements run. MySQL answers one statement at a time, so a busy client needs a few.
 
 use super::connection::Connection;
+use super::sessions::{self, Session};
 use super::wire::{Outcome, Row};
 use crate::backend::database::{Database, DbResult, Node};
 use crate::error::backend::BackendError;
@@ -103,13 +104,18 @@ impl Pool {
         is_open
     }
 
-    /// Interrupts the statement of session `id` if it contains `text`. Behind a load balancer, the ID alone could name another client's
-    /// session.
-    pub(super) async fn interrupt(self: &Arc<Self>, id: u64, text: &str) -> DbResult<()> {
+    /// See [`sessions::list`].
+    pub(super) async fn sessions(self: &Arc<Self>, prefix: &str) -> DbResult<Vec<Session>> {
+        sessions::list(self.checkout().await?.connection.as_mut().ok_or_else(broken)?, &[prefix]).await
+    }
+
+    /// Interrupts session `id` if it runs `statement`. Behind a load balancer, the ID alone could name another client's session.
+    pub(super) async fn interrupt(self: &Arc<Self>, id: u64, statement: &str) -> DbResult<()> {
         let mut pooled = self.checkout().await?;
         let connection = pooled.connection.as_mut().ok_or_else(broken)?;
-        let find = format!("SELECT 1 FROM information_schema.PROCESSLIST WHERE ID = {id} AND LOCATE('{text}', INFO)");
-        if connection.is_direct && !connection.query(&find).await?.rows.is_empty() {
+        if connection.is_direct
+            && sessions::list(connection, &[statement]).await?.iter().any(|session| session.id == id)
+        {
             connection.query(&format!("KILL QUERY {id}")).await?;
         }
         Ok(())

@@ -15,6 +15,7 @@ use crate::backend::database::{Contender, Database, DbResult, Node, ignore_serve
 use crate::error::backend::BackendError;
 use crate::runtime::sync::Locked;
 use futures_util::future::join;
+use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -42,6 +43,8 @@ const INTERRUPTS: (usize, Duration) = (10, Duration::from_millis(100));
 /// A waiter that has left frees its slot after this time at the latest. MariaDB takes 5 s to notice a closed socket.
 const LINGER: Duration = Duration::from_secs(10);
 const NOT_SUPPORTED: &str = "1235";
+/// How a waiter's statement starts. Clients of all versions find a lock's waiters by that statement's text in the process list.
+pub(super) const WAITS_FOR: &str = "SELECT GET_LOCK('";
 
 pub(super) struct Queue {
     connections: Arc<Connections>,
@@ -102,6 +105,14 @@ impl Queue {
     /// Returns the queue lock that this token waits for, and whether it has it.
     pub(super) fn position(&self, token: &str) -> Option<(String, bool)> {
         self.waiters.locked().get(token).map(|entry| (entry.queue_lock.clone(), entry.is_first.load(Ordering::Acquire)))
+    }
+
+    /// Returns the client IDs of the waiters that are blocked on `queue_lock`, oldest first.
+    pub(super) async fn blocked_clients(&self, queue_lock: &str) -> DbResult<Vec<String>> {
+        let mut sessions = self.connections.pool.sessions(&format!("{WAITS_FOR}{queue_lock}'")).await?;
+        sessions.retain(|session| session.is_waiting);
+        sessions.sort_by_key(|session| Reverse(session.seconds));
+        Ok(sessions.iter().map(|session| session.text.rsplit('\'').nth(1).unwrap_or_default().to_owned()).collect())
     }
 
     /// Starts waiting for `queue_lock`. If the token was waiting for another queue lock, it leaves that queue.
@@ -260,13 +271,12 @@ impl Waiter {
 
     /// Returns whether the session has the queue lock.
     async fn sleep_until_first(&self, connection: &mut Connection) -> DbResult<bool> {
-        // Clients of all versions find a lock's waiters by this text in the process list.
-        let statement = format!("SELECT GET_LOCK('{}', 86400), '{:.32}'", self.queue_lock, self.token);
+        let statement = format!("{WAITS_FOR}{}', 86400), '{:.32}'", self.queue_lock, self.token);
         let id = connection.id;
         let result = {
             let mut query = pin!(connection.wire.query(&statement));
             match self.unless_left(&mut query).await {
-                None => self.interrupt(id, query).await,
+                None => self.interrupt(id, &statement, query).await,
                 result => result,
             }
         };
@@ -286,11 +296,11 @@ impl Waiter {
     }
 
     /// Interrupts `query` until it returns. Never returns while an interrupt is in flight, which could hit the next statement.
-    async fn interrupt<T>(&self, id: u64, mut query: impl Future<Output = T> + Unpin) -> Option<T> {
+    async fn interrupt<T>(&self, id: u64, statement: &str, mut query: impl Future<Output = T> + Unpin) -> Option<T> {
         for _ in 0..INTERRUPTS.0 {
             let interrupt = async {
                 let _guard = self.connections.interrupting.lock().await;
-                let interrupt = self.connections.pool.interrupt(id, &self.queue_lock);
+                let interrupt = self.connections.pool.interrupt(id, statement);
                 let _ = timeout(self.connections.database.abandon_after(), interrupt).await;
             };
             if let (Ok(result), ()) = join(timeout(INTERRUPTS.1, &mut query), interrupt).await {
