@@ -1,6 +1,7 @@
 //! One session on a writable MySQL or MariaDB primary. Statements are plain text, which every proxy supports. User input is hex-encoded.
 //! Several statements share a query only on a direct connection, because a proxy may route a batch by its first statement.
 
+use super::errors::is_retryable;
 use super::login::login;
 use super::queue::WAITS_FOR;
 use super::sessions::{self, Session};
@@ -8,13 +9,15 @@ use super::wire::{Outcome, Row, Wire};
 use crate::backend::database::cancellation::{self, RunningStatement, StatementControl, TAG};
 use crate::backend::database::{Database, DbResult, Node, ignore_server_error};
 use crate::error::backend::BackendError;
+use crate::runtime::rng::{Rng, SystemRng};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
 
 /// `read_only` does not stop a user with all privileges, so each statement checks it. Newer MariaDB versions report `OFF` instead of 0.
 pub(super) const WRITABLE: &str =
     "(CONCAT(@@global.read_only) IN ('0', 'OFF') AND CONCAT(@@global.innodb_read_only) IN ('0', 'OFF'))";
-/// The statement was rolled back. Galera also reports a conflict between nodes this way.
-const DEADLOCK: &str = "1213";
-const DEADLOCK_RETRIES: usize = 5;
+/// How many times a failed statement is retried, and the longest pause before the first retry. The pause then doubles.
+const RETRIES: (u32, Duration) = (8, Duration::from_millis(1));
 /// Whether the table exists and the user has a privilege on it.
 const HAS_TABLE: &str =
     "EXISTS (SELECT 1 FROM information_schema.TABLES WHERE TABLE_SCHEMA = DATABASE() AND TABLE_NAME = 'quorlock')";
@@ -29,6 +32,8 @@ pub(super) struct Connection {
     replicates_statements: bool,
     /// The comment before each statement.
     tag: String,
+    /// Only a statement's first retry may start later than this, so that the caller gets the server's error and not a timeout.
+    retry_window: Duration,
     /// The SET statement, until it has been sent.
     settings: Option<String>,
     /// Idempotent writes to send before the next statement. Their errors are ignored.
@@ -92,6 +97,7 @@ impl Connection {
             is_direct: false,
             replicates_statements: false,
             tag,
+            retry_window: database.call_timeout() / 2,
             settings,
             piggybacked: Vec::new(),
         })
@@ -159,11 +165,20 @@ impl Connection {
         self.send(&format!("{}{statement}", self.tag)).await
     }
 
+    /// Runs an idempotent statement, and retries it if it fails in a way that is not known to be lasting.
+    ///
+    /// This covers every write conflict. It is also safe in the rare case that the failed statement took effect: a repeated acquire finds
+    /// its own token, and a repeated release reports the lease as lost.
     pub(super) async fn query(&mut self, statement: &str) -> DbResult<Outcome> {
-        let (statement, mut retries) = (format!("{}{statement}", self.tag), 0);
+        let (deadline, mut retries) = (Instant::now() + self.retry_window, 0);
         loop {
-            match self.send(&statement).await {
-                Err(error) if error.code == DEADLOCK && retries < DEADLOCK_RETRIES => retries += 1,
+            match self.query_once(statement).await {
+                Err(error)
+                    if is_retryable(&error) && retries < RETRIES.0 && (retries == 0 || Instant::now() < deadline) =>
+                {
+                    sleep(SystemRng.jitter(RETRIES.1 * (1 << retries))).await;
+                    retries += 1;
+                }
                 outcome => return outcome,
             }
         }
@@ -201,7 +216,7 @@ impl StatementControl for Connection {
     async fn stop(&mut self, statement: &RunningStatement) -> DbResult<()> {
         // A proxy would interpret the ID as one of its own sessions.
         if self.is_direct {
-            self.query(&format!("KILL {}", statement.session)).await?;
+            self.query_once(&format!("KILL {}", statement.session)).await?;
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! The MySQL and MariaDB backend.
 
 mod connection;
+mod errors;
 mod login;
 mod operations;
 mod pool;

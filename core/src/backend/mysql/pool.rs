@@ -116,7 +116,7 @@ impl Pool {
         if connection.is_direct
             && sessions::list(connection, &[statement]).await?.iter().any(|session| session.id == id)
         {
-            connection.query(&format!("KILL QUERY {id}")).await?;
+            connection.query_once(&format!("KILL QUERY {id}")).await?;
         }
         Ok(())
     }

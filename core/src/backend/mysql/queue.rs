@@ -262,11 +262,11 @@ impl Waiter {
         polled?;
         let mut release = format!("DO RELEASE_LOCK('{}'), RELEASE_LOCK({handoff_lock})", self.queue_lock);
         if *self.stage.borrow() == Stage::Hold {
-            connection.query(&format!("DO RELEASE_LOCK('{}')", self.queue_lock)).await?;
+            connection.query_once(&format!("DO RELEASE_LOCK('{}')", self.queue_lock)).await?;
             let _ = timeout(HANDOFF_WINDOW, self.reaches(Stage::Leave)).await;
             release = format!("DO RELEASE_LOCK({handoff_lock})");
         }
-        connection.query(&release).await.map(drop)
+        connection.query_once(&release).await.map(drop)
     }
 
     /// Returns whether the session has the queue lock.
@@ -285,7 +285,7 @@ impl Waiter {
             // The statement was interrupted, perhaps just after it got the lock, or it was refused, as on Galera.
             Some(Err(_)) if connection.wire.ready => {
                 let release = format!("DO RELEASE_LOCK('{}')", self.queue_lock);
-                connection.query(&release).await.map(|_| false).or_else(|error| match &*error.code {
+                connection.query_once(&release).await.map(|_| false).or_else(|error| match &*error.code {
                     NOT_SUPPORTED => Ok(false),
                     _ => Err(error),
                 })
@@ -327,7 +327,7 @@ impl Waiter {
                 "SELECT {HANDOFF_LOCK}, {is_announced}, {once} FROM (SELECT 1) one LEFT JOIN quorlock ON {held}"
             );
             let began = Instant::now();
-            match connection.query(&poll).await?.rows.pop().filter(|row| !row.bytes(0).is_empty()) {
+            match connection.query_once(&poll).await?.rows.pop().filter(|row| !row.bytes(0).is_empty()) {
                 None => {
                     self.connections.database.wake(&self.token, 0);
                     interval = HEAD_POLL_INTERVAL.1;
@@ -354,6 +354,6 @@ async fn wait_for_handoff(connection: &mut Connection, lock: &str) -> DbResult<b
     let wait = format!(
         "SELECT /*+ MAX_EXECUTION_TIME({ms}) */ IF(GET_LOCK('{lock}', {seconds} /*!50708 + 1 */), RELEASE_LOCK('{lock}'), 0)"
     );
-    let outcome = ignore_server_error(connection.query(&wait).await)?;
+    let outcome = ignore_server_error(connection.query_once(&wait).await)?;
     Ok(outcome.rows.first().is_some_and(|row| row.is_true(0)))
 }

@@ -3,6 +3,7 @@
 //! `mysql_async` is not used because it opens its own socket, cannot verify certificates by our rules, and keeps the socket of an abandoned
 //! statement open.
 
+use super::errors::ServerError;
 use crate::backend::database::{DbFuture, DbResult, Stream};
 use crate::error::backend::BackendError;
 use bytes::BytesMut;
@@ -22,8 +23,7 @@ const MORE_RESULTS: u16 = 8;
 
 pub(super) enum Error {
     Io(io::Error),
-    /// An error packet: its number and message.
-    Server(u16, String),
+    Server(ServerError),
 }
 
 impl From<io::Error> for Error {
@@ -34,27 +34,10 @@ impl From<io::Error> for Error {
 
 impl From<Error> for BackendError {
     fn from(error: Error) -> BackendError {
-        let (number, message) = match error {
-            Error::Io(error) => return BackendError::outcome_unknown(error.to_string()),
-            Error::Server(number, message) => (number, message),
-        };
-        let advice = match number {
-            // Read-only server, shutdown, Galera node outside its cluster, dropped table, or killed or idle session. The empty code causes
-            // a reconnect to the next host.
-            1015 | 1036 | 1047 | 1053 | 1146 | 1290 | 1792 | 1836 | 1874 | 1927 | 4031 => {
-                return BackendError::outcome_unknown(message);
-            }
-            1820 | 1862 => ": the password has expired; set a new one with ALTER USER",
-            3118 | 4151 => ": unlock it with ALTER USER ... ACCOUNT UNLOCK",
-            3159 => ": write sslmode=require",
-            1054 | 1136 => ": the database has another table called quorlock",
-            1142 | 1143 => ": GRANT SELECT, INSERT, UPDATE, DELETE ON quorlock",
-            // Failed login, unknown database, blocked host or account, or unusable authentication plugin.
-            1044 | 1045 | 1049 | 1129 | 1130 | 1251 | 1275 | 1524 | 1698 | 3955 | 3957 | 4150 => "",
-            _ => return BackendError { code: number.to_string(), ..BackendError::outcome_unknown(message) },
-        };
-        let message = if advice.is_empty() { &message } else { message.trim_end_matches('.') };
-        BackendError { code: number.to_string(), ..BackendError::refused(format!("{message}{advice}")) }
+        match error {
+            Error::Io(error) => BackendError::outcome_unknown(error.to_string()),
+            Error::Server(error) => error.into(),
+        }
     }
 }
 
@@ -131,12 +114,7 @@ impl Wire {
                 return Err(io::Error::other("the server closed the connection").into());
             }
         }
-        match &packet[..] {
-            [0xff, low, high, b'#', _, _, _, _, _, message @ ..] | [0xff, low, high, message @ ..] => {
-                Err(Error::Server(u16::from_le_bytes([*low, *high]), String::from_utf8_lossy(message).into_owned()))
-            }
-            _ => Ok(packet),
-        }
+        ServerError::parse(&packet).map_or(Ok(packet), |error| Err(Error::Server(error)))
     }
 
     pub(super) async fn query(&mut self, statement: &str) -> Result<Outcome, Error> {
