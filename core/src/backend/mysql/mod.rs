@@ -1,11 +1,13 @@
 //! The MySQL and MariaDB backend.
 
+mod authentication;
 mod connection;
 mod errors;
 mod login;
 mod operations;
 mod pool;
 mod queue;
+mod rsa;
 mod schema;
 mod sessions;
 mod wire;

@@ -24,6 +24,8 @@ const MORE_RESULTS: u16 = 8;
 pub(super) enum Error {
     Io(io::Error),
     Server(ServerError),
+    /// The client cannot log in the way that the server asks for.
+    Refused(String),
 }
 
 impl From<io::Error> for Error {
@@ -37,6 +39,7 @@ impl From<Error> for BackendError {
         match error {
             Error::Io(error) => BackendError::outcome_unknown(error.to_string()),
             Error::Server(error) => error.into(),
+            Error::Refused(cause) => BackendError::refused(cause),
         }
     }
 }

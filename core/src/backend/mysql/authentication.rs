@@ -1,0 +1,141 @@
+//! The authentication plugins of MySQL and MariaDB.
+
+use super::errors::MAYBE_UNKNOWN_USER;
+use super::rsa;
+use super::wire::{Error, Wire, malformed};
+use mysql_common::packets::parse_parsec_salt;
+use mysql_common::scramble::{
+    create_response_for_ed25519, create_response_for_parsec, scramble_native, scramble_sha256,
+};
+
+/// A login takes a few packets for each plugin of the account.
+const MAX_PACKETS: usize = 32;
+/// PBKDF2 blocks the thread that renews leases. MariaDB's default is 1024.
+const MAX_PARSEC_ITERATIONS: u32 = 1 << 20;
+/// Packets of `caching_sha2_password`.
+const FAST_AUTH_SUCCEEDED: &[u8] = &[1, 3];
+const FULL_AUTH_NEEDED: &[u8] = &[1, 4];
+const CACHING_SHA2_REQUEST_KEY: u8 = 2;
+const SHA256_REQUEST_KEY: u8 = 1;
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Plugin {
+    Native,
+    CachingSha2,
+    Sha256,
+    Cleartext,
+    Ed25519,
+    Parsec,
+}
+
+impl Plugin {
+    pub(super) fn from_name(name: &[u8]) -> Option<Plugin> {
+        Some(match name {
+            b"mysql_native_password" => Plugin::Native,
+            b"caching_sha2_password" => Plugin::CachingSha2,
+            b"sha256_password" => Plugin::Sha256,
+            b"mysql_clear_password" => Plugin::Cleartext,
+            b"client_ed25519" => Plugin::Ed25519,
+            b"parsec" => Plugin::Parsec,
+            _ => return None,
+        })
+    }
+}
+
+pub(super) struct Authentication<'a> {
+    pub password: &'a [u8],
+    pub plugin: Plugin,
+    /// The server's challenge, which may be followed by a zero.
+    pub nonce: Vec<u8>,
+    pub uses_tls: bool,
+    pub requires_tls: bool,
+    pub is_socket: bool,
+}
+
+impl Authentication<'_> {
+    /// Returns the first packet of the current plugin.
+    pub(super) fn start(&self) -> Result<Vec<u8>, Error> {
+        Ok(match self.plugin {
+            Plugin::Native => scramble_native(self.nonce::<20>()?, self.password).map(Vec::from).unwrap_or_default(),
+            Plugin::CachingSha2 => {
+                scramble_sha256(self.nonce::<20>()?, self.password).map(Vec::from).unwrap_or_default()
+            }
+            // Unlike `caching_sha2_password`, this plugin expects RSA on a Unix socket.
+            Plugin::Sha256 if self.uses_tls || self.password.is_empty() => self.terminated_password(),
+            Plugin::Sha256 => vec![SHA256_REQUEST_KEY],
+            Plugin::Cleartext if self.requires_tls || self.is_socket => self.terminated_password(),
+            Plugin::Cleartext => {
+                let cause = "the server asks for the password in clear text";
+                return Err(Error::Refused(format!(
+                    "{cause}: {MAYBE_UNKNOWN_USER}; if it does, write sslmode=require"
+                )));
+            }
+            Plugin::Ed25519 => create_response_for_ed25519(self.password, self.nonce::<32>()?).into(),
+            // An empty packet asks for the salt.
+            Plugin::Parsec => Vec::new(),
+        })
+    }
+
+    /// Responds to the server until it accepts the login.
+    pub(super) async fn finish(&mut self, wire: &mut Wire) -> Result<(), Error> {
+        for _ in 0..MAX_PACKETS {
+            let response = match (&wire.receive().await?[..], self.plugin) {
+                ([0, ..], _) => return Ok(()),
+                ([0xfe], _) => return Err(unsupported(b"mysql_old_password")),
+                ([0xfe, request @ ..], _) => {
+                    let (name, nonce) = split_at_nul(request).ok_or_else(malformed)?;
+                    (self.plugin, self.nonce) =
+                        (Plugin::from_name(name).ok_or_else(|| unsupported(name))?, nonce.into());
+                    self.start()?
+                }
+                ([1, salt @ ..] | salt, Plugin::Parsec) => self.sign_with_salt(salt)?,
+                (FAST_AUTH_SUCCEEDED, Plugin::CachingSha2) => continue,
+                (FULL_AUTH_NEEDED, Plugin::CachingSha2) if self.uses_tls || self.is_socket => {
+                    self.terminated_password()
+                }
+                (FULL_AUTH_NEEDED, Plugin::CachingSha2) => vec![CACHING_SHA2_REQUEST_KEY],
+                ([1, public_key @ ..], Plugin::CachingSha2 | Plugin::Sha256) => self.encrypted_password(public_key)?,
+                _ => return Err(malformed()),
+            };
+            wire.send(&response).await?;
+        }
+        Err(malformed())
+    }
+
+    fn nonce<const N: usize>(&self) -> Result<&[u8; N], Error> {
+        self.nonce.first_chunk().ok_or_else(malformed)
+    }
+
+    fn terminated_password(&self) -> Vec<u8> {
+        [self.password, &[0]].concat()
+    }
+
+    fn encrypted_password(&self, public_key: &[u8]) -> Result<Vec<u8>, Error> {
+        let masks = self.nonce::<20>()?.iter().cycle();
+        let masked: Vec<_> = self.terminated_password().iter().zip(masks).map(|(byte, mask)| byte ^ mask).collect();
+        rsa::encrypt(&masked, public_key).map_err(|cause| Error::Refused(cause.into()))
+    }
+
+    fn sign_with_salt(&self, packet: &[u8]) -> Result<Vec<u8>, Error> {
+        let (iterations, salt) = parse_parsec_salt(packet).ok_or_else(malformed)?;
+        if iterations > MAX_PARSEC_ITERATIONS {
+            let cause = format!("the parsec password has {iterations} iterations: use at most {MAX_PARSEC_ITERATIONS}");
+            return Err(Error::Refused(cause));
+        }
+        Ok(create_response_for_parsec(self.password, self.nonce()?, iterations, salt).into())
+    }
+}
+
+fn unsupported(plugin: &[u8]) -> Error {
+    let name: String = String::from_utf8_lossy(plugin).chars().take(64).collect();
+    Error::Refused(format!(
+        "the authentication plugin {name:?} is not supported: {MAYBE_UNKNOWN_USER}; if it does, use caching_sha2_password, \
+         sha256_password, mysql_native_password, ed25519 or parsec"
+    ))
+}
+
+/// Returns a NUL-terminated string and the bytes after it.
+pub(super) fn split_at_nul(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let mut parts = bytes.splitn(2, |byte| *byte == 0);
+    parts.next().zip(parts.next())
+}

@@ -1,0 +1,152 @@
+"""The MySQL login against a scripted server that sends unusual, truncated and corrupted packets."""
+
+import base64
+import contextlib
+import socket
+import struct
+import threading
+
+import pytest
+import quorlock
+from databases import HOST
+
+FLAGS = 0x002FF7DF  # without TLS
+NONCE = b"12345678123456789012"
+OK, FULL_LOGIN, DENIED = b"\0\0\0\2\0\0\0", b"\1\4", b"\xff\x15\x04#28000Access denied"
+
+
+def greeting(plugin=b"caching_sha2_password", flags=FLAGS):
+    fixed = struct.pack("<HBHHB", flags & 0xFFFF, 255, 2, flags >> 16, 21) + bytes(10)
+    return b"\x0a8.4.0\0\1\0\0\0" + NONCE[:8] + b"\0" + fixed + NONCE[8:] + b"\0" + plugin + b"\0"
+
+
+def switch(plugin, nonce=NONCE + b"\0"):
+    return b"\xfe" + plugin + b"\0" + nonce
+
+
+def der(tag, content):
+    return bytes([tag]) + (bytes([len(content)]) if len(content) < 128 else b"\x82" + len(content).to_bytes(2)) + content
+
+
+def key_der(modulus=2**1024 - 105, exponent=65537):
+    numbers = b"".join(der(2, number.to_bytes(number.bit_length() // 8 + 1)) for number in (modulus, exponent))
+    return der(0x30, der(0x30, bytes.fromhex("06092a864886f70d0101010500")) + der(3, b"\0" + der(0x30, numbers)))
+
+
+def key_packet(key):
+    return b"\1-----BEGIN PUBLIC KEY-----\n" + base64.encodebytes(key) + b"-----END PUBLIC KEY-----\n"
+
+
+KEY = key_packet(key_der())
+# The server's packets in each kind of login.
+LOGINS = {
+    "full login": [greeting(), FULL_LOGIN, KEY, OK],
+    "sha256_password": [greeting(), switch(b"sha256_password"), KEY, OK],
+    "native password": [greeting(), switch(b"mysql_native_password"), OK],
+    "ed25519": [greeting(), switch(b"client_ed25519", bytes(range(32))), OK],
+    "parsec": [greeting(), switch(b"parsec", bytes(range(32))), b"\1P\0" + bytes(18), OK],
+    "denied": [greeting(), DENIED],
+}
+
+
+class Server:
+    """Sends each packet of its script after one packet of the client. It answers all queries, and all further packets, with an error."""
+
+    def __init__(self):
+        self.listener, self.script, self.received = socket.create_server((HOST, 0)), [], []
+        self.failure = DENIED
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def accept(self):
+        with contextlib.suppress(OSError):
+            while True:
+                threading.Thread(target=self.serve, args=(self.listener.accept()[0], self.script, self.received), daemon=True).start()
+
+    def serve(self, client, script, received):
+        with client, client.makefile("rb") as stream, contextlib.suppress(OSError):
+            sequence, packets = 0, iter(script)
+            while True:
+                packet = next(packets, self.failure)
+                client.sendall(len(packet).to_bytes(3, "little") + bytes([sequence % 256]) + packet)
+                if len(header := stream.read(4)) < 4:
+                    return
+                sequence = header[3] + 1
+                if sequence == 1:
+                    packets = iter(())
+                received.append(stream.read(int.from_bytes(header[:3], "little")))
+
+    def error(self, script, login="app:s3cret"):
+        """Returns the error of a client that meets this script."""
+        self.script, self.received = script, []
+        with quorlock.Client(f"mysql://{login}@{HOST}:{self.listener.getsockname()[1]}/shop?sslmode=disable") as client:
+            error = client.ping(30)[0].error
+        # The first text is what a panic becomes. The second is what an endless computation becomes.
+        assert error and not any(text in error for text in ("handshake is malformed", " within ", "s3cret")), (error, script)
+        return error
+
+    def close(self):
+        self.listener.shutdown(socket.SHUT_RDWR)
+        self.listener.close()
+
+
+@pytest.fixture
+def server(capfd):
+    with contextlib.closing(Server()) as server:
+        yield server
+    assert "panicked" not in capfd.readouterr().err
+
+
+def damaged(data):
+    for at, byte in enumerate(data):
+        yield data[:at]
+        for other in {0, 0x80, byte ^ 0xFF} - {byte}:
+            yield data[:at] + bytes([other]) + data[at + 1 :]
+
+
+@pytest.mark.parametrize("login", LOGINS)
+def test_a_damaged_packet_is_an_error(server, login):
+    script = LOGINS[login]
+    assert "Access denied" in server.error(script) and len(server.received) >= len(script) - 1
+    # All logins have the same greeting, and two have the same key.
+    for at in range(0, len(script)) if login == "full login" else [at for at in range(1, len(script)) if script[at] != KEY]:
+        for packet in damaged(script[at]):
+            server.error([*script[:at], packet, *script[at + 1 :]])
+
+
+def test_a_damaged_public_key_is_an_error(server):
+    for key in damaged(key_der()):
+        server.error([greeting(), FULL_LOGIN, key_packet(key)])
+    for modulus, exponent in (0, 3), (1, 3), (2**64 + 1, 3), (2**330 + 1, 3), (2**1023 + 1, 0), (2**200000 + 1, 2**200000 - 1):
+        assert "public key" in server.error([greeting(), FULL_LOGIN, key_packet(key_der(modulus, exponent))])
+
+
+@pytest.mark.parametrize("login", LOGINS)
+def test_a_password_of_any_length(server, login):
+    for length in 0, 1, 84, 85, 86, 87, 88, 255, 256, 70000:
+        too_long = KEY in LOGINS[login] and length > 85
+        assert ("too long" if too_long else "Access denied") in server.error(LOGINS[login], "app:" + "p" * length)
+
+
+def test_a_login_takes_bounded_work(server):
+    assert "not valid" in server.error([greeting(), *[switch(b"mysql_native_password")] * 1000])
+    assert "iterations" in server.error([*LOGINS["parsec"][:2], b"\1P\x14" + bytes(18)])
+
+
+def test_a_user_name_is_not_cut_at_a_nul(server):
+    assert "NUL" in server.error([greeting()], "root%00x:s3cret") and not server.received
+
+
+@pytest.mark.parametrize("plugin", ["auth_gssapi_client", "mysql_old_password", "mysql_clear_password", None])
+def test_an_unusable_plugin_may_mean_an_unknown_user(server, plugin):
+    assert "the user may not exist" in server.error([greeting(), switch(plugin.encode()) if plugin else b"\xfe"])
+    assert not any(b"s3cret" in packet for packet in server.received)
+
+
+def test_a_server_that_is_too_old(server):
+    server.failure = b"\xff\xa9\x04#HY000Unknown system variable 'innodb_read_only'"
+    for script in [b"\x093.21.33\0\1\0\0\0" + NONCE[:8] + b"\0"], [greeting(flags=0x2C)[:38]], [greeting(), OK]:
+        assert "needs MySQL 5.7" in server.error(script)
+
+
+def test_an_error_without_a_message_is_described(server):
+    assert "the server returned error 9999 without a message" in server.error([greeting(), b"\xff\x0f\x27#HY000"])
