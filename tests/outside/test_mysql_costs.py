@@ -57,6 +57,8 @@ class Proxy:
                 packet[:] = packet.replace(b"sql_mode", b"no_such_")
             if self.quirk == "refuses information_schema":
                 packet[:] = packet.replace(b"information_schema", b"no_such_schema_xxx")
+            if self.quirk == "hides sessions":
+                packet[:] = packet.replace(b"PROCESSLIST", b"NO_SUCH_ONE")
 
     def reply(self, sequence: int, packet: bytearray) -> None:
         if sequence == 0:
@@ -186,6 +188,18 @@ def test_locks_behind_a_proxy(proxy: Proxy, connect: Connect, queue: Any, run: R
     if quirk in ("own session IDs", "no batches"):
         assert not [query for query in proxy.queries if ";" in query]
     assert any("LAST_INSERT_ID" in query for query in proxy.queries) == (quirk != "own session IDs")
+
+
+@pytest.mark.parametrize(("quirk", "listed"), [("refuses information_schema", 2), ("hides sessions", 1)])
+def test_an_unreadable_process_list_fails_no_call(proxy: Proxy, connect: Connect, queue: Any, listed: int) -> None:
+    client = connect(proxy.url)
+    lease = client.acquire("job")
+    waiters = [queue(connect()) for _ in range(2)]
+    lease.confirm()
+    assert client.inspect("job").waiters == listed and client.election("job").leader().fence == lease.fence
+    for waiter in waiters:
+        lease.release()
+        lease = waiter.result(20)
 
 
 def test_a_new_client_can_inspect_a_locked_table(connect: Connect, run: Run) -> None:
