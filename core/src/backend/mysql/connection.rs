@@ -3,10 +3,8 @@
 
 use super::errors::is_retryable;
 use super::login::login;
-use super::queue::WAITS_FOR;
-use super::sessions::{self, Session};
 use super::wire::{Outcome, Row, Wire};
-use crate::backend::database::cancellation::{self, RunningStatement, StatementControl, TAG};
+use crate::backend::database::cancellation;
 use crate::backend::database::{Database, DbResult, Node, ignore_server_error};
 use crate::error::backend::BackendError;
 use crate::runtime::rng::{Rng, SystemRng};
@@ -55,11 +53,11 @@ pub(super) fn check_writable(row: Option<&Row>, column: usize) -> DbResult<()> {
 }
 
 impl Connection {
-    /// Opens a client's first connection. Also returns whether the table exists and no statement needs to be stopped.
-    pub(super) async fn open_first(database: &Database, node: Node) -> DbResult<(Connection, bool)> {
+    /// Opens a client's first connection. Also returns whether the table exists and the SQL condition `is_idle` holds.
+    pub(super) async fn open_first(database: &Database, node: Node, is_idle: &str) -> DbResult<(Connection, bool)> {
         let mut connection = Connection::log_in(database, node, "").await?;
         // This must not read the table itself, which may be locked, because the lock timeouts are not set yet.
-        let is_ready = format!("{HAS_TABLE} AND {}", sessions::nothing_to_stop(database.client()));
+        let is_ready = format!("{HAS_TABLE} AND {is_idle}");
         let is_ready = match connection.probe(&is_ready).await {
             // The process list may be unreadable, and a proxy may refuse information_schema.
             Err(_) if connection.wire.ready => connection.probe("FALSE").await,
@@ -203,21 +201,5 @@ impl Connection {
             self.confirm_writable().await?;
         }
         Ok(outcome)
-    }
-}
-
-impl StatementControl for Connection {
-    async fn running(&mut self) -> DbResult<Vec<RunningStatement>> {
-        let sessions =
-            sessions::list(self, &[TAG, WAITS_FOR]).await?.into_iter().filter(|session| session.is_same_user);
-        Ok(sessions.map(|Session { id, seconds, text, .. }| RunningStatement { session: id, seconds, text }).collect())
-    }
-
-    async fn stop(&mut self, statement: &RunningStatement) -> DbResult<()> {
-        // A proxy would interpret the ID as one of its own sessions.
-        if self.is_direct {
-            self.query_once(&format!("KILL {}", statement.session)).await?;
-        }
-        Ok(())
     }
 }

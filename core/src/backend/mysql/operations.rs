@@ -6,7 +6,7 @@ use super::connection::{Connection, WRITABLE, check_writable, hex};
 use super::pool::Pool;
 use super::queue::Queue;
 use super::schema::{self, HANDOFF_LOCK, NOW, QUEUE_LOCK};
-use super::{pool, wire};
+use super::{pool, sessions, wire};
 use crate::backend::database::{
     Attempt, Contender, Database, DatabaseSession, DbResult, Driver, HolderEntry, Node, Snapshot, busy, cancellation,
 };
@@ -153,7 +153,8 @@ impl DatabaseSession for MySql {
     const IN_FLIGHT: usize = pool::MAX_CONNECTIONS / 2;
 
     async fn connect(database: &Arc<Database>, node: Node) -> DbResult<(MySql, Driver)> {
-        let (mut connection, is_ready) = Connection::open_first(database, node).await?;
+        let is_idle = sessions::nothing_to_stop(database.client());
+        let (mut connection, is_ready) = Connection::open_first(database, node, &is_idle).await?;
         let mut deferred = Vec::new();
         if is_ready && connection.allows_session_state() {
             deferred.push(schema::upgrade(WRITABLE));

@@ -11,6 +11,7 @@
 use super::connection::{Connection, hex};
 use super::pool::Pool;
 use super::schema::{HANDOFF_LOCK, NOW, QUEUE_LOCK};
+use super::sessions::WAITS_FOR;
 use crate::backend::database::{Contender, Database, DbResult, Node, ignore_server_error};
 use crate::error::backend::BackendError;
 use crate::runtime::sync::Locked;
@@ -43,8 +44,6 @@ const INTERRUPTS: (usize, Duration) = (10, Duration::from_millis(100));
 /// A waiter that has left frees its slot after this time at the latest. MariaDB takes 5 s to notice a closed socket.
 const LINGER: Duration = Duration::from_secs(10);
 const NOT_SUPPORTED: &str = "1235";
-/// How a waiter's statement starts. Clients of all versions find a lock's waiters by that statement's text in the process list.
-pub(super) const WAITS_FOR: &str = "SELECT GET_LOCK('";
 
 pub(super) struct Queue {
     connections: Arc<Connections>,

@@ -1,12 +1,14 @@
-//! Lists the statements that other sessions are running.
+//! Lists and stops the statements that other sessions are running.
 //!
 //! The list is advisory: it counts waiters, and finds statements to stop. A server that does not provide it fails no call.
 
 use super::connection::{Connection, hex};
 use super::wire::Row;
 use crate::backend::database::DbResult;
-use crate::backend::database::cancellation::TAG;
+use crate::backend::database::cancellation::{RunningStatement, StatementControl, TAG};
 
+/// How a waiter's statement starts. Clients of all versions find a lock's waiters by that statement's text in the process list.
+pub(super) const WAITS_FOR: &str = "SELECT GET_LOCK('";
 /// Both queries return the columns ID, USER, HOST, DB, COMMAND, TIME, STATE and INFO.
 const SELECT: &str = "SELECT ID, USER, '', DB, '', TIME, STATE, LEFT(INFO, 140) FROM information_schema.PROCESSLIST";
 const SHOW: &str = "SHOW FULL PROCESSLIST";
@@ -75,4 +77,19 @@ fn others(rows: &[Row], tag: &str, prefixes: &[&str]) -> Vec<Session> {
         })
     };
     rows.iter().filter(is_wanted).filter_map(session).collect()
+}
+
+impl StatementControl for Connection {
+    async fn running(&mut self) -> DbResult<Vec<RunningStatement>> {
+        let sessions = list(self, &[TAG, WAITS_FOR]).await?.into_iter().filter(|session| session.is_same_user);
+        Ok(sessions.map(|Session { id, seconds, text, .. }| RunningStatement { session: id, seconds, text }).collect())
+    }
+
+    async fn stop(&mut self, statement: &RunningStatement) -> DbResult<()> {
+        // A proxy would interpret the ID as one of its own sessions.
+        if self.is_direct {
+            self.query_once(&format!("KILL {}", statement.session)).await?;
+        }
+        Ok(())
+    }
 }
