@@ -44,12 +44,16 @@ CONFLICTS = {
 
 @pytest.mark.parametrize("conflict", CONFLICTS)
 def test_a_conflict_is_retried(store, connect, fail, conflict):
-    client, lease = connect(), None
-    for call in lambda: client.try_acquire("job"), lambda: lease.extend(90) or True, lambda: lease.release():
+    def with_conflicts(call):
         writes = fail(*CONFLICTS[conflict], times=2)
         result = call()
-        lease = lease or result
-        assert result and writes() >= 3
+        assert writes() >= 3
+        return result
+
+    client = connect()
+    lease = with_conflicts(lambda: client.try_acquire("job"))
+    with_conflicts(lease.extend)
+    assert with_conflicts(lease.release)
     assert not store.left(KEY) and client.stats().servers[0].failures == 0
 
 

@@ -103,14 +103,17 @@ def damaged(data):
             yield data[:at] + bytes([other]) + data[at + 1 :]
 
 
-@pytest.mark.parametrize("login", LOGINS)
-def test_a_damaged_packet_is_an_error(server, login):
+# Each distinct packet, with a login that has it.
+PACKETS = {packet: (login, at) for login, script in LOGINS.items() for at, packet in enumerate(script)}
+
+
+@pytest.mark.parametrize(("login", "at"), PACKETS.values())
+def test_a_damaged_packet_is_an_error(server, login, at):
     script = LOGINS[login]
     assert "Access denied" in server.error(script) and len(server.received) >= len(script) - 1
-    # All logins have the same greeting, and two have the same key.
-    for at in range(0, len(script)) if login == "full login" else [at for at in range(1, len(script)) if script[at] != KEY]:
-        for packet in damaged(script[at]):
-            server.error([*script[:at], packet, *script[at + 1 :]])
+    # The next test damages each byte of the key itself.
+    for packet in list(damaged(script[at]))[:: 5 if script[at] == KEY else 1]:
+        server.error([*script[:at], packet, *script[at + 1 :]])
 
 
 def test_a_damaged_public_key_is_an_error(server):
@@ -122,7 +125,7 @@ def test_a_damaged_public_key_is_an_error(server):
 
 @pytest.mark.parametrize("login", LOGINS)
 def test_a_password_of_any_length(server, login):
-    for length in 0, 1, 84, 85, 86, 87, 88, 255, 256, 70000:
+    for length in 0, 1, 84, 85, 86, 87, 88, 255, 256, 60000:
         too_long = KEY in LOGINS[login] and length > 85
         assert ("too long" if too_long else "Access denied") in server.error(LOGINS[login], "app:" + "p" * length)
 

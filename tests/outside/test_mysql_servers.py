@@ -161,9 +161,7 @@ def test_required_tls_is_named(store, connect, change):
     assert connect().acquire("job").release()
 
 
-@pytest.mark.parametrize(
-    "setting", ["SET GLOBAL read_only = {}", "SET GLOBAL transaction_read_only = {}", "ALTER DATABASE shop READ ONLY = {}"]
-)
+@pytest.mark.parametrize("setting", ["SET GLOBAL read_only = {}", "SET GLOBAL transaction_read_only = {}", "ALTER DATABASE shop READ ONLY = {}"])
 def test_a_read_only_server_is_named(store, connect, change, setting):
     lease = connect().acquire("held", ttl=600)
     change(setting.format(1), f"SET SESSION transaction_read_only = 0; {setting.format(0)}")
