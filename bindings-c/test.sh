@@ -159,8 +159,9 @@ scenarios_on_backends() {
     program conformance cluster $(grep -lx 'servers 1' tests/conformance/*.scenario | grep -vF "$not_there")
     running=
     for store in postgresql etcd mysql zookeeper; do
+        not_there=$(awk -v store=$store '$2 == "all" || index($2, store) { print "/" $1 ".scenario" }' tests/conformance/not_on_stores.txt)
         # shellcheck disable=SC2046
-        timeout 400 "$work/conformance" $store $(sed -n "1d; /$store/s|^\([a-z_]*\).*|tests/conformance/\1.scenario|p" tests/conformance/on_stores.txt) &
+        timeout 400 "$work/conformance" $store $(printf '%s\n' tests/conformance/*.scenario | grep -vF "$not_there") &
         running="$running $!"
     done
     for one in $running; do wait "$one"; done

@@ -1,25 +1,21 @@
 """PostgreSQL, etcd, MariaDB and ZooKeeper as keepers of locks: started, looked into by their own clients, frozen and killed.
 
-    python3 tests/stores.py postgresql|etcd|mysql|zookeeper
-
-speaks the language of quorlock-testbed for the scenarios of conformance/on_stores.txt. One store stands for any number of servers, and the
-few commands of Redis by which a scenario looks at a lock are answered from its tables.
+store_steps.py runs the testbed's commands on them.
 """
 
 import base64
 import contextlib
 import json
 import os
-import shlex
 import shutil
 import signal
 import socket
 import string
 import subprocess
-import sys
 import tempfile
 import time
 from pathlib import Path
+from typing import NamedTuple
 from urllib.parse import quote
 
 import databases
@@ -50,8 +46,16 @@ def runs(thread):
     return False
 
 
+class Holder(NamedTuple):
+    token: str
+    label: str
+
+
 class Store:
-    """Each kind also has `url`, `start`, `kill`, `pids`, `wipe`; and of a key `left` (ms of each holder), `waiting` and `drop`."""
+    """Each kind also has `url`, `start`, `kill`, `pids` and `wipe`.
+
+    For a lock's key it has `left` (ms of each holder), `holders`, `waiting`, `add_holder` and `drop`.
+    """
 
     def __init__(self):
         self.folder = Path(tempfile.mkdtemp(prefix="quorlock-store-"))
@@ -69,6 +73,10 @@ class Store:
 
     def thaw(self):
         self.signal(signal.SIGCONT)
+
+    def purge(self, key: str) -> None:
+        """Deletes the holders, and the lock's fence if it is stored apart from them."""
+        self.drop(key)
 
     def close(self):
         self.kill()
@@ -120,9 +128,16 @@ class Sql(Store):
         return output(*self.command(statement))
 
     def numbers(self, query):
+        return [int(word) for word in self.words(query)]
+
+    def holders(self, key: str) -> list[Holder]:
+        rows = (word.rpartition(":") for word in self.words(self.select_holders(key)))
+        return [Holder(token, bytes.fromhex(label).decode()) for token, _, label in rows]
+
+    def words(self, query: str) -> list[str]:
         """There are none before the first client has made the tables."""
         try:
-            return [int(word) for word in self.sql(query).split()]
+            return self.sql(query).split()
         except RuntimeError as error:
             if "not exist" in str(error).replace("n't", " not"):
                 return []
@@ -151,6 +166,23 @@ class PostgreSQL(Sql):
 
     def drop(self, key):
         self.sql(f"DELETE {self.places(key)} AND fence IS NOT NULL")
+
+    def purge(self, key: str) -> None:
+        self.drop(key)
+        self.sql(f"DELETE FROM quorlock.names WHERE key = '\\x{key.encode().hex()}'")
+
+    def select_holders(self, key: str) -> str:
+        return f"SELECT token || ':' || encode(label, 'hex') {self.places(key)} AND fence IS NOT NULL"
+
+    def add_holder(self, key: str, token: str, ms: int) -> None:
+        self.sql(f"INSERT INTO quorlock.places VALUES ('\\x{key.encode().hex()}', '{token}', 1, 1, 0, 1, quorlock.clock() + {ms * 1000}, '')")
+
+    def stored_fences(self, key: str) -> list[int]:
+        return self.numbers(f"SELECT fence FROM quorlock.names WHERE key = '\\x{key.encode().hex()}'")
+
+    def set_fence(self, key: str, fence: int) -> None:
+        row = f"'\\x{key.encode().hex()}', {fence}, {fence // 86_400_000_000}"
+        self.sql(f"INSERT INTO quorlock.names VALUES ({row}) ON CONFLICT (key) DO UPDATE SET fence = excluded.fence, day = excluded.day")
 
     def wipe(self):
         self.numbers("".join(f"BEGIN; DELETE FROM quorlock.{table}; COMMIT;" for table in ("places", "names", "kept")))
@@ -192,6 +224,18 @@ class MySQL(Sql):
 
     def drop(self, key):
         self.sql(f"DELETE {self.row(key)}")
+
+    def select_holders(self, key: str) -> str:
+        return f"SELECT CONCAT(token, ':', HEX(value)) {self.row(key)} AND ends > {self.NOW}"
+
+    def add_holder(self, key: str, token: str, ms: int) -> None:
+        self.sql(f"INSERT INTO quorlock VALUES (X'{key.encode().hex()}', '{token}', 1, {self.NOW} + {ms * 1000}, 0, '')")
+
+    def stored_fences(self, key: str) -> list[int]:
+        return self.numbers(f"SELECT fence {self.row(key)}")
+
+    def set_fence(self, key: str, fence: int) -> None:
+        self.sql(f"INSERT INTO quorlock VALUES (X'{key.encode().hex()}', '', {fence}, {self.NOW}, 0, '') ON DUPLICATE KEY UPDATE fence = {fence}")
 
     def wipe(self):
         self.numbers("DELETE FROM quorlock")
@@ -252,9 +296,19 @@ class Etcd(Store):
     def keys(self):
         return [base64.b64decode(entry["key"]).decode() for entry in self.ctl("get", "", "--from-key").get("kvs", [])]
 
+    def path(self, key: str) -> str:
+        return key.replace("%", "%25").replace("/", "%2F")
+
     def places(self, key, first, end):
-        path = key.replace("%", "%25").replace("/", "%2F")
-        return self.ctl("get", f"{path}/{first}", f"{path}/{end}").get("kvs", [])
+        return self.ctl("get", f"{self.path(key)}/{first}", f"{self.path(key)}/{end}").get("kvs", [])
+
+    def holders(self, key: str) -> list[Holder]:
+        entries = ([base64.b64decode(place[field]).decode() for field in ("key", "value")] for place in self.places(key, "h", "s"))
+        return [Holder(name.rpartition("/")[2][1:], value.partition(" ")[2]) for name, value in entries]
+
+    def add_holder(self, key: str, token: str, ms: int) -> None:
+        lease = self.ctl("lease", "grant", str(-(-ms // 1000)))["ID"]
+        self.ctl("put", f"--lease={lease:x}", f"{self.path(key)}/h{token}", "1 ")
 
     def left(self, key):
         return [self.ctl("lease", "timetolive", f"{place['lease']:x}")["ttl"] * 1000 + 999 for place in self.places(key, "h", "s")]
@@ -355,6 +409,17 @@ class ZooKeeper(Store):
         ends = [written + int(data.split()[0]) for data, written in filter(None, held)]
         return [left for end in ends if (left := end - int(time.time() * 1000)) > 0]
 
+    def holders(self, key: str) -> list[Holder]:
+        with self.admin() as nodes:
+            held = {name[2:]: nodes.get(f"{self.path(key)}/{name}") for name in nodes.children(self.path(key)) if name.startswith("h_")}
+        return [Holder(token, node[0].decode().split(" ", 4)[4]) for token, node in held.items() if node]
+
+    def add_holder(self, key: str, token: str, ms: int) -> None:
+        with self.admin() as nodes:
+            for path in (self.path(key), f"{self.path(key)}/h_{token}"):
+                nodes.create(path, ["world:anyone:cdrwa"])
+            nodes.set(path, f"{ms} held 1 0 ")
+
     def waiting(self, key):
         with self.admin() as nodes:
             names = nodes.children(self.path(key))
@@ -388,40 +453,3 @@ class ZooKeeper(Store):
 
 
 KINDS = {"postgresql": PostgreSQL, "etcd": Etcd, "mysql": MySQL, "zookeeper": ZooKeeper}
-
-
-def answer(store, words):
-    match words:
-        case ["servers", _]:
-            store.wipe()
-            if (store.folder / "password").exists():
-                (store.folder / "password").unlink()
-                store.set_password(PASSWORD)
-            return store.url
-        case ["rotate", password]:
-            (store.folder / "password").write_text(f"{password}\n")
-            store.set_password(password)
-            store.cut()
-            return store.folder / "password"
-        case ["cmd", _, "ZCARD" | "EXISTS", key] if key.endswith(":queue"):
-            return store.waiting(key.removesuffix(":queue"))
-        case ["cmd", _, "EXISTS", key]:
-            return int(bool(store.left(key)))
-        case ["cmd", _, "PTTL", key]:
-            return max(store.left(key), default=-2)
-        case ["cmd", _, "DEL", key]:
-            held = len(store.left(key))
-            store.drop(key)
-            return held
-        case ["reset"]:
-            return ""
-    raise RuntimeError(f"not a command for a store: {words}")
-
-
-if __name__ == "__main__":
-    with contextlib.closing(KINDS[sys.argv[1]]()) as store:
-        for line in sys.stdin.buffer:
-            try:
-                print(f"ok {answer(store, shlex.split(line.decode()))}".strip(), flush=True)
-            except RuntimeError as error:
-                print("error", *str(error).split(), flush=True)

@@ -483,13 +483,7 @@ static bool bed_step(const char *command, const char *expectation) {
 
 static bool is_bed_step(const char *command) {
     words w = split(command);
-    static const char *const verbs[] = {"servers",   "sentinels",  "cluster", "failover", "move",         "open-slot",
-                                        "close-slot", "freeze",    "thaw",    "kill",     "start",        "restart",
-                                        "cmd",        "flush",     "clients", "monitor",  "kill-clients", "proxy",
-                                        "proxy-set",  "rotate",    NULL};
-    for (int i = 0; verbs[i]; i++)
-        if (strcmp(w.at[0], verbs[i]) == 0) return true;
-    return false;
+    return strcspn(w.at[0], ".") > 1 && strcmp(w.at[0], "client") != 0;
 }
 
 static bool actor_step(const char *command, const char *expectation, const result *r) {

@@ -12,10 +12,6 @@ const { Testbed, sleep } = require('./helpers.js')
 const { UsesSteps } = require('./uses_steps.js')
 
 const folder = join(__dirname, '..', '..', 'tests', 'conformance')
-const onBed = new Set(
-  ('servers sentinels cluster failover move open-slot close-slot freeze thaw kill start restart cmd flush kill-clients clients monitor ' +
-    'proxy proxy-set rotate').split(' '),
-)
 const options = {
   ttl: ['ttl', Number],
   server_timeout: ['serverTimeout', Number],
@@ -123,7 +119,7 @@ class Scenario {
         }
       }
     }
-    if (onBed.has(first)) return this.testbed(command.trim(), expectation)
+    if (first !== 'client' && first.split('.')[0].length > 1) return this.testbed(command.trim(), expectation)
     return this.check(await this.step(command), expectation)
   }
 
@@ -348,8 +344,9 @@ function runOnStores() {
     const bed = new Testbed(store)
     t.after(() => bed.end())
     const lent = { answer: (line) => bed.answer(line), ask: (line) => bed.ask(line), end() {} }
-    for (const line of linesOf('on_stores.txt').slice(1).filter((line) => line.includes(store))) {
-      const file = `${line.split(' ')[0]}.scenario`
+    const exclusions = linesOf('not_on_stores.txt').map((line) => line.split(/ +/))
+    const excluded = exclusions.filter(([, stores]) => stores === 'all' || stores?.includes(store)).map(([name]) => `${name}.scenario`)
+    for (const file of files.filter((file) => !excluded.includes(file))) {
       await t.test(file, () => run(file, lent))
     }
   }

@@ -25,8 +25,6 @@ NOT_ON_A_CLUSTER = {line.split()[0] for line in (FOLDER / "not_on_a_cluster.txt"
 ON_A_CLUSTER = [
     file for file in FILES if "\nservers 1\n" in file.read_text(encoding="utf-8") and file.stem not in NOT_ON_A_CLUSTER
 ]
-TESTBED_STEPS = "failover move open-slot close-slot freeze thaw kill start restart cmd flush kill-clients clients".split()
-TESTBED_STEPS += "monitor proxy proxy-set rotate".split()
 WORD = re.compile(r'(?:"(?:\\.|[^"\\])*"(?:\*\d+)?|[^\s"])+')
 PIECE = re.compile(r'"((?:\\.|[^"\\])*)"(?:\*(\d+))?|([^"]+)')
 ATOMIC = "cas decrement increment transfer transaction replace fenced_set fenced_update gate".split()
@@ -189,7 +187,7 @@ class Scenario:
         first = command.split()[0]
         if first == "client":
             self.check(Outcome(lambda: self.make(words(self.filled(command))[1:])), expected)
-        elif first in TESTBED_STEPS:
+        elif len(first.partition(".")[0]) > 1:
             self.testbed(self.filled(command), self.filled(expected))
         else:
             self.check(self.actor(command), expected)
@@ -415,11 +413,12 @@ def stores() -> Iterator[dict[str, Bed]]:
         bed.close()
 
 
+NOT_ON_STORES = dict(line.split()[:2] for line in (FOLDER / "not_on_stores.txt").read_text(encoding="utf-8").splitlines())
 ON_STORES = [
-    pytest.param(kind, line.split()[0], marks=pytest.mark.xdist_group(kind))
+    pytest.param(kind, file.stem, marks=pytest.mark.xdist_group(kind))
     for kind in ("postgresql", "etcd", "mysql", "zookeeper")
-    for line in (FOLDER / "on_stores.txt").read_text().splitlines()[1:]
-    if kind in line
+    for file in FILES
+    if {kind, "all"}.isdisjoint(NOT_ON_STORES.get(file.stem, "").split(","))
 ]
 
 

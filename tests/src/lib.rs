@@ -11,6 +11,7 @@
 mod acl;
 mod cluster;
 mod events;
+mod lock_steps;
 mod monitor;
 mod port;
 mod process;
@@ -18,11 +19,13 @@ mod proxy;
 mod resp;
 mod sentinels;
 mod server;
+mod store;
 pub mod words;
 
 pub use acl::as_lock_user;
 pub use cluster::Cluster;
 pub use events::events;
+pub use lock_steps::LockStep;
 pub use monitor::{Monitor, Seen, Source};
 pub use port::Port;
 pub use process::{Dialogue, Process, boot_time, die_with_parent, eventually, terminated};
@@ -30,6 +33,7 @@ pub use proxy::Proxy;
 pub use resp::{Connection, Reply};
 pub use sentinels::Sentinels;
 pub use server::Server;
+pub use store::Store;
 
 /// The folder of the conformance scenarios.
 pub const SCENARIOS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/conformance");

@@ -19,6 +19,8 @@ use uses_steps::{Kept, UsesSteps};
 
 macro_rules! scenarios {
     ($($name:ident)*) => {
+        const NAMES: &[&str] = &[$(stringify!($name)),*];
+
         $(#[test] fn $name() { run(stringify!($name), &[]); })*
 
         /// Those with one server, with a cluster in its place.
@@ -32,7 +34,7 @@ macro_rules! scenarios {
                 .filter_map(|entry| Some(entry.unwrap().file_name().to_str()?.strip_suffix(".scenario")?.to_owned()))
                 .collect();
             files.sort();
-            assert_eq!(files, [$(stringify!($name)),*]);
+            assert_eq!(files, NAMES);
         }
     };
 }
@@ -118,17 +120,20 @@ scenarios! {
     names_invalid
     not_reentrant
     options_invalid
+    options_invalid_on_a_quorum
     out_of_memory
     password
     ping
     plain_keys
     planned_failover
     prefix
+    prefix_of_the_fence
     rate_limit
     rate_limit_batch
     rate_limit_in_order
     rate_limit_invalid
     rate_limit_on_a_quorum
+    rate_limit_outlasts_an_outage
     rate_limit_strict
     rate_limit_together
     rate_limit_zero
@@ -153,9 +158,12 @@ scenarios! {
     scripts_flushed
     semaphore
     semaphore_invalid
+    semaphore_invalid_on_a_quorum
     semaphore_more_permits
     semaphore_several
     sentinel
+    server_frozen
+    server_killed
     slot_moves
     taken_lock_is_lost
     ttl_is_milliseconds
@@ -213,9 +221,23 @@ fn run_on_a_cluster(name: &str) {
     }
 }
 
+/// The lines of not_on_stores.txt, as words: a scenario, the backends that do not run it, and the reason.
+fn exclusions() -> impl Iterator<Item = Vec<&'static str>> {
+    let lines = include_str!("../conformance/not_on_stores.txt").lines().filter(|line| !line.starts_with('#'));
+    lines.map(|line| line.split_whitespace().collect())
+}
+
 fn run_on_a_store(store: &str) {
-    let lines = include_str!("../conformance/on_stores.txt").lines().skip(1).filter(|line| line.contains(store));
-    run_all(lines.filter_map(|line| line.split(' ').next()), &[store]);
+    let runs = |name: &&str| !exclusions().any(|it| it[0] == *name && (it[1] == "all" || it[1].contains(store)));
+    run_all(NAMES.iter().copied().filter(runs), &[store]);
+}
+
+#[test]
+fn each_exclusion_names_a_scenario_its_backends_and_a_reason() {
+    for words in exclusions() {
+        let is_backend = |name| ["all", "postgresql", "etcd", "mysql", "zookeeper"].contains(&name);
+        assert!(words.len() > 2 && NAMES.contains(&words[0]) && words[1].split(',').all(is_backend), "{words:?}");
+    }
 }
 
 #[test]

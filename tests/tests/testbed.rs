@@ -205,6 +205,19 @@ fn a_monitor_does_not_count_the_roster() {
 }
 
 #[test]
+fn a_lock_command_for_all_servers_needs_equal_answers() {
+    let mut bed = Testbed::start();
+    bed.ok("servers 2");
+    assert_eq!(bed.ok("remaining all lock:{job}"), "0");
+    bed.ok("set-holder 1 lock:{job} theirs 60000");
+    assert_eq!(bed.answer("is-held all lock:{job}"), "error the servers disagree: false true");
+    bed.ok("set-holder all lock:{job} theirs 60000");
+    assert_eq!(bed.ok("token all lock:{job}"), r#""theirs""#);
+    assert_eq!(bed.ok("delete all lock:{job}"), "true");
+    assert_eq!(bed.ok("delete all lock:{job}"), "false");
+}
+
+#[test]
 fn clients_are_counted_and_killed_but_not_the_test() {
     let mut bed = Testbed::start();
     let url = bed.ok("server");

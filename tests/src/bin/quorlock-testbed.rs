@@ -1,14 +1,12 @@
 //! Servers, proxies and a look at clients for tests in other languages: see tests/README.md. With the argument `cluster` a cluster
 //! stands for one server that is alone; with the name of a store, that does.
 
-use quorlock_tests::{Cluster, Monitor, Proxy, Seen, Sentinels, Server, Source, words};
+use quorlock_tests::{Cluster, LockStep, Monitor, Proxy, Seen, Sentinels, Server, Source, Store, words};
 use serde_json::Value;
 use std::collections::HashMap;
 use std::io::{BufRead, Write};
-use std::os::unix::process::CommandExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::Duration;
 
 type Answer = Result<String, String>;
@@ -21,6 +19,8 @@ struct Testbed {
     /// A cluster stands for one server that is alone.
     clustered: bool,
     cluster: Option<Cluster>,
+    /// Another backend, which stands for all servers.
+    store: Option<Store>,
     servers: Vec<Server>,
     monitors: HashMap<usize, Vec<Monitor>>,
     proxies: Vec<Proxy>,
@@ -47,15 +47,13 @@ impl Drop for PasswordFile {
 
 fn main() {
     quorlock_tests::die_with_parent().expect("set the signal for the parent's death");
-    if let Some(store) = std::env::args().nth(1).filter(|arg| arg != "cluster") {
-        let error =
-            Command::new("python3").args(["-B", concat!(env!("CARGO_MANIFEST_DIR"), "/stores.py"), &store]).exec();
-        panic!("python3: {error}");
-    }
+    let mut testbed = match std::env::args().nth(1).as_deref() {
+        None => Testbed::default(),
+        Some("cluster") => Testbed { clustered: true, ..Testbed::default() },
+        Some(kind) => Testbed { store: Some(Store::start(kind)), ..Testbed::default() },
+    };
     // The library panics where a test would fail; here the text of the panic is the answer.
     std::panic::set_hook(Box::new(|_| ()));
-    let mut testbed =
-        Testbed { clustered: std::env::args().nth(1).is_some_and(|arg| arg == "cluster"), ..Testbed::default() };
     let mut output = std::io::stdout();
     for line in std::io::stdin().lock().lines().map_while(Result::ok) {
         if line.trim().is_empty() || line.starts_with('#') {
@@ -81,6 +79,9 @@ impl Testbed {
         let words = words::split_escaped(line)?;
         let text: Vec<_> = words.iter().map(|word| String::from_utf8_lossy(word)).collect();
         let text: Vec<&str> = text.iter().map(|word| &**word).collect();
+        if let Some(answer) = self.run_on_store(&text).or_else(|| self.lock_step(&text)) {
+            return answer;
+        }
         let done = Ok(String::new());
         match text[..] {
             ["servers", "1", ref args @ ..] if self.clustered => Ok(self.cluster(NODES, 0, args)?.url()),
@@ -146,13 +147,7 @@ impl Testbed {
                 self.servers(i)?.iter().for_each(|server| act(server, what));
                 done
             }
-            ["cmd", i, _, ..] => {
-                let reply = match self.stand_in() {
-                    Some(cluster) => cluster.try_cmd(&words[2..]),
-                    None => self.server(i)?.try_cmd(&words[2..]),
-                };
-                reply.map_err(|error| error.to_string())?.map(|value| value.to_string())
-            }
+            ["cmd", i, _, ..] => self.cmd(i, &words[2..]).map(|value| value.to_string()),
             ["rotate", password] => self.rotate(password),
             ["kill-clients", i] => Ok(self.servers(i)?.iter().map(Server::kill_clients).sum::<usize>().to_string()),
             ["clients", i] => {
@@ -169,6 +164,10 @@ impl Testbed {
                 let cluster = monitors.len() > 1;
                 let counts = |seen: &&Seen| seen.is_counted() && !(cluster && seen.is_set_up());
                 Ok(monitors.iter_mut().flat_map(Monitor::seen).filter(counts).count().to_string())
+            }
+            ["monitor", i, "idle"] => {
+                let monitors = self.monitors.get_mut(&index(i)?).ok_or("no monitor was started there")?;
+                Ok(monitors.iter_mut().flat_map(Monitor::seen).next().is_none().to_string())
             }
             ["monitor", i, "calls"] => {
                 let monitors = self.monitors.get_mut(&index(i)?).ok_or("no monitor was started there")?;
@@ -212,6 +211,45 @@ impl Testbed {
             }
             _ => Err(format!("not a command: {line}")),
         }
+    }
+
+    /// Returns `None` on Redis, and for the commands of proxies that are the same on every backend.
+    fn run_on_store(&mut self, words: &[&str]) -> Option<Answer> {
+        let store = self.store.as_mut()?;
+        match *words {
+            ["proxy", i] if index(i).is_ok() => {
+                let (proxy, url) = store.proxy();
+                self.proxies.push(proxy);
+                return Some(Ok(url));
+            }
+            [verb, ..] if verb.starts_with("proxy") => return None,
+            ["servers" | "reset", ..] => self.proxies.clear(),
+            _ => {}
+        }
+        Some(store.run(words))
+    }
+
+    /// Runs a [`LockStep`] on one server, or on `all`, which must then agree. Returns `None` for any other command.
+    fn lock_step(&self, words: &[&str]) -> Option<Answer> {
+        let [verb, i, ref args @ ..] = *words else { return None };
+        let step = LockStep::parse(verb, args)?;
+        let ask = |i: &str| self.cmd(i, &step.command).map(step.answer);
+        if i != "all" || self.stand_in().is_some() {
+            return Some(ask(i));
+        }
+        let answers: Result<Vec<_>, _> = (0..self.servers.len()).map(|i| ask(&i.to_string())).collect();
+        Some(answers.and_then(|answers| match answers.first() {
+            Some(first) if answers.iter().all(|answer| answer == first) => Ok(first.clone()),
+            _ => Err(format!("the servers disagree: {}", answers.join(" "))),
+        }))
+    }
+
+    fn cmd(&self, i: &str, command: &[impl AsRef<[u8]>]) -> Result<Value, String> {
+        let reply = match self.stand_in() {
+            Some(cluster) => cluster.try_cmd(command),
+            None => self.server(i)?.try_cmd(command),
+        };
+        reply.map_err(|error| error.to_string())?
     }
 
     fn start(&mut self, args: &[&str]) -> String {
