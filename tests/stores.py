@@ -331,6 +331,7 @@ class ZooKeeper(Store):
     """
 
     CHROOT, ADMIN = "/apps/shop", ("super", "admin-password")
+    TOKEN_LENGTH = 73  # Clients ignore a holder node with a shorter token, so `add_holder` pads it.
     JAVA = ["java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData"]
     PROPERTIES = ["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Dznode.container.checkIntervalMs=2000", "-Dreadonlymode.enabled=true"]
     CLASS_PATH = os.pathsep.join(f"/usr/share/java/{name}.jar" for name in ("zookeeper", "slf4j-simple", "netty-codec", "netty-resolver"))
@@ -412,11 +413,11 @@ class ZooKeeper(Store):
     def holders(self, key: str) -> list[Holder]:
         with self.admin() as nodes:
             held = {name[2:]: nodes.get(f"{self.path(key)}/{name}") for name in nodes.children(self.path(key)) if name.startswith("h_")}
-        return [Holder(token, node[0].decode().split(" ", 4)[4]) for token, node in held.items() if node]
+        return [Holder(token.rstrip("_"), node[0].decode().split(" ", 4)[4]) for token, node in held.items() if node]
 
     def add_holder(self, key: str, token: str, ms: int) -> None:
         with self.admin() as nodes:
-            for path in (self.path(key), f"{self.path(key)}/h_{token}"):
+            for path in (self.path(key), f"{self.path(key)}/h_{token.ljust(self.TOKEN_LENGTH, '_')}"):
                 nodes.create(path, ["world:anyone:cdrwa"])
             nodes.set(path, f"{ms} held 1 0 ")
 

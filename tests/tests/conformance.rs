@@ -12,7 +12,7 @@ use quorlock::{
 use quorlock_tests::{Dialogue, SCENARIOS as FOLDER, words};
 use std::collections::HashMap;
 use std::str::FromStr;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, LazyLock, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 use uses_steps::{Kept, UsesSteps};
@@ -154,6 +154,7 @@ scenarios! {
     run_once_hangs
     run_once_on_a_quorum
     rw_lock
+    rw_lock_invalid
     rw_lock_on_a_quorum
     scripts_flushed
     semaphore
@@ -223,13 +224,20 @@ fn run_on_a_cluster(name: &str) {
 
 /// The lines of not_on_stores.txt, as words: a scenario, the backends that do not run it, and the reason.
 fn exclusions() -> impl Iterator<Item = Vec<&'static str>> {
-    let lines = include_str!("../conformance/not_on_stores.txt").lines().filter(|line| !line.starts_with('#'));
-    lines.map(|line| line.split_whitespace().collect())
+    static LIST: LazyLock<String> =
+        LazyLock::new(|| std::fs::read_to_string(format!("{FOLDER}/not_on_stores.txt")).expect("read the list"));
+    LIST.lines().filter(|line| !line.starts_with('#')).map(|line| line.split_whitespace().collect())
 }
 
 fn run_on_a_store(store: &str) {
     let runs = |name: &&str| !exclusions().any(|it| it[0] == *name && (it[1] == "all" || it[1].contains(store)));
-    run_all(NAMES.iter().copied().filter(runs), &[store]);
+    // The scenarios mostly wait, so two databases share them.
+    let queue = Mutex::new(NAMES.iter().copied().filter(runs));
+    std::thread::scope(|scope| {
+        for _ in 0..2 {
+            scope.spawn(|| run_all(std::iter::from_fn(|| queue.lock().unwrap().next()), &[store]));
+        }
+    });
 }
 
 #[test]
@@ -632,7 +640,7 @@ async fn call(client: Client, lease: Option<Arc<Lease>>, verb: &str, args: &[Str
 /// Acquires through the blocking API, always on the same thread, which owns the lease.
 async fn acquire_reentrant(lock: quorlock::Lock) -> Result<Lease> {
     type Request = (quorlock::Lock, tokio::sync::oneshot::Sender<Result<Lease>>);
-    static OWNER: std::sync::LazyLock<std::sync::mpsc::Sender<Request>> = std::sync::LazyLock::new(|| {
+    static OWNER: LazyLock<std::sync::mpsc::Sender<Request>> = LazyLock::new(|| {
         let (sender, requests) = std::sync::mpsc::channel::<Request>();
         std::thread::spawn(move || {
             for (lock, reply) in requests {
