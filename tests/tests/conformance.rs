@@ -73,6 +73,7 @@ scenarios! {
     close_ends_leases
     close_ends_waits
     confirm
+    connection_cut
     connection_lost_and_found
     credentials_on_a_quorum
     credentials_options
