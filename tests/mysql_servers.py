@@ -1,14 +1,8 @@
 """Oracle's MySQL 8.4 and 9, with the interface of `stores.MySQL`, which runs MariaDB.
 
-    python3 tests/mysql_servers.py mysql-8.4|mysql-9
-
-speaks the language of quorlock-testbed, as stores.py does. The servers keep the defaults that matter to a client: `caching_sha2_password`,
-the binary log, and TLS with a certificate that they generate.
+The servers keep the defaults that matter to a client: `caching_sha2_password`, the binary log, and TLS with a certificate that they generate.
 """
 
-import contextlib
-import shlex
-import sys
 from pathlib import Path
 
 import databases
@@ -91,11 +85,3 @@ class MySQL9(OracleMySQL):
 
 
 KINDS = {"mysql-8.4": MySQL84, "mysql-9": MySQL9}
-
-if __name__ == "__main__":
-    with contextlib.closing(KINDS[sys.argv[1]]()) as store:
-        for line in sys.stdin.buffer:
-            try:
-                print(f"ok {stores.answer(store, shlex.split(line.decode()))}".strip(), flush=True)
-            except RuntimeError as error:
-                print("error", *str(error).split(), flush=True)
