@@ -217,8 +217,8 @@ LANES := "rust-fast outside-fast" "c-fast node-fast python-fast"
 BEHIND := lint
 SLOW_LANES := "python-slow node-slow outside-slow rust-slow model runtimes" "faults c-slow demo examples bench free-threaded"
 SLOW_BEHIND := "sim mutants" "platforms docs git-url packages workflows windows-build"
-# These run afterwards, one at a time: an emulator, Wine or an unoptimized core would break the tests' time bounds on a busy machine.
-SLOW_LAST := "musl arm64 portable windows-run"
+# These run afterwards, one at a time: dozens of servers, an emulator, Wine or an unoptimized core would break the tests' time bounds on a busy machine.
+SLOW_LAST := "operations musl arm64 portable windows-run"
 
 .PHONY: test
 test: ## run the tests required for every change (at most 15 minutes) and print the counts
@@ -237,7 +237,7 @@ test-slow:
 	$(SETUP) redis sqlite tls databases curator cxx libuv cmake go php valgrind doxygen
 	@mkdir -p $(LOGS)
 	@$(MAKE) test-build test-install PROFILE=ci
-	@failed=0; tools/parts.sh $(SLOW_LANES) -- $(SLOW_BEHIND) || failed=1; tools/parts.sh $(SLOW_LAST) && exit $$failed
+	@failed=0; tools/parts.sh $(SLOW_LANES) -- $(SLOW_BEHIND) || failed=1; limit=2400 tools/parts.sh $(SLOW_LAST) && exit $$failed
 
 # Builds and installs what the parts share before any of them runs, so that no test competes with a compiler. The installations
 # run beside cargo, which does not always fill both cores.
@@ -428,7 +428,7 @@ $(TARGET)/outside/.$(PROFILE): $(DIST)/.npm tests/outside/package-lock.json
 	cd $(@D) && npm install --no-save --ignore-scripts --no-audit --no-fund --loglevel=error $(abspath $(DIST))/*.tgz
 	@touch $@
 
-OUTSIDE_SLOW := zookeeper or test_etcd_costs.py or test_mysql_costs.py or test_a_delayed_notification_ or test_the_functions_behave_ or test_stores_credentials.py or test_frameworks.py or test_deploy.py or test_redis_py.py or test_telemetry.py or test_cli.py or test_cli_ or test_the_page_for_celery
+OUTSIDE_SLOW := zookeeper or test_mysql_servers or test_mysql_handshake or after_a_slow_login or test_etcd_costs.py or test_mysql_costs.py or test_a_delayed_notification_ or test_the_functions_behave_ or test_stores_credentials.py or test_frameworks.py or test_deploy.py or test_redis_py.py or test_telemetry.py or test_cli.py or test_cli_ or test_the_page_for_celery
 
 .PHONY: test-outside test-outside-fast test-outside-slow
 test-outside: lint-python test-outside-fast test-outside-slow ## test the other backends, the CLI, redis-py's own lock tests, Prometheus and frameworks
@@ -439,13 +439,26 @@ test-outside-fast: $(OUTSIDE_NEEDS)
 	$(PYTEST) tests/outside -k 'not ($(OUTSIDE_SLOW))'
 	$(PYTHON) tests/store_mutants.py --check
 
-test-outside-slow: $(OUTSIDE_NEEDS) $(BUILT)/libquorlock.so setup-curator $(TARGET)/outside/.$(PROFILE)
+test-outside-slow: $(OUTSIDE_NEEDS) mysql-servers $(BUILT)/libquorlock.so setup-curator $(TARGET)/outside/.$(PROFILE)
 	@$(MAKE) cli PROFILE=ci
 	$(PYTEST) tests/outside -k '$(OUTSIDE_SLOW)'
 	$(TARGET)/test-python/bin/python -B bench/on_stores.py $(if $(BEFORE),--before $(BEFORE)/env/ours-py/bin/python) 2
 
+# Debian has only MariaDB.
+MYSQL_8.4 := 8.4.2
+MYSQL_9 := 9.6.0
+.PHONY: mysql-servers $(TARGET)/mysql-8.4 $(TARGET)/mysql-9
+mysql-servers: $(TARGET)/mysql-8.4 $(TARGET)/mysql-9
+$(TARGET)/mysql-8.4 $(TARGET)/mysql-9: $(TARGET)/mysql-%: setup-build
+	tools/conda.sh $@ 'mysql-server ==$(MYSQL_$*)'
+
+# The events mostly wait, so several backends run at a time.
+.PHONY: test-operations
+test-operations: $(OUTSIDE_NEEDS) mysql-servers ## run failures and maintenance on every backend, and check the table in docs/backends.md (CELLS='etcd and slow')
+	$(PYTEST) -n 5 tests/operations $(if $(CELLS),-k '$(CELLS)')
+
 .PHONY: store-mutants
-store-mutants: setup-redis setup-databases testbed ## inject bugs into the database backends, and check that a test on a real server finds each
+store-mutants: setup-curator setup-redis setup-databases testbed ## inject bugs into the database backends, and check that a test on a real server finds each
 	$(MAKE) PROFILE=ci $(TARGET)/test-python/.ci
 	$(TARGET)/test-python/bin/python tests/store_mutants.py
 

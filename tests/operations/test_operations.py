@@ -1,0 +1,71 @@
+"""Runs every event on every backend, and compares the result with the table in docs/backends.md."""
+
+import json
+
+import consensus_deployments
+import pytest
+import redis_deployments
+import sql_deployments
+from bed import ROOT
+from events import EVENTS
+from judge import judge
+from run import Run
+from table import read_table
+
+BACKENDS = {
+    "Redis": redis_deployments.Redis,
+    "Quorum": redis_deployments.Quorum,
+    "Sentinel": redis_deployments.Sentinel,
+    "Cluster": redis_deployments.Cluster,
+    "PostgreSQL": sql_deployments.PostgreSQL,
+    "MariaDB": sql_deployments.MariaDB,
+    "MySQL 8.4": sql_deployments.MySQL84,
+    "MySQL 9": sql_deployments.MySQL9,
+    "etcd": consensus_deployments.Etcd,
+    "ZooKeeper": consensus_deployments.ZooKeeper,
+}
+CELLS = [(event, backend) for backend, kind in BACKENDS.items() for event in EVENTS if EVENTS[event].applies_to(kind)]
+RECORDS = ROOT / "target/operations"
+
+
+def slug(event, backend):
+    return f"{backend}-{event}".lower().replace(",", "").replace(" ", "_")
+
+
+def test_the_table_has_exactly_the_cells_that_are_run():
+    table = read_table()
+    assert set(table) == {(event, backend) for event in EVENTS for backend in BACKENDS}
+    assert {cell for cell, expected in table.items() if expected} == set(CELLS)
+
+
+def parameters(event, backend):
+    """The events of a deployment that is reused run in one process."""
+    marks = [pytest.mark.xdist_group(slug("", backend))] if BACKENDS[backend].IS_REUSED else []
+    return pytest.param(event, backend, id=slug(event, backend), marks=marks)
+
+
+@pytest.mark.parametrize("event, backend", [parameters(*cell) for cell in CELLS])
+def test_event(event, backend, disk, routes_library, idle_deployments, tmp_path, record_property):
+    kind, expected = BACKENDS[backend], read_table()[event, backend]
+    deployment = idle_deployments.pop(kind, None) or kind()
+    run = Run(deployment, disk, routes_library, tmp_path)
+    try:
+        deployment.reset()
+        run.perform(EVENTS[event])
+        if kind.IS_REUSED:
+            idle_deployments[kind] = deployment
+    finally:
+        if kind not in idle_deployments:
+            deployment.close()
+        RECORDS.mkdir(exist_ok=True)
+        (RECORDS / f"{slug(event, backend)}.jsonl").write_text("".join(f"{json.dumps(record)}\n" for record in run.records))
+
+    verdict = judge(run, expected.delay)
+    outage = max((ended - began for began, ended in run.outages), default=0)
+    figures = ", ".join(f"{value:.1f} {what}" for what, value in verdict.figures.items())
+    result = f"{backend:10} {event:30} outage {outage:4.1f} s, delay {verdict.delay:4.1f} s, {figures}"
+    record_property("result", " ".join([result, *verdict.faults]))
+    details = [result, f"began at {run.began:.1f}", *(f"{fault}: {instance}" for fault, instance in verdict.faults.items())]
+    (RECORDS / f"{slug(event, backend)}.txt").write_text("\n  ".join(details) + "\n")
+    unexpected = {fault: instance for fault, instance in verdict.faults.items() if fault not in expected.faults}
+    assert not unexpected, f"the records are in {RECORDS}"
