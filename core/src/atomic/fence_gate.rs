@@ -1,13 +1,11 @@
 //! Checks fencing tokens in memory. For data in Redis, see [`crate::Atomic::fenced_set`].
 
+use crate::backend::reply::MAX_FENCE;
 use crate::error::{Error, Result};
 use crate::runtime::sync::Locked;
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::sync::{Arc, Mutex};
-
-/// The largest fencing token that every language, JSON and SQL represent exactly.
-pub(super) const MAX_FENCE: u64 = (1 << 53) - 1;
 
 pub(super) fn check_fence(fence: u64) -> Result<()> {
     if fence == 0 || fence > MAX_FENCE {

@@ -1,8 +1,9 @@
 //! Writes that reject a stale fencing token. The server checks the token and writes in one step.
 
-use super::fence_gate::{MAX_FENCE, check_fence};
+use super::fence_gate::check_fence;
 use super::handle::{Atomic, backend, check_key, check_keys, check_ttl};
 use crate::backend::atomic::FencedReply;
+use crate::backend::reply::MAX_FENCE;
 use crate::backend::value::Value;
 use crate::error::{Error, ErrorKind, Outcome, Result, truncate_middle};
 use crate::limits::{MAX_ARGUMENTS, check_count};

@@ -4,6 +4,9 @@ use crate::error::backend::BackendError;
 use futures_util::future::BoxFuture;
 use std::time::Duration;
 
+/// The largest fencing token that every language, JSON and SQL represent exactly.
+pub(crate) const MAX_FENCE: u64 = (1 << 53) - 1;
+
 /// The future reply to one request.
 pub(crate) type Response<T> = BoxFuture<'static, Result<T, BackendError>>;
 

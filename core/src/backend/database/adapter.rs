@@ -6,7 +6,8 @@ use super::{Attempt, Contender, Database, DatabaseSession, DbFuture, DbResult, S
 use crate::backend::interface::Backend;
 use crate::backend::keys::Keys;
 use crate::backend::reply::{
-    AcquireReply, AttemptReply, Holders, LockState, NewFence, Owner, Ownership, Pong, Response, Scanned, Waiters,
+    AcquireReply, AttemptReply, Holders, LockState, MAX_FENCE, NewFence, Owner, Ownership, Pong, Response, Scanned,
+    Waiters,
 };
 use crate::backend::request::{
     Acquire, Adopt, CountAttempt, ForceRelease, Grant, IfBusy, JobKeys, LockDelay, Release, StoreResult,
@@ -76,7 +77,13 @@ impl<S: DatabaseSession> Backend for Adapter<S> {
         let priority = if request.new_lease_ttl.is_some() { Priority::AfterReleases } else { Priority::Normal };
         let operation = Operation { priority, ..Operation::on_token(&request.keys.lock, request.token) };
         self.run(operation, move |session, op| async move {
-            session.acquire(Attempt { contender: op.contender(), ttl, label: label.as_bytes(), ticket }).await
+            match session.acquire(Attempt { contender: op.contender(), ttl, label: label.as_bytes(), ticket }).await? {
+                AcquireReply::Granted { fence } if fence > MAX_FENCE => {
+                    session.release(op.contender(), Duration::ZERO).await?;
+                    Err(fence_exhausted(&op.key))
+                }
+                reply => Ok(reply),
+            }
         })
     }
 
@@ -120,7 +127,10 @@ impl<S: DatabaseSession> Backend for Adapter<S> {
 
     fn next_fence(&self, keys: &Keys, _proposal_us: u64) -> Response<NewFence> {
         self.run(Operation::on_key(&keys.lock), |session, op| async move {
-            Ok(NewFence { fence: session.next_fence(&op.key).await?, max_accepted: u64::MAX })
+            match session.next_fence(&op.key).await? {
+                fence @ ..=MAX_FENCE => Ok(NewFence { fence, max_accepted: u64::MAX }),
+                _ => Err(fence_exhausted(&op.key)),
+            }
         })
     }
 
@@ -289,6 +299,11 @@ async fn start_delay(
         session.release(placeholder, delay).await?;
     }
     Ok(())
+}
+
+fn fence_exhausted(key: &str) -> BackendError {
+    let cause = format!("fence exhausted: key {key:?} has reached 2^53 - 1");
+    BackendError { code: "FENCEEXHAUSTED".to_owned(), ..BackendError::refused(cause) }
 }
 
 /// The client part of a token.

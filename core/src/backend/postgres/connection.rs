@@ -40,6 +40,7 @@ const POOLER_REFUSALS: [&str; 7] = [
 const CONFLICTS: [&str; 3] = ["40001", "40P01", "55P03"];
 const MAX_RETRIES: usize = 5;
 /// The error of the schema's functions in a transaction with another isolation level. They raise it before they write.
+/// Installed schemas have this text, so it must not change.
 const WRONG_ISOLATION: &str = "quorlock needs the isolation READ COMMITTED";
 
 pub(super) struct Connection {
