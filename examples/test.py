@@ -827,7 +827,7 @@ def documents(_: str) -> None:
     for path in (ROOT / "core/src").rglob("*.rs"):
         assert path.name == "tests.rs" or path.read_text().startswith("//! "), f"{path} does not say what it is for"
 
-    targets = (ROOT / "Makefile").read_text()
+    targets = "".join(path.read_text() for path in [ROOT / "Makefile", *ROOT.glob("make/*.mk")])
     text = "".join(page.read_text() for page in [*ROOT.glob("*.md"), *ROOT.glob("docs/*.md"), *ROOT.glob("*/README.md")])
     for target in set(re.findall(r"\bmake ([a-z][\w-]+)", " ".join(re.findall(r"`[^`\n]+`", text)))):
         assert f"\n{target}:" in targets, f"make {target}"

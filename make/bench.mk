@@ -1,0 +1,12 @@
+# The benchmarks.
+
+.PHONY: bench
+bench: setup-redis setup-go setup-databases $(TARGET)/programs/.made ## benchmark against other lock libraries in 15 minutes (TESTS, PEERS, ROUNDS, FULL, BEFORE: see bench/README.md)
+	BENCH_CACHE=$(TARGET)/bench-cache BENCH_OUT=$(TARGET)/bench PROFILE=$(PROFILE) bench/run.sh \
+	  $(if $(TESTS),--tests $(TESTS)) $(if $(PEERS),--peers $(PEERS)) $(if $(ROUNDS),--rounds $(ROUNDS)) \
+	  $(if $(filter-out 0,$(FULL)),--full) $(if $(BEFORE),--before $(BEFORE))
+	$(if $(PEERS),,$(if $(if $(TESTS),$(findstring M1,$(TESTS))$(findstring M2,$(TESTS)),all),$(MAKE) bench-stores))
+
+.PHONY: bench-stores
+bench-stores: setup-redis setup-databases $(TARGET)/test-python/.$(PROFILE) $(TARGET)/programs/.made ## benchmark latency and handoff on the backends other than Redis against their native locks
+	$(TARGET)/test-python/bin/python -B bench/on_stores.py $(if $(BEFORE),--before $(BEFORE)/env/ours-py/bin/python)

@@ -1,0 +1,24 @@
+# The demos.
+
+# For a first look the packages are built quickly, and not as users get them, unless PROFILE says so.
+QUICK = $(if $(filter file,$(origin PROFILE)),ci,$(PROFILE))
+
+.PHONY: demo
+demo: ## show four languages sharing one lock while servers crash; writes target/demo/timeline.svg
+	@$(MAKE) demo-run PROFILE=$(QUICK)
+
+.PHONY: demo-run
+demo-run: demo-build wheel npm ## run the demo with the packages of PROFILE
+	$(MAKE) install PREFIX=$(abspath $(TARGET)/demo/prefix) LIBDIR= DESTDIR= PROFILE=$(PROFILE)
+	DIST=$(DIST) PREFIX=$(TARGET)/demo/prefix PROFILE=$(PROFILE) demo/run.sh
+
+# All at once, so that both cores have work to the end.
+.PHONY: demo-build
+demo-build: ## compile what the demo needs
+	$(SETUP) redis sqlite
+	@echo "== the library for four languages; on two cores this takes some minutes the first time"
+	cargo build --profile $(PROFILE) -p quorlock-python -p quorlock-node -p quorlock-c -p quorlock-demo
+
+.PHONY: demo-fencing
+demo-fencing: setup-redis wheel ## count the updates lost to paused holders, with and without fencing tokens (SECONDS=60)
+	DIST=$(DIST) demo/fencing.sh $(SECONDS)

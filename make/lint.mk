@@ -1,0 +1,42 @@
+# Formatting, linters, type checks and the project's own rules.
+
+.PHONY: fmt
+fmt: ## format the Rust code
+	cargo fmt --all
+
+.PHONY: lint
+lint: test-lint ## check formatting, clippy, ruff, oxlint, types and the project rules
+.PHONY: test-lint
+test-lint: setup-sqlite lint-python lint-node ## the same as lint
+	cargo fmt --all --check
+	cargo clippy --quiet --profile ci --workspace --lib --bins --tests --examples $(RING) -- -D warnings
+	@! grep -E '^[a-z][a-z0-9-]*:' Makefile make/*.mk | grep -v ' ## ' || { echo "these targets need a description for make help"; exit 1; }
+	$(PYTHON) tests/lint.py
+	$(PYTHON) tools/layers.py
+	$(PYTHON) tests/layers.py
+	$(PYTHON) tools/circles.py
+	$(PYTHON) tests/sim/mutants.py --check
+	cargo tree -p quorlock -e normal --prefix none | awk '/^ring /{ ring = 1 } /^aws-lc-rs /{ aws = 1 } END { exit ring || !aws }'
+
+LINTERS := $(TARGET)/lint-tools/bin
+$(TARGET)/lint-tools/.made: tools/requirements-lint.txt
+	@echo "== Python linters into $(@D)"
+	tools/venv.sh $(@D) --no-compile -r $<
+	@touch $@
+
+# mypy gets the files that ruff lints, except tests and the package, which its own test checks as installed.
+.PHONY: lint-python
+lint-python: setup-build $(TARGET)/lint-tools/.made ## lint and type-check the Python
+	$(LINTERS)/ruff check --quiet
+	$(LINTERS)/ruff check --show-files | sed 's|^$(CURDIR)/||' | grep -vE '(^|/)tests/|^bindings-python/python/' | xargs $(LINTERS)/mypy
+
+.PHONY: lint-node
+lint-node: bindings-node/node_modules/.made ## lint and type-check the JavaScript
+	cd bindings-node && npm run --silent lint
+
+.PHONY: test-workflows
+test-workflows: setup-build ## check the GitHub workflows with actionlint
+	tools/conda.sh $(TARGET)/actionlint 'actionlint ==1.7.12' shellcheck
+	for file in .github/workflows/*.yml; do \
+	  PATH=$(abspath $(TARGET))/actionlint/bin:$$PATH actionlint $$file; echo "ok $$file"; \
+	done

@@ -1,0 +1,60 @@
+# Builds and installs the packages for this machine.
+
+.PHONY: build
+build: ## build everything (PROFILE=release or ci)
+	cargo build --profile $(PROFILE) --workspace $(RING)
+
+# A package is made anew only if something of it has changed: parts of `make test` that run side by side use the same one.
+CORE := Cargo.toml Cargo.lock $(shell find core cli workspace-hack -type f)
+
+.PHONY: wheel
+wheel: $(DIST)/.wheel ## build the Python wheel into target/dist/PROFILE
+$(DIST)/.wheel: $(TOOLS)/.made $(CORE) $(shell git ls-files bindings-python ':!bindings-python/tests')
+	@echo "== wheel ($(PROFILE))"
+	@mkdir -p $(DIST)
+	rm -f $(DIST)/*.whl
+	$(TOOLS)/bin/maturin build --quiet --profile $(PROFILE) --manifest-path bindings-python/Cargo.toml --out $(DIST)
+	@touch $@
+
+# Free-threaded Python has no stable ABI, so it needs its own wheel. Only pyo3 and the binding are compiled again for it.
+FREE_THREADED_BUILD := env PYO3_CONFIG_FILE=$(abspath bindings-python/pyo3-free-threaded.txt) $(TOOLS)/bin/maturin build -i python3.14t
+
+.PHONY: wheel-free-threaded
+wheel-free-threaded: $(DIST)/free-threaded/.wheel ## build the wheel for Python 3.14t into target/dist/PROFILE/free-threaded
+$(DIST)/free-threaded/.wheel: $(TOOLS)/.made $(CORE) $(shell git ls-files bindings-python ':!bindings-python/tests')
+	@echo "== free-threaded wheel ($(PROFILE))"
+	rm -rf $(@D)
+	$(FREE_THREADED_BUILD) --quiet --profile $(PROFILE) --manifest-path bindings-python/Cargo.toml --out $(@D)
+	@touch $@
+
+.PHONY: npm
+npm: $(DIST)/.npm ## build the npm tarball into target/dist/PROFILE
+$(DIST)/.npm: $(CORE) $(shell git ls-files bindings-node ':!bindings-node/tests')
+	@echo "== npm package ($(PROFILE))"
+	@mkdir -p $(DIST)
+	rm -f $(DIST)/*.tgz
+	cd bindings-node && export QUORLOCK_PROFILE=$(PROFILE) && node build.js && npm pack --silent --pack-destination $(abspath $(DIST))
+	@touch $@
+
+.PHONY: clib
+clib: ## build the C library into target/PROFILE
+	@echo "== C library ($(PROFILE))"
+	cargo build --profile $(PROFILE) -p quorlock-c
+	@touch $(BUILT)/libquorlock.so # also if cargo had nothing to do
+
+.PHONY: cli
+cli: ## build the `quorlock` command as a static binary into target/dist/PROFILE
+	cargo rustc --profile $(PROFILE) -p quorlock-cli --bin quorlock -- -C target-feature=+crt-static
+	install -D $(BUILT)/quorlock $(DIST)/quorlock
+
+# After `make clib` nothing is built, since root mostly has no cargo.
+$(BUILT)/libquorlock.so: $(CORE) $(shell find bindings-c/src bindings-c/build.rs bindings-c/Cargo.toml -type f)
+	@$(MAKE) clib
+
+.PHONY: install
+install: $(BUILT)/libquorlock.so ## install the C library with its pkg-config and CMake files (PREFIX, LIBDIR, DESTDIR)
+	PREFIX="$(PREFIX)" LIBDIR="$(LIBDIR)" DESTDIR="$(DESTDIR)" bindings-c/install.sh $(BUILT)
+
+.PHONY: header
+header: ## regenerate include/quorlock.h
+	QUORLOCK_BLESS=1 cargo test --quiet --profile ci -p quorlock-c --test header

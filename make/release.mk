@@ -1,0 +1,56 @@
+# Builds the packages to publish, for every Linux target.
+
+PACKAGES := $(TARGET)/packages
+TRIPLE ?= $(shell rustc -vV | sed -n 's/^host: //p')
+LINUX := x86_64-unknown-linux-gnu aarch64-unknown-linux-gnu x86_64-unknown-linux-musl aarch64-unknown-linux-musl
+GNU = $(findstring gnu,$(TRIPLE))
+# Set it to nothing, and `make linux` leaves out the wheel for Python 3.14t.
+FREE_THREADED ?= 1
+
+# zig links for every Linux, and has their C libraries. This is the cargo-zigbuild that maturin has inside.
+$(TOOLS)/.zig: $(TOOLS)/.made
+	@echo "== zig into $(TOOLS)"
+	$(TOOLS)/bin/python -m pip install --quiet --disable-pip-version-check cargo-zigbuild==0.24.0 ziglang==0.17.1
+	touch $@
+
+# Both calls name the same linker, so that the second one compiles nothing again. The oldest glibc that Rust supports is 2.17, and
+# pip calls it manylinux2014.
+.PHONY: linux
+linux: $(TOOLS)/.zig ## cross-compile the wheel, C archive and Node.js addon: make linux TRIPLE=aarch64-unknown-linux-musl
+	@echo "== $(TRIPLE)"
+	@! command -v rustup >/dev/null || rustup --quiet target add $(TRIPLE)
+	export PATH=$(abspath $(TOOLS))/bin:$$PATH && \
+	maturin build --quiet --profile $(PROFILE) $(CARGO_FLAGS) --zig --target $(TRIPLE) --compatibility $(if $(GNU),manylinux2014,musllinux_1_2) \
+	  --manifest-path bindings-python/Cargo.toml --out $(PACKAGES)/python && \
+	env CARGO_BIN_EXE_cargo-zigbuild=$(abspath $(TOOLS))/bin/maturin cargo-zigbuild zigbuild --quiet --profile $(PROFILE) $(CARGO_FLAGS) \
+	  --target $(TRIPLE)$(if $(GNU),.2.17) -p quorlock-node -p quorlock-c
+	bindings-c/archive.sh $(TRIPLE) $(or $(CARGO_TARGET_DIR),$(TARGET))/$(TRIPLE)/$(PROFILE) $(PACKAGES)/c
+	$(if $(FREE_THREADED),PATH=$(abspath $(TOOLS))/bin:$$PATH $(FREE_THREADED_BUILD) --quiet --profile $(PROFILE) $(CARGO_FLAGS) \
+	  --zig --target $(TRIPLE) --compatibility $(if $(GNU),manylinux2014,musllinux_1_2) \
+	  --manifest-path bindings-python/Cargo.toml --out $(PACKAGES)/python)
+
+.PHONY: sources
+sources: $(TOOLS)/.made ## build the source packages: sdist and crate
+	$(TOOLS)/bin/maturin sdist --manifest-path bindings-python/Cargo.toml --out $(PACKAGES)/python
+	cargo package --quiet --allow-dirty --no-verify -p quorlock
+	install -D -m 644 -t $(PACKAGES)/rust $(or $(CARGO_TARGET_DIR),$(TARGET))/package/quorlock-*.crate
+
+# Of every platform that `make linux` has built, or that was built elsewhere.
+.PHONY: npm-packages
+npm-packages: ## pack the npm packages of the platforms that `make linux` has built
+	cp LICENSE-MIT LICENSE-APACHE bindings-node
+	@mkdir -p $(PACKAGES)
+	cd bindings-node && npm pack --silent --ignore-scripts --pack-destination $(abspath $(PACKAGES))
+	QUORLOCK_PROFILE=$(PROFILE) node bindings-node/platforms.js $(PACKAGES)/quorlock-*.tgz $(PACKAGES)/npm
+	rm $(PACKAGES)/quorlock-*.tgz
+
+.PHONY: dist
+dist: setup-build wheel npm clib cli ## build all packages for this machine into target/dist/PROFILE
+	bindings-c/archive.sh $(TRIPLE) $(BUILT) $(DIST)
+	@cd $(DIST) && du -h --apparent-size *
+
+.PHONY: dist-all
+dist-all: setup-arm ## build the release packages for every Linux target into target/packages
+	for triple in $(LINUX); do $(MAKE) linux TRIPLE=$$triple; done
+	$(MAKE) sources npm-packages
+	@cd $(PACKAGES) && du -h --apparent-size */*

@@ -1,0 +1,64 @@
+# Installs what the other targets need: Debian packages, tools and servers.
+
+SETUP := @tools/setup.sh build
+
+.PHONY: setup
+setup: ## install the Debian packages for all targets (otherwise each target installs its own)
+	$(SETUP) redis sqlite tls databases curator cxx libuv cmake go php valgrind doxygen arm qemu musl debian
+
+# As a prerequisite, setup-GROUP installs one group of tools/setup.sh. It must come before the prerequisites that use it.
+setup-%:
+	$(SETUP) $*
+
+# The maturin that pyproject.toml names.
+$(TOOLS)/.made: bindings-python/pyproject.toml
+	@echo "== maturin into $(TOOLS)"
+	rm -rf $(TOOLS)
+	$(PYTHON) -m venv $(TOOLS)
+	$(TOOLS)/bin/python -m pip install --quiet --disable-pip-version-check $$(grep -o 'maturin==[0-9.]*' $<)
+	touch $@
+
+$(TOOLS)/.twine: $(TOOLS)/.made
+	$(TOOLS)/bin/python -m pip install --quiet --disable-pip-version-check twine==7.0.0
+	touch $@
+
+bindings-node/node_modules/.made: bindings-node/package-lock.json
+	@echo "== node tools into bindings-node/node_modules"
+	cd bindings-node && npm ci --ignore-scripts --no-audit --no-fund --loglevel=error
+	touch $@
+
+# Compiling SQLite takes a minute, and only sql.test.js needs it.
+bindings-node/node_modules/.compiled: bindings-node/node_modules/.made
+	cd bindings-node && CFLAGS=-O0 CXXFLAGS=-O0 npm rebuild --loglevel=error
+	touch $@
+
+$(TARGET)/site-tools/.made: site/requirements.txt site/package-lock.json
+	@echo "== documentation tools into $(@D) and site/node_modules"
+	tools/venv.sh $(@D) --no-compile -r $<
+	cd site && npm ci --no-audit --no-fund --loglevel=error
+	touch $@
+
+$(TARGET)/programs/.made: tools/programs.sh
+	$< $(@D)
+	@touch $@
+
+.PHONY: testbed
+testbed: $(TARGET)/programs/.made ## build the program that starts servers for the tests
+	cargo build --quiet --profile ci -p quorlock-tests --bins
+
+.PHONY: servers
+servers: setup-build $(TARGET)/servers/.made ## install every tested version of Redis and Valkey into target/servers
+$(TARGET)/servers/.made: tools/servers.py tools/valkey_8.sh | $(TOOLS)/.made
+	@echo "== servers of other versions into $(@D)"
+	rm -rf $(@D)
+	$(PYTHON) $< $(@D)
+	tools/valkey_8.sh $(@D)
+	@touch $@
+
+# Debian has only MariaDB.
+MYSQL_8.4 := 8.4.2
+MYSQL_9 := 9.6.0
+.PHONY: mysql-servers $(TARGET)/mysql-8.4 $(TARGET)/mysql-9
+mysql-servers: $(TARGET)/mysql-8.4 $(TARGET)/mysql-9 ## install MySQL 8.4 and 9 into target
+$(TARGET)/mysql-8.4 $(TARGET)/mysql-9: $(TARGET)/mysql-%: setup-build
+	tools/conda.sh $@ 'mysql-server ==$(MYSQL_$*)'

@@ -1,0 +1,42 @@
+# Tests on other operating systems, processors and language runtimes.
+
+.PHONY: check-platforms
+check-platforms: test-platforms test-windows-build ## check that the core and the bindings compile for macOS and Windows
+.PHONY: test-platforms
+test-platforms: setup-build ## check that the core and the bindings compile for other systems
+	tools/platforms.sh
+
+# The packages of `make linux`, in one directory for each platform. Optimizing the core would take minutes for each.
+MUSL := $(shell uname -m)-unknown-linux-musl
+ARM64 := aarch64-unknown-linux-gnu
+$(TARGET)/cross/%/$(PROFILE)/.made: $(CORE) $(shell git ls-files 'bindings-*' include ':!*/tests/*')
+	rm -rf $(@D)
+	$(MAKE) linux npm-packages TRIPLE=$* PACKAGES=$(@D) FREE_THREADED= CARGO_FLAGS='--config profile.ci.package.quorlock.opt-level=0'
+	@touch $@
+
+.PHONY: test-arm64 test-musl test-portable portable-build
+test-arm64: setup-redis setup-arm setup-qemu setup-debian testbed $(TARGET)/cross/$(ARM64)/$(PROFILE)/.made ## run the scenarios on the ARM64 packages under qemu-user
+	tests/platforms/linux.sh $(ARM64) $(TARGET)/cross/$(ARM64)/$(PROFILE)
+
+test-musl: setup-redis setup-musl setup-debian testbed $(TARGET)/cross/$(MUSL)/$(PROFILE)/.made ## run the scenarios on the musl (Alpine) packages
+	tests/platforms/linux.sh $(MUSL) $(TARGET)/cross/$(MUSL)/$(PROFILE)
+
+portable-build: setup-build ## build the code for macOS on Linux
+	tests/platforms/portable.sh build
+
+test-portable: setup-redis setup-tls setup-databases $(TARGET)/programs/.made $(TARGET)/test-python/.$(PROFILE) portable-build ## run the tests on the code for macOS, built for Linux
+	@$(call together, tests/platforms/portable.sh bindings, tests/platforms/portable.sh rust $(THREADS) $(addprefix --skip ,$(RUST_SLOW)))
+
+.PHONY: test-windows test-windows-build test-windows-run
+test-windows: test-windows-build test-windows-run ## cross-compile for Windows, and run the scenarios and the command line under Wine
+test-windows-build: setup-windows $(TOOLS)/.made ## cross-compile for Windows
+	tests/platforms/windows/build.sh
+test-windows-run: setup-windows setup-redis setup-tls setup-databases testbed ## run the Windows build under Wine
+	tests/platforms/windows/test.sh
+
+.PHONY: test-free-threaded test-runtimes
+test-free-threaded: setup-redis setup-tls wheel-free-threaded testbed ## run the Python tests on Python 3.14t, without the GIL
+	tests/platforms/free_threaded.sh $(DIST)/free-threaded/*.whl
+
+test-runtimes: setup-redis setup-tls wheel npm testbed ## run the scenarios and exit tests on Python 3.14, Node.js 24, Bun and Deno
+	DIST=$(DIST) tests/platforms/runtimes.sh
