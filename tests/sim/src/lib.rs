@@ -1,16 +1,16 @@
 //! The core and its scripts under faults, in virtual time. A seed determines a `plan`, the `world` plays it, and the `judge` reads its `history`.
 #![cfg(quorlock_sim)]
 
+mod checker;
 mod clock;
 mod cluster;
 mod data_loss;
 mod faults;
 mod history;
-mod judge;
 mod machine;
 mod maintenance;
+mod malformed;
 mod network;
-mod nonsense;
 mod options;
 mod plan;
 mod reports;

@@ -1,6 +1,6 @@
 //! Planned work on the servers: a write pause, missing replicas, a name that moves, and a failover or restart that loses recent writes.
 //!
-//! These faults last longer than the others, and their rules (`judge/maintenance.rs`) apply only while nothing else goes wrong. So some seeds
+//! These faults last longer than the others, and their rules (`checker/maintenance.rs`) apply only while nothing else goes wrong. So some seeds
 //! have no other faults.
 
 use crate::clock::{MS, SECOND, Us, now};

@@ -3,7 +3,7 @@
 use crate::clock::{MS, SECOND, Us, now, sleep};
 use crate::faults::Kind;
 use crate::history::Event;
-use crate::nonsense;
+use crate::malformed;
 use crate::plan::seeded_rng;
 use crate::world::{World, note, until, with};
 use fastrand::Rng;
@@ -97,7 +97,7 @@ impl World {
         let (due, mut bytes) = (self.arrival(id, 0), Bytes::new());
         let rng = &mut seeded_rng(self.plan.seed, "", self.history.len() + due as usize);
         if self.plan.nonsense && now() < self.plan.end && rng.u8(..12) == 0 {
-            bytes = nonsense::instead_of(reply, rng);
+            bytes = malformed::instead_of(reply, rng);
             self.count("fault Nonsense");
         } else {
             reply.write(&mut bytes);

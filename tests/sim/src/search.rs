@@ -1,8 +1,8 @@
 //! The program: plays many seeds, each in a process of its own, and shrinks one that fails.
 
+use crate::checker::judge;
 use crate::clock::SECOND;
 use crate::history::Event;
-use crate::judge::judge;
 use crate::plan::Plan;
 use crate::world::play;
 use std::collections::BTreeMap;

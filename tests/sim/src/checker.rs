@@ -2,10 +2,10 @@
 
 mod leases;
 mod maintenance;
+mod primitives;
 mod recovery;
 mod scripts;
-mod service;
-mod uses;
+mod waiting;
 
 use crate::clock::Us;
 use crate::faults::Fault;
@@ -51,8 +51,8 @@ pub fn judge(plan: Plan, history: &History) -> Verdict {
         return Ok(());
     }
     let case = Case::new(plan, history);
-    let rules =
-        [leases::RULES, maintenance::RULES, recovery::RULES, scripts::RULES, service::RULES, uses::RULES].concat();
+    let rules = [leases::RULES, maintenance::RULES, recovery::RULES, scripts::RULES, waiting::RULES, primitives::RULES]
+        .concat();
     rules.into_iter().filter_map(|rule| rule(&case).err()).min().map_or(Ok(()), Err)
 }
 

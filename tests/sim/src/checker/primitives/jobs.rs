@@ -1,9 +1,9 @@
 //! What a job that runs once promises.
 
+use crate::checker::{Case, Life, Verdict, ensure};
 use crate::clock::{SECOND, Us};
 use crate::faults::{Fault, Kind};
 use crate::history::{Event, Promise};
-use crate::judge::{Case, Life, Verdict, ensure};
 use crate::network::KEEPALIVE;
 use crate::options::Common;
 use crate::plan::{Servers, Use};

@@ -1,9 +1,9 @@
 //! What a rate limit promises.
 
+use crate::checker::{Case, Verdict, ensure};
 use crate::clock::{MS, Us};
 use crate::faults::Kind;
 use crate::history::Promise;
-use crate::judge::{Case, Verdict, ensure};
 use crate::options::{BATCH, Common, Own, RateUse, SECOND_EACH, SECOND_LIMIT};
 use crate::reports::Report;
 

@@ -1,8 +1,8 @@
 //! What atomic updates promise.
 
+use crate::checker::{Case, Verdict, ensure};
 use crate::clock::Us;
 use crate::history::Promise;
-use crate::judge::{Case, Verdict, ensure};
 use crate::reports::Report;
 
 /// Every transaction sees the two accounts add up to 100.
