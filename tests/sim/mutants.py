@@ -56,10 +56,10 @@ def simulate(mutant, *words):
 
 
 def search(name):
-    first, among = MUTANTS[name]["seed"], MUTANTS[name].get("among", "")
+    first, plan = MUTANTS[name]["seed"], MUTANTS[name].get("plan", "")
     end = first + SEEDS
-    while found := re.search(r"SEED=(\d+)  # (.*)", simulate(name, "find", str(first), str(end - first), among).stdout):
-        if MUTANTS[name]["by"] in found[2]:
+    while found := re.search(r"SEED=(\d+)  # (.*)", simulate(name, "find", str(first), str(end - first), plan).stdout):
+        if MUTANTS[name]["verdict"] in found[2]:
             return found
         first = int(found[1]) + 1
     return None

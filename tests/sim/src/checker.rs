@@ -1,4 +1,4 @@
-//! Reads a history, and reports the first promise that was broken without an excuse. A verdict begins with the name of its rule.
+//! Checks a history, and reports the first violation that has no excuse. A verdict starts with the name of its rule.
 
 mod leases;
 mod maintenance;
@@ -9,7 +9,7 @@ mod waiting;
 
 use crate::clock::Us;
 use crate::faults::Fault;
-use crate::history::{Call, End, Event, History, Name, Promise, Token, Wish};
+use crate::history::{Call, End, Event, Guarantee, History, Mode, Name, Token};
 use crate::plan::Plan;
 use std::collections::BTreeMap;
 
@@ -25,53 +25,62 @@ macro_rules! ensure {
 }
 use ensure;
 
-/// A history, and what can be looked up in it.
-struct Case<'a> {
+/// A history, indexed by call, excuse and fault.
+struct Trace<'a> {
     plan: Plan,
     history: &'a History,
-    calls: BTreeMap<Call, Life>,
-    excuses: Vec<(Promise, Us, Us)>,
+    calls: BTreeMap<Call, CallRecord>,
+    excuses: Vec<(Guarantee, Us, Us)>,
     faults: Vec<(Us, Fault)>,
 }
 
 /// The outcome of a call.
-struct Life {
+struct CallRecord {
     process: usize,
-    wish: Wish,
-    asked: Us,
-    /// When it was granted or missed.
-    answered: Us,
+    mode: Mode,
+    requested_at: Us,
+    /// When the call returned, with or without a lease.
+    returned_at: Us,
     fence: u64,
     tokens: BTreeMap<Name, Token>,
     ended: Option<(Us, End)>,
 }
 
-pub fn judge(plan: Plan, history: &History) -> Verdict {
-    if plan.nonsense {
+pub fn check(plan: Plan, history: &History) -> Verdict {
+    if plan.malformed_replies {
         return Ok(());
     }
-    let case = Case::new(plan, history);
+    let trace = Trace::new(plan, history);
     let rules = [leases::RULES, maintenance::RULES, recovery::RULES, scripts::RULES, waiting::RULES, primitives::RULES]
         .concat();
-    rules.into_iter().filter_map(|rule| rule(&case).err()).min().map_or(Ok(()), Err)
+    rules.into_iter().filter_map(|rule| rule(&trace).err()).min().map_or(Ok(()), Err)
 }
 
-type Rules = &'static [fn(&Case) -> Verdict];
+type Rules = &'static [fn(&Trace) -> Verdict];
 
-impl Case<'_> {
-    fn new(plan: Plan, history: &History) -> Case<'_> {
+impl Trace<'_> {
+    fn new(plan: Plan, history: &History) -> Trace<'_> {
         let (mut calls, mut excuses, mut faults) = (BTreeMap::new(), Vec::new(), Vec::new());
         for &(at, ref event) in history {
-            let mut of = |call, change: &dyn Fn(&mut Life)| change(calls.get_mut(&call).expect("it was asked"));
+            let mut of =
+                |call, change: &dyn Fn(&mut CallRecord)| change(calls.get_mut(&call).expect("the call was recorded"));
             match *event {
-                Event::Missed { call, .. } => of(call, &|life| life.answered = at),
-                Event::Granted { call, fence } => of(call, &|life| (life.answered, life.fence) = (at, fence)),
-                Event::Valid { call, name, token, .. } => of(call, &|life| _ = life.tokens.insert(name, token)),
-                Event::Ended { call, how } => of(call, &|life| life.ended = Some((at, how))),
-                Event::Asked { call, wish, process } => {
+                Event::NotGranted { call, .. } => of(call, &|record| record.returned_at = at),
+                Event::Granted { call, fence } => of(call, &|record| (record.returned_at, record.fence) = (at, fence)),
+                Event::Valid { call, name, token, .. } => of(call, &|record| _ = record.tokens.insert(name, token)),
+                Event::Ended { call, how } => of(call, &|record| record.ended = Some((at, how))),
+                Event::Requested { call, mode, process } => {
                     calls.insert(
                         call,
-                        Life { process, wish, asked: at, answered: at, fence: 0, tokens: BTreeMap::new(), ended: None },
+                        CallRecord {
+                            process,
+                            mode,
+                            requested_at: at,
+                            returned_at: at,
+                            fence: 0,
+                            tokens: BTreeMap::new(),
+                            ended: None,
+                        },
                     );
                 }
                 Event::Excuse { of, until } => excuses.push((of, at, until)),
@@ -79,7 +88,7 @@ impl Case<'_> {
                 _ => {}
             }
         }
-        Case { plan, history, calls, excuses, faults }
+        Trace { plan, history, calls, excuses, faults }
     }
 
     fn events(&self) -> impl Iterator<Item = (Us, &Event)> {
@@ -87,36 +96,36 @@ impl Case<'_> {
     }
 
     /// Whether `promise` was excused at any moment between `from` and `to`.
-    fn excused(&self, promise: Promise, from: Us, to: Us) -> bool {
-        self.excuses.iter().any(|(of, begins, ends)| *of == promise && *begins <= to && from <= *ends)
+    fn excused(&self, guarantee: Guarantee, from: Us, to: Us) -> bool {
+        self.excuses.iter().any(|(of, begins, ends)| *of == guarantee && *begins <= to && from <= *ends)
     }
 
     /// The call that was granted this token.
-    fn owner(&self, token: Token) -> Option<&Life> {
-        self.calls.values().find(|life| life.tokens.values().any(|it| *it == token))
+    fn owner(&self, token: Token) -> Option<&CallRecord> {
+        self.calls.values().find(|record| record.tokens.values().any(|it| *it == token))
     }
 
-    fn calm(&self, from: Us, to: Us) -> bool {
-        !self.excused(Promise::Service, from, to)
+    fn is_undisturbed(&self, from: Us, to: Us) -> bool {
+        !self.excused(Guarantee::Availability, from, to)
     }
 }
 
-/// Whether all of these may hold one name together.
-fn fit(wishes: impl Iterator<Item = Wish> + Clone) -> bool {
-    let permits = wishes.clone().map(|wish| if let Wish::Permits(n) = wish { n } else { crate::plan::PERMITS });
-    permits.sum::<u32>() <= crate::plan::PERMITS || wishes.into_iter().all(Wish::reads)
+/// Whether leases in all of these modes may be held on one name at the same time.
+fn can_coexist(modes: impl Iterator<Item = Mode> + Clone) -> bool {
+    let permits = modes.clone().map(|mode| if let Mode::Permits(n) = mode { n } else { crate::plan::PERMITS });
+    permits.sum::<u32>() <= crate::plan::PERMITS || modes.into_iter().all(Mode::reads)
 }
 
-impl Wish {
+impl Mode {
     fn reads(self) -> bool {
-        matches!(self, Wish::Read | Wish::Inherit { reads: true })
+        matches!(self, Mode::Read | Mode::Transfer { reads: true })
     }
 
-    fn is_alone(self) -> bool {
-        matches!(self, Wish::Alone | Wish::Inherit { reads: false })
+    fn is_exclusive(self) -> bool {
+        matches!(self, Mode::Exclusive | Mode::Transfer { reads: false })
     }
 
-    fn inherits(self) -> bool {
-        matches!(self, Wish::Inherit { .. })
+    fn is_transfer(self) -> bool {
+        matches!(self, Mode::Transfer { .. })
     }
 }

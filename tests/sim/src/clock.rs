@@ -1,4 +1,4 @@
-//! The true time, which only the simulation knows, and the clocks of its machines. All in µs.
+//! The true time, which only the simulation knows, and the clocks of its machines. All times are in µs.
 
 use std::time::Duration;
 use tokio::time::Instant;
@@ -8,7 +8,7 @@ pub type Us = i64;
 pub const MS: Us = 1000;
 pub const SECOND: Us = 1000 * MS;
 
-/// What a correct wall clock shows at the start.
+/// The reading of a correct wall clock at the start.
 const START: Us = 1_800_000_000 * SECOND;
 
 thread_local!(static BEGAN: Instant = Instant::now());
@@ -27,21 +27,21 @@ pub async fn sleep(us: Us) {
     }
 }
 
-/// A clock with an offset of `ahead`, and a rate error of `gains` parts per million.
+/// A clock with an offset, and a rate error in parts per million.
 #[derive(Debug, Clone, Copy)]
 pub struct Clock {
-    pub ahead: Us,
-    pub gains: i64,
+    pub offset: Us,
+    pub drift_ppm: i64,
 }
 
 impl Clock {
-    pub fn shows(self) -> Us {
+    pub fn read(self) -> Us {
         let now = now();
-        START + self.ahead + now + now * self.gains / 1_000_000
+        START + self.offset + now + now * self.drift_ppm / 1_000_000
     }
 
-    /// Returns the true time at which the clock shows `shown`, unless it is stepped before.
-    pub fn when(self, shown: Us) -> Us {
-        ((shown - START - self.ahead) as f64 / (1.0 + self.gains as f64 / 1e6)) as Us
+    /// Returns the true time at which the clock reaches `reading`, unless it is stepped before.
+    pub fn true_time_of(self, reading: Us) -> Us {
+        ((reading - START - self.offset) as f64 / (1.0 + self.drift_ppm as f64 / 1e6)) as Us
     }
 }

@@ -1,13 +1,13 @@
-//! What makes four servers a cluster: slots, which move between two primaries, and redirects.
+//! A model of Redis Cluster on four servers: slots, their migration between two primaries, and redirects.
 
 use crate::clock::Us;
 use crate::plan::Servers;
-use crate::servers::of_script;
+use crate::servers::script_arguments;
 use crate::world::{World, after};
 use quorlock::memory_parts::{Bytes, Reply};
 use quorlock::sim::slot;
 
-/// Each primary has one half. Only that of the name `a`, which is in the second, ever moves.
+/// Each primary owns half of the slots. Only the slot of the name `a`, in the second half, ever migrates.
 #[derive(Default)]
 pub struct Slots {
     moved: bool,
@@ -21,10 +21,10 @@ fn slot_of(key: &[u8]) -> u16 {
 
 impl World {
     pub fn is_cluster(&self) -> bool {
-        matches!(self.plan.servers, Servers::Cluster | Servers::Listed)
+        matches!(self.plan.servers, Servers::Cluster | Servers::Misconfigured)
     }
 
-    /// The primary that has a slot, and the other one.
+    /// Returns the primary that owns a slot, and the other primary.
     fn owner(&self, of: u16) -> (usize, usize) {
         let half = usize::from(of >= 8192 && !(self.slots.moved && of == slot("a")));
         (self.primaries[half], self.primaries[1 - half])
@@ -35,14 +35,14 @@ impl World {
     }
 
     /// Returns the reply of a cluster node, if it differs from that of a standalone server.
-    pub fn as_a_cluster(&mut self, id: usize, command: &[Bytes]) -> Option<Reply> {
+    pub fn cluster_reply(&mut self, id: usize, command: &[Bytes]) -> Option<Reply> {
         let asking = std::mem::replace(&mut self.connections[id].asking, command[0] == b"ASKING");
         let keys = match &command[0][..] {
             _ if !self.is_cluster() => return None,
             b"ASKING" => return Some(Reply::ok()),
-            b"CLUSTER" if command[1] == b"SLOTS" => return Some(self.table()),
+            b"CLUSTER" if command[1] == b"SLOTS" => return Some(self.slot_table()),
             b"CLUSTER" => return Some(Reply::text(format!("cluster_current_epoch:{}\n", self.slots.epoch))),
-            b"EVAL" | b"EVALSHA" => of_script(command).0,
+            b"EVAL" | b"EVALSHA" => script_arguments(command).0,
             b"GET" | b"SET" | b"DEL" | b"EXPIRE" | b"EXISTS" => &command[1..2],
             _ => return None,
         };
@@ -63,11 +63,11 @@ impl World {
         }))
     }
 
-    fn table(&self) -> Reply {
-        let place = |node: usize| Reply::List(vec![Reply::text(format!("n{node}")), Reply::Int(6379)]);
+    fn slot_table(&self) -> Reply {
+        let address = |node: usize| Reply::List(vec![Reply::text(format!("n{node}")), Reply::Int(6379)]);
         let range = |bounds: &[u16]| {
             let (owner, last) = (self.owner(bounds[0]).0, bounds[1] - 1);
-            Reply::List(vec![Reply::Int(bounds[0].into()), Reply::Int(last.into()), place(owner), place(owner ^ 1)])
+            Reply::List(vec![Reply::Int(bounds[0].into()), Reply::Int(last.into()), address(owner), address(owner ^ 1)])
         };
         Reply::List([0, 8192, slot("a"), slot("a") + 1, 16384].windows(2).map(range).collect())
     }

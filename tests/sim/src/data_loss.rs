@@ -1,11 +1,11 @@
 //! Faults that make a server lose locks: restarts, replacements, failovers, eviction and clock steps.
 //!
-//! Two holders are excused only by an [`Event::Forgot`] for the token of one of them. It is noted for the tokens that a fault really removed or
+//! Two holders are excused only by an [`Event::LockLost`] for the token of one of them. It is recorded for the tokens that a fault really removed or
 //! shortened, and only if the README does not promise that the restart guard covers the fault.
 
 use crate::clock::{MS, SECOND, Us, now};
 use crate::faults::Kind;
-use crate::history::{Event, Promise, Token};
+use crate::history::{Event, Guarantee, Token};
 use crate::plan::Servers;
 use crate::servers::{Keys, LONG_UPTIME};
 use crate::world::{World, after};
@@ -18,7 +18,7 @@ pub const ROLLING_PAUSE: Us = 3 * SECOND;
 /// The same in a password change. Uptime is in whole seconds, so after shorter pauses the servers may seem to have started together.
 pub const PASSWORD_PAUSE: Us = 5 * SECOND;
 
-/// What servers have lost so far.
+/// The data loss so far.
 #[derive(Default)]
 pub struct Losses {
     /// Tokens that the restart guard protects for now, and when they were lost.
@@ -29,7 +29,7 @@ pub struct Losses {
 }
 
 impl World {
-    /// Starts the servers of a new deployment. Locks must work once a majority is up, and go on working.
+    /// Starts the servers of a new deployment. Locks must work once a majority is up, and keep working.
     pub fn deploy(&mut self) {
         if self.plan.new_deployment.is_none() {
             return;
@@ -37,26 +37,26 @@ impl World {
         let mut starts: Vec<_> = self.nodes.iter().map(|node| node.started).collect();
         starts.sort_unstable();
         if self.plan.restart_guard == Some(true) {
-            self.trouble(starts[starts.len() - 1]);
+            self.disrupt(starts[starts.len() - 1]);
             for node in 0..self.nodes.len() {
-                after(self.nodes[node].started, move |world| world.note(Event::Started { node }));
+                after(self.nodes[node].started, move |world| world.record_event(Event::Started { node }));
             }
             return;
         }
-        self.excuse(Promise::Service, starts[starts.len() / 2]);
+        self.excuse(Guarantee::Availability, starts[starts.len() / 2]);
         // Clients take a moment to connect, and to join its queues.
-        starts.into_iter().for_each(|start| after(start, |world| world.excuse(Promise::Service, 3 * SECOND)));
+        starts.into_iter().for_each(|start| after(start, |world| world.excuse(Guarantee::Availability, 3 * SECOND)));
     }
 
-    /// Notes that `node` has taken the place of a server with these holders. `guarded`: it is not trusted for `max_ttl`.
-    fn forget_holders(&mut self, before: &[(Token, Us)], node: usize, guarded: bool) {
+    /// Records that `node` has replaced a server with these holders. If `guarded`, it is not trusted for `max_ttl`.
+    fn record_lost_locks(&mut self, before: &[(Token, Us)], node: usize, guarded: bool) {
         let left = self.holders(node);
         let kept = |(token, until): &&(Token, Us)| left.iter().any(|(it, its)| it == token && *its + MS >= *until);
         for &(token, _) in before.iter().filter(|holder| !kept(holder)) {
             if guarded {
                 self.losses.guarded.push((now(), token));
             } else {
-                self.note(Event::Forgot { token });
+                self.record_event(Event::LockLost { token });
             }
         }
     }
@@ -65,38 +65,39 @@ impl World {
     fn defeat_guard(&mut self) {
         for (at, token) in std::mem::take(&mut self.losses.guarded) {
             if now() < at + self.plan.young_period() {
-                self.note(Event::Forgot { token });
+                self.record_event(Event::LockLost { token });
             }
         }
     }
 
     /// Records that a server has lost keys, or that two servers have different keys for `time`.
-    fn forget(&mut self, time: Us, guarded: bool) {
-        self.excuse(Promise::Memory, time);
+    fn record_data_loss(&mut self, time: Us, guarded: bool) {
+        self.excuse(Guarantee::Durability, time);
         if !guarded {
-            self.excuse(Promise::Exclusion, time);
+            self.excuse(Guarantee::Exclusion, time);
         }
         self.fences.1 = self.fences.0;
-        let behind = self.behind_forgotten_fences();
+        let behind = self.lag_behind_lost_fences();
         if behind + time > if guarded { self.plan.max_ttl + SECOND } else { 0 } {
-            self.excuse(Promise::Fences, time + behind.max(0));
+            self.excuse(Guarantee::Fences, time + behind.max(0));
         }
     }
 
     /// Returns for how long a server may still grant a fence that is not above the lost ones. Fences follow the clock.
-    fn behind_forgotten_fences(&self) -> Us {
+    fn lag_behind_lost_fences(&self) -> Us {
         let proposed = if self.plan.voters() > 1 { 500 * MS } else { MS };
-        self.nodes.iter().map(|node| node.clock.when(self.fences.1.min(1 << 53) + proposed)).max().expect("one") - now()
+        self.nodes.iter().map(|node| node.clock.true_time_of(self.fences.1.min(1 << 53) + proposed)).max().expect("one")
+            - now()
     }
 
-    /// Returns the largest fence whose loss can be an excuse now. One clock that is ahead is none, so fences must follow the others.
+    /// Returns the largest fence whose loss can be an excuse now. One clock that is ahead is no excuse, so fences must follow the others.
     pub fn largest_excusable_fence(&self) -> Us {
         if !self.plan.clock_ahead || self.losses.clock_stepped {
             return Us::MAX;
         }
-        let servers = self.nodes.iter().enumerate().map(|(node, it)| it.clock.shows() - self.plan.clock_lead(node));
+        let servers = self.nodes.iter().enumerate().map(|(node, it)| it.clock.read() - self.plan.clock_lead(node));
         let clients = self.machines.iter().map(|machine| machine.system.wall_us() as Us);
-        servers.chain(clients).max().expect("one") + self.plan.moment()
+        servers.chain(clients).max().expect("one") + self.plan.tolerance()
     }
 
     pub fn flush(&mut self, node: usize) {
@@ -115,15 +116,15 @@ impl World {
         let before = self.holders(node);
         self.nodes[node].keyspace().keys.retain(|key, _| !drops(key));
         self.replicate(node);
-        self.forget_holders(&before, node, false);
-        self.forget(0, false);
+        self.record_lost_locks(&before, node, false);
+        self.record_data_loss(0, false);
     }
 
     /// Whether a new client can learn from each of the other servers that this one was in use. That holds once clients have worked undisturbed.
     fn is_witnessed(&mut self, node: usize) -> bool {
         let (run, key) = (self.run_id(node), format!("lock:client:servers:{}", self.plan.voters()));
         let undisturbed =
-            now() > self.troubled && !self.losses.flushed && self.nodes.iter().all(|it| it.started < now());
+            now() > self.disrupted_until && !self.losses.flushed && self.nodes.iter().all(|it| it.started < now());
         let others: Vec<_> = (0..self.plan.voters()).filter(|other| *other != node).collect();
         let lists = |other: usize| {
             let owner = self.run_id(other);
@@ -152,7 +153,7 @@ impl World {
         let needs_witness = kind == Kind::Replace || looks_new;
         let noticed = !needs_witness || self.is_witnessed(node);
         if !noticed {
-            self.excuse(Promise::RestartNoticed, (self.troubled - now()).max(0) + 2 * plan.ttl);
+            self.excuse(Guarantee::RestartNoticed, (self.disrupted_until - now()).max(0) + 2 * plan.ttl);
         }
         // A cluster's slot may move to a server that is not guarded.
         plan.restart_guard.unwrap_or(minority) && noticed && !self.is_cluster()
@@ -166,7 +167,7 @@ impl World {
         let old = std::mem::take::<Engine>(&mut server.engine).keyspace;
         server.engine.keyspace.read_only = old.read_only;
         server.engine.keyspace.keys = match kind {
-            Kind::RestartWithAll => old.keys,
+            Kind::RestartWithData => old.keys,
             Kind::RestartWithoutLastSecond => server.saved.0.clone(),
             _ => Keys::new(),
         };
@@ -174,27 +175,27 @@ impl World {
         (server.started, server.promoted, server.replicated) = (server.started.max(now() + takes), 0, None);
         (server.restarted, server.loading_until) = (Some(server.started), 0);
         after(server.started - now(), move |world| {
-            world.note(Event::Started { node });
+            world.record_event(Event::Started { node });
             world.replicate(if world.is_primary(node) { node } else { node ^ 1 });
         });
         server.started_at =
-            server.clock.shows() + server.started - now() - Us::from(kind == Kind::Replace) * LONG_UPTIME;
-        self.forget_holders(&before, node, guarded);
+            server.clock.read() + server.started - now() - Us::from(kind == Kind::Replace) * LONG_UPTIME;
+        self.record_lost_locks(&before, node, guarded);
         if !guarded && self.plan.voters() > 1 {
             self.defeat_guard();
         }
-        if kind != Kind::RestartWithAll || (self.plan.voters() > 1 && !guarded && self.fences.1 > 0) {
-            self.forget(0, guarded);
+        if kind != Kind::RestartWithData || (self.plan.voters() > 1 && !guarded && self.fences.1 > 0) {
+            self.record_data_loss(0, guarded);
         }
     }
 
     /// Whether every lease must survive the restart of one server: the quorum is undisturbed, and holders have had time to reach all of it.
     pub fn tolerates_a_restart(&mut self) -> bool {
-        if !matches!(self.plan.servers, Servers::Quorum(_)) || now() <= self.troubled {
+        if !matches!(self.plan.servers, Servers::Quorum(_)) || now() <= self.disrupted_until {
             return false;
         }
         let mut recent = self.history.iter().rev().take_while(|(at, _)| *at > now() - SECOND);
-        let taking = recent.any(|(_, event)| matches!(event, Event::Asked { .. } | Event::Granted { .. }));
+        let taking = recent.any(|(_, event)| matches!(event, Event::Requested { .. } | Event::Granted { .. }));
         let servers = 0..self.plan.voters();
         let tokens = |node| self.holders(node).into_iter().map(|(token, _)| token).collect::<Vec<_>>();
         let all: Vec<_> = servers.map(tokens).collect();
@@ -207,7 +208,7 @@ impl World {
         self.nodes[node].loading_until = until;
         after(until - now(), move |world| {
             if world.nodes[node].loading_until == until {
-                world.note(Event::Loaded { node });
+                world.record_event(Event::Loaded { node });
             }
         });
     }
@@ -225,17 +226,19 @@ impl World {
         }
         let starting = self.nodes.iter().any(|node| node.started + ROLLING_PAUSE > now());
         if self.plan.restart_guard == Some(true) || starting {
-            self.trouble(total);
+            self.disrupt(total);
         }
-        self.excuse(Promise::Service, total + self.plan.aftermath());
+        self.excuse(Guarantee::Availability, total + self.plan.recovery_time());
     }
 
     /// The running processes lose the restarted servers, and a new one cannot use the others, until `lasts` after the last restart.
     pub fn change_password(&mut self, lasts: Us) {
-        if now() <= self.troubled || self.nodes.iter().any(|node| now() < node.started + self.plan.young_period()) {
+        if now() <= self.disrupted_until
+            || self.nodes.iter().any(|node| now() < node.started + self.plan.young_period())
+        {
             return;
         }
-        let (majority, down) = (self.plan.voters() / 2 + 1, self.plan.moment());
+        let (majority, down) = (self.plan.voters() / 2 + 1, self.plan.tolerance());
         let restarts = (down + PASSWORD_PAUSE) * (majority - 1) as Us + down;
         let end = now() + restarts + lasts;
         self.losses.rolling_until = end;
@@ -246,10 +249,10 @@ impl World {
             });
         }
         after(restarts + MS, move |world| {
-            world.boot(world.machines.iter().map(|machine| machine.place).max().expect("one") + 1);
+            world.boot(world.machines.iter().map(|machine| machine.instance).max().expect("one") + 1);
             world.machines.last_mut().expect("it has booted").rejected[majority..].fill(end);
         });
-        self.trouble(restarts + lasts);
+        self.disrupt(restarts + lasts);
     }
 
     pub fn step_clock(&mut self, node: usize, by: Us) {
@@ -257,20 +260,20 @@ impl World {
         for node in if self.has_replicas() { 0..self.nodes.len() } else { node..node + 1 } {
             self.nodes[node].keyspace().remove_expired();
             let before = self.holders(node);
-            self.nodes[node].clock.ahead += by;
-            self.forget_holders(&before, node, false);
+            self.nodes[node].clock.offset += by;
+            self.record_lost_locks(&before, node, false);
         }
-        self.excuse(Promise::Timing, 0);
+        self.excuse(Guarantee::Timing, 0);
         if by > 0 {
             // Its uptime jumps, too.
             self.defeat_guard();
-            self.excuse(Promise::Memory, 0);
-            self.excuse(Promise::Exclusion, 0);
+            self.excuse(Guarantee::Durability, 0);
+            self.excuse(Guarantee::Exclusion, 0);
         } else {
             // Every key expires later.
-            self.trouble((self.troubled - now()).max(0) - by);
-            if self.behind_forgotten_fences() > 0 {
-                self.excuse(Promise::Fences, self.behind_forgotten_fences());
+            self.disrupt((self.disrupted_until - now()).max(0) - by);
+            if self.lag_behind_lost_fences() > 0 {
+                self.excuse(Guarantee::Fences, self.lag_behind_lost_fences());
             }
         }
     }
@@ -282,14 +285,14 @@ impl World {
         (self.nodes[old].replicated, self.nodes[new].replicated) = (None, None);
         self.nodes[new].engine.keyspace.read_only = false;
         self.slots.epoch += 1;
-        self.note(Event::Started { node: new });
+        self.record_event(Event::Started { node: new });
         let both = match (random % 3, self.plan.servers) {
-            (0, Servers::Sentinels) => lasts + 2 * self.plan.aftermath(),
-            (0, Servers::Named) => lasts,
+            (0, Servers::Sentinels) => lasts + 2 * self.plan.recovery_time(),
+            (0, Servers::DnsName) => lasts,
             _ => 0,
         };
         if random % 3 == 1 {
-            self.restart(old, Kind::RestartWithAll, lasts);
+            self.restart(old, Kind::RestartWithData, lasts);
         }
         self.nodes[old].engine.keyspace.read_only = both == 0;
         after(both, move |world| {
@@ -297,21 +300,21 @@ impl World {
             world.replicate(new);
         });
         if self.plan.confirm_replicas {
-            self.trouble(both);
+            self.disrupt(both);
         }
         // A client that is still connected from this server's previous term as primary does not notice the failover.
         let noticed = self.connections_where(|it| it.node == new).is_empty();
         if self.plan.confirm_replicas && (noticed || self.fences.1 == 0) {
-            return self.excuse(Promise::Memory, both);
+            return self.excuse(Guarantee::Durability, both);
         }
         let guarded = self.plan.restart_guard == Some(true) && both == 0 && noticed && !self.is_cluster();
-        self.forget_holders(&before, new, guarded);
+        self.record_lost_locks(&before, new, guarded);
         if !guarded {
             self.defeat_guard();
         }
         if both > 0 {
-            self.excuse(Promise::OnePrimary, both);
+            self.excuse(Guarantee::OnePrimary, both);
         }
-        self.forget(both, guarded);
+        self.record_data_loss(both, guarded);
     }
 }

@@ -1,30 +1,30 @@
-//! The faults, and which promises the README disclaims for each. Faults that lose data are in `data_loss.rs`.
+//! The faults, and which guarantees the README disclaims for each. Faults that lose data are in `data_loss.rs`.
 
 use crate::clock::{SECOND, Us, now};
-use crate::history::{Event, Promise};
+use crate::history::{Event, Guarantee};
 use crate::network::KEEPALIVE;
-use crate::plan::{Plan, Servers, Use};
+use crate::plan::{Plan, Servers, Workload};
 use crate::world::{World, after};
 
 /// How many processes may join a run.
-const MOST_JOINING: usize = 2;
+const MAX_JOINING: usize = 2;
 
 #[derive(Debug, Clone, Copy, Hash, PartialEq, Eq)]
 pub enum Kind {
-    /// Between one process and one server.
+    /// Messages between one process and one server are delayed.
     Delay,
     Partition,
-    /// A connection swallows everything from this command on, and neither end notices.
+    /// A connection drops everything from this command on, and neither end notices.
     LostCommand,
     /// The same, but only the replies are lost.
-    LostAnswer,
-    /// A process's connections break; mostly again, as soon as a subscription is confirmed.
-    Cut,
+    LostReply,
+    /// A process's connections break. They usually break again as soon as a subscription is confirmed.
+    Disconnect,
     /// A connection breaks with a command in flight, which may or may not run.
-    CutUnderWay,
+    DisconnectInFlight,
     /// A connection breaks, and its last command runs much later.
     LateCommand,
-    /// Of a process, between any two polls.
+    /// A process is paused between two polls.
     Pause,
     Kill,
     /// One more process starts, and reaches one server late.
@@ -34,18 +34,18 @@ pub enum Kind {
     Abandon,
     /// `break_lock`.
     Break,
-    /// Of a server.
+    /// A server stops responding.
     Freeze,
-    RestartWithAll,
+    RestartWithData,
     RestartWithoutLastSecond,
     RestartEmpty,
-    /// It restarts from a snapshot, and answers LOADING for a while.
+    /// A server restarts from a snapshot, and answers LOADING for a while.
     RestartAndLoad,
     /// All servers of a quorum restart empty, one by one, without waiting for the restart guard.
     RollingRestart,
     /// A majority restarts one by one with a new password, which only one new process has.
     PasswordChange,
-    /// An empty server that has been up for long takes over the address.
+    /// An empty server that has a long uptime takes over the address.
     Replace,
     Flush,
     Eviction,
@@ -73,25 +73,39 @@ pub struct Fault {
     pub process: usize,
     pub node: usize,
     /// A random number for the fault's remaining choices.
-    pub chance: u32,
+    pub random: u32,
 }
 
 impl Kind {
     /// Returns the faults that can hit this plan. Those specific to its servers are repeated, so that they are chosen more often.
     pub fn possible(plan: &Plan) -> Vec<Kind> {
         use Kind::*;
-        let mut kinds =
-            vec![Delay, Partition, LostCommand, LostAnswer, Cut, CutUnderWay, LateCommand, Pause, Pause, Kill];
-        kinds.extend([ClientClock, Freeze, RestartWithAll, RestartWithoutLastSecond, RestartEmpty, Flush, Eviction]);
+        let mut kinds = vec![
+            Delay,
+            Partition,
+            LostCommand,
+            LostReply,
+            Disconnect,
+            DisconnectInFlight,
+            LateCommand,
+            Pause,
+            Pause,
+            Kill,
+        ];
+        kinds.extend([ClientClock, Freeze, RestartWithData, RestartWithoutLastSecond, RestartEmpty, Flush, Eviction]);
         kinds.extend([ClockForward, ClockBack, Join]);
-        kinds.extend(if matches!(plan.what, Use::RateLimit | Use::Atomic) { &[][..] } else { &[Abandon, Break] });
+        kinds.extend(if matches!(plan.workload, Workload::RateLimit | Workload::Atomic) {
+            &[][..]
+        } else {
+            &[Abandon, Break]
+        });
         kinds.extend(match plan.servers {
-            Servers::One => vec![ReadOnly, RestartAndLoad, RestartAndLoad],
+            Servers::Single => vec![ReadOnly, RestartAndLoad, RestartAndLoad],
             Servers::Quorum(_) => {
                 vec![ReadOnly, RestartAndLoad, RestartEmpty, Partition, Join, Replace, Replace, RollingRestart]
             }
-            Servers::Named | Servers::Sentinels => [ReplicaLag, Failover, Failover].repeat(5),
-            Servers::Cluster | Servers::Listed => [ReplicaLag, Failover, SlotMove, SlotMove].repeat(5),
+            Servers::DnsName | Servers::Sentinels => [ReplicaLag, Failover, Failover].repeat(5),
+            Servers::Cluster | Servers::Misconfigured => [ReplicaLag, Failover, SlotMove, SlotMove].repeat(5),
         });
         kinds
     }
@@ -101,52 +115,52 @@ impl World {
     /// Starts a fault that is due. Some faults wait for a trigger: a poll, a command, or a program's next step.
     pub fn begin(&mut self, fault: Fault) {
         use Kind::*;
-        let process = self.machines.iter().rposition(|machine| machine.place == fault.process).expect("one");
-        let passing = match fault.kind {
-            Pause | Kill => fault.chance % 60,
-            LostCommand | LostAnswer | CutUnderWay | LateCommand => fault.chance % 7,
+        let process = self.machines.iter().rposition(|machine| machine.instance == fault.process).expect("one");
+        let skipped_triggers = match fault.kind {
+            Pause | Kill => fault.random % 60,
+            LostCommand | LostReply | DisconnectInFlight | LateCommand => fault.random % 7,
             Abandon | Break => 0,
             PauseWrites | NoReplicas | MoveName | LoseRecentWrites => return self.maintain(fault),
-            _ => return self.strike(Fault { process, ..fault }),
+            _ => return self.inject(Fault { process, ..fault }),
         };
-        self.machines[process].pending_faults.push((fault, passing));
+        self.machines[process].pending_faults.push((fault, skipped_triggers));
     }
 
     pub fn record_fault(&mut self, fault: Fault) {
         self.count(format!("fault {:?}", fault.kind));
-        self.note(Event::Fault(fault));
+        self.record_event(Event::Fault(fault));
     }
 
-    /// Allows calls to fail and leases to expire for `time` and the aftermath.
-    pub fn trouble(&mut self, time: Us) {
-        self.excuse(Promise::Service, time + self.plan.aftermath());
-        self.excuse(Promise::Renewal, time + self.plan.aftermath());
+    /// Allows calls to fail and leases to expire for `time` plus the recovery time.
+    pub fn disrupt(&mut self, time: Us) {
+        self.excuse(Guarantee::Availability, time + self.plan.recovery_time());
+        self.excuse(Guarantee::Renewal, time + self.plan.recovery_time());
     }
 
-    pub fn strike_connection(&mut self, id: usize, fault: Fault) {
+    pub fn inject_on_connection(&mut self, id: usize, fault: Fault) {
         self.record_fault(Fault { node: self.connections[id].node, ..fault });
         let connection = &mut self.connections[id];
         match fault.kind {
-            Kind::CutUnderWay => {
-                connection.answered = false;
-                after(Us::from(fault.chance % 2) * self.plan.latency, move |world| world.close(id));
-                self.trouble(0);
+            Kind::DisconnectInFlight => {
+                connection.delivers_replies = false;
+                after(Us::from(fault.random % 2) * self.plan.latency, move |world| world.close(id));
+                self.disrupt(0);
             }
             Kind::LateCommand => {
                 (connection.late, connection.replies) = (now() + fault.lasts, None);
-                self.trouble(fault.lasts);
+                self.disrupt(fault.lasts);
             }
             kind => {
-                connection.heard &= kind == Kind::LostAnswer;
-                connection.answered = false;
+                connection.delivers_commands &= kind == Kind::LostReply;
+                connection.delivers_replies = false;
                 after(KEEPALIVE, move |world| world.close(id));
-                self.trouble(KEEPALIVE);
+                self.disrupt(KEEPALIVE);
             }
         }
     }
 
-    pub fn strike(&mut self, fault: Fault) {
-        let Fault { kind, mut lasts, process, chance, .. } = fault;
+    pub fn inject(&mut self, fault: Fault) {
+        let Fault { kind, mut lasts, process, random, .. } = fault;
         let node = if self.is_primary(fault.node) { fault.node } else { fault.node ^ 1 };
         let (end, plan, server) = (now() + lasts, self.plan, &self.nodes[node]);
         if (kind == Kind::Failover && server.replicated.is_none()) || (kind == Kind::SlotMove && self.slots.moving) {
@@ -159,55 +173,55 @@ impl World {
                 machine.slow[node] = (end, lasts / 4);
                 lasts *= 2;
             }
-            Kind::Partition => machine.apart[node] = machine.apart[node].max(end),
-            Kind::Cut => {
-                if chance % 4 > 0 {
-                    machine.pending_faults.push((Fault { chance: chance / 4, ..fault }, 0));
+            Kind::Partition => machine.partitioned_until[node] = machine.partitioned_until[node].max(end),
+            Kind::Disconnect => {
+                if random % 4 > 0 {
+                    machine.pending_faults.push((Fault { random: random / 4, ..fault }, 0));
                 }
                 self.connections_where(|it| it.process == process).into_iter().for_each(|id| self.close(id));
-                return self.excuse(Promise::Service, plan.claim_window + 2 * SECOND);
+                return self.excuse(Guarantee::Availability, plan.claim_window + 2 * SECOND);
             }
             Kind::Pause => {
                 machine.paused_until = end;
-                self.excuse(Promise::Signal, lasts);
+                self.excuse(Guarantee::LossNotification, lasts);
             }
             Kind::Kill => {
-                let place = machine.place;
+                let instance = machine.instance;
                 self.kill(process);
                 // Half of the time its machine dies too, and the servers notice only by the keepalive.
-                lasts = Us::from(chance % 2) * KEEPALIVE + plan.latency;
+                lasts = Us::from(random % 2) * KEEPALIVE + plan.latency;
                 for id in self.connections_where(|it| it.process == process) {
                     after(lasts, move |world| world.close(id));
                 }
-                self.boot(place);
+                self.boot(instance);
             }
             Kind::Join => {
-                let place = self.machines.iter().map(|machine| machine.place).max().expect("one") + 1;
-                if place >= plan.processes + MOST_JOINING || now() > plan.end {
+                let instance = self.machines.iter().map(|machine| machine.instance).max().expect("one") + 1;
+                if instance >= plan.processes + MAX_JOINING || now() > plan.end {
                     return;
                 }
-                self.boot(place);
-                self.machines.last_mut().expect("it has booted").apart[node] = end;
+                self.boot(instance);
+                self.machines.last_mut().expect("it has booted").partitioned_until[node] = end;
             }
             Kind::ClientClock => {
-                let (stepped, by) = (&machine.system.stepped, [lasts, -lasts, 7200 * SECOND][chance as usize % 3]);
+                let (stepped, by) = (&machine.system.stepped, [lasts, -lasts, 7200 * SECOND][random as usize % 3]);
                 stepped.set(by);
                 self.losses.clock_stepped = true;
                 after(lasts, |_| stepped.set(0));
             }
             Kind::Freeze => server.frozen_until = server.frozen_until.max(end),
-            Kind::RestartWithAll | Kind::RestartWithoutLastSecond | Kind::RestartEmpty | Kind::Replace => {
+            Kind::RestartWithData | Kind::RestartWithoutLastSecond | Kind::RestartEmpty | Kind::Replace => {
                 let tolerated = self.tolerates_a_restart();
                 self.restart(node, kind, lasts);
                 if tolerated {
-                    return self.excuse(Promise::Service, lasts + plan.aftermath());
+                    return self.excuse(Guarantee::Availability, lasts + plan.recovery_time());
                 }
             }
             Kind::RestartAndLoad => self.restart_and_load(node, lasts),
             Kind::RollingRestart => return self.restart_one_by_one(lasts),
             Kind::PasswordChange => return self.change_password(lasts),
             Kind::Flush => self.flush(node),
-            Kind::Eviction => self.evict(node, chance),
+            Kind::Eviction => self.evict(node, random),
             Kind::ClockForward => self.step_clock(node, lasts),
             Kind::ClockBack => self.step_clock(node, -lasts),
             Kind::ReadOnly => {
@@ -215,14 +229,14 @@ impl World {
                 after(lasts, move |world| world.nodes[node].engine.keyspace.read_only = false);
             }
             Kind::ReplicaLag => server.lags_until = server.lags_until.max(end),
-            Kind::Failover => self.fail_over(node, lasts, chance),
+            Kind::Failover => self.fail_over(node, lasts, random),
             Kind::SlotMove => {
                 self.move_slot(lasts);
                 // A release has to wait for the move, and only then begins its lock delay.
-                return self.excuse(Promise::Service, lasts + plan.delay + 7 * SECOND);
+                return self.excuse(Guarantee::Availability, lasts + plan.delay + 7 * SECOND);
             }
             _ => unreachable!("this fault has its own trigger"),
         }
-        self.trouble(lasts);
+        self.disrupt(lasts);
     }
 }

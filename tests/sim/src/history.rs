@@ -1,4 +1,4 @@
-//! What happened, by the true time: all that the judge knows.
+//! The history of a run, in true time. It is the checker's only input.
 
 use crate::clock::Us;
 use crate::faults::Fault;
@@ -10,20 +10,20 @@ use quorlock::memory_parts::Reply;
 pub type Call = usize;
 /// Owner tokens are numbered as they are first seen.
 pub type Token = usize;
-/// A name is one letter: a capital with `exact_keys`.
+/// A lock name is one letter, in upper case with `exact_keys`.
 pub type Name = char;
 
 pub type History = Vec<(Us, Event)>;
 
 #[derive(Debug, Hash)]
 pub enum Event {
-    Asked {
+    Requested {
         call: Call,
         process: usize,
-        wish: Wish,
+        mode: Mode,
     },
-    /// Without an error its future was dropped, or there was nothing to do.
-    Missed {
+    /// The call ended without a lease. If there is no error, it was cancelled or had nothing to do.
+    NotGranted {
         call: Call,
         error: Option<(ErrorKind, String)>,
     },
@@ -42,18 +42,18 @@ pub enum Event {
         call: Call,
         how: End,
     },
-    /// The lock was broken, by a call that began then.
+    /// A `break_lock` that started at `began` has succeeded.
     Broken {
         name: Name,
         began: Us,
         fence: u64,
     },
     Reported(Report),
-    Ran(Box<Ran>),
+    ScriptRun(Box<ScriptRun>),
     /// A replica has received this state. It is recorded only with `confirm_replicas`.
     Replicated(Lock),
     /// A client has subscribed on a server that serves the name `a`.
-    Listens {
+    Subscribed {
         process: usize,
         connection: usize,
     },
@@ -69,7 +69,7 @@ pub enum Event {
     Recovered {
         token: Token,
     },
-    /// It still has it, although every client has had time to notice the loss.
+    /// The server still has that lock, although every client has had time to notice the loss.
     StillHolds {
         token: Token,
         since: Us,
@@ -79,25 +79,25 @@ pub enum Event {
         node: usize,
     },
     /// A server lost this token's lock early, and the restart guard does not cover that.
-    Forgot {
+    LockLost {
         token: Token,
     },
-    /// A server was sent, or keeps, what it never should.
-    Wrong(String),
+    /// A server received or stores something that it never should. The string is the verdict.
+    Violation(String),
     Fault(Fault),
     Excuse {
-        of: Promise,
+        of: Guarantee,
         until: Us,
     },
 }
 
 #[derive(Debug, Clone, Copy, Hash, PartialEq, Eq)]
-pub enum Wish {
-    Alone,
+pub enum Mode {
+    Exclusive,
     Read,
     Permits(u32),
-    /// Another's lease: by adoption, or by a writer that becomes a reader.
-    Inherit {
+    /// Takes over an existing lease, by adoption or by a downgrade from writer to reader.
+    Transfer {
         reads: bool,
     },
 }
@@ -108,25 +108,25 @@ pub enum End {
     /// The lease was lost, and its holder was notified.
     Lost,
     /// The lease expired as planned, and its holder was notified.
-    RanOut,
+    Expired,
     /// The lease was exported or downgraded.
-    GivenAway,
+    Transferred,
     /// Its process was killed, or has abandoned the lease.
-    Left,
+    Abandoned,
 }
 
-/// What a fault may break, by the manual.
+/// A guarantee that a fault may suspend, according to the manual.
 #[derive(Debug, Clone, Copy, Hash, PartialEq, Eq)]
-pub enum Promise {
+pub enum Guarantee {
     /// Calls succeed promptly and in FIFO order.
-    Service,
+    Availability,
     /// Leases are renewed.
     Renewal,
     /// Holders are notified of a loss when it happens.
-    Signal,
-    /// Results, rate limits and delays last.
-    Memory,
-    /// Holders follow each other. An overlap also needs an [`Event::Forgot`], or the next excuse.
+    LossNotification,
+    /// Job results, rate limits and lock delays are not lost.
+    Durability,
+    /// Leases do not overlap. To excuse an overlap, an [`Event::LockLost`] or [`Guarantee::OnePrimary`] is needed too.
     Exclusion,
     /// Only one primary grants locks.
     OnePrimary,
@@ -137,24 +137,24 @@ pub enum Promise {
     Timing,
 }
 
-/// A script for one lock.
+/// One execution of a script, and its effect on one lock.
 #[derive(Debug, Hash)]
-pub struct Ran {
+pub struct ScriptRun {
     pub node: usize,
     pub process: usize,
     pub connection: usize,
-    /// Its file, without folder and ending.
+    /// The script's file name, without directory and extension.
     pub script: &'static str,
     pub name: Name,
     pub token: Token,
     /// The script's reply.
-    pub said: Reply,
+    pub reply: Reply,
     pub before: Lock,
     pub after: Lock,
     /// The tokens that the script has notified.
-    pub told: Vec<Token>,
+    pub notified: Vec<Token>,
     /// Whether the caller is subscribed on this server.
-    pub listens: bool,
+    pub subscribed: bool,
     /// Whether another server has taken this one's place.
     pub deposed: bool,
 }

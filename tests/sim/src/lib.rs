@@ -1,4 +1,5 @@
-//! The core and its scripts under faults, in virtual time. A seed determines a `plan`, the `world` plays it, and the `judge` reads its `history`.
+//! A deterministic simulation of the core and its scripts under faults, in virtual time. A seed determines a `plan`, the `world` runs it,
+//! and the `checker` verifies the resulting `history`.
 #![cfg(quorlock_sim)]
 
 mod checker;

@@ -17,15 +17,15 @@ use tokio::task::spawn_local;
 
 pub struct Machine {
     /// The process's number in the plan. A process that replaces a killed one has the same number.
-    pub place: usize,
+    pub instance: usize,
     pub system: &'static System,
     pub paused_until: Us,
     /// Faults that wait for a trigger, each with the number of triggers that it still skips.
     pub pending_faults: Vec<(Fault, u32)>,
-    /// For each server: until when, and by how much at most, messages are late.
+    /// For each server: until when, and by how much at most, messages are delayed.
     pub slow: [(Us, Us); 5],
     /// For each server: until when no message gets through.
-    pub apart: [Us; 5],
+    pub partitioned_until: [Us; 5],
     /// For each server: until when it rejects the process's password.
     pub rejected: [Us; 5],
     pub workers: usize,
@@ -33,22 +33,22 @@ pub struct Machine {
     pub calls: BTreeMap<Call, (Weak<Lease>, [u64; 2])>,
 }
 
-/// What the core sees of the machine.
+/// The core's view of the machine.
 pub struct System {
     process: usize,
     clock: Clock,
-    /// By how much its wall clock was set.
+    /// The current step of its wall clock.
     pub stepped: Cell<Us>,
     rng: RefCell<Rng>,
 }
 
 impl sim::Machine for System {
     fn now(&self) -> u64 {
-        self.clock.shows() as u64 * 1000
+        self.clock.read() as u64 * 1000
     }
 
     fn wall_us(&self) -> u64 {
-        (self.clock.shows() + self.stepped.get()) as u64
+        (self.clock.read() + self.stepped.get()) as u64
     }
 
     fn fill(&self, bytes: &mut [u8]) {
@@ -61,30 +61,30 @@ impl sim::Machine for System {
 }
 
 impl Machine {
-    pub fn works(&self) -> bool {
+    pub fn has_workers(&self) -> bool {
         self.workers > 0
     }
 }
 
 impl World {
     /// Starts a process with its workers.
-    pub fn boot(&mut self, place: usize) {
+    pub fn boot(&mut self, instance: usize) {
         let process = self.machines.len();
         let mut rng = seeded_rng(self.plan.seed, "machine", process);
         let clock = self.plan.clock(&mut rng);
         let system = &*Box::leak(Box::new(System { process, clock, stepped: Cell::new(0), rng: RefCell::new(rng) }));
         let core = sim::Process::on(system);
         workers::of(self.plan, process).for_each(|worker| core.spawn(worker));
-        let (paused_until, pending_faults, slow, apart, rejected, calls) = Default::default();
+        let (paused_until, pending_faults, slow, partitioned_until, rejected, calls) = Default::default();
         let workers = self.plan.workers;
         spawn_local(tokio::task::unconstrained(run(process, core)));
         self.machines.push(Machine {
-            place,
+            instance,
             system,
             paused_until,
             pending_faults,
             slow,
-            apart,
+            partitioned_until,
             rejected,
             workers,
             calls,
@@ -97,36 +97,40 @@ impl World {
         (machine.workers, machine.paused_until) = (0, 1_000_000 * SECOND);
         for (call, (lease, _)) in std::mem::take(&mut machine.calls) {
             let held = lease.strong_count() > 0;
-            self.note(if held { Event::Ended { call, how: End::Left } } else { Event::Missed { call, error: None } });
+            self.record_event(if held {
+                Event::Ended { call, how: End::Abandoned }
+            } else {
+                Event::NotGranted { call, error: None }
+            });
         }
     }
 
     /// Signals a trigger for faults of these kinds, and returns the fault that fires, if any.
     pub fn trigger(&mut self, process: usize, kinds: &[Kind]) -> Option<Fault> {
         let pending_faults = &mut self.machines[process].pending_faults;
-        let place = pending_faults.iter().position(|(fault, _)| kinds.contains(&fault.kind))?;
-        if pending_faults[place].1 > 0 || now() > self.plan.end {
-            pending_faults[place].1 = pending_faults[place].1.saturating_sub(1);
+        let index = pending_faults.iter().position(|(fault, _)| kinds.contains(&fault.kind))?;
+        if pending_faults[index].1 > 0 || now() > self.plan.end {
+            pending_faults[index].1 = pending_faults[index].1.saturating_sub(1);
             return None;
         }
-        Some(Fault { process, ..pending_faults.remove(place).0 })
+        Some(Fault { process, ..pending_faults.remove(index).0 })
     }
 
-    /// Notes each deadline of a process that has changed.
+    /// Records the deadlines of a process that have changed.
     pub fn read_deadlines(&mut self, process: usize) {
         let (Machine { calls, system, .. }, mut changed) = (&mut self.machines[process], Vec::new());
         for (call, (lease, known)) in calls {
             let Some(lease) = lease.upgrade() else { continue };
             for ((key, token, deadline), known) in sim::locks(&lease).zip(known) {
                 if std::mem::replace(known, deadline) != deadline {
-                    let until = system.clock.when((deadline / 1000) as Us);
+                    let until = system.clock.true_time_of((deadline / 1000) as Us);
                     changed.push((*call, name_of(key.as_bytes()), token.to_owned(), until));
                 }
             }
         }
         for (call, name, token, until) in changed {
             let token = self.token(token.as_bytes());
-            self.note(Event::Valid { call, name, token, until });
+            self.record_event(Event::Valid { call, name, token, until });
         }
     }
 }
@@ -140,7 +144,7 @@ async fn run(process: usize, core: sim::Process) {
         with(|world| {
             world.read_deadlines(process);
             if let Some(fault) = world.trigger(process, &[Kind::Pause, Kind::Kill]) {
-                world.strike(fault);
+                world.inject(fault);
             }
         });
         steps += 1;

@@ -1,4 +1,4 @@
-//! Planned work on the servers: a write pause, missing replicas, a name that moves, and a failover or restart that loses recent writes.
+//! Planned maintenance of the servers: a write pause, missing replicas, a name that moves, and a failover or restart that loses recent writes.
 //!
 //! These faults last longer than the others, and their rules (`checker/maintenance.rs`) apply only while nothing else goes wrong. So some seeds
 //! have no other faults.
@@ -23,7 +23,7 @@ pub enum Maintenance {
 impl Maintenance {
     pub fn of(seed: u64, servers: Servers) -> Maintenance {
         match seeded_rng(seed, "maintenance", 0).u8(..8) {
-            _ if servers == Servers::Listed => Maintenance::Never,
+            _ if servers == Servers::Misconfigured => Maintenance::Never,
             0 => Maintenance::Alone,
             1 => Maintenance::AmongFaults,
             _ => Maintenance::Never,
@@ -40,7 +40,7 @@ pub fn schedule(plan: &Plan, faults: &mut Vec<Fault>) {
     }
     let rng = &mut seeded_rng(plan.seed, "maintenance", 1);
     let mut kinds = vec![Kind::PauseWrites, Kind::NoReplicas, Kind::LoseRecentWrites, Kind::LoseRecentWrites];
-    kinds.extend([Kind::MoveName; 3].into_iter().filter(|_| plan.servers == Servers::Named));
+    kinds.extend([Kind::MoveName; 3].into_iter().filter(|_| plan.servers == Servers::DnsName));
     for _ in 0..rng.usize(1..=3) {
         let kind = pick(rng, &kinds);
         let lasts = match kind {
@@ -50,7 +50,7 @@ pub fn schedule(plan: &Plan, faults: &mut Vec<Fault>) {
             _ => rng.i64(MS..(plan.ttl / 2).min(3 * SECOND)),
         };
         let at = rng.i64(plan.ttl + 5 * SECOND..plan.end - 2 * plan.ttl);
-        faults.push(Fault { at, kind, lasts, process: 0, node: rng.usize(..plan.nodes()), chance: 0 });
+        faults.push(Fault { at, kind, lasts, process: 0, node: rng.usize(..plan.nodes()), random: 0 });
     }
 }
 
@@ -74,10 +74,10 @@ impl World {
                 after(lasts, move |world| world.lose_recent_writes(node));
             }
         }
-        self.trouble(lasts);
+        self.disrupt(lasts);
     }
 
-    /// Promotes the replica, or else restarts from the snapshot. Notes which locks the server then has, and which of them stay.
+    /// Promotes the replica, or else restarts from the snapshot. Records which locks the server then has, and which of them stay.
     fn lose_recent_writes(&mut self, mut node: usize) {
         if !self.has_replicas() {
             self.restart(node, Kind::RestartWithoutLastSecond, 50 * MS);
@@ -87,20 +87,20 @@ impl World {
         } else {
             return;
         }
-        self.trouble(50 * MS);
+        self.disrupt(50 * MS);
         // The time in which a client that makes no call notices the change, and the grace period.
         let limit = match self.plan.servers {
-            Servers::Named => 25 * SECOND,
+            Servers::DnsName => 25 * SECOND,
             Servers::Sentinels => 15 * SECOND,
             Servers::Cluster => 9 * SECOND,
             _ => 4 * SECOND,
         };
         for (token, _) in self.holders(node) {
             let since = now();
-            self.note(Event::Recovered { token });
+            self.record_event(Event::Recovered { token });
             after(limit, move |world| {
                 if world.holders(node).iter().any(|(holder, _)| *holder == token) {
-                    world.note(Event::StillHolds { token, since });
+                    world.record_event(Event::StillHolds { token, since });
                 }
             });
         }

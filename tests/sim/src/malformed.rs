@@ -29,7 +29,7 @@ const BYTES: [&str; 9] = [
     ":1\r\n:1\r\n",
 ];
 
-pub fn instead_of(mut reply: Reply, rng: &mut Rng) -> Bytes {
+pub fn corrupt_reply(mut reply: Reply, rng: &mut Rng) -> Bytes {
     let mut bytes = Bytes::new();
     match rng.u8(..40) {
         0 => bytes.extend(pick(rng, &BYTES).bytes()),
@@ -50,8 +50,8 @@ fn corrupt(reply: &mut Reply, rng: &mut Rng) {
         }
         (2, Reply::List(items) | Reply::Push(items)) => drop(items.pop()),
         (_, Reply::List(items) | Reply::Push(items)) if !items.is_empty() => {
-            let place = rng.usize(..items.len());
-            corrupt(&mut items[place], rng);
+            let index = rng.usize(..items.len());
+            corrupt(&mut items[index], rng);
         }
         (_, Reply::Text(text)) => {
             let mut words: Vec<_> = text.chunk_by(|a, b| b" ,:\n".contains(a) == b" ,:\n".contains(b)).collect();

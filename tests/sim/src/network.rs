@@ -1,11 +1,11 @@
-//! Connections. Each keeps its bytes in order, as TCP does; between two of them there is no order.
+//! Simulated connections. Each delivers its bytes in order, as TCP does. Different connections are not ordered.
 
 use crate::clock::{MS, SECOND, Us, now, sleep};
 use crate::faults::Kind;
 use crate::history::Event;
 use crate::malformed;
 use crate::plan::seeded_rng;
-use crate::world::{World, note, until, with};
+use crate::world::{World, record_event, until, with};
 use fastrand::Rng;
 use quorlock::memory_parts::{Bytes, Reply, parse_commands};
 use std::io;
@@ -19,15 +19,15 @@ pub const KEEPALIVE: Us = 10 * SECOND;
 pub struct Connection {
     pub process: usize,
     pub node: usize,
-    /// Whether what the client sends is run.
-    pub heard: bool,
-    /// Whether what the server sends arrives.
-    pub answered: bool,
+    /// Whether the client's commands reach the server.
+    pub delivers_commands: bool,
+    /// Whether the server's replies reach the client.
+    pub delivers_replies: bool,
     /// The client's commands do not run before this time.
     pub late: Us,
     pub asking: bool,
-    pub met_a_replica: bool,
-    /// How many writes the server had had after the last one from here.
+    pub got_readonly: bool,
+    /// The server's write count after this connection's last write.
     pub wrote: u64,
     /// Each reply with its arrival time. `None` once the client's end is closed.
     pub replies: Option<UnboundedSender<(Us, Bytes)>>,
@@ -44,7 +44,7 @@ pub async fn dial(process: usize, host: String) -> io::Result<DuplexStream> {
     });
     sleep(with(|world| world.plan.latency)).await;
     let node = node.ok_or(io::ErrorKind::HostUnreachable)?;
-    if with(|world| world.machines[process].apart[node]) > now() {
+    if with(|world| world.machines[process].partitioned_until[node]) > now() {
         sleep(SECOND).await;
         return Err(io::ErrorKind::TimedOut.into());
     }
@@ -56,20 +56,20 @@ impl World {
         if self.nodes[node].started > now() {
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
-        self.note(Event::Connected { process, node });
-        let (id, (theirs, ours)) = (self.connections.len(), tokio::io::duplex(usize::MAX));
+        self.record_event(Event::Connected { process, node });
+        let (id, (client_end, server_end)) = (self.connections.len(), tokio::io::duplex(usize::MAX));
         let ((from, to), (sent, packets), (replies, incoming)) =
-            (tokio::io::split(ours), unbounded_channel(), unbounded_channel());
+            (tokio::io::split(server_end), unbounded_channel(), unbounded_channel());
         let (replies, rng) = (Some(replies), seeded_rng(self.plan.seed, "connection", process * 5 + node));
-        let (late, asking, met_a_replica, wrote) = Default::default();
+        let (late, asking, got_readonly, wrote) = Default::default();
         self.connections.push(Connection {
             process,
             node,
-            heard: true,
-            answered: true,
+            delivers_commands: true,
+            delivers_replies: true,
             late,
             asking,
-            met_a_replica,
+            got_readonly,
             wrote,
             replies,
             rng,
@@ -77,7 +77,7 @@ impl World {
         spawn_local(send(id, from, sent));
         spawn_local(serve(id, packets));
         spawn_local(receive(id, incoming, to));
-        Ok(theirs)
+        Ok(client_end)
     }
 
     /// Returns the arrival time of a message that is sent now.
@@ -88,21 +88,21 @@ impl World {
         now() + rng.i64(least / MS..=most / MS) * MS
     }
 
-    fn apart_until(&self, id: usize) -> Us {
+    fn partitioned_until(&self, id: usize) -> Us {
         let Connection { process, node, .. } = self.connections[id];
-        self.machines[process].apart[node]
+        self.machines[process].partitioned_until[node]
     }
 
     pub fn reply(&mut self, id: usize, reply: Reply) {
         let (due, mut bytes) = (self.arrival(id, 0), Bytes::new());
         let rng = &mut seeded_rng(self.plan.seed, "", self.history.len() + due as usize);
-        if self.plan.nonsense && now() < self.plan.end && rng.u8(..12) == 0 {
-            bytes = malformed::instead_of(reply, rng);
-            self.count("fault Nonsense");
+        if self.plan.malformed_replies && now() < self.plan.end && rng.u8(..12) == 0 {
+            bytes = malformed::corrupt_reply(reply, rng);
+            self.count("fault MalformedReply");
         } else {
             reply.write(&mut bytes);
         }
-        if let Connection { replies: Some(replies), answered: true, .. } = &self.connections[id] {
+        if let Connection { replies: Some(replies), delivers_replies: true, .. } = &self.connections[id] {
             let _ = replies.send((due, bytes));
         }
     }
@@ -110,12 +110,14 @@ impl World {
     /// Closes both ends. Commands that are in flight are lost.
     pub fn close(&mut self, id: usize) {
         let connection = &mut self.connections[id];
-        (connection.heard, connection.replies) = (false, None);
+        (connection.delivers_commands, connection.replies) = (false, None);
         self.nodes[connection.node].engine.disconnect(id as u64);
     }
 
     pub fn connections_where(&self, is: impl Fn(&Connection) -> bool) -> Vec<usize> {
-        (0..self.connections.len()).filter(|id| self.connections[*id].heard && is(&self.connections[*id])).collect()
+        (0..self.connections.len())
+            .filter(|id| self.connections[*id].delivers_commands && is(&self.connections[*id]))
+            .collect()
     }
 }
 
@@ -124,13 +126,15 @@ async fn send(id: usize, mut from: ReadHalf<DuplexStream>, sent: UnboundedSender
     while let Ok(1..) = from.read_buf(&mut written).await {
         let commands = parse_commands(&mut written);
         if written.is_empty() && commands.last().is_some_and(|last| last[0] == b"ASKING") {
-            note(Event::Wrong("asking: ASKING is sent apart from its call, and another may come between".to_owned()));
+            record_event(Event::Violation(
+                "ASKING: it is sent separately from its command, so another command may come between them".to_owned(),
+            ));
         }
         with(|world| {
             let _ = sent.send((commands, now(), world.arrival(id, MS)));
-            let kinds = [Kind::LateCommand, Kind::LostCommand, Kind::LostAnswer, Kind::CutUnderWay];
+            let kinds = [Kind::LateCommand, Kind::LostCommand, Kind::LostReply, Kind::DisconnectInFlight];
             if let Some(fault) = world.trigger(world.connections[id].process, &kinds) {
-                world.strike_connection(id, fault);
+                world.inject_on_connection(id, fault);
             }
         });
     }
@@ -141,8 +145,9 @@ async fn serve(id: usize, mut packets: UnboundedReceiver<Packet>) {
     while let Some((commands, sent, due)) = packets.recv().await {
         for command in commands {
             let due = |world: &World| due.max(world.postponed_until(node, &command));
-            until(|w| due(w).max(w.apart_until(id)).max(w.connections[id].late).max(w.nodes[node].frozen_until)).await;
-            if !with(|world| world.connections[id].heard) {
+            until(|w| due(w).max(w.partitioned_until(id)).max(w.connections[id].late).max(w.nodes[node].frozen_until))
+                .await;
+            if !with(|world| world.connections[id].delivers_commands) {
                 return;
             }
             if command[0] == b"WAIT" {
@@ -160,24 +165,24 @@ async fn serve(id: usize, mut packets: UnboundedReceiver<Packet>) {
                 }
                 world.serve(id, &command);
                 if command[0] == b"SUBSCRIBE"
-                    && let Some(fault) = world.trigger(world.connections[id].process, &[Kind::Cut])
+                    && let Some(fault) = world.trigger(world.connections[id].process, &[Kind::Disconnect])
                 {
-                    world.strike(fault);
+                    world.inject(fault);
                 }
             });
         }
     }
-    until(|world| world.apart_until(id)).await;
-    if with(|world| world.connections[id].heard) {
+    until(|world| world.partitioned_until(id)).await;
+    if with(|world| world.connections[id].delivers_commands) {
         with(|world| world.close(id));
     }
 }
 
 async fn receive(id: usize, mut incoming: UnboundedReceiver<(Us, Bytes)>, mut to: WriteHalf<DuplexStream>) {
     while let Some((due, bytes)) = incoming.recv().await {
-        until(|world| due.max(world.apart_until(id))).await;
+        until(|world| due.max(world.partitioned_until(id))).await;
         let _ = to.write_all(&bytes).await;
     }
-    until(|world| world.apart_until(id)).await;
+    until(|world| world.partitioned_until(id)).await;
     let _ = to.shutdown().await;
 }

@@ -4,9 +4,9 @@ use crate::clock::{SECOND, Us};
 use crate::faults::Kind;
 use crate::plan::{PERMITS, Plan, RATE, pick, seeded_rng};
 
-/// What all clients of a seed have in common.
+/// The options that all clients of a seed share.
 #[derive(Debug, Clone, Copy)]
-pub struct Common {
+pub struct SharedConfig {
     pub clients_differ: bool,
     /// A job's `keep`, `at_least_for` and `max_attempts`.
     pub keep: Us,
@@ -29,13 +29,13 @@ pub enum RateUse {
     Overload,
 }
 
-/// What one client has.
+/// The options of one client.
 #[derive(Debug, Clone, Copy)]
-pub struct Own {
-    /// The plan's TTL is the longest.
+pub struct ClientConfig {
+    /// At most the plan's TTL.
     pub ttl: Us,
     pub keep_fence: Option<Us>,
-    /// [`PERMITS`] is the most.
+    /// At most [`PERMITS`].
     pub permits: u32,
     pub limit: i64,
     pub per: Us,
@@ -43,16 +43,16 @@ pub struct Own {
 }
 
 pub const BATCH: i64 = 3;
-/// The second limit has this many tokens in one TTL, and this many of them go with each token of the first.
+/// The second limit allows `SECOND_LIMIT` tokens per TTL. Each token of the first limit takes `SECOND_EACH` of them.
 pub const SECOND_LIMIT: i64 = 12;
 pub const SECOND_EACH: i64 = 2;
 
-impl Common {
-    pub fn of(plan: &Plan) -> Common {
+impl SharedConfig {
+    pub fn of(plan: &Plan) -> SharedConfig {
         use RateUse::*;
         let (rng, ttl) = (&mut seeded_rng(plan.seed, "common options", 0), plan.ttl);
         let rate_use = pick(rng, &[Plain, Plain, Batch, Combined, GiveBack, Overload]);
-        Common {
+        SharedConfig {
             clients_differ: rng.bool(),
             keep: pick(rng, &[ttl / 2, ttl / 2, 4 * ttl]),
             at_least_for: pick(rng, &[0, 0, ttl / 4, ttl]),
@@ -64,20 +64,20 @@ impl Common {
     }
 }
 
-impl Own {
-    pub fn of(plan: &Plan, process: usize) -> Own {
-        let common = Common::of(plan);
-        let rng = &mut seeded_rng(plan.seed, "own options", if common.clients_differ { process } else { 0 });
+impl ClientConfig {
+    pub fn of(plan: &Plan, process: usize) -> ClientConfig {
+        let shared = SharedConfig::of(plan);
+        let rng = &mut seeded_rng(plan.seed, "own options", if shared.clients_differ { process } else { 0 });
         let (limit, burst) = (pick(rng, &[RATE, RATE, RATE + 1, RATE / 2]), pick(rng, &[0, 0, BATCH, 2 * RATE]));
         // A clock must not be set back by more than `keep_fence`.
         let clocks_go_forward = || plan.faults().iter().all(|fault| fault.kind != Kind::ClockBack);
-        Own {
-            ttl: if common.clients_differ && rng.bool() { plan.ttl / 2 } else { plan.ttl },
+        ClientConfig {
+            ttl: if shared.clients_differ && rng.bool() { plan.ttl / 2 } else { plan.ttl },
             keep_fence: (rng.bool() && clocks_go_forward()).then_some(plan.ttl.max(SECOND)),
-            permits: PERMITS - u32::from(common.clients_differ && rng.bool()),
+            permits: PERMITS - u32::from(shared.clients_differ && rng.bool()),
             limit,
             per: pick(rng, &[plan.ttl, plan.ttl, plan.ttl / 2]),
-            burst: if burst == 0 || common.strict { limit } else { burst },
+            burst: if burst == 0 || shared.strict { limit } else { burst },
         }
     }
 }

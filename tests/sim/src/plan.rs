@@ -1,4 +1,4 @@
-//! What a seed stands for: servers, programs, and the faults that hit them.
+//! The plan that a seed determines: the servers, the workload and the faults.
 
 use crate::clock::{Clock, MS, SECOND, Us};
 use crate::faults::{Fault, Kind};
@@ -7,23 +7,23 @@ use fastrand::Rng;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Servers {
-    One,
+    Single,
     Quorum(usize),
-    /// A primary and its replica, behind a name that moves.
-    Named,
+    /// A primary and its replica, behind a DNS name that follows failovers.
+    DnsName,
     /// The same behind three sentinels.
     Sentinels,
     /// Two primaries, each with a replica.
     Cluster,
     /// The same, whose nodes are configured as a quorum by mistake.
-    Listed,
+    Misconfigured,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Use {
+pub enum Workload {
     Lock,
-    Several,
-    ReadersWriters,
+    MultiLock,
+    RwLock,
     Semaphore,
     Adoption,
     Election,
@@ -41,20 +41,20 @@ pub const RATE: i64 = 8;
 pub struct Plan {
     pub seed: u64,
     pub servers: Servers,
-    pub what: Use,
+    pub workload: Workload,
     pub processes: usize,
-    /// In each process.
+    /// The number of workers in each process.
     pub workers: usize,
     pub ttl: Us,
-    /// On some quorums it is below `ttl`.
+    /// The `max_ttl` option, which is below `ttl` on some quorums.
     pub max_ttl: Us,
     pub claim_window: Us,
-    /// An election's `lock_delay`, a job's `retry_after`.
+    /// An election's `lock_delay`, or a job's `retry_after`.
     pub delay: Us,
     pub restart_guard: Option<bool>,
     pub confirm_replicas: bool,
     /// Every second process has `exact_keys`, and so takes another lock of the same name.
-    pub twins: bool,
+    pub mixed_exact_keys: bool,
     /// The servers of a quorum start with the run, at most this far apart.
     pub new_deployment: Option<Us>,
     /// Whether clocks differ in their rates, by as much as the option `drift` allows.
@@ -63,10 +63,10 @@ pub struct Plan {
     pub clock_ahead: bool,
     /// The longest one-way delay of a message, without faults.
     pub latency: Us,
-    /// Whether some replies are malformed. Then the only promise is that calls end without a panic.
-    pub nonsense: bool,
+    /// Whether some replies are malformed. The only guarantee is then that calls end without a panic.
+    pub malformed_replies: bool,
     pub maintenance: Maintenance,
-    /// No work and no fault begins later.
+    /// No work and no fault starts after this time.
     pub end: Us,
 }
 
@@ -76,41 +76,43 @@ pub fn pick<T: Copy>(rng: &mut Rng, of: &[T]) -> T {
 
 impl Plan {
     pub fn of(seed: u64) -> Plan {
-        use {Servers::*, Use::*};
+        use {Servers::*, Workload::*};
         let rng = &mut seeded_rng(seed, "plan", 0);
-        let usual = [One, One, One, Quorum(3), Quorum(3), Quorum(3), Quorum(5), Named, Sentinels, Cluster, Cluster];
-        let servers = if rng.u8(..100) == 0 { Listed } else { pick(rng, &usual) };
-        let uses = [Lock, Lock, Lock, Several, ReadersWriters, Adoption, Election, RunOnce, RateLimit, Semaphore];
-        let what = pick(rng, &uses[..uses.len() - usize::from(matches!(servers, Quorum(_) | Listed))]);
+        let usual =
+            [Single, Single, Single, Quorum(3), Quorum(3), Quorum(3), Quorum(5), DnsName, Sentinels, Cluster, Cluster];
+        let servers = if rng.u8(..100) == 0 { Misconfigured } else { pick(rng, &usual) };
+        let workloads = [Lock, Lock, Lock, MultiLock, RwLock, Adoption, Election, RunOnce, RateLimit, Semaphore];
+        let workload =
+            pick(rng, &workloads[..workloads.len() - usize::from(matches!(servers, Quorum(_) | Misconfigured))]);
         // The simulated cluster does not redirect transactions.
-        let atomic = matches!(servers, One | Named | Sentinels) && seeded_rng(seed, "atomic", 0).u8(..8) == 0;
-        let what = if atomic { Atomic } else { what };
+        let atomic = matches!(servers, Single | DnsName | Sentinels) && seeded_rng(seed, "atomic", 0).u8(..8) == 0;
+        let workload = if atomic { Atomic } else { workload };
         let ttl = pick(rng, &[1, 2, 3, 5, 10, 30]) * SECOND;
         let plan = Plan {
             seed,
             servers,
-            what,
+            workload,
             processes: rng.usize(2..=4),
             workers: rng.usize(1..=2),
             ttl,
             max_ttl: ttl,
             clock_ahead: false,
             claim_window: pick(rng, &[SECOND, SECOND, 200 * MS]),
-            delay: if matches!(what, Election | RunOnce) { pick(rng, &[0, ttl / 4, ttl]) } else { 0 },
+            delay: if matches!(workload, Election | RunOnce) { pick(rng, &[0, ttl / 4, ttl]) } else { 0 },
             restart_guard: pick(rng, &[None, None, None, Some(true), Some(true), Some(false)]),
-            confirm_replicas: matches!(servers, Named | Sentinels) && rng.bool(),
+            confirm_replicas: matches!(servers, DnsName | Sentinels) && rng.bool(),
             new_deployment: pick(&mut seeded_rng(seed, "deployment", 0), &[None, None, None, Some(0), Some(ttl)])
                 .filter(|_| matches!(servers, Quorum(_))),
-            twins: what == Lock && seeded_rng(seed, "twins", 0).u8(..5) == 0,
+            mixed_exact_keys: workload == Lock && seeded_rng(seed, "twins", 0).u8(..5) == 0,
             drift: rng.u8(..3) == 0,
             latency: pick(rng, &[1, 2, 5]) * MS,
-            nonsense: rng.u8(..16) == 0,
+            malformed_replies: rng.u8(..16) == 0,
             maintenance: Maintenance::of(seed, servers),
             end: 30 * SECOND + 15 * ttl,
         };
         let one_in = |n, part| plan.guards_quorum() && seeded_rng(seed, part, 0).u8(..n) == 0;
         let max_ttl = if ttl > SECOND && one_in(4, "max_ttl") { ttl / 2 } else { ttl };
-        let new_deployment = plan.new_deployment.map(|apart| apart.min(max_ttl));
+        let new_deployment = plan.new_deployment.map(|spread| spread.min(max_ttl));
         Plan { max_ttl, new_deployment, clock_ahead: one_in(5, "clock ahead"), ..plan }
     }
 
@@ -118,7 +120,7 @@ impl Plan {
         matches!(self.servers, Servers::Quorum(_)) && self.restart_guard != Some(false)
     }
 
-    /// By how much a server's clock is ahead from the start.
+    /// Returns the initial offset of a server's clock.
     pub fn clock_lead(&self, node: usize) -> Us {
         Us::from(self.clock_ahead && node == 0) * CLOCK_LEAD
     }
@@ -129,8 +131,8 @@ impl Plan {
         let possible = Kind::possible(self);
         let kinds: Vec<_> = (0..rng.usize(1..=5)).map(|_| pick(rng, &possible)).collect();
         let mut faults = Vec::new();
-        for storm in 0..rng.usize(1..=5) {
-            let early = storm == 0 && self.new_deployment.is_some();
+        for burst in 0..rng.usize(1..=5) {
+            let early = burst == 0 && self.new_deployment.is_some();
             let begins = rng.i64(0..if early { self.ttl } else { self.end - 2 * self.ttl });
             let lasts = pick(rng, &[100 * MS, self.ttl, 2 * self.ttl]);
             for _ in 0..rng.usize(1..=10) {
@@ -141,15 +143,15 @@ impl Plan {
                     lasts: rng.i64(MS..=longest),
                     process: rng.usize(..self.processes),
                     node: rng.usize(..self.nodes()),
-                    chance: rng.u32(..1000),
+                    random: rng.u32(..1000),
                 });
             }
         }
-        if (self.servers, self.what, self.ttl) == (Servers::One, Use::Lock, 30 * SECOND) {
-            // Several waiters freeze together, and one process goes on.
+        if (self.servers, self.workload, self.ttl) == (Servers::Single, Workload::Lock, 30 * SECOND) {
+            // Several waiters freeze together, and one process keeps running.
             for at in (self.ttl..self.end - 2 * self.ttl).step_by(self.ttl as usize) {
                 let pause =
-                    |process| Fault { at, kind: Kind::Pause, lasts: 2 * self.ttl / 3, process, node: 0, chance: 0 };
+                    |process| Fault { at, kind: Kind::Pause, lasts: 2 * self.ttl / 3, process, node: 0, random: 0 };
                 faults.extend((1..self.processes).map(pause));
             }
         }
@@ -166,22 +168,22 @@ impl Plan {
         let rng = &mut seeded_rng(self.seed, "maintenance", 0);
         let (at, lasts) = (rng.i64(self.young_period()..self.end / 2), rng.i64(MS..self.ttl));
         let kind = if self.clock_ahead { Kind::RollingRestart } else { Kind::PasswordChange };
-        (self.clock_ahead || rng.u8(..4) == 0).then_some(Fault { at, kind, lasts, process: 0, node: 0, chance: 0 })
+        (self.clock_ahead || rng.u8(..4) == 0).then_some(Fault { at, kind, lasts, process: 0, node: 0, random: 0 })
     }
 
     /// The number of servers that store keys.
     pub fn nodes(&self) -> usize {
         match self.servers {
-            Servers::One => 1,
+            Servers::Single => 1,
             Servers::Quorum(n) => n,
-            Servers::Named | Servers::Sentinels => 2,
-            Servers::Cluster | Servers::Listed => 4,
+            Servers::DnsName | Servers::Sentinels => 2,
+            Servers::Cluster | Servers::Misconfigured => 4,
         }
     }
 
     pub fn urls(&self) -> Vec<String> {
         match self.servers {
-            Servers::Named => vec!["redis://primary".to_owned()],
+            Servers::DnsName => vec!["redis://primary".to_owned()],
             Servers::Sentinels => vec!["redis+sentinel://n2,n3,n4/primary".to_owned()],
             Servers::Cluster => vec!["redis://n0,n1".to_owned()],
             _ => (0..self.voters()).map(|node| format!("redis://n{node}")).collect(),
@@ -189,24 +191,24 @@ impl Plan {
     }
 
     pub fn has_exact_keys(&self, process: usize) -> bool {
-        self.twins && process % 2 == 1
+        self.mixed_exact_keys && process % 2 == 1
     }
 
     pub fn voters(&self) -> usize {
         match self.servers {
             Servers::Quorum(n) => n,
-            Servers::Listed => 3,
+            Servers::Misconfigured => 3,
             _ => 1,
         }
     }
 
     pub fn clock(&self, rng: &mut Rng) -> Clock {
-        let gains = pick(rng, &[-4900, 0, 4900]);
-        Clock { ahead: rng.i64(-2 * MS..2 * MS), gains: if self.drift { gains } else { 0 } }
+        let drift_ppm = pick(rng, &[-4900, 0, 4900]);
+        Clock { offset: rng.i64(-2 * MS..2 * MS), drift_ppm: if self.drift { drift_ppm } else { 0 } }
     }
 
-    /// What a few round trips take.
-    pub fn moment(&self) -> Us {
+    /// The tolerance of the timing rules: a few round trips.
+    pub fn tolerance(&self) -> Us {
         20 * self.latency + 20 * MS
     }
 
@@ -216,12 +218,13 @@ impl Plan {
     }
 
     /// The time after which a fault has no effect left: every orphaned lock has expired, and every waiter has checked.
-    pub fn aftermath(&self) -> Us {
+    pub fn recovery_time(&self) -> Us {
         self.young_period() + self.delay + 4 * SECOND
     }
 }
 
-/// Returns a separate RNG for each part of the simulation, so that leaving out a fault changes little else.
+/// Returns a separate RNG for each part of the simulation, so that removing a fault changes little else. `part` is hashed into the seed, so
+/// renaming one changes the histories and the mutants' seeds.
 pub fn seeded_rng(seed: u64, part: &str, number: usize) -> Rng {
     let mixed = |hash: u64, more: u64| Rng::with_seed(hash ^ more).u64(..);
     Rng::with_seed([seed, number as u64].into_iter().chain(part.bytes().map(u64::from)).fold(0, mixed))

@@ -2,17 +2,17 @@
 
 use crate::clock::Us;
 use crate::history::{Call, Event};
-use crate::world::note;
+use crate::world::record_event;
 
 #[derive(Debug, Clone, Copy, Hash)]
 pub enum Report {
     /// A call that has just begun has this `max_hold`.
-    Bounded {
+    MaxHold {
         call: Call,
         max_hold: Us,
     },
     /// The options of a lease that was just granted.
-    Terms {
+    LeaseOptions {
         call: Call,
         max_hold: Option<Us>,
         renews: bool,
@@ -26,11 +26,11 @@ pub enum Report {
         call: Call,
         names_no_replicas: bool,
     },
-    /// The job with this fence has done its work. Its result may be kept from now on.
+    /// The job with this fence has done its work. Its result may be stored from now on.
     Finishing {
         fence: u64,
     },
-    /// Its result is kept.
+    /// The job's result is stored.
     Finished {
         call: Call,
         began: Us,
@@ -41,7 +41,7 @@ pub enum Report {
         began: Us,
         fence: u64,
     },
-    /// A `forget` begins, and one has succeeded.
+    /// A `forget` starts. `Forgot` follows if it succeeds.
     Forgetting,
     Forgot {
         began: Us,
@@ -65,7 +65,7 @@ pub enum Report {
         began: Us,
         sum: i64,
     },
-    /// An increment of the counter begins. It ends with the new value, is known not to have happened, or is never heard of again.
+    /// An increment of the counter begins. It ends with the new value, is known not to have happened, or has an unknown outcome.
     Counting,
     Counted {
         began: Us,
@@ -82,5 +82,5 @@ pub enum Report {
 }
 
 pub fn report(report: Report) {
-    note(Event::Reported(report));
+    record_event(Event::Reported(report));
 }

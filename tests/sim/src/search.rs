@@ -1,6 +1,6 @@
-//! The program: plays many seeds, each in a process of its own, and shrinks one that fails.
+//! The simulation's command line. It runs each seed in its own process, and minimizes the faults of a failing seed.
 
-use crate::checker::judge;
+use crate::checker::check;
 use crate::clock::SECOND;
 use crate::history::Event;
 use crate::plan::Plan;
@@ -11,17 +11,19 @@ use std::process::{Command, ExitCode};
 use std::sync::Mutex;
 use std::thread;
 
-const USAGE: &str = "quorlock-sim search|find|list FIRST COUNT [WORDS OF THE PLAN], or play|show SEED [FAULTS]";
+const USAGE: &str = "quorlock-sim search|find|list FIRST COUNT [PLAN_SUBSTRING], or play|show SEED [FAULTS]";
 
-/// What was counted, the history's hash among it; or the verdict.
+/// A seed's counters and the hash of its history, or its verdict.
 type Played = Result<String, String>;
 
 /// See `docs/simulation.md`.
 pub fn main() -> ExitCode {
     let words: Vec<String> = std::env::args().skip(1).collect();
-    let number = |place: usize| words.get(place).and_then(|word| word.parse::<u64>().ok());
+    let number = |index: usize| words.get(index).and_then(|word| word.parse::<u64>().ok());
     let passed = match (words.first().map(String::as_str), number(1), number(2)) {
-        (Some(subcommand @ ("play" | "show")), Some(seed), _) => one(seed, words.get(2), subcommand == "show"),
+        (Some(subcommand @ ("play" | "show")), Some(seed), _) => {
+            play_in_process(seed, words.get(2), subcommand == "show")
+        }
         (Some(subcommand @ ("search" | "find" | "list")), Some(first), Some(count)) => {
             search(first..first + count, subcommand, words.get(3).map_or("", String::as_str))
         }
@@ -30,15 +32,15 @@ pub fn main() -> ExitCode {
     ExitCode::from(u8::from(passed.inspect_err(|why| eprintln!("{why}")).is_err()))
 }
 
-/// Plays a seed here. `only`: the numbers of its faults that are to happen, with commas.
-fn one(seed: u64, only: Option<&String>, show: bool) -> Result<(), String> {
+/// Runs a seed in this process. `only` is a comma-separated list of the faults to inject, by index.
+fn play_in_process(seed: u64, only: Option<&String>, show: bool) -> Result<(), String> {
     std::panic::set_hook(Box::new(|panic| {
         eprintln!("panic: {}", panic.to_string().replace('\n', " "));
         std::process::exit(1);
     }));
     thread::spawn(|| {
         thread::sleep(std::time::Duration::from_secs(300));
-        panic!("it takes minutes of real time");
+        panic!("the seed has run for 5 minutes of real time");
     });
     let plan = Plan::of(seed);
     if show {
@@ -48,39 +50,44 @@ fn one(seed: u64, only: Option<&String>, show: bool) -> Result<(), String> {
         |number: &usize| only.is_none_or(|only| only.split(',').any(|word| word.trim().parse() == Ok(*number)));
     let faults = plan.faults().into_iter().enumerate().filter(|(number, _)| wanted(number));
     let world = play(plan, faults.map(|(_, fault)| fault).collect(), show);
-    judge(plan, &world.history).map_err(|(at, what)| format!("{what}, at {at}"))?;
-    // Only what was judged counts, and only the time in which there was work.
-    if !plan.nonsense {
+    check(plan, &world.history).map_err(|(at, what)| format!("{what}, at {at}"))?;
+    // Only checked seeds count, and only the time during which the workers ran.
+    if !plan.malformed_replies {
         let grants = world.history.iter().filter(|(_, event)| matches!(event, Event::Granted { .. })).count();
-        println!("{} seconds\n{grants} grants\n1 use {:?}\n1 servers {:?}", plan.end / SECOND, plan.what, plan.servers);
+        println!(
+            "{} seconds\n{grants} grants\n1 workload {:?}\n1 servers {:?}",
+            plan.end / SECOND,
+            plan.workload,
+            plan.servers
+        );
         println!("{} fault Drift", u8::from(plan.drift));
     }
-    let counts = world.counts.iter().filter(|(what, _)| !plan.nonsense || what.contains("Nonsense"));
+    let counts = world.counts.iter().filter(|(what, _)| !plan.malformed_replies || what.contains("MalformedReply"));
     counts.for_each(|(what, count)| println!("{count} {what}"));
     println!("history {:016x}", BuildHasherDefault::<DefaultHasher>::new().hash_one(&world.history));
     Ok(())
 }
 
-fn apart(seed: u64, only: Option<&[usize]>) -> Played {
+fn play_in_subprocess(seed: u64, only: Option<&[usize]>) -> Played {
     let mut command = Command::new(std::env::current_exe().expect("this program"));
-    let ended = command.args(["play", &seed.to_string()]).args(only.map(listed)).output().expect("a process");
+    let ended = command.args(["play", &seed.to_string()]).args(only.map(comma_separated)).output().expect("a process");
     let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
     if ended.status.success() { Ok(text(&ended.stdout)) } else { Err(text(&ended.stderr)) }
 }
 
-fn listed(faults: &[usize]) -> String {
+fn comma_separated(faults: &[usize]) -> String {
     faults.iter().map(usize::to_string).reduce(|all, next| format!("{all},{next}")).unwrap_or("none".to_owned())
 }
 
-/// Plays seeds until one fails: `search` then shrinks it, `find` does not, and `list` goes on.
-fn search(seeds: std::ops::Range<u64>, subcommand: &str, among: &str) -> Result<(), String> {
-    let chosen = seeds.clone().filter(|seed| format!("{:?}", Plan::of(*seed)).contains(among));
+/// Runs seeds until one fails. `search` then minimizes its faults, `find` does not, and `list` continues with the other seeds.
+fn search(seeds: std::ops::Range<u64>, subcommand: &str, plan_filter: &str) -> Result<(), String> {
+    let chosen = seeds.clone().filter(|seed| format!("{:?}", Plan::of(*seed)).contains(plan_filter));
     let state = Mutex::new((chosen, BTreeMap::<String, u64>::new(), BTreeMap::new()));
     let next = || state.lock().ok().filter(|state| subcommand == "list" || state.2.is_empty())?.0.next();
     let work = || {
         while let Some(seed) = next() {
-            let mut played = apart(seed, None);
-            if seed.is_multiple_of(20) && played != apart(seed, None) {
+            let mut played = play_in_subprocess(seed, None);
+            if seed.is_multiple_of(20) && played != play_in_subprocess(seed, None) {
                 played = Err("nondeterminism: the same seed produces another history".to_owned());
             }
             let (_, counts, failed) = &mut *state.lock().expect("no panic");
@@ -96,31 +103,31 @@ fn search(seeds: std::ops::Range<u64>, subcommand: &str, among: &str) -> Result<
     let (_, counts, failed) = state.into_inner().expect("no panic");
     counts.iter().for_each(|(what, count)| println!("{count:>10} {what}"));
     for (seed, verdict) in &failed {
-        let Plan { servers, what, .. } = Plan::of(*seed);
-        println!("make sim SEED={seed}  # {servers:?}, {what:?}: {verdict}");
+        let Plan { servers, workload, .. } = Plan::of(*seed);
+        println!("make sim SEED={seed}  # {servers:?}, {workload:?}: {verdict}");
     }
     if let Some((seed, verdict)) = failed.first_key_value() {
-        let fewest =
-            (subcommand == "search").then(|| format!(". With as few faults as will do:\n{}", shrink(*seed, verdict)));
-        return Err(format!("sim: FAILED{}", fewest.unwrap_or_default()));
+        let minimized =
+            (subcommand == "search").then(|| format!(". With the faults minimized:\n{}", shrink(*seed, verdict)));
+        return Err(format!("sim: FAILED{}", minimized.unwrap_or_default()));
     }
     let [seconds, grants] = ["seconds", "grants"].map(|what| counts.get(what).copied().unwrap_or_default());
     println!("ok sim: seeds {seeds:?}, {:.1} simulated hours, {grants} grants, no violation", seconds as f64 / 3600.0);
     Ok(())
 }
 
-/// Leaves out faults, many at a time and then fewer, as long as the same rule is broken. Returns the command that replays the result.
+/// Removes faults in ever smaller chunks, as long as the same rule is violated. Returns the command that replays the result.
 fn shrink(seed: u64, verdict: &str) -> String {
     let (mut faults, mut verdict) = (Vec::from_iter(0..Plan::of(seed).faults().len()), verdict.to_owned());
     for size in [64, 16, 4, 1, 1] {
         for out in faults.clone().rchunks(size) {
             let rest: Vec<_> = faults.iter().copied().filter(|fault| !out.contains(fault)).collect();
-            if let Err(still) = apart(seed, Some(&rest))
+            if let Err(still) = play_in_subprocess(seed, Some(&rest))
                 && still.split(':').next() == verdict.split(':').next()
             {
                 (faults, verdict) = (rest, still);
             }
         }
     }
-    format!("make sim SEED={seed} FAULTS={}  # {verdict}", listed(&faults))
+    format!("make sim SEED={seed} FAULTS={}  # {verdict}", comma_separated(&faults))
 }

@@ -1,7 +1,7 @@
 //! Three sentinels and their faults: one is stale while the others are slow, two forget the primary, or connections to them hang.
 //!
 //! None of these faults excuses anything by itself, because the primary is healthy and the sentinels can still name it. Slow sentinels
-//! only prolong the trouble that another fault has caused: a client that has to reconnect waits for them.
+//! only prolong the disruption that another fault has caused: a client that has to reconnect waits for them.
 
 use crate::clock::{MS, SECOND, now, sleep};
 use crate::plan::{Plan, Servers, seeded_rng};
@@ -46,12 +46,12 @@ pub fn start_faults(plan: Plan) {
 
 /// `stale` learns of no more failovers, and the other two stall for a while.
 async fn stale_and_slow(stale: usize, rng: &mut Rng) {
-    let is_troubled = with(|world| {
+    let is_disrupted = with(|world| {
         world.sentinels.stale.get_or_insert((stale, world.primaries[0], world.slots.epoch));
-        world.troubled > now()
+        world.disrupted_until > now()
     });
-    // Each stall would prolong the trouble until the next one, and nothing would ever be judged.
-    if is_troubled && rng.u8(..8) > 0 {
+    // Each stall would prolong the disruption until the next one, and nothing would ever be checked.
+    if is_disrupted && rng.u8(..8) > 0 {
         return;
     }
     let end = now() + rng.i64(300 * MS..6 * SECOND);
@@ -60,8 +60,8 @@ async fn stale_and_slow(stale: usize, rng: &mut Rng) {
         NODES.filter(|node| *node != stale).for_each(|node| world.nodes[node].frozen_until = end);
     });
     while now() < end {
-        if with(|world| world.troubled) > now() {
-            return with(|world| world.trouble(end - now()));
+        if with(|world| world.disrupted_until) > now() {
+            return with(|world| world.disrupt(end - now()));
         }
         sleep(50 * MS).await;
     }
@@ -81,13 +81,13 @@ async fn forget(informed: usize, rng: &mut Rng) {
 fn hang(world: &mut World) {
     world.count("fault HungSentinels");
     for id in world.connections_where(|connection| NODES.contains(&connection.node)) {
-        world.connections[id].answered = false;
+        world.connections[id].delivers_replies = false;
     }
 }
 
 impl World {
     /// The reply of the sentinel `node` to a SENTINEL command.
-    pub fn as_a_sentinel(&self, node: usize, command: &[Bytes]) -> Reply {
+    pub fn sentinel_reply(&self, node: usize, command: &[Bytes]) -> Reply {
         let (primary, epoch) = match self.sentinels.stale {
             Some((stale, primary, epoch)) if stale == node => (primary, epoch),
             _ => (self.primaries[0], self.slots.epoch),

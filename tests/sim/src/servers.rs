@@ -1,7 +1,7 @@
 //! Servers: the engine of `memory://` with a clock, a disk, and optionally a replica. What each script does to a lock goes into the history.
 
 use crate::clock::{Clock, MS, SECOND, Us, now};
-use crate::history::{Event, Lock, Ran, Token, name_of};
+use crate::history::{Event, Lock, ScriptRun, Token, name_of};
 use crate::plan::{Plan, Servers, seeded_rng};
 use crate::world::{World, after};
 use quorlock::memory_parts::{Bytes, Content, Engine, Entry, Keyspace, Reply, by_score};
@@ -15,9 +15,9 @@ pub const LONG_UPTIME: Us = 9999 * SECOND;
 pub struct Node {
     pub engine: Engine,
     pub clock: Clock,
-    /// It is down until then.
+    /// The time at which the server starts. It is down before that.
     pub started: Us,
-    /// What its clock showed then.
+    /// The reading of its clock at that time.
     pub started_at: Us,
     /// When it last restarted or was replaced, if ever.
     pub restarted: Option<Us>,
@@ -27,30 +27,30 @@ pub struct Node {
     pub lacks_replicas_until: Us,
     /// When it was promoted; 0 for never.
     pub promoted: Us,
-    /// What it had at the start of this second, and which that is.
+    /// Its snapshot: the keys at the start of a second, and the number of that second.
     pub saved: (Keys, Us),
     /// How many of its writes its replica has, if it has one.
     pub replicated: Option<u64>,
-    /// Until then its replica gets nothing.
+    /// Replication is stalled until this time.
     pub lags_until: Us,
-    /// When the command was sent that it ran last.
+    /// The send time of the last command that it ran.
     pub last_sent: Us,
 }
 
 impl Node {
-    /// A replica has the number behind its primary's, and the same clock; sentinels come last.
+    /// Creates the servers. A replica's number follows its primary's, and they share a clock. Sentinels come last.
     pub fn all(plan: &Plan) -> Vec<Node> {
         let sentinels = if plan.servers == Servers::Sentinels { 3 } else { 0 };
         let node = |node| {
-            let alone = matches!(plan.servers, Servers::Quorum(_));
-            let mut clock = plan.clock(&mut seeded_rng(plan.seed, "server", if alone { node } else { 0 }));
-            clock.ahead += plan.clock_lead(node);
+            let is_quorum = matches!(plan.servers, Servers::Quorum(_));
+            let mut clock = plan.clock(&mut seeded_rng(plan.seed, "server", if is_quorum { node } else { 0 }));
+            clock.offset += plan.clock_lead(node);
             let mut engine = Engine::default();
-            engine.keyspace.read_only = !alone && node % 2 == 1;
+            engine.keyspace.read_only = !is_quorum && node % 2 == 1;
             let (restarted, loading_until, frozen_until, promoted, saved, lags_until, last_sent) = Default::default();
             let started =
                 plan.new_deployment.map_or(-LONG_UPTIME, |apart| seeded_rng(plan.seed, "start", node).i64(0..=apart));
-            let (started_at, replicated) = (clock.shows() + started, Some(0));
+            let (started_at, replicated) = (clock.read() + started, Some(0));
             Node {
                 engine,
                 clock,
@@ -72,7 +72,7 @@ impl Node {
     }
 
     pub fn keyspace(&mut self) -> &mut Keyspace {
-        self.engine.keyspace.now_us = self.clock.shows();
+        self.engine.keyspace.now_us = self.clock.read();
         &mut self.engine.keyspace
     }
 
@@ -84,7 +84,7 @@ impl Node {
 }
 
 /// The keys and the other arguments of a script.
-pub fn of_script(command: &[Bytes]) -> (&[Bytes], &[Bytes]) {
+pub fn script_arguments(command: &[Bytes]) -> (&[Bytes], &[Bytes]) {
     command[3..].split_at(number(&command[2]) as usize)
 }
 
@@ -94,7 +94,7 @@ fn number(text: &[u8]) -> u64 {
 
 impl World {
     pub fn has_replicas(&self) -> bool {
-        !matches!(self.plan.servers, Servers::One | Servers::Quorum(_))
+        !matches!(self.plan.servers, Servers::Single | Servers::Quorum(_))
     }
 
     pub fn is_primary(&self, node: usize) -> bool {
@@ -106,7 +106,7 @@ impl World {
         let node = self.connections[id].node;
         self.nodes[node].save();
         let (writes, loading) = (self.nodes[node].keyspace().writes, now() < self.nodes[node].loading_until);
-        let reply = self.as_a_cluster(id, command).unwrap_or_else(|| match &command[0][..] {
+        let reply = self.cluster_reply(id, command).unwrap_or_else(|| match &command[0][..] {
             _ if now() < self.machines[self.connections[id].process].rejected[node] => {
                 Reply::Error("WRONGPASS invalid username-password pair or user is disabled.".to_owned())
             }
@@ -115,7 +115,7 @@ impl World {
                 Reply::Error("LOADING Redis is loading the dataset in memory".to_owned())
             }
             b"WAIT" => Reply::Int(self.is_replicated(id).into()),
-            b"SENTINEL" => self.as_a_sentinel(node, command),
+            b"SENTINEL" => self.sentinel_reply(node, command),
             // A client's health check.
             b"EVAL" if command[1] == b"return 1" => Reply::Int(1),
             b"EVAL" | b"EVALSHA" if now() < self.nodes[node].lacks_replicas_until => {
@@ -125,10 +125,11 @@ impl World {
             _ => self.nodes[node].engine.run(&mut self.lua, id as u64, command),
         });
         if command[0] == b"SUBSCRIBE" && self.serves(node, "a") {
-            self.note(Event::Listens { process: self.connections[id].process, connection: id });
+            self.record_event(Event::Subscribed { process: self.connections[id].process, connection: id });
         }
-        // Redis 7.2 and later send a connection's own message behind the reply, earlier ones before it.
-        let (before, behind) = if self.plan.seed.is_multiple_of(2) { (Some(reply), None) } else { (None, Some(reply)) };
+        // Redis 7.2 and later send a connection's own message after the reply, earlier ones before it.
+        let (before, after_push) =
+            if self.plan.seed.is_multiple_of(2) { (Some(reply), None) } else { (None, Some(reply)) };
         before.into_iter().for_each(|reply| self.reply(id, reply));
         for (channel, message) in std::mem::take(&mut self.nodes[node].engine.keyspace.published) {
             for at in if self.is_cluster() { 0..self.nodes.len() } else { node..node + 1 } {
@@ -137,7 +138,7 @@ impl World {
                 }
             }
         }
-        behind.into_iter().for_each(|reply| self.reply(id, reply));
+        after_push.into_iter().for_each(|reply| self.reply(id, reply));
         if self.nodes[node].engine.keyspace.writes > writes {
             self.connections[id].wrote = self.nodes[node].engine.keyspace.writes;
             self.replicate(node);
@@ -152,15 +153,15 @@ impl World {
         let Node { engine, clock, started, started_at, promoted, .. } = &self.nodes[node];
         let mode = if self.is_cluster() { "cluster" } else { "standalone" };
         let role = if engine.keyspace.read_only { "slave" } else { "master" };
-        let (run, up) = (self.run_id(node), clock.shows() / SECOND - started_at / SECOND);
+        let (run, up) = (self.run_id(node), clock.read() / SECOND - started_at / SECOND);
         Reply::text(format!(
             "redis_mode:{mode}\nrun_id:{run}\nuptime_in_seconds:{up}\nrole:{role}\n\
              master_replid:{node}/{started}/{promoted}\nmaster_replid2:{promoted}\nserver_time_usec:{}\n",
-            clock.shows()
+            clock.read()
         ))
     }
 
-    /// Its replica gets what it has now, a little later.
+    /// Copies the server's current keys to its replica, after the replication delay.
     pub fn replicate(&mut self, node: usize) {
         if !self.has_replicas() {
             return;
@@ -183,7 +184,7 @@ impl World {
                     for key in ["a", "lock:{a}", "lock:{b}", "lock:{a}:rw", "lock:{a}:semaphore"] {
                         let lock = world.lock(node ^ 1, key.as_bytes());
                         if !lock.holders.is_empty() {
-                            world.note(Event::Replicated(lock));
+                            world.record_event(Event::Replicated(lock));
                         }
                     }
                 }
@@ -198,7 +199,7 @@ impl World {
 
     fn script(&mut self, id: usize, command: &[Bytes]) -> Reply {
         let (node, process, (keys, args)) =
-            (self.connections[id].node, self.connections[id].process, of_script(command));
+            (self.connections[id].node, self.connections[id].process, script_arguments(command));
         let hash = if command[0] == b"EVAL" { self.lua.load(&command[1]).expect("Lua") } else { command[1].clone() };
         let script =
             quorlock::sim::file_of(&hash).expect("ours").trim_start_matches("shared/").trim_end_matches(".lua");
@@ -216,32 +217,47 @@ impl World {
             // An account was evicted.
             Reply::Error(why) if script == "transfer" && !why.starts_with("READONLY") && !why.starts_with("ERR") => {}
             Reply::Error(why) if !why.starts_with("READONLY") => {
-                self.note(Event::Wrong(format!("script: {script}: {why}")))
+                self.record_event(Event::Violation(format!("script: {script}: {why}")))
             }
-            // Behind a name a failover is noticed only by a write.
-            Reply::Error(_) if !std::mem::replace(&mut self.connections[id].met_a_replica, true) => self.trouble(0),
+            // Behind a DNS name, a client notices a failover only when it writes.
+            Reply::Error(_) if !std::mem::replace(&mut self.connections[id].got_readonly, true) => self.disrupt(0),
             _ => {}
         }
         for ((key, token), before) in locks.into_iter().zip(before) {
             let Keyspace { published, subscriptions, .. } = &self.nodes[node].engine.keyspace;
-            let listens = subscriptions.iter().any(|(_, by)| *by == id as u64);
-            let told: Vec<_> = published
+            let subscribed = subscriptions.iter().any(|(_, by)| *by == id as u64);
+            let notified: Vec<_> = published
                 .iter()
                 .flat_map(|(_, text)| text.split(|byte| *byte == b' ').nth(1))
                 .map(<[u8]>::to_vec)
                 .collect();
-            let (told, token) = (told.iter().map(|token| self.token(token)).collect(), self.token(token));
-            let (name, said, after, deposed) =
+            let (notified, token) = (notified.iter().map(|token| self.token(token)).collect(), self.token(token));
+            let (name, reply, after, deposed) =
                 (name_of(key), reply.clone(), self.lock(node, key), !self.is_primary(node));
             self.fences.0 = self.fences.0.max((after.fence as Us).min(self.largest_excusable_fence()));
-            let ran =
-                Ran { node, process, connection: id, script, name, token, said, before, after, told, listens, deposed };
-            self.note(Event::Ran(Box::new(ran)));
+            let run = ScriptRun {
+                node,
+                process,
+                connection: id,
+                script,
+                name,
+                token,
+                reply,
+                before,
+                after,
+                notified,
+                subscribed,
+                deposed,
+            };
+            self.record_event(Event::ScriptRun(Box::new(run)));
         }
         if let Some((key, _)) =
             self.nodes[node].engine.keyspace.keys.iter().find(|(_, entry)| entry.expires_at_ms.is_none())
         {
-            self.note(Event::Wrong(format!("leftovers: {} has no TTL after {script}", key.escape_ascii())));
+            self.record_event(Event::Violation(format!(
+                "leaked key: {} has no TTL after {script}",
+                key.escape_ascii()
+            )));
         }
         reply
     }
@@ -256,7 +272,7 @@ impl World {
 
     fn lock(&mut self, node: usize, key: &[u8]) -> Lock {
         let (Node { engine, clock, .. }, mut lock) = (&mut self.nodes[node], Lock::default());
-        let (clock, shown) = (*clock, engine.keyspace.now_us);
+        let (clock, reading) = (*clock, engine.keyspace.now_us);
         let sides: &[u8] = if key == b"a" { b"lock:{a}:fence" } else { key };
         let [holders, fence, queue] = [key.to_vec(), [sides, b":fence"].concat(), [sides, b":queue"].concat()]
             .map(|key| engine.keyspace.get(&key).cloned());
@@ -267,9 +283,9 @@ impl World {
                 Content::Text(token) => vec![(token, end)],
                 _ => vec![],
             };
-            // The further permits of a holder have a + in their names.
-            let holders = holders.iter().filter(|(token, end)| *end > shown && !token.contains(&b'+'));
-            lock.holders = holders.map(|(token, end)| (self.token(token), clock.when(*end))).collect();
+            // The additional permits of a holder have a + in their names.
+            let holders = holders.iter().filter(|(token, end)| *end > reading && !token.contains(&b'+'));
+            lock.holders = holders.map(|(token, end)| (self.token(token), clock.true_time_of(*end))).collect();
         }
         if let Some(Entry { content: Content::Text(fence), .. }) = fence {
             lock.fence = number(&fence);
@@ -280,21 +296,21 @@ impl World {
         lock
     }
 
-    /// When all work is done and all faults are over.
-    pub fn look_for_leftovers(&mut self) {
+    /// Checks that no lock or queue is left, once all work and all faults have ended.
+    pub fn check_leaked_keys(&mut self) {
         for node in 0..self.plan.nodes() {
             self.nodes[node].keyspace().remove_expired();
             let mut left: Vec<_> =
                 self.nodes[node].engine.keyspace.keys.keys().map(|key| key.escape_ascii().to_string()).collect();
-            // Of several holders, one that has run out stays in their keys as long as those last.
-            let meant = [":rw:label", ":semaphore:label", ":fence", ":result", ":rate", ":client:", ":boot:"];
-            let meant = [&meant[..], &[":queue:label", ":data:"]].concat();
+            // An expired holder of a shared lock stays in its keys until those expire.
+            let expected = [":rw:label", ":semaphore:label", ":fence", ":result", ":rate", ":client:", ":boot:"];
+            let expected = [&expected[..], &[":queue:label", ":data:"]].concat();
             left.retain(|key| match key.rsplit(':').next() {
                 Some("rw" | "semaphore") => !self.lock(node, key.as_bytes()).holders.is_empty(),
-                _ => !meant.iter().any(|part| key.contains(part)),
+                _ => !expected.iter().any(|part| key.contains(part)),
             });
             if self.is_primary(node) && !left.is_empty() {
-                self.note(Event::Wrong(format!("leftovers: server {node} keeps {left:?}")));
+                self.record_event(Event::Violation(format!("leaked key: server {node} keeps {left:?}")));
             }
         }
     }

@@ -6,11 +6,11 @@ mod rates;
 
 use crate::clock::{MS, SECOND, Us, duration, now, sleep};
 use crate::faults::Kind;
-use crate::history::{Call, End, Event, Promise, Wish};
-use crate::options::Own;
-use crate::plan::{PERMITS, Plan, Use, pick, seeded_rng};
+use crate::history::{Call, End, Event, Guarantee, Mode};
+use crate::options::ClientConfig;
+use crate::plan::{PERMITS, Plan, Workload, pick, seeded_rng};
 use crate::reports::{Report, report};
-use crate::world::{note, with};
+use crate::world::{record_event, with};
 use fastrand::Rng;
 use futures_util::TryFutureExt;
 use quorlock::{Client, ClientOptions, ElectionOptions, Lease, LockOptions, LostReason, Result, Wait};
@@ -24,10 +24,10 @@ struct Worker {
     process: usize,
     client: Client,
     rng: Rng,
-    /// Whether its lease of the moment is renewed.
+    /// Whether its current lease is renewed.
     renews: bool,
     max_hold: Option<Us>,
-    own: Own,
+    config: ClientConfig,
 }
 
 /// A lease, and the call that returned it.
@@ -35,10 +35,10 @@ type Held = (Call, Arc<Lease>);
 
 /// Returns the workers of one process, which share a client.
 pub fn of(plan: Plan, process: usize) -> impl Iterator<Item = impl Future<Output = ()> + Send> {
-    let own = Own::of(&plan, process);
+    let config = ClientConfig::of(&plan, process);
     let options = ClientOptions {
-        ttl: Some(duration(own.ttl)),
-        keep_fence: own.keep_fence.map(duration),
+        ttl: Some(duration(config.ttl)),
+        keep_fence: config.keep_fence.map(duration),
         max_ttl: Some(duration(plan.max_ttl)),
         claim_window: Some(duration(plan.claim_window)),
         exact_keys: Some(plan.has_exact_keys(process)),
@@ -49,75 +49,78 @@ pub fn of(plan: Plan, process: usize) -> impl Iterator<Item = impl Future<Output
     let client = Client::with_options(plan.urls(), options).expect("a client");
     (0..plan.workers).map(move |worker| {
         let rng = seeded_rng(plan.seed, "worker", process * plan.workers + worker);
-        Worker { plan, process, client: client.clone(), rng, renews: true, max_hold: None, own }.run()
+        Worker { plan, process, client: client.clone(), rng, renews: true, max_hold: None, config }.run()
     })
 }
 
 impl Worker {
     async fn run(mut self) {
-        let rests = pick(&mut self.rng, &[self.plan.ttl / 20, self.plan.ttl / 3, self.plan.ttl]);
+        let max_pause = pick(&mut self.rng, &[self.plan.ttl / 20, self.plan.ttl / 3, self.plan.ttl]);
         while now() < self.plan.end {
             self.run_admin_calls().await;
-            let done = self.once().await;
-            sleep(if done.is_some() && self.rng.bool() { 0 } else { self.rng.i64(MS..rests) }).await;
+            let done = self.run_iteration().await;
+            sleep(if done.is_some() && self.rng.bool() { 0 } else { self.rng.i64(MS..max_pause) }).await;
         }
         with(|world| world.machines[self.process].workers -= 1);
         // The client stays alive, so that it can finish its background releases.
         std::future::pending().await
     }
 
-    async fn once(&mut self) -> Option<()> {
+    async fn run_iteration(&mut self) -> Option<()> {
         let (client, options, delay) = (self.client.clone(), self.options(), Some(duration(self.plan.delay)));
-        let (wish, lock) = match self.plan.what {
-            Use::RateLimit => return self.use_rate_limit().await,
-            Use::Atomic => return self.update_atomically().await,
-            Use::RunOnce => return self.run_once(options).await,
-            Use::Election => {
+        let (mode, lock) = match self.plan.workload {
+            Workload::RateLimit => return self.use_rate_limit().await,
+            Workload::Atomic => return self.update_atomically().await,
+            Workload::RunOnce => return self.run_once(options).await,
+            Workload::Election => {
                 let election = client.election("a", ElectionOptions { lock: options, lock_delay: delay });
-                let held = self.ask(Wish::Alone, election.expect("an election").campaign().map_ok(Some)).await?;
+                let held = self
+                    .record_acquire(Mode::Exclusive, election.expect("an election").campaign().map_ok(Some))
+                    .await?;
                 return self.hold(held).await;
             }
-            Use::Adoption if with(|world| world.export.1 > 0) => {
+            Workload::Adoption if with(|world| world.export.1 > 0) => {
                 let export = with(|world| {
                     world.export.1 -= 1;
                     world.export.0.clone()
                 });
                 self.renews = false;
-                let held = self.ask(Wish::Inherit { reads: false }, client.adopt(&export).map_ok(Some)).await?;
+                let held =
+                    self.record_acquire(Mode::Transfer { reads: false }, client.adopt(&export).map_ok(Some)).await?;
                 return self.hold(held).await;
             }
-            Use::Lock | Use::Adoption => (Wish::Alone, client.lock_with("a", options)),
-            Use::Several => {
+            Workload::Lock | Workload::Adoption => (Mode::Exclusive, client.lock_with("a", options)),
+            Workload::MultiLock => {
                 let names = pick(&mut self.rng, &["a", "b", "ab", "ba"]);
-                (Wish::Alone, client.lock_all(names.chars(), options))
+                (Mode::Exclusive, client.lock_all(names.chars(), options))
             }
-            Use::ReadersWriters if self.rng.bool() => {
-                (Wish::Read, client.rw_lock("a").and_then(|it| it.read_with(options)))
+            Workload::RwLock if self.rng.bool() => {
+                (Mode::Read, client.rw_lock("a").and_then(|it| it.read_with(options)))
             }
-            Use::ReadersWriters => (Wish::Alone, client.rw_lock("a").and_then(|it| it.write_with(options))),
-            Use::Semaphore => {
-                let n = pick(&mut self.rng, &[1, 1, 2, self.own.permits]);
+            Workload::RwLock => (Mode::Exclusive, client.rw_lock("a").and_then(|it| it.write_with(options))),
+            Workload::Semaphore => {
+                let n = pick(&mut self.rng, &[1, 1, 2, self.config.permits]);
                 (
-                    Wish::Permits(n),
-                    client.semaphore("a", self.own.permits).and_then(|it| it.taking(n)?.permit_with(options)),
+                    Mode::Permits(n),
+                    client.semaphore("a", self.config.permits).and_then(|it| it.taking(n)?.permit_with(options)),
                 )
             }
         };
-        let mut held = self.ask(wish, lock.expect("a lock").acquire().map_ok(Some)).await?;
-        if self.plan.what == Use::ReadersWriters && wish == Wish::Alone && self.rng.u8(..5) == 0 {
-            self.end(&held, End::GivenAway);
-            held = self.ask(Wish::Inherit { reads: true }, held.1.downgrade().map_ok(Some)).await?;
+        let mut held = self.record_acquire(mode, lock.expect("a lock").acquire().map_ok(Some)).await?;
+        if self.plan.workload == Workload::RwLock && mode == Mode::Exclusive && self.rng.u8(..5) == 0 {
+            self.end(&held, End::Transferred);
+            held = self.record_acquire(Mode::Transfer { reads: true }, held.1.downgrade().map_ok(Some)).await?;
         }
         self.hold(held).await
     }
 
     fn options(&mut self) -> LockOptions {
         let Worker { rng, plan, .. } = self;
-        let limit = pick(rng, &[0, plan.moment(), plan.ttl / 4, 2 * plan.ttl]);
-        let forever = rng.bool() && !plan.nonsense;
+        let limit = pick(rng, &[0, plan.tolerance(), plan.ttl / 4, 2 * plan.ttl]);
+        let forever = rng.bool() && !plan.malformed_replies;
         self.renews = rng.u8(..8) > 0;
         // An adopted or downgraded lease starts its `max_hold` again.
-        let bounded = rng.u8(..6) == 0 && !matches!(plan.what, Use::Adoption | Use::ReadersWriters);
+        let bounded = rng.u8(..6) == 0 && !matches!(plan.workload, Workload::Adoption | Workload::RwLock);
         self.max_hold = bounded.then(|| pick(rng, &[plan.ttl / 4, plan.ttl]));
         LockOptions {
             max_hold: self.max_hold.map(duration),
@@ -131,13 +134,13 @@ impl Worker {
     /// Runs `work`, but sometimes drops it after a random number of wake-ups, before or after that poll.
     async fn maybe_cancel<T>(&mut self, work: impl Future<Output = Result<T>>) -> Option<Result<T>> {
         let (mut work, mut halves) = (pin!(work), if self.rng.u8(..8) == 0 { self.rng.u32(2..16) } else { u32::MAX });
-        let mut goes_on = move || {
+        let mut keep_polling = move || {
             halves -= 1;
             halves > 0
         };
-        let done = poll_fn(|cx| match goes_on().then(|| work.as_mut().poll(cx)) {
+        let done = poll_fn(|cx| match keep_polling().then(|| work.as_mut().poll(cx)) {
             Some(Poll::Ready(done)) => Poll::Ready(Some(done)),
-            Some(Poll::Pending) if goes_on() => Poll::Pending,
+            Some(Poll::Pending) if keep_polling() => Poll::Pending,
             _ => Poll::Ready(None),
         })
         .await;
@@ -147,39 +150,43 @@ impl Worker {
         done
     }
 
-    async fn ask(&mut self, wish: Wish, asking: impl Future<Output = Result<Option<Lease>>>) -> Option<Held> {
+    async fn record_acquire(
+        &mut self,
+        mode: Mode,
+        acquire: impl Future<Output = Result<Option<Lease>>>,
+    ) -> Option<Held> {
         let process = self.process;
         let call = with(|world| {
             world.calls += 1;
             world.machines[process].calls.insert(world.calls, Default::default());
-            world.note(Event::Asked { call: world.calls, process, wish });
+            world.record_event(Event::Requested { call: world.calls, process, mode });
             world.calls
         });
-        self.max_hold.into_iter().for_each(|max_hold| report(Report::Bounded { call, max_hold }));
-        let answer = self.maybe_cancel(asking).await;
+        self.max_hold.into_iter().for_each(|max_hold| report(Report::MaxHold { call, max_hold }));
+        let outcome = self.maybe_cancel(acquire).await;
         with(|world| {
-            let Some(Ok(Some(lease))) = answer else {
+            let Some(Ok(Some(lease))) = outcome else {
                 world.machines[process].calls.remove(&call);
-                let error = answer.and_then(Result::err).map(|error| (error.kind(), error.to_string()));
-                world.note(Event::Missed { call, error });
+                let error = outcome.and_then(Result::err).map(|error| (error.kind(), error.to_string()));
+                world.record_event(Event::NotGranted { call, error });
                 return None;
             };
             let lease = Arc::new(lease);
-            world.note(Event::Granted { call, fence: lease.fence() });
+            world.record_event(Event::Granted { call, fence: lease.fence() });
             world.machines[process].calls.insert(call, (Arc::downgrade(&lease), [0; 2]));
             world.read_deadlines(process);
             Some((call, lease))
         })
     }
 
-    /// Works under a lease; `None` if that has ended.
+    /// Simulates work under a lease. Returns `None` if the lease has ended.
     async fn work(&mut self, held: &Held) -> Option<()> {
         let (lease, ttl) = (&held.1, self.plan.ttl);
-        report(Report::Terms { call: held.0, max_hold: self.max_hold, renews: self.renews });
+        report(Report::LeaseOptions { call: held.0, max_hold: self.max_hold, renews: self.renews });
         if let Some(fault) = with(|world| world.trigger(self.process, &[Kind::Abandon])) {
             with(|world| world.record_fault(fault));
-            self.end(held, End::Left);
-            self.leaves_it_for(ttl);
+            self.end(held, End::Abandoned);
+            self.excuse_orphaned_lock(ttl);
             lease.abandon();
             return None;
         }
@@ -206,8 +213,8 @@ impl Worker {
                 let names_no_replicas = lease.ensure_held().is_err_and(|it| it.to_string().contains("NOREPLICAS"));
                 report(Report::Expired { call: held.0, names_no_replicas });
             }
-            self.end(held, if unexpected { End::Lost } else { End::RanOut });
-            self.leaves_it_for(ttl / 2);
+            self.end(held, if unexpected { End::Lost } else { End::Expired });
+            self.excuse_orphaned_lock(ttl / 2);
             return None;
         }
         Some(())
@@ -215,10 +222,10 @@ impl Worker {
 
     async fn hold(&mut self, held: Held) -> Option<()> {
         self.work(&held).await?;
-        if self.plan.what == Use::Adoption && self.rng.u8(..6) == 0 {
+        if self.plan.workload == Workload::Adoption && self.rng.u8(..6) == 0 {
             let export = self.maybe_cancel(held.1.export()).await;
-            self.end(&held, End::GivenAway);
-            self.leaves_it_for(self.plan.ttl);
+            self.end(&held, End::Transferred);
+            self.excuse_orphaned_lock(self.plan.ttl);
             let export = export?.ok()?;
             with(|world| world.export = (export, 2));
         } else {
@@ -236,35 +243,35 @@ impl Worker {
         with(|world| {
             world.read_deadlines(self.process);
             world.machines[self.process].calls.remove(&call);
-            world.note(Event::Ended { call, how });
+            world.record_event(Event::Ended { call, how });
         });
     }
 
     /// Excuses a lock that has no holder but is not free, for `time` and the delay.
-    fn leaves_it_for(&self, time: Us) {
-        with(|world| world.excuse(Promise::Service, time + self.plan.delay + self.plan.ttl / 20 + 2 * SECOND));
+    fn excuse_orphaned_lock(&self, time: Us) {
+        with(|world| world.excuse(Guarantee::Availability, time + self.plan.delay + self.plan.ttl / 20 + 2 * SECOND));
     }
 
-    /// What an administrator does.
+    /// Runs an administrator's calls, such as `break_lock`.
     async fn run_admin_calls(&mut self) {
         let (client, began) = (self.client.clone(), now());
         if let Some(fault) = with(|world| world.trigger(self.process, &[Kind::Break])) {
             with(|world| {
                 world.record_fault(fault);
-                // Its commands may come as late as any.
+                // The commands of the break may be delayed like any others.
                 let late = 4 * self.plan.ttl;
-                world.trouble(late);
-                [Promise::Exclusion, Promise::Memory].into_iter().for_each(|of| world.excuse(of, late));
+                world.disrupt(late);
+                [Guarantee::Exclusion, Guarantee::Durability].into_iter().for_each(|of| world.excuse(of, late));
             });
             if let Ok(fence) = client.break_lock("a").await {
-                note(Event::Broken {
+                record_event(Event::Broken {
                     began,
                     fence,
                     name: if self.plan.has_exact_keys(self.process) { 'A' } else { 'a' },
                 });
             }
         }
-        if self.plan.nonsense {
+        if self.plan.malformed_replies {
             let atomic = client.atomic();
             match self.rng.u8(..12) {
                 0 => drop(self.maybe_cancel(client.inspect("a")).await),

@@ -1,10 +1,10 @@
-//! Everything that one seed plays with. It lives on one thread, in a process of its own, and is never cleared away.
+//! The state of one run. It lives on one thread, in its own process, and is never dropped.
 
 use crate::clock::{SECOND, Us, now, sleep};
 use crate::cluster::Slots;
 use crate::data_loss::Losses;
 use crate::faults::Fault;
-use crate::history::{Event, History, Promise, Token};
+use crate::history::{Event, Guarantee, History, Token};
 use crate::machine::Machine;
 use crate::network::Connection;
 use crate::plan::Plan;
@@ -20,11 +20,11 @@ pub struct World {
     pub plan: Plan,
     pub lua: Interpreter,
     pub nodes: Vec<Node>,
-    /// Of each primary and its replica, which one is the primary.
+    /// The current primary of each primary-replica pair.
     pub primaries: [usize; 2],
     pub slots: Slots,
     pub sentinels: Sentinels,
-    /// Also those that were killed.
+    /// All processes, including those that were killed.
     pub machines: Vec<Machine>,
     pub connections: Vec<Connection>,
     /// The last lease that was exported, and how many may yet try to adopt it.
@@ -32,8 +32,8 @@ pub struct World {
     pub calls: usize,
     /// The largest fence that a server has had, and the largest that one may have forgotten.
     pub fences: (Us, Us),
-    /// Until when the service may be disturbed.
-    pub troubled: Us,
+    /// The time until which calls may fail or be delayed.
+    pub disrupted_until: Us,
     pub losses: Losses,
     pub history: History,
     /// How often each kind of event has happened.
@@ -45,11 +45,11 @@ pub struct World {
 thread_local!(static WORLD: RefCell<Option<&'static mut World>> = const { RefCell::new(None) });
 
 pub fn with<T>(work: impl FnOnce(&mut World) -> T) -> T {
-    WORLD.with_borrow_mut(|world| work(world.as_mut().expect("it has begun")))
+    WORLD.with_borrow_mut(|world| work(world.as_mut().expect("the world is initialized")))
 }
 
-pub fn note(event: Event) {
-    with(|world| world.note(event));
+pub fn record_event(event: Event) {
+    with(|world| world.record_event(event));
 }
 
 pub fn after(time: Us, work: impl FnOnce(&mut World) + 'static) {
@@ -66,7 +66,7 @@ pub async fn until(time: impl Fn(&mut World) -> Us) {
     }
 }
 
-/// Plays a plan to its end. `show`: each event is printed.
+/// Runs a plan to its end. With `show`, prints each event.
 pub fn play(plan: Plan, faults: Vec<Fault>, show: bool) -> &'static mut World {
     let seed = RngSeed::from_bytes(&plan.seed.to_le_bytes());
     let runtime = Builder::new_current_thread().enable_time().start_paused(true).rng_seed(seed).build();
@@ -84,34 +84,34 @@ pub fn play(plan: Plan, faults: Vec<Fault>, show: bool) -> &'static mut World {
             export: Default::default(),
             calls: 0,
             fences: (0, 0),
-            troubled: 0,
+            disrupted_until: 0,
             losses: Losses::default(),
             history: History::new(),
             counts: BTreeMap::new(),
             tokens: BTreeMap::new(),
             show,
         }))));
-        // Connections are made, and scripts sent.
-        with(|world| world.excuse(Promise::Service, SECOND));
+        // Clients need time to connect and to load the scripts.
+        with(|world| world.excuse(Guarantee::Availability, SECOND));
         with(World::deploy);
-        (0..plan.processes).for_each(|place| with(|world| world.boot(place)));
+        (0..plan.processes).for_each(|instance| with(|world| world.boot(instance)));
         faults.into_iter().for_each(|fault| after(fault.at, move |world| world.begin(fault)));
         sentinels::start_faults(plan);
         sleep(plan.end).await;
-        while with(|world| world.machines.iter().any(Machine::works)) {
-            sleep(plan.moment()).await;
-            let limit = with(|world| world.troubled.max(plan.end)) + 20 * plan.aftermath();
+        while with(|world| world.machines.iter().any(Machine::has_workers)) {
+            sleep(plan.tolerance()).await;
+            let limit = with(|world| world.disrupted_until.max(plan.end)) + 20 * plan.recovery_time();
             assert!(now() < limit, "a call never ends");
         }
-        until(|world| world.troubled).await;
-        sleep(plan.moment()).await;
-        with(World::look_for_leftovers);
+        until(|world| world.disrupted_until).await;
+        sleep(plan.tolerance()).await;
+        with(World::check_leaked_keys);
     });
-    WORLD.take().expect("it has begun")
+    WORLD.take().expect("the world is initialized")
 }
 
 impl World {
-    pub fn note(&mut self, event: Event) {
+    pub fn record_event(&mut self, event: Event) {
         if self.show {
             println!("{:>10} {event:?}", now());
         }
@@ -122,12 +122,12 @@ impl World {
         *self.counts.entry(what.into()).or_default() += 1;
     }
 
-    /// Excuses violations of a promise for `time`.
-    pub fn excuse(&mut self, of: Promise, time: Us) {
-        if of == Promise::Service {
-            self.troubled = self.troubled.max(now() + time);
+    /// Excuses violations of a guarantee for `time`.
+    pub fn excuse(&mut self, of: Guarantee, time: Us) {
+        if of == Guarantee::Availability {
+            self.disrupted_until = self.disrupted_until.max(now() + time);
         }
-        self.note(Event::Excuse { of, until: now() + time });
+        self.record_event(Event::Excuse { of, until: now() + time });
     }
 
     pub fn token(&mut self, text: &[u8]) -> Token {

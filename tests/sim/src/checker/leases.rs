@@ -1,97 +1,102 @@
-//! What a lease promises.
+//! The guarantees of a lease.
 
-use super::{Case, Rules, Verdict, ensure, fit};
+use super::{Rules, Trace, Verdict, can_coexist, ensure};
 use crate::clock::{Clock, MS, Us};
 use crate::faults::Kind;
-use crate::history::{Call, End, Event, Name, Promise, Token, Wish};
-use crate::plan::{CLOCK_LEAD, Use};
+use crate::history::{Call, End, Event, Guarantee, Mode, Name, Token};
+use crate::plan::{CLOCK_LEAD, Workload};
 use quorlock::memory_parts::Reply;
 use std::collections::{BTreeMap, BTreeSet};
 
-pub const RULES: Rules = &[exclusion, backing, fences, fences_on_time, signal];
+pub const RULES: Rules =
+    &[mutual_exclusion, majority_confirmation, fence_order, fences_ignore_a_fast_clock, loss_notification];
 
-/// No two rely on what only one can have, unless the lock of one of them was broken or forgotten, or two primaries granted it.
-fn exclusion(case: &Case) -> Verdict {
+/// Conflicting leases never overlap, unless the lock of one was broken or lost, or two primaries granted them.
+fn mutual_exclusion(trace: &Trace) -> Verdict {
     let mut valid: BTreeMap<(Name, Call), Us> = BTreeMap::new();
     let mut removed = BTreeSet::new();
-    for (at, event) in case.events() {
+    for (at, event) in trace.events() {
         match *event {
-            Event::Forgot { token } => drop(removed.insert(token)),
-            Event::Ran(ref ran) if ["outdate", "break"].contains(&ran.script) => {
-                let gone = ran.before.holders.iter().filter(|(token, _)| ran.after.until(*token).is_none());
+            Event::LockLost { token } => drop(removed.insert(token)),
+            Event::ScriptRun(ref run) if ["outdate", "break"].contains(&run.script) => {
+                let gone = run.before.holders.iter().filter(|(token, _)| run.after.until(*token).is_none());
                 removed.extend(gone.map(|(token, _)| *token));
             }
             Event::Valid { call, name, until, .. } => {
                 valid.insert((name, call), until);
                 valid.retain(|_, until| *until > at);
                 let holders: Vec<_> = valid.keys().filter(|(of, _)| *of == name).map(|(_, call)| call).collect();
-                let lives = holders.iter().map(|call| &case.calls[call]);
-                // What is inherited may have been undermined before.
-                let since = lives.clone().map(|life| life.asked - Us::from(life.wish.inherits()) * case.plan.ttl).min();
-                let backed = lives.filter(|life| !life.tokens.get(&name).is_some_and(|token| removed.contains(token)));
-                let kept =
-                    fit(backed.map(|life| life.wish)) || case.excused(Promise::OnePrimary, since.unwrap_or(at), at);
-                ensure!(kept, at, "exclusion: the calls {holders:?} hold {name} together");
+                let records = holders.iter().map(|call| &trace.calls[call]);
+                // A transferred lease may have been affected by a fault before the transfer.
+                let since = records
+                    .clone()
+                    .map(|record| record.requested_at - Us::from(record.mode.is_transfer()) * trace.plan.ttl)
+                    .min();
+                let intact =
+                    records.filter(|record| !record.tokens.get(&name).is_some_and(|token| removed.contains(token)));
+                let kept = can_coexist(intact.map(|record| record.mode))
+                    || trace.excused(Guarantee::OnePrimary, since.unwrap_or(at), at);
+                ensure!(kept, at, "mutual exclusion: calls {holders:?} hold {name} at the same time");
             }
-            Event::Ended { call, how } if how != End::Left => valid.retain(|(_, holder), _| *holder != call),
+            Event::Ended { call, how } if how != End::Abandoned => valid.retain(|(_, holder), _| *holder != call),
             _ => {}
         }
     }
     Ok(())
 }
 
-/// Why they cannot: for each deadline, a majority that may vote together has had the lock until then, with exactly this fence. With `confirm_replicas`
-/// the replica has. An extension may also count a larger fence that the server has reported to the holder before. A fault shows here long before a
-/// rival happens to come at the right moment.
+/// The invariant behind mutual exclusion: for each deadline, a majority that may vote together has held the lock until then, with exactly
+/// this fence. With `confirm_replicas`, the replica has. An extension may also count a larger fence that the server has reported to the
+/// holder before. This rule finds a bug long before a second client happens to acquire at the right moment.
 ///
 /// A vote on a guarded quorum lasts only until the server could have restarted and passed its guard, less the lock delay. Restarted servers
 /// grant a lease only together with all others.
-fn backing(case: &Case) -> Verdict {
+fn majority_confirmation(trace: &Trace) -> Verdict {
     /// A server, until when it had the lock, its fence, and its age.
     type Vote = (usize, Us, u64, Us);
     let (mut votes, mut started) = (BTreeMap::<Token, Vec<Vote>>::new(), BTreeMap::new());
-    let (plan, mut deadlines, mut reported) = (case.plan, BTreeMap::new(), BTreeSet::new());
+    let (plan, mut deadlines, mut reported) = (trace.plan, BTreeMap::new(), BTreeSet::new());
     let (mut evicting, mut evicted_locks) = (false, BTreeSet::new());
-    for (at, event) in case.events() {
+    for (at, event) in trace.events() {
         match *event {
             Event::Started { node } => drop(started.insert(node, at)),
             Event::Fault(fault) => evicting = matches!(fault.kind, Kind::Eviction | Kind::Flush),
             // A lock may be evicted on its way to the replica, which then confirms the eviction.
-            Event::Forgot { token } if evicting && plan.confirm_replicas => drop(evicted_locks.insert(token)),
+            Event::LockLost { token } if evicting && plan.confirm_replicas => drop(evicted_locks.insert(token)),
             Event::Replicated(ref lock) => {
                 for (token, until) in &lock.holders {
                     votes.entry(*token).or_default().push((0, *until, lock.fence, Us::MAX));
                 }
             }
             // A lease may be broken on its way to the replica, which then confirms the break.
-            Event::Ran(ref ran) if plan.confirm_replicas && ["outdate", "break"].contains(&ran.script) => {
-                for (token, until) in &ran.before.holders {
-                    votes.entry(*token).or_default().push((0, *until, ran.before.fence, Us::MAX));
+            Event::ScriptRun(ref run) if plan.confirm_replicas && ["outdate", "break"].contains(&run.script) => {
+                for (token, until) in &run.before.holders {
+                    votes.entry(*token).or_default().push((0, *until, run.before.fence, Us::MAX));
                 }
             }
-            Event::Ran(ref ran) if !plan.confirm_replicas => {
-                let age = started.get(&ran.node).map_or(Us::MAX, |started| at - started);
-                let differs = matches!(&ran.said, Reply::List(words) if words.first() == Some(&Reply::Int(2)));
+            Event::ScriptRun(ref run) if !plan.confirm_replicas => {
+                let age = started.get(&run.node).map_or(Us::MAX, |started| at - started);
+                let differs = matches!(&run.reply, Reply::List(words) if words.first() == Some(&Reply::Int(2)));
                 let guard_ends = at + plan.max_ttl - plan.delay.min(plan.max_ttl / 2);
-                for (token, until) in &ran.after.holders {
+                for (token, until) in &run.after.holders {
                     let until = if plan.guards_quorum() { guard_ends.min(*until) } else { *until };
-                    votes.entry(*token).or_default().push((ran.node, until, ran.after.fence, age));
+                    votes.entry(*token).or_default().push((run.node, until, run.after.fence, age));
                     // `lock_all` extends its locks before it returns.
-                    let held = deadlines.contains_key(token) || (differs && ran.script == "extend");
+                    let held = deadlines.contains_key(token) || (differs && run.script == "extend");
                     // The reply to a `try` has the fence, also if the server had handed the lock off before.
-                    let asked = ran.script == "try" && ran.token == *token;
-                    if held && (differs || asked || ran.before.until(*token).is_none()) {
-                        reported.insert((*token, ran.node, ran.after.fence));
+                    let requested_at = run.script == "try" && run.token == *token;
+                    if held && (differs || requested_at || run.before.until(*token).is_none()) {
+                        reported.insert((*token, run.node, run.after.fence));
                     }
                 }
             }
             Event::Valid { call, token, until, .. } if until > at => {
-                let life = &case.calls[&call];
+                let record = &trace.calls[&call];
                 let before = deadlines.insert(token, until);
                 ensure!(
                     before.is_none_or(|before| at <= before),
                     at,
-                    "backing: call {call} is prolonged after its end"
+                    "unconfirmed lease: call {call} is extended after it expired"
                 );
                 let count = |counts: &dyn Fn(&Vote) -> bool| {
                     let voters: BTreeSet<_> = votes
@@ -103,27 +108,30 @@ fn backing(case: &Case) -> Verdict {
                         .collect();
                     voters.len()
                 };
-                let most = |counts: &dyn Fn(&Vote) -> bool| 2 * count(counts) > plan.voters();
+                let has_majority = |counts: &dyn Fn(&Vote) -> bool| 2 * count(counts) > plan.voters();
                 let exact = |vote: &Vote| {
-                    let accepted = vote.2 > life.fence && reported.contains(&(token, vote.0, vote.2));
+                    let accepted = vote.2 > record.fence && reported.contains(&(token, vote.0, vote.2));
                     // The fence may be evicted on its way to the replica.
-                    let evicted = vote.2 == 0 && plan.confirm_replicas && case.excused(Promise::Memory, life.asked, at);
-                    vote.2 == life.fence || evicted || accepted || !life.wish.is_alone()
+                    let evicted = vote.2 == 0
+                        && plan.confirm_replicas
+                        && trace.excused(Guarantee::Durability, record.requested_at, at);
+                    vote.2 == record.fence || evicted || accepted || !record.mode.is_exclusive()
                 };
                 // Several locks get their common fence in a round of its own.
-                let lifted = before.is_none() && life.tokens.len() > 1 && most(&exact);
+                let raised = before.is_none() && record.tokens.len() > 1 && has_majority(&exact);
                 let majority = |of_age: &dyn Fn(Us) -> bool| {
-                    most(&|vote| vote.1 >= until && (lifted || exact(vote)) && of_age(vote.3))
+                    has_majority(&|vote| vote.1 >= until && (raised || exact(vote)) && of_age(vote.3))
                 };
-                let unnoticed = || case.excused(Promise::RestartNoticed, life.asked - plan.young_period(), at);
-                let backed = match plan.restart_guard {
+                let unnoticed =
+                    || trace.excused(Guarantee::RestartNoticed, record.requested_at - plan.young_period(), at);
+                let is_confirmed = match plan.restart_guard {
                     Some(true) if plan.voters() > 1 => {
                         majority(&|age| age > plan.max_ttl) || (unnoticed() && majority(&|_| true))
                     }
                     None if plan.voters() > 1 => {
                         let unanimous = count(&|vote| vote.1 >= until) == plan.voters();
                         let granted = before.is_some()
-                            || most(&|vote| vote.3 > plan.max_ttl)
+                            || has_majority(&|vote| vote.3 > plan.max_ttl)
                             || count(&|_| true) == plan.voters();
                         majority(&|age| age > plan.max_ttl)
                             || (granted && majority(&|age| age < plan.young_period()))
@@ -131,16 +139,23 @@ fn backing(case: &Case) -> Verdict {
                     }
                     _ => majority(&|_| true),
                 };
-                let excused = case.excused(Promise::Timing, if started.is_empty() { life.asked } else { 0 }, at);
+                let excused =
+                    trace.excused(Guarantee::Timing, if started.is_empty() { record.requested_at } else { 0 }, at);
                 ensure!(
-                    backed || excused || evicted_locks.contains(&token),
+                    is_confirmed || excused || evicted_locks.contains(&token),
                     at,
-                    "backing: no majority has had token {token} of call {call} until {until}"
+                    "unconfirmed lease: no majority has had token {token} of call {call} until {until}"
                 );
             }
-            // The others ask the servers again between the grant and the call's return.
-            Event::Valid { call, token, .. } if matches!(plan.what, Use::Lock | Use::Election | Use::Semaphore) => {
-                ensure!(deadlines.contains_key(&token), at, "backing: call {call} is granted after its deadline");
+            // The other workloads send further requests between the grant and the call's return.
+            Event::Valid { call, token, .. }
+                if matches!(plan.workload, Workload::Lock | Workload::Election | Workload::Semaphore) =>
+            {
+                ensure!(
+                    deadlines.contains_key(&token),
+                    at,
+                    "unconfirmed lease: call {call} is granted after its deadline"
+                );
             }
             _ => {}
         }
@@ -148,51 +163,52 @@ fn backing(case: &Case) -> Verdict {
     Ok(())
 }
 
-/// Of two grants the later has the larger fence; and a break's is between those before and after it.
-fn fences(case: &Case) -> Verdict {
-    // When each was complete, and its fence.
+/// A later grant has a larger fence. The fence of a break lies between those of the grants before and after it.
+fn fence_order(trace: &Trace) -> Verdict {
+    // The completion time and the fence of each earlier grant.
     let mut earlier: BTreeMap<Name, Vec<(Us, u64)>> = BTreeMap::new();
-    for (at, event) in case.events() {
-        let (began, fence, names, wish) = match *event {
-            Event::Granted { call, fence } if !case.calls[&call].wish.inherits() => {
-                let life = &case.calls[&call];
-                (life.asked, fence, life.tokens.keys().copied().collect(), Some(life.wish))
+    for (at, event) in trace.events() {
+        let (began, fence, names, mode) = match *event {
+            Event::Granted { call, fence } if !trace.calls[&call].mode.is_transfer() => {
+                let record = &trace.calls[&call];
+                (record.requested_at, fence, record.tokens.keys().copied().collect(), Some(record.mode))
             }
             Event::Broken { name, began, fence } => (began, fence, vec![name], None),
             _ => continue,
         };
-        // Those that can hold together, or were paused before their call returned, are in order only if their calls are.
-        let in_turn = wish == Some(Wish::Alone)
-            && ![Promise::Exclusion, Promise::Signal].iter().any(|of| case.excused(*of, began, at));
-        let reads = wish == Some(Wish::Read);
+        // Shared leases, and those whose process was paused before the call returned, are ordered only if their calls do not overlap.
+        let in_turn = mode == Some(Mode::Exclusive)
+            && ![Guarantee::Exclusion, Guarantee::LossNotification].iter().any(|of| trace.excused(*of, began, at));
+        let reads = mode == Some(Mode::Read);
         for name in names {
             let earlier = earlier.entry(name).or_default();
-            if case.excused(Promise::Fences, began, at) {
+            if trace.excused(Guarantee::Fences, began, at) {
                 earlier.clear();
                 continue;
             }
             let larger =
                 earlier.iter().find(|(done, its)| (in_turn || *done < began) && *its >= fence + u64::from(reads));
             // A reader gets the fence that the server knows.
-            let larger = larger.filter(|(done, _)| !reads || !case.excused(Promise::Memory, *done - case.plan.ttl, at));
-            ensure!(larger.is_none(), at, "fences: {name} is given {fence} after {larger:?}");
+            let larger =
+                larger.filter(|(done, _)| !reads || !trace.excused(Guarantee::Durability, *done - trace.plan.ttl, at));
+            ensure!(larger.is_none(), at, "fence order: {name} is granted {fence} after {larger:?}");
             earlier.extend((!reads).then_some((at, fence)));
         }
     }
     Ok(())
 }
 
-/// Why they can go on rising: no fence follows the one clock that is ahead. This shows long before all servers happen to forget such a fence.
-fn fences_on_time(case: &Case) -> Verdict {
-    for (at, event) in case.events().filter(|_| case.plan.clock_ahead) {
+/// No fence follows the one clock that is ahead. This rule finds a bug long before all servers happen to lose such a fence.
+fn fences_ignore_a_fast_clock(trace: &Trace) -> Verdict {
+    for (at, event) in trace.events().filter(|_| trace.plan.clock_ahead) {
         match *event {
             // From here on, two clocks may be wrong.
             Event::Fault(fault) if matches!(fault.kind, Kind::ClientClock | Kind::ClockForward | Kind::ClockBack) => {
                 break;
             }
             Event::Granted { fence, .. } | Event::Broken { fence, .. } => {
-                let lead = Clock { ahead: 0, gains: 0 }.when(fence as Us) - at;
-                ensure!(lead < CLOCK_LEAD / 2, at, "fences: {fence} follows the clock that is ahead");
+                let lead = Clock { offset: 0, drift_ppm: 0 }.true_time_of(fence as Us) - at;
+                ensure!(lead < CLOCK_LEAD / 2, at, "fence order: {fence} follows the clock that is ahead");
             }
             _ => {}
         }
@@ -201,22 +217,28 @@ fn fences_on_time(case: &Case) -> Verdict {
 }
 
 /// A holder is notified at its deadline at the latest, and loses nothing without a fault.
-fn signal(case: &Case) -> Verdict {
+fn loss_notification(trace: &Trace) -> Verdict {
     let mut deadlines = BTreeMap::new();
-    for (at, event) in case.events() {
+    for (at, event) in trace.events() {
         match *event {
             Event::Valid { token, until, .. } => drop(deadlines.insert(token, until)),
             Event::Ended { call, how } => {
-                let life = &case.calls[&call];
-                let deadline = life.tokens.values().map(|token| deadlines[token]).min().expect("a lock");
-                // Timers go by the true time.
-                let due = deadline.max(life.answered) + 2 * MS + Us::from(case.plan.drift) * case.plan.ttl / 200;
-                let notified = at <= due || how == End::GivenAway || case.excused(Promise::Signal, life.answered, at);
-                ensure!(notified, at, "signal: call {call} is not told that it has ended at {deadline}");
+                let record = &trace.calls[&call];
+                let deadline = record.tokens.values().map(|token| deadlines[token]).min().expect("a lock");
+                // Timers use the true time.
+                let due = deadline.max(record.returned_at) + 2 * MS + Us::from(trace.plan.drift) * trace.plan.ttl / 200;
+                let notified = at <= due
+                    || how == End::Transferred
+                    || trace.excused(Guarantee::LossNotification, record.returned_at, at);
                 ensure!(
-                    how != End::Lost || case.excused(Promise::Renewal, life.asked, at),
+                    notified,
                     at,
-                    "renewal: call {call} is lost"
+                    "loss notification: call {call} is not notified that its lease ended at {deadline}"
+                );
+                ensure!(
+                    how != End::Lost || trace.excused(Guarantee::Renewal, record.requested_at, at),
+                    at,
+                    "renewal: call {call} loses its lease"
                 );
             }
             _ => {}

@@ -1,28 +1,33 @@
-//! What holders may expect of a single server that has lost their locks.
+//! Rules for a single server that has lost its locks.
 
-use super::{Case, Rules, Verdict, ensure, fit};
+use super::{Rules, Trace, Verdict, can_coexist, ensure};
 use crate::clock::SECOND;
-use crate::history::{Event, Promise, Wish};
-use crate::plan::{Servers, Use};
+use crate::history::{Event, Guarantee, Mode};
+use crate::plan::{Servers, Workload};
 use quorlock::memory_parts::Reply;
 use std::collections::{BTreeMap, BTreeSet};
 
-pub const RULES: Rules = &[holders_first, restores];
+pub const RULES: Rules = &[grace_period, restores];
 
 /// A client that knew the server before its restart takes no lock during the grace period, which begins when the server accepts writes.
-fn holders_first(case: &Case) -> Verdict {
+fn grace_period(trace: &Trace) -> Verdict {
     let (mut started, mut knew) = (BTreeMap::new(), BTreeSet::new());
-    for (at, event) in case.events().filter(|_| case.plan.servers == Servers::One) {
+    for (at, event) in trace.events().filter(|_| trace.plan.servers == Servers::Single) {
         match event {
             Event::Started { node } | Event::Loaded { node } => drop(started.insert(node, at)),
-            Event::Ran(ran) if !case.excused(Promise::Renewal, at, at) && case.calm(at, at) => {
-                knew.insert(ran.process);
+            Event::ScriptRun(run) if !trace.excused(Guarantee::Renewal, at, at) && trace.is_undisturbed(at, at) => {
+                knew.insert(run.process);
             }
-            Event::Ran(ran) if ran.script == "try" && knew.contains(&ran.process) => {
-                let first = || (case.shortest_ttl(ran.process, at) / 2).min(2 * SECOND) * 9 / 10;
+            Event::ScriptRun(run) if run.script == "try" && knew.contains(&run.process) => {
+                let first = || (trace.shortest_ttl(run.process, at) / 2).min(2 * SECOND) * 9 / 10;
                 let waited =
-                    started.get(&ran.node).is_none_or(|started| at - started > 2 * SECOND || at - started > first());
-                ensure!(waited, at, "restart: process {} does not let holders come first", ran.process);
+                    started.get(&run.node).is_none_or(|started| at - started > 2 * SECOND || at - started > first());
+                ensure!(
+                    waited,
+                    at,
+                    "grace period: process {} acquires before holders can restore their locks",
+                    run.process
+                );
             }
             _ => {}
         }
@@ -30,20 +35,23 @@ fn holders_first(case: &Case) -> Verdict {
     Ok(())
 }
 
-/// A restore succeeds unless the server knows of a later grant: an older holder from a snapshot does not count. Permits return in any order while
+/// A restore succeeds unless the server knows of a later grant: an older holder from a snapshot does not count. Permits are restored in any order while
 /// there is room, unless they were broken.
-fn restores(case: &Case) -> Verdict {
+fn restores(trace: &Trace) -> Verdict {
     let mut broken = false;
-    for (at, ran) in case.scripts().filter(|(_, ran)| case.plan.voters() == 1 && !matches!(ran.said, Reply::Error(_))) {
-        broken |= ran.script == "outdate";
-        let Some(life) = (ran.script == "repair").then(|| case.owner(ran.token)).flatten() else { continue };
-        let wish = |token| case.owner(token).map_or(Wish::Alone, |life| life.wish);
-        let unknown = case.unknown_permits(life);
-        let room = fit(ran.before.holders.iter().map(|(token, _)| wish(*token)).chain([life.wish]).chain(unknown));
-        let latest = (1..life.fence).contains(&ran.before.fence) && case.plan.what != Use::Several;
-        let due = latest || (case.plan.what == Use::Semaphore && room && !broken);
-        let restored = ran.after.until(ran.token).is_some();
-        ensure!(restored || !due, at, "restore: token {} does not get its lock back", ran.token);
+    for (at, run) in
+        trace.scripts().filter(|(_, run)| trace.plan.voters() == 1 && !matches!(run.reply, Reply::Error(_)))
+    {
+        broken |= run.script == "outdate";
+        let Some(record) = (run.script == "repair").then(|| trace.owner(run.token)).flatten() else { continue };
+        let mode = |token| trace.owner(token).map_or(Mode::Exclusive, |record| record.mode);
+        let unknown = trace.unknown_permits(record);
+        let room =
+            can_coexist(run.before.holders.iter().map(|(token, _)| mode(*token)).chain([record.mode]).chain(unknown));
+        let latest = (1..record.fence).contains(&run.before.fence) && trace.plan.workload != Workload::MultiLock;
+        let must_succeed = latest || (trace.plan.workload == Workload::Semaphore && room && !broken);
+        let restored = run.after.until(run.token).is_some();
+        ensure!(restored || !must_succeed, at, "restore: the lock of token {} is not restored", run.token);
     }
     Ok(())
 }

@@ -1,70 +1,85 @@
-//! What waiting is like before a fault, and again when its aftermath is over. Dropped futures and waits that end are no excuse.
+//! Rules for waiting, before a fault and after the recovery from it. Cancellations and timeouts are no excuse.
 
-use super::{Case, Rules, Verdict, ensure, fit};
+use super::{Rules, Trace, Verdict, can_coexist, ensure};
 use crate::clock::{MS, SECOND, Us};
 use crate::faults::Kind;
-use crate::history::{Call, End, Event, Promise};
+use crate::history::{Call, End, Event, Guarantee};
 use crate::network::KEEPALIVE;
-use crate::plan::{Servers, Use};
+use crate::plan::{Servers, Workload};
 use quorlock::ErrorKind;
 use std::collections::{BTreeMap, BTreeSet};
 
-pub const RULES: Rules = &[errors, busy, order, frozen_waiters, wakefulness, commands];
+pub const RULES: Rules = &[unexpected_errors, split_vote, fifo_order, frozen_waiters, lost_wakeups, handoff_cost];
 
 /// A call fails only because others hold the lock.
-fn errors(case: &Case) -> Verdict {
-    for (at, event) in case.events().filter(|_| case.plan.servers != Servers::Listed) {
-        if let Event::Missed { call, error: Some((kind, why)) } = event {
-            let life = &case.calls[call];
+fn unexpected_errors(trace: &Trace) -> Verdict {
+    for (at, event) in trace.events().filter(|_| trace.plan.servers != Servers::Misconfigured) {
+        if let Event::NotGranted { call, error: Some((kind, why)) } = event {
+            let record = &trace.calls[call];
             // A wait may be shorter than a round trip.
-            let short = at - life.asked < case.plan.moment() && *kind == ErrorKind::Unavailable;
-            let right = *kind == ErrorKind::Busy || short || (*kind == ErrorKind::Lost && life.wish.inherits());
-            ensure!(right || !case.calm(life.asked, at), at, "errors: call {call}: {why}");
+            let short = at - record.requested_at < trace.plan.tolerance() && *kind == ErrorKind::Unavailable;
+            let is_expected =
+                *kind == ErrorKind::Busy || short || (*kind == ErrorKind::Lost && record.mode.is_transfer());
+            ensure!(
+                is_expected || !trace.is_undisturbed(record.requested_at, at),
+                at,
+                "unexpected error: call {call}: {why}"
+            );
         }
     }
     Ok(())
 }
 
 /// On a quorum, Busy means that one token was seen on a majority, whatever the faults.
-fn busy(case: &Case) -> Verdict {
-    if !matches!((case.plan.servers, case.plan.what), (Servers::Quorum(_), Use::Lock | Use::RunOnce | Use::Election)) {
+fn split_vote(trace: &Trace) -> Verdict {
+    if !matches!(
+        (trace.plan.servers, trace.plan.workload),
+        (Servers::Quorum(_), Workload::Lock | Workload::RunOnce | Workload::Election)
+    ) {
         return Ok(());
     }
-    for (place, (at, event)) in case.events().enumerate() {
-        let Event::Missed { call, error: Some((ErrorKind::Busy, _)) } = event else { continue };
-        let (life, mut seen) = (&case.calls[call], BTreeMap::<_, BTreeSet<_>>::new());
-        for (_, event) in case.history[..place].iter().rev().take_while(|(then, _)| *then >= life.asked) {
-            if let Event::Ran(ran) = event {
-                ran.after.holders.iter().for_each(|(token, _)| _ = seen.entry(*token).or_default().insert(ran.node));
+    for (index, (at, event)) in trace.events().enumerate() {
+        let Event::NotGranted { call, error: Some((ErrorKind::Busy, _)) } = event else { continue };
+        let (record, mut seen) = (&trace.calls[call], BTreeMap::<_, BTreeSet<_>>::new());
+        for (_, event) in trace.history[..index].iter().rev().take_while(|(then, _)| *then >= record.requested_at) {
+            if let Event::ScriptRun(run) = event {
+                run.after.holders.iter().for_each(|(token, _)| _ = seen.entry(*token).or_default().insert(run.node));
             }
         }
-        let held = seen.values().any(|nodes| 2 * nodes.len() > case.plan.voters());
-        ensure!(held, at, "split vote: call {call} is told Busy, and nobody had a majority");
+        let held = seen.values().any(|nodes| 2 * nodes.len() > trace.plan.voters());
+        ensure!(held, at, "split vote: call {call} fails with Busy, but no client had a majority");
     }
     Ok(())
 }
 
-/// However many waiters before it are paused, one that runs soon notices that the lock is free.
-fn frozen_waiters(case: &Case) -> Verdict {
+/// A running waiter soon notices that the lock is free, however many waiters ahead of it are paused.
+fn frozen_waiters(trace: &Trace) -> Verdict {
     const LONGEST_SLEEP: Us = 7 * SECOND;
-    if (case.plan.servers, case.plan.what, case.plan.twins) != (Servers::One, Use::Lock, false) {
+    if (trace.plan.servers, trace.plan.workload, trace.plan.mixed_exact_keys)
+        != (Servers::Single, Workload::Lock, false)
+    {
         return Ok(());
     }
     let (mut free_since, mut disturbed_until, mut paused_until) = (0, 0, BTreeMap::new());
-    for (at, event) in case.events() {
+    for (at, event) in trace.events() {
         let from = at - LONGEST_SLEEP;
         if from > free_since.max(disturbed_until) {
             let runs = |process| paused_until.get(&process).is_none_or(|until| *until < from);
-            let asleep = case.calls.iter().find(|(_, it)| it.asked < from && it.answered >= at && runs(it.process));
-            ensure!(asleep.is_none(), at, "frozen waiters: the lock is free since {free_since}, and a call sleeps");
+            let asleep =
+                trace.calls.iter().find(|(_, it)| it.requested_at < from && it.returned_at >= at && runs(it.process));
+            ensure!(
+                asleep.is_none(),
+                at,
+                "frozen waiters: the lock has been free since {free_since}, but a call still waits"
+            );
         }
         match event {
-            Event::Ran(ran) => free_since = ran.after.holders.first().map_or(at, |(_, until)| *until),
+            Event::ScriptRun(run) => free_since = run.after.holders.first().map_or(at, |(_, until)| *until),
             Event::Fault(fault) if fault.kind == Kind::Pause => {
                 paused_until.insert(fault.process, at + fault.lasts);
             }
             Event::Fault(fault) => {
-                disturbed_until = disturbed_until.max(at + 2 * fault.lasts + case.plan.aftermath() + KEEPALIVE)
+                disturbed_until = disturbed_until.max(at + 2 * fault.lasts + trace.plan.recovery_time() + KEEPALIVE)
             }
             _ => {}
         }
@@ -72,24 +87,27 @@ fn frozen_waiters(case: &Case) -> Verdict {
     Ok(())
 }
 
-/// Waiters are served in FIFO order. On a quorum that is by the clients' clocks.
-fn order(case: &Case) -> Verdict {
-    let (plan, moment) = (case.plan, case.plan.moment());
-    if plan.what == Use::Several || (plan.voters() > 1 && plan.drift) {
+/// Waiters are served in FIFO order. On a quorum the clients' clocks define the order.
+fn fifo_order(trace: &Trace) -> Verdict {
+    let (plan, tolerance) = (trace.plan, trace.plan.tolerance());
+    if plan.workload == Workload::MultiLock || (plan.voters() > 1 && plan.drift) {
         return Ok(());
     }
-    for (call, life) in case.calls.iter().filter(|(_, life)| life.ended.is_some() && !life.wish.inherits()) {
-        for (other, before) in case.calls.range(..call) {
-            // A waiter that knows of fewer permits may be passed.
-            if case.permits_known_to(before) < case.permits_known_to(life) {
+    for (call, record) in trace.calls.iter().filter(|(_, record)| record.ended.is_some() && !record.mode.is_transfer())
+    {
+        for (other, before) in trace.calls.range(..call) {
+            // A waiter that knows of fewer permits may be overtaken.
+            if trace.permits_known_to(before) < trace.permits_known_to(record) {
                 continue;
             }
-            let same_lock = plan.has_exact_keys(before.process) == plan.has_exact_keys(life.process);
-            let overtaken = same_lock && before.asked + moment < life.asked && before.answered > life.answered + moment;
+            let same_lock = plan.has_exact_keys(before.process) == plan.has_exact_keys(record.process);
+            let overtaken = same_lock
+                && before.requested_at + tolerance < record.requested_at
+                && before.returned_at > record.returned_at + tolerance;
             ensure!(
-                !overtaken || !case.calm(before.asked, life.answered + moment),
-                life.answered,
-                "order: call {call} overtakes {other}"
+                !overtaken || !trace.is_undisturbed(before.requested_at, record.returned_at + tolerance),
+                record.returned_at,
+                "FIFO order: call {call} overtakes {other}"
             );
         }
     }
@@ -97,29 +115,29 @@ fn order(case: &Case) -> Verdict {
 }
 
 /// No waiter sleeps while it could acquire the lock.
-fn wakefulness(case: &Case) -> Verdict {
+fn lost_wakeups(trace: &Trace) -> Verdict {
     let (mut waiting, mut holding, mut since) = (BTreeSet::<Call>::new(), BTreeSet::<Call>::new(), 0);
-    let max_delay = 2 * case.plan.moment();
-    for (at, event) in case.events().filter(|_| case.plan.servers != Servers::Listed) {
-        let exact = |call: &Call| case.plan.has_exact_keys(case.calls[call].process);
+    let max_delay = 2 * trace.plan.tolerance();
+    for (at, event) in trace.events().filter(|_| trace.plan.servers != Servers::Misconfigured) {
+        let exact = |call: &Call| trace.plan.has_exact_keys(trace.calls[call].process);
         let fits = |waiter| {
             let rivals = holding.iter().filter(move |call| exact(call) == exact(waiter));
-            let wishes = rivals.chain([waiter]).map(|call| case.calls[call].wish);
-            fit(wishes.chain(case.unknown_permits(&case.calls[waiter])))
+            let modes = rivals.chain([waiter]).map(|call| trace.calls[call].mode);
+            can_coexist(modes.chain(trace.unknown_permits(&trace.calls[waiter])))
         };
         if waiting.is_empty() || !waiting.iter().all(fits) {
             since = at;
         }
         ensure!(
-            at - since < max_delay || !case.calm(at - max_delay, at),
+            at - since < max_delay || !trace.is_undisturbed(at - max_delay, at),
             at,
-            "asleep: {waiting:?}, beside a free lock since {since}"
+            "lost wakeup: calls {waiting:?} have waited for a free lock since {since}"
         );
         match event {
-            Event::Asked { call, .. } => drop(waiting.insert(*call)),
+            Event::Requested { call, .. } => drop(waiting.insert(*call)),
             Event::Ended { call, .. } => drop(holding.remove(call)),
-            Event::Missed { call, .. } | Event::Granted { call, .. } => {
-                holding.extend(case.calls[call].ended.map(|_| call));
+            Event::NotGranted { call, .. } | Event::Granted { call, .. } => {
+                holding.extend(trace.calls[call].ended.map(|_| call));
                 waiting.remove(call);
                 since = at;
             }
@@ -129,22 +147,27 @@ fn wakefulness(case: &Case) -> Verdict {
     Ok(())
 }
 
-/// A handoff costs a server three commands. Long waits add checks, and long holds add renewals. A quorum that is split has to agree, on the
-/// waiter or on the fence: there it holds for most of them, while clocks agree.
-fn commands(case: &Case) -> Verdict {
-    let (plan, mut sent) = (case.plan, BTreeMap::<_, Vec<_>>::new());
-    for (_, ran) in case.scripts().filter(|(at, _)| case.calm(*at, *at)) {
-        sent.entry(ran.token).or_default().push(ran.script);
+/// A handoff costs each server three commands. Long waits add checks, and long holds add renewals. A split quorum needs more commands to
+/// agree on the waiter or the fence, so there the rule applies to most handoffs, and only while the clocks agree.
+fn handoff_cost(trace: &Trace) -> Verdict {
+    let (plan, mut sent) = (trace.plan, BTreeMap::<_, Vec<_>>::new());
+    for (_, run) in trace.scripts().filter(|(at, _)| trace.is_undisturbed(*at, *at)) {
+        sent.entry(run.token).or_default().push(run.script);
     }
     let mut credit = 10;
-    for life in case.calls.values().filter(|life| life.tokens.len() == 1 && plan.what != Use::RunOnce && !plan.twins) {
-        let Some((ended, End::Released)) = life.ended else { continue };
-        if ended - life.asked < 100 * MS && case.calm(life.asked, ended + plan.moment()) {
-            let sent = &sent[life.tokens.values().next().expect("one")];
+    for record in trace
+        .calls
+        .values()
+        .filter(|record| record.tokens.len() == 1 && plan.workload != Workload::RunOnce && !plan.mixed_exact_keys)
+    {
+        let Some((ended, End::Released)) = record.ended else { continue };
+        if ended - record.requested_at < 100 * MS && trace.is_undisturbed(record.requested_at, ended + plan.tolerance())
+        {
+            let sent = &sent[record.tokens.values().next().expect("one")];
             let cheap = sent.len() <= 3 * plan.voters();
             credit += if cheap { 1 } else { -1 };
-            let split = plan.voters() > 1 && (credit > 0 || plan.drift || case.excused(Promise::Timing, 0, ended));
-            ensure!(cheap || split, ended, "commands: {:?} took {sent:?}", life.tokens);
+            let split = plan.voters() > 1 && (credit > 0 || plan.drift || trace.excused(Guarantee::Timing, 0, ended));
+            ensure!(cheap || split, ended, "handoff cost: {:?} took {sent:?}", record.tokens);
         }
     }
     Ok(())

@@ -81,7 +81,7 @@ impl Worker {
         self.maybe_cancel(payment).await?.ok()
     }
 
-    /// The sum comes out as the body's result, or as its error.
+    /// Returns the sum from the transaction as the body's result, or as its error.
     async fn audit(&mut self) -> Option<()> {
         let (atomic, began, keys) = (self.client.atomic(), now(), self.named_accounts());
         let (pause, as_error) = (self.rng.i64(0..self.plan.ttl / 10), self.rng.bool());
@@ -98,14 +98,14 @@ impl Worker {
     }
 
     async fn count(&mut self) -> Option<()> {
-        let (atomic, began, way, ttl) = (self.client.atomic(), now(), self.rng.u8(..3), Some(duration(DATA_TTL)));
+        let (atomic, began, method, ttl) = (self.client.atomic(), now(), self.rng.u8(..3), Some(duration(DATA_TTL)));
         let read = |tx: Transaction| async move { number(&tx, COUNTER).await };
         let add = |tx: Transaction| async move {
             let value = number(&tx, COUNTER).await?.unwrap_or(0) + 1;
             set(&tx, COUNTER, value).map(|()| Some(value))
         };
         let counting = async {
-            match way {
+            match method {
                 0 => atomic.increment_from(COUNTER, 1, i64::MAX, 0, ttl).await,
                 1 => atomic.transaction([COUNTER], TransactionOptions::default(), add).await,
                 _ => {
@@ -125,7 +125,7 @@ impl Worker {
         Some(())
     }
 
-    /// Tokens rise with time, and many come late.
+    /// Tokens rise with time, and many arrive late.
     async fn write_fenced(&mut self) -> Option<()> {
         let (atomic, began) = (self.client.atomic(), now());
         let fence = (began + self.rng.i64(1..self.plan.ttl)) as u64;

@@ -2,15 +2,15 @@
 
 use super::Worker;
 use crate::clock::{duration, now};
-use crate::history::{End, Wish};
-use crate::options::Common;
+use crate::history::{End, Mode};
+use crate::options::SharedConfig;
 use crate::reports::{Report, report};
 use crate::world::with;
 use quorlock::{Begun, ErrorKind, LockOptions, RunOnceOptions};
 
 impl Worker {
     pub(super) async fn run_once(&mut self, lock: LockOptions) -> Option<()> {
-        let Common { keep, at_least_for, max_attempts, forgets, .. } = Common::of(&self.plan);
+        let SharedConfig { keep, at_least_for, max_attempts, forgets, .. } = SharedConfig::of(&self.plan);
         let (retry_after, at_least) = (Some(duration(self.plan.delay)), Some(duration(at_least_for)));
         let options = RunOnceOptions { lock, retry_after, at_least_for: at_least };
         let mut job = self.client.run_once("a", duration(keep), options).expect("a job");
@@ -36,17 +36,17 @@ impl Worker {
             }
             Ok(None)
         };
-        let held = self.ask(Wish::Alone, ours).await?;
+        let held = self.record_acquire(Mode::Exclusive, ours).await?;
         self.work(&held).await?;
         self.end(&held, End::Released);
         let (began, fence) = (now(), held.1.fence());
         if self.rng.u8(..if max_attempts.is_some() { 2 } else { 6 }) == 0 {
-            // It has failed.
-            self.leaves_it_for(0);
+            // The job fails.
+            self.excuse_orphaned_lock(0);
             return Some(());
         }
         if at_least_for > keep {
-            self.leaves_it_for(at_least_for);
+            self.excuse_orphaned_lock(at_least_for);
         }
         report(Report::Finishing { fence });
         if let Some(Ok(())) = self.maybe_cancel(job.finish(&held.1, Some(fence.to_string().as_bytes()))).await {

@@ -2,21 +2,21 @@
 
 use super::Worker;
 use crate::clock::{MS, Us, duration, now};
-use crate::options::{BATCH, Common, Own, RateUse, SECOND_EACH, SECOND_LIMIT};
+use crate::options::{BATCH, ClientConfig, RateUse, SECOND_EACH, SECOND_LIMIT, SharedConfig};
 use crate::reports::{Report, report};
 use quorlock::{Rate, RateLimit, Wait};
 
 impl Worker {
     pub(super) async fn use_rate_limit(&mut self) -> Option<()> {
-        let (common, began) = (Common::of(&self.plan), now());
-        let limit = self.rate_limit(common);
+        let (shared, began) = (SharedConfig::of(&self.plan), now());
+        let limit = self.rate_limit(shared);
         if self.rng.u8(..5) == 0 {
             let seen = self.maybe_cancel(limit.peek()).await?.ok()?;
             let retry_after = seen.retry_after.as_micros() as Us;
             report(Report::Peeked { process: self.process, began, remaining: seen.remaining, retry_after });
             return Some(());
         }
-        if common.rate_use == RateUse::Overload {
+        if shared.rate_use == RateUse::Overload {
             return self.wait_with_timeouts(&limit).await;
         }
         let (n, wait) = (self.rng.i64(1..=3), duration(self.rng.i64(0..3 * self.plan.ttl)));
@@ -25,7 +25,7 @@ impl Worker {
             false => self.maybe_cancel(limit.acquire(n as u64, wait)).await,
         };
         decision?.ok()?.allowed.then_some(())?;
-        let unused = if common.rate_use == RateUse::GiveBack { self.rng.i64(0..=n) } else { 0 };
+        let unused = if shared.rate_use == RateUse::GiveBack { self.rng.i64(0..=n) } else { 0 };
         report(Report::Allowed { began, tokens: n - unused });
         if unused > 0 {
             report(Report::GivingBack { tokens: unused });
@@ -34,13 +34,13 @@ impl Worker {
         Some(())
     }
 
-    fn rate_limit(&self, common: Common) -> RateLimit {
-        let (Own { limit, per, burst, .. }, count) = (self.own, |tokens: i64| tokens as u64);
-        let batch = (common.rate_use == RateUse::Batch).then_some(count(BATCH));
-        let burst = (!common.strict).then_some(count(burst));
+    fn rate_limit(&self, shared: SharedConfig) -> RateLimit {
+        let (ClientConfig { limit, per, burst, .. }, count) = (self.config, |tokens: i64| tokens as u64);
+        let batch = (shared.rate_use == RateUse::Batch).then_some(count(BATCH));
+        let burst = (!shared.strict).then_some(count(burst));
         let first = self.client.rate_limit("a", Rate { limit: count(limit), per: duration(per), burst, batch });
-        let first = first.and_then(|it| if common.strict { it.strict() } else { Ok(it) }).expect("a limit");
-        if common.rate_use != RateUse::Combined {
+        let first = first.and_then(|it| if shared.strict { it.strict() } else { Ok(it) }).expect("a limit");
+        if shared.rate_use != RateUse::Combined {
             return first;
         }
         let rate = Rate { limit: count(SECOND_LIMIT), per: duration(self.plan.ttl), ..Rate::default() };
@@ -51,7 +51,7 @@ impl Worker {
     /// Requests that each wait under a timeout of their own.
     async fn wait_with_timeouts(&mut self, limit: &RateLimit) -> Option<()> {
         for _ in 0..6 {
-            let (began, timeout) = (now(), duration(self.rng.i64(MS..self.own.per / 5)));
+            let (began, timeout) = (now(), duration(self.rng.i64(MS..self.config.per / 5)));
             if let Ok(granted) = tokio::time::timeout(timeout, limit.acquire(1, Wait::Forever)).await {
                 granted.ok()?.allowed.then_some(())?;
                 report(Report::Allowed { began, tokens: 1 });
