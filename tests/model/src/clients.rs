@@ -299,7 +299,7 @@ impl Run<'_> {
     /// `extend.lua`, after a break: a writer's fence is not the largest any more.
     fn renews(&mut self, i: usize) {
         let lost = self.state.clients[i].taken == 0 || self.model.kinds[i].wants == Wants::Write;
-        self.expect(lost, crate::promises::BROKEN);
+        self.expect(lost, crate::invariants::BROKEN);
         self.ends(i);
     }
 

@@ -1,7 +1,7 @@
 //! Visits every state that a model can reach, breadth first, so that the first violation has the shortest trace. Then it looks
 //! for states from which, without further faults, somebody who could be served never is.
 
-use crate::promises::SERVED;
+use crate::invariants::SERVED;
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::fmt::{Debug, Display};

@@ -3,7 +3,7 @@
 pub mod clients;
 pub mod engine;
 pub mod fences;
-pub mod promises;
+pub mod invariants;
 pub mod restarts;
 pub mod rules;
 pub mod scripts;

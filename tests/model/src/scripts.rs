@@ -1,6 +1,6 @@
 //! The server: `core/src/backend/redis/scripts/shared/*.lua`. Functions have the names that they have there.
 
-use crate::promises::FREE;
+use crate::invariants::FREE;
 use crate::rules::Rule;
 use crate::state::{Client, Model, Phase, State, Wants};
 

@@ -2,7 +2,7 @@
 //! `Kind::parse` reads it.
 
 use quorlock_model::engine::{Report, search};
-use quorlock_model::promises::*;
+use quorlock_model::invariants::*;
 use quorlock_model::rules::Rule;
 use quorlock_model::state::{Faults, Model};
 use std::time::Instant;
