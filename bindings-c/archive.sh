@@ -1,5 +1,5 @@
 #!/bin/sh
-# Packs the C library as an archive that can be unpacked anywhere: the platform, where cargo has built it, and where the archive goes.
+# Packs the C library as a relocatable archive. The arguments are the platform, cargo's output folder, and the archive's folder.
 #   bindings-c/archive.sh x86_64-unknown-linux-gnu target/x86_64-unknown-linux-gnu/release target/packages
 set -eu
 
@@ -18,7 +18,7 @@ trap 'rm -rf "$work"' EXIT
 name=quorlock-$(sed -n 's/^#define QUORLOCK_VERSION "\(.*\)"$/\1/p' "$root/include/quorlock.h")-$triple
 prefix=$work/$name
 PREFIX=$prefix LIBDIR='' DESTDIR='' "$root/bindings-c/install.sh" "$built"
-# The prefix is where these files are.
+# Make the prefix relative to the location of these files.
 sed -i "s|$prefix|\${pcfiledir}/../..|" "$prefix/lib/pkgconfig/quorlock.pc"
 sed -i "s|$prefix|\${CMAKE_CURRENT_LIST_DIR}/../../..|" "$prefix/lib/cmake/quorlock/quorlock-config.cmake"
 cp "$root/LICENSE-MIT" "$root/LICENSE-APACHE" "$root/bindings-c/README.md" "$prefix"

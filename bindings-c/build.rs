@@ -1,4 +1,4 @@
-//! The soname, and no unloading: the runtime's threads run code of this library, so dlclose must leave it in place.
+//! Sets the soname, and prevents unloading: the runtime's threads run this library's code, so dlclose must leave it in place.
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Installs the library, its header, and what pkg-config and CMake look for, from a folder where cargo has built it. Builds nothing:
+# Installs the library, its header, and its pkg-config and CMake files from cargo's output folder. It builds nothing:
 #   PREFIX=/usr/local [LIBDIR=/usr/local/lib] [DESTDIR=/tmp/package] bindings-c/install.sh target/release
 set -eu
 
@@ -24,16 +24,16 @@ for file in pkgconfig/quorlock.pc cmake/quorlock/quorlock-config.cmake cmake/quo
     sed "s|@PREFIX@|$prefix|; s|@LIBDIR@|$shown|; s|@VERSION@|$version|" "$here/${file##*/}.in" >"$lib/$file"
 done
 
-# The static library becomes one object that shows only our functions. Otherwise Rust's standard library would be there twice in
-# a program that links a second library in Rust. Where GNU ld is missing, it stays as it is. For another processor the tools have
-# other names, which begin with BINUTILS.
+# Links the static library into one object that exports only our functions. Otherwise a program that links a second Rust library would have
+# duplicate symbols from Rust's standard library. Without GNU ld, the library is left unchanged. For cross builds, BINUTILS is the prefix of
+# the tools' names.
 tools=${BINUTILS:-}
 if command -v "${tools}ld.bfd" >/dev/null; then
     work=$(mktemp -d)
     trap 'rm -rf "$work"' EXIT
     sed -n 's/.*\b\(quorlock_[a-z_]*\)(.*/\1/p' "$header" | sort -u >"$work/ours"
     sed 's/^/--undefined=/' "$work/ours" >"$work/roots"
-    # Without groups: the other library's copy of one would take the place of ours. Without the bitcode, which is for rustc.
+    # Remove the COMDAT groups, because the other library's copy of one would replace ours, and the bitcode, which only rustc uses.
     "${tools}ld.bfd" -r --gc-sections --force-group-allocation "@$work/roots" "$built/libquorlock.a" -o "$work/quorlock.o"
     "${tools}objcopy" --keep-global-symbols="$work/ours" --remove-section=.llvmbc --remove-section=.llvmcmd "$work/quorlock.o"
     "${tools}ar" rcs "$work/libquorlock.a" "$work/quorlock.o"

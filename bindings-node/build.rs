@@ -1,4 +1,4 @@
-//! Tells the linker what Node expects of an addon.
+//! Sets the linker flags that a Node addon needs.
 fn main() {
     napi_build::setup();
 }

@@ -1,6 +1,6 @@
 'use strict'
-// Makes what is published from the tarball of `make npm`: `quorlock` without its native half, and for each platform a package that
-// has only that, of which npm installs the one that fits. Takes the halves that were built for users with `--target`, and the tarball's own.
+// Creates the published packages from the tarball of `make npm`: `quorlock` without a native library, and one package per platform with
+// only the library, of which npm installs the matching one. It uses the release builds made with `--target`, and the tarball's own library.
 // Usage: node platforms.js TARBALL FOLDER
 const { execFileSync } = require('node:child_process')
 const { copyFileSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } = require('node:fs')

@@ -1,4 +1,4 @@
-"""Builds by maturin. Where that fails the last line says what a build needs: mostly Rust or a C compiler is missing, or old."""
+"""Builds with maturin. After a failure, the last line lists the requirements, because Rust or a C compiler is usually missing or old."""
 import sys
 from collections.abc import Callable
 
@@ -11,7 +11,7 @@ def explained(hook: Callable[..., str]) -> Callable[..., str]:
         try:
             return hook(*args, **options)
         except SystemExit:
-            pass  # maturin has said why
+            pass  # maturin has printed the reason
         except Exception as error:  # it could not fetch Rust
             print(f"{type(error).__name__}: {error}", flush=True)
         sys.exit("quorlock could not be compiled. That needs a C compiler, and Rust 1.88 or later: see https://rustup.rs")

@@ -45,7 +45,7 @@ struct unavailable : error { using error::error; };
 
 namespace detail {
 
-// What a function writes that works as snprintf.
+// Returns the string that an snprintf-style function writes.
 template <class Write> std::string text(Write write) {
     std::string all;
     for (std::size_t room = 0;; room = all.size()) {
@@ -60,7 +60,7 @@ inline std::uint32_t ms(const char *parameter, duration time) {
     throw error(QUORLOCK_INVALID, parameter + (" = " + std::to_string(time.count())) + " ms: must be from 0 to 49 days, or quorlock::forever");
 }
 
-// C would take what stands before a NUL for the whole.
+// Rejects an embedded NUL, at which the C API would silently truncate the string.
 inline const char *whole(const char *parameter, const std::string &given) {
     if (given.find('\0') == std::string::npos) return given.c_str();
     throw error(QUORLOCK_INVALID, parameter + std::string(" = (not shown): must not contain a NUL"));
@@ -92,7 +92,7 @@ inline void check(quorlock_status status) {
 
 namespace detail {
 
-// The handle that a function writes to its last argument.
+// Calls a function that writes a handle to its last argument, and returns that handle.
 template <class Handle, class Function, class... Arguments> Handle *made(Function function, Arguments... arguments) {
     Handle *handle = nullptr;
     check(function(arguments..., &handle));

@@ -9,7 +9,7 @@ unsafe extern "C" {
     fn pthread_setcancelstate(state: c_int, old: *mut c_int) -> c_int;
 }
 
-/// Threads of Windows cannot be cancelled.
+/// Windows threads cannot be cancelled.
 #[cfg(windows)]
 unsafe fn pthread_setcancelstate(_: c_int, _: *mut c_int) -> c_int {
     0

@@ -106,7 +106,7 @@ pub extern "C" fn quorlock_client_options_init_credentials(
     })
 }
 
-/// What programs call that were compiled before quorlock_client_options had `max_ttl_ms`: it must not write behind their struct.
+/// The entry point for programs compiled before quorlock_client_options had `max_ttl_ms`. It must not write past their struct.
 ///
 /// cbindgen:ignore
 #[unsafe(no_mangle)]
@@ -116,7 +116,7 @@ pub extern "C" fn quorlock_client_options_init(
     init_prefix(options)
 }
 
-/// The same for those that were compiled before it had `confirm_replicas`.
+/// The same for programs compiled before it had `confirm_replicas`.
 ///
 /// cbindgen:ignore
 #[unsafe(no_mangle)]
@@ -126,7 +126,7 @@ pub extern "C" fn quorlock_client_options_init_guard(
     init_prefix(options)
 }
 
-/// The same for those that were compiled before it had `username`.
+/// The same for programs compiled before it had `username`.
 ///
 /// cbindgen:ignore
 #[unsafe(no_mangle)]

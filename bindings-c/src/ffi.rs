@@ -45,7 +45,7 @@ pub(crate) unsafe fn optional_text(parameter: &str, text: *const c_char) -> Resu
     if text.is_null() {
         return Ok(None);
     }
-    // SAFETY: what wguaranteed by the caller.
+    // SAFETY: guaranteed by the caller.
     unsafe { self::text(parameter, text) }.map(|text| Some(text.to_owned()))
 }
 

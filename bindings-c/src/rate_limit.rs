@@ -90,7 +90,7 @@ pub extern "C" fn quorlock_rate_init_strict(rate: Option<&mut MaybeUninit<quorlo
     })
 }
 
-/// What programs call that were compiled before quorlock_rate had `strict`: it must not write behind their struct.
+/// The entry point for programs compiled before quorlock_rate had `strict`. It must not write past their struct.
 ///
 /// cbindgen:ignore
 #[unsafe(no_mangle)]

@@ -1,4 +1,4 @@
-//! Replies of a server, as a tree that C can walk.
+//! A server's reply, as a tree that C code can traverse.
 
 use crate::error::boundary;
 use crate::ffi::required;

@@ -1,5 +1,5 @@
 'use strict'
-// A loader for webpack: puts the libraries that library.js names beside the bundle, as far as they are installed.
+// A webpack loader that copies the native libraries named in library.js next to the bundle, if they are installed.
 const { readFileSync } = require('node:fs')
 const { basename } = require('node:path')
 

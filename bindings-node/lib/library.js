@@ -1,7 +1,7 @@
 'use strict'
-// Opens a library by its place. Bundlers copy those whose names they read here, and leave out those that are missing, since this
-// is a `try`. One that does not know what to do with them shows the line. Others are led elsewhere, by `imports` in package.json:
-// webpack to webpack.js, and Vite and Turbopack, which would fail, to outside.js.
+// Loads a native library by its specifier. Bundlers copy the libraries that are named here, and skip missing ones because of the `try`. A
+// bundler without a loader for `.node` files prints the line, so its comment hints at the fix. `imports` in package.json redirects webpack
+// to webpack.js, and Vite and Turbopack, which would fail here, to outside.js.
 /** @param {string} place */
 module.exports = (place) => {
   try {

@@ -3,7 +3,7 @@ const native = require('./native.js')
 const { orThrow } = require('./error.js')
 const { check, is } = require('./options.js')
 
-// A server in this process, and faults to order. Documented in ../index.d.ts.
+// Fault injection for the in-process test backend. Documented in ../index.d.ts.
 class MemoryServer {
   #native
 

@@ -1,6 +1,6 @@
 'use strict'
-// Code that waits for what it holds itself waits until it gives up. It is told so at once, but not refused: what a body
-// starts and does not wait for may well wait until the body has ended.
+// Detects self-deadlock: code that waits for a lock that it already holds. It gets a warning rather than an error, because work that a body
+// starts without awaiting it may legitimately wait until the body has ended.
 //
 // The first use of AsyncLocalStorage makes every await in the process about three times as expensive on Node 20. It is therefore used only
 // for subscribers of the warning channel. Otherwise the caller is identified by its async stack trace, and only if a body of the same client
@@ -8,8 +8,8 @@
 const { AsyncLocalStorage } = require('node:async_hooks')
 const { hears, warn } = require('./process.js')
 
-// A claim says what a lock takes: of each of `names`, which are of one `kind`, a `part` of the `whole`; and how long its client waits
-// unless told otherwise.
+// A claim describes an acquire. It takes `part` of the `whole` capacity of each of `names`, which are locks of one `kind`. `wait` is its
+// client's default timeout.
 /** @typedef {{ client: object, kind: string, names: string[], part: number, whole: number, wait?: number }} Claim */
 /**
  * A running body. `marker` is a function in its stack trace.
@@ -46,7 +46,7 @@ function newMarker() {
   return { [MARKER]: async (/** @type {() => any} */ start) => await start() }[MARKER]
 }
 
-// Runs `start` so that its own waits are known.
+// Runs `start` as a body that holds `claim`, so that acquires inside it can be recognized.
 /** @template T @param {{ held: boolean }} lease @param {Claim} claim @param {() => T} start */
 async function inside(lease, claim, start) {
   const marker = newMarker()
@@ -74,7 +74,7 @@ function aroundCaller(bodies) {
   return found
 }
 
-// To be called when a wait for `claim` begins.
+// Warns if the caller's own bodies block `claim`. Call it when a wait begins.
 /** @param {Claim} claim @param {number} [wait] */
 function tellOfOwn({ client, kind, names, part, whole, wait: usual }, wait = usual) {
   const byName = running.get(client)
@@ -105,7 +105,7 @@ function callers() {
   }
 }
 
-// Whether a lease is held around the caller, by its stack: slow, and costs nothing until it is asked.
+// Whether the caller runs inside a body. Reading the stack is slow, but costs nothing until this is called.
 function isUnder() {
   return callers().includes(MARKER)
 }

@@ -1,20 +1,21 @@
 'use strict'
-// Opens a library that is not in the bundle, if this is one: it lies beside that, or belongs to the quorlock that is installed where it runs.
+// Loads a native library that is not in the bundle. It is either next to the bundle, or in the quorlock package that is installed at run
+// time.
 const { createRequire } = require('node:module')
 const { dirname, isAbsolute, join } = require('node:path')
 
-// The `require` of places where a library may lie. In a bundle no module has a file of its own.
+// Yields a `require` for each location that may have the library. In a bundle, modules have no file of their own.
 /** @returns {Generator<NodeJS.Require, void, void>} */
 function* near() {
   // @ts-expect-error In a CommonJS file, TypeScript knows only the `exports` of `module`.
   if (typeof module.filename === 'string') return yield createRequire(module.filename)
   if (typeof __filename === 'string') {
-    // webpack puts the library where its output begins, and the bundle may be further down.
+    // webpack puts the library at the root of its output, and the bundle may be in a subfolder.
     for (let file = __filename; isAbsolute(file) && file !== dirname(file); file = dirname(file)) yield createRequire(file)
   } else if (globalThis.require !== undefined) {
     yield globalThis.require // see require.mjs
   }
-  // Some bundlers do not tell where the bundle is, but the program's main module is not far.
+  // Some bundlers do not expose the bundle's path, but the program's main module is usually nearby.
   const [, main = ''] = process.argv
   if (isAbsolute(main)) yield createRequire(main)
 }

@@ -1,6 +1,6 @@
 // @ts-check
 'use strict'
-// In place of npm's redlock 5 and 4. Documented in ../redlock.d.ts.
+// A drop-in replacement for npm's redlock 5 and 4. Documented in ../redlock.d.ts.
 const { EventEmitter } = require('node:events')
 const native = require('./native.js')
 const { port, run } = require('./calls.js')
@@ -16,7 +16,7 @@ const v4 = require('./redlock4.js')
 /** @typedef {Promise<ExecutionStats>[]} Attempts */
 
 const usual = { driftFactor: 0.01, retryCount: 10, retryDelay: 200, retryJitter: 100, automaticExtensionThreshold: 500 }
-// redlock has no limit for one call: a server that is late must not look like one that is down.
+// redlock has no request timeout, so this one is generous: a slow server must not look like one that is down.
 const serverTimeout = 2000
 const noQuorum = 'The operation was unable to achieve a quorum during its retry window.'
 const year = 365 * 24 * 3600 * 1000
@@ -146,7 +146,7 @@ class Redlock extends EventEmitter {
   /** @param {Iterable<Client>} clients @param {Partial<Settings>} [settings] @param {object} [scripts] */
   constructor(clients, settings, scripts = {}) {
     super()
-    this.on('error', () => {}) // one that nobody listens to must not end the process
+    this.on('error', () => {}) // an error event without a listener must not end the process
     this.clients = new Set(typeof clients === 'string' ? [clients] : clients)
     if (this.clients.size === 0) throw new Error('Redlock must be instantiated with at least one redis client.')
     if (Object.keys(scripts).length > 0) throw invalid('scripts', scripts, 'cannot be changed: those of quorlock keep its queue and its fence')
@@ -231,7 +231,7 @@ class Redlock extends EventEmitter {
       return await routine(signal)
     } finally {
       await lease.release().catch((error) => {
-        // Otherwise the routine had the lock to its end, and the release goes on in the background.
+        // After any other error, the routine held the lock until its end, and the release continues in the background.
         if (error.kind === 'lost') throw signal.error ?? this.#translated(error, resources)
       })
     }
@@ -318,7 +318,7 @@ class Redlock extends EventEmitter {
     throw new ExecutionError(noQuorum, this.#attempts(errors), { cause: [...errors.values()][0] })
   }
 
-  /** What redlock would have thrown, and emitted. @param {import('../index.js').QuorlockError} cause @param {unknown[]} resources */
+  /** Emits the events and returns the error that redlock would have. @param {import('../index.js').QuorlockError} cause @param {unknown[]} resources */
   #translated(cause, resources, retries = 0) {
     const unapplied = `The operation was applied to: 0 of the ${resources.length} requested resources.`
     const against = new Map()
@@ -336,7 +336,7 @@ class Redlock extends EventEmitter {
     return new ExecutionError(noQuorum, attempts, { cause })
   }
 
-  /** One, with what the servers said last. @param {Map<Client, Error>} votesAgainst @returns {Attempts} */
+  /** Returns a single attempt, with the servers' last votes. @param {Map<Client, Error>} votesAgainst @returns {Attempts} */
   #attempts(votesAgainst = new Map()) {
     const { size } = this.clients
     const votesFor = new Set([...this.clients].filter((client) => !votesAgainst.has(client)))

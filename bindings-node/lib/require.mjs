@@ -1,5 +1,5 @@
-// A bundle that is an ES module has no `require`, which the modules of this package need to load Node's own and the library.
-// There, and only there, bundlers put something else in the place of the word, so that its type is known. webpack needs no help.
+// A bundle that is an ES module has no `require`, which this package needs for Node's built-in modules and the native library. Only in such
+// a bundle do bundlers replace the identifier with a stub, so `typeof require` detects it. webpack needs no workaround.
 import { createRequire } from 'node:module'
 
 if (typeof __webpack_require__ === 'undefined' && typeof require === 'function' && import.meta.url) {

@@ -84,7 +84,7 @@ class Telemetry {
     return hold.levels > 0
   }
 
-  /** @param {any} lease a native one @param {() => Promise<any>} begin */
+  /** @param {any} lease a native lease @param {() => Promise<any>} begin */
   ending = async (lease, begin) => {
     const [hold, now] = [this.#holds.get(lease), performance.now()]
     if (hold) hold.isEnding = true
@@ -96,7 +96,7 @@ class Telemetry {
     }
   }
 
-  /** @param {any} event one of the core's */
+  /** @param {any} event a log event from the core */
   hear = ({ message, name, fence, end, held_us: us }) => {
     if (message !== 'ended') return
     const [key, began] = [`${fence} ${name}`, performance.now() - us / 1000]
@@ -120,7 +120,7 @@ class Telemetry {
   }
 }
 
-/** Lets the meter read what the clients count; gives what ends that. @param {Meter} meter */
+/** Exports the clients' counters through the meter. Returns a function that stops this. @param {Meter} meter */
 function observeStats(meter) {
   const waiting = meter.createObservableUpDownCounter('quorlock.waiting')
   const holding = meter.createObservableUpDownCounter('quorlock.holding')

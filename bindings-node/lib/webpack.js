@@ -1,3 +1,3 @@
 'use strict'
-// What webpack takes instead of library.js: copy.js runs while it builds.
+// webpack's replacement for library.js. It runs the loader in copy.js at build time.
 module.exports = require('!!./copy.js!./library.js')

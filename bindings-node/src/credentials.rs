@@ -1,4 +1,4 @@
-//! Brings the core's requests for credentials to the client's event loop (`../lib/credentials.js`).
+//! Delivers the core's requests for credentials to the client's event loop (`../lib/credentials.js`).
 
 use crate::wake::Wake;
 use napi::bindgen_prelude::{FnArgs, Function};
@@ -10,7 +10,7 @@ use std::sync::mpsc;
 /// The JavaScript function that answers a request.
 pub type Answer<'a> = Function<'a, FnArgs<(CredentialsRequest,)>, ()>;
 
-/// One request of the core.
+/// A request for credentials from the core.
 #[napi]
 pub struct CredentialsRequest(Option<quorlock::CredentialsRequest>);
 

@@ -91,14 +91,14 @@ pub fn release_on_signal() -> Option<Failure> {
     quorlock::release_on_signal().err().map(Into::into)
 }
 
-/// Notes that the main thread has begun to exit. Worker threads that end from now on were cut short, and keep their leases.
+/// Records that the main thread has begun to exit. Worker threads that end from now on were cut short, and keep their leases.
 #[napi(catch_unwind)]
 pub fn begin_exit() {
     bridge::begin_exit(None);
     EXITING.store(true, Ordering::Release);
 }
 
-/// Notes that a main environment has started. If an earlier one has "exited" in this process, as under `deno run --watch`, closes its clients.
+/// Records that a main environment has started. If an earlier one has "exited" in this process, as under `deno run --watch`, closes its clients.
 #[napi(catch_unwind)]
 pub fn begin_main() {
     if EXITING.swap(false, Ordering::AcqRel) {

@@ -6,7 +6,7 @@ use napi::bindgen_prelude::Either;
 use napi_derive::napi;
 use quorlock::{Unit, duration};
 
-/// The handle of a core server in memory.
+/// The handle of a `memory://` server.
 #[napi]
 pub struct MemoryServer(quorlock::MemoryServer);
 

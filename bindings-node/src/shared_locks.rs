@@ -42,7 +42,7 @@ impl Semaphore {
     }
 }
 
-/// The handle of one side of a core readers-writer lock.
+/// The handle of one side of a core read-write lock.
 #[napi]
 pub struct RwSide {
     lock: quorlock::RwLock,

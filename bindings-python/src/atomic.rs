@@ -1,4 +1,4 @@
-//! The native atomic updates. Python's `Atomic` and `AsyncAtomic` are built around them.
+//! The native atomic updates. Python's `Atomic` and `AsyncAtomic` wrap them.
 
 use crate::call::Call;
 use crate::convert;
@@ -11,7 +11,7 @@ use pyo3::prelude::*;
 use quorlock::atomic::{Kind, TransactionOptions};
 use quorlock::limits::{MAX_KEYS, MAX_WATCHED_KEYS};
 
-/// Atomic updates of the core.
+/// The handle of the core's atomic updates.
 #[pyclass(frozen, module = "quorlock._quorlock")]
 pub struct Atomic(quorlock::Atomic);
 
@@ -86,7 +86,7 @@ impl Atomic {
         Ok(Call::new(moved, |py, balances| balances.map(|both| (both.from, both.to)).into_py_any(py)))
     }
 
-    /// A transaction that has not begun. Sends nothing.
+    /// Creates a transaction, without I/O.
     fn begin(
         &self,
         py: Python<'_>,
@@ -102,7 +102,7 @@ impl Atomic {
         begun.map(Attempts::new).map_err(|error| errors::to_python(py, error))
     }
 
-    /// A value in the making. Sends nothing.
+    /// Creates a replacement, without I/O.
     fn replace(
         &self,
         py: Python<'_>,

@@ -17,7 +17,7 @@ use std::sync::{Mutex, PoisonError};
 
 type Work = Pin<Box<dyn Future<Output = Completion> + Send>>;
 
-/// One verb with its arguments, to be run once.
+/// An operation with its arguments, which can be run once.
 #[pyclass(frozen, generic, module = "quorlock._quorlock")]
 pub struct Call {
     state: Mutex<State>,
@@ -99,9 +99,8 @@ fn check_interrupts(py: Python<'_>) -> PyResult<()> {
 
 #[pymethods]
 impl Call {
-    /// Blocks this thread, detached from the interpreter, until the answer is there. What other threads and signals raise in it is looked
-    /// for meanwhile: then (Ctrl-C) the call is given up and undone. If the thread has other greenlets, only the caller's
-    /// waits.
+    /// Blocks this thread, detached from the interpreter, until the result arrives. An exception from a signal handler (Ctrl-C) or another
+    /// thread cancels and undoes the call. If the thread has other greenlets, only the calling one blocks.
     fn wait(this: &Bound<'_, Self>) -> PyResult<Py<PyAny>> {
         let py = this.py();
         if let Some(hub) = hub(py)? {
@@ -124,7 +123,7 @@ impl Call {
         outcome.unwrap_or_else(|_panic| Ok(panicked()))?(py)
     }
 
-    /// Begins the call; its answer settles `future` when the event loop that owns `queue` turns.
+    /// Starts the call. The event loop that owns `queue` settles `future` with its result.
     fn start(&self, py: Python<'_>, queue: &Queue, future: Bound<'_, PyAny>) -> PyResult<()> {
         let work = self.take_work(py)?;
         let ticket = queue.submit(future.unbind(), |reply| {
@@ -135,7 +134,7 @@ impl Call {
         Ok(())
     }
 
-    /// Gives up a call that was begun, and undoes it (unless it is unstoppable), even if its answer has come by now.
+    /// Cancels a started call and undoes it, even if its result has arrived. An unstoppable call keeps running.
     fn cancel(&self) {
         if let State::Started(ticket) = self.replace(State::Finished) {
             ticket.cancel();

@@ -1,4 +1,4 @@
-//! The native client. Python's `Client` and `AsyncClient` are built around it.
+//! The native client. Python's `Client` and `AsyncClient` wrap it.
 
 use crate::atomic::Atomic;
 use crate::call::Call;
@@ -19,7 +19,7 @@ use quorlock::limits::MAX_NAMES;
 use quorlock::{ClientOptions, ElectionOptions, Rate, RunOnceOptions};
 use std::sync::Arc;
 
-/// A client of the core.
+/// The handle of a core client.
 #[pyclass(frozen, module = "quorlock._quorlock")]
 pub struct Client(quorlock::Client, Option<Arc<Provider>>);
 

@@ -149,7 +149,7 @@ fn url<'py>(value: &Bound<'py, PyAny>) -> Bound<'py, PyAny> {
     text.unwrap_or_else(|_| value.clone())
 }
 
-/// One URL or several (an iterable): each a str, or an object of a library for URLs.
+/// One URL or an iterable of URLs. Each is a str or a URL object.
 pub fn urls(value: &Bound<'_, PyAny>) -> PyResult<Vec<String>> {
     let expected = "a URL (a str) or a list of URLs";
     let one = url(value);

@@ -1,4 +1,4 @@
-//! Brings the core's requests for credentials to a thread of Python's own (`quorlock/_credentials.py`).
+//! Delivers the core's requests for credentials to a Python thread (`quorlock/_credentials.py`).
 //!
 //! One thread per process serves all clients. It starts with the first call after a provider was created, also in a forked child, and
 //! ends when no provider is left.
@@ -129,7 +129,7 @@ fn wait_for_request() -> Option<(Arc<Provider>, CredentialsRequest)> {
     }
 }
 
-/// One request of the core.
+/// A request for credentials from the core.
 #[pyclass(frozen, name = "CredentialsRequest", module = "quorlock._quorlock")]
 pub struct Request(Mutex<Option<CredentialsRequest>>);
 

@@ -1,4 +1,4 @@
-//! The native election. Python's `Election` and `AsyncElection` are built around it.
+//! The native election. Python's `Election` and `AsyncElection` wrap it.
 
 use crate::call::Call;
 use crate::inspect;
@@ -7,11 +7,11 @@ use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use quorlock::LockInfo;
 
-/// An election of the core.
+/// The handle of a core election.
 #[pyclass(frozen, module = "quorlock._quorlock")]
 pub struct Election(quorlock::Election);
 
-/// The changes of an election's leader.
+/// A watcher of an election's leader.
 #[pyclass(frozen, module = "quorlock._quorlock")]
 pub struct LeaderWatch(quorlock::LeaderWatch);
 

@@ -1,10 +1,10 @@
-//! The native gate. Python's `FenceGate` is built around it.
+//! The native gate. Python's `FenceGate` wraps it.
 
 use crate::convert;
 use crate::errors;
 use pyo3::prelude::*;
 
-/// A gate of the core.
+/// The handle of a core gate.
 #[pyclass(frozen, module = "quorlock._quorlock")]
 pub struct FenceGate(quorlock::FenceGate);
 

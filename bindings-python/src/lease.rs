@@ -1,4 +1,4 @@
-//! The native lease. Python's `Lease` and `AsyncLease` are built around it.
+//! The native lease. Python's `Lease` and `AsyncLease` wrap it.
 //!
 //! Freeing a lease is handled here, because a `__del__` in Python could swallow a Ctrl-C. A lease that is freed before the program has
 //! received it, because its caller was just cancelled, is released. After that, only the program may release it. A freed lease is then
@@ -16,7 +16,7 @@ use std::ffi::CString;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// A lease of the core.
+/// The handle of a core lease.
 #[pyclass(frozen, module = "quorlock._quorlock")]
 pub struct Lease {
     core: Arc<quorlock::Lease>,
@@ -37,7 +37,7 @@ impl Lease {
         }
     }
 
-    /// The lease of the core.
+    /// The core's lease.
     pub fn core(&self) -> Arc<quorlock::Lease> {
         self.core.clone()
     }
@@ -136,7 +136,7 @@ impl Lease {
         let _previous = self.watch.lock().unwrap_or_else(PoisonError::into_inner).replace(ticket);
     }
 
-    /// Ends `watch`: its future is not settled any more.
+    /// Cancels `watch`, so that its future is never settled.
     fn unwatch(&self) {
         // Cancelling frees the future, which may run Python code, so the mutex must be unlocked first.
         let ticket = self.watch.lock().unwrap_or_else(PoisonError::into_inner).take();
@@ -146,13 +146,13 @@ impl Lease {
         }
     }
 
-    /// See `quorlock::Lease::in_block`. An attribute, as `kept`.
+    /// See `quorlock::Lease::in_block`. It is an attribute for the same reason as `kept`.
     #[setter]
     fn set_block(&self, block: u64) {
         self.core.in_block(block);
     }
 
-    /// The program has received it. An attribute, since Python looks for Ctrl-C after every call.
+    /// Marks the lease as received by the program. It is an attribute, because Python checks for Ctrl-C after every call.
     #[setter]
     fn set_kept(&self, kept: bool) {
         self.received.store(kept, Ordering::Relaxed);

@@ -1,4 +1,4 @@
-//! The native lock, semaphore and read-write lock. Python's classes are built around them.
+//! The native lock, semaphore and read-write lock. Python's classes wrap them.
 
 use crate::call::Call;
 use crate::convert;
@@ -9,15 +9,15 @@ use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use quorlock::bridge;
 
-/// A lock of the core: a name, or several, and how to take it.
+/// The handle of a core lock: one or more names, with the options for acquiring them.
 #[pyclass(frozen, module = "quorlock._quorlock")]
 pub struct Lock(quorlock::Lock);
 
-/// A semaphore of the core.
+/// The handle of a core semaphore.
 #[pyclass(frozen, module = "quorlock._quorlock")]
 pub struct Semaphore(quorlock::Semaphore);
 
-/// A readers-writer lock of the core.
+/// The handle of a core read-write lock.
 #[pyclass(frozen, module = "quorlock._quorlock")]
 pub struct RwLock(quorlock::RwLock);
 

@@ -51,10 +51,10 @@ impl Inbox {
     }
 }
 
-/// One event: Python's level, the text, and named values.
+/// A log event: its Python level, its message and its fields.
 type Record = (i32, String, Vec<(&'static str, String)>);
 
-/// The inbox of one thread, of one process.
+/// The inbox of one thread in one process.
 #[pyclass(frozen, module = "quorlock._quorlock")]
 pub struct Mailbox {
     inbox: Arc<Inbox>,
@@ -75,7 +75,7 @@ impl Mailbox {
         Mailbox { inbox: Arc::default(), pid: std::process::id() }
     }
 
-    /// From now on events of `level` (as Python counts) and above arrive here, and nowhere else.
+    /// Routes log events of Python's `level` and above to this mailbox, and nowhere else.
     fn listen(&self, level: i32) {
         let inbox = self.inbox.clone();
         let level = match level {
@@ -87,7 +87,7 @@ impl Mailbox {
         set_nonblocking_hook(level, Box::new(move |event| inbox.report(event)));
     }
 
-    /// Waits, detached from the interpreter, until something is there: events and wake-ups; `None` at the end.
+    /// Waits, detached from the interpreter, and returns the queued events and wake-ups. Returns `None` once the mailbox is closed.
     fn fetch(&self, py: Python<'_>) -> Option<(Vec<Record>, Vec<u64>)> {
         let Contents { events, missed, wakes, closed } = py.detach(|| {
             let mut contents = self.inbox.contents();
@@ -111,7 +111,7 @@ impl Mailbox {
         Some((records, wakes))
     }
 
-    /// No more events; `fetch` gives what is left, then `None`.
+    /// Closes the mailbox. `fetch` returns what is still queued, and then `None`.
     fn close(&self) {
         set_hook(Level::Error, None);
         self.inbox.put(|contents| contents.closed = true);

@@ -1,10 +1,10 @@
-//! The native server in memory. Python's `MemoryServer` is built around it.
+//! The native `memory://` server. Python's `MemoryServer` wraps it.
 
 use crate::convert;
 use crate::errors;
 use pyo3::prelude::*;
 
-/// A server in memory of the core.
+/// The handle of a `memory://` server.
 #[pyclass(frozen, module = "quorlock._quorlock")]
 pub struct MemoryServer(quorlock::MemoryServer);
 

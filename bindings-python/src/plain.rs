@@ -10,7 +10,7 @@ use std::time::Duration;
 #[pyclass(frozen, module = "quorlock._quorlock")]
 pub struct PlainLock(pub bridge::PlainLock);
 
-/// What it has got. Freed before it is kept, that is given back.
+/// The result of an acquire. If it is freed before `kept` is read, the lock is released.
 #[pyclass(frozen, module = "quorlock._quorlock")]
 pub struct Grant(bridge::Grant);
 
@@ -30,7 +30,7 @@ impl PlainLock {
 
 #[pymethods]
 impl Grant {
-    /// Keeps it, and gives token and fence. An attribute, since Python looks for Ctrl-C after every call.
+    /// Keeps the lock, and returns its token and fence. It is an attribute, because Python checks for Ctrl-C after every call.
     #[getter]
     fn kept(&self) -> (&[u8], u64) {
         self.0.keep();

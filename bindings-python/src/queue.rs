@@ -30,7 +30,7 @@ pub fn panicked() -> Completion {
     Box::new(move |py| Err(errors::to_python(py, error)))
 }
 
-/// The answers for one event loop.
+/// The results for one event loop.
 #[pyclass(frozen, weakref, module = "quorlock._quorlock")]
 pub struct Queue(Arc<Shared>, OnceLock<Option<EventLoop>>);
 
@@ -164,7 +164,7 @@ impl Queue {
 
 #[pymethods]
 impl Queue {
-    /// Without arguments: a queue whose `fileno` a loop watches. Else one whose wake-ups go to `mailbox` as `key`.
+    /// Creates a queue. Without arguments, a loop watches its `fileno`. Otherwise its wake-ups go to `mailbox`, tagged with `key`.
     #[new]
     #[pyo3(signature = (mailbox=None, key=0))]
     fn new(py: Python<'_>, mailbox: Option<&Mailbox>, key: u64) -> PyResult<Queue> {
@@ -189,7 +189,7 @@ impl Queue {
         Ok(Queue(Arc::new(shared), OnceLock::new()))
     }
 
-    /// What the loop watches for reading.
+    /// Returns the descriptor that the loop watches for results.
     fn fileno(&self) -> PyResult<i64> {
         match &self.0.waker {
             Waker::Socket(reader, _) => Ok(socket::fileno(reader)),
@@ -197,7 +197,7 @@ impl Queue {
         }
     }
 
-    /// Settles the futures whose answers have come. Runs on the loop's thread.
+    /// Settles the futures whose results have arrived. Runs on the loop's thread.
     fn drain(&self, py: Python<'_>) -> PyResult<()> {
         if !self.0.here.lasts() {
             return Ok(());
@@ -209,12 +209,12 @@ impl Queue {
         self.settle(py)
     }
 
-    /// What the loop watches to hear the servers itself, if the system has it.
+    /// Returns the descriptor through which the loop polls the servers itself, if the system supports that.
     fn servers_fileno(&self) -> Option<i32> {
         self.1.get_or_init(EventLoop::new).as_ref().map(EventLoop::descriptor)
     }
 
-    /// Reads what the servers have sent, and settles the futures that it answers. Runs on the loop's thread.
+    /// Reads the servers' replies, and settles the futures that they complete. Runs on the loop's thread.
     fn hear(&self, py: Python<'_>) -> PyResult<()> {
         self.0.polling.store(true, Ordering::SeqCst);
         let lasts = self.event_loop().is_some_and(EventLoop::hear);

@@ -1,4 +1,4 @@
-//! The native rate limit. Python's `RateLimit` and `AsyncRateLimit` are built around it.
+//! The native rate limit. Python's `RateLimit` and `AsyncRateLimit` wrap it.
 
 use crate::call::Call;
 use crate::convert;
@@ -7,7 +7,7 @@ use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use quorlock::{Decision, Wait};
 
-/// A rate limit of the core.
+/// The handle of a core rate limit.
 #[pyclass(frozen, module = "quorlock._quorlock")]
 pub struct RateLimit(quorlock::RateLimit);
 

@@ -9,7 +9,7 @@ use quorlock::atomic::{self, Kind};
 use quorlock::bridge;
 use std::sync::Arc;
 
-/// A replacement of the core.
+/// The handle of a core replacement.
 #[pyclass(frozen, module = "quorlock._quorlock")]
 pub struct Replacement {
     core: Arc<atomic::Replacement>,
@@ -24,7 +24,7 @@ impl Replacement {
 
 #[pymethods]
 impl Replacement {
-    /// So many items are taken from an iterable before they are added.
+    /// How many items to read from an iterable before adding them.
     #[classattr]
     const BATCH: usize = atomic::Replacement::BATCH;
 
@@ -52,7 +52,7 @@ impl Replacement {
         Call::new(async move { core.commit().await }, |py, size| size.into_py_any(py))
     }
 
-    /// Gives up, in the background.
+    /// Discards the replacement in the background.
     fn discard(&self) {
         let core = self.core.clone();
         bridge::spawn(async move { core.discard().await }, |()| ());

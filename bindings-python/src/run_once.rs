@@ -1,4 +1,4 @@
-//! The native job that runs once. Python's `RunOnce` and `AsyncRunOnce` are built around it.
+//! The native run-once job. Python's `RunOnce` and `AsyncRunOnce` wrap it.
 
 use crate::call::Call;
 use crate::convert;
@@ -9,7 +9,7 @@ use pyo3::prelude::*;
 use pyo3::types::PyBytes;
 use quorlock::{Begun, Given};
 
-/// A job of the core that runs once.
+/// The handle of a core job.
 #[pyclass(frozen, module = "quorlock._quorlock")]
 pub struct RunOnce(quorlock::RunOnce);
 
@@ -36,7 +36,7 @@ impl RunOnce {
         self.0.name()
     }
 
-    /// The same, which gives up after so many attempts.
+    /// Returns the same job with a limit on its attempts.
     fn max_attempts(&self, py: Python<'_>, most: Bound<'_, PyAny>) -> PyResult<RunOnce> {
         let most = convert::integer("max_attempts", &most, "at least 1, and below 2^32")?;
         self.0.clone().max_attempts(most).map(RunOnce).map_err(|error| errors::to_python(py, error))
@@ -46,7 +46,7 @@ impl RunOnce {
         RunOnce(self.0.clone().within(&lease.core()))
     }
 
-    /// A lease if it is ours to run, else what it gave. `blocks`: see `quorlock::Lock::inside`.
+    /// Returns a lease if the caller must run the job, and otherwise the stored result. For `blocks`, see `quorlock::Lock::inside`.
     fn begin(&self, blocks: Vec<u64>) -> Call {
         let job = self.0.clone().inside(blocks);
         Call::new(async move { job.begin_given().await }, |py, begun| match begun {
@@ -55,7 +55,7 @@ impl RunOnce {
         })
     }
 
-    /// `json`: whether the bytes are that.
+    /// Stores the result and releases the lease. `json` says whether the bytes are JSON.
     fn finish(&self, lease: &Lease, result: Option<Vec<u8>>, json: bool) -> Call {
         let (job, lease) = (self.0.clone(), lease.core());
         let given = match result {
@@ -66,7 +66,7 @@ impl RunOnce {
         Call::new(async move { job.finish_given(&lease, given).await }, |py, ()| Ok(py.None())).unstoppable()
     }
 
-    /// What it gave; `None` if it has not run.
+    /// Returns the stored result, or `None` if the job has not run.
     fn result(&self) -> Call {
         let job = self.0.clone();
         Call::new(async move { job.given().await }, |py, done| match done {

@@ -15,7 +15,8 @@ fn this_thread() -> usize {
     MARK.with(|mark| std::ptr::from_ref(mark) as usize)
 }
 
-/// Notes that the program has ended but for its clean-up, on this thread. The leases of the other `running_threads` are left to their TTL.
+/// Records that the program has ended, and that this thread runs its clean-up. The leases of the other `running_threads` are left to their
+/// TTL.
 #[pyfunction]
 pub fn begin_ending(py: Python<'_>, running_threads: Vec<usize>) {
     bridge::begin_exit(Some(running_threads));

@@ -22,7 +22,7 @@ pub fn pair() -> std::io::Result<(Socket, Socket)> {
     let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
     let one = Socket::connect(listener.local_addr()?)?;
     loop {
-        // Any program may connect to it.
+        // Any process may connect to the listener, so accept only our own socket.
         let (other, from) = listener.accept()?;
         if from == one.local_addr()? {
             // Nagle's algorithm would delay a wake-up until the previous one is acknowledged.

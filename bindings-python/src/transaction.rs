@@ -1,4 +1,4 @@
-//! The native transaction. Python's retry loops, and the object that their bodies receive, are built around it.
+//! The native transaction. Python's retry loops, and the object that their bodies receive, wrap it.
 
 use crate::call::Call;
 use crate::convert;
@@ -12,8 +12,8 @@ use quorlock::bridge;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The loop over a transaction's attempts. Freed while one is under way (by `break`, `return` or an exception), it gives
-/// it up, whoever still has the [`Transaction`].
+/// The retry loop of a transaction. If it is freed during an attempt (by `break`, `return` or an exception), it discards that attempt, even
+/// if the [`Transaction`] is still referenced.
 #[pyclass(frozen, module = "quorlock._quorlock")]
 pub struct Attempts {
     core: Arc<atomic::Transaction>,
@@ -21,7 +21,7 @@ pub struct Attempts {
     pid: u32,
 }
 
-/// What a body gets: reads, and what it queues.
+/// The object through which a body reads keys and queues commands.
 #[pyclass(frozen, module = "quorlock._quorlock")]
 pub struct Transaction(Arc<atomic::Transaction>);
 

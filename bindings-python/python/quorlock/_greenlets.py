@@ -1,8 +1,8 @@
-"""What gevent and eventlet change: a call that waits must let the other greenlets of its thread run, and our own thread must
-be a real one although `threading` is patched.
+"""Support for gevent and eventlet. A blocking call must let the other greenlets of its thread run, and the library's own thread must
+be a native one although `threading` is patched.
 
-Neither is imported here: a program that has not done so has no such greenlets. `Call.wait` asks `hub` only if there is the
-package `greenlet`, on which both are built. Another thread may be in the middle of importing any of them, so a module
+Neither is imported here, because a program that has not imported them has no such greenlets. `Call.wait` calls `hub` only if
+`greenlet`, which both use, is imported. Another thread may be in the middle of importing any of them, so a module
 in `sys.modules` may still lack its attributes.
 """
 
@@ -26,7 +26,7 @@ T = TypeVar("T")
 
 
 class Hub:
-    """The answers for the greenlets of one thread, brought by the hub that switches between them."""
+    """Delivers results to the greenlets of one thread, through the hub that schedules them."""
 
     def __init__(self, new_event: Callable[[], tuple[Callable[[], object], Callable[[], object]]]) -> None:
         self.queue = Queue()
@@ -34,10 +34,10 @@ class Hub:
         self._waiting = 0
 
     def busy(self, busy: bool) -> None:
-        """Whether somebody waits."""
+        """Record whether any greenlet is waiting for a result."""
 
     def wait(self, call: Call[T]) -> T:
-        """The call's answer. Whatever ends the wait before (a kill, a timeout, Ctrl-C) undoes the call."""
+        """Return the call's result. If a kill, a timeout or Ctrl-C ends the wait first, cancel the call."""
         wait, tell = self._new_event()
         answer = Answer(tell)
         self._waiting += 1
@@ -50,7 +50,7 @@ class Hub:
         except BaseException:
             if not answer.done():
                 call.cancel()
-            # It may hold a lease by now. Freeing that releases it, which must not wait for the end of the traceback.
+            # The result may be a lease by now. Freeing it releases the lock, which must not wait until the traceback is freed.
             del answer
             raise
         finally:
@@ -59,7 +59,7 @@ class Hub:
 
 
 class Answer:
-    """What a queue settles."""
+    """The minimal future that a `Queue` settles."""
 
     def __init__(self, tell: Callable[[], object]) -> None:
         self._tell = tell
@@ -92,7 +92,7 @@ class Gevent(Hub):
             return event.wait, event.set
 
         super().__init__(new_event)
-        # Not counted among what the loop runs for, or a program that waits for its end would wait for ever.
+        # `ref=False` keeps this from holding the loop open, which would hang a program that waits for the loop to end.
         self._watcher = hub.loop.io(self.queue.fileno(), 1, ref=False)
         self._watcher.start(self.queue.drain)
 
@@ -118,8 +118,8 @@ _hubs: weakref.WeakKeyDictionary[Any, Hub] = weakref.WeakKeyDictionary()
 
 
 def hub() -> Hub | None:
-    """Where the caller's greenlet waits; None if its thread has no others that could run meanwhile."""
-    _relay.begin()  # the patching may have come since the client was made
+    """Return the hub on which the calling greenlet waits, or None if no other greenlet could run meanwhile."""
+    _relay.begin()  # the program may have monkey-patched since the client was created
     if (getcurrent := getattr(sys.modules.get("greenlet"), "getcurrent", None)) is None:
         return None
     get_hub = getattr(sys.modules.get("gevent._hub_local"), "get_hub_if_exists", None)
@@ -132,7 +132,7 @@ def hub() -> Hub | None:
 
 
 def breathe() -> None:
-    """What was to be raised in this thread is raised here, as Python code begins to run."""
+    """Do nothing. Running any Python code makes the interpreter raise this thread's pending asynchronous exception."""
 
 
 def _known(hub: Any, kind: Callable[[Any], Hub]) -> Hub:
@@ -148,20 +148,20 @@ if sys.platform != "win32":
 
 
 def current() -> int:
-    """Names the caller: its greenlet, or else its thread."""
+    """Return the id of the calling greenlet, or else of the calling thread."""
     getcurrent = getattr(sys.modules.get("greenlet"), "getcurrent", None)
     return id(getcurrent()) if getcurrent is not None else threading.get_ident()
 
 
 class _Thread(threading.Thread):
     def _delete(self) -> None:
-        # If the patching came since its start, `threading` does not know it by its number any more.
+        # If the program has monkey-patched since this thread started, `threading` no longer finds it by its id.
         with contextlib.suppress(KeyError):
             super()._delete()  # type: ignore[misc]
 
 
 def start_thread(work: Callable[[], object], name: str) -> Callable[[float], object]:
-    """A real thread, whatever has been patched. Gives what waits for its end, so many seconds at most."""
+    """Start a native thread, even if `threading` is patched. Return a function that joins it, with a timeout in seconds."""
     if sys.platform == "win32":
         return _start_thread(work, name)
     # The thread inherits the mask, so it never receives a signal that the program blocks in its own threads.
@@ -181,7 +181,7 @@ def _start_thread(work: Callable[[], object], name: str) -> Callable[[float], ob
         # On free-threaded Python, the thread would otherwise keep the caller's context variables, such as a request id.
         contextvars.Context().run(thread.start)
         return thread.join
-    # `_thread` once more, as Python made it.
+    # Load an unpatched copy of `_thread`.
     spec = importlib.util.find_spec("_thread")
     assert spec is not None and spec.loader is not None
     unpatched: Any = importlib.util.module_from_spec(spec)

@@ -1,4 +1,4 @@
-"""Where telemetry comes in: around each call that waits for a lease."""
+"""The hooks through which telemetry observes the calls that acquire or end a lease."""
 
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager
@@ -11,16 +11,16 @@ T = TypeVar("T")
 
 class Observer(Protocol):
     def acquiring(self, name: str) -> AbstractContextManager[Callable[[object], None]]:
-        """Around the call; what this gives is told its answer."""
+        """Wrap an acquire. The context manager yields a callback that receives the call's result."""
 
     def reentered(self, outer: Lease, inner: Lease) -> None:
         """Record that `inner` is a new level of the reentrant lease `outer`."""
 
     def ending(self, lease: Lease) -> AbstractContextManager[None]:
-        """Around a call that may end this lease."""
+        """Wrap a call that may end this lease."""
 
     def ended(self, fields: dict[str, str]) -> None:
-        """The core's event at the end of a lease."""
+        """Receive the core's event for the end of a lease."""
 
 
 current: Observer | None = None
@@ -39,7 +39,7 @@ def awaited(name: str, call: Awaitable[T]) -> Awaitable[T]:
 
 
 def end(lease: Lease, call: Call[T]) -> T:
-    """Waits for a call that may end the lease. If it has, so has the lease's span."""
+    """Wait for a call that may end the lease. If it does, the lease's span has ended by the time this returns."""
     if (observer := current) is None:
         return call.wait()
     with observer.ending(lease):

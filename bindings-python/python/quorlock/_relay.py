@@ -1,6 +1,6 @@
-"""Lets a greenlet do what our own thread would, where gevent or eventlet has patched `threading`.
+"""Moves the work of the library's thread to a greenlet, if gevent or eventlet has patched `threading`.
 
-Locks are then made for greenlets, those of `logging` too. If a real thread meets a greenlet at one, either may wait for good.
+Mutexes, including those of `logging`, then work only between greenlets. If a native thread contends for one, either side may hang.
 """
 
 import collections
@@ -9,7 +9,7 @@ import sys
 import threading
 from collections.abc import Callable
 
-# How often the greenlet looks. To wake it would take a descriptor, which a forked child's hub would watch, too.
+# The greenlet's polling interval. Waking it would need a descriptor, which a forked child's hub would watch too.
 _EVERY = 0.05
 
 _work: collections.deque[Callable[[], object]] = collections.deque()
@@ -17,7 +17,7 @@ _begun = False
 
 
 def begin() -> None:
-    """Starts that greenlet, if one is needed and there is none."""
+    """Start the greenlet, if it is needed and not running yet."""
     global _begun
     if _begun:
         return
@@ -26,7 +26,7 @@ def begin() -> None:
     eventlet_patched = getattr(sys.modules.get("eventlet.patcher"), "is_monkey_patched", None)
     if gevent_patched is not None and gevent_patched("threading") and _in_main_thread():
         gevent = sys.modules["gevent"]
-        # Not counted among what the loop runs for, or a program that waits for its end would wait for ever.
+        # `ref=False` keeps this from holding the loop open, which would hang a program that waits for the loop to end.
         gevent.spawn_raw(_serve, lambda: gevent.sleep(_EVERY, ref=False))
         _begun = True
     elif eventlet_patched is not None and eventlet_patched("thread") and _in_main_thread():
@@ -36,7 +36,7 @@ def begin() -> None:
 
 
 def _in_main_thread() -> bool:
-    """In one of a pool the greenlet might never run again. After a fork `threading` may remember the parent's."""
+    """In a pool thread, the greenlet might never run again. After a fork, `threading` may still report the parent's main thread."""
     return threading.get_native_id() in (os.getpid(), threading.main_thread().native_id)
 
 
@@ -46,7 +46,7 @@ def has_greenlet() -> bool:
 
 
 def do(work: Callable[[], object]) -> None:
-    """Soon by the greenlet, or here and now if there is none."""
+    """Queue `work` for the greenlet, or run it immediately if there is none."""
     if _begun:
         _work.append(work)
     else:
@@ -54,7 +54,7 @@ def do(work: Callable[[], object]) -> None:
 
 
 def catch_up() -> None:
-    """Does what is left, in the caller's greenlet."""
+    """Run the queued work in the calling greenlet."""
     while _work:
         _work.popleft()()
 

@@ -20,7 +20,7 @@ from ._errors import InvalidArgumentError, QuorlockError, excerpt
 __all__ = ["instrument", "uninstrument"]
 
 MOST_OPEN = 100_000
-"""Spans of leases. One whose end was never told, as events had to be dropped, goes when there are more."""
+"""The maximum number of open lease spans. Beyond it the oldest is discarded, because its end event may have been dropped."""
 
 
 def instrument(

@@ -1,7 +1,7 @@
 //! Acquires and releases the leases of a job.
 //!
 //! An exclusive job holds the plain lock of its name, which is what the libraries take. `--shared` and `--permits` jobs hold the
-//! readers-writer lock of that name for reading. The core keeps those two apart, so the plain lock doubles as a turnstile: a reader holds it
+//! read-write lock of that name for reading. The core keeps those two apart, so the plain lock doubles as a turnstile: a reader holds it
 //! briefly while it joins, and an exclusive job that has it waits until earlier readers have left. All jobs thus share one FIFO queue.
 
 use crate::arguments::RunArguments;
@@ -40,7 +40,7 @@ impl Grant {
         self.0.iter().map(reliable_ttl).min().unwrap_or_default()
     }
 
-    /// Says why the lease that is closest to its deadline was not renewed.
+    /// Returns why the lease that is closest to its deadline was not renewed.
     pub(super) fn describe_failure(&self) -> String {
         let cause = self.0.iter().min_by_key(|lease| lease.remaining()).and_then(renewal_failure);
         format!("the lease cannot be renewed{}", cause.map(|cause| format!(": {cause}")).unwrap_or_default())
@@ -190,7 +190,7 @@ impl Request<'_> {
     /// Returns once there are no readers. The caller holds the plain lock, so no new ones can join.
     async fn wait_for_readers(&self) -> Result<()> {
         let name = &self.arguments.name;
-        // A backend without readers-writer locks has no readers.
+        // A backend without read-write locks has no readers.
         let Ok(rw_lock) = self.client.rw_lock(name) else { return Ok(()) };
         let none_visible = async || Ok::<_, Error>(self.client.status(name).await?.rw.is_empty());
         // Reading the status is enough on one server. On a quorum the read could reach a restarted server, which only an acquire guards

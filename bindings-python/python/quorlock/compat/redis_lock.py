@@ -29,7 +29,7 @@ YEAR = 365 * 24 * 3600
 
 
 class _Ours:
-    """What both have beside what they inherit."""
+    """What the blocking and the asyncio drop-in add to redis-py's classes."""
 
     redis: Any
     name: Any
@@ -56,7 +56,7 @@ class _Ours:
     ) -> _quorlock.Call[_quorlock.Grant]:
         wait = self.blocking_timeout if wait is None else wait
         sleep = self.sleep if sleep is None else sleep
-        # As there, a wait that is shorter than one pause is a single try.
+        # As in redis-py, a timeout shorter than `sleep` makes a single attempt.
         if not (self.blocking if blocking is None else blocking) or (wait is not None and wait < sleep):
             wait = 0
         elif wait is not None and wait > YEAR:
@@ -67,7 +67,7 @@ class _Ours:
         return self._plain(client, wait, sleep).acquire(None if token is None else self._bytes(token), ttl_ms)
 
     def _release(self, client: BaseClient, token: object) -> _quorlock.Call[None]:
-        return self._plain(client, 1, 1).release(self._bytes(token))  # through an outage of a second
+        return self._plain(client, 1, 1).release(self._bytes(token))  # retries for up to 1 s
 
     @contextlib.contextmanager
     def _their_errors(self) -> Iterator[None]:
