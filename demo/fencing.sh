@@ -1,6 +1,6 @@
 #!/bin/bash
-# Installs the wheel as a user would, and runs the fencing demo for so many seconds (60). DIST has the wheel. Writes to
-# target/demo-fencing only.
+# Installs the wheel from DIST as a user would, and runs the fencing demo for the given number of seconds (default: 60). Writes only to
+# target/demo-fencing.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 dist=$(cd "${DIST:?the folder with the wheel}" && pwd)

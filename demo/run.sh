@@ -1,7 +1,7 @@
 #!/bin/bash
 # Installs the packages as a user would, builds one worker for each language, and runs the demo.
-# DIST has the wheel and the npm tarball, PREFIX is where `make install` has put the C library, PROFILE is the cargo
-# profile of the Rust worker. UNFENCED=1 runs it without the check of the fence. Writes to target/demo only.
+# DIST has the wheel and the npm tarball, PREFIX is where `make install` has installed the C library, PROFILE is the cargo
+# profile of the Rust worker. UNFENCED=1 turns the fencing check off. Writes only to target/demo.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(dirname "$here")

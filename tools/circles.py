@@ -1,4 +1,4 @@
-"""No two files of a binding need each other, not even by way of others. Prints each such circle as `a -> b -> a`."""
+"""Checks that the files of each binding have no import cycle. Prints each cycle as `a -> b -> a`."""
 import pathlib
 import re
 import sys
@@ -8,7 +8,7 @@ ROOT = pathlib.Path(__file__).resolve().parent.parent
 
 
 def imports(source: str) -> set[str]:
-    """The modules in the `crate::` paths of a file, but for its comments and its test module."""
+    """Returns the modules in a file's `crate::` paths, ignoring its comments and its test module."""
     code, inner = re.sub(r"//.*", "", source).split("#[cfg(test)]\nmod ")[0], 1
     while inner:  # Of `crate::{a::{b, c}, d}` only `a` and `d` are modules.
         code, inner = re.subn(r"(?<!\bcrate)::\{[^{}]*\}", "", code)
@@ -17,7 +17,7 @@ def imports(source: str) -> set[str]:
 
 
 def circles(graph: dict[str, set[str]], path: list[str]) -> Iterator[str]:
-    """The circles that begin with `path`, and with their first module in the alphabet: so each is found once."""
+    """Finds the cycles that start with `path`. Each starts at its alphabetically first module, so that it is found once."""
     for module in sorted(graph.get(path[-1], ())):
         if module == path[0]:
             yield " -> ".join([*path, module])

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Runs a command once with each server of target/servers first in the PATH, also after it has failed with one.
+# Runs a command once for each server in target/servers, with that server first in the PATH. Continues after a failure.
 set -uo pipefail
 failed=0
 for home in "$(cd "$(dirname "$0")/.." && pwd)"/target/servers/*/; do

@@ -7,7 +7,7 @@ set -uo pipefail
 cd "$(dirname "$0")/.."
 logs=target/test-logs
 TIMEFORMAT='%0U + %0S s'
-# Those in the background do not hear Ctrl-C.
+# Background jobs do not receive Ctrl-C.
 trap 'trap - TERM; kill 0' INT TERM
 
 lane() {
@@ -27,7 +27,7 @@ lane() {
 if [ ! -d target/behind ]; then
     mkdir target/behind && cp -a target/ci target/behind || exit
 fi
-# One that is only nice keeps its core for a while when a test wakes.
+# With `nice` alone, a process keeps its core for a while after a test wakes up.
 rank_behind='chrt --idle 0'
 $rank_behind true 2>/dev/null || rank_behind='nice -n 19'
 lanes=() normal=()
@@ -51,7 +51,7 @@ for parts in "${normal[@]}"; do
     lanes+=($!)
 done
 for lane in "${lanes[@]}"; do wait "$lane" || failed=1; done
-# Of thousands of lines, often only the last are read or kept.
+# Repeat the failures, because often only the end of a long log is read or kept.
 for end in "$logs"/*.end; do
     grep -q 'ended with 0$' "$end" && continue
     log=${end%.end}.log

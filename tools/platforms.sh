@@ -6,7 +6,7 @@ cd "$(dirname "$0")/.."
 target=aarch64-apple-darwin
 [ -d "$(rustc --print target-libdir --target $target)" ] || rustup --quiet target add $target
 
-# Nothing is linked, so the parts of dependencies that are in C are left out, and the SDK is an empty folder.
+# Nothing is linked, so the C code of dependencies is skipped, and the SDK is an empty folder.
 export SDKROOT=$PWD/target/platforms "CC_${target//-/_}=true" "AR_${target//-/_}=true"
 mkdir -p "$SDKROOT"
 

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Unpacks servers of Debian into a folder, whose usr/bin and usr/sbin then have them. To install one would start it as a service.
+# Unpacks Debian's server packages into a folder, under usr/bin and usr/sbin. Installing them would start them as services.
 set -euo pipefail
 packages=(prometheus etcd-server etcd-client pgbouncer mariadb-server) # the last one for its ed25519 plugin
 mkdir -p "$1"

@@ -1,5 +1,5 @@
 """Installs each version of Redis and Valkey that the tests run on from conda-forge: DIRECTORY/redis-7.2/bin/redis-server, and so
-on. Where conda-forge has none for this processor, it says so and goes on with the next."""
+on. A version that conda-forge lacks for this architecture is reported and skipped."""
 import pathlib
 import platform
 import subprocess
@@ -26,7 +26,7 @@ def main(directory: pathlib.Path) -> None:
         if installed.returncode == NOT_AVAILABLE and platform.machine() != "x86_64":
             continue
         installed.check_returncode()
-        # Valkey has it by this name, too.
+        # Valkey also installs its server under this name.
         says = subprocess.run([home / "bin/redis-server", "--version"], check=True, capture_output=True, text=True).stdout
         assert f" v={version} " in says, says
 

@@ -1,6 +1,6 @@
 #!/bin/bash
 # Fetches Valkey 8, which conda-forge does not have, from Debian's backports: DIRECTORY/valkey-8.0/bin/redis-server. It runs on
-# Debian 12; elsewhere this says so, and does nothing.
+# Debian 12; on other systems this script only prints a message.
 set -euo pipefail
 if ! grep -qs ^12 /etc/debian_version; then
     echo "servers: Valkey 8 comes from Debian 12, and this is something else" >&2
@@ -16,5 +16,5 @@ apt() {
 apt update
 apt download valkey-tools
 dpkg-deb --extract valkey-tools_*.deb .
-ln -s ../usr/bin/valkey-check-rdb bin/redis-server # one program, that goes by its name
+ln -s ../usr/bin/valkey-check-rdb bin/redis-server # a multi-call binary: its name selects the server
 bin/redis-server --version | grep -q " v=8\."

@@ -1,6 +1,6 @@
 #!/bin/bash
-# A new virtual environment, with what `pip install` makes of the other arguments: tools/venv.sh FOLDER ARGUMENTS...
-# It borrows the pip that is beside maturin. To give it one of its own takes longer than most installations.
+# Creates a virtual environment, and passes the other arguments to `pip install`. Usage: tools/venv.sh FOLDER ARGUMENTS...
+# It uses the pip of maturin's environment, because installing pip takes longer than most installations.
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 make --silent -C "$root" target/tools/.made

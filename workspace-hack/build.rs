@@ -1,4 +1,4 @@
-//! Is there because only what has a build script has dependencies for it.
+//! An empty build script. Cargo resolves build dependencies only for a package that has one.
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
 }

@@ -1,1 +1,1 @@
-//! Has nothing in it: see Cargo.toml.
+//! An empty library. See Cargo.toml.
