@@ -1,4 +1,13 @@
-//! Defines, creates and upgrades the table.
+//! Defines, creates and upgrades the table `quorlock`. Older clients use its column names, so they cannot change:
+//!
+//! | Column | Meaning |
+//! |---|---|
+//! | `name` | The key of a lock or a stored value |
+//! | `token` | The holder's owner token. It is empty for a released lock and for a stored value. |
+//! | `fence` | The lock's last fencing token |
+//! | `ends` | The expiry time, in µs by the server's clock |
+//! | `bell` | The generation of the row's [queue lock](super::queue). Incrementing it abandons a queue whose first waiter is stuck. |
+//! | `value` | The holder's label, or the stored value |
 //!
 //! The row with the empty name, which no lock has, holds the version. Version 1 has the same columns but no such row. Using a row needs no
 //! extra privilege, and no ALTER TABLE, which would block every lock while a backup runs.
@@ -15,8 +24,7 @@ pub(super) const QUEUE_LOCK: &str = "SHA2(CONCAT(HEX(DATABASE()), ' ', HEX(name)
 pub(super) const HANDOFF_LOCK: &str = "SHA2(token, 224)";
 /// The version that this client writes. It works with every version.
 const CURRENT: u64 = 2;
-/// Names are binary, because text would compare JOB and job as equal. A row without a token is a free lock or a stored value. Times are in
-/// µs.
+/// Names are binary, because text would compare JOB and job as equal.
 const TABLE: &str = "CREATE TABLE IF NOT EXISTS quorlock (name VARBINARY(2100) PRIMARY KEY, token VARBINARY(100) NOT NULL, fence BIGINT NOT NULL, \
     ends BIGINT NOT NULL, bell BIGINT NOT NULL, value MEDIUMBLOB NOT NULL, KEY (ends)) ENGINE = InnoDB ROW_FORMAT = DYNAMIC";
 const VERSION: &str = "SELECT value FROM quorlock WHERE name = ''";
