@@ -1,7 +1,7 @@
 #!/bin/bash
 # Prepares what the selected peers need (their packages at the versions pinned here; quorlock's own, built by the Makefile and
 # installed as a user would) and runs the benchmark.
-# Usage: bench/run.sh [bench.py options], e.g. --tests M1,M3 --peers 'quorlock-*,redlock5'
+# Usage: bench/run.sh [bench.py options], e.g. --tests uncontended,quorum-faults --peers 'quorlock-*,redlock5'
 # PROFILE (release) is the cargo profile of the Rust code; BENCH_CACHE (target/bench-cache) keeps what was prepared.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)

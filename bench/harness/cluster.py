@@ -1,4 +1,4 @@
-"""M7: many names on a cluster: what more primaries give, and who has no time left."""
+"""The test `cluster` (M7): how throughput on many names scales with the primaries, and whether clients or servers run out of CPU."""
 import collections
 import contextlib
 import random

@@ -6,6 +6,8 @@ import os
 import shutil
 import sys
 
+from .names import code_of, label
+
 BENCH = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 TARGET = os.path.join(os.path.dirname(BENCH), "target")
 METRICS = ("M1", "M2", "M3", "M4", "M5", "M6", "M7", "article", "atomic", "costs", "shares", "latency")
@@ -48,10 +50,10 @@ QUICK_CFG = {"server_timeout_ms": 300} if A.quick else {}
 
 def selected_tests():
     default = ["M1", "M2", "M4", "M5", "atomic", "costs", "shares", "latency"] if A.quick else list(TIME_LIMITS) if SHORT else METRICS
-    tests = A.tests.split(",") if A.tests else default
+    tests = [code_of(test) for test in A.tests.split(",")] if A.tests else default
     for test in tests:
         if test not in METRICS:
-            sys.exit(f"no test is called {test}; there are {', '.join(METRICS)}")
+            sys.exit(f"no test is called {test}; there are {', '.join(map(label, METRICS))}")
     return tests
 
 

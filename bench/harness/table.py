@@ -2,6 +2,7 @@
 import os
 
 from .aims import AIMS, verdict
+from .names import label_headings
 from .options import ALL_PEERS, CLIENTS, A
 from .results import load
 from .shares import SHARES
@@ -243,7 +244,7 @@ def table():
     """Writes table.md, and prints it."""
     results = load()
     parts = (m1, m2, latency, m3, m4, m5, m6, m7, article, atomic, costs, shares, before_and_after, given_up)
-    text = "\n".join(line for part in parts for line in part(results)) + "\n"
+    text = "\n".join(line for part in parts for line in label_headings(part.__name__.upper(), part(results))) + "\n"
     with open(os.path.join(A.out, "table.md"), "w") as file:
         file.write(text)
     print(text)
