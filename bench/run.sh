@@ -45,7 +45,7 @@ prepare() {
     peers-node) node_project "$1" ioredis@5.11.1 redlock4@npm:redlock@4.2.0 redlock5@npm:redlock@5.0.0-beta.2 redis-semaphore@5.8.0 \
       @sesamecare-oss/redlock@1.4.0 redlock-universal@0.8.5 ;;
     peers-rust) rust_worker peers-rust bench-peers --locked ;;
-    # With a Go that is too old for them they count as workers that do not start.
+    # If Go is too old for these peers, they count as workers that do not start.
     peers-go) (cd "$here/workers/peers-go" && go build -o "$cache/bin/bench-peers-go") || cp /bin/false "$cache/bin/bench-peers-go" ;;
     allocations) cc -std=c11 -O2 -Wall -Wextra -Werror -shared -fPIC -o "$cache/bin/allocations.so" "$here/workers/allocations.c" ;;
     ours-rust) rust_worker ours-rust bench-ours ;;

@@ -18,7 +18,7 @@ PROCESSES, TASKS = 4, 32
 
 @contextlib.contextmanager
 def cluster(count: int) -> Iterator[list[Server]]:
-    """So many primaries, which share the slots."""
+    """Run a cluster of this many primaries, which share the slots evenly."""
     base = free_base_port()
     nodes = [Server(base + i, "--cluster-enabled", "yes", "--cluster-config-file", f"nodes-{base + i}.conf") for i in range(count)]
     try:

@@ -34,7 +34,7 @@ TICK_US = 5000
 
 
 def sleeps(worker: Worker) -> int:
-    """How often the library's own thread has gone to sleep."""
+    """Return how often the library's own thread has gone to sleep."""
     threads = [status.read_text() for status in Path(f"/proc/{worker.p.pid}/task").glob("*/status")]
     (own,) = [status for status in threads if status.startswith("Name:\tquorlock\n")]
     return int(re.findall(r"^voluntary_ctxt_switches:\t(\d+)", own, re.M)[0])
@@ -46,7 +46,7 @@ def count(worker: Worker, counter: Path) -> dict[str, float]:
 
     monitor, slept, allocated = Monitor(S[0]), sleeps(worker), allocations()
     took = worker.ask(cmd="pairs", n=PAIRS, tasks=1, key="costs", ttl_ms=TTL)["wall_us"]
-    # It also wakes for each tick of the calls' limits.
+    # It also wakes for each tick of the request timeouts.
     found = {"thread switches": max(0, sleeps(worker) - slept - took / TICK_US), "allocations": allocations() - allocated}
     seen = commands.count(commands.parse(monitor.end()))
     found |= {"commands": sum(seen["sent"].values()), "in scripts": sum(seen["inner"].values())}

@@ -1,4 +1,4 @@
-"""Where the processor's time goes: the client's code, the server's, and the kernel below each."""
+"""A breakdown of CPU time: the client and the server, each in user space and in the kernel."""
 import collections
 import os
 from collections.abc import Callable
@@ -23,7 +23,7 @@ def hand_overs(worker: Worker) -> int:
     return int(contend([worker], S[:1], "shares", 10, "loop", 0, duration_ms=LASTS_MS)["grants"])
 
 
-# Each with the metric whose peers can do it. It gives how many it has done.
+# Each operation has the test whose peers support it, and a function that runs it and returns how often it ran.
 WORK: dict[str, tuple[str, Callable[[Worker], int]]] = {
     "pair": ("M1", lambda worker: pairs(worker, 1)),
     "pair of 64": ("M1", lambda worker: pairs(worker, 64)),

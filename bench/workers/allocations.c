@@ -1,4 +1,4 @@
-/* Preloaded, it counts how often quorlock's code asks for memory, into the file that ALLOCATIONS names. Needs glibc 2.35. */
+/* An LD_PRELOAD library that counts quorlock's allocations in the file that ALLOCATIONS names. Needs glibc 2.35. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -26,7 +26,7 @@ static void note(void *caller) {
     struct dl_find_object found;
     if (!count || _dl_find_object(caller, &found) != 0) return;
     const char *library = basename(found.dlfo_link_map->l_name);
-    /* The Rust worker has it inside. */
+    /* The Rust worker links quorlock statically. */
     if (*library ? strstr(library, "quorlock") != NULL : strcmp(program_invocation_short_name, "bench-ours") == 0) ++*count;
 }
 

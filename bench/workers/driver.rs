@@ -1,6 +1,6 @@
 //! Engine for Rust workers (protocol: ../README.md), included by their main.rs with `#[path]`.
 //!
-//! A worker implements [`Adapter`] and calls [`main`]. Commands run on the runtime it gives, one task a waiter.
+//! A worker implements [`Adapter`] and calls [`main`]. Commands run on the runtime that it passes, with one task per waiter.
 
 use serde_json::{Value, json};
 use std::future::Future;
@@ -8,15 +8,15 @@ use std::io::{BufRead, Write};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// One library, as the commands use it. Errors are texts.
+/// The interface to one lock library. Errors are strings.
 pub trait Adapter: Clone + Send + Sync + 'static {
     /// A lock that is held.
     type Held: Send;
-    /// Takes the lock, waiting as the library waits.
+    /// Acquires the lock, with the library's own way of waiting.
     fn acquire(&self, key: &str, ttl_ms: u64) -> impl Future<Output = Result<Self::Held, String>> + Send;
-    /// Gives it back: what the library says to that.
+    /// Releases the lock, and returns the library's result.
     fn release(&self, key: &str, held: Self::Held) -> impl Future<Output = Result<String, String>> + Send;
-    /// Takes the lock in its self-renewing form, does the work, releases.
+    /// Acquires the lock with automatic renewal, runs the work, and releases the lock.
     fn watched(&self, key: &str, ttl_ms: u64, work: Work) -> impl Future<Output = Result<String, String>> + Send;
 }
 
@@ -58,7 +58,7 @@ struct Told {
 }
 
 impl Work {
-    /// Looks every 2 ms whether `lost` says that the lock is lost. Being dropped unfinished is that notice too.
+    /// Polls `lost` every 2 ms. Being dropped before it finishes also counts as a loss notification.
     pub async fn run(self, lost: impl Fn() -> bool) {
         struct Dropped(Arc<Mutex<Told>>);
         impl Drop for Dropped {
@@ -184,7 +184,7 @@ async fn watched<A: Adapter>(a: &A, c: &Value) -> Value {
     json!({"lost_ns": t.lost, "end_ns": t.end.unwrap_or(done), "release": release, "done_ns": done})
 }
 
-/// The configuration the harness gave.
+/// The configuration from the harness.
 pub fn config() -> Value {
     serde_json::from_str(&std::env::args().nth(1).expect("usage: worker CONFIG")).expect("CONFIG is JSON")
 }
@@ -194,7 +194,7 @@ pub fn urls(cfg: &Value) -> Vec<String> {
     cfg["ports"].as_array().unwrap().iter().map(|p| format!("redis://127.0.0.1:{p}/")).collect()
 }
 
-/// Says ready, then answers the commands until the end of input. `other` answers those that only this worker knows.
+/// Reports that it is ready, then serves commands until the end of input. `other` handles those specific to this worker.
 pub fn main(
     rt: tokio::runtime::Runtime,
     adapter: impl Adapter,

@@ -36,7 +36,8 @@ impl Adapter for Ours {
 fn main() {
     let cfg = driver::config();
     let options = ClientOptions {
-        // M3 (it alone names a client) tries once; elsewhere waiters wait without limit, as by default.
+        // Only the test `quorum-faults` names a client, and it makes a single attempt. The others wait without a timeout, which is the
+        // default.
         wait: cfg["client"].is_string().then_some(Wait::For(Duration::ZERO)),
         server_timeout: cfg["server_timeout_ms"].as_u64().map(Duration::from_millis),
         ..Default::default()

@@ -1,4 +1,4 @@
-//! Atomic updates, the rate limit and the semaphore: each verb, and the same done with the redis crate alone, in turn.
+//! Atomic updates, the rate limit and the semaphore: each operation alternates with its equivalent in the plain redis crate.
 
 use super::driver::now;
 use quorlock::atomic::{Kind, TransactionOptions};
@@ -29,7 +29,7 @@ const VERBS: [&str; 8] = [
     "rate_limit",
     "semaphore",
 ];
-/// What the scripts of a semaphore with ten permits are given.
+/// The keys and arguments for the scripts of a semaphore with ten permits.
 const PERMIT_KEYS: [&str; 4] =
     ["lock:{raw}:semaphore", "lock:{raw}:semaphore:fence", "lock:{raw}:semaphore:label", "lock:{raw}:semaphore:queue"];
 const TAKE_ARGS: [&str; 8] = ["30000", "0", "", "0", "0", "1000", "lock:", "0"];
@@ -40,7 +40,7 @@ fn fields() -> Vec<Vec<u8>> {
     (0..200).map(|i| i.to_string().into_bytes()).collect()
 }
 
-/// A script of quorlock by its file, with what it includes.
+/// Loads one of quorlock's scripts by file name, with its includes expanded.
 fn script(file: &str) -> String {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../core/src/backend/redis/scripts");
     let text = std::fs::read_to_string(format!("{folder}/{file}")).unwrap();
@@ -48,7 +48,7 @@ fn script(file: &str) -> String {
     text.split_inclusive('\n').map(expand).collect()
 }
 
-/// What one call of a verb needs; the value of its key runs from 0.
+/// The inputs of one operation. The value of its key starts at 0.
 struct Scripts([redis::Script; 7]);
 
 impl Scripts {
@@ -104,7 +104,7 @@ async fn raw(c: &mut MultiplexedConnection, s: &Scripts, verb: &str, i: usize) {
         "transfer" => {
             let _: (i64, i64) = s.0[2].key("n").key("m").arg(1).invoke_async(c).await.unwrap();
         }
-        // On a connection that nobody shares.
+        // This needs a dedicated connection.
         "transaction" => {
             let _: () = redis::cmd("WATCH").arg("t").query_async(c).await.unwrap();
             let t: u64 = redis::cmd("GET").arg("t").query_async(c).await.unwrap();
@@ -190,7 +190,7 @@ fn raw_blocking(c: &mut redis::Connection, s: &Scripts, verb: &str, i: usize) {
     }
 }
 
-/// Times n calls of each verb in each of the four ways, block by block in turn: the latencies in microseconds.
+/// Times `n` calls of each operation in each of the four variants, in alternating blocks. Returns the latencies in microseconds.
 pub fn run(rt: &tokio::runtime::Runtime, client: &Client, url: &str, n: usize) -> Value {
     let semaphore = [script("shared/try.lua"), script("shared/release.lua")];
     let [take, release] = &semaphore;
@@ -211,7 +211,7 @@ pub fn run(rt: &tokio::runtime::Runtime, client: &Client, url: &str, n: usize) -
     let mut verbs = serde_json::Map::new();
     for verb in VERBS {
         let mut latencies: [Vec<f64>; 4] = Default::default();
-        // The value counts on from way to way; the first block warms up.
+        // The value carries over between variants. The first block is a warm-up.
         let mut i = 0;
         let _: () =
             redis::pipe().set("v", 0).set("t", 0).set("n", 1_000_000_000).set("m", 0).query(&mut plain).unwrap();
