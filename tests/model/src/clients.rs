@@ -1,344 +1,348 @@
-//! The clients, as far as `core/src/lease/wait_queue` matters here, and what happens to them. Untimed: what a clock decides may happen
-//! at any time at which it could.
+//! The clients (the relevant part of `core/src/lease/wait_queue`) and their faults. The model has no clock: a timeout may fire whenever it
+//! is enabled.
 
 use crate::engine::{Steps, System};
 use crate::rules::Rule;
-use crate::scripts::{Otherwise, Run};
-use crate::state::{Client, Model, Phase, State, Wants};
+use crate::scripts::{IfBusy, Step};
+use crate::state::{Client, Mode, Model, Phase, State};
 
-/// What may happen next, and to which client.
+/// A possible transition, with the index of its client.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Event {
-    /// A round, from which no place in the queue comes.
-    Asks(usize),
-    /// Its client listens already, so it begins with a place in the queue.
-    Begins(usize),
+    /// An attempt that does not join the queue.
+    TryOnce(usize),
+    /// The client is already subscribed, so its first attempt joins the queue.
+    StartSubscribed(usize),
     /// Its subscription is confirmed.
-    Subscribes(usize),
-    /// The server runs its try for a place in the queue.
-    Tries(usize),
+    Subscribe(usize),
+    /// The server runs its request to join the queue.
+    Enqueue(usize),
     /// Its timer makes it try again.
-    Looks(usize),
-    /// It reads that it was let in.
-    ReadsGrant(usize),
+    Recheck(usize),
+    /// It reads a grant message.
+    ReadGrant(usize),
     /// The server runs its claim.
-    Claims(usize),
-    /// It renews a lease that a break has taken.
-    Renews(usize),
-    /// It gives up its hold, its place in the queue, or what it was given too late.
-    Releases(usize),
-    /// The server runs a try that was sent before it gave up.
-    TriesLate(usize),
-    /// Its process dies, which the server does not notice.
-    Dies(usize),
-    /// The server notices that it is dead.
-    Missed(usize),
-    /// Its process stands still.
-    Pauses(usize),
-    /// And goes on.
-    Resumes(usize),
-    /// Its connection breaks, and what it asks is lost.
-    CutBefore(usize),
-    /// Its connection breaks, and the answer is lost.
-    CutAfter(usize),
-    /// What the server has of it runs out.
-    RunsOut(usize),
-    /// It is the first waiter, and has not looked for 5 s.
-    Sleeps(usize),
-    /// A writer that polls was not noted for 1.5 s.
-    Forgotten(usize),
+    Claim(usize),
+    /// It renews a lease that a break has revoked.
+    Renew(usize),
+    /// It releases its lease, its queue entry, or a grant that arrived too late.
+    Release(usize),
+    /// The server runs an attempt that was sent before the client cancelled.
+    LateEnqueue(usize),
+    /// Its process crashes, and the server does not notice.
+    Crash(usize),
+    /// The server notices the crash.
+    CrashDetected(usize),
+    /// Its process is paused.
+    Pause(usize),
+    /// Its process resumes.
+    Resume(usize),
+    /// Its connection breaks, and its request is lost.
+    LoseRequest(usize),
+    /// Its connection breaks, and the reply is lost.
+    LoseReply(usize),
+    /// Its grant or lease expires on the server.
+    Expire(usize),
+    /// It is the first waiter, and has not rechecked for 5 s.
+    HeadStalls(usize),
+    /// The mark of a polling writer expires after 1.5 s.
+    WriterMarkExpires(usize),
     /// The first step of a break.
     Outdate,
     /// The second step of a break.
     Break,
-    /// Whoever breaks it dies before the second step.
-    BreakEnds,
+    /// The caller of the break crashes before the second step.
+    BreakAborts,
 }
 
-/// Takes a step: what happens, whether it is a fault, and what it does.
-type Take<'a> = &'a mut dyn FnMut(Event, bool, &dyn Fn(&mut Run<'_>));
+/// Adds a transition: its event, whether it is a fault, and its effect.
+type AddStep<'a> = &'a mut dyn FnMut(Event, bool, &dyn Fn(&mut Step<'_>));
 
 impl System for Model {
     type State = State;
     type Event = Event;
 
     fn start(&self) -> State {
-        let (clients, notes) = Default::default();
-        State { clients, notes, fence: 0, top: 0, breaking: false, left: self.faults }
+        let (clients, metadata) = Default::default();
+        State { clients, metadata, fence: 0, max_fence: 0, breaking: false, left: self.faults }
     }
 
-    fn waits(&self, state: &State) -> bool {
-        self.somebody_waits(state)
+    fn has_waiter(&self, state: &State) -> bool {
+        self.has_eligible_waiter(state)
     }
 
-    fn steps(&self, state: &State, give: Steps<'_, Model>) {
-        let take: Take<'_> = &mut |what, fault, does| {
-            let mut run = Run { model: self, state: *state, old: false, breaks: None };
-            does(&mut run);
-            run.state.tidy();
-            give(what, run.state, fault, run.breaks);
+    fn steps(&self, state: &State, emit: Steps<'_, Model>) {
+        let add_step: AddStep<'_> = &mut |event, fault, apply| {
+            let mut step = Step { model: self, state: *state, legacy: false, violation: None };
+            apply(&mut step);
+            step.state.canonicalize();
+            emit(event, step.state, fault, step.violation);
         };
         for i in 0..self.kinds.len() {
-            if state.clients[i].awake() {
-                self.goes_on(state, i, take);
-                self.is_disturbed(state, i, take);
+            if state.clients[i].is_running() {
+                self.normal_steps(state, i, add_step);
+                self.fault_steps(state, i, add_step);
             }
-            self.time_passes(state, i, take);
+            self.timeout_steps(state, i, add_step);
         }
-        if state.left.breaks > 0 {
-            take(Event::Outdate, true, &|run| {
-                run.state.left.breaks -= 1;
-                run.state.breaking = true;
-                run.outdate();
+        if state.left.lock_breaks > 0 {
+            add_step(Event::Outdate, true, &|step| {
+                step.state.left.lock_breaks -= 1;
+                step.state.breaking = true;
+                step.outdate();
             });
         }
         if state.breaking {
-            take(Event::Break, false, &|run| {
-                run.state.breaking = false;
-                run.break_lock();
+            add_step(Event::Break, false, &|step| {
+                step.state.breaking = false;
+                step.break_lock();
             });
-            take(Event::BreakEnds, true, &|run| run.state.breaking = false);
+            add_step(Event::BreakAborts, true, &|step| step.state.breaking = false);
         }
     }
 }
 
 impl Model {
-    /// What a client does by itself.
-    fn goes_on(&self, state: &State, i: usize, take: Take<'_>) {
+    /// Adds the transitions that a running client makes by itself.
+    fn normal_steps(&self, state: &State, i: usize, add_step: AddStep<'_>) {
         let (client, kind) = (state.clients[i], self.kinds[i]);
         match client.phase {
             Phase::Idle => {
-                // Those of one kind are alike, so they begin in order.
+                // Clients of the same kind are symmetric, so they start in order.
                 let same = self.kinds[..i].iter().rposition(|other| *other == kind);
                 if same.is_some_and(|other| state.clients[other].phase == Phase::Idle) {
                     return;
                 }
-                take(Event::Asks(i), false, &|run| run.asks(i));
+                add_step(Event::TryOnce(i), false, &|step| step.try_once(i));
                 if !kind.polls {
-                    take(Event::Begins(i), false, &|run| {
-                        run.client(i).hears = true;
-                        run.client(i).phase = Phase::Tries;
+                    add_step(Event::StartSubscribed(i), false, &|step| {
+                        step.client(i).subscribed = true;
+                        step.client(i).phase = Phase::Enqueuing;
                     });
                 }
             }
-            Phase::Polls => take(Event::Asks(i), false, &|run| run.asks(i)),
-            Phase::Subscribes => take(Event::Subscribes(i), false, &|run| {
-                run.client(i).hears = true;
-                run.client(i).phase = Phase::Tries;
+            Phase::Polling => add_step(Event::TryOnce(i), false, &|step| step.try_once(i)),
+            Phase::Subscribing => add_step(Event::Subscribe(i), false, &|step| {
+                step.client(i).subscribed = true;
+                step.client(i).phase = Phase::Enqueuing;
             }),
-            Phase::Tries => take(Event::Tries(i), false, &|run| run.looks(i)),
-            Phase::Waits => {
+            Phase::Enqueuing => add_step(Event::Enqueue(i), false, &|step| step.enqueue(i)),
+            Phase::Waiting => {
                 if client.granted[0] > 0 {
-                    take(Event::ReadsGrant(i), false, &|run| run.reads_grant(i));
+                    add_step(Event::ReadGrant(i), false, &|step| step.read_grant(i));
                 }
-                if client.first || !self.without.contains(&Rule::AllLook) {
-                    take(Event::Looks(i), false, &|run| run.looks(i));
+                if client.first || !self.disabled.contains(&Rule::AllRecheck) {
+                    add_step(Event::Recheck(i), false, &|step| step.enqueue(i));
                 }
             }
-            Phase::Claims => take(Event::Claims(i), false, &|run| run.claims(i)),
-            Phase::Holds if client.broken => take(Event::Renews(i), false, &|run| run.renews(i)),
-            Phase::Holds if !kind.stays => take(Event::Releases(i), false, &|run| run.gives_up(i)),
+            Phase::Claiming => add_step(Event::Claim(i), false, &|step| step.send_claim(i)),
+            Phase::Holding if client.broken => add_step(Event::Renew(i), false, &|step| step.renew(i)),
+            Phase::Holding if !kind.holds_forever => {
+                add_step(Event::Release(i), false, &|step| step.release_or_cancel(i))
+            }
             Phase::Done if client.granted[0] > 0 => {
-                take(Event::Releases(i), false, &|run| run.gives_up(i));
+                add_step(Event::Release(i), false, &|step| step.release_or_cancel(i));
             }
             _ => {}
         }
     }
 
-    /// Faults of a client that is awake.
-    fn is_disturbed(&self, state: &State, i: usize, take: Take<'_>) {
+    /// Adds the faults of a running client.
+    fn fault_steps(&self, state: &State, i: usize, add_step: AddStep<'_>) {
         let (client, left) = (state.clients[i], state.left);
         if client.phase == Phase::Done && client.ticket > 0 && left.late > 0 {
-            take(Event::TriesLate(i), true, &|run| {
-                run.state.left.late -= 1;
-                run.attempt(i, Otherwise::Queue);
-                run.client(i).in_line = false;
+            add_step(Event::LateEnqueue(i), true, &|step| {
+                step.state.left.late -= 1;
+                step.attempt(i, IfBusy::Queue);
+                step.client(i).queued_throughout = false;
             });
         }
         if matches!(client.phase, Phase::Idle | Phase::Done) {
             return;
         }
-        if left.dies > 0 {
-            take(Event::Dies(i), true, &|run| {
-                run.state.left.dies -= 1;
-                let Client { hears, queued, ticket, arrived, taken, .. } = client;
+        if left.crashes > 0 {
+            add_step(Event::Crash(i), true, &|step| {
+                step.state.left.crashes -= 1;
+                let Client { subscribed, queued, ticket, first_ticket, taken, .. } = client;
                 let phase = Phase::Dead;
-                *run.client(i) = Client { phase, hears, queued, ticket, arrived, taken, ..Client::default() };
+                *step.client(i) =
+                    Client { phase, subscribed, queued, ticket, first_ticket, taken, ..Client::default() };
             });
         }
         if left.pauses > 0 {
-            take(Event::Pauses(i), true, &|run| {
-                run.state.left.pauses -= 1;
-                run.client(i).paused = true;
-                run.client(i).in_line = false;
+            add_step(Event::Pause(i), true, &|step| {
+                step.state.left.pauses -= 1;
+                step.client(i).paused = true;
+                step.client(i).queued_throughout = false;
             });
         }
-        if matches!(client.phase, Phase::Holds | Phase::Polls) {
+        if matches!(client.phase, Phase::Holding | Phase::Polling) {
             return;
         }
         if left.slow > 0 && client.taken > 0 {
-            take(Event::RunsOut(i), true, &|run| {
-                run.state.left.slow -= 1;
-                run.runs_out(i);
+            add_step(Event::Expire(i), true, &|step| {
+                step.state.left.slow -= 1;
+                step.expire(i);
             });
         }
         if left.cancels > 0 {
-            take(Event::Releases(i), true, &|run| {
-                run.state.left.cancels -= 1;
-                run.gives_up(i);
+            add_step(Event::Release(i), true, &|step| {
+                step.state.left.cancels -= 1;
+                step.release_or_cancel(i);
             });
         }
-        if left.cuts > 0 && client.phase != Phase::Subscribes {
-            take(Event::CutBefore(i), true, &|run| run.reconnects(i));
-            take(Event::CutAfter(i), true, &|run| {
-                if client.phase == Phase::Claims {
-                    let _ = run.claim(i);
+        if left.disconnects > 0 && client.phase != Phase::Subscribing {
+            add_step(Event::LoseRequest(i), true, &|step| step.reconnect(i));
+            add_step(Event::LoseReply(i), true, &|step| {
+                if client.phase == Phase::Claiming {
+                    let _ = step.claim(i);
                 } else {
-                    run.attempt(i, Otherwise::Queue);
+                    step.attempt(i, IfBusy::Queue);
                 }
-                run.reconnects(i);
+                step.reconnect(i);
             });
         }
     }
 
-    /// What happens to a client, or to what the server has of it, when nobody does anything.
-    fn time_passes(&self, state: &State, i: usize, take: Take<'_>) {
+    /// Adds the transitions that the passing of time causes for a client or its data on the server.
+    fn timeout_steps(&self, state: &State, i: usize, add_step: AddStep<'_>) {
         let (client, kind) = (state.clients[i], self.kinds[i]);
-        let awake = client.awake();
+        let is_running = client.is_running();
         if client.paused {
-            take(Event::Resumes(i), true, &|run| run.client(i).paused = false);
+            add_step(Event::Resume(i), true, &|step| step.client(i).paused = false);
         }
-        if client.phase == Phase::Dead && client.hears {
-            take(Event::Missed(i), true, &|run| run.client(i).hears = false);
+        if client.phase == Phase::Dead && client.subscribed {
+            add_step(Event::CrashDetected(i), true, &|step| step.client(i).subscribed = false);
         }
-        if client.taken > 0 && (!awake || client.phase == Phase::Done) {
-            take(Event::RunsOut(i), false, &|run| run.runs_out(i));
+        if client.taken > 0 && (!is_running || client.phase == Phase::Done) {
+            add_step(Event::Expire(i), false, &|step| step.expire(i));
         }
-        let looks = awake && client.phase != Phase::Done && (client.phase != Phase::Waits || client.first);
-        if usize::from(state.notes.first) == i + 1 && !state.notes.asleep && !looks {
-            take(Event::Sleeps(i), false, &|run| run.state.notes.asleep = true);
+        let rechecks = is_running && client.phase != Phase::Done && (client.phase != Phase::Waiting || client.first);
+        if usize::from(state.metadata.first) == i + 1 && !state.metadata.stalled && !rechecks {
+            add_step(Event::HeadStalls(i), false, &|step| step.state.metadata.stalled = true);
         }
-        if state.notes.writer > 0 && kind.polls && kind.wants == Wants::Write {
-            let asks = awake && client.phase == Phase::Polls;
-            if !asks || state.notes.writer > 1 {
-                take(Event::Forgotten(i), false, &|run| run.state.notes.writer = 0);
+        if state.metadata.writer > 0 && kind.polls && kind.mode == Mode::Write {
+            let is_polling = is_running && client.phase == Phase::Polling;
+            if !is_polling || state.metadata.writer > 1 {
+                add_step(Event::WriterMarkExpires(i), false, &|step| step.state.metadata.writer = 0);
             }
         }
     }
 }
 
-impl Run<'_> {
-    /// A round, from which no place in the queue comes.
-    fn asks(&mut self, i: usize) {
+impl Step<'_> {
+    /// Makes an attempt that does not join the queue.
+    fn try_once(&mut self, i: usize) {
         let polls = self.model.kinds[i].polls;
-        if let Some(fence) = self.attempt(i, if polls { Otherwise::AskAgain } else { Otherwise::Leave }) {
-            self.begins(i, fence);
-            self.has_lease(i);
+        if let Some(fence) = self.attempt(i, if polls { IfBusy::Poll } else { IfBusy::Return }) {
+            self.check_lease_start(i, fence);
+            self.become_holder(i);
         } else {
-            self.client(i).phase = if polls { Phase::Polls } else { Phase::Subscribes };
+            self.client(i).phase = if polls { Phase::Polling } else { Phase::Subscribing };
         }
     }
 
-    /// A try for a place in the queue, or by its timer.
-    fn looks(&mut self, i: usize) {
-        // A message that came before the answer is read after it.
-        let told = self.state.clients[i].phase == Phase::Tries && self.state.clients[i].first;
-        if let Some(fence) = self.attempt(i, Otherwise::Queue) {
-            self.begins(i, fence);
-            self.has_lease(i);
+    /// Makes an attempt that joins the queue, for the first time or as a recheck.
+    fn enqueue(&mut self, i: usize) {
+        // A message that arrived before the reply is read after it.
+        let notified = self.state.clients[i].phase == Phase::Enqueuing && self.state.clients[i].first;
+        if let Some(fence) = self.attempt(i, IfBusy::Queue) {
+            self.check_lease_start(i, fence);
+            self.become_holder(i);
         } else {
-            self.client(i).phase = Phase::Waits;
-            self.client(i).first = told || self.next(0) == Some(i);
+            self.client(i).phase = Phase::Waiting;
+            self.client(i).first = notified || self.next(0) == Some(i);
         }
     }
 
-    fn reads_grant(&mut self, i: usize) {
+    fn read_grant(&mut self, i: usize) {
         let client = self.client(i);
         let [fence, next] = client.granted;
         client.granted = [next, 0];
-        client.phase = Phase::Claims;
-        client.claims = fence;
-        // The message may be old.
+        client.phase = Phase::Claiming;
+        client.claimed_fence = fence;
+        // The message may be stale.
         let current = client.taken > 0 && client.fence == fence;
         if current && (self.model.kinds[i].permits().0 == 1 || !self.has(Rule::SeveralClaimed)) {
-            self.begins(i, fence);
-            self.client(i).early = true;
+            self.check_lease_start(i, fence);
+            self.client(i).started_early = true;
         }
     }
 
-    fn claims(&mut self, i: usize) {
-        let answer = self.claim(i);
-        let Client { early, hears, claims, granted, .. } = self.state.clients[i];
-        match answer {
-            // Messages that came before the answer are read first.
-            Ok(()) if !early && granted[0].max(granted[1]) > claims => {
-                self.client(i).claims = granted[0].max(granted[1]);
+    fn send_claim(&mut self, i: usize) {
+        let reply = self.claim(i);
+        let Client { started_early, subscribed, claimed_fence, granted, .. } = self.state.clients[i];
+        match reply {
+            // Messages that arrived before the reply are read first.
+            Ok(()) if !started_early && granted[0].max(granted[1]) > claimed_fence => {
+                self.client(i).claimed_fence = granted[0].max(granted[1]);
                 self.client(i).granted = [0, 0];
             }
             Ok(()) => {
-                if !early {
-                    self.begins(i, claims);
+                if !started_early {
+                    self.check_lease_start(i, claimed_fence);
                 }
-                self.has_lease(i);
+                self.become_holder(i);
             }
-            // A lease that has begun is lost; its program may want another.
+            // A lease that has already started is lost. Its program may acquire again.
             Err(0) => {
                 let client = self.client(i);
-                client.phase = if hears { Phase::Tries } else { Phase::Subscribes };
-                (client.early, client.broken) = (false, false);
+                client.phase = if subscribed { Phase::Enqueuing } else { Phase::Subscribing };
+                (client.started_early, client.broken) = (false, false);
             }
-            Err(larger) => self.client(i).claims = larger,
+            Err(larger) => self.client(i).claimed_fence = larger,
         }
     }
 
-    fn has_lease(&mut self, i: usize) {
+    fn become_holder(&mut self, i: usize) {
         let Client { taken, broken, .. } = self.state.clients[i];
-        *self.client(i) = Client { phase: Phase::Holds, taken, broken, ..Client::default() };
+        *self.client(i) = Client { phase: Phase::Holding, taken, broken, ..Client::default() };
     }
 
     /// `extend.lua`, after a break: a writer's fence is not the largest any more.
-    fn renews(&mut self, i: usize) {
-        let lost = self.state.clients[i].taken == 0 || self.model.kinds[i].wants == Wants::Write;
-        self.expect(lost, crate::invariants::BROKEN);
-        self.ends(i);
+    fn renew(&mut self, i: usize) {
+        let lost = self.state.clients[i].taken == 0 || self.model.kinds[i].mode == Mode::Write;
+        self.expect(lost, crate::invariants::BREAK_REVOKES);
+        self.finish(i);
     }
 
-    /// Gives up what it has, or its place.
-    fn gives_up(&mut self, i: usize) {
+    /// Releases the lease or the queue entry.
+    fn release_or_cancel(&mut self, i: usize) {
         let client = self.client(i);
         client.phase = Phase::Done;
-        (client.early, client.in_line) = (false, false);
+        (client.started_early, client.queued_throughout) = (false, false);
         self.release(i);
-        self.ends(i);
+        self.finish(i);
     }
 
-    fn ends(&mut self, i: usize) {
-        let Client { hears, ticket, arrived, .. } = self.state.clients[i];
+    fn finish(&mut self, i: usize) {
+        let Client { subscribed, ticket, first_ticket, .. } = self.state.clients[i];
         let phase = Phase::Done;
         *self.client(i) = match self.state.left.late {
             0 => Client { phase, ..Client::default() },
-            _ => Client { phase, hears, ticket, arrived, ..Client::default() },
+            _ => Client { phase, subscribed, ticket, first_ticket, ..Client::default() },
         };
     }
 
-    fn reconnects(&mut self, i: usize) {
-        self.state.left.cuts -= 1;
-        let Client { phase, early, claims, queued, ticket, arrived, taken, fence, .. } = self.state.clients[i];
-        let kept = Client { queued, ticket, arrived, taken, fence, ..Client::default() };
-        // A lease that has begun sends its claim again.
-        *self.client(i) = match early {
-            true => Client { phase, early, claims, ..kept },
-            false => Client { phase: Phase::Subscribes, ..kept },
+    fn reconnect(&mut self, i: usize) {
+        self.state.left.disconnects -= 1;
+        let Client { phase, started_early, claimed_fence, queued, ticket, first_ticket, taken, fence, .. } =
+            self.state.clients[i];
+        let kept = Client { queued, ticket, first_ticket, taken, fence, ..Client::default() };
+        // A lease that has already started sends its claim again.
+        *self.client(i) = match started_early {
+            true => Client { phase, started_early, claimed_fence, ..kept },
+            false => Client { phase: Phase::Subscribing, ..kept },
         };
     }
 
-    /// The server forgets what it has, and its own clock has passed the deadline before.
-    fn runs_out(&mut self, i: usize) {
+    /// Expires a client's permits on the server. The client's own deadline has passed by then.
+    fn expire(&mut self, i: usize) {
         self.remove_holder(i);
         let client = self.client(i);
-        (client.early, client.in_line) = (false, false);
-        if client.phase == Phase::Holds {
-            self.ends(i);
+        (client.started_early, client.queued_throughout) = (false, false);
+        if client.phase == Phase::Holding {
+            self.finish(i);
         }
     }
 }

@@ -1,43 +1,43 @@
-//! Visits every state that a model can reach, breadth first, so that the first violation has the shortest trace. Then it looks
-//! for states from which, without further faults, somebody who could be served never is.
+//! The model checker. It visits every reachable state breadth first, so that the first violation has the shortest trace. Then it checks
+//! liveness: it looks for states from which, without further faults, an eligible waiter is never served.
 
-use crate::invariants::SERVED;
+use crate::invariants::LIVENESS;
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::fmt::{Debug, Display};
 use std::hash::{BuildHasherDefault, Hash, Hasher};
 
-/// What is searched. Its states consist of single bytes.
+/// A model to check. Its states consist of single bytes.
 pub trait System {
-    /// Everything at one moment.
+    /// The whole state at one moment.
     type State: Copy + Eq + Hash + Display;
-    /// What may happen next.
+    /// A possible transition.
     type Event: Debug;
 
-    /// The state before anything has happened.
+    /// Returns the initial state.
     fn start(&self) -> Self::State;
-    /// Gives every step that is possible in a state.
-    fn steps(&self, state: &Self::State, give: Steps<'_, Self>);
-    /// Whether somebody waits who can be served.
-    fn waits(&self, state: &Self::State) -> bool;
+    /// Emits every transition that is possible in a state.
+    fn steps(&self, state: &Self::State, emit: Steps<'_, Self>);
+    /// Whether a client that could be served is waiting.
+    fn has_waiter(&self, state: &Self::State) -> bool;
 }
 
-/// Takes the steps of a state: what happens, the state after it, whether it is a fault, and which promise it breaks.
+/// Receives a transition: its event, the next state, whether it is a fault, and the invariant that it violates.
 pub type Steps<'a, S> = &'a mut dyn FnMut(<S as System>::Event, <S as System>::State, bool, Option<&'static str>);
 
-/// What a search has found.
+/// The result of a search.
 pub struct Report {
-    /// How many states it has seen.
+    /// The number of states visited.
     pub states: usize,
-    /// The promise that is broken, and the steps that lead there.
-    pub broken: Option<(&'static str, Vec<String>)>,
+    /// The violated invariant, and the trace that leads to the violation.
+    pub violation: Option<(&'static str, Vec<String>)>,
 }
 
-/// For single bytes.
+/// A hasher that is fast for single bytes.
 #[derive(Default, Clone, Copy)]
-struct Mix(u64);
+struct FastHasher(u64);
 
-impl Hasher for Mix {
+impl Hasher for FastHasher {
     fn finish(&self) -> u64 {
         (self.0 ^ (self.0 >> 32)).wrapping_mul(0xd6e8_feb8_6659_fd93)
     }
@@ -60,26 +60,26 @@ impl Hasher for Mix {
 }
 
 fn hash(state: &impl Hash) -> u64 {
-    let mut mix = Mix::default();
-    state.hash(&mut mix);
-    mix.finish()
+    let mut hasher = FastHasher::default();
+    state.hash(&mut hasher);
+    hasher.finish()
 }
 
-/// Searches all states of a model, or until a promise is broken.
+/// Searches all states of a model, or until an invariant is violated.
 pub fn search<S: System>(model: &S) -> Report {
-    let mut known: HashMap<u64, u32, BuildHasherDefault<Mix>> = HashMap::default();
+    let mut known: HashMap<u64, u32, BuildHasherDefault<FastHasher>> = HashMap::default();
     let mut states = vec![model.start()];
     let mut parents = vec![0];
     known.insert(hash(&states[0]), 0);
-    // Those without a fault, for the second part.
+    // The transitions that are not faults, for the liveness check.
     let mut edges: Vec<(u32, u32)> = Vec::new();
-    let mut place = 0;
-    while place < states.len() {
-        let (state, from) = (states[place], place as u32);
-        let mut broken = None;
-        model.steps(&state, &mut |what, next, fault, breaks| {
-            if let (Some(promise), None) = (breaks, &broken) {
-                broken = Some((promise, format!("{what:?}\n    {next}")));
+    let mut index = 0;
+    while index < states.len() {
+        let (state, from) = (states[index], index as u32);
+        let mut violation = None;
+        model.steps(&state, &mut |event, next, fault, violated| {
+            if let (Some(invariant), None) = (violated, &violation) {
+                violation = Some((invariant, format!("{event:?}\n    {next}")));
             }
             let to = match known.entry(hash(&next)) {
                 Entry::Occupied(entry) => *entry.get(),
@@ -89,26 +89,27 @@ pub fn search<S: System>(model: &S) -> Report {
                     *entry.insert(states.len() as u32 - 1)
                 }
             };
-            assert!(states[to as usize] == next, "two states have one hash: mix them otherwise");
+            assert!(states[to as usize] == next, "two states have the same hash: change the hash function");
             if !fault {
                 edges.push((from, to));
             }
         });
-        if let Some((promise, last)) = broken {
+        if let Some((invariant, last)) = violation {
             let mut steps = trace(model, &states, &parents, from);
             steps.push(last);
-            return Report { states: states.len(), broken: Some((promise, steps)) };
+            return Report { states: states.len(), violation: Some((invariant, steps)) };
         }
-        place += 1;
+        index += 1;
     }
-    let broken = never_served(model, &states, edges).map(|state| (SERVED, trace(model, &states, &parents, state)));
-    Report { states: states.len(), broken }
+    let violation =
+        find_starvation(model, &states, edges).map(|state| (LIVENESS, trace(model, &states, &parents, state)));
+    Report { states: states.len(), violation }
 }
 
-/// The first state from which none can be reached in which nobody waits.
-fn never_served<S: System>(model: &S, states: &[S::State], mut edges: Vec<(u32, u32)>) -> Option<u32> {
+/// Returns the first state from which every reachable state has a waiter.
+fn find_starvation<S: System>(model: &S, states: &[S::State], mut edges: Vec<(u32, u32)>) -> Option<u32> {
     edges.sort_unstable_by_key(|(_, to)| *to);
-    let mut served: Vec<bool> = states.iter().map(|state| !model.waits(state)).collect();
+    let mut served: Vec<bool> = states.iter().map(|state| !model.has_waiter(state)).collect();
     let mut open: Vec<u32> = (0..states.len() as u32).filter(|state| served[*state as usize]).collect();
     while let Some(state) = open.pop() {
         let first = edges.partition_point(|(_, to)| *to < state);
@@ -121,15 +122,15 @@ fn never_served<S: System>(model: &S, states: &[S::State], mut edges: Vec<(u32, 
     served.iter().position(|served| !served).map(|state| state as u32)
 }
 
-/// The steps from the start to a state.
+/// Returns the transitions from the initial state to `state`.
 fn trace<S: System>(model: &S, states: &[S::State], parents: &[u32], mut state: u32) -> Vec<String> {
     let mut steps = Vec::new();
     while state != 0 {
         let parent = parents[state as usize];
         let mut step = None;
-        model.steps(&states[parent as usize], &mut |what, next, _, _| {
+        model.steps(&states[parent as usize], &mut |event, next, _, _| {
             if step.is_none() && next == states[state as usize] {
-                step = Some(format!("{what:?}\n    {next}"));
+                step = Some(format!("{event:?}\n    {next}"));
             }
         });
         steps.extend(step);

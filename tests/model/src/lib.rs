@@ -1,4 +1,4 @@
-//! Checked models: what several can hold (semaphores, readers and writers), and servers that restart. README.md says what is in them.
+//! Exhaustively checked models of shared locks (semaphores and read-write locks), server restarts and fences. See README.md.
 
 pub mod clients;
 pub mod engine;

@@ -1,183 +1,183 @@
-//! Servers that restart and forget their locks: `core/src/backend/redis/restart_guard`, and how leases get them back.
+//! Servers that restart and lose their locks: the restart guard (`core/src/backend/redis/restart_guard`), and how holders restore them.
 //!
-//! Time goes in ticks. A client takes the lock once, and may extend it once; what it asks is served at any later time, or never. Its lease is
-//! sure from the moment at which it knows of a majority until its deadline.
+//! Time advances in ticks. A client acquires the lock once, and may extend it once. A server runs a request at any later time, or never. A
+//! lease is valid from the moment that its client has seen a majority until its deadline.
 
 use crate::engine::{Steps, System};
 use std::fmt::{Display, Formatter, Result};
 
-/// Two leases never overlap.
-pub const ALONE: &str = "two leases never overlap";
-/// After an extension the holder knows it.
-pub const UNBROKEN: &str = "nobody has had the lock since, whose lease is extended";
+/// The invariant that two leases never overlap.
+pub const MUTUAL_EXCLUSION: &str = "two leases never overlap";
+/// The invariant that a successful extension proves that the lock was held without interruption.
+pub const UNINTERRUPTED: &str = "a lease is not extended after another client has held the lock";
 
-/// For how many ticks a server keeps a lock.
+/// The lock's TTL, in ticks.
 const TTL: u8 = 3;
-/// For how long one that came back is asked for no free lock.
-const HOLDERS_FIRST: u8 = 2;
-const MOST_SERVERS: usize = 3;
-const MOST_CLIENTS: usize = 2;
+/// For how many ticks after a restart clients acquire no free lock, so that holders can restore theirs.
+const GRACE_PERIOD: u8 = 2;
+const MAX_SERVERS: usize = 3;
+const MAX_CLIENTS: usize = 2;
 
-/// A rule that a model may lack.
+/// A rule that a test can disable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Rule {
-    /// A majority is of servers that came back lately, or of others, unless all servers agree.
-    Apart,
-    /// That holds for extensions, too.
-    ExtensionsApart,
-    /// After a restart of a single server holders come first.
-    HoldersFirst,
-    /// It is given no lock back whose fence is too small.
-    LargerFence,
+    /// Recently restarted servers and the others do not form a majority together, unless all servers agree.
+    RestartGuard,
+    /// The same applies to extensions.
+    RestartGuardOnExtend,
+    /// After a single server restarts, holders get a grace period.
+    GracePeriod,
+    /// A lock is not restored over a larger fence.
+    RestoreChecksFence,
 }
 
-/// Servers, clients, and what may go wrong.
+/// The model's parameters.
 pub struct Restarts {
-    /// How many servers there are.
+    /// The number of servers.
     pub servers: usize,
-    /// How often one may restart, and lose all that it has.
+    /// How often a server may restart and lose all its data.
     pub restarts: u8,
-    /// How many ticks there are.
+    /// The number of ticks.
     pub time: u8,
-    /// The rules that are missing.
-    pub without: &'static [Rule],
-    /// What is to be kept.
-    pub promise: &'static str,
+    /// The rules that are disabled.
+    pub disabled: &'static [Rule],
+    /// The invariant to check.
+    pub invariant: &'static str,
 }
 
-/// What may happen next.
+/// A possible transition.
 #[derive(Clone, Copy, Debug)]
 pub enum Event {
-    /// A tick is over.
-    Time,
-    /// A client asks all servers for the lock.
-    Asks(usize),
-    /// A server answers that.
-    Tries(usize, usize),
-    /// The client knows of a majority.
-    Takes(usize),
-    /// It asks all servers to extend its lease.
-    Extends(usize),
-    /// A server answers that.
-    Prolongs(usize, usize),
-    /// The client knows of a majority.
-    Goes(usize),
-    /// It releases it, on a single server.
-    Releases(usize),
-    /// A server that lacks the lock gets it back.
-    Repairs(usize, usize),
-    /// A server restarts, and has forgotten all.
-    Restarts(usize),
+    /// One tick passes.
+    Tick,
+    /// A client sends an acquire to all servers.
+    SendAcquire(usize),
+    /// A server runs the acquire.
+    ServeAcquire(usize, usize),
+    /// The client has seen a majority.
+    AcquireSucceeds(usize),
+    /// The client sends an extension to all servers.
+    SendExtend(usize),
+    /// A server runs the extension.
+    ServeExtend(usize, usize),
+    /// The client has seen a majority, or learns that the lease is lost.
+    ExtendReturns(usize),
+    /// The client releases the lock. This is modelled only on a single server.
+    Release(usize),
+    /// The lock is restored on a server that lacks it.
+    Restore(usize, usize),
+    /// A server restarts without its data.
+    Restart(usize),
 }
 
-/// What a server has said to a question.
+/// A server's reply to the current request.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default, Debug)]
-enum Said {
+enum Vote {
     #[default]
-    Nothing,
+    Pending,
     Yes,
-    /// Soon after a restart.
-    YesLately,
+    /// A yes from a recently restarted server.
+    YesAfterRestart,
     No,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 struct Server {
-    /// Counted from 1.
+    /// The holder's index plus 1, or 0 if the lock is free.
     owner: u8,
-    till: u8,
+    expires: u8,
     fence: u8,
-    /// When it came back; 0 if it was never away.
-    back: u8,
+    /// When the server restarted, or 0 if it has not.
+    restarted_at: u8,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 struct Client {
-    asked: bool,
+    started: bool,
     holds: bool,
-    /// When its last question was asked; its lease ends a TTL later.
-    began: u8,
+    /// When its last request was sent. The lease ends one TTL later.
+    sent_at: u8,
     deadline: u8,
     fence: u8,
-    said: [Said; MOST_SERVERS],
-    extends: bool,
+    votes: [Vote; MAX_SERVERS],
+    extending: bool,
     extended: bool,
-    /// The single server has come back without this lease, and not been asked since.
-    forgotten: bool,
+    /// The single server has restarted without this lock, and has had no request from the holder since.
+    needs_restore: bool,
 }
 
-/// Everything at one moment.
+/// The whole state at one moment.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct State {
     now: u8,
-    servers: [Server; MOST_SERVERS],
-    clients: [Client; MOST_CLIENTS],
+    servers: [Server; MAX_SERVERS],
+    clients: [Client; MAX_CLIENTS],
     /// The largest fence with which a lease has begun.
-    top: u8,
+    max_fence: u8,
     restarts: u8,
 }
 
 impl Restarts {
     fn has(&self, rule: Rule) -> bool {
-        !self.without.contains(&rule)
+        !self.disabled.contains(&rule)
     }
 
-    fn elected(&self, said: &[Said], apart: bool) -> bool {
-        let count = |kind| said.iter().filter(|said| **said == kind).count();
-        let (others, lately) = (count(Said::Yes), count(Said::YesLately));
-        let mixed = !apart || others + lately == self.servers;
-        (if mixed { others + lately } else { others.max(lately) }) > self.servers / 2
+    fn has_majority(&self, votes: &[Vote], guarded: bool) -> bool {
+        let count = |kind| votes.iter().filter(|vote| **vote == kind).count();
+        let (others, restarted) = (count(Vote::Yes), count(Vote::YesAfterRestart));
+        let mixed = !guarded || others + restarted == self.servers;
+        (if mixed { others + restarted } else { others.max(restarted) }) > self.servers / 2
     }
 
-    /// A yes at this moment.
-    fn yes(&self, state: &State, server: usize) -> Said {
-        let back = state.servers[server].back;
-        if back > 0 && state.now < back + TTL { Said::YesLately } else { Said::Yes }
+    /// Returns the server's yes vote, which depends on how recently it restarted.
+    fn yes_vote(&self, state: &State, server: usize) -> Vote {
+        let restarted_at = state.servers[server].restarted_at;
+        if restarted_at > 0 && state.now < restarted_at + TTL { Vote::YesAfterRestart } else { Vote::Yes }
     }
 
-    /// Makes states equal that differ in nothing that matters.
-    fn tidy(&self, state: &mut State) {
+    /// Merges states that differ only in irrelevant details.
+    fn canonicalize(&self, state: &mut State) {
         let now = state.now;
         for server in &mut state.servers {
-            if now >= server.till {
-                (server.owner, server.till) = (0, 0);
+            if now >= server.expires {
+                (server.owner, server.expires) = (0, 0);
             }
-            if now >= server.back + TTL {
-                server.back = 0;
+            if now >= server.restarted_at + TTL {
+                server.restarted_at = 0;
             }
             if self.servers > 1 {
                 server.fence = 0;
             }
         }
         for client in &mut state.clients {
-            // What it has asked for may still be served.
-            if now >= client.deadline && client.asked {
+            // A server may still run its pending requests.
+            if now >= client.deadline && client.started {
                 let late = if client.holds {
-                    [Said::No; MOST_SERVERS]
+                    [Vote::No; MAX_SERVERS]
                 } else {
-                    client.said.map(|said| if said == Said::Nothing { said } else { Said::No })
+                    client.votes.map(|vote| if vote == Vote::Pending { vote } else { Vote::No })
                 };
-                *client = Client { asked: true, said: late, ..Client::default() };
+                *client = Client { started: true, votes: late, ..Client::default() };
             }
             if self.servers > 1 {
                 client.fence = 0;
             }
         }
         if self.servers > 1 {
-            state.top = 0;
+            state.max_fence = 0;
         }
-        // Servers are alike.
+        // Servers are symmetric.
         let mut order: Vec<usize> = (0..self.servers).collect();
         let whole = |i: usize| {
-            let Server { owner, till, fence, back } = state.servers[i];
-            (owner, till, fence, back, state.clients.map(|client| client.said[i] as u8))
+            let Server { owner, expires, fence, restarted_at } = state.servers[i];
+            (owner, expires, fence, restarted_at, state.clients.map(|client| client.votes[i] as u8))
         };
         order.sort_by_key(|i| whole(*i));
         let before = *state;
         for (to, from) in order.into_iter().enumerate() {
             state.servers[to] = before.servers[from];
             for (client, before) in state.clients.iter_mut().zip(&before.clients) {
-                client.said[to] = before.said[from];
+                client.votes[to] = before.votes[from];
             }
         }
     }
@@ -188,136 +188,139 @@ impl System for Restarts {
     type Event = Event;
 
     fn start(&self) -> State {
-        // From 1 on, so that 0 is never.
+        // Time starts at 1, so that 0 can mean never.
         State { now: 1, restarts: self.restarts, ..State::default() }
     }
 
-    fn waits(&self, _: &State) -> bool {
+    fn has_waiter(&self, _: &State) -> bool {
         false
     }
 
-    fn steps(&self, state: &State, give: Steps<'_, Restarts>) {
+    fn steps(&self, state: &State, emit: Steps<'_, Restarts>) {
         let now = state.now;
         let mut step = |event, fault, change: &dyn Fn(&mut State) -> Option<&'static str>| {
             let mut next = *state;
-            let broken = change(&mut next);
-            self.tidy(&mut next);
-            let sure = |client: &&Client| client.holds && next.now < client.deadline;
-            let together = next.clients.iter().filter(sure).count() > 1;
-            let broken = broken.or(together.then_some(ALONE)).filter(|broken| *broken == self.promise);
-            give(event, next, fault, broken);
+            let violation = change(&mut next);
+            self.canonicalize(&mut next);
+            let valid = |client: &&Client| client.holds && next.now < client.deadline;
+            let together = next.clients.iter().filter(valid).count() > 1;
+            let violation =
+                violation.or(together.then_some(MUTUAL_EXCLUSION)).filter(|violation| *violation == self.invariant);
+            emit(event, next, fault, violation);
         };
-        // All notice the end of a connection at once, so a holder that can has asked by then.
-        let hurry = state.clients.iter().any(|client| client.forgotten) && now > state.servers[0].back;
-        if now < self.time && !hurry {
-            step(Event::Time, false, &|next| {
+        // Every client notices a closed connection immediately, so a holder has sent its restore within a tick.
+        let must_restore_first =
+            state.clients.iter().any(|client| client.needs_restore) && now > state.servers[0].restarted_at;
+        if now < self.time && !must_restore_first {
+            step(Event::Tick, false, &|next| {
                 next.now += 1;
                 None
             });
         }
         for (i, client) in state.clients.iter().enumerate() {
             let me = i as u8 + 1;
-            if !client.asked {
-                step(Event::Asks(i), false, &|next| {
-                    next.clients[i] = Client { asked: true, began: now, deadline: now + TTL, ..Client::default() };
+            if !client.started {
+                step(Event::SendAcquire(i), false, &|next| {
+                    next.clients[i] = Client { started: true, sent_at: now, deadline: now + TTL, ..Client::default() };
                     None
                 });
-                // They are alike.
+                // Clients are symmetric.
                 break;
             }
             for (s, server) in state.servers[..self.servers].iter().enumerate() {
-                let free = server.owner == 0 || now >= server.till;
+                let free = server.owner == 0 || now >= server.expires;
                 let mine = server.owner == me && !free;
-                if client.said[s] != Said::Nothing {
-                    // After a restart that need not wait for a majority, and the server is asked again.
-                    let early = client.extends && self.servers > 1 && state.restarts < self.restarts;
-                    if client.said[s] == Said::No && (client.extended || early) && free && server.fence <= client.fence
+                if client.votes[s] != Vote::Pending {
+                    // After a restart, a restore need not wait for a majority. The extension is then sent again.
+                    let early = client.extending && self.servers > 1 && state.restarts < self.restarts;
+                    if client.votes[s] == Vote::No && (client.extended || early) && free && server.fence <= client.fence
                     {
-                        step(Event::Repairs(i, s), false, &|next| {
-                            let till = now + TTL;
-                            next.servers[s] = Server { owner: me, till, fence: client.fence, ..*server };
-                            next.clients[i].said[s] = if early { Said::Nothing } else { Said::Yes };
+                        step(Event::Restore(i, s), false, &|next| {
+                            let expires = now + TTL;
+                            next.servers[s] = Server { owner: me, expires, fence: client.fence, ..*server };
+                            next.clients[i].votes[s] = if early { Vote::Pending } else { Vote::Yes };
                             None
                         });
                     }
-                } else if client.extends {
-                    step(Event::Prolongs(i, s), false, &|next| {
-                        let small = server.fence > client.fence && self.has(Rule::LargerFence);
-                        let back = free && !small && client.forgotten;
-                        let has = mine || back;
+                } else if client.extending {
+                    step(Event::ServeExtend(i, s), false, &|next| {
+                        let fence_is_stale = server.fence > client.fence && self.has(Rule::RestoreChecksFence);
+                        let restores = free && !fence_is_stale && client.needs_restore;
+                        let has = mine || restores;
                         if has {
                             let fence = server.fence.max(client.fence);
-                            next.servers[s] = Server { owner: me, till: now + TTL, fence, ..*server };
+                            next.servers[s] = Server { owner: me, expires: now + TTL, fence, ..*server };
                         }
-                        next.clients[i].said[s] = if has { self.yes(state, s) } else { Said::No };
-                        next.clients[i].forgotten = false;
+                        next.clients[i].votes[s] = if has { self.yes_vote(state, s) } else { Vote::No };
+                        next.clients[i].needs_restore = false;
                         None
                     });
                 } else if !client.holds {
-                    let first = self.servers == 1 && server.back > 0 && now < server.back + HOLDERS_FIRST;
-                    if first && self.has(Rule::HoldersFirst) {
+                    let in_grace_period =
+                        self.servers == 1 && server.restarted_at > 0 && now < server.restarted_at + GRACE_PERIOD;
+                    if in_grace_period && self.has(Rule::GracePeriod) {
                         continue;
                     }
-                    step(Event::Tries(i, s), false, &|next| {
+                    step(Event::ServeAcquire(i, s), false, &|next| {
                         if free {
-                            // The clock sees to it that one is larger than those that were forgotten.
+                            // Fences follow the clock, so this one is larger than any that were lost.
                             let fence = (server.fence + 1).max(2 * now);
-                            next.servers[s] = Server { owner: me, till: now + TTL, fence, ..*server };
+                            next.servers[s] = Server { owner: me, expires: now + TTL, fence, ..*server };
                             next.clients[i].fence = client.fence.max(fence);
                         }
-                        next.clients[i].said[s] = if free || mine { self.yes(state, s) } else { Said::No };
+                        next.clients[i].votes[s] = if free || mine { self.yes_vote(state, s) } else { Vote::No };
                         None
                     });
                 }
             }
-            let sure = now < client.deadline;
-            if !client.holds && sure && self.elected(&client.said, self.has(Rule::Apart)) {
-                step(Event::Takes(i), false, &|next| {
+            let valid = now < client.deadline;
+            if !client.holds && valid && self.has_majority(&client.votes, self.has(Rule::RestartGuard)) {
+                step(Event::AcquireSucceeds(i), false, &|next| {
                     next.clients[i].holds = true;
-                    next.clients[i].said = Default::default();
-                    next.top = next.top.max(client.fence);
+                    next.clients[i].votes = Default::default();
+                    next.max_fence = next.max_fence.max(client.fence);
                     None
                 });
             }
             if self.servers == 1 && client.holds && state.servers[0].owner == me {
-                step(Event::Releases(i), false, &|next| {
+                step(Event::Release(i), false, &|next| {
                     next.servers[0].owner = 0;
-                    next.clients[i] = Client { asked: true, said: [Said::No; MOST_SERVERS], ..Client::default() };
+                    next.clients[i] = Client { started: true, votes: [Vote::No; MAX_SERVERS], ..Client::default() };
                     None
                 });
             }
-            if client.holds && sure && !client.extends && (!client.extended || client.forgotten) {
-                step(Event::Extends(i), false, &|next| {
-                    next.clients[i] = Client { extends: true, began: now, said: Default::default(), ..*client };
+            if client.holds && valid && !client.extending && (!client.extended || client.needs_restore) {
+                step(Event::SendExtend(i), false, &|next| {
+                    next.clients[i] = Client { extending: true, sent_at: now, votes: Default::default(), ..*client };
                     None
                 });
             }
-            if client.extends && sure && self.elected(&client.said, self.has(Rule::ExtensionsApart)) {
-                step(Event::Goes(i), false, &|next| {
-                    let deadline = client.began + TTL;
-                    next.clients[i] = Client { extends: false, extended: true, deadline, ..*client };
-                    (state.top > client.fence).then_some(UNBROKEN)
+            if client.extending && valid && self.has_majority(&client.votes, self.has(Rule::RestartGuardOnExtend)) {
+                step(Event::ExtendReturns(i), false, &|next| {
+                    let deadline = client.sent_at + TTL;
+                    next.clients[i] = Client { extending: false, extended: true, deadline, ..*client };
+                    (state.max_fence > client.fence).then_some(UNINTERRUPTED)
                 });
             }
-            if client.extends && self.servers == 1 && client.said[0] == Said::No {
-                // It is lost.
-                step(Event::Goes(i), false, &|next| {
-                    next.clients[i] = Client { asked: true, said: client.said, ..Client::default() };
+            if client.extending && self.servers == 1 && client.votes[0] == Vote::No {
+                // The lease is lost.
+                step(Event::ExtendReturns(i), false, &|next| {
+                    next.clients[i] = Client { started: true, votes: client.votes, ..Client::default() };
                     None
                 });
             }
         }
         if state.restarts > 0 {
             for s in 0..self.servers {
-                step(Event::Restarts(s), true, &|next| {
+                step(Event::Restart(s), true, &|next| {
                     next.restarts -= 1;
-                    next.servers[s] = Server { back: now, ..Server::default() };
+                    next.servers[s] = Server { restarted_at: now, ..Server::default() };
                     for client in &mut next.clients {
-                        let has = client.holds || [Said::Yes, Said::YesLately].contains(&client.said[0]);
-                        client.forgotten |= self.servers == 1 && has;
-                        if client.forgotten && client.holds {
-                            // Its connection has broken, so it asks again.
-                            client.said[0] = Said::Nothing;
+                        let has = client.holds || [Vote::Yes, Vote::YesAfterRestart].contains(&client.votes[0]);
+                        client.needs_restore |= self.servers == 1 && has;
+                        if client.needs_restore && client.holds {
+                            // Its connection has closed, so it resends the request.
+                            client.votes[0] = Vote::Pending;
                         }
                     }
                     None
@@ -330,10 +333,10 @@ impl System for Restarts {
 impl Display for State {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         write!(f, "at {}", self.now)?;
-        for (i, client) in self.clients.iter().enumerate().filter(|(_, client)| client.asked) {
-            let what = if client.holds { "holds" } else { "asks" };
-            write!(f, "; {i} {what} until {} {:?}", client.deadline, client.said)?;
+        for (i, client) in self.clients.iter().enumerate().filter(|(_, client)| client.started) {
+            let what = if client.holds { "holds" } else { "acquires" };
+            write!(f, "; {i} {what} until {} {:?}", client.deadline, client.votes)?;
         }
-        self.servers.iter().try_for_each(|server| write!(f, "; {} till {}", server.owner, server.till))
+        self.servers.iter().try_for_each(|server| write!(f, "; {} until {}", server.owner, server.expires))
     }
 }

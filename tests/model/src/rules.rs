@@ -1,46 +1,46 @@
-//! The rules on which the promises rest.
+//! The protocol rules on which the invariants depend.
 
-/// A rule of the scripts or of the waiter, which a model may lack: then it must break a promise.
+/// A rule of the scripts or of the waiter. A test disables it, and expects an invariant to be violated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Rule {
-    /// claim: only for those that hold still.
+    /// A claim succeeds only if the client still has the grant.
     ClaimChecks,
-    /// room: counts all permits that are wanted at once.
+    /// The capacity check counts all requested permits.
     RoomForAll,
-    /// hold: all permits or none.
+    /// A grant has all requested permits or none.
     AllOrNone,
-    /// try: a newcomer stands behind those that wait.
+    /// A new client queues behind the existing waiters.
     NewcomersQueue,
-    /// try: a reader does so too, beside other readers.
+    /// A new reader does so too, even while readers hold the lock.
     ReadersQueue,
-    /// release: lets others in after a hold.
+    /// A release admits waiters.
     ReleaseAdmits,
-    /// release: lets others in after a wait that was given up.
+    /// A cancellation admits waiters.
     CancelAdmits,
-    /// break: lets others in.
+    /// A break admits waiters.
     BreakAdmits,
-    /// outdate: takes it from those that hold.
+    /// A break removes the holders.
     BreakFrees,
-    /// outdate: leaves the notes on those that wait.
-    BreakKeepsNotes,
-    /// asleep: a first waiter that sleeps is passed.
-    SleeperPassed,
-    /// asleep: the first waiter is told that it is.
-    FirstTold,
-    /// pass: those that know of more permits come in past others.
-    MorePass,
-    /// try: the most permits that a waiter knows are noted whenever not all know the same.
-    AllNoted,
-    /// try: readers that a writer keeps out by polling do not keep it out.
+    /// A break keeps the metadata about waiters.
+    BreakKeepsMetadata,
+    /// A stalled first waiter is skipped.
+    StalledHeadSkipped,
+    /// A waiter is notified when it becomes the first.
+    HeadNotified,
+    /// A client with a larger limit may overtake waiters that do not fit.
+    LargerLimitOvertakes,
+    /// The largest limit among the waiters is recorded whenever their limits differ.
+    LimitsRecorded,
+    /// Readers that are blocked by a polling writer do not block that writer.
     PollerFirst,
-    /// try: a waiter that an old client let in with one permit has the others only if there is room.
+    /// A waiter that a legacy script admitted with one permit gets the others only if they are free.
     TryCompletes,
-    /// stand: who comes back does so at its ticket.
-    OldTicket,
-    /// new_fence: each writer has a larger one.
+    /// A waiter that rejoins the queue keeps its ticket.
+    TicketKept,
+    /// Each writer gets a larger fence.
     LargerFence,
-    /// The waiter: each looks by its own timer, not the first only.
-    AllLook,
-    /// The waiter: several permits are claimed before the lease begins.
+    /// Every waiter rechecks on a timer, not only the first.
+    AllRecheck,
+    /// A waiter claims multiple permits before its lease starts.
     SeveralClaimed,
 }

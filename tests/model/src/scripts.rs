@@ -1,60 +1,60 @@
 //! The server: `core/src/backend/redis/scripts/shared/*.lua`. Functions have the names that they have there.
 
-use crate::invariants::FREE;
+use crate::invariants::NO_FALSE_BUSY;
 use crate::rules::Rule;
-use crate::state::{Client, Model, Phase, State, Wants};
+use crate::state::{Client, Mode, Model, Phase, State};
 
-/// One step: a state that changes, and the first promise that this breaks.
-pub struct Run<'a> {
-    /// What is run.
+/// One transition in progress: the state that it changes, and the first invariant that it violates.
+pub struct Step<'a> {
+    /// The model's parameters.
     pub model: &'a Model,
-    /// The state, which changes.
+    /// The state that is being changed.
     pub state: State,
-    /// Whether the scripts are those of an old client.
-    pub old: bool,
-    /// The promise.
-    pub breaks: Option<&'static str>,
+    /// Whether the caller runs legacy scripts.
+    pub legacy: bool,
+    /// The first invariant that was violated.
+    pub violation: Option<&'static str>,
 }
 
-/// What a try does if others hold, or wait.
+/// What an attempt does if the lock is held, or others are waiting.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Otherwise {
-    /// Nothing.
-    Leave,
-    /// It stands in the queue.
+pub enum IfBusy {
+    /// It returns.
+    Return,
+    /// It joins the queue.
     Queue,
-    /// It asks again soon.
-    AskAgain,
+    /// It returns, and polls again soon.
+    Poll,
 }
 
-impl Run<'_> {
+impl Step<'_> {
     /// Whether this rule is in force.
     pub fn has(&self, rule: Rule) -> bool {
-        !self.model.without.contains(&rule)
+        !self.model.disabled.contains(&rule)
     }
 
-    /// A client, to be changed.
+    /// Returns a client's state for modification.
     pub fn client(&mut self, i: usize) -> &mut Client {
         &mut self.state.clients[i]
     }
 
-    /// How many permits there are, as a client knows.
-    fn knows(&self, i: usize) -> u8 {
+    /// Returns the limit that a client has configured.
+    fn limit(&self, i: usize) -> u8 {
         self.model.kinds[i].permits().1
     }
 
-    /// Who stands in the queue behind this ticket.
+    /// Returns the next waiter after this ticket.
     pub fn next(&self, ticket: u8) -> Option<usize> {
         let clients = self.state.clients.iter().enumerate();
         let behind = clients.filter(|(_, client)| client.queued && client.ticket > ticket);
         behind.min_by_key(|(_, client)| client.ticket).map(|(i, _)| i)
     }
 
-    /// The first waiter that is alive; the dead before it are dropped.
+    /// Returns the first subscribed waiter, and removes the waiters ahead of it.
     fn first_waiter(&mut self) -> Option<usize> {
         loop {
             let head = self.next(0)?;
-            if self.state.clients[head].hears {
+            if self.state.clients[head].subscribed {
                 return Some(head);
             }
             self.client(head).queued = false;
@@ -62,7 +62,7 @@ impl Run<'_> {
     }
 
     fn notify_first(&mut self, mut head: usize) {
-        while !self.state.clients[head].hears {
+        while !self.state.clients[head].subscribed {
             self.client(head).queued = false;
             let Some(next) = self.next(0) else { return };
             head = next;
@@ -70,76 +70,76 @@ impl Run<'_> {
         self.client(head).first = true;
     }
 
-    /// How many permits are taken.
+    /// Returns the number of permits that are held.
     fn holders(&self) -> u8 {
         self.state.clients.iter().map(|client| client.taken).sum()
     }
 
     fn held_by_readers(&self) -> bool {
         let mut clients = self.model.kinds.iter().zip(&self.state.clients);
-        clients.any(|(kind, client)| kind.wants == Wants::Read && client.taken > 0)
+        clients.any(|(kind, client)| kind.mode == Mode::Read && client.taken > 0)
     }
 
     fn has_room(&self, i: usize) -> bool {
         let holders = self.holders();
-        match self.model.kinds[i].wants {
-            Wants::Read if self.state.notes.writer > 0 => false,
+        match self.model.kinds[i].mode {
+            Mode::Read if self.state.metadata.writer > 0 => false,
             _ if holders == 0 => true,
-            Wants::Read => self.held_by_readers(),
-            Wants::Write => false,
-            Wants::Permits { takes, knows } => {
+            Mode::Read => self.held_by_readers(),
+            Mode::Write => false,
+            Mode::Permits { count, limit } => {
                 let all = self.has(Rule::RoomForAll) && self.has(Rule::AllOrNone);
-                holders + if all { takes } else { 1 } <= knows
+                holders + if all { count } else { 1 } <= limit
             }
         }
     }
 
     fn add_holder(&mut self, i: usize) {
-        let (takes, knows) = self.model.kinds[i].permits();
-        let takes = match self.old {
+        let (count, limit) = self.model.kinds[i].permits();
+        let count = match self.legacy {
             true => 1,
-            false if self.has(Rule::AllOrNone) => takes,
-            false => takes.min(knows - self.holders()),
+            false if self.has(Rule::AllOrNone) => count,
+            false => count.min(limit - self.holders()),
         };
         let had = self.state.clients[i].taken;
-        if had < takes {
-            self.client(i).taken = takes;
-            self.comes_in(i, had == 0);
+        if had < count {
+            self.client(i).taken = count;
+            self.check_admission(i, had == 0);
         }
     }
 
-    /// Ends its hold; whether it had one.
+    /// Removes a holder, and returns whether it was one.
     pub fn remove_holder(&mut self, i: usize) -> bool {
         std::mem::take(&mut self.client(i).taken) > 0
     }
 
-    /// Whether it holds, and has or can have all its permits: an old client lets it in with one.
+    /// Whether a client holds the lock, and has or can get all its permits. A legacy script admits it with only one.
     fn validate_grant(&mut self, i: usize) -> bool {
-        let (takes, knows) = self.model.kinds[i].permits();
+        let (count, limit) = self.model.kinds[i].permits();
         let taken = self.state.clients[i].taken;
-        if (1..takes).contains(&taken) && self.holders() - taken + takes > knows {
+        if (1..count).contains(&taken) && self.holders() - taken + count > limit {
             self.remove_holder(i);
-            self.client(i).in_line = false;
+            self.client(i).queued_throughout = false;
         }
         self.state.clients[i].taken > 0
     }
 
     fn fence_for(&mut self, i: usize) -> u8 {
-        match self.model.kinds[i].wants {
-            Wants::Write if self.has(Rule::LargerFence) => self.state.fence += 1,
-            // Nothing depends on those of permits.
+        match self.model.kinds[i].mode {
+            Mode::Write if self.has(Rule::LargerFence) => self.state.fence += 1,
+            // No invariant depends on the fences of permits.
             _ => self.state.fence = self.state.fence.max(1),
         }
         self.state.fence
     }
 
-    fn is_stalled(&mut self, head: usize, looks: bool) -> bool {
-        if usize::from(self.state.notes.first) == head + 1 && !looks {
-            return self.state.notes.asleep && self.has(Rule::SleeperPassed);
+    fn is_stalled(&mut self, head: usize, is_caller: bool) -> bool {
+        if usize::from(self.state.metadata.first) == head + 1 && !is_caller {
+            return self.state.metadata.stalled && self.has(Rule::StalledHeadSkipped);
         }
-        self.state.notes.first = head as u8 + 1;
-        self.state.notes.asleep = false;
-        if !looks && self.has(Rule::FirstTold) {
+        self.state.metadata.first = head as u8 + 1;
+        self.state.metadata.stalled = false;
+        if !is_caller && self.has(Rule::HeadNotified) {
             self.notify_first(head);
         }
         false
@@ -148,7 +148,7 @@ impl Run<'_> {
     fn grant(&mut self, i: usize) {
         let fence = self.fence_for(i);
         self.client(i).queued = false;
-        if self.state.clients[i].hears {
+        if self.state.clients[i].subscribed {
             self.add_holder(i);
             let client = self.client(i);
             client.fence = fence;
@@ -156,36 +156,38 @@ impl Run<'_> {
         }
     }
 
-    /// Lets in those that know of more permits than the first waiter, which has no room. Whether that one, or one of them, keeps
-    /// the newcomer out.
+    /// Admits waiters with a larger limit than the first waiter, which does not fit. Returns whether any waiter blocks the newcomer.
     fn admit_past_head(&mut self, head: usize, newcomer: Option<usize>) -> bool {
-        let mut most = self.knows(head);
-        let known = self.knows(newcomer.unwrap_or(head));
-        if self.old || !self.has(Rule::MorePass) || (known <= most && self.state.notes.permits <= most) {
+        let mut largest_limit = self.limit(head);
+        let known = self.limit(newcomer.unwrap_or(head));
+        if self.legacy
+            || !self.has(Rule::LargerLimitOvertakes)
+            || (known <= largest_limit && self.state.metadata.permits <= largest_limit)
+        {
             return true;
         }
         let mut ticket = self.state.clients[head].ticket;
-        let mut noted = false;
+        let mut recorded = false;
         while let Some(i) = self.next(ticket) {
             ticket = self.state.clients[i].ticket;
-            let knows = self.knows(i);
-            let passes = knows > most && self.state.clients[i].hears;
-            noted |= passes || (knows != most && self.has(Rule::AllNoted));
+            let limit = self.limit(i);
+            let passes = limit > largest_limit && self.state.clients[i].subscribed;
+            recorded |= passes || (limit != largest_limit && self.has(Rule::LimitsRecorded));
             if passes {
                 if self.has_room(i) {
                     self.grant(i);
                 } else {
-                    most = knows;
+                    largest_limit = limit;
                 }
             }
         }
-        if !noted {
-            self.state.notes.permits = 0;
+        if !recorded {
+            self.state.metadata.permits = 0;
         }
-        known <= most
+        known <= largest_limit
     }
 
-    /// Lets in the first waiters that have room. Gives the first one that has not, if it keeps `me` out, who looks.
+    /// Admits waiters from the head of the queue while they fit. Returns the first that does not, if it blocks the caller `me`.
     fn admit_waiters(&mut self, me: Option<usize>) -> Option<usize> {
         while let Some(head) = self.first_waiter() {
             if self.has_room(head) {
@@ -196,64 +198,64 @@ impl Run<'_> {
                 return self.admit_past_head(head, me).then_some(head);
             }
         }
-        self.state.notes.first = 0;
-        if !self.old {
-            self.state.notes.permits = 0;
+        self.state.metadata.first = 0;
+        if !self.legacy {
+            self.state.metadata.permits = 0;
         }
         None
     }
 
-    /// Lets in those that have room, and tells the first that has not.
+    /// Admits the waiters that fit, and notifies the first that does not.
     fn admit_and_notify(&mut self) {
         if let Some(head) = self.admit_waiters(None) {
             self.notify_first(head);
         }
     }
 
-    /// Notes the largest number of permits that a waiter knows, if not all know the same.
+    /// Records the largest limit among the waiters, if their limits differ.
     fn note_permits(&mut self, i: usize) {
-        if self.old {
+        if self.legacy {
             return;
         }
         let head = self.next(0).unwrap_or(i);
         let other = if head == i { self.next(self.state.clients[i].ticket) } else { Some(head) };
-        let (knows, others) = (self.knows(i), self.knows(other.unwrap_or(i)));
-        if !self.has(Rule::AllNoted) {
-            if knows > self.knows(head) {
-                self.state.notes.permits = knows;
+        let (limit, others) = (self.limit(i), self.limit(other.unwrap_or(i)));
+        if !self.has(Rule::LimitsRecorded) {
+            if limit > self.limit(head) {
+                self.state.metadata.permits = limit;
             }
-        } else if knows != others {
-            self.state.notes.permits = self.state.notes.permits.max(knows).max(others);
+        } else if limit != others {
+            self.state.metadata.permits = self.state.metadata.permits.max(limit).max(others);
         }
     }
 
-    /// `try.lua`: gives the fence, if it is let in.
-    pub fn attempt(&mut self, i: usize, otherwise: Otherwise) -> Option<u8> {
+    /// `try.lua`: returns the fence if the client is admitted.
+    pub fn attempt(&mut self, i: usize, if_busy: IfBusy) -> Option<u8> {
         let kind = self.model.kinds[i];
-        let writes = kind.wants == Wants::Write;
-        self.old = kind.old;
+        let writes = kind.mode == Mode::Write;
+        self.legacy = kind.legacy;
         let mut blocked = self.admit_waiters(Some(i)).is_some() && self.has(Rule::NewcomersQueue);
-        blocked &= kind.wants != Wants::Read || self.has(Rule::ReadersQueue);
-        if writes && otherwise == Otherwise::AskAgain && self.has(Rule::PollerFirst) {
+        blocked &= kind.mode != Mode::Read || self.has(Rule::ReadersQueue);
+        if writes && if_busy == IfBusy::Poll && self.has(Rule::PollerFirst) {
             blocked &= self.holders() > 0;
         }
         let mut mine = self.state.clients[i].taken > 0 && (!self.has(Rule::TryCompletes) || self.validate_grant(i));
         if !mine && (blocked || !self.has_room(i)) {
-            if self.state.clients[i].ticket == 0 || (!self.has(Rule::OldTicket) && !self.state.clients[i].queued) {
+            if self.state.clients[i].ticket == 0 || (!self.has(Rule::TicketKept) && !self.state.clients[i].queued) {
                 let last = self.state.clients.iter().map(|client| client.ticket).max();
                 let client = self.client(i);
                 client.ticket = last.unwrap_or_default() + 1;
-                if client.arrived == 0 {
-                    client.arrived = client.ticket;
+                if client.first_ticket == 0 {
+                    client.first_ticket = client.ticket;
                 }
             }
-            match otherwise {
-                Otherwise::Leave => {}
-                Otherwise::AskAgain if writes && self.held_by_readers() => self.state.notes.writer = 1,
-                Otherwise::AskAgain => self.state.notes.writer = self.state.notes.writer.min(1) * 2,
-                Otherwise::Queue => {
+            match if_busy {
+                IfBusy::Return => {}
+                IfBusy::Poll if writes && self.held_by_readers() => self.state.metadata.writer = 1,
+                IfBusy::Poll => self.state.metadata.writer = self.state.metadata.writer.min(1) * 2,
+                IfBusy::Queue => {
                     self.client(i).queued = true;
-                    self.client(i).in_line = true;
+                    self.client(i).queued_throughout = true;
                     self.note_permits(i);
                     if self.next(0) == Some(i) {
                         self.admit_waiters(Some(i));
@@ -262,27 +264,27 @@ impl Run<'_> {
                 }
             }
             if !mine {
-                let kept_out = self.state.notes.writer > 0 && !(writes && kind.polls);
-                self.expect(self.holders() > 0 || kept_out, FREE);
+                let is_blocked = self.state.metadata.writer > 0 && !(writes && kind.polls);
+                self.expect(self.holders() > 0 || is_blocked, NO_FALSE_BUSY);
                 return None;
             }
         }
         let fence = if mine && writes { self.state.fence } else { self.fence_for(i) };
         self.client(i).queued = false;
         if writes {
-            self.state.notes.writer = 0;
+            self.state.metadata.writer = 0;
         }
         self.add_holder(i);
         Some(fence)
     }
 
-    /// `claim.lua`: `Err` has the larger fence that it is to claim, or 0 if it does not hold.
+    /// `claim.lua`: the error is the larger fence that the client must claim instead, or 0 if it has no grant.
     pub fn claim(&mut self, i: usize) -> Result<(), u8> {
-        self.old = self.model.kinds[i].old;
+        self.legacy = self.model.kinds[i].legacy;
         if !self.validate_grant(i) && self.has(Rule::ClaimChecks) {
             return Err(0);
         }
-        if self.model.kinds[i].wants == Wants::Write && self.state.fence > self.state.clients[i].claims {
+        if self.model.kinds[i].mode == Mode::Write && self.state.fence > self.state.clients[i].claimed_fence {
             return Err(self.state.fence);
         }
         self.add_holder(i);
@@ -291,14 +293,14 @@ impl Run<'_> {
 
     /// `release.lua`
     pub fn release(&mut self, i: usize) {
-        self.old = self.model.kinds[i].old;
+        self.legacy = self.model.kinds[i].legacy;
         let held = self.remove_holder(i);
         let queued = std::mem::take(&mut self.client(i).queued);
         if held || queued {
             if self.has(if held { Rule::ReleaseAdmits } else { Rule::CancelAdmits }) {
                 self.admit_and_notify();
             }
-            self.all_let_in();
+            self.check_all_admitted();
         }
     }
 
@@ -306,17 +308,17 @@ impl Run<'_> {
     pub fn outdate(&mut self) {
         for i in 0..self.model.kinds.len() {
             let client = self.client(i);
-            client.broken |= client.phase == Phase::Holds || client.early;
-            client.in_line &= client.taken == 0;
+            client.broken |= client.phase == Phase::Holding || client.started_early;
+            client.queued_throughout &= client.taken == 0;
             if self.has(Rule::BreakFrees) {
                 self.remove_holder(i);
             }
         }
-        if !self.has(Rule::BreakKeepsNotes) {
-            self.state.notes = Default::default();
+        if !self.has(Rule::BreakKeepsMetadata) {
+            self.state.metadata = Default::default();
         }
         self.state.fence += 1;
-        self.state.top = self.state.fence;
+        self.state.max_fence = self.state.fence;
     }
 
     /// `break.lua`
@@ -324,6 +326,6 @@ impl Run<'_> {
         if self.has(Rule::BreakAdmits) {
             self.admit_and_notify();
         }
-        self.all_let_in();
+        self.check_all_admitted();
     }
 }

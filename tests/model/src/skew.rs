@@ -1,12 +1,12 @@
-//! Fences on a quorum of three with one wrong clock, whose servers restart and forget them. Time goes in ticks.
+//! Fences on a quorum of three with one wrong clock, whose servers restart and lose them. Time advances in ticks.
 //!
-//! A lease takes no time, and any two servers may grant it. A restart is careful: it waits until no server is guarded.
+//! A lease takes no time, and any two servers may grant it. A restart waits until no server is guarded.
 
 use crate::engine::{Steps, System};
-use crate::fences::RISING;
+use crate::fences::FENCES_INCREASE;
 use std::fmt;
 
-/// A promise.
+/// The invariant that a majority is enough for a lease.
 pub const AVAILABLE: &str = "any two servers that are not guarded can grant a lease";
 
 /// For how many ticks a restarted server does not vote.
@@ -20,32 +20,32 @@ const LEASES: u8 = 3;
 
 /// Whose clock is wrong.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Wrong {
-    /// The first server's is ahead.
+pub enum SkewedClock {
+    /// The first server's clock is ahead.
     ServerAhead,
-    /// The first server's is behind.
+    /// The first server's clock is behind.
     ServerBehind,
-    /// That of one client is ahead.
+    /// One client's clock is ahead.
     ClientAhead,
-    /// That of one client is behind.
+    /// One client's clock is behind.
     ClientBehind,
 }
 
-/// One row.
+/// The model's parameters.
 pub struct Skew {
     /// Whose clock is wrong.
-    pub wrong: Wrong,
+    pub skewed_clock: SkewedClock,
     /// By how many ticks a fence from another server may be ahead of a server's clock.
     pub accepted_lead: u8,
     /// Whether a server issues no fence ahead of the time in the request, which at worst is the client's own.
     pub ceiling: bool,
     /// Whether the client raises a fence to the median of the clocks that it knows.
     pub floor: bool,
-    /// What is to be kept.
-    pub promise: &'static str,
+    /// The invariant to check.
+    pub invariant: &'static str,
 }
 
-/// Everything at one moment.
+/// The whole state at one moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct State {
     now: u8,
@@ -57,10 +57,10 @@ pub struct State {
     leases: u8,
 }
 
-/// What may happen next.
+/// A possible transition.
 #[derive(Debug)]
 pub enum Event {
-    /// A tick is over.
+    /// One tick passes.
     Tick,
     /// A server restarts without its data.
     Restart(usize),
@@ -76,14 +76,14 @@ impl fmt::Display for State {
 
 impl Skew {
     fn server_clock(&self, now: u8, server: usize) -> u8 {
-        match (self.wrong, server) {
-            (Wrong::ServerAhead, 0) => now + SKEW,
-            (Wrong::ServerBehind, 0) => now - SKEW,
+        match (self.skewed_clock, server) {
+            (SkewedClock::ServerAhead, 0) => now + SKEW,
+            (SkewedClock::ServerBehind, 0) => now - SKEW,
             _ => now,
         }
     }
 
-    /// Returns the state after an acquire, and the promise that it breaks.
+    /// Returns the state after an acquire, and the invariant that it violates.
     fn acquire(
         &self,
         mut state: State,
@@ -105,7 +105,7 @@ impl Skew {
             return (state, Some(AVAILABLE));
         }
         pair.into_iter().for_each(|server| state.stored[server] = fence);
-        (State { granted: fence, ..state }, (fence <= state.granted).then_some(RISING))
+        (State { granted: fence, ..state }, (fence <= state.granted).then_some(FENCES_INCREASE))
     }
 }
 
@@ -117,33 +117,38 @@ impl System for Skew {
         State { now: SKEW + 1, stored: [0; 3], guarded: [0; 3], granted: 0, leases: 0 }
     }
 
-    fn steps(&self, &state: &State, give: Steps<'_, Self>) {
+    fn steps(&self, &state: &State, emit: Steps<'_, Self>) {
         if state.now < END {
             let guarded = state.guarded.map(|left| left.saturating_sub(1));
-            give(Event::Tick, State { now: state.now + 1, guarded, ..state }, false, None);
+            emit(Event::Tick, State { now: state.now + 1, guarded, ..state }, false, None);
         }
         for server in (0..3).filter(|_| state.guarded == [0; 3]) {
             let mut next = state;
             (next.stored[server], next.guarded[server]) = (0, GUARD);
-            give(Event::Restart(server), next, true, None);
+            emit(Event::Restart(server), next, true, None);
         }
-        let wrong_client = match self.wrong {
-            Wrong::ClientAhead => Some(state.now + SKEW),
-            Wrong::ClientBehind => Some(state.now - SKEW),
-            Wrong::ServerAhead | Wrong::ServerBehind => None,
+        let skewed_client = match self.skewed_clock {
+            SkewedClock::ClientAhead => Some(state.now + SKEW),
+            SkewedClock::ClientBehind => Some(state.now - SKEW),
+            SkewedClock::ServerAhead | SkewedClock::ServerBehind => None,
         };
         let votes = |pair: &[usize; 2]| state.leases < LEASES && pair.iter().all(|server| state.guarded[*server] == 0);
         for pair in [[0, 1], [0, 2], [1, 2]].into_iter().filter(votes) {
             for (client, reaches_all) in
-                wrong_client.into_iter().chain([state.now]).flat_map(|it| [(it, false), (it, true)])
+                skewed_client.into_iter().chain([state.now]).flat_map(|it| [(it, false), (it, true)])
             {
-                let (next, broken) = self.acquire(state, client, pair, reaches_all);
-                give(Event::Acquire(client, pair, reaches_all), next, false, broken.filter(|it| *it == self.promise));
+                let (next, violation) = self.acquire(state, client, pair, reaches_all);
+                emit(
+                    Event::Acquire(client, pair, reaches_all),
+                    next,
+                    false,
+                    violation.filter(|it| *it == self.invariant),
+                );
             }
         }
     }
 
-    fn waits(&self, _: &State) -> bool {
+    fn has_waiter(&self, _: &State) -> bool {
         false
     }
 }

@@ -1,69 +1,69 @@
-//! What a model consists of: clients, what the server knows, and what may still go wrong.
+//! The state of the shared-lock model: the clients, the server's data, and the faults that may still happen.
 
 use crate::rules::Rule;
 use std::fmt::{Display, Formatter, Result};
 
-/// How many clients there can be.
-pub const MOST: usize = 5;
+/// The maximum number of clients.
+pub const MAX_CLIENTS: usize = 5;
 
-/// Clients, faults, and rules that are missing.
+/// The model's parameters.
 pub struct Model {
-    /// What each client is.
+    /// The behaviour of each client.
     pub kinds: Vec<Kind>,
     pub(crate) faults: Faults,
-    /// The rules that are missing.
-    pub without: &'static [Rule],
+    /// The rules that are disabled.
+    pub disabled: &'static [Rule],
 }
 
-/// What a client does.
+/// The behaviour of a client.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Kind {
-    /// How it shares with others.
-    pub wants: Wants,
-    /// Once it holds, it does so for ever.
-    pub stays: bool,
-    /// No message reaches it: it asks now and again.
+    /// The mode in which it requests the lock.
+    pub mode: Mode,
+    /// It never releases the lock.
+    pub holds_forever: bool,
+    /// It receives no messages, and polls instead.
     pub polls: bool,
-    /// Its scripts know neither of several permits at once nor of clients that know of more.
-    pub old: bool,
+    /// It runs legacy scripts, which support neither multiple permits per client nor differing limits.
+    pub legacy: bool,
 }
 
-/// How a client shares with others.
+/// The mode in which a client requests the lock.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Wants {
-    /// With other readers.
+pub enum Mode {
+    /// Shared with other readers.
     Read,
-    /// With nobody.
+    /// Exclusive.
     Write,
-    /// So many of all permits that it knows.
+    /// Permits of a semaphore.
     Permits {
-        /// At once.
-        takes: u8,
-        /// In all.
-        knows: u8,
+        /// The number of permits to acquire.
+        count: u8,
+        /// The semaphore's limit, as this client has configured it.
+        limit: u8,
     },
 }
 
 impl Kind {
-    /// `r` reads, `w` writes, `2/3` takes two of three permits. Behind that: `!` stays, `?` polls, `~` is old.
+    /// `r` reads, `w` writes, and `2/3` acquires two of three permits. A suffix `!` holds forever, `?` polls, and `~` runs legacy scripts.
     fn parse(text: &str) -> Kind {
-        let [stays, polls, old] = ['!', '?', '~'].map(|mark| text.ends_with(mark));
-        let wants = match text.trim_end_matches(['!', '?', '~']) {
-            "r" => Wants::Read,
-            "w" => Wants::Write,
+        let [holds_forever, polls, legacy] = ['!', '?', '~'].map(|mark| text.ends_with(mark));
+        let mode = match text.trim_end_matches(['!', '?', '~']) {
+            "r" => Mode::Read,
+            "w" => Mode::Write,
             permits => {
                 let numbers = permits.split_once('/').and_then(|(n, all)| Some((n.parse().ok()?, all.parse().ok()?)));
-                let (takes, knows) = numbers.unwrap_or_else(|| panic!("{text}: neither r, w nor TAKES/KNOWS"));
-                Wants::Permits { takes, knows }
+                let (count, limit) = numbers.unwrap_or_else(|| panic!("{text}: neither r, w nor COUNT/LIMIT"));
+                Mode::Permits { count, limit }
             }
         };
-        Kind { wants, stays, polls, old }
+        Kind { mode, holds_forever, polls, legacy }
     }
 
-    /// How many permits it takes, and how many there are, as it knows.
+    /// Returns the number of permits that it acquires, and its limit.
     pub fn permits(self) -> (u8, u8) {
-        match self.wants {
-            Wants::Permits { takes, knows } => (takes, knows),
+        match self.mode {
+            Mode::Permits { count, limit } => (count, limit),
             _ => (1, 0),
         }
     }
@@ -72,133 +72,133 @@ impl Kind {
 /// How often each fault may happen.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Faults {
-    /// A process dies.
-    pub dies: u8,
-    /// A process stands still, maybe for ever.
+    /// A process crashes.
+    pub crashes: u8,
+    /// A process is paused, possibly forever.
     pub pauses: u8,
-    /// A client that is awake takes longer than the server keeps what it has.
+    /// A running client is so slow that its grant expires.
     pub slow: u8,
-    /// A wait is given up.
+    /// An acquire is cancelled.
     pub cancels: u8,
     /// A connection breaks.
-    pub cuts: u8,
-    /// A server runs a try after its wait has been given up.
+    pub disconnects: u8,
+    /// The server runs an acquire after it was cancelled.
     pub late: u8,
-    /// Somebody breaks the lock.
-    pub breaks: u8,
+    /// An administrator breaks the lock.
+    pub lock_breaks: u8,
 }
 
-/// Where a client is.
+/// The phase of a client's acquire.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default, Debug)]
 pub enum Phase {
-    /// It has not begun.
+    /// It has not started.
     #[default]
     Idle,
-    /// It has been refused, or lost its connection, and subscribes.
-    Subscribes,
-    /// Its try for a place in the queue is under way.
-    Tries,
-    /// It stands in the queue, as far as it knows.
-    Waits,
-    /// Its claim is under way.
-    Claims,
+    /// It found the lock busy or lost its connection, and is subscribing.
+    Subscribing,
+    /// Its request to join the queue is in flight.
+    Enqueuing,
+    /// It believes that it is in the queue.
+    Waiting,
+    /// Its claim is in flight.
+    Claiming,
     /// It has a lease.
-    Holds,
-    /// It asks now and again.
-    Polls,
-    /// It wants nothing any more.
+    Holding,
+    /// It polls.
+    Polling,
+    /// It has released the lock or cancelled.
     Done,
-    /// Its process is dead.
+    /// Its process has crashed.
     Dead,
 }
 
-/// A client, and what the server has of it.
+/// A client's own state, and the server's data about it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Client {
-    /// Where it is.
+    /// Its phase.
     pub phase: Phase,
-    /// It stands still.
+    /// Its process is paused.
     pub paused: bool,
     /// The server has its subscription.
-    pub hears: bool,
-    /// It knows that it is first, and looks every second.
+    pub subscribed: bool,
+    /// It knows that it is first, and rechecks every second.
     pub first: bool,
     /// The fences of grants that it has not read yet.
     pub granted: [u8; 2],
     /// The fence that it claims.
-    pub claims: u8,
-    /// Its lease has begun with the grant, before the claim.
-    pub early: bool,
-    /// A break has taken what it holds, which it does not know yet.
+    pub claimed_fence: u8,
+    /// Its lease started with the grant message, before the claim.
+    pub started_early: bool,
+    /// A break has revoked its lease, but it has not noticed yet.
     pub broken: bool,
-    /// Its place in the queue, once the server has said it.
+    /// Its ticket in the queue, once the server has assigned one.
     pub ticket: u8,
-    /// The first one that it had.
-    pub arrived: u8,
-    /// It stands in the server's queue.
+    /// Its first ticket.
+    pub first_ticket: u8,
+    /// It is in the server's queue.
     pub queued: bool,
-    /// It has stood there ever since, awake and connected.
-    pub in_line: bool,
-    /// How many permits the server has of it.
+    /// It has been in the queue since its first ticket, running and connected.
+    pub queued_throughout: bool,
+    /// The number of permits that it holds on the server.
     pub taken: u8,
     /// The fence of its last grant.
     pub fence: u8,
 }
 
 impl Client {
-    /// Neither dead nor standing still.
-    pub fn awake(&self) -> bool {
+    /// Whether it has neither crashed nor been paused.
+    pub fn is_running(&self) -> bool {
         !self.paused && self.phase != Phase::Dead
     }
 
-    /// Whether its lease says that it is held.
+    /// Whether its lease reports that it is held.
     pub fn holds(&self) -> bool {
-        self.phase == Phase::Holds || self.early
+        self.phase == Phase::Holding || self.started_early
     }
 }
 
 /// The fields of `metadata_key` in the scripts.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
-pub struct Notes {
-    /// Who is the first waiter, counted from 1.
+pub struct Metadata {
+    /// The first waiter's index plus 1, or 0.
     pub first: u8,
-    /// That one has not looked for 5 s.
-    pub asleep: bool,
-    /// The most permits that a waiter knows.
+    /// The first waiter has not rechecked for 5 s.
+    pub stalled: bool,
+    /// The largest limit among the waiters.
     pub permits: u8,
-    /// A writer polls. 2: and was not noted when it asked last.
+    /// The mark of a polling writer: 0 for none, 1 if its last poll refreshed the mark, and 2 if it did not.
     pub writer: u8,
 }
 
-/// Everything at one moment.
+/// The whole state at one moment.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct State {
-    /// Those of the model, then some that never begin.
-    pub clients: [Client; MOST],
-    /// What the server notes on those that wait.
-    pub notes: Notes,
+    /// The model's clients, followed by unused entries.
+    pub clients: [Client; MAX_CLIENTS],
+    /// The server's metadata about waiters.
+    pub metadata: Metadata,
     /// The server's fence.
     pub fence: u8,
-    /// The largest fence that a writer's lease has had, or that a break gave.
-    pub top: u8,
-    /// The second step of a break is to come.
+    /// The largest fence that a writer's lease has had, or that a break returned.
+    pub max_fence: u8,
+    /// A break has run its first step, but not its second.
     pub breaking: bool,
     /// The faults that may still happen.
     pub left: Faults,
 }
 
 impl Model {
-    /// `clients`: what each of them is, as in `Kind::parse`, with spaces between.
-    pub fn new(clients: &str, faults: Faults, without: &'static [Rule]) -> Model {
+    /// Creates a model. `clients` is a space-separated list in the notation of `Kind::parse`.
+    pub fn new(clients: &str, faults: Faults, disabled: &'static [Rule]) -> Model {
         let kinds: Vec<Kind> = clients.split_whitespace().map(Kind::parse).collect();
-        assert!(kinds.len() <= MOST, "more than {MOST} clients: {clients}");
-        Model { kinds, faults, without }
+        assert!(kinds.len() <= MAX_CLIENTS, "more than {MAX_CLIENTS} clients: {clients}");
+        Model { kinds, faults, disabled }
     }
 }
 
 impl State {
-    /// Makes states equal that differ in nothing that matters: of tickets and fences only the order does.
-    pub fn tidy(&mut self) {
+    /// Merges states that differ only in irrelevant details. Only the order of tickets and fences matters.
+    pub fn canonicalize(&mut self) {
         for client in &mut self.clients {
             if client.phase == Phase::Dead && !client.queued {
                 *client = Client { phase: Phase::Dead, taken: client.taken, ..Client::default() };
@@ -206,38 +206,38 @@ impl State {
             if client.taken == 0 {
                 client.fence = 0;
             }
-            if client.phase != Phase::Claims {
-                client.claims = 0;
+            if client.phase != Phase::Claiming {
+                client.claimed_fence = 0;
             }
         }
-        if let Some(first) = usize::from(self.notes.first).checked_sub(1) {
+        if let Some(first) = usize::from(self.metadata.first).checked_sub(1) {
             let client = &self.clients[first];
             // Its token is never used again.
-            if !client.queued && matches!(client.phase, Phase::Holds | Phase::Done | Phase::Dead) {
-                self.notes.first = 0;
+            if !client.queued && matches!(client.phase, Phase::Holding | Phase::Done | Phase::Dead) {
+                self.metadata.first = 0;
             }
         }
-        self.notes.asleep &= self.notes.first > 0;
+        self.metadata.stalled &= self.metadata.first > 0;
 
-        let tickets = self.clients.iter().fold(0, |all, client| all | 1 << client.ticket | 1 << client.arrived);
+        let tickets = self.clients.iter().fold(0, |all, client| all | 1 << client.ticket | 1 << client.first_ticket);
         for client in &mut self.clients {
             client.ticket = rank(client.ticket, tickets);
-            client.arrived = rank(client.arrived, tickets);
+            client.first_ticket = rank(client.first_ticket, tickets);
         }
 
-        let mut fences = 1 << self.fence | 1 << self.top;
-        for Client { granted: [one, two], claims, fence, .. } in &self.clients {
-            fences |= 1 << one | 1 << two | 1 << claims | 1 << fence;
+        let mut fences = 1 << self.fence | 1 << self.max_fence;
+        for Client { granted: [one, two], claimed_fence, fence, .. } in &self.clients {
+            fences |= 1 << one | 1 << two | 1 << claimed_fence | 1 << fence;
         }
-        for Client { granted: [one, two], claims, fence, .. } in &mut self.clients {
-            [one, two, claims, fence].into_iter().for_each(|number| *number = rank(*number, fences));
+        for Client { granted: [one, two], claimed_fence, fence, .. } in &mut self.clients {
+            [one, two, claimed_fence, fence].into_iter().for_each(|number| *number = rank(*number, fences));
         }
         self.fence = rank(self.fence, fences);
-        self.top = rank(self.top, fences);
+        self.max_fence = rank(self.max_fence, fences);
     }
 }
 
-/// How many of these numbers, a bit for each, are smaller. 0 remains.
+/// Returns how many numbers in the bit set `all` are smaller than `number`. The rank of 0 is 0.
 fn rank(number: u8, all: u64) -> u8 {
     ((all | 1) & ((1 << number) - 1)).count_ones() as u8
 }
@@ -247,13 +247,13 @@ impl Display for State {
         let begun = self.clients.iter().enumerate().filter(|(_, client)| client.phase != Phase::Idle);
         for (i, client) in begun {
             write!(f, "{i} {:?}", client.phase)?;
-            let notes = [
+            let flags = [
                 (client.paused, "paused"),
                 (client.queued, "queued"),
                 (client.granted[0] > 0, "granted"),
                 (client.broken, "broken"),
             ];
-            notes.iter().filter(|(is, _)| *is).try_for_each(|(_, note)| write!(f, ", {note}"))?;
+            flags.iter().filter(|(is, _)| *is).try_for_each(|(_, flag)| write!(f, ", {flag}"))?;
             match client.taken {
                 0 => write!(f, "; ")?,
                 taken => write!(f, ", has {taken}; ")?,

@@ -1,43 +1,43 @@
-//! Servers that restart without their locks: what holds with all rules, and which promise breaks without one.
+//! Servers that restart without their locks: the invariants hold with all rules, and are violated without one.
 
 use quorlock_model::engine::{Report, search};
-use quorlock_model::restarts::{ALONE, Restarts, Rule, UNBROKEN};
+use quorlock_model::restarts::{MUTUAL_EXCLUSION, Restarts, Rule, UNINTERRUPTED};
 use std::time::Instant;
 
-/// Whether the promise is kept.
-fn kept(promise: &'static str, servers: usize, time: u8, without: &'static [Rule]) -> bool {
+/// Returns whether the invariant holds in every state.
+fn invariant_holds(invariant: &'static str, servers: usize, time: u8, disabled: &'static [Rule]) -> bool {
     let began = Instant::now();
-    let Report { states, broken } = search(&Restarts { servers, restarts: 1, time, without, promise });
+    let Report { states, violation } = search(&Restarts { servers, restarts: 1, time, disabled, invariant });
     println!("{servers} servers: {states} states, {:.1} s", began.elapsed().as_secs_f64());
-    let steps = broken.iter().flat_map(|(_, steps)| steps).enumerate();
+    let steps = violation.iter().flat_map(|(_, steps)| steps).enumerate();
     steps.for_each(|(i, step)| println!("{:>3} {step}", i + 1));
-    broken.is_none()
+    violation.is_none()
 }
 
 #[test]
-fn a_minority_of_a_quorum_restarts() {
-    assert!(kept(ALONE, 3, 6, &[]));
+fn leases_do_not_overlap_when_a_minority_restarts() {
+    assert!(invariant_holds(MUTUAL_EXCLUSION, 3, 6, &[]));
 }
 
 #[test]
-fn a_server_that_came_back_makes_no_majority_with_others() {
-    assert!(!kept(ALONE, 3, 6, &[Rule::Apart]));
-    assert!(!kept(ALONE, 3, 6, &[Rule::ExtensionsApart]));
+fn leases_overlap_without_the_restart_guard() {
+    assert!(!invariant_holds(MUTUAL_EXCLUSION, 3, 6, &[Rule::RestartGuard]));
+    assert!(!invariant_holds(MUTUAL_EXCLUSION, 3, 6, &[Rule::RestartGuardOnExtend]));
 }
 
 #[test]
-fn a_single_server_gets_its_locks_back() {
-    assert!(kept(ALONE, 1, 9, &[]));
+fn leases_do_not_overlap_when_a_single_server_restarts() {
+    assert!(invariant_holds(MUTUAL_EXCLUSION, 1, 9, &[]));
 }
 
 #[test]
-fn holders_come_first() {
-    assert!(!kept(ALONE, 1, 9, &[Rule::HoldersFirst]));
+fn leases_overlap_without_the_grace_period() {
+    assert!(!invariant_holds(MUTUAL_EXCLUSION, 1, 9, &[Rule::GracePeriod]));
 }
 
-/// Somebody who does not know of the restart has had it meanwhile.
+/// A client that is unaware of the restart has held the lock in between.
 #[test]
-fn no_lock_is_put_back_over_a_larger_fence() {
-    assert!(kept(UNBROKEN, 1, 9, &[Rule::HoldersFirst]));
-    assert!(!kept(UNBROKEN, 1, 9, &[Rule::HoldersFirst, Rule::LargerFence]));
+fn lock_is_not_restored_over_a_larger_fence() {
+    assert!(invariant_holds(UNINTERRUPTED, 1, 9, &[Rule::GracePeriod]));
+    assert!(!invariant_holds(UNINTERRUPTED, 1, 9, &[Rule::GracePeriod, Rule::RestoreChecksFence]));
 }

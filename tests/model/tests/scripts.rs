@@ -1,9 +1,9 @@
-//! The model does what the scripts do: random walks through it are run on a redis-server, too, and both have the same holders,
-//! queue and notes after each step.
+//! Checks that the model matches the scripts. Random walks through the model also run on a real redis-server, and both must have the same
+//! holders, queue and metadata after each step.
 
 use quorlock_model::clients::Event;
 use quorlock_model::engine::System;
-use quorlock_model::state::{Client, Faults, Model, Phase, State, Wants};
+use quorlock_model::state::{Client, Faults, Mode, Model, Phase, State};
 use std::collections::HashMap;
 use std::fs::{read_to_string, remove_file};
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
@@ -12,30 +12,30 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// Nothing that is held runs out by itself during a walk.
+/// Long enough that no lock expires by itself during a walk.
 const TTL_MS: &str = "600000";
-/// But notes may: a walk that takes longer says nothing.
-const LONGEST: Duration = Duration::from_secs(1);
+/// Metadata expires sooner, so a walk that takes longer is inconclusive.
+const MAX_WALK_TIME: Duration = Duration::from_secs(1);
 const KEYS: [&str; 4] = ["{x}", "{x}:fence", "{x}:label", "{x}:queue"];
 
 #[derive(Debug, Clone, PartialEq)]
 enum Reply {
     Number(i64),
     Text(String),
-    Nothing,
+    Nil,
     List(Vec<Reply>),
 }
 
 impl Reply {
     fn list(self) -> Vec<Reply> {
-        if let Reply::List(all) = self { all } else { panic!("no list: {self:?}") }
+        if let Reply::List(all) = self { all } else { panic!("not a list: {self:?}") }
     }
 
     fn number(&self) -> i64 {
         match self {
             Reply::Number(number) => *number,
             Reply::Text(text) => text.parse().unwrap(),
-            _ => panic!("no number: {self:?}"),
+            _ => panic!("not a number: {self:?}"),
         }
     }
 
@@ -47,9 +47,9 @@ impl Reply {
 struct Connection(BufReader<UnixStream>);
 
 impl Connection {
-    fn send(&mut self, words: &[&str]) {
-        let mut command = format!("*{}\r\n", words.len());
-        words.iter().for_each(|word| command += &format!("${}\r\n{word}\r\n", word.len()));
+    fn send(&mut self, parts: &[&str]) {
+        let mut command = format!("*{}\r\n", parts.len());
+        parts.iter().for_each(|word| command += &format!("${}\r\n{word}\r\n", word.len()));
         self.0.get_mut().write_all(command.as_bytes()).unwrap();
     }
 
@@ -60,7 +60,7 @@ impl Connection {
         match kind {
             "+" => Reply::Text(rest.to_owned()),
             ":" => Reply::Number(rest.parse().unwrap()),
-            "$" | "*" if rest == "-1" => Reply::Nothing,
+            "$" | "*" if rest == "-1" => Reply::Nil,
             "$" => {
                 let mut text = vec![0; rest.parse::<usize>().unwrap() + 2];
                 self.0.read_exact(&mut text).unwrap();
@@ -68,12 +68,12 @@ impl Connection {
                 Reply::Text(String::from_utf8(text).unwrap())
             }
             "*" => Reply::List((0..rest.parse().unwrap()).map(|_| self.read()).collect()),
-            _ => panic!("the server says {line}"),
+            _ => panic!("unexpected reply: {line}"),
         }
     }
 
-    fn ask(&mut self, words: &[&str]) -> Reply {
-        self.send(words);
+    fn call(&mut self, parts: &[&str]) -> Reply {
+        self.send(parts);
         self.read()
     }
 }
@@ -100,7 +100,7 @@ impl Server {
                     return Connection(BufReader::new(stream));
                 }
                 Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused) => {
-                    assert!(self.process.try_wait().unwrap().is_none(), "redis-server has ended");
+                    assert!(self.process.try_wait().unwrap().is_none(), "redis-server has exited");
                     std::thread::sleep(Duration::from_millis(10));
                 }
                 Err(error) => panic!("{error}"),
@@ -117,7 +117,7 @@ impl Drop for Server {
     }
 }
 
-/// A script with what it includes, each once.
+/// Returns a script with its includes expanded, each once.
 fn script(name: &str, included: &mut Vec<String>) -> String {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../core/src/backend/redis/scripts");
     let mut text = String::new();
@@ -134,30 +134,30 @@ fn script(name: &str, included: &mut Vec<String>) -> String {
     text
 }
 
-/// Those that have been read, by name.
+/// The scripts that have been loaded, by name.
 type Scripts = HashMap<&'static str, String>;
 
-/// What a real client would remember.
+/// The state that a real client would keep.
 struct Waiter {
     token: String,
     /// Its subscription.
-    listens: Option<Connection>,
+    subscription: Option<Connection>,
     ticket: i64,
     /// The fences of grants that it has not read.
     granted: Vec<i64>,
-    claims: i64,
+    claimed_fence: i64,
 }
 
 impl Waiter {
-    fn new(walk: u64, i: usize, wants: Wants) -> Waiter {
-        let mode = match wants {
-            Wants::Read => "r".to_owned(),
-            Wants::Write => "w".to_owned(),
-            Wants::Permits { takes: 1, knows } => knows.to_string(),
-            Wants::Permits { takes, knows } => format!("{}.{takes}", knows - takes),
+    fn new(walk: u64, i: usize, mode: Mode) -> Waiter {
+        let mode = match mode {
+            Mode::Read => "r".to_owned(),
+            Mode::Write => "w".to_owned(),
+            Mode::Permits { count: 1, limit } => limit.to_string(),
+            Mode::Permits { count, limit } => format!("{}.{count}", limit - count),
         };
         let token = format!("{:032x}-{i:040x}{mode}", walk * 16 + i as u64);
-        Waiter { token, listens: None, ticket: 0, granted: Vec::new(), claims: 0 }
+        Waiter { token, subscription: None, ticket: 0, granted: Vec::new(), claimed_fence: 0 }
     }
 }
 
@@ -167,18 +167,18 @@ struct Walk<'a> {
     scripts: &'a mut Scripts,
     connection: Connection,
     waiters: Vec<Waiter>,
-    broken: i64,
+    break_fence: i64,
 }
 
 impl Walk<'_> {
     fn run(&mut self, name: &'static str, keys: usize, args: &[&str]) -> Reply {
         let text = self.scripts.entry(name).or_insert_with(|| script(&format!("shared/{name}.lua"), &mut Vec::new()));
         let count = keys.to_string();
-        let words: Vec<&str> = [&["EVAL", text, &count], &KEYS[..keys], args].concat();
-        self.connection.ask(&words)
+        let parts: Vec<&str> = [&["EVAL", text, &count], &KEYS[..keys], args].concat();
+        self.connection.call(&parts)
     }
 
-    /// Whether it was let in.
+    /// Runs `try.lua`, and returns whether the client was admitted.
     fn attempt(&mut self, i: usize, enqueue: &str) -> bool {
         let Waiter { token, ticket, .. } = &self.waiters[i];
         let (token, ticket) = (token.clone(), if enqueue == "1" { ticket.to_string() } else { "0".to_owned() });
@@ -191,25 +191,25 @@ impl Walk<'_> {
                 _ => {}
             }
         } else {
-            self.waiters[i].claims = reply[1].number();
+            self.waiters[i].claimed_fence = reply[1].number();
         }
         reply[0].number() == 1
     }
 
     fn claim(&mut self, i: usize) -> Vec<Reply> {
-        let (token, fence) = (self.waiters[i].token.clone(), self.waiters[i].claims.to_string());
+        let (token, fence) = (self.waiters[i].token.clone(), self.waiters[i].claimed_fence.to_string());
         self.run("claim", 3, &[&token, TTL_MS, &fence, ""]).list()
     }
 
-    fn listen(&mut self, i: usize) {
+    fn subscribe(&mut self, i: usize) {
         let mut connection = self.server.connect();
-        connection.ask(&["SUBSCRIBE", &format!("p:wake:{}", &self.waiters[i].token[..32])]);
-        self.waiters[i].listens = Some(connection);
+        connection.call(&["SUBSCRIBE", &format!("p:wake:{}", &self.waiters[i].token[..32])]);
+        self.waiters[i].subscription = Some(connection);
     }
 
     /// Closes its subscription, and waits until the server has noticed.
-    fn hang_up(&mut self, i: usize) {
-        if let Some(mut connection) = self.waiters[i].listens.take() {
+    fn unsubscribe(&mut self, i: usize) {
+        if let Some(mut connection) = self.waiters[i].subscription.take() {
             connection.send(&["UNSUBSCRIBE"]);
             while connection.read().list()[0].text() != "unsubscribe" {}
         }
@@ -218,115 +218,116 @@ impl Walk<'_> {
 
     /// Reads all messages that were sent before now.
     fn read_messages(&mut self, i: usize) {
-        let Waiter { listens: Some(connection), granted, .. } = &mut self.waiters[i] else { return };
+        let Waiter { subscription: Some(connection), granted, .. } = &mut self.waiters[i] else { return };
         connection.send(&["PING"]);
         loop {
             let message = connection.read().list();
             if message[0].text() == "pong" {
                 return;
             }
-            let mut words = message[2].text().split([' ', ',']);
-            if words.next() == Some("granted") {
-                granted.push(words.nth(1).unwrap().parse().unwrap());
+            let mut parts = message[2].text().split([' ', ',']);
+            if parts.next() == Some("granted") {
+                granted.push(parts.nth(1).unwrap().parse().unwrap());
             }
         }
     }
 
-    /// Does what happens in the model. If a client gets an answer, whether it has a lease now.
-    fn follow(&mut self, event: Event, before: &State, after: &State, model: &Model) -> Option<(usize, bool)> {
+    /// Applies an event of the model to the server. If a client gets a reply, returns that client and whether it now has a lease.
+    fn apply(&mut self, event: Event, before: &State, after: &State, model: &Model) -> Option<(usize, bool)> {
         match event {
-            Event::Asks(i) => return Some((i, self.attempt(i, if model.kinds[i].polls { "2" } else { "0" }))),
-            Event::Tries(i) | Event::Looks(i) => return Some((i, self.attempt(i, "1"))),
-            Event::TriesLate(i) => drop(self.attempt(i, "1")),
-            Event::Begins(i) | Event::Subscribes(i) => self.listen(i),
-            Event::ReadsGrant(i) => {
+            Event::TryOnce(i) => return Some((i, self.attempt(i, if model.kinds[i].polls { "2" } else { "0" }))),
+            Event::Enqueue(i) | Event::Recheck(i) => return Some((i, self.attempt(i, "1"))),
+            Event::LateEnqueue(i) => drop(self.attempt(i, "1")),
+            Event::StartSubscribed(i) | Event::Subscribe(i) => self.subscribe(i),
+            Event::ReadGrant(i) => {
                 self.read_messages(i);
-                self.waiters[i].claims = self.waiters[i].granted.remove(0);
+                self.waiters[i].claimed_fence = self.waiters[i].granted.remove(0);
             }
-            Event::Claims(i) => {
+            Event::Claim(i) => {
                 let reply = self.claim(i);
                 self.read_messages(i);
                 let waiter = &mut self.waiters[i];
                 if reply[0].number() == 2 {
-                    waiter.claims = reply[1].number();
-                } else if after.clients[i].phase == Phase::Claims {
-                    waiter.claims = waiter.granted.drain(..).max().unwrap();
+                    waiter.claimed_fence = reply[1].number();
+                } else if after.clients[i].phase == Phase::Claiming {
+                    waiter.claimed_fence = waiter.granted.drain(..).max().unwrap();
                 }
-                return Some((i, reply[0].number() == 1 && after.clients[i].phase != Phase::Claims));
+                return Some((i, reply[0].number() == 1 && after.clients[i].phase != Phase::Claiming));
             }
-            Event::Releases(i) => {
+            Event::Release(i) => {
                 let token = self.waiters[i].token.clone();
                 self.run("release", 4, &[&token, TTL_MS, "p:", "0"]);
                 self.waiters[i].granted.clear();
             }
-            Event::CutBefore(i) => self.hang_up(i),
-            Event::CutAfter(i) => {
-                if before.clients[i].phase == Phase::Claims {
+            Event::LoseRequest(i) => self.unsubscribe(i),
+            Event::LoseReply(i) => {
+                if before.clients[i].phase == Phase::Claiming {
                     self.claim(i);
                 } else {
                     self.attempt(i, "1");
                 }
-                self.hang_up(i);
+                self.unsubscribe(i);
             }
-            Event::Missed(i) => self.hang_up(i),
-            Event::RunsOut(i) => {
-                let members = self.connection.ask(&["ZRANGE", KEYS[0], "0", "-1"]).list();
+            Event::CrashDetected(i) => self.unsubscribe(i),
+            Event::Expire(i) => {
+                let members = self.connection.call(&["ZRANGE", KEYS[0], "0", "-1"]).list();
                 for member in members.iter().filter(|member| member.text().starts_with(&self.waiters[i].token)) {
-                    self.connection.ask(&["ZREM", KEYS[0], member.text()]);
+                    self.connection.call(&["ZREM", KEYS[0], member.text()]);
                 }
             }
-            Event::Sleeps(i) => {
+            Event::HeadStalls(i) => {
                 let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();
-                let note = format!("{} {}", self.waiters[i].token, now - 6000);
-                self.connection.ask(&["HSET", KEYS[2], "first", &note]);
+                let value = format!("{} {}", self.waiters[i].token, now - 6000);
+                self.connection.call(&["HSET", KEYS[2], "first", &value]);
             }
-            Event::Forgotten(_) => drop(self.connection.ask(&["HDEL", KEYS[2], "writer"])),
-            Event::Outdate => self.broken = self.run("outdate", 3, &["0"]).list()[0].number(),
-            Event::Break => drop(self.run("break", 4, &[&self.broken.to_string(), TTL_MS, "p:"])),
-            Event::Renews(i) => {
-                let (token, fence) = (self.waiters[i].token.clone(), self.waiters[i].claims.to_string());
+            Event::WriterMarkExpires(_) => drop(self.connection.call(&["HDEL", KEYS[2], "writer"])),
+            Event::Outdate => self.break_fence = self.run("outdate", 3, &["0"]).list()[0].number(),
+            Event::Break => drop(self.run("break", 4, &[&self.break_fence.to_string(), TTL_MS, "p:"])),
+            Event::Renew(i) => {
+                let (token, fence) = (self.waiters[i].token.clone(), self.waiters[i].claimed_fence.to_string());
                 let reply = self.run("extend", 3, &[&token, TTL_MS, &fence, "0", ""]).list();
-                assert_ne!(reply[0].number(), 1, "a break has taken it");
+                assert_ne!(reply[0].number(), 1, "a broken lease was extended");
             }
-            // Nothing that a server sees.
-            Event::Dies(_) | Event::Pauses(_) | Event::Resumes(_) | Event::BreakEnds => {}
+            // The server sees none of these.
+            Event::Crash(_) | Event::Pause(_) | Event::Resume(_) | Event::BreakAborts => {}
         }
         None
     }
 
-    /// Who holds how much, who waits in which order, and the notes.
-    fn seen(&mut self, noted_first: bool) -> (Vec<u8>, Vec<usize>, [i64; 3]) {
+    /// Returns each client's permits, the queue and the metadata.
+    fn server_state(&mut self, has_first: bool) -> (Vec<u8>, Vec<usize>, [i64; 3]) {
         let waiters = &self.waiters;
         let who = |token: &Reply| waiters.iter().position(|waiter| token.text().starts_with(&waiter.token)).unwrap();
         let mut holders = vec![0; waiters.len()];
-        let members = self.connection.ask(&["ZRANGE", KEYS[0], "0", "-1"]).list();
+        let members = self.connection.call(&["ZRANGE", KEYS[0], "0", "-1"]).list();
         members.iter().for_each(|member| holders[who(member)] += 1);
-        let queue = self.connection.ask(&["ZRANGE", KEYS[3], "0", "-1"]).list().iter().map(who).collect();
-        let notes = self.connection.ask(&["HMGET", KEYS[2], "first", "permits", "writer"]).list();
-        let first = if noted_first && notes[0] != Reply::Nothing { who(&notes[0]) as i64 + 1 } else { 0 };
-        let permits = if notes[1] == Reply::Nothing { 0 } else { notes[1].number() };
-        (holders, queue, [first, permits, i64::from(notes[2] != Reply::Nothing)])
+        let queue = self.connection.call(&["ZRANGE", KEYS[3], "0", "-1"]).list().iter().map(who).collect();
+        let metadata = self.connection.call(&["HMGET", KEYS[2], "first", "permits", "writer"]).list();
+        let first = if has_first && metadata[0] != Reply::Nil { who(&metadata[0]) as i64 + 1 } else { 0 };
+        let permits = if metadata[1] == Reply::Nil { 0 } else { metadata[1].number() };
+        (holders, queue, [first, permits, i64::from(metadata[2] != Reply::Nil)])
     }
 }
 
-/// The same of the model.
-fn expected(state: &State, clients: usize) -> (Vec<u8>, Vec<usize>, [i64; 3]) {
+/// Returns the same as `Walk::server_state`, for the model.
+fn model_state(state: &State, clients: usize) -> (Vec<u8>, Vec<usize>, [i64; 3]) {
     let clients: &[Client] = &state.clients[..clients];
     let mut queue: Vec<usize> = (0..clients.len()).filter(|i| clients[*i].queued).collect();
     queue.sort_by_key(|i| clients[*i].ticket);
-    let notes = [state.notes.first, state.notes.permits, u8::from(state.notes.writer > 0)];
-    (clients.iter().map(|client| client.taken).collect(), queue, notes.map(i64::from))
+    let metadata = [state.metadata.first, state.metadata.permits, u8::from(state.metadata.writer > 0)];
+    (clients.iter().map(|client| client.taken).collect(), queue, metadata.map(i64::from))
 }
 
-/// Walks through the model at random, and does the same on a server. `None` if that took too long.
+/// Runs one random walk on the model and on a server. Returns `None` if that took too long.
 fn walk(server: &mut Server, scripts: &mut Scripts, clients: &str, seed: u64) -> Option<()> {
-    const FAULTS: Faults = Faults { dies: 1, pauses: 1, slow: 1, cancels: 1, cuts: 1, late: 1, breaks: 1 };
-    // Faults end a walk early: half of them have none.
+    const FAULTS: Faults =
+        Faults { crashes: 1, pauses: 1, slow: 1, cancels: 1, disconnects: 1, late: 1, lock_breaks: 1 };
+    // Faults end a walk early, so half of the walks have none.
     let model = Model::new(clients, if seed.is_multiple_of(2) { FAULTS } else { Faults::default() }, &[]);
     let mut connection = server.connect();
-    connection.ask(&["FLUSHALL"]);
-    let waiters = model.kinds.iter().enumerate().map(|(i, kind)| Waiter::new(seed, i, kind.wants)).collect();
-    let mut real = Walk { server, scripts, connection, waiters, broken: 0 };
+    connection.call(&["FLUSHALL"]);
+    let waiters = model.kinds.iter().enumerate().map(|(i, kind)| Waiter::new(seed, i, kind.mode)).collect();
+    let mut real = Walk { server, scripts, connection, waiters, break_fence: 0 };
     let (began, mut state, mut trace, mut random) = (Instant::now(), model.start(), Vec::new(), seed);
     while trace.len() < 100 {
         let mut steps = Vec::new();
@@ -337,21 +338,25 @@ fn walk(server: &mut Server, scripts: &mut Scripts, clients: &str, seed: u64) ->
         random = random.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
         let (event, next) = steps[(random >> 33) as usize % steps.len()];
         trace.push(format!("{event:?}: {next}"));
-        let let_in = real.follow(event, &state, &next, &model);
-        let seen = real.seen(next.notes.first > 0);
-        if began.elapsed() > LONGEST {
+        let admitted = real.apply(event, &state, &next, &model);
+        let server_state = real.server_state(next.metadata.first > 0);
+        if began.elapsed() > MAX_WALK_TIME {
             return None;
         }
-        if let Some((i, let_in)) = let_in {
-            assert_eq!(let_in, next.clients[i].phase == Phase::Holds, "whether {i} is let in: {trace:#?}");
+        if let Some((i, admitted)) = admitted {
+            assert_eq!(admitted, next.clients[i].phase == Phase::Holding, "whether {i} is admitted: {trace:#?}");
         }
-        assert_eq!(seen, expected(&next, model.kinds.len()), "the server, and the model: {trace:#?}");
+        assert_eq!(
+            server_state,
+            model_state(&next, model.kinds.len()),
+            "the server (left) differs from the model (right): {trace:#?}"
+        );
         state = next;
     }
     Some(())
 }
 
-fn same(clients: &str) {
+fn assert_model_matches_scripts(clients: &str) {
     let mut server = Server::start(&clients.replace(['/', ' '], "-"));
     let mut scripts = Scripts::new();
     let walks = (0..2000).filter_map(|seed| walk(&mut server, &mut scripts, clients, seed)).take(200);
@@ -359,18 +364,18 @@ fn same(clients: &str) {
 }
 
 #[test]
-fn readers_and_writers() {
-    same("w w r r");
-    same("w? w r r");
+fn model_matches_the_scripts_for_readers_and_writers() {
+    assert_model_matches_scripts("w w r r");
+    assert_model_matches_scripts("w? w r r");
 }
 
 #[test]
-fn several_permits() {
-    same("3/4 2/4 1/4 1/4");
+fn model_matches_the_scripts_for_multiple_permits() {
+    assert_model_matches_scripts("3/4 2/4 1/4 1/4");
 }
 
 #[test]
-fn some_know_of_more_permits() {
-    same("1/1 1/2 2/2 1/2");
-    same("1/1 1/2 1/3 2/3");
+fn model_matches_the_scripts_for_mixed_permit_limits() {
+    assert_model_matches_scripts("1/1 1/2 2/2 1/2");
+    assert_model_matches_scripts("1/1 1/2 1/3 2/3");
 }

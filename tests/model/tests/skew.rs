@@ -1,34 +1,37 @@
-//! Which rules keep fences rising on a quorum with one wrong clock, and what they cost.
+//! Which rules keep fences increasing on a quorum with one wrong clock, and what they cost.
 
 use quorlock_model::engine::search;
-use quorlock_model::fences::RISING;
-use quorlock_model::skew::{AVAILABLE, GUARD, SKEW, Skew, Wrong};
+use quorlock_model::fences::FENCES_INCREASE;
+use quorlock_model::skew::{AVAILABLE, GUARD, SKEW, Skew, SkewedClock};
 
-/// Whether fences rise, and whether any two servers can grant a lease.
-fn kept(wrong: Wrong, accepted_lead: u8, ceiling: bool, floor: bool) -> [bool; 2] {
-    [RISING, AVAILABLE].map(|promise| search(&Skew { wrong, accepted_lead, ceiling, floor, promise }).broken.is_none())
+/// Whether fences increase, and whether any two servers can grant a lease.
+fn invariants_hold(skewed_clock: SkewedClock, accepted_lead: u8, ceiling: bool, floor: bool) -> [bool; 2] {
+    [FENCES_INCREASE, AVAILABLE]
+        .map(|invariant| search(&Skew { skewed_clock, accepted_lead, ceiling, floor, invariant }).violation.is_none())
 }
 
 #[test]
-fn one_wrong_clock_costs_neither_order_nor_availability() {
-    for wrong in [Wrong::ServerAhead, Wrong::ServerBehind, Wrong::ClientAhead, Wrong::ClientBehind] {
-        assert_eq!(kept(wrong, SKEW, true, true), [true, true], "{wrong:?}");
+fn fence_order_and_availability_survive_one_skewed_clock() {
+    for skewed_clock in
+        [SkewedClock::ServerAhead, SkewedClock::ServerBehind, SkewedClock::ClientAhead, SkewedClock::ClientBehind]
+    {
+        assert_eq!(invariants_hold(skewed_clock, SKEW, true, true), [true, true], "{skewed_clock:?}");
     }
 }
 
 #[test]
-fn without_the_ceiling_a_server_that_is_ahead_makes_a_fence_fall() {
-    assert_eq!(kept(Wrong::ServerAhead, SKEW, false, true), [false, true]);
+fn fence_decreases_without_the_ceiling_if_a_server_is_ahead() {
+    assert_eq!(invariants_hold(SkewedClock::ServerAhead, SKEW, false, true), [false, true]);
 }
 
 #[test]
-fn without_the_floor_a_client_that_is_behind_makes_a_fence_fall() {
-    assert_eq!(kept(Wrong::ClientBehind, SKEW, true, false), [false, true]);
+fn fence_decreases_without_the_floor_if_a_client_is_behind() {
+    assert_eq!(invariants_hold(SkewedClock::ClientBehind, SKEW, true, false), [false, true]);
 }
 
 #[test]
-fn rejecting_fences_beyond_the_guard_keeps_the_order_but_loses_a_server() {
-    for wrong in [Wrong::ServerAhead, Wrong::ServerBehind] {
-        assert_eq!(kept(wrong, GUARD - 1, false, false), [true, false], "{wrong:?}");
+fn rejecting_fences_beyond_the_guard_keeps_order_but_not_availability() {
+    for skewed_clock in [SkewedClock::ServerAhead, SkewedClock::ServerBehind] {
+        assert_eq!(invariants_hold(skewed_clock, GUARD - 1, false, false), [true, false], "{skewed_clock:?}");
     }
 }
