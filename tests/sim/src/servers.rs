@@ -49,7 +49,7 @@ impl Node {
             engine.keyspace.read_only = !is_quorum && node % 2 == 1;
             let (restarted, loading_until, frozen_until, promoted, saved, lags_until, last_sent) = Default::default();
             let started =
-                plan.new_deployment.map_or(-LONG_UPTIME, |apart| seeded_rng(plan.seed, "start", node).i64(0..=apart));
+                plan.new_deployment.map_or(-LONG_UPTIME, |spread| seeded_rng(plan.seed, "start", node).i64(0..=spread));
             let (started_at, replicated) = (clock.read() + started, Some(0));
             Node {
                 engine,

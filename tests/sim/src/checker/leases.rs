@@ -84,8 +84,8 @@ fn majority_confirmation(trace: &Trace) -> Verdict {
                     // `lock_all` extends its locks before it returns.
                     let held = deadlines.contains_key(token) || (differs && run.script == "extend");
                     // The reply to a `try` has the fence, also if the server had handed the lock off before.
-                    let requested_at = run.script == "try" && run.token == *token;
-                    if held && (differs || requested_at || run.before.until(*token).is_none()) {
+                    let is_own_try = run.script == "try" && run.token == *token;
+                    if held && (differs || is_own_try || run.before.until(*token).is_none()) {
                         reported.insert((*token, run.node, run.after.fence));
                     }
                 }
