@@ -2,15 +2,25 @@
 
 FIRST ?= 0
 SEEDS ?= 400
+FAST_SEEDS ?= 8
 
 .PHONY: sim
 sim: ## run the deterministic fault simulation (SEEDS=400 FIRST=0), or trace one SEED
 	tests/sim/cargo.sh run -- $(if $(SEED),show $(SEED) $(FAULTS),search $(FIRST) $(SEEDS))
-# On the core that has the mutants in it, with none of them on: a second one would take as long again to compile.
+
+# This runs the mutated copy of the core with no mutant active, which saves a second build.
 .PHONY: test-sim
 test-sim: setup-build ## lint the simulation, and run SEEDS of it
 	tests/sim/cargo.sh clippy -- -D warnings
 	$(PYTHON) tests/sim/mutants.py --none search $(FIRST) $(SEEDS)
+
+# Compiling costs far more than running a few seeds. So this builds without optimization, and selects workspace-hack to get the features
+# with which target/ci already has the dependencies.
+.PHONY: test-sim-fast
+test-sim-fast: setup-build ## run a few seeds of the simulation (FAST_SEEDS=8) on a build that is quick to compile
+	RUSTC_WRAPPER=$(CURDIR)/tests/sim/rustc.sh cargo build --quiet --profile ci --config profile.ci.package.quorlock.opt-level=0 \
+	  -p quorlock-sim -p workspace-hack
+	$(or $(CARGO_TARGET_DIR),$(TARGET))/ci/quorlock-sim search 0 $(FAST_SEEDS)
 
 .PHONY: mutants
 mutants: test-mutants ## inject bugs into the core, and check that the simulation finds each
