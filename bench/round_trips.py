@@ -21,7 +21,7 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
+sys.path.extend(str(Path(__file__).resolve().parents[1] / folder) for folder in ("tests", "tests/support"))
 
 import stores
 from databases import free_port
@@ -46,7 +46,7 @@ for line in sys.stdin:
 
 
 class Redis:
-    """A Redis server with the interface of the servers in tests/stores.py."""
+    """A Redis server with the interface of the servers in tests/support/stores.py."""
 
     def __init__(self) -> None:
         self.port = free_port()

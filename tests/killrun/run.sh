@@ -7,7 +7,7 @@ root=$(cd "$here/../.." && pwd)
 python=${PYTHON:-python3}
 out=$root/target/killrun
 
-export PYTHONPATH=$root/tests
+export PYTHONPATH=$root/tests:$root/tests/support
 cp "$here/worker.mjs" "$out/node"
 export PKG_CONFIG_PATH=$out/prefix/lib/pkgconfig
 # shellcheck disable=SC2046

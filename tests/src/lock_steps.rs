@@ -1,4 +1,4 @@
-//! The testbed commands that read or change a lock, on Redis. `tests/store_steps.py` has them for the other backends.
+//! The testbed commands that read or change a lock, on Redis. `tests/support/store_steps.py` has them for the other backends.
 
 use serde_json::Value;
 

@@ -4,7 +4,7 @@ use crate::{Dialogue, Proxy};
 use serde_json::json;
 use std::net::SocketAddr;
 
-/// One database, which `tests/store_steps.py` starts and inspects. It stands for any number of servers.
+/// One database, which `tests/support/store_steps.py` starts and inspects. It stands for any number of servers.
 ///
 /// Clients connect through a proxy, because etcd and ZooKeeper have no command that closes a connection.
 pub struct Store {
@@ -22,7 +22,7 @@ impl Store {
     /// `kind` is `postgresql`, `mysql`, `etcd` or `zookeeper`.
     pub fn start(kind: &str) -> Store {
         let mut script =
-            Dialogue::start("python3", &["-B", concat!(env!("CARGO_MANIFEST_DIR"), "/store_steps.py"), kind]);
+            Dialogue::start("python3", &["-B", concat!(env!("CARGO_MANIFEST_DIR"), "/support/store_steps.py"), kind]);
         let greeting = script.hear().expect("the database starts");
         let (address, url) = greeting.split_once(' ').expect("an address and a URL");
         let address = address.parse().expect("an address");

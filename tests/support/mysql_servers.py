@@ -9,7 +9,7 @@ import databases
 import stores
 from databases import HOST, PASSWORD, USER
 
-TARGET = Path(__file__).resolve().parents[1] / "target"
+TARGET = Path(__file__).resolve().parents[2] / "target"
 SMALL = [
     "--innodb-buffer-pool-size=32M",
     "--innodb-log-buffer-size=4M",

@@ -1,4 +1,4 @@
-"""Programs that a test starts, and what they print."""
+"""Child processes whose output a test can wait for, and polling with a timeout."""
 
 import contextlib
 import os
@@ -10,33 +10,32 @@ import time
 
 from bed import ROOT
 
-NODE = ROOT / "target/outside/node_modules"
-BINARY = ROOT / "target/ci/quorlock"
+NODE_MODULES = ROOT / "target/integrations/node_modules"
 
 
-def eventually(condition, why=lambda: "in vain"):
-    """Gives what the condition gives, once that is something. An OSError is nothing."""
+def eventually(condition, describe=lambda: "the condition was not met within 60 s"):
+    """Polls `condition` until it returns a true value, and returns that value. An OSError counts as false."""
     end = time.monotonic() + 60
     while True:
         with contextlib.suppress(OSError):
             if found := condition():
                 return found
-        assert time.monotonic() < end, why()
+        assert time.monotonic() < end, describe()
         time.sleep(0.02)
 
 
 class Program:
-    """In a session of its own. On a terminal all that it prints is in `out`."""
+    """A process in its own session. On a terminal, `out` has both output streams."""
 
     def __init__(self, words, folder, env, terminal):
         self.out = self.err = ""
-        ours, theirs = os.openpty() if terminal else (None, subprocess.PIPE)
+        master, slave = os.openpty() if terminal else (None, subprocess.PIPE)
         words = ["setsid", *["--ctty"] * terminal, *map(str, words)]
-        self.process = p = subprocess.Popen(words, cwd=folder, env=env, stdin=theirs, stdout=theirs, stderr=theirs)
+        self.process = p = subprocess.Popen(words, cwd=folder, env=env, stdin=slave, stdout=slave, stderr=slave)
         if terminal:
-            os.close(theirs)
-        self.keyboard = ours or p.stdin.fileno()
-        streams = {"out": ours} if terminal else {"out": p.stdout.fileno(), "err": p.stderr.fileno()}
+            os.close(slave)
+        self.stdin = master or p.stdin.fileno()
+        streams = {"out": master} if terminal else {"out": p.stdout.fileno(), "err": p.stderr.fileno()}
         self.readers = [threading.Thread(target=self.read, args=stream, daemon=True) for stream in streams.items()]
         for reader in self.readers:
             reader.start()
@@ -50,13 +49,14 @@ class Program:
         return self.out + self.err
 
     def type(self, text):
-        os.write(self.keyboard, text.encode())
+        os.write(self.stdin, text.encode())
 
-    def says(self, pattern):
+    def expect(self, pattern):
+        """Waits until the output matches the regular expression, and returns the match."""
         return eventually(lambda: re.search(pattern, repr(self), re.DOTALL), self.__repr__)
 
-    def ends(self, status=0):
-        """Waits until it has ended so (None: anyhow), and so has all that shares its output."""
+    def exits(self, status=0):
+        """Waits for the process, and for all others that share its output. Checks its exit status, unless `status` is None."""
         self.process.wait()
         for reader in self.readers:
             reader.join()

@@ -1,6 +1,6 @@
 """Runs the testbed's commands on PostgreSQL, etcd, MariaDB or ZooKeeper, for tests/src/store.rs.
 
-    python3 tests/store_steps.py postgresql|etcd|mysql|zookeeper
+    python3 tests/support/store_steps.py postgresql|etcd|mysql|zookeeper
 
 The first line of output is the database's address and URL. Each line of input is a command as a JSON array of words, and is answered with
 `ok ANSWER` or `error TEXT`. One database stands for any number of servers, so a command's server number is ignored.
@@ -10,6 +10,9 @@ import contextlib
 import json
 import subprocess
 import sys
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1]))
 
 from databases import HOST, PASSWORD
 from stores import KINDS, PROGRAMS, Etcd, Sql, Store
@@ -21,9 +24,7 @@ class EtcdWithLogin(Etcd):
     def __init__(self) -> None:
         self.login: list[str] = []
         super().__init__("--bcrypt-cost=4")
-        for step in ["user add root:root", "user add app:unused", "role add locks", "role grant-permission locks readwrite lock: --prefix"]:
-            self.ctl(*step.split())
-        self.ctl("user", "grant-role", "app", "locks")
+        self.add_users("unused")
 
     def ctl(self, *words: str) -> object:
         return super().ctl(*self.login, *words)
@@ -41,66 +42,66 @@ class EtcdWithLogin(Etcd):
 
 
 class Steps:
-    def __init__(self, store: Store) -> None:
-        self.store, self.password_file = store, store.folder / "app-password"
+    def __init__(self, server: Store) -> None:
+        self.server, self.password_file = server, server.folder / "app-password"
 
     def renew(self) -> None:
         """Undoes whatever the last scenario did, even if it failed halfway."""
-        if not self.store.pids():
-            self.store.start()
-        self.store.thaw()
-        self.store.wipe()
+        if not self.server.pids():
+            self.server.start()
+        self.server.thaw()
+        self.server.wipe()
         if self.password_file.exists():
             self.password_file.unlink()
-            self.store.reset_password() if isinstance(self.store, EtcdWithLogin) else self.store.set_password(PASSWORD)
+            self.server.reset_password() if isinstance(self.server, EtcdWithLogin) else self.server.set_password(PASSWORD)
 
     def rotate(self, password: str) -> str:
         written = self.password_file.with_suffix(".new")
         written.write_text(f"{password}\n")
         written.rename(self.password_file)
-        self.store.set_password(password)
+        self.server.set_password(password)
         return str(self.password_file)
 
     def run(self, words: list[str]) -> str:
-        store = self.store
+        server = self.server
         match words:
             case ["renew"]:
                 self.renew()
             case ["rotate", password]:
                 return self.rotate(password)
             case ["freeze" | "thaw" | "kill" | "start" as action, _]:
-                getattr(store, action)()
+                getattr(server, action)()
             case ["flush", _]:
-                store.wipe()
+                server.wipe()
             case ["is-held", _, key]:
-                return json.dumps(bool(store.left(key)))
+                return json.dumps(bool(server.left(key)))
             case ["remaining", _, key]:
-                return str(max(store.left(key), default=0))
+                return str(max(server.left(key), default=0))
             case ["waiters", _, key]:
-                return str(store.waiting(key))
+                return str(server.waiting(key))
             case ["token" | "label" as field, _, key]:
-                holders = store.holders(key)
+                holders = server.holders(key)
                 return json.dumps((getattr(holders[0], field) or None) if holders else None, ensure_ascii=False)
             case ["delete" | "purge" as action, _, key]:
-                was_held = bool(store.left(key))
-                store.drop(key) if action == "delete" else store.purge(key)
+                was_held = bool(server.left(key))
+                server.drop(key) if action == "delete" else server.purge(key)
                 return json.dumps(was_held)
             case ["set-holder", _, key, token, ms]:
-                store.drop(key)
-                store.add_holder(key, token, int(ms))
-            case ["stored-fence", _, key] if isinstance(store, Sql):
-                return json.dumps(max(store.stored_fences(key), default=None))
-            case ["set-fence", _, key, fence] if isinstance(store, Sql):
-                store.set_fence(key, int(fence))
+                server.drop(key)
+                server.add_holder(key, token, int(ms))
+            case ["stored-fence", _, key] if isinstance(server, Sql):
+                return json.dumps(max(server.stored_fences(key), default=None))
+            case ["set-fence", _, key, fence] if isinstance(server, Sql):
+                server.set_fence(key, int(fence))
             case _:
                 raise RuntimeError(f"not a command on this backend: {' '.join(words)}")
         return ""
 
 
-def main(kind: str) -> None:
-    with contextlib.closing((KINDS | {"etcd": EtcdWithLogin})[kind]()) as store:
-        print(f"{HOST}:{store.port} {store.url}", flush=True)
-        steps = Steps(store)
+def main(backend: str) -> None:
+    with contextlib.closing((KINDS | {"etcd": EtcdWithLogin})[backend]()) as server:
+        print(f"{HOST}:{server.port} {server.url}", flush=True)
+        steps = Steps(server)
         sys.stdout.reconfigure(encoding="utf-8")
         for line in sys.stdin.buffer:
             try:

@@ -1,4 +1,4 @@
-"""PostgreSQL, etcd, MariaDB and ZooKeeper as keepers of locks: started, looked into by their own clients, frozen and killed.
+"""Launchers for PostgreSQL, etcd, MariaDB and ZooKeeper. Each starts, freezes and kills its server, and inspects locks without quorlock.
 
 store_steps.py runs the testbed's commands on them.
 """
@@ -22,7 +22,7 @@ import databases
 from databases import HOST, PASSWORD, free_port
 from znodes import Znodes, digest, encode_acl
 
-PROGRAMS = Path(__file__).resolve().parents[1] / "target/programs/usr"
+PROGRAMS = Path(__file__).resolve().parents[2] / "target/programs/usr"
 
 
 def output(command, environment):
@@ -33,14 +33,14 @@ def output(command, environment):
 
 
 def freeze(pid):
-    """SIGSTOP; returns when all threads have stopped. The signal goes to one, and until that one gets a core the others work on."""
+    """Sends SIGSTOP, and waits until all threads have stopped. The others keep running until the thread that gets the signal is scheduled."""
     with contextlib.suppress(ProcessLookupError, FileNotFoundError):
         os.kill(pid, signal.SIGSTOP)
-        while any(map(runs, Path(f"/proc/{pid}/task").iterdir())):
+        while any(map(is_running, Path(f"/proc/{pid}/task").iterdir())):
             time.sleep(0.001)
 
 
-def runs(thread):
+def is_running(thread):
     with contextlib.suppress(ProcessLookupError, FileNotFoundError):
         return (thread / "stat").read_text().rpartition(") ")[2][0] not in "TZX"
     return False
@@ -52,9 +52,9 @@ class Holder(NamedTuple):
 
 
 class Store:
-    """Each kind also has `url`, `start`, `kill`, `pids` and `wipe`.
+    """A running server. Each subclass also has `url`, `start`, `kill`, `pids` and `wipe`.
 
-    For a lock's key it has `left` (ms of each holder), `holders`, `waiting`, `add_holder` and `drop`.
+    For a lock's key it has `left` (the remaining ms of each holder), `holders`, `waiting`, `add_holder` and `drop`.
     """
 
     def __init__(self):
@@ -66,7 +66,7 @@ class Store:
                 os.kill(pid, number)
 
     def freeze(self):
-        """Twice, since it may make another process before it stops."""
+        """Goes through the processes twice, because the server may fork before it stops."""
         for _ in range(2):
             for pid in self.pids():
                 freeze(pid)
@@ -135,7 +135,7 @@ class Sql(Store):
         return [Holder(token, bytes.fromhex(label).decode()) for token, _, label in rows]
 
     def words(self, query: str) -> list[str]:
-        """There are none before the first client has made the tables."""
+        """Returns the words of the result, or none if no client has created the tables yet."""
         try:
             return self.sql(query).split()
         except RuntimeError as error:
@@ -147,7 +147,7 @@ class Sql(Store):
 class PostgreSQL(Sql):
     KIND, PLAIN, OPTIONS = databases.PostgreSQL, ["-Atq"], []
     AS_APP = "SET ROLE app;"
-    CRASH = signal.SIGQUIT  # it writes nothing more, but frees its shared memory
+    CRASH = signal.SIGQUIT  # The server writes nothing more, but frees its shared memory.
 
     def create_database(self):
         self.sql(f"CREATE USER app PASSWORD '{PASSWORD}'")
@@ -198,7 +198,7 @@ class MySQL(Sql):
     KIND, PLAIN, CRASH = databases.MariaDB, ["-NB"], signal.SIGKILL
     AS_APP = ""
     OPTIONS = [
-        "--innodb-flush-log-at-trx-commit=2",  # what is committed outlives the process
+        "--innodb-flush-log-at-trx-commit=2",  # Commits survive a crash of the process.
         "--default-time-zone=+05:45",
         "--sql-mode=ANSI,TRADITIONAL",
         "--transaction-isolation=READ-COMMITTED",
@@ -257,7 +257,7 @@ class Etcd(Store):
         self.start()
 
     def start(self):
-        """Those that do not run."""
+        """Starts the members that do not run, and waits until all are healthy."""
         cluster = ",".join(f"{n}=http://{peer}" for n, peer in enumerate(self.peers))
         for n in set(range(len(self.hosts))) - set(self.members):
             given = [f"--name={n}", f"--data-dir={self.folder}/{n}", f"--initial-cluster={cluster}"]
@@ -265,7 +265,7 @@ class Etcd(Store):
             given += [f"--{what}-peer-urls=http://{self.peers[n]}" for what in ("listen", "initial-advertise")]
             if self.with_tls:
                 given += [f"--listen-client-urls=http://{self.hosts[n]},https://{self.with_tls}"]
-            # Others write gigabytes to the same disk meanwhile.
+            # Builds write to the same disk, which would make each fsync take seconds.
             command = ["setpriv", "--pdeathsig=KILL", PROGRAMS / "bin/etcd", *given, "--unsafe-no-fsync", *self.options]
             self.members[n] = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         for _ in range(12):
@@ -284,8 +284,14 @@ class Etcd(Store):
 
     def ctl(self, *words):
         endpoints = ",".join(self.hosts[n] for n in self.members)
-        said = output([PROGRAMS / "bin/etcdctl", f"--endpoints={endpoints}", "-wjson", *words], {})
-        return json.loads(said) if said.startswith(("{", "[")) else said
+        printed = output([PROGRAMS / "bin/etcdctl", f"--endpoints={endpoints}", "-wjson", *words], {})
+        return json.loads(printed) if printed.startswith(("{", "[")) else printed
+
+    def add_users(self, password: str) -> None:
+        """Adds `root`, whose password is `root`, and `app` with the permissions that the manual lists. Authentication stays disabled."""
+        users = ["user add root:root", f"user add app:{password}"]
+        for step in [*users, "role add locks", "role grant-permission locks readwrite lock: --prefix", "user grant-role app locks"]:
+            self.ctl(*step.split())
 
     def leader(self):
         while True:
@@ -340,7 +346,7 @@ class ZooKeeper(Store):
         super().__init__()
         self.members, self.hosts = {}, [f"{HOST}:{free_port()}" for _ in range(members)]
         self.port, self.url = int(self.hosts[0].split(":")[1]), self.url_of("app")
-        # Others write gigabytes to the same disk meanwhile.
+        # Builds write to the same disk, which would make each fsync take seconds.
         lines = ["tickTime=2000", "initLimit=10", "syncLimit=2", "forceSync=no", "preAllocSize=1024", "maxClientCnxns=0"]
         lines += ["admin.enableServer=false", "4lw.commands.whitelist=*", f"DigestAuthenticationProvider.superDigest={digest(*self.ADMIN)}"]
         lines += [f"server.{n + 1}={HOST}:{free_port()}:{free_port()}" for n in range(members) if members > 1]
