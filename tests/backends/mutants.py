@@ -1,8 +1,8 @@
-"""Injects one bug at a time into a copy of the core, and checks that the named test in outside/ fails.
+"""Injects one bug at a time into a copy of the core, and checks that the named test in this folder fails.
 
 `--check` only verifies that every edit still applies. Other arguments select the mutants whose names contain one of them.
 
-Each mutant in this file needs its own build. Those in zookeeper_mutants.toml share one, and their names begin with "ZooKeeper: ".
+Each mutant in this file needs its own build. Those in zookeeper/mutants.toml share one, and their names begin with "ZooKeeper: ".
 """
 
 import os
@@ -13,34 +13,35 @@ import sys
 import tomllib
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[1]
+HERE = Path(__file__).resolve().parent
+ROOT = HERE.parents[1]
 COPY = ROOT / "target/store-mutants"
 PACKAGE = COPY / "bindings-python/python"
 SQL, ETCD, MYSQL = "backend/postgres/schema.sql", "backend/etcd/acquire.rs", "backend/mysql/operations.rs"
-AT_ONCE, PASSED = "of_those_who_try_at_once_one_gets_in", "a_waiter_that_does_not_come_is_passed"
+CONCURRENT, SKIPPED = "one_of_several_concurrent_attempts_succeeds", "a_dead_waiter_is_skipped"
 # Each mutant is a file in core/src, its edits (a string that occurs exactly once, and its replacement), and the test that must fail.
 MUTANTS = {
     "acquire without the advisory lock": (
         SQL,
         {"pg_advisory_xact_lock(hashtextextended(encode": "(hashtextextended(encode"},
-        f"{AT_ONCE}[postgresql]",
+        f"{CONCURRENT}[postgresql]",
     ),
-    "clock is the transaction's start time": (SQL, {"clock_timestamp()": "now()"}, "a_grant_that_had_to_wait_reads_the_clock_then"),
-    "release wakes no waiter": (SQL, {"wake(k, now, claim, true), ": ""}, "a_release_wakes_the_next[postgresql]"),
-    "dead waiter is not skipped": (SQL, {"IF pg_try_": "IF false AND pg_try_"}, f"{PASSED}[killed-postgresql]"),
+    "clock is the transaction's start time": (SQL, {"clock_timestamp()": "now()"}, "a_blocked_grant_reads_the_clock_after_the_wait[postgresql]"),
+    "release wakes no waiter": (SQL, {"wake(k, now, claim, true), ": ""}, "a_release_wakes_the_next_waiter[postgresql]"),
+    "dead waiter is not skipped": (SQL, {"IF pg_try_": "IF false AND pg_try_"}, f"{SKIPPED}[killed-postgresql]"),
     "deadline counts from the reply": (
         "lease/round.rs",
         {
             "started, deadline, may_hold": "started, may_hold, "
             "deadline: crate::runtime::clock::Clock::now(&crate::runtime::clock::SystemClock) + deadline.since(started)"
         },
-        "a_deadline_counts_from_before_the_call[etcd]",
+        "the_deadline_counts_from_before_the_request[etcd]",
     ),
     # The second edit disables the fast path, which would bypass the bug.
     "acquire without the compare": (
         ETCD,
         {".if_unchanged_since(&self.conflicting_holders(new), state.revision)": "", "let applies = ": "let applies = false && "},
-        f"{AT_ONCE}[etcd]",
+        f"{CONCURRENT}[etcd]",
     ),
     "fence is the revision of the queue entry": (
         ETCD,
@@ -48,15 +49,15 @@ MUTANTS = {
             "Ok(if held { Outcome::Admitted { fence: own.fence() }": "Ok(if held { Outcome::Admitted { "
             "fence: queued.map_or(own.fence(), |entry| own.fence() - own.mod_revision + entry.mod_revision) }"
         },
-        "a_break_lies_between_holder_and_waiter[etcd]",
+        "a_break_gets_a_fence_between_holder_and_waiter[etcd]",
     ),
     "renewal succeeds without the key": (
         "backend/etcd/extend.rs",
         {"return Ok(false) };\n            let Some(lease)": "return Ok(true) };\n            let Some(lease)"},
-        "a_break_lies_between_holder_and_waiter[etcd]",
+        "a_break_gets_a_fence_between_holder_and_waiter[etcd]",
     ),
-    "names are not escaped": ("backend/etcd/session.rs", {""".replace('/', "%2F")""": ""}, "names_stay_text[etcd]"),
-    "watch ends without a wake-up": (ETCD, {"database.wake(&token, ": "database.wake(&token[1..], "}, "a_release_wakes_the_next[etcd]"),
+    "names are not escaped": ("backend/etcd/session.rs", {""".replace('/', "%2F")""": ""}, "lock_names_are_stored_verbatim[etcd]"),
+    "watch ends without a wake-up": (ETCD, {"database.wake(&token, ": "database.wake(&token[1..], "}, "a_release_wakes_the_next_waiter[etcd]"),
     # The second edit disables the fast path, which would bypass the bug.
     "row is updated without the compare": (
         MYSQL,
@@ -64,30 +65,36 @@ MUTANTS = {
             "AND fence = {old_fence} AND (token = '' OR ends <= {NOW})": "AND {old_fence}",
             'None => format!("IS_FREE_LOCK': '_ if true => return Ok(None), None => format!("IS_FREE_LOCK',
         },
-        f"{AT_ONCE}[mysql]",
+        f"{CONCURRENT}[mysql]",
     ),
     "dead waiter keeps the queue lock": (
         "backend/mysql/queue.rs",
         {"wait_timeout = {}": "net_read_timeout = {}"},
-        "a_killed_waiter_whose_child_has_its_sockets_is_passed_in_order[mysql]",
+        "a_killed_waiter_is_skipped_although_its_child_keeps_its_sockets[mysql]",
     ),
-    "frozen waiter keeps the queue lock": (MYSQL, {"bell + {jumps_queue}": "bell"}, "a_first_waiter_that_the_server_keeps_is_passed[mysql]"),
+    "frozen waiter keeps the queue lock": (MYSQL, {"bell + {jumps_queue}": "bell"}, "a_frozen_waiter_that_keeps_the_queue_lock_is_skipped[mysql]"),
     "write on a read-only server": (
         "backend/mysql/connection.rs",
         {"statement(WRITABLE)": 'statement("TRUE")'},
-        "a_switchover_has_one_holder[MIXED-mysql]",
+        "a_switchover_keeps_mutual_exclusion[MIXED-mysql]",
     ),
-    "names are case-insensitive": ("backend/mysql/schema.rs", {"VARBINARY(2100)": "VARCHAR(2100) CHARACTER SET latin1"}, "names_stay_text[mysql]"),
+    "names are case-insensitive": (
+        "backend/mysql/schema.rs",
+        {"VARBINARY(2100)": "VARCHAR(2100) CHARACTER SET latin1"},
+        "lock_names_are_stored_verbatim[mysql]",
+    ),
 }
-ZOOKEEPER = {f"ZooKeeper: {name}": mutant for name, mutant in tomllib.loads((ROOT / "tests/zookeeper_mutants.toml").read_text()).items()}
+ZOOKEEPER = {f"ZooKeeper: {name}": mutant for name, mutant in tomllib.loads((HERE / "zookeeper/mutants.toml").read_text()).items()}
 SWITCH = 'static MUTANT: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| std::env::var("MUTANT").unwrap());'
 
 
 def test_id(test: str) -> str:
+    """Finds a test, whose last parameter is its backend, among the shared tests or in that backend's folder."""
     definition = f"def test_{test.partition('[')[0]}("
-    files = [*ROOT.glob("tests/outside/test_stores*.py"), *ROOT.glob("tests/outside/test_zookeeper*.py")]
-    (file,) = (file for file in files if definition in file.read_text())
-    return f"{file}::test_{test}"
+    backend = test.rstrip("]").replace("[", "-").rpartition("-")[2]
+    files = [file for folder in (HERE, HERE / backend) for file in folder.glob("test_*.py") if definition in file.read_text()]
+    assert len(files) == 1, f"test_{test} must be defined exactly once, but is in {files}"
+    return f"{files[0]}::test_{test}"
 
 
 def zookeeper_test(mutant: str) -> str:

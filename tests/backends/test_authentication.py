@@ -1,19 +1,55 @@
-"""Rotating credentials on PostgreSQL, MySQL and etcd. The conformance scenarios cover plain rotation on the first two."""
+"""Permissions, wrong passwords and rotating users on the SQL backends. The conformance scenarios cover plain rotation."""
 
 import time
 
 import pytest
-from programs import eventually
-from store_support import on
+import quorlock
+from databases import free_port
+from shared_fixtures import on_backends
+
+from .helpers import assert_basic_operations_work, assert_refused
 
 
-@pytest.fixture
-def url(store):
-    return store.url
+@on_backends("postgresql", "mysql")
+def test_the_documented_permissions_are_necessary_and_sufficient(server, url, drop_schema, connect, enqueue, pool, backend):
+    create_user, granted = {
+        "postgresql": ("CREATE USER worker PASSWORD 'p/w'", "USAGE ON SCHEMA"),
+        "mysql": ("CREATE USER worker IDENTIFIED BY 'p/w'; GRANT SHOW VIEW ON shop.* TO worker", "SELECT, INSERT, UPDATE, DELETE ON"),
+    }[backend]
+    server.sql(create_user)
+    as_worker = server.url_of("worker", "p%2Fw")
+    for wrong, advice in [(as_worker, f"GRANT {granted}"), (server.url_of("app", "s3cret"), "password"), (url + "x", "database")]:
+        assert_refused(connect(wrong), advice)
+    assert [answer.error for (answer,) in pool.map(lambda client: client.ping(30), [connect() for _ in range(6)])] == [None] * 6
+    assert_refused(connect(as_worker), f"GRANT {granted}")
+    server.sql(f"GRANT {granted} quorlock TO worker")
+    if backend == "postgresql":
+        # A user who may read all data gets this far, and no further.
+        with pytest.raises(quorlock.ServerRefusedError, match="permission denied for function.*GRANT EXECUTE"):
+            connect(as_worker).break_lock("job")
+        server.sql("GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA quorlock TO worker")
+    assert_basic_operations_work(connect(as_worker), enqueue)
 
 
-@on("postgresql", "mysql")
-def test_a_lease_outlives_its_dynamic_user(kind, store, connect, queue):
+@on_backends("postgresql", "mysql")
+def test_a_wrong_password_is_retried_with_backoff(server, connect, backend):
+    """The backoff must also apply while the URL's other host is down."""
+
+    def attempts():
+        if backend == "postgresql":
+            return server.log().count("password authentication failed")
+        return int(server.sql("SHOW GLOBAL STATUS LIKE 'Access_denied_errors'").split()[1])
+
+    before, began = attempts(), time.monotonic()
+    client = connect(server.url_of("app", "s3cret").replace("/shop", f",127.0.0.1:{free_port()}/shop"))
+    while time.monotonic() - began < 1.5:
+        assert_refused(client, "password.*connection refused")
+    assert 1 <= attempts() - before <= (1 if time.monotonic() - began < 2 else 3)
+
+
+@pytest.mark.slow
+@on_backends("postgresql", "mysql")
+def test_a_lease_survives_the_revocation_of_its_user(backend, server, connect, enqueue):
     """As in Vault, the old user loses its privileges while its session stays open."""
     create, revoke = {
         "postgresql": ("CREATE USER {0} PASSWORD 'pw' IN ROLE app", "REVOKE app FROM {0}; DROP USER {0}"),
@@ -21,51 +57,16 @@ def test_a_lease_outlives_its_dynamic_user(kind, store, connect, queue):
             "CREATE USER {0} IDENTIFIED BY 'pw'; GRANT SELECT, INSERT, UPDATE, DELETE ON quorlock TO {0}; GRANT SHOW VIEW ON shop.* TO {0}",
             "REVOKE ALL PRIVILEGES, GRANT OPTION FROM {0}; DROP USER {0}",
         ),
-    }[kind]
+    }[backend]
     assert connect().ping(30)[0].error is None
     users = ["dynamic0"]
-    store.sql(create.format(users[0]))
-    client = connect(f"{kind}://127.0.0.1:{store.port}/shop", credentials=lambda: (users[-1], "pw"))
+    server.sql(create.format(users[0]))
+    client = connect(f"{backend}://127.0.0.1:{server.port}/shop", credentials=lambda: (users[-1], "pw"))
     lease = client.acquire("job", ttl=60)
     for user in ("dynamic1", "dynamic2"):
-        store.sql(create.format(user))
+        server.sql(create.format(user))
         users.append(user)
-        store.sql(revoke.format(users[-2]))
+        server.sql(revoke.format(users[-2]))
         assert lease.extend() > 0
-    waiter = queue(client)
+    waiter = enqueue(client)
     assert lease.release() and waiter.result().release()
-
-
-@on("postgresql")
-def test_a_new_password_ends_the_login_backoff(store, connect, tmp_path):
-    file = tmp_path / "password"
-    file.write_text("stale")
-    store.sql("CREATE USER late PASSWORD 'fresh' IN ROLE app")
-    client = connect(username="late", password_file=file)
-
-    def failed_logins():
-        assert "password authentication failed" in client.ping(30)[0].error
-        return store.log().count('password authentication failed for user "late"')
-
-    # The backoffs are 2 s, 6 s and 18 s.
-    eventually(lambda: failed_logins() == 3)
-    file.write_text("fresh")
-    replaced = time.monotonic()
-    eventually(lambda: client.ping(30)[0].error is None)
-    assert time.monotonic() - replaced < 12
-
-
-@on("etcd")
-def test_a_lease_on_etcd_outlives_its_password(own_store, connect):
-    etcd = own_store("--bcrypt-cost=4")
-    for step in ["user add root:r", "user add app:0", "role add locks", "role grant-permission locks readwrite lock: --prefix"]:
-        etcd.ctl(*step.split())
-    etcd.ctl("user", "grant-role", "app", "locks")
-    etcd.ctl("auth", "enable")
-    password = 0
-    lease = connect(etcd.url, credentials=lambda: ("app", str(password))).acquire("job", ttl=60)
-    for password in range(1, 4):
-        for step in ["user delete app", f"user add app:{password}", "user grant-role app locks"]:
-            etcd.ctl("--user=root:r", *step.split())
-        assert lease.extend() > 0
-    assert lease.release()

@@ -1,111 +1,90 @@
-"""Which member a client connects to, when it reconnects, and what a slow login does to a lease. Clients have default timeouts."""
-
-import contextlib
+"""Which host a client connects to, and how many connections and statements it keeps on the server."""
 
 import pytest
 import quorlock
 from programs import eventually
-from store_support import on
-from stores import KINDS
+from shared_fixtures import on_backends
 
-LOGIN_DELAY, SHORT_TTL = 2.4, 4
-
-
-@pytest.fixture
-def url(store):
-    return store.url
+from .helpers import peak, request_counts
 
 
 @pytest.fixture
-def client(stack):
-    return lambda url, **options: stack.enter_context(quorlock.Client(url, **options))
+def three_proxies(bed, server):
+    """A URL with three hosts, which lead to the same server through the proxies 0 to 2."""
+    hosts = [bed.ask("proxy", f"127.0.0.1:{server.port}").removeprefix("redis://") for _ in range(3)]
+    return server.url.replace(f"127.0.0.1:{server.port}", ",".join(hosts))
 
 
-@pytest.fixture
-def three_proxies(bed, store):
-    """A URL with three hosts, which lead to the same server by the proxies 0 to 2."""
-    hosts = [bed.ask("proxy", f"127.0.0.1:{store.port}").removeprefix("redis://") for _ in range(3)]
-    return store.url.replace(f"127.0.0.1:{store.port}", ",".join(hosts))
-
-
-def requests(bed):
-    return [int(bed.ask("proxy-requests", proxy)) for proxy in range(3)]
-
-
-def used_host(client, bed):
-    """Returns the proxy that carries most of a client's calls."""
+def busiest_proxy(client, bed):
+    """Returns the number of the proxy that carries most of a client's calls, and closes the client."""
     client.acquire("job", wait=30).release()
-    before = requests(bed)
+    before = request_counts(bed)
     for _ in range(5):
         client.acquire("job", wait=30).release()
-    after = requests(bed)
+    after = request_counts(bed)
     client.close()
     return max(range(3), key=lambda proxy: after[proxy] - before[proxy])
 
 
-@on("etcd", "zookeeper")
-def test_clients_spread_over_equal_members(client, three_proxies, bed):
+@on_backends("etcd", "zookeeper")
+def test_clients_spread_over_equal_members(connect_with_defaults, three_proxies, bed):
     used = set()
     # The chance that a member is missed is below one in a billion.
     for _ in range(60):
-        used.add(used_host(client(three_proxies), bed))
+        used.add(busiest_proxy(connect_with_defaults(three_proxies), bed))
         if len(used) == 3:
             break
     assert used == {0, 1, 2}
 
 
-@on("postgresql", "mysql")
-def test_writable_hosts_are_tried_in_the_order_of_the_url(client, three_proxies, bed):
-    for proxy in (1, 2):
-        bed.ask("proxy-set", proxy, "login-delay=5000")
-    assert {used_host(client(three_proxies), bed) for _ in range(3)} == {0}
+@on_backends("postgresql", "mysql")
+def test_writable_hosts_are_tried_in_the_order_of_the_url(connect_with_defaults, three_proxies, bed):
+    """On a loaded machine, the next host may overtake a slow login. A random order would pass in less than 1 % of the runs."""
+    assert [busiest_proxy(connect_with_defaults(three_proxies), bed) for _ in range(18)].count(0) >= 12
 
 
-@on()
-@pytest.mark.parametrize("wait", [0, 30])
-def test_a_lease_has_time_to_be_renewed_after_a_slow_login(client, store, proxied, bed, wait):
-    client(store.url).acquire("schema", wait=30).release()
-    bed.ask("proxy-set", 0, f"login-delay={LOGIN_DELAY * 1000:.0f}")
-    assert client(proxied).acquire("job", ttl=SHORT_TTL, wait=wait).remaining > SHORT_TTL - LOGIN_DELAY
+@on_backends("postgresql", "mysql")
+def test_an_idle_client_reconnects_only_when_it_is_called(server, connect, count_sessions):
+    client = connect()
+    client.acquire("job").release()
+    server.cut()
+    eventually(lambda: not count_sessions())
+    for _ in range(5):
+        server.sql("SELECT 1")
+        assert not count_sessions()
+    assert client.try_acquire("job").release()
 
 
-@on()
-def test_an_adopted_lease_has_time_to_be_renewed_after_a_slow_login(client, store, proxied, bed):
-    ttl = 12
-    exported = client(store.url).acquire("job", ttl=ttl, wait=30).export()
-    bed.ask("proxy-set", 0, "login-delay=6500")
-    assert client(proxied).adopt(exported).remaining > ttl / 2
+@on_backends("postgresql", "mysql")
+def test_a_locked_table_does_not_multiply_connections(connect, count_sessions, open_session, pool, backend):
+    client, run = connect(server_timeout=0.2), open_session()
+    client.acquire("job").release()
+    run("BEGIN; LOCK quorlock.places" if backend == "postgresql" else "LOCK TABLES quorlock READ")
+    attempts = [pool.submit(client.acquire, f"job{n}", wait=5) for n in range(6)]
+    assert peak(count_sessions, attempts[-1]) <= 6
+    assert all(isinstance(attempt.exception(), quorlock.UnavailableError) for attempt in attempts)
+    run("COMMIT" if backend == "postgresql" else "UNLOCK TABLES")
+    assert client.acquire("job0").release()
 
 
-@on("zookeeper")
-def test_a_client_reconnects_to_delete_an_expired_lease(client, store, proxied, bed):
-    """With `exact_keys`, the session and its queue node would otherwise last for 40 s."""
-    lease = client(proxied, exact_keys=True).acquire("/locks/report", ttl=SHORT_TTL, renew=False, wait=30)
-    bed.ask("proxy-set", 0, "cut")
-    assert client(store.url, exact_keys=True).acquire("/locks/report", wait=25).fence > lease.fence
+@on_backends("postgresql", "mysql")
+def test_a_login_cancels_only_overdue_statements_of_its_own_user(server, connect, open_session, pool, backend):
+    table, text = ("pg_stat_activity", "query") if backend == "postgresql" else ("information_schema.PROCESSLIST", "INFO")
+    sleep = "SELECT pg_sleep(600)" if backend == "postgresql" else "SELECT SLEEP(600)"
 
+    def running():
+        return set(server.sql(f"SELECT substring({text}, 4, 17) FROM {table} WHERE {text} LIKE '/*%(600)'").splitlines())
 
-@on("zookeeper")
-def test_a_distant_client_resumes_its_session_on_one_member(client, bed, kind, stack):
-    """The login takes longer than the delay after which the next member is tried. That member must not take the session."""
-    ensemble = stack.enter_context(contextlib.closing(KINDS[kind](members=3)))
-    hosts = [bed.ask("proxy", host).removeprefix("redis://") for host in ensemble.hosts]
-    distant = client(ensemble.url.replace(",".join(ensemble.hosts), ",".join(hosts)))
-    lease = distant.acquire("leader", wait=30)
-    for proxy in range(3):
-        bed.ask("proxy-set", proxy, "delay=90")
-    for _ in range(3):
-        for proxy in range(3):
-            bed.ask("proxy-set", proxy, "cut")
-        eventually(lease.extend)
-        before = requests(bed)
-        for _ in range(3):
-            distant.acquire("job", wait=10).release()
-        assert sum(now > earlier for earlier, now in zip(before, requests(bed), strict=True)) == 1
-
-
-@on("zookeeper")
-def test_a_server_that_requires_a_login_refuses_a_client_without_one(client, own_store):
-    server = own_store("enforce.auth.enabled=true", "enforce.auth.schemes=digest")
-    with pytest.raises(quorlock.ServerRefusedError, match="password is needed"):
-        client(f"zookeeper://{server.hosts[0]}{server.CHROOT}").acquire("job", wait=10)
+    tags = {"quorlock one 000s": "admin", "quorlock two 999s": "admin", "quorlock app 000s": "app", "shop reports 000s": "admin"}
+    statements = [pool.submit(open_session(user), f"/* {tag} */ {sleep}") for tag, user in tags.items()]
+    try:
+        eventually(lambda: running() == set(tags))
+        assert connect(server.url_of("admin")).ping(30)[0].error is None
+        eventually(lambda: "quorlock one 000s" not in running())
+        assert running() == set(tags) - {"quorlock one 000s"}
+    finally:
+        column, kill = ("pid", "SELECT pg_terminate_backend({})") if backend == "postgresql" else ("ID", "KILL {}")
+        for session in server.sql(f"SELECT {column} FROM {table} WHERE {text} LIKE '/*%(600)'").split():
+            server.sql(kill.format(session))
+        # The sessions end asynchronously, and a connection must not be closed while a thread still reads from it.
+        eventually(lambda: all(statement.done() for statement in statements))

@@ -1,8 +1,9 @@
 """A gRPC server with fixed replies, for the versions and faults that the installed etcd does not have."""
 
-import contextlib
 import socket
-import threading
+
+from databases import HOST
+from protocol_proxy import TcpServer
 
 DATA, HEADERS, SETTINGS = 0, 1, 4
 END_STREAM, END_HEADERS, ACK = 1, 4, 1
@@ -29,24 +30,19 @@ def response(stream: int, reply: bytes | int) -> bytes:
     return frames + frame(HEADERS, END_HEADERS | END_STREAM, stream, header("grpc-status", str(reply if isinstance(reply, int) else 0)))
 
 
-class FakeEtcd:
+class FakeEtcd(TcpServer):
     """Answers `Maintenance/Status` with `status`, and all else with `other`. A reply is a message, or an error's status code.
 
     A connection gets no reply until it has sent two requests, so a client that asks for the status in a round trip of its own hangs.
     """
 
     def __init__(self, status: bytes | int, other: bytes | int = EMPTY_RESPONSE) -> None:
-        self.status, self.other, self.listener = status, other, socket.create_server(("127.0.0.1", 0))
-        self.url = f"etcd://127.0.0.1:{self.listener.getsockname()[1]}"
-        threading.Thread(target=self.accept, daemon=True).start()
-
-    def accept(self) -> None:
-        with contextlib.suppress(OSError):
-            while True:
-                threading.Thread(target=self.serve, args=[self.listener.accept()[0]], daemon=True).start()
+        self.status, self.other = status, other
+        super().__init__()
+        self.url = f"etcd://{HOST}:{self.port}"
 
     def serve(self, client: socket.socket) -> None:
-        with contextlib.suppress(OSError), client, client.makefile("rb") as incoming:
+        with client.makefile("rb") as incoming:
             incoming.read(24)
             client.sendall(frame(SETTINGS, 0, 0) + frame(SETTINGS, ACK, 0))
             requests, unsent = 0, b""
@@ -58,7 +54,3 @@ class FakeEtcd:
                     if (requests := requests + 1) >= 2:
                         client.sendall(unsent)
                         unsent = b""
-
-    def close(self) -> None:
-        self.listener.shutdown(socket.SHUT_RDWR)
-        self.listener.close()

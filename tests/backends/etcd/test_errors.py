@@ -5,22 +5,24 @@ import contextlib
 import pytest
 import quorlock
 from databases import free_port
-from fake_etcd import EMPTY_RESPONSE, FakeEtcd, status_response
 from programs import eventually
-from store_support import on
-from stores import PROGRAMS, Etcd
+from shared_fixtures import on_backends
 
-pytestmark = on("etcd")
+from .fake_server import EMPTY_RESPONSE, FakeEtcd, status_response
+
+pytestmark = on_backends("etcd")
+
 PERMISSION_DENIED, UNIMPLEMENTED, INTERNAL, DATA_LOSS = 7, 12, 13, 15
 
 
 @pytest.fixture
 def url():
+    """These tests start their own servers, so the shared one need not run."""
     return "etcd://127.0.0.1:1"
 
 
 @pytest.fixture
-def connect(stack, kind):
+def connect(stack, backend):
     return lambda url: stack.enter_context(quorlock.Client(url))
 
 
@@ -57,15 +59,13 @@ def test_a_server_that_hides_its_version_is_used(connect, fake, version_warnings
 
 
 @pytest.mark.parametrize("route", ["direct", "grpc-proxy"])
-def test_a_user_with_the_documented_permissions_is_warned_once(own_store, connect, start, version_warnings, route):
-    etcd = own_store("--bcrypt-cost=4")
+def test_a_user_with_the_documented_permissions_gets_the_version_warning_once(start_server, connect, grpc_proxy, version_warnings, route):
+    etcd = start_server("--bcrypt-cost=4")
     address, version = etcd.hosts[0], etcd.ctl("endpoint", "status")[0]["Status"]["version"]
-    steps = ["user add root:r", "user add app:s3cret", "role add locks", "role grant-permission locks readwrite lock: --prefix"]
-    for step in [*steps, "user grant-role app locks", "auth enable"]:
-        etcd.ctl(*step.split())
+    etcd.add_users("s3cret")
+    etcd.ctl("auth", "enable")
     if route == "grpc-proxy":
-        address = f"127.0.0.1:{free_port()}"
-        start(PROGRAMS / "bin/etcd", "grpc-proxy", "start", f"--endpoints={etcd.hosts[0]}", f"--listen-addr={address}")
+        address = grpc_proxy(etcd)
     client = connect(f"etcd://app:s3cret@{address}")
     client.acquire("job", wait=60).release()
     etcd.kill()
@@ -97,8 +97,8 @@ def test_a_malformed_reply_is_an_error(connect, fake, reply):
     assert "not valid etcd gRPC" in connect(fake(status_response("3.6.0"), reply)).ping(30)[0].error
 
 
-def test_a_full_quota_is_explained_and_held_locks_survive(own_store, connect):
-    etcd = own_store("--quota-backend-bytes=2000000")
+def test_a_full_quota_is_explained_and_held_locks_survive(start_server, connect):
+    etcd = start_server("--quota-backend-bytes=2000000")
     client = connect(etcd.url)
     lease = client.acquire("held", ttl=120, renew=False)
     with pytest.raises(RuntimeError, match="space exceeded"):
@@ -115,8 +115,8 @@ def test_a_full_quota_is_explained_and_held_locks_survive(own_store, connect):
     assert client.acquire("job", wait=30).release()
 
 
-def test_a_cluster_without_a_leader_is_explained(stack, connect):
-    etcd = stack.enter_context(contextlib.closing(Etcd(members=3)))
+def test_a_cluster_without_a_leader_is_explained(start_server, connect):
+    etcd = start_server(members=3)
     etcd.kill(1, 2)
 
     def is_explained():

@@ -1,8 +1,7 @@
-"""What a lock costs on etcd, and the risks of the shortcuts: reused leases, and writes without a preceding read."""
+"""Reusing etcd leases and writing without a preceding read: what they save, and that they change no outcome."""
 
 import base64
 import contextlib
-import select
 import shutil
 import socket
 import subprocess
@@ -10,22 +9,19 @@ import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any
 
 import pytest
 import quorlock
-from databases import free_port
 from programs import eventually
-from store_support import KEY, on
+from protocol_proxy import Link, ProtocolProxy
+from shared_fixtures import on_backends
 from stores import PROGRAMS, Etcd
 
-pytestmark = on("etcd")
+from ..helpers import KEY
+
+pytestmark = [on_backends("etcd"), pytest.mark.slow]
+
 Connect = Callable[..., quorlock.Client]
-
-
-@pytest.fixture
-def url(store: Etcd) -> str:
-    return str(store.url)
 
 
 def lease_of(etcd: Etcd, name: str = "job") -> str:
@@ -48,58 +44,68 @@ def proposals(etcd: Etcd) -> int:
     return int(etcd.ctl("endpoint", "status")[0]["Status"]["raftIndex"])
 
 
-class DelayingProxy:
+class DelayingProxy(ProtocolProxy):
     """A proxy that can withhold one request, and deliver it after the client has given up on its connection."""
 
-    def __init__(self, port: int) -> None:
-        self.port, self.listener = port, socket.create_server(("127.0.0.1", 0))
-        self.url = f"etcd://127.0.0.1:{self.listener.getsockname()[1]}"
+    def __init__(self, etcd: Etcd) -> None:
         self.withhold_next = False
+        self.withheld: Link | None = None
         # Each action runs once, before the first request that contains its key is forwarded.
         self.before: dict[bytes, Callable[[], object]] = {}
         self.deliver, self.answered = threading.Event(), threading.Event()
-        threading.Thread(target=self.accept, daemon=True).start()
+        super().__init__(etcd)
 
-    def accept(self) -> None:
-        with contextlib.suppress(OSError):
-            while True:
-                threading.Thread(target=self.forward, args=[self.listener.accept()[0]], daemon=True).start()
+    def on_request(self, link: Link, message: bytes) -> None:
+        for part in [part for part in self.before if part in message]:
+            self.before.pop(part)()
+        if self.withhold_next and KEY.encode() in message:
+            self.withhold_next, self.withheld = False, link
+            link.client.shutdown(socket.SHUT_RDWR)
+            self.deliver.wait()
+            link.server.sendall(message)
+            self.answered.wait()
+        else:
+            link.server.sendall(message)
 
-    def forward(self, client: socket.socket) -> None:
-        with contextlib.suppress(OSError), client, socket.create_connection(("127.0.0.1", self.port)) as server:
-            while data := (source := select.select([client, server], [], [])[0][0]).recv(1 << 16):
-                for part in [part for part in self.before if source is client and part in data]:
-                    self.before.pop(part)()
-                if source is client and self.withhold_next and KEY.encode() in data:
-                    self.withhold_next = False
-                    client.close()
-                    self.deliver.wait()
-                    server.sendall(data)
-                    # The answer is a transaction's response, which is longer than any control frame, or an error.
-                    while len(server.recv(1 << 16)) in range(1, 40):
-                        pass
-                    self.answered.set()
-                    return
-                (server if source is client else client).sendall(data)
+    def on_reply(self, link: Link, message: bytes) -> None:
+        if link is not self.withheld:
+            link.client.sendall(message)
+        # The answer is a transaction's response or an error. Both are longer than any control frame.
+        elif self.deliver.is_set() and len(message) >= 40:
+            self.answered.set()
 
     def deliver_late(self) -> None:
-        assert not self.withhold_next, "no request was withheld"
+        assert self.withheld, "no request was withheld"
         self.deliver.set()
         assert self.answered.wait(30)
 
     def close(self) -> None:
         self.deliver.set()
-        self.listener.shutdown(socket.SHUT_RDWR)
-        self.listener.close()
+        self.answered.set()
+        super().close()
 
 
 @pytest.fixture
-def proxy(store: Etcd, stack: contextlib.ExitStack) -> DelayingProxy:
-    return stack.enter_context(contextlib.closing(DelayingProxy(store.port)))
+def proxy(server: Etcd, stack: contextlib.ExitStack) -> DelayingProxy:
+    return stack.enter_context(contextlib.closing(DelayingProxy(server)))
 
 
-def test_raft_proposals(own_store: Callable[[], Etcd], connect: Connect) -> None:
-    etcd = own_store()
+def snapshot(etcd: Etcd, *words: str) -> None:
+    command = [str(PROGRAMS / "bin/etcdctl"), f"--endpoints={etcd.hosts[0]}", "snapshot", *words, f"{etcd.folder}/snapshot"]
+    subprocess.run(command, check=True, capture_output=True)
+
+
+def restore_snapshot(etcd: Etcd) -> None:
+    etcd.kill()
+    shutil.rmtree(etcd.folder / "0")
+    peer = f"http://{etcd.peers[0]}"
+    cluster = [f"--initial-cluster=0={peer}", f"--initial-advertise-peer-urls={peer}"]
+    snapshot(etcd, "restore", "--name=0", f"--data-dir={etcd.folder}/0", *cluster)
+    etcd.start()
+
+
+def test_acquire_and_release_cost_two_raft_proposals(start_server: Callable[[], Etcd], connect: Connect) -> None:
+    etcd = start_server()
     client, other = connect(etcd.url, ttl=600), connect(etcd.url, ttl=600)
     for each in (client, other):
         each.acquire("job").release()
@@ -121,59 +127,45 @@ def test_raft_proposals(own_store: Callable[[], Etcd], connect: Connect) -> None
         assert cost(lambda _: other.try_acquire("job")) == 0, "polling a held lock only reads"
 
 
-def test_a_reused_lease_lasts_a_whole_ttl(store: Etcd, connect: Connect) -> None:
+def test_a_reused_lease_lasts_a_whole_ttl(server: Etcd, connect: Connect) -> None:
     client = connect()
-    idle = idle_lease(store, client, 60)
-    eventually(lambda: seconds_left(store, idle) <= 56)
+    idle = idle_lease(server, client, 60)
+    eventually(lambda: seconds_left(server, idle) <= 56)
     lease = client.acquire("job", ttl=60, renew=False)
-    assert store.left(KEY)[0] / 1000 >= lease.remaining - 0.001
+    assert server.left(KEY)[0] / 1000 >= lease.remaining - 0.001
 
 
-def test_a_lease_is_reused_only_for_the_same_ttl(store: Etcd, connect: Connect) -> None:
+def test_a_lease_is_reused_only_for_the_same_ttl(server: Etcd, connect: Connect) -> None:
     client = connect()
-    idle_lease(store, client, 60)
+    idle_lease(server, client, 60)
     for ttl in (10, 600):
         with client.lock("job", ttl=ttl):
-            assert ttl <= store.ctl("lease", "timetolive", lease_of(store))["granted-ttl"] <= ttl * 1.05 + 1
+            assert ttl <= server.ctl("lease", "timetolive", lease_of(server))["granted-ttl"] <= ttl * 1.05 + 1
 
 
-def test_an_idle_lease_that_is_gone_is_replaced(store: Etcd, connect: Connect) -> None:
+def test_an_idle_lease_that_is_gone_is_replaced(server: Etcd, connect: Connect) -> None:
     client = connect()
-    idle = idle_lease(store, client, 60)
-    store.ctl("lease", "revoke", idle)
+    idle = idle_lease(server, client, 60)
+    server.ctl("lease", "revoke", idle)
     with client.lock("job", ttl=60, wait=0):
-        assert lease_of(store) != idle
+        assert lease_of(server) != idle
 
 
-def test_other_locks_do_not_keep_an_unrenewed_lock_alive(store: Etcd, connect: Connect) -> None:
+def test_other_locks_do_not_keep_an_unrenewed_lock_alive(server: Etcd, connect: Connect) -> None:
     client = connect(ttl=3, server_timeout=1)
-    idle_lease(store, client, 3)
+    idle_lease(server, client, 3)
     unrenewed = client.acquire("job", renew=False)
-    eventually(lambda: client.acquire("other").release() and not store.left(KEY))
+    eventually(lambda: client.acquire("other").release() and not server.left(KEY))
     assert unrenewed.wait_lost(0)
 
 
-def test_idle_leases_expire(store: Etcd, connect: Connect) -> None:
-    idle = idle_lease(store, connect(server_timeout=1), 3)
-    eventually(lambda: seconds_left(store, idle) < 0)
+def test_idle_leases_expire(server: Etcd, connect: Connect) -> None:
+    idle = idle_lease(server, connect(server_timeout=1), 3)
+    eventually(lambda: seconds_left(server, idle) < 0)
 
 
-def snapshot(etcd: Etcd, *words: str) -> None:
-    command = [str(PROGRAMS / "bin/etcdctl"), f"--endpoints={etcd.hosts[0]}", "snapshot", *words, f"{etcd.folder}/snapshot"]
-    subprocess.run(command, check=True, capture_output=True)
-
-
-def restore_snapshot(etcd: Etcd) -> None:
-    etcd.kill()
-    shutil.rmtree(etcd.folder / "0")
-    peer = f"http://{etcd.peers[0]}"
-    cluster = [f"--initial-cluster=0={peer}", f"--initial-advertise-peer-urls={peer}"]
-    snapshot(etcd, "restore", "--name=0", f"--data-dir={etcd.folder}/0", *cluster)
-    etcd.start()
-
-
-def test_later_locks_do_not_renew_a_restored_holder(own_store: Callable[[], Etcd], connect: Connect) -> None:
-    etcd = own_store()
+def test_later_locks_do_not_renew_a_restored_holder(start_server: Callable[[], Etcd], connect: Connect) -> None:
+    etcd = start_server()
     client = connect(etcd.url, ttl=600)
     with client.lock("job"):
         snapshot(etcd, "save")
@@ -182,8 +174,8 @@ def test_later_locks_do_not_renew_a_restored_holder(own_store: Callable[[], Etcd
         assert lease_of(etcd, "other") != lease_of(etcd, "job")
 
 
-def test_a_later_waiter_does_not_renew_a_restored_one(own_store: Callable[[], Etcd], connect: Connect, pool: ThreadPoolExecutor) -> None:
-    etcd = own_store()
+def test_a_later_waiter_does_not_renew_a_restored_one(start_server: Callable[[], Etcd], connect: Connect, pool: ThreadPoolExecutor) -> None:
+    etcd = start_server()
     holder, client = connect(etcd.url, ttl=600), connect(etcd.url, ttl=600)
     job, other = holder.acquire("job"), holder.acquire("other")
     first = pool.submit(client.acquire, "job", wait=60)
@@ -201,34 +193,34 @@ def test_a_later_waiter_does_not_renew_a_restored_one(own_store: Callable[[], Et
 
 
 @pytest.mark.parametrize("fate", ["adopted", "broken"])
-def test_the_lease_of_a_lock_that_was_taken_away_is_not_reused(store: Etcd, connect: Connect, fate: str) -> None:
+def test_the_lease_of_a_lock_that_was_taken_away_is_not_reused(server: Etcd, connect: Connect, fate: str) -> None:
     """An adopting client of any version moves the key to its own lease, and revokes the previous lease some time later."""
     client = connect(ttl=60)
     lease = client.acquire("job")
-    previous, (holder,) = lease_of(store), store.places(KEY, "h", "s")
+    previous, (holder,) = lease_of(server), server.places(KEY, "h", "s")
     key = base64.b64decode(holder["key"]).decode()
     if fate == "adopted":
-        store.ctl("put", key[:-8] + "0" * 8, base64.b64decode(holder["value"]).decode())
-    store.ctl("del", key)
+        server.ctl("put", key[:-8] + "0" * 8, base64.b64decode(holder["value"]).decode())
+    server.ctl("del", key)
     with contextlib.suppress(quorlock.LockLostError):
         lease.release()
     with client.lock("other"):
-        assert lease_of(store, "other") != previous
-    assert len(store.places(KEY, "h", "s")) == (fate == "adopted")
+        assert lease_of(server, "other") != previous
+    assert len(server.places(KEY, "h", "s")) == (fate == "adopted")
 
 
-def test_a_late_acquire_does_not_take_the_lock(store: Etcd, connect: Connect, proxy: DelayingProxy) -> None:
+def test_a_late_acquire_does_not_take_the_lock(server: Etcd, connect: Connect, proxy: DelayingProxy) -> None:
     client = connect(proxy.url, ttl=600)
-    idle_lease(store, client, 600)
+    idle_lease(server, client, 600)
     proxy.withhold_next = True
     assert client.acquire("job").release()
     with client.lock("other") as other:
         proxy.deliver_late()
-        assert not store.left(KEY)
+        assert not server.left(KEY)
         other.extend()
 
 
-def test_a_late_release_does_not_end_a_later_lock(store: Etcd, connect: Connect, proxy: DelayingProxy) -> None:
+def test_a_late_release_does_not_end_a_later_lock(server: Etcd, connect: Connect, proxy: DelayingProxy) -> None:
     client = connect(proxy.url, ttl=600)
     first = client.acquire("job")
     proxy.withhold_next = True
@@ -238,7 +230,7 @@ def test_a_late_release_does_not_end_a_later_lock(store: Etcd, connect: Connect,
         second.extend()
 
 
-def test_a_break_keeps_the_lock_delay_when_the_holder_changes_its_lease(store: Etcd, connect: Connect, proxy: DelayingProxy) -> None:
+def test_a_break_keeps_the_lock_delay_when_the_holder_changes_its_lease(server: Etcd, connect: Connect, proxy: DelayingProxy) -> None:
     term = connect(ttl=600).election("job", lock_delay=60).campaign()
     placeholder = f"{KEY}/h{'0' * 32}".encode()
     proxy.before[placeholder] = lambda: term.extend(900)
@@ -248,11 +240,11 @@ def test_a_break_keeps_the_lock_delay_when_the_holder_changes_its_lease(store: E
 
 
 @pytest.mark.parametrize("change", ["raised", "longer", "deleted"])
-def test_fences_follow_an_epoch_that_the_client_has_not_read(store: Etcd, connect: Connect, change: str) -> None:
+def test_fences_follow_an_epoch_that_the_client_has_not_read(server: Etcd, connect: Connect, change: str) -> None:
     client = connect()
     with client.lock("job") as lease:
         floor = {"raised": lease.fence + 3600 * 10**6, "longer": 10**16, "deleted": lease.fence - 10**6}[change]
-    store.ctl(*(["del", "lock:epoch"] if change == "deleted" else ["put", "lock:epoch", str(floor)]))
+    server.ctl(*(["del", "lock:epoch"] if change == "deleted" else ["put", "lock:epoch", str(floor)]))
     with client.lock("job") as lease:
         assert lease.fence > floor
 
@@ -268,24 +260,22 @@ def test_fences_rise_and_follow_the_clock(connect: Connect) -> None:
         time.sleep(0.05)
 
 
-def test_a_free_lock_is_not_taken_from_a_waiter(store: Etcd, connect: Connect) -> None:
+def test_a_free_lock_is_not_taken_from_a_waiter(server: Etcd, connect: Connect) -> None:
     client = connect()
     client.acquire("job").release()
-    store.ctl("put", f"{KEY}/w{'0' * 32}.{'0' * 40}", "")
+    server.ctl("put", f"{KEY}/w{'0' * 32}.{'0' * 40}", "")
     assert client.try_acquire("job") is None
 
 
-def test_reuse_stops_behind_the_grpc_proxy(store: Etcd, connect: Connect, start: Callable[..., Any]) -> None:
+def test_reuse_stops_behind_the_grpc_proxy(server: Etcd, connect: Connect, grpc_proxy: Callable[[Etcd], str]) -> None:
     """The proxy forwards keep-alives twice a second, which is too slow to wait for."""
-    address = f"127.0.0.1:{free_port()}"
-    start(PROGRAMS / "bin/etcd", "grpc-proxy", "start", f"--endpoints={store.hosts[0]}", f"--listen-addr={address}")
-    client, leases = connect(f"etcd://{address}", ttl=60), []
+    client, leases = connect(f"etcd://{grpc_proxy(server)}", ttl=60), []
 
     def has_stopped() -> bool:
         with client.lock("job") as lease:
             assert lease.fence == client.inspect("job").fence
-            leases.append(lease_of(store))
+            leases.append(lease_of(server))
         return len(leases) >= 6 and len(set(leases[-6:])) == 6
 
     eventually(has_stopped)
-    eventually(lambda: seconds_left(store, leases[-1]) < 0)
+    eventually(lambda: seconds_left(server, leases[-1]) < 0)

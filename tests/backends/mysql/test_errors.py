@@ -2,32 +2,35 @@
 
 import pytest
 import quorlock
-from store_support import KEY, on
+from shared_fixtures import on_backends
 
-pytestmark = on("mysql")
+from ..helpers import KEY
+
+pytestmark = on_backends("mysql")
 
 
 @pytest.fixture
-def url(store):
-    with quorlock.Client(store.url) as client:
+def url(server):
+    """The URL of a database in which the table exists."""
+    with quorlock.Client(server.url) as client:
         client.acquire("job", wait=40).release()
-    return store.url
+    return server.url
 
 
 @pytest.fixture
-def fail(store, url, stack):
+def fail(server, url, stack):
     """Makes the next `times` writes to the lock's row fail. Returns a function that counts the writes since then."""
 
     def fail(number, state, times, message="conflict"):
         signal = f"SIGNAL SQLSTATE '{state}' SET MYSQL_ERRNO = {number}, MESSAGE_TEXT = '{message}'"
         count = f"UPDATE writes SET n = n + 1; IF (SELECT n FROM writes) <= {times} THEN {signal}; END IF"
-        store.sql(
+        server.sql(
             "CREATE OR REPLACE TABLE writes (n INT) ENGINE = MEMORY SELECT 0 n;\nDELIMITER //\n"
             f"CREATE OR REPLACE TRIGGER fail BEFORE UPDATE ON quorlock FOR EACH ROW IF NEW.name = '{KEY}' THEN {count}; END IF //"
         )
-        return lambda: int(store.sql("SELECT n FROM writes"))
+        return lambda: int(server.sql("SELECT n FROM writes"))
 
-    stack.callback(store.sql, "DROP TRIGGER IF EXISTS fail; DROP TABLE IF EXISTS writes")
+    stack.callback(server.sql, "DROP TRIGGER IF EXISTS fail; DROP TABLE IF EXISTS writes")
     return fail
 
 
@@ -43,7 +46,7 @@ CONFLICTS = {
 
 
 @pytest.mark.parametrize("conflict", CONFLICTS)
-def test_a_conflict_is_retried(store, connect, fail, conflict):
+def test_a_conflict_is_retried(server, connect, fail, conflict):
     def with_conflicts(call):
         writes = fail(*CONFLICTS[conflict], times=2)
         result = call()
@@ -54,7 +57,7 @@ def test_a_conflict_is_retried(store, connect, fail, conflict):
     lease = with_conflicts(lambda: client.try_acquire("job"))
     with_conflicts(lease.extend)
     assert with_conflicts(lease.release)
-    assert not store.left(KEY) and client.stats().servers[0].failures == 0
+    assert not server.left(KEY) and client.stats().servers[0].failures == 0
 
 
 def test_an_error_that_persists_is_reported_after_few_retries(connect, fail):
@@ -65,14 +68,14 @@ def test_an_error_that_persists_is_reported_after_few_retries(connect, fail):
     assert 2 <= writes() <= 30
 
 
-def test_a_full_disk_comes_with_advice(connect, fail):
+def test_a_full_disk_is_reported_with_advice(connect, fail):
     fail(1114, "HY000", times=1000, message="The table quorlock is full")
     with pytest.raises(quorlock.UnavailableError, match="is full: free disk space"):
         connect().try_acquire("job")
 
 
-def test_statement_logging_that_innodb_rejects_is_refused(own_store, connect):
-    server = own_store("--log-bin=log", "--server-id=1", "--binlog-format=MIXED")
+def test_statement_logging_that_innodb_rejects_is_refused(start_server, connect):
+    server = start_server("--log-bin=log", "--server-id=1", "--binlog-format=MIXED")
     server.sql("SET GLOBAL binlog_format = STATEMENT")
     with pytest.raises(quorlock.ServerRefusedError, match="set binlog_format = ROW"):
         connect(server.url).acquire("job", wait=10)

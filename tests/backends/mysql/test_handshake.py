@@ -2,13 +2,14 @@
 
 import base64
 import contextlib
-import socket
 import struct
-import threading
 
 import pytest
 import quorlock
 from databases import HOST
+from protocol_proxy import TcpServer
+
+pytestmark = pytest.mark.slow
 
 FLAGS = 0x002FF7DF  # without TLS
 NONCE = b"12345678123456789012"
@@ -49,21 +50,16 @@ LOGINS = {
 }
 
 
-class Server:
+class ScriptedServer(TcpServer):
     """Sends each packet of its script after one packet of the client. It answers all queries, and all further packets, with an error."""
 
     def __init__(self):
-        self.listener, self.script, self.received = socket.create_server((HOST, 0)), [], []
-        self.failure = DENIED
-        threading.Thread(target=self.accept, daemon=True).start()
+        self.script, self.received, self.failure = [], [], DENIED
+        super().__init__()
 
-    def accept(self):
-        with contextlib.suppress(OSError):
-            while True:
-                threading.Thread(target=self.serve, args=(self.listener.accept()[0], self.script, self.received), daemon=True).start()
-
-    def serve(self, client, script, received):
-        with client, client.makefile("rb") as stream, contextlib.suppress(OSError):
+    def serve(self, client):
+        script, received = self.script, self.received
+        with client.makefile("rb") as stream:
             sequence, packets = 0, iter(script)
             while True:
                 packet = next(packets, self.failure)
@@ -78,21 +74,17 @@ class Server:
     def error(self, script, login="app:s3cret"):
         """Returns the error of a client that meets this script."""
         self.script, self.received = script, []
-        with quorlock.Client(f"mysql://{login}@{HOST}:{self.listener.getsockname()[1]}/shop?sslmode=disable") as client:
+        with quorlock.Client(f"mysql://{login}@{HOST}:{self.port}/shop?sslmode=disable") as client:
             error = client.ping(30)[0].error
         # The first text is what a panic becomes. The second is what an endless computation becomes.
         assert error and not any(text in error for text in ("handshake is malformed", " within ", "s3cret")), (error, script)
         return error
 
-    def close(self):
-        self.listener.shutdown(socket.SHUT_RDWR)
-        self.listener.close()
-
 
 @pytest.fixture
-def server(capfd):
-    with contextlib.closing(Server()) as server:
-        yield server
+def fake(capfd):
+    with contextlib.closing(ScriptedServer()) as fake:
+        yield fake
     assert "panicked" not in capfd.readouterr().err
 
 
@@ -108,48 +100,48 @@ PACKETS = {packet: (login, at) for login, script in LOGINS.items() for at, packe
 
 
 @pytest.mark.parametrize(("login", "at"), PACKETS.values())
-def test_a_damaged_packet_is_an_error(server, login, at):
+def test_a_damaged_packet_is_an_error(fake, login, at):
     script = LOGINS[login]
-    assert "Access denied" in server.error(script) and len(server.received) >= len(script) - 1
+    assert "Access denied" in fake.error(script) and len(fake.received) >= len(script) - 1
     # The next test damages each byte of the key itself.
     for packet in list(damaged(script[at]))[:: 5 if script[at] == KEY else 1]:
-        server.error([*script[:at], packet, *script[at + 1 :]])
+        fake.error([*script[:at], packet, *script[at + 1 :]])
 
 
-def test_a_damaged_public_key_is_an_error(server):
+def test_a_damaged_public_key_is_an_error(fake):
     for key in damaged(key_der()):
-        server.error([greeting(), FULL_LOGIN, key_packet(key)])
+        fake.error([greeting(), FULL_LOGIN, key_packet(key)])
     for modulus, exponent in (0, 3), (1, 3), (2**64 + 1, 3), (2**330 + 1, 3), (2**1023 + 1, 0), (2**200000 + 1, 2**200000 - 1):
-        assert "public key" in server.error([greeting(), FULL_LOGIN, key_packet(key_der(modulus, exponent))])
+        assert "public key" in fake.error([greeting(), FULL_LOGIN, key_packet(key_der(modulus, exponent))])
 
 
 @pytest.mark.parametrize("login", LOGINS)
-def test_a_password_of_any_length(server, login):
+def test_a_password_of_any_length_is_sent_or_refused_as_too_long(fake, login):
     for length in 0, 1, 84, 85, 86, 87, 88, 255, 256, 60000:
         too_long = KEY in LOGINS[login] and length > 85
-        assert ("too long" if too_long else "Access denied") in server.error(LOGINS[login], "app:" + "p" * length)
+        assert ("too long" if too_long else "Access denied") in fake.error(LOGINS[login], "app:" + "p" * length)
 
 
-def test_a_login_takes_bounded_work(server):
-    assert "not valid" in server.error([greeting(), *[switch(b"mysql_native_password")] * 1000])
-    assert "iterations" in server.error([*LOGINS["parsec"][:2], b"\1P\x14" + bytes(18)])
+def test_a_login_takes_bounded_work(fake):
+    assert "not valid" in fake.error([greeting(), *[switch(b"mysql_native_password")] * 1000])
+    assert "iterations" in fake.error([*LOGINS["parsec"][:2], b"\1P\x14" + bytes(18)])
 
 
-def test_a_user_name_is_not_cut_at_a_nul(server):
-    assert "NUL" in server.error([greeting()], "root%00x:s3cret") and not server.received
+def test_a_user_name_with_a_nul_is_refused(fake):
+    assert "NUL" in fake.error([greeting()], "root%00x:s3cret") and not fake.received
 
 
 @pytest.mark.parametrize("plugin", ["auth_gssapi_client", "mysql_old_password", "mysql_clear_password", None])
-def test_an_unusable_plugin_may_mean_an_unknown_user(server, plugin):
-    assert "the user may not exist" in server.error([greeting(), switch(plugin.encode()) if plugin else b"\xfe"])
-    assert not any(b"s3cret" in packet for packet in server.received)
+def test_an_unusable_plugin_may_mean_an_unknown_user(fake, plugin):
+    assert "the user may not exist" in fake.error([greeting(), switch(plugin.encode()) if plugin else b"\xfe"])
+    assert not any(b"s3cret" in packet for packet in fake.received)
 
 
-def test_a_server_that_is_too_old(server):
-    server.failure = b"\xff\xa9\x04#HY000Unknown system variable 'innodb_read_only'"
+def test_a_server_that_is_too_old_is_refused(fake):
+    fake.failure = b"\xff\xa9\x04#HY000Unknown system variable 'innodb_read_only'"
     for script in [b"\x093.21.33\0\1\0\0\0" + NONCE[:8] + b"\0"], [greeting(flags=0x2C)[:38]], [greeting(), OK]:
-        assert "needs MySQL 5.7" in server.error(script)
+        assert "needs MySQL 5.7" in fake.error(script)
 
 
-def test_an_error_without_a_message_is_described(server):
-    assert "the server returned error 9999 without a message" in server.error([greeting(), b"\xff\x0f\x27#HY000"])
+def test_an_error_without_a_message_is_described(fake):
+    assert "the server returned error 9999 without a message" in fake.error([greeting(), b"\xff\x0f\x27#HY000"])

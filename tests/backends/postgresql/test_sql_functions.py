@@ -1,4 +1,4 @@
-"""What a handoff costs on PostgreSQL, and that its shortcuts change no outcome."""
+"""The stored functions: what a handoff costs, and that the current ones behave like those of earlier schemas."""
 
 import random
 import time
@@ -10,24 +10,19 @@ import psycopg
 import pytest
 import quorlock
 from bed import ROOT
-from store_support import KEY, on
-from stores import PostgreSQL
+from shared_fixtures import on_backends
 
-pytestmark = on("postgresql")
+from ..helpers import KEY
+
+pytestmark = on_backends("postgresql")
 
 Connect = Callable[..., quorlock.Client]
 Session = psycopg.Connection[Any]
-
 CLIENT = "c" * 32
 EXCLUSIVE, READER = (2**32, 2**32), (1, 2**32)
 SECOND = 1_000_000
 FIRST_SCHEMA = "SET check_function_bodies = off;" + (ROOT / "tests/format2/postgresql.sql").read_text()
 DROP_SCHEMA = "DROP SCHEMA IF EXISTS quorlock CASCADE"
-
-
-@pytest.fixture
-def url(store: PostgreSQL) -> str:
-    return str(store.url)
 
 
 @pytest.fixture
@@ -58,12 +53,13 @@ def release(session: Session, name: str) -> Any:
     return session.execute("SELECT quorlock.release(%s, %s, 0, %s)", (KEY.encode(), CLIENT + name, 20 * SECOND)).fetchone()
 
 
+@pytest.mark.slow
 def test_a_delayed_notification_neither_triggers_nor_postpones_a_check(
-    session: Session, connect: Connect, queue: Callable[..., Future[quorlock.Lease]]
+    session: Session, connect: Connect, enqueue: Callable[..., Future[quorlock.Lease]]
 ) -> None:
     interval, client = 1, connect()  # The first waiter checks once a second.
     with connect().lock("job"):
-        waiter = queue(client)
+        waiter = enqueue(client)
         began, before = time.monotonic(), client.stats().servers[0].calls
         while client.stats().servers[0].calls < before + 2:
             # Every release tells the first waiter that cannot be admitted to check after the claim window.
@@ -99,7 +95,7 @@ def test_earlier_holders_are_not_scanned_again(session: Session, connect: Connec
     assert min(counts[40:]) < 10, counts
 
 
-def test_the_second_schema_is_upgraded(session: Session, connect: Connect) -> None:
+def test_a_queue_keeps_its_order_through_the_upgrade_from_schema_version_2(session: Session, connect: Connect) -> None:
     # The functions of the first two versions are the same.
     session.execute(FIRST_SCHEMA)
     session.execute("COMMENT ON TABLE quorlock.places IS 'quorlock schema version 2'")
@@ -110,8 +106,9 @@ def test_the_second_schema_is_upgraded(session: Session, connect: Connect) -> No
     assert take(session, "second")[0] > fence
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("demands", [[EXCLUSIVE, EXCLUSIVE, READER], [(1, 3), (2, 3), (3, 3), (1, 2), (2, 5)]], ids=["rw_lock", "semaphore"])
-def test_the_functions_behave_like_those_of_the_first_schema(session: Session, connect: Connect, demands: list[tuple[int, int]]) -> None:
+def test_the_functions_behave_like_those_of_schema_version_1(session: Session, connect: Connect, demands: list[tuple[int, int]]) -> None:
     events: list[object] = []
 
     def history() -> list[object]:

@@ -2,30 +2,22 @@
 
 import collections
 import contextlib
-import socket
 import struct
 import threading
 
-from databases import HOST
+from protocol_proxy import ProtocolProxy
 
 GET_DATA, PING, GET_CHILDREN, MULTI = 4, 11, 12, 14
 
 
-def frames(source):
-    with contextlib.suppress(OSError), source.makefile("rb") as stream:
-        while length := stream.read(4):
-            yield length + stream.read(int.from_bytes(length, "big"))
-
-
-class Proxy:
+class ZooKeeperProxy(ProtocolProxy):
     """`counts` has the number of requests for each operation and path. With `error`, the proxy answers all requests with that code."""
 
-    def __init__(self, store, error=None):
-        self.target, self.error, self.counts = (HOST, store.port), error, collections.Counter()
+    def __init__(self, server, error=None):
+        self.error, self.counts = error, collections.Counter()
         self.mutex, self.marker, self.held = threading.Lock(), None, []
-        self.sockets = [socket.create_server((HOST, 0))]
-        self.url = store.url.replace(f":{store.port}/", f":{self.sockets[0].getsockname()[1]}/")
-        threading.Thread(target=self.accept, daemon=True).start()
+        self.past_handshake = set()
+        super().__init__(server)
 
     def count(self, operation, part=""):
         """Returns the number of these requests whose path contains `part`."""
@@ -38,45 +30,29 @@ class Proxy:
 
     def resume(self):
         with self.mutex:
-            for server, frame in self.held:
-                server.sendall(frame)
+            for link, message in self.held:
+                # The client may have disconnected in the meantime.
+                with contextlib.suppress(OSError):
+                    link.server.sendall(message)
             self.marker, self.held = None, []
 
-    def accept(self):
-        with contextlib.suppress(OSError):
-            while True:
-                client, server = self.sockets[0].accept()[0], socket.create_connection(self.target)
-                self.sockets += [client, server]
-                for end, forward in ((client, self.forward_requests), (server, self.forward_replies)):
-                    end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                    threading.Thread(target=forward, args=(client, server), daemon=True).start()
+    def read_message(self, stream):
+        length = stream.read(4)
+        return length + stream.read(int.from_bytes(length, "big"))
 
-    def forward_requests(self, client, server):
-        with contextlib.suppress(OSError):
-            requests = frames(client)
-            server.sendall(next(requests, b""))
-            for frame in requests:
-                request_id, operation = struct.unpack_from(">ii", frame, 4)
-                with self.mutex:
-                    self.counts[operation, frame[16 : 16 + int.from_bytes(frame[12:16], "big")]] += 1
-                    if operation == PING:
-                        server.sendall(frame)
-                    elif self.error:
-                        client.sendall(struct.pack(">iiqi", 16, request_id, 0, self.error))
-                    elif self.held or (self.marker and operation == MULTI and self.marker in frame):
-                        self.held.append((server, frame))
-                    else:
-                        server.sendall(frame)
-            server.shutdown(socket.SHUT_RDWR)
-
-    def forward_replies(self, client, server):
-        with contextlib.suppress(OSError):
-            for frame in frames(server):
-                client.sendall(frame)
-            client.shutdown(socket.SHUT_RDWR)
-
-    def close(self):
-        for end in self.sockets:
-            with contextlib.suppress(OSError):
-                end.shutdown(socket.SHUT_RDWR)
-            end.close()
+    def on_request(self, link, message):
+        if link not in self.past_handshake:
+            self.past_handshake.add(link)
+            link.server.sendall(message)
+            return
+        request_id, operation = struct.unpack_from(">ii", message, 4)
+        with self.mutex:
+            self.counts[operation, message[16 : 16 + int.from_bytes(message[12:16], "big")]] += 1
+            if operation == PING:
+                link.server.sendall(message)
+            elif self.error:
+                link.client.sendall(struct.pack(">iiqi", 16, request_id, 0, self.error))
+            elif self.held or (self.marker and operation == MULTI and self.marker in message):
+                self.held.append((link, message))
+            else:
+                link.server.sendall(message)

@@ -6,38 +6,35 @@ import time
 import pytest
 import quorlock
 from programs import eventually
-from store_support import KEY, on
-from test_zookeeper import contenders, edit_ttl
-from zookeeper_proxy import GET_CHILDREN, MULTI, Proxy
+from shared_fixtures import on_backends
 
-pytestmark = on("zookeeper")
+from ..helpers import KEY
+from .helpers import edit_ttl, lock_nodes
+from .proxy import GET_CHILDREN, MULTI, ZooKeeperProxy
 
-
-@pytest.fixture
-def url(store):
-    return store.url
+pytestmark = on_backends("zookeeper")
 
 
 @pytest.fixture
-def slow(store, stack, connect):
+def proxied_client(server, stack, connect):
     """Returns a client, and the proxy that can hold back its transactions."""
 
-    def slow():
-        proxy = stack.enter_context(contextlib.closing(Proxy(store)))
+    def proxied_client():
+        proxy = stack.enter_context(contextlib.closing(ZooKeeperProxy(server)))
         client = connect(proxy.url, server_timeout=15)
         client.ping(30)
         stack.callback(proxy.resume)
         return client, proxy
 
-    return slow
+    return proxied_client
 
 
 @pytest.fixture
-def fixed_base(store, connect):
+def fixed_base(server, connect):
     """Puts the base of the fences an hour ahead. Raising it would fail a held transaction too, and hide a missing check."""
     connect().ping(30)
-    with store.admin() as nodes:
-        nodes.set(f"{store.CHROOT}/quorlock/fence", str(int((time.time() + 3600) * 1e6)))
+    with server.admin() as nodes:
+        nodes.set(f"{server.CHROOT}/quorlock/fence", str(int((time.time() + 3600) * 1e6)))
 
 
 def is_granted_on_resume(proxy, waiter):
@@ -48,12 +45,12 @@ def is_granted_on_resume(proxy, waiter):
     return waiter.done()
 
 
-def test_an_eviction_spares_a_holder_that_has_just_renewed(fixed_base, slow, connect, store, pool):
-    lease, (evictor, proxy) = connect().acquire("job", ttl=600), slow()
-    holder, queued = sorted(contenders(store))
-    with store.admin() as nodes:
+def test_an_eviction_spares_a_holder_that_has_just_renewed(fixed_base, proxied_client, connect, server, pool):
+    lease, (evictor, proxy) = connect().acquire("job", ttl=600), proxied_client()
+    holder, queued = sorted(lock_nodes(server))
+    with server.admin() as nodes:
         nodes.delete(queued)
-    edit_ttl(store, holder, 0)
+    edit_ttl(server, holder, 0)
     proxy.hold(holder)
     attempt = pool.submit(evictor.try_acquire, "job")
     eventually(lambda: proxy.held)
@@ -62,9 +59,9 @@ def test_an_eviction_spares_a_holder_that_has_just_renewed(fixed_base, slow, con
     assert attempt.result() is None and lease.release()
 
 
-def test_a_transfer_admits_no_waiter(fixed_base, slow, connect, queue):
-    lease, (client, proxy) = connect().acquire("job"), slow()
-    waiter = queue(client)
+def test_a_transfer_admits_no_waiter(fixed_base, proxied_client, connect, enqueue):
+    lease, (client, proxy) = connect().acquire("job"), proxied_client()
+    waiter = enqueue(client)
     eventually(lambda: proxy.count(GET_CHILDREN, "/locks/") > 2)
     proxy.hold("/h_")
     with connect().adopt(lease.export()):
@@ -74,12 +71,13 @@ def test_a_transfer_admits_no_waiter(fixed_base, slow, connect, queue):
     assert waiter.result().release()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("winner", ["overtaken", "overtaking"])
-def test_a_waiter_and_one_that_overtakes_it_are_not_both_admitted(fixed_base, slow, connect, pool, winner):
+def test_a_waiter_and_one_that_overtakes_it_are_not_both_admitted(fixed_base, proxied_client, connect, pool, winner):
     """Each wants all permits, and a waiter with a larger total does not queue behind one with a smaller."""
     lease, waiters = connect().semaphore("pool", 1).acquire(), {}
     for name, permits in (("overtaken", 1), ("overtaking", 2)):
-        client, proxy = slow()
+        client, proxy = proxied_client()
         waiters[name] = proxy, pool.submit(client.semaphore("pool", permits, n=permits).acquire)
         eventually(lambda proxy=proxy: proxy.count(GET_CHILDREN, "/locks/") > 3)
         proxy.hold("/h_")
@@ -93,13 +91,13 @@ def test_a_waiter_and_one_that_overtakes_it_are_not_both_admitted(fixed_base, sl
     assert second.result().release()
 
 
-def test_a_delayed_grant_gets_a_current_fence(slow, connect, store, pool):
-    other, (client, proxy) = connect(), slow()
+def test_a_delayed_grant_gets_a_current_fence(proxied_client, connect, server, pool):
+    other, (client, proxy) = connect(), proxied_client()
     proxy.hold("/h_")
     delayed = pool.submit(client.acquire, "job")
     eventually(lambda: proxy.held and proxy.count(MULTI))
-    with store.admin() as nodes:
-        base = f"{store.CHROOT}/quorlock/fence"
+    with server.admin() as nodes:
+        base = f"{server.CHROOT}/quorlock/fence"
         raised_twice = nodes.version(base) + 2
         eventually(lambda: other.break_lock("job") and nodes.version(base) >= raised_twice)
     broken_at = other.break_lock("job")
@@ -107,10 +105,10 @@ def test_a_delayed_grant_gets_a_current_fence(slow, connect, store, pool):
     assert delayed.result().fence > broken_at
 
 
-def test_a_job_that_lost_its_lock_stores_no_result(connect, store):
+def test_a_job_that_lost_its_lock_stores_no_result(connect, server):
     def lose_the_lock(_):
-        with store.admin() as nodes:
-            for path in store.nodes("/quorlock/locks"):
+        with server.admin() as nodes:
+            for path in server.nodes("/quorlock/locks"):
                 nodes.delete(path)
         return b"stale"
 
@@ -120,10 +118,11 @@ def test_a_job_that_lost_its_lock_stores_no_result(connect, store):
     assert job.run(lambda _: b"current") == b"current"
 
 
-def test_an_extension_never_shortens_a_lock(connect, store):
+@pytest.mark.slow
+def test_an_extension_never_shortens_a_lock(connect, server):
     lease = connect().acquire("job", ttl=6, renew=False)
     lease.extend(600)
     lease.extend(6)
     with pytest.raises(quorlock.LockBusyError):
         connect().acquire("job", wait=7)
-    assert max(store.left(KEY)) > 500_000
+    assert max(server.left(KEY)) > 500_000

@@ -1,0 +1,1 @@
+"""Locks on MariaDB and MySQL. The backend `mysql` is MariaDB."""

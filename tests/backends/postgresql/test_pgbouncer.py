@@ -1,0 +1,18 @@
+"""Waiting behind PgBouncer. test_isolation.py has its effect on isolation levels."""
+
+from programs import eventually
+from shared_fixtures import on_backends
+
+from ..helpers import assert_one_attempt_succeeds
+
+pytestmark = on_backends("postgresql")
+
+
+def test_waiters_poll_behind_a_transaction_pooler(server, connect, pgbouncer, pool, caplog):
+    url = pgbouncer("transaction", 2)
+    assert_one_attempt_succeeds(lambda: connect(url), pool)
+    with connect(url).lock("job"):
+        waiter = pool.submit(connect(url).acquire, "job")
+        eventually(lambda: "pooler" in caplog.text)
+    assert waiter.result().release()
+    eventually(lambda: not server.sql("SELECT 1 FROM pg_locks WHERE locktype = 'advisory'"))

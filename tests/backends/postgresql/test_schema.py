@@ -1,0 +1,48 @@
+"""Installing and upgrading the schema, and who owns it."""
+
+from bed import ROOT
+from databases import program
+from shared_fixtures import on_backends
+
+from ..helpers import KEY, SCHEMA_VERSION_QUERY, assert_refused
+
+pytestmark = on_backends("postgresql")
+
+GRANTS = "GRANT USAGE ON SCHEMA quorlock TO {0}; GRANT EXECUTE ON ALL FUNCTIONS IN SCHEMA quorlock TO {0}"
+
+
+def test_a_precreated_schema_is_used_unless_a_stranger_owns_it(server, drop_schema, connect):
+    server.sql("CREATE SCHEMA quorlock; GRANT ALL ON SCHEMA quorlock TO app")
+    assert connect().acquire("job").release()
+    drop_schema()
+    server.sql("CREATE SCHEMA quorlock AUTHORIZATION app")
+    assert connect(server.url_of("admin")).acquire("job").release()
+    assert server.sql("SELECT DISTINCT proowner::regrole FROM pg_proc WHERE pronamespace = 'quorlock'::regnamespace") == "app"
+    drop_schema()
+    server.sql("CREATE USER stranger; CREATE SCHEMA quorlock AUTHORIZATION stranger; GRANT ALL ON SCHEMA quorlock TO app")
+    assert_refused(connect(), "belongs to the user stranger.*quorlock ping")
+
+
+def test_the_database_owner_can_dump_a_schema_that_an_administrator_installed(server, url, drop_schema, connect, start):
+    assert connect(server.url_of("admin")).ping(30)[0].error is None
+    server.sql(GRANTS.format("app"))
+    with connect().lock("job"):
+        assert "COPY quorlock.places" in start(program("pg_dump"), url).exits().out
+
+
+def test_schema_version_1_is_used_and_upgraded(server, drop_schema, connect, pool):
+    first = (ROOT / "tests/format2/postgresql.sql").read_text()
+    server.sql(f"SET check_function_bodies = off; {first}; {GRANTS.format('app')}")
+    token = "0" * 73
+    server.sql(f"SET ROLE app; SELECT quorlock.take('{KEY}', '{token}', {2**32}, {2**32}, 600000000, 'old', NULL, 1000000)")
+    client = connect()
+    assert client.inspect("job").holder.label == "old" and client.acquire("other").release()
+    assert server.sql(SCHEMA_VERSION_QUERY["postgresql"]) == "1", "app may not upgrade"
+    signatures = "SELECT proname, pg_get_function_arguments(oid), prorettype, proacl FROM pg_proc WHERE pronamespace = 'quorlock'::regnamespace"
+    before = set(server.sql(signatures).splitlines())
+    owners = [connect(server.url_of("admin")) for _ in range(4)]
+    assert list(pool.map(lambda owner: owner.try_acquire("job"), owners)) == [None] * 4
+    assert server.sql(SCHEMA_VERSION_QUERY["postgresql"]) == "3"
+    assert before <= set(server.sql(signatures).splitlines())
+    assert server.sql(f"SET ROLE app; SELECT quorlock.release('{KEY}', '{token}', 0, 1000000)") == "t"
+    assert client.acquire("job", wait=0).release()
