@@ -1,20 +1,32 @@
-"""Fixtures and helpers for the tests of the `quorlock` command."""
+"""Helpers for the tests of the `quorlock` command. The fixtures are in conftest.py."""
 
-import contextlib
 import os
 import platform
-import signal
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 import pytest
-from programs import BINARY, NODE, Program
+from bed import ROOT
+from programs import NODE_MODULES, Program, eventually
+from quorlock import Client
 
 Start = Callable[..., Program]
 
-BUILDS = {"binary": BINARY, "wheel": Path(sys.executable).parent / "quorlock", "npm": NODE / ".bin/quorlock"}
-each_build = pytest.mark.parametrize("build", BUILDS.values(), ids=BUILDS)
+BUILDS = {"binary": ROOT / "target/dist/ci/quorlock", "wheel": Path(sys.executable).parent / "quorlock", "npm": NODE_MODULES / ".bin/quorlock"}
+
+
+def build_param(name: str) -> Any:
+    """`make test` installs only the wheel's command, so a test of any other build is slow."""
+    return pytest.param(BUILDS[name], id=name, marks=[] if name == "wheel" else [pytest.mark.slow])
+
+
+def with_builds(*names: str) -> pytest.MarkDecorator:
+    return pytest.mark.parametrize("build", [build_param(name) for name in names])
+
+
+each_build = with_builds(*BUILDS)
 
 IDLE = "while :; do sleep 0.05; done"
 """Shell code that waits forever, and runs traps promptly."""
@@ -49,30 +61,10 @@ WITHOUT_SUBREAPER = denying("prctl", 36)
 """A command prefix under which quorlock tracks the job as it does on macOS."""
 
 
-@pytest.fixture
-def build() -> Path:
-    return BINARY
-
-
-@pytest.fixture
-def cli(start: Start, build: Path) -> Start:
-    return lambda *words, **options: start(build, *words, **options)
-
-
-@pytest.fixture
-def run(cli: Start) -> Start:
-    """Runs a shell script under the lock `job`."""
-    return lambda script, *words, **options: cli("run", "job", *words, "--", "sh", "-c", script, **options)
-
-
-@pytest.fixture(autouse=True)
-def kill_leftovers(tmp_path: Path) -> Iterator[None]:
-    """Kills the processes that a test's jobs have left in its folder, such as daemons."""
-    yield
-    for entry in Path("/proc").glob("[0-9]*"):
-        with contextlib.suppress(OSError):
-            if (entry / "cwd").readlink() == tmp_path:
-                os.kill(int(entry.name), signal.SIGKILL)
+def await_renewal(client: Client, ttl: float) -> None:
+    """Returns once the lock `job` has been renewed."""
+    eventually(lambda: client.inspect("job").remaining < ttl * 0.8)
+    eventually(lambda: client.inspect("job").remaining > ttl * 0.85)
 
 
 def state(pid: int | str) -> str:

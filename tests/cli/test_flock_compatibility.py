@@ -12,8 +12,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from cli_support import AWAIT_GO, BUILDS, IDLE, Start, interactive_shell, is_alive, kill_leftovers, state, write_script  # noqa: F401
 from programs import Program, eventually
+
+from .helpers import AWAIT_GO, BUILDS, IDLE, Start, build_param, interactive_shell, is_alive, state, write_script
 
 # su moves its command to a new session. Only root can use it without a password; setsid has the same effect for other users.
 IN_NEW_SESSION = "su -c" if os.getuid() == 0 else "setsid --wait sh -c"
@@ -39,7 +40,7 @@ class Wrapper:
         return self.start(*self.words(*flags), "sh", "-c", script)
 
     def is_held(self) -> bool:
-        status = self.run("true").ends(None).process.returncode
+        status = self.run("true").exits(None).process.returncode
         assert status in (0, 75)
         return status == 75
 
@@ -48,7 +49,7 @@ class Wrapper:
 
     def output(self, before: str, command: str) -> tuple[str, str]:
         """What a command prints in a bash that has run `before`: alone, and under the lock."""
-        alone, locked = (self.start("bash", "-c", f"{before} {wrapper} {command}").ends().out for wrapper in ("", self.line()))
+        alone, locked = (self.start("bash", "-c", f"{before} {wrapper} {command}").exits().out for wrapper in ("", self.line()))
         return alone, locked
 
 
@@ -64,45 +65,45 @@ def row(behaviour: Callable[[Wrapper], None]) -> Callable[[Wrapper], None]:
 def passes_streams_and_exit_status(wrapper: Wrapper) -> None:
     job = wrapper.run('read word; echo "out $word"; echo "err $word" >&2; yes | head -0; exit 3')
     job.type("typed\n")
-    assert (job.ends(3).out, job.err) == ("out typed\n", "err typed\n")
+    assert (job.exits(3).out, job.err) == ("out typed\n", "err typed\n")
 
 
 @row
 def readers_share_the_lock_and_exclude_a_writer(wrapper: Wrapper) -> None:
     readers = [wrapper.run(f"echo reading; {AWAIT_GO}; echo read >> log", "--shared") for _ in range(3)]
     for reader in readers:
-        reader.says("reading")
+        reader.expect("reading")
     assert wrapper.is_held()
     writer = wrapper.run("echo writing; read _; cat log", "-w", "60")
     wrapper.go()
-    writer.says("writing")
-    wrapper.run("true", "-s").ends(75)
+    writer.expect("writing")
+    wrapper.run("true", "-s").exits(75)
     writer.type("\n")
-    assert writer.ends().out == "writing\nread\nread\nread\n"
+    assert writer.exits().out == "writing\nread\nread\nread\n"
 
 
 @row
 def background_processes_keep_the_lock(wrapper: Wrapper) -> None:
     work = shlex.quote(f"cd {wrapper.folder}; echo started; {AWAIT_GO}; echo finished >> log")
     job = wrapper.run(f"echo shell $$; sh -c {work} & timeout 100 sh -c {work} & {IN_NEW_SESSION} {work} &")
-    job.says("started.*started.*started")
-    eventually(lambda: not is_alive(job.says(r"shell (\d+)\n")[1]))
+    job.expect("started.*started.*started")
+    eventually(lambda: not is_alive(job.expect(r"shell (\d+)\n")[1]))
     assert wrapper.is_held()
     following = wrapper.run("cat log", "-w", "60")
     wrapper.go()
-    assert following.ends().out == "finished\n" * 3
-    job.ends()
+    assert following.exits().out == "finished\n" * 3
+    job.exits()
 
 
 @row
 def background_processes_behind_su_keep_the_lock(wrapper: Wrapper) -> None:
     job = wrapper.run(f"{IN_NEW_SESSION} '(echo started; {AWAIT_GO}; echo finished > log) &'; echo shell $$")
-    job.says("started")
-    eventually(lambda: not is_alive(job.says(r"shell (\d+)\n")[1]))
+    job.expect("started")
+    eventually(lambda: not is_alive(job.expect(r"shell (\d+)\n")[1]))
     assert wrapper.is_held()
     following = wrapper.run("cat log", "-w", "60")
     wrapper.go()
-    assert following.ends().out == "finished\n"
+    assert following.exits().out == "finished\n"
 
 
 @row
@@ -115,7 +116,7 @@ if os.fork() == 0:
     os.setsid()
     print(Popen(["sleep", "300"], stdout=DEVNULL, stderr=DEVNULL).pid)
 """
-    session_leader, forked_twice = wrapper.start(*wrapper.words(), sys.executable, "-c", code).ends().out.split()
+    session_leader, forked_twice = wrapper.start(*wrapper.words(), sys.executable, "-c", code).exits().out.split()
     assert not wrapper.is_held()
     assert is_alive(session_leader) and is_alive(forked_twice)
 
@@ -123,12 +124,12 @@ if os.fork() == 0:
 @row
 def sigterm_reaches_only_the_command(wrapper: Wrapper) -> None:
     job = wrapper.run(f"trap 'echo draining; wait; exit 9' TERM; (echo working; {AWAIT_GO}; echo finished) & wait")
-    job.says("working")
+    job.expect("working")
     job.process.terminate()
-    job.says("draining")
+    job.expect("draining")
     assert wrapper.is_held()
     wrapper.go()
-    assert "finished" in job.ends(9).out
+    assert "finished" in job.exits(9).out
 
 
 @row
@@ -142,14 +143,14 @@ while True:
     print(signal.Signals(signal.sigwait(wanted)).name)
 """
     job, expected = wrapper.start(*wrapper.words(), sys.executable, "-c", code), "ready\n"
-    job.says(expected)
+    job.expect(expected)
     for name in ("SIGINT", "SIGTERM", "SIGHUP", "SIGUSR1"):
         for send in (os.killpg, os.kill):
             # A duplicate would arrive before the SIGWINCH that follows.
             for sender, sent in ((send, name), (os.kill, "SIGWINCH")):
                 sender(job.process.pid, signal.Signals[sent])
                 expected += f"{sent}\n"
-                job.says(f".{{{len(expected)}}}")
+                job.expect(f".{{{len(expected)}}}")
                 assert job.out == expected
 
 
@@ -157,9 +158,9 @@ while True:
 def dies_by_the_signal_that_killed_the_command(wrapper: Wrapper) -> None:
     for number in (signal.SIGINT, signal.SIGTERM):
         job = wrapper.run("echo ready; exec sleep 300")
-        job.says("ready")
+        job.expect("ready")
         job.process.send_signal(number)
-        job.ends(-number)
+        job.exits(-number)
 
 
 @row
@@ -167,21 +168,21 @@ def ctrl_c_stops_a_shell_loop(wrapper: Wrapper) -> None:
     loop = f"for host in a b; do {wrapper.line()} sed -u \"s/x/deploying $host/\"; done; echo continued"
     script = wrapper.start("bash", "-c", loop, terminal=True)
     script.type("x\n")
-    script.says("deploying a")
+    script.expect("deploying a")
     script.type("\x03")
-    assert "continued" not in script.ends(-signal.SIGINT).out
+    assert "continued" not in script.exits(-signal.SIGINT).out
 
 
 @row
 def ctrl_c_lets_a_child_clean_up(wrapper: Wrapper) -> None:
     write_script(wrapper.folder / "child", f"#!/bin/sh\ntrap 'echo cleaning; {AWAIT_GO}; touch clean; exit' INT; echo ready; {IDLE}\n")
     job = wrapper.start(*wrapper.words(), sys.executable, "-c", "import os; os.waitpid(os.spawnl(os.P_NOWAIT, './child', 'child'), 0)")
-    job.says("ready")
+    job.expect("ready")
     os.killpg(job.process.pid, signal.SIGINT)
-    job.says("cleaning")
+    job.expect("cleaning")
     assert wrapper.is_held()
     wrapper.go()
-    job.ends(-signal.SIGINT)
+    job.exits(-signal.SIGINT)
     assert (wrapper.folder / "clean").exists()
 
 
@@ -192,34 +193,34 @@ def prompts_work_behind_other_wrappers(wrapper: Wrapper) -> None:
     commands = ["./ask 0", "timeout --foreground 100 ./ask 1", f"{wrapper.line(name='inner')} ./ask 2", f"{IN_NEW_SESSION} './ask 3'"]
     for number, command in enumerate(commands):
         shell.type(f"{wrapper.line()} {command}\n")
-        shell.says(rf"question {number}\?")
+        shell.expect(rf"question {number}\?")
         shell.type(f"yes{number}\n")
-        shell.says(f"got yes{number}.*prompt>")
+        shell.expect(f"got yes{number}.*prompt>")
 
 
 @row
 def ctrl_z_and_fg_work(wrapper: Wrapper) -> None:
     shell = interactive_shell(wrapper.start)
     shell.type(f"{wrapper.line()} sh -c 'echo pid $$; exec sed -u s/x/y/'\nx1\n")
-    pid = shell.says(r"pid (\d+).*y1")[1]
+    pid = shell.expect(r"pid (\d+).*y1")[1]
     shell.type("\x1a")
-    shell.says("Stopped.*prompt>")
+    shell.expect("Stopped.*prompt>")
     assert state(pid) == "T"
     shell.type("fg\nx2\n")
-    shell.says("y2")
+    shell.expect("y2")
     shell.type("\x03")
-    shell.says("y2.*prompt>")
+    shell.expect("y2.*prompt>")
     shell.type("echo status $?\n")
-    shell.says("status 130")
+    shell.expect("status 130")
 
 
 @row
 def the_rest_of_a_pipeline_keeps_the_terminal(wrapper: Wrapper) -> None:
     shell = interactive_shell(wrapper.start)
     shell.type(f"{wrapper.line()} sh -c 'echo line; {AWAIT_GO}' | (read _; echo pager$?; sed -u 's/x/y/;q' </dev/tty; touch go)\n")
-    shell.says("pager0")
+    shell.expect("pager0")
     shell.type("x1\n")
-    shell.says("y1.*prompt>")
+    shell.expect("y1.*prompt>")
 
 
 @row
@@ -240,10 +241,10 @@ def ignored_signals_stay_ignored(wrapper: Wrapper) -> None:
 @row
 def nohup_survives_a_hangup(wrapper: Wrapper) -> None:
     job = wrapper.start("nohup", *wrapper.words(), "sh", "-c", "echo ready; read _; echo finished")
-    job.says("ready")
+    job.expect("ready")
     os.killpg(job.process.pid, signal.SIGHUP)
     job.type("\n")
-    assert job.ends().out == "ready\nfinished\n"
+    assert job.exits().out == "ready\nfinished\n"
 
 
 @row
@@ -258,17 +259,17 @@ def descriptors_limits_and_umask_are_untouched(wrapper: Wrapper) -> None:
 def arguments_keep_their_bytes(wrapper: Wrapper) -> None:
     words = [b"M\xfcller", b"", b"\xef\xbf\xbd", b"\xf0\x9f", b"$HOME *", b"--help"]
     job = wrapper.start(*wrapper.words(), "sh", "-c", 'printf "%s|" "$@" > out', "sh", *map(os.fsdecode, words))
-    job.ends()
+    job.exits()
     assert (wrapper.folder / "out").read_bytes() == b"|".join(words) + b"|"
 
 
 @row
 def a_script_without_a_shebang_runs(wrapper: Wrapper) -> None:
     write_script(wrapper.folder / "old", 'echo "works $1"\n')
-    assert wrapper.start(*wrapper.words(), "./old", "too").ends().out == "works too\n"
+    assert wrapper.start(*wrapper.words(), "./old", "too").exits().out == "works too\n"
 
 
-@pytest.mark.parametrize("tool", ["flock", *BUILDS])
+@pytest.mark.parametrize("tool", [pytest.param("flock", marks=pytest.mark.slow), *(build_param(name) for name in BUILDS)])
 @pytest.mark.parametrize("behaviour", TABLE, ids=lambda behaviour: behaviour.__name__)
-def test_behaves_like_flock(behaviour: Callable[[Wrapper], None], tool: str, start: Start, tmp_path: Path) -> None:
-    behaviour(Wrapper(BUILDS.get(tool), start, tmp_path))
+def test_behaves_like_flock(behaviour: Callable[[Wrapper], None], tool: Path | str, start: Start, tmp_path: Path) -> None:
+    behaviour(Wrapper(None if tool == "flock" else Path(tool), start, tmp_path))

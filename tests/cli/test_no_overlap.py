@@ -1,4 +1,4 @@
-"""The kill run: jobs with grandchildren follow each other under every kind of fault, and never overlap."""
+"""Jobs with grandchildren follow each other under every kind of fault, and never overlap."""
 
 import contextlib
 import itertools
@@ -7,13 +7,17 @@ import signal
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
 import quorlock
 from bed import Bed
-from cli_support import Start, children, cli, each_build, guard_of, kill_leftovers, write_script  # noqa: F401
 from programs import eventually
 
+from .helpers import Start, children, each_build, guard_of, write_script
+
+pytestmark = pytest.mark.slow
+
 WORK = """#!/bin/sh
-# Ignores every polite signal, and logs its job's fencing token until it is told to finish.
+# Ignores every signal that it can, and logs its job's fencing token until its `finish` file exists.
 trap '' TERM INT HUP
 touch "started.$QUORLOCK_FENCE.$1"
 until [ -e "finish.$QUORLOCK_FENCE" ]; do echo "$QUORLOCK_FENCE" >> log; sleep 0.05; done
@@ -40,7 +44,7 @@ def kill_by_name(pid: int) -> None:
 
 
 @each_build
-def test_jobs_with_grandchildren_never_overlap(cli: Start, client: quorlock.Client, bed: Bed, tmp_path: Path) -> None:  # noqa: F811
+def test_jobs_with_grandchildren_never_overlap(cli: Start, client: quorlock.Client, bed: Bed, tmp_path: Path) -> None:
     write_script(tmp_path / "work", WORK)
     write_script(tmp_path / "job", JOB)
     proxy = bed.ask("proxy", 0)
@@ -64,17 +68,17 @@ def test_jobs_with_grandchildren_never_overlap(cli: Start, client: quorlock.Clie
     words = ["run", "job", "--ttl=3s", "--wait=forever", "--", "./job"]
     holder, fences = cli(*words, QUORLOCK_URL=proxy), []
     for name, fault in faults.items():
-        fence = holder.says(r"fence (\d+)\n")[1]
+        fence = holder.expect(r"fence (\d+)\n")[1]
         fences.append(fence)
         eventually(lambda fence=fence: len(list(tmp_path.glob(f"started.{fence}.*"))) == 3)
         standby = cli(*words)
         eventually(lambda: client.inspect("job").waiters)
         fault(holder.process.pid)
-        standby.says("fence")
+        standby.expect("fence")
         assert not (tmp_path / "overlap").exists(), f"two jobs ran after: {name}"
         with contextlib.suppress(ProcessLookupError):
             holder.process.send_signal(signal.SIGCONT)
-        holder.ends(None)
+        holder.exits(None)
         holder = standby
     logged = [fence for fence, _ in itertools.groupby((tmp_path / "log").read_text().split())]
     assert logged[: len(fences)] == fences and len(logged) <= len(fences) + 1

@@ -1,18 +1,16 @@
-"""The command reads each setting as it was meant or refuses it, and finds locks under both key styles."""
+"""The command reads each flag and environment variable as it was meant, or refuses it."""
 
 import json
 from pathlib import Path
 
 import pytest
 from bed import Bed, connect
-from cli_support import Start, build, cli, run  # noqa: F401
 from quorlock import Client
-from quorlock.compat.redis_lock import Lock
 
-# ruff: noqa: F811
+from .helpers import Start, each_build
 
 
-def test_untidy_variables_select_the_same_key(run: Start, client: Client, url: str) -> None:
+def test_quotes_and_whitespace_in_variables_do_not_change_the_key(run: Start, client: Client, url: str) -> None:
     variables = {
         "QUORLOCK_EXACT_KEYS": ["false\r", '"false"', " 'OFF' ", "", '""'],
         "QUORLOCK_KEY_PREFIX": ["", "\r", "lock:\r", '"lock:"\r', "''"],
@@ -23,8 +21,8 @@ def test_untidy_variables_select_the_same_key(run: Start, client: Client, url: s
     with client.lock("job"):
         for name, values in variables.items():
             for value in values:
-                run("true", **{name: value}).ends(75)
-        run("true", "--key-prefix=lock:\r", QUORLOCK_KEY_PREFIX="other:").ends(75)
+                run("true", **{name: value}).exits(75)
+        run("true", "--key-prefix=lock:\r", QUORLOCK_KEY_PREFIX="other:").exits(75)
 
 
 @pytest.mark.parametrize(
@@ -32,18 +30,19 @@ def test_untidy_variables_select_the_same_key(run: Start, client: Client, url: s
     [([], {"QUORLOCK_EXACT_KEYS": '"Yes"\r'}, "job"), ([], {"QUORLOCK_KEY_PREFIX": "'a:' "}, "a:{job}"), (["--key-prefix="], {}, "{job}")],
 )
 def test_settings_select_their_key(run: Start, url: str, flags: list[str], env: dict[str, str], key: str) -> None:
-    run("echo ready; read _", *flags, **env).says("ready")
+    run("echo ready; read _", *flags, **env).expect("ready")
     assert connect(url).exists(key)
 
 
 def test_the_password_can_come_from_a_file(run: Start, bed: Bed, url: str) -> None:
     file, as_app = bed.ask("rotate", "p/w#1"), url.replace("//", "//app@")
-    run("true", f"--password-file={file}", QUORLOCK_URL=as_app).ends(0)
-    run("true", QUORLOCK_PASSWORD_FILE=file, QUORLOCK_URL=as_app).ends(0)
-    assert "cannot be read" in run("true", "--password-file=missing").ends(64).err
+    run("true", f"--password-file={file}", QUORLOCK_URL=as_app).exits(0)
+    run("true", QUORLOCK_PASSWORD_FILE=file, QUORLOCK_URL=as_app).exits(0)
+    assert "cannot be read" in run("true", "--password-file=missing").exits(64).err
 
 
-def test_unclear_settings_are_refused_by_name(cli: Start, url: str, tmp_path: Path) -> None:
+@each_build
+def test_ambiguous_settings_are_refused_by_name(cli: Start, url: str, tmp_path: Path) -> None:
     (tmp_path / "empty").write_text("\n")
     cases: list[tuple[str, dict[str, str | None], str]] = [
         ("ping", {"QUORLOCK_EXACT_KEYS": "none"}, 'QUORLOCK_EXACT_KEYS = "none"'),
@@ -58,40 +57,26 @@ def test_unclear_settings_are_refused_by_name(cli: Start, url: str, tmp_path: Pa
         ("ping --url-file=redis://:s3cret@127.0.0.1", {}, "--url-file = (not shown)"),
     ]
     for words, env, message in cases:
-        printed = cli(*words.split(), **env).ends(64).err
+        printed = cli(*words.split(), **env).exits(64).err
         assert message in printed and "s3cret" not in printed
 
 
-def test_every_url_counts(cli: Start, bed: Bed, url: str, tmp_path: Path) -> None:
+def test_urls_from_all_flags_and_files_are_combined(cli: Start, bed: Bed, url: str, tmp_path: Path) -> None:
     a, b, c = url, *bed.servers(2)
     (tmp_path / "all").write_text(f"\ufeff# the quorum\r\n{a}\r\n\r\n'{b}', {c}\r\n")
     (tmp_path / "one").write_text(c, encoding="utf-16")
 
     def servers(*words: str, **env: str | None) -> list[str]:
-        return [f"redis://{server['address']}" for server in json.loads(cli(*words, "--json", **env).ends().out)]
+        return [f"redis://{server['address']}" for server in json.loads(cli(*words, "--json", **env).exits().out)]
 
     assert servers("--url", a, "ping", "--url", b, "--url-file", "one") == [a, b, c]
     assert servers("--url", b, "ping", "--url", b) == [b]
     assert servers("ping", QUORLOCK_URL=None, QUORLOCK_URL_FILE="all\r") == [a, b, c]
 
 
-def test_status_watch_and_break_find_the_lock_of_a_drop_in(cli: Start, url: str) -> None:
-    lock = Lock(connect(url), "orders:42", timeout=100)
-    assert lock.acquire()
-    status = cli("status", "orders:42").ends()
-    assert status.out.startswith("orders:42: held") and "pass --exact-keys" in status.err
-    assert json.loads(cli("status", "orders:42", "--json").ends().out)["held"]
-    assert "--exact-keys" in cli("status").ends().err
-    cli("watch", "orders:42").says("orders:42: held")
-    refused = cli("break", "orders:42", "--yes").ends(1)
-    assert refused.out == "" and "pass --exact-keys" in refused.err and lock.owned()
-    cli("break", "orders:42", "--yes", "--exact-keys").ends()
-    assert not lock.owned()
+def test_max_ttl_does_not_limit_a_job_on_one_server(run):
+    run("true", QUORLOCK_MAX_TTL="10").exits()
 
 
-def test_the_other_key_is_mentioned_only_if_it_may_be_a_lock(cli: Start, client: Client, url: str) -> None:
-    connect(url).hset("job", "field", "data")
-    assert repr(cli("status", "job").ends()) == "job: free\n"
-    assert "was not held" in cli("break", "job", "--yes").ends().err
-    with client.lock("other"):
-        assert "omit --exact-keys" in cli("break", "other", "--yes", "--exact-keys").ends(1).err
+def test_an_invalid_max_ttl_is_refused_by_name(cli):
+    assert 'QUORLOCK_MAX_TTL = "soon"' in cli("ping", QUORLOCK_MAX_TTL="soon").exits(64).err

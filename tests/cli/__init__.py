@@ -1,0 +1,1 @@
+"""The `quorlock` command, started as users start it."""

@@ -1,0 +1,43 @@
+"""The command on the backends other than Redis."""
+
+import json
+import os
+
+import pytest
+from programs import eventually
+from shared_fixtures import on_backends
+
+from .helpers import Start
+
+
+@on_backends()
+def test_ping_status_and_run_work(start, client):
+    start("quorlock", "ping").exits()
+    with client.lock("a/b%"):
+        (lock,) = json.loads(start("quorlock", "status", "--json").exits().out)
+        assert (lock["name"], lock["holder"]["pid"]) == ("a/b%", os.getpid())
+        start("quorlock", "run", "a/b%", "--", "true").exits(75)
+    assert [start("quorlock", "run", "job", "--once=1h", "--", "echo").exits().out for _ in range(2)] == ["\n", ""]
+
+
+@on_backends("postgresql", "etcd")
+@pytest.mark.parametrize("flag", ["--shared", "--permits=2"])
+def test_readers_exclude_an_exclusive_job(run: Start, flag: str) -> None:
+    readers = [run("echo fence $QUORLOCK_FENCE; read _; echo read >> log", flag, "--wait=1m") for _ in range(2)]
+    fences = [int(reader.expect(r"fence (\d+)\n")[1]) for reader in readers]
+    run("true").exits(75)
+    writer = run("echo $QUORLOCK_FENCE; cat log", "--wait=1m")
+    for reader in readers:
+        reader.type("\n")
+    fence, *log = writer.exits().out.split()
+    assert int(fence) > max(fences) and log == ["read", "read"]
+
+
+@on_backends("mysql")
+def test_run_closes_its_mysql_connection_cleanly(server, start):
+    aborted = "SHOW GLOBAL STATUS LIKE 'Aborted_clients'"
+    eventually(lambda: not server.sql("SELECT 1 FROM information_schema.PROCESSLIST WHERE USER = 'app'"))
+    before = server.sql(aborted)
+    start("quorlock", "run", "job", "--", "true").exits()
+    eventually(lambda: not server.sql("SELECT 1 FROM information_schema.PROCESSLIST WHERE USER = 'app'"))
+    assert server.sql(aborted) == before
