@@ -27,7 +27,7 @@ def commands(text):
 
 def start_django_project(start, folder):
     """Creates the project that the Django page adds its files to."""
-    start("django-admin", "startproject", "shop", ".").ends()
+    start("django-admin", "startproject", "shop", ".").exits()
     with open(folder / "shop/settings.py", "a") as settings:
         settings.write("INSTALLED_APPS = ['shop', 'django.contrib.sessions']\nMIDDLEWARE = ['shop.locks.TryLater']\n")
 

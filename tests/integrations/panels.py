@@ -1,4 +1,4 @@
-"""Draws the panels of a dashboard from what Prometheus answers to their queries."""
+"""Draws the panels of a dashboard as SVG, from the results of their Prometheus queries."""
 
 import re
 

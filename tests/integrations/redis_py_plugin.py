@@ -1,4 +1,4 @@
-"""A plugin for redis-py's own tests, which then find our classes under its names."""
+"""A pytest plugin for redis-py's own tests. It replaces redis-py's lock classes with the drop-ins."""
 
 import redis.asyncio.lock
 import redis.lock

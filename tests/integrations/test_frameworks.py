@@ -1,4 +1,4 @@
-"""The programs of docs/frameworks, as they stand there, started by the lines that stand there."""
+"""The programs in docs/frameworks work as printed, started by the commands on their page."""
 
 import json
 import re
@@ -8,8 +8,12 @@ from concurrent.futures import ThreadPoolExecutor
 import celery
 import pytest
 from databases import free_port
-from pages import commands, fetch, start_django_project, write_page
 from programs import eventually
+from shared_fixtures import on_backends
+
+from .pages import commands, fetch, start_django_project, write_page
+
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
@@ -19,7 +23,7 @@ def port():
 
 @pytest.fixture
 def page(tmp_path, port, monkeypatch):
-    """Writes the files of a page, with these changes; gives its commands."""
+    """Writes the files of a page with these changes, and returns its commands."""
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path))  # for gunicorn's control socket
 
     def page(name, *changes):
@@ -28,7 +32,7 @@ def page(tmp_path, port, monkeypatch):
     return page
 
 
-def serves_one_at_a_time(server, port, client):
+def assert_serves_one_at_a_time(server, port, client):
     def pay(number):
         return fetch(port, f"/orders/{number}/pay", b"")
 
@@ -43,27 +47,6 @@ def serves_one_at_a_time(server, port, client):
     assert len(fences) == 8 and min(fences) > lease.fence
 
 
-@pytest.mark.parametrize("name", ["fastapi", "express", "nestjs"])
-def test_a_handler(name, page, start, port, client):
-    *builds, serve = page(name)
-    for build in builds:
-        start(*build).ends()
-    server = start(*serve)
-    serves_one_at_a_time(server, port, client)
-    assert name == "nestjs" or "quorlock_wait_seconds_bucket" in fetch(port, "/metrics")
-    server.process.terminate()
-    server.ends(None)
-
-
-def test_django(page, start, port, client, tmp_path):
-    start_django_project(start, tmp_path)
-    serve, send, migrate = page("django")
-    serves_one_at_a_time(start(*serve), port, client)
-    for command, once in [(send, "invoices sent"), (migrate, "Applying sessions")]:
-        machines = [start(*command) for _ in range(3)]
-        assert sum(once in machine.ends().out for machine in machines) == 1
-
-
 CLOSE_AT_START = {
     "django": ("class TryLater", "locks.close()\nclass TryLater"),
     "fastapi": ("    yield\n", "    await locks.close()\n    yield\n"),
@@ -72,51 +55,73 @@ CLOSE_AT_START = {
 }
 
 
+@pytest.mark.parametrize("name", ["fastapi", "express", "nestjs"])
+def test_a_handler_serves_one_request_per_order_at_a_time(name, page, start, port, client):
+    *builds, serve = page(name)
+    for build in builds:
+        start(*build).exits()
+    server = start(*serve)
+    assert_serves_one_at_a_time(server, port, client)
+    assert name == "nestjs" or "quorlock_wait_seconds_bucket" in fetch(port, "/metrics")
+    server.process.terminate()
+    server.exits(None)
+
+
+def test_django_views_and_commands_exclude_each_other(page, start, port, client, tmp_path):
+    start_django_project(start, tmp_path)
+    serve, send, migrate = page("django")
+    assert_serves_one_at_a_time(start(*serve), port, client)
+    for command, once in [(send, "invoices sent"), (migrate, "Applying sessions")]:
+        machines = [start(*command) for _ in range(3)]
+        assert sum(once in machine.exits().out for machine in machines) == 1
+
+
 @pytest.mark.parametrize("name", CLOSE_AT_START)
 def test_a_closed_client_is_a_503(name, page, start, port, tmp_path):
     if name == "django":
         start_django_project(start, tmp_path)
     lines = page(name, CLOSE_AT_START[name])
     if name == "nestjs":
-        start(*lines.pop(0)).ends()
+        start(*lines.pop(0)).exits()
     server = start(*lines[0])
     eventually(lambda: socket.create_connection(("127.0.0.1", port)), server.__repr__).close()
     assert fetch(port, "/orders/42/pay", b"") == 503, server
 
 
-def test_celery(page, start, client, bed):
+@on_backends("redis", "postgresql", "etcd", "mysql", "zookeeper")
+def test_celery_runs_a_task_once_and_keeps_one_scheduler_active(page, start, client, bed):
     broker = bed.server()
     work, beat = page("celery", ('"schedule": 60', '"schedule": 0.5'))
     worker = start(*work, "--concurrency=3", "--without-mingle", BROKER_URL=broker)
     first = start(*beat, BROKER_URL=broker)
-    first.says("Sending due task")
+    first.expect("Sending due task")
     second = start(*beat, BROKER_URL=broker)
     with celery.Celery(broker=broker, backend=broker) as app:
         deliveries = [app.send_task("tasks.charge", [42]) for _ in range(6)]
         assert len({deliveries.pop().get(60)["receipt"] for _ in range(6)}) == 1
-    worker.says("synced")
-    worker.says("charged")
+    worker.expect("synced")
+    worker.expect("charged")
     eventually(lambda: client.inspect("beat").waiters)
     assert repr(worker).count("charged") == 1 and repr(second) == ""
     first.process.terminate()
-    second.says("Sending due task")
+    second.expect("Sending due task")
 
 
 @pytest.mark.parametrize(("name", "each_second"), [("apscheduler", [('second="0"', 'second="*"'), (" / 60", "")]), ("node-cron", [("'0 *", "'* *")])])
-def test_a_schedule(name, each_second, page, start):
+def test_a_scheduled_job_runs_on_one_instance(name, each_second, page, start):
     def reports():
         return [due for machine in machines for due in re.findall("report (.+)\n", machine.out)]
 
     (command,) = page(name, *each_second)
     machines = [start(*command) for _ in range(3)]
     for machine in machines:
-        machine.says("started")
+        machine.expect("started")
     before = len(reports())
     seen = eventually(lambda: len(now := reports()) > before + 3 and now)
     assert len(seen) == len(set(seen))
 
 
-def test_bullmq(page, start, client, url):
+def test_bullmq_postpones_only_the_jobs_of_a_locked_account(page, start, client, url):
     (command,) = page("bullmq", ("QUORLOCK_URL)", "QUORLOCK_URL, { serverTimeout: 2000 })"))
     add = f"""import {{ Queue }} from 'bullmq'
         const queue = new Queue('accounts', {{ connection: {{ url: '{url}' }} }})
@@ -124,19 +129,19 @@ def test_bullmq(page, start, client, url):
         await queue.close()"""
     with client.lock("accounts/a"):
         worker = start(*command, BROKER_URL=url)
-        start("node", "--input-type=module", "-e", add).ends()
-        worker.says("settled b")
+        start("node", "--input-type=module", "-e", add).exits()
+        worker.expect("settled b")
         assert "settled a" not in worker.out
-    worker.says("(settled a.*){3}")
+    worker.expect("(settled a.*){3}")
     worker.process.terminate()
-    worker.ends()
+    worker.exits()
 
 
-def test_test_runners_find_nothing_open(page, start, tmp_path):
+def test_test_runners_find_no_open_handles_or_threads(page, start, tmp_path):
     by_pytest, by_jest = page("test-runners")
     (tmp_path / "conftest.py").write_text("import threading\ndef pytest_unconfigure(): print('threads:', threading.active_count())")
-    assert start(*by_pytest, PYTEST_DISABLE_PLUGIN_AUTOLOAD="1").ends().out.endswith("threads: 1\n")
+    assert start(*by_pytest, PYTEST_DISABLE_PLUGIN_AUTOLOAD="1").exits().out.endswith("threads: 1\n")
     (tmp_path / "package.json").write_text("{}")
     (tmp_path / "faked.test.js").write_text("jest.useFakeTimers();\n" + (tmp_path / "orders.test.js").read_text())
-    said = repr(start(*by_jest).ends())
-    assert "2 passed" in said and "open handle" not in said, said
+    output = repr(start(*by_jest).exits())
+    assert "2 passed" in output and "open handle" not in output, output

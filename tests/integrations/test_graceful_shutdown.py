@@ -16,15 +16,21 @@ import pytest
 import quorlock
 from bed import ROOT
 from databases import free_port
-from pages import commands, fetch, start_django_project, write_page
 from programs import eventually
+
+from .pages import commands, fetch, start_django_project, write_page
+
+pytestmark = pytest.mark.slow
 
 TTL = 30
 """The default, which every recipe uses. At least two thirds of it remain when renewal stops."""
+
 PROMPTLY = 12
 """Seconds. Enough for a loaded machine, and well below both the pages' drain of 20 s and what remains of the TTL."""
+
 STEPS = 50
 """How many steps the work must take after an event. That gives a lock that is freed too early the time to change hands."""
+
 SHUTDOWN_BEGAN = {
     "gunicorn": "Handling signal: term",
     "uvicorn_def": "Waiting for connections to close",
@@ -61,7 +67,7 @@ class Deploy:
         ]
         self.serve(self.page("frameworks/django", work, [("--graceful-timeout 20", "--graceful-timeout 1")]), "/orders/42/pay")
         # A worker that is still starting can miss the signal, and gunicorn would then wait for it.
-        self.program.says("(Booting worker.*){2}")
+        self.program.expect("(Booting worker.*){2}")
 
     def uvicorn(self, path):
         work = [
@@ -126,7 +132,7 @@ class Deploy:
         # Other parts of `make test-all` replace the library meanwhile, so it can be missing for a moment.
         library = self.folder / "libquorlock.so.0"
         eventually(lambda: shutil.copy(ROOT / "target/ci/libquorlock.so", library), lambda: "run `make clib PROFILE=ci`")
-        self.start("cc", "-std=c11", "-Wall", "-Wextra", "-Werror", "-pthread", f"-I{ROOT}/include", "daemon.c", library, "-o", "daemon").ends()
+        self.start("cc", "-std=c11", "-Wall", "-Wextra", "-Werror", "-pthread", f"-I{ROOT}/include", "daemon.c", library, "-o", "daemon").exits()
         self.program, self.lock = self.start("./daemon", LD_LIBRARY_PATH=str(self.folder)), "report"
 
     def begin(self, recipe, short_drain=False):
@@ -138,7 +144,7 @@ class Deploy:
         eventually(lambda: self.client.inspect(self.lock).waiters, self.__repr__)
         self.program.process.terminate()
         if recipe in SHUTDOWN_BEGAN:
-            self.program.says(SHUTDOWN_BEGAN[recipe])
+            self.program.expect(SHUTDOWN_BEGAN[recipe])
 
     def hold_next(self):
         lease = self.client.acquire(self.lock, wait=None)
@@ -256,7 +262,7 @@ def test_long_work_that_is_killed_leaves_its_lock_to_expire(recipe, deploy):
     deploy.assert_phases("begin", "held", *lost, "exit", "next")
 
 
-def test_express_turns_away_a_waiting_request_while_the_holder_works(deploy):
+def test_express_rejects_a_waiting_request_while_the_holder_works(deploy):
     deploy.express()
     deploy.wait_for("held")
     waiting = deploy.pool.submit(fetch, deploy.port, "/orders/42/pay", b"")

@@ -1,4 +1,4 @@
-/* The work that test_deploy.py puts into the manual's C daemon. work.py describes it. */
+/* The work that test_graceful_shutdown.py puts into the manual's C daemon. work.py describes it. */
 #include <poll.h>
 #include <quorlock.h>
 #include <stdio.h>

@@ -1,4 +1,4 @@
-// The work that test_deploy.py puts into the manual's Node.js recipes. work.py describes it.
+// The work that test_graceful_shutdown.py puts into the manual's Node.js recipes. work.py describes it.
 import { appendFileSync, existsSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 

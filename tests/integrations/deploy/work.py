@@ -1,4 +1,4 @@
-"""The work that test_deploy.py puts into the manual's Python recipes. work.mjs and work.h do the same.
+"""The work that test_graceful_shutdown.py puts into the manual's Python recipes. work.mjs and work.h do the same.
 
 It logs a step every 10 ms until the file `finish` exists, and deliberately ignores the loss of its lease. If it still holds
 the lease at the end, it takes a second lock, which a drain must admit.
