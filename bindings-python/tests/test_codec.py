@@ -21,7 +21,7 @@ def test_results_keep_their_type(client: Client, bed: Bed) -> None:
 
 
 @pytest.mark.parametrize("value", [decimal.Decimal("9.99"), b"x", float("nan"), "x" * 65535], ids=["decimal", "bytes", "nan", "large"])
-def test_every_caller_hears_that_the_result_was_not_stored(client: Client, url: str, value: Any) -> None:
+def test_every_caller_gets_an_error_if_the_result_was_not_stored(client: Client, url: str, value: Any) -> None:
     job = client.run_once("job", keep=60, codec="json")
     with pytest.raises(ResultNotStoredError, match="cannot be stored") as first:
         job.run(lambda lease: value)

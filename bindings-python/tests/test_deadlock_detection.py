@@ -1,4 +1,4 @@
-"""What a caller is told of itself: that it waits for what it holds, and under which lease it runs."""
+"""A caller that would wait for its own lock gets a `DeadlockError`, and no other caller does."""
 
 import asyncio
 import contextlib
@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 
 import quorlock
-from quorlock import AsyncClient, DeadlockError, LockBusyError, _blocks
+from quorlock import AsyncClient, Client, DeadlockError, LockBusyError, _blocks
 
 
-def test_who_waits_for_itself_is_told_at_once(url: str) -> None:
+def test_waiting_for_a_lock_that_the_caller_holds_raises_immediately(url: str) -> None:
     client = quorlock.Client(url, server_timeout=0.1, wait=60)
     writing, permits = client.rw_lock("prices").write, client.semaphore("pool", 2)
     nested: list[tuple[Any, Callable[[], Any]]] = [
@@ -36,14 +36,14 @@ def test_who_waits_for_itself_is_told_at_once(url: str) -> None:
     client.close()
 
 
-def test_who_has_room_beside_itself_comes_in(client: quorlock.Client, other: quorlock.Client) -> None:
+def test_nesting_is_allowed_while_permits_or_read_access_remain(client: quorlock.Client, other: quorlock.Client) -> None:
     with client.semaphore("pool", 2), client.semaphore("pool", 2):
         pass
     prices = client.rw_lock("prices")
     with prices.read():
         with prices.read():
             pass
-        # A writer that waits for the first reader lets no second one in.
+        # A writer that waits for the first reader blocks a second reader.
         writer = threading.Thread(target=lambda: other.rw_lock("prices").write(wait=60).acquire().release())
         writer.start()
         while (reader := prices.read().try_acquire()) is not None:
@@ -54,12 +54,12 @@ def test_who_has_room_beside_itself_comes_in(client: quorlock.Client, other: quo
     assert not writer.is_alive()
 
 
-def test_a_block_that_somebody_else_can_end_is_waited_for(client: quorlock.Client, url: str) -> None:
-    def order(wait: float) -> Generator[None, None, None]:  # as a dependency of FastAPI is written
+def test_a_block_that_another_thread_or_task_can_end_is_no_deadlock(client: quorlock.Client, url: str) -> None:
+    def order(wait: float) -> Generator[None, None, None]:  # like a FastAPI dependency
         with client.lock("a", wait=wait):
             yield
 
-    # The thread that has begun one begins another, while a second thread ends the first.
+    # This thread enters a second block, while another thread ends the first.
     first, second = order(60), order(60)
     next(first)
     ending = threading.Timer(0.05, lambda: next(first, None))
@@ -87,7 +87,7 @@ def test_a_block_that_somebody_else_can_end_is_waited_for(client: quorlock.Clien
 
 
 @pytest.mark.quick
-def test_a_forgotten_block_is_no_block(client: quorlock.Client) -> None:
+def test_an_abandoned_block_is_no_deadlock(client: quorlock.Client) -> None:
     def forgets() -> None:
         lock = client.lock("a", ttl=0.3)
         lock.__enter__()
@@ -98,7 +98,7 @@ def test_a_forgotten_block_is_no_block(client: quorlock.Client) -> None:
 
 
 @pytest.mark.quick
-def test_others_wait_and_what_ends_by_itself_is_waited_for(client: quorlock.Client) -> None:
+def test_other_threads_expiring_leases_and_bare_leases_are_no_deadlock(client: quorlock.Client) -> None:
     with client.lock("a"):
         assert client.try_acquire("a") is None
         with pytest.raises(LockBusyError) as busy:
@@ -107,17 +107,17 @@ def test_others_wait_and_what_ends_by_itself_is_waited_for(client: quorlock.Clie
         taken = threading.Thread(target=lambda: client.acquire("a", wait=60).release())
         taken.start()
     taken.join(60)
-    assert not taken.is_alive(), "another thread waits rightly"
+    assert not taken.is_alive(), "another thread may wait for the lock"
     with pytest.raises(quorlock.LockLostError), client.lock("b", ttl=0.5, renew=False):
         assert client.acquire("b", wait=60).release()
-    # A lease that is no block's may be released by anybody, so it is waited for; then the error says whose it is.
+    # Any thread may release a lease that belongs to no block, so the call waits. Its error then names the holder.
     lease = client.acquire("c")
     with pytest.raises(LockBusyError, match="this client already holds it"):
         client.acquire("c", wait=0.5)
     lease.release()
 
 
-def test_a_task_that_waits_for_itself(url: str) -> None:
+def test_a_task_that_waits_for_its_own_lock_raises_and_its_child_waits(url: str) -> None:
     async def main() -> None:
         async with AsyncClient(url, server_timeout=0.1) as client:
             async with client.lock("a"):
@@ -130,28 +130,70 @@ def test_a_task_that_waits_for_itself(url: str) -> None:
     asyncio.run(main())
 
 
-def test_decorated_functions_reach_their_lease(client: quorlock.Client, url: str) -> None:
-    @client.run_once("job", keep=60)
-    @client.locked("order")
-    def pay() -> tuple[str, int]:
-        lease = quorlock.current_lease()
-        assert lease.held
-        return lease.name, lease.fence
+def test_the_blocking_client_refuses_to_deadlock_its_event_loop(client: Client) -> None:
+    async def main() -> None:
+        entered, done = asyncio.Event(), asyncio.Event()
 
-    name, fence = pay()
-    assert name == "order" and fence > 0
-    with pytest.raises(LookupError, match="decorated"):
-        quorlock.current_lease()
+        async def holder() -> None:
+            with client.lock("a"), client.semaphore("pool", 2):
+                entered.set()
+                await done.wait()
+
+        task = asyncio.create_task(holder())
+        await entered.wait()
+        waits: list[Callable[[], object]] = [
+            client.lock("a").acquire,
+            client.lock("a", reentrant=True).acquire,
+            client.lock_all(["0", "a"]).acquire,
+            client.semaphore("pool", 2, n=2).acquire,
+            client.election("a").campaign,
+            client.locked("a", busy="skip")(lambda: None),
+            client.run_once("a", keep=0, busy="skip")(lambda: None),
+        ]
+        for wait in waits:
+            with pytest.raises(DeadlockError, match="use AsyncClient"):
+                wait()
+        # These calls end without the holder.
+        assert client.try_acquire("a") is None
+        with client.lock("b"), client.semaphore("pool", 2):
+            pass
+        waiter = asyncio.create_task(asyncio.to_thread(lambda: client.acquire("a").release()))
+        done.set()
+        await asyncio.gather(task, waiter)
+
+    asyncio.run(main())
+
+
+def test_a_possible_deadlock_of_the_event_loop_is_logged(client: Client, caplog: pytest.LogCaptureFixture) -> None:
+    async def second() -> None:
+        with pytest.raises(LockBusyError):
+            client.acquire("a", wait=0.5)
 
     async def main() -> None:
-        async with AsyncClient(url, server_timeout=0.1) as client:
+        lease = client.acquire("a")
+        await asyncio.create_task(second())
+        lease.release()
 
-            @client.locked(lambda name: name)
-            async def name_of(name: str) -> str:
-                await asyncio.sleep(0)
-                return quorlock.current_lease().name
+    asyncio.run(main())
+    assert "use AsyncClient" in caplog.text
 
-            names = [str(i) for i in range(5)]
-            assert await asyncio.gather(*map(name_of, names)) == names
+
+def test_skip_does_not_hide_a_deadlock(client: Client, url: str) -> None:
+    with client.lock("a"):
+        with pytest.raises(DeadlockError):
+            client.locked("a", busy="skip")(lambda: 1)()
+        with pytest.raises(DeadlockError):
+            client.run_once("a", keep=0, busy="skip").run(lambda lease: 1)
+        assert client.locked("a", wait=0, busy="skip")(lambda: 1)() is None
+
+    async def work() -> None:
+        raise AssertionError("must not run")
+
+    async def main() -> None:
+        async with AsyncClient(url) as client, client.lock("a"):
+            with pytest.raises(DeadlockError):
+                await client.locked("a", busy="skip")(work)()
+            with pytest.raises(DeadlockError):
+                await client.run_once("a", keep=0, busy="skip")(work)()
 
     asyncio.run(main())

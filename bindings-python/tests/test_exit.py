@@ -1,4 +1,4 @@
-"""The end of a Python program: a normal exit releases its leases after its clean-up, and a signal does so only after an opt-in."""
+"""A normal exit releases a program's leases after its cleanup code. A signal does so only after `release_on_signal`."""
 
 import ctypes
 import signal
@@ -21,7 +21,7 @@ EXITS = {
     "an uncaught Ctrl-C": ("sys.excepthook = lambda *_: None\nraise KeyboardInterrupt", -signal.SIGINT),
 }
 SIGNALS = {
-    "raise_signal, as uvicorn ends": (
+    "raise_signal, as in uvicorn": (
         "signal.signal(signal.SIGTERM, print); signal.signal(signal.SIGTERM, signal.SIG_DFL); opt_in(); signal.raise_signal(signal.SIGTERM)"
     ),
     "a signal": "opt_in(); os.kill(os.getpid(), signal.SIGTERM); threading.Event().wait()",
@@ -30,13 +30,13 @@ SIGNALS = {
 
 
 def ttl(url: str, name: str) -> float:
-    """The seconds for which the server keeps the lock."""
+    """Return the remaining TTL on the server, in seconds."""
     with connect(url) as plain:
         return float(plain.pttl(f"lock:{{{name}}}")) / 1000
 
 
 @pytest.mark.parametrize("end", EXITS)
-def test_what_a_program_holds_is_free_after_its_end(url: str, keys: Keys, end: str) -> None:
+def test_a_normal_exit_releases_all_leases(url: str, keys: Keys, end: str) -> None:
     code, status = EXITS[end]
     process = python(CLIENT + code, url)
     assert (*finish(process), process.returncode) == ("", "", status)
@@ -51,7 +51,7 @@ def test_a_signal_and_os_exit_leave_the_lease_to_its_ttl(url: str, end: str) -> 
 
 
 @pytest.mark.parametrize("end", SIGNALS)
-def test_with_the_opt_in_a_signal_frees_the_lock(url: str, keys: Keys, end: str) -> None:
+def test_release_on_signal_frees_the_lock(url: str, keys: Keys, end: str) -> None:
     process = python(CLIENT + "opt_in = quorlock.release_on_signal\n" + SIGNALS[end], url)
     assert (*finish(process), process.returncode) == ("", "", -signal.SIGTERM)
     until(lambda: keys() == [])
@@ -75,7 +75,7 @@ print("done", flush=True)
         assert not plain.exists("done")
 
 
-def test_a_forked_child_inherits_the_opt_in_and_releases_only_its_own_leases(url: str, keys: Keys) -> None:
+def test_a_forked_child_inherits_release_on_signal_and_releases_only_its_own_leases(url: str, keys: Keys) -> None:
     code = """
 import warnings; warnings.simplefilter("ignore", DeprecationWarning)
 quorlock.release_on_signal()
@@ -92,7 +92,7 @@ os._exit(os.WTERMSIG(os.wait()[1]))
 
 
 @pytest.mark.parametrize(("take", "servers"), [("client.semaphore('s', 2, n=2).acquire()", 1), ("client.rw_lock('s').write().acquire()", 3)])
-def test_the_opt_in_keeps_a_shared_lock_until_the_process_is_dead(bed: Bed, take: str, servers: int) -> None:
+def test_release_on_signal_keeps_a_shared_lock_until_the_process_is_dead(bed: Bed, take: str, servers: int) -> None:
     """A frozen server keeps the process alive long after a majority has answered."""
     urls = bed.servers(servers)
     code = f"""
@@ -115,7 +115,7 @@ while True:
         with eval(take, {"client": client}):
             taken = time.monotonic()
     assert max(map(float, finish(process)[0].split()), default=0) < taken
-    assert taken - sent > 0.5, "the kernel kills it only then"
+    assert taken - sent > 0.5, "the lock must stay held until the kernel has killed the process"
 
 
 def test_nothing_is_patched_and_no_signal_is_handled_or_received(url: str) -> None:
@@ -179,7 +179,7 @@ sys.stdin.readline()
     assert keys() == []
 
 
-CLEAN_UPS = {
+CLEANUPS = {
     "a handler from before the import": """
 import atexit, sys
 def bye():
@@ -247,14 +247,15 @@ next(opened)
 }
 
 
-@pytest.mark.parametrize("clean_up", CLEAN_UPS)
-def test_clean_up_at_the_end_may_use_locks(url: str, keys: Keys, clean_up: str) -> None:
-    process = python(CLEAN_UPS[clean_up], url)
+@pytest.mark.parametrize("cleanup", CLEANUPS)
+def test_cleanup_code_at_exit_can_use_locks(url: str, keys: Keys, cleanup: str) -> None:
+    process = python(CLEANUPS[cleanup], url)
     assert (*finish(process), process.returncode) == ("cleaned\n", "", 0)
     assert keys() == []
 
 
-def test_a_program_may_end_while_daemon_threads_use_locks(url: str) -> None:
+@pytest.mark.slow
+def test_a_program_exits_cleanly_while_daemon_threads_use_locks(url: str) -> None:
     code = """
 import sys, threading, time, quorlock
 client = quorlock.Client(sys.argv[1], ttl=2)
@@ -271,8 +272,8 @@ time.sleep(0.05)
             assert (*finish(process), process.returncode) == ("", "", 0)
 
 
-def test_what_another_thread_raises_ends_a_wait(client: quorlock.Client, other: quorlock.Client, keys: Keys) -> None:
-    """As Dramatiq ends a job whose time is over."""
+def test_an_asynchronous_exception_cancels_a_wait(client: quorlock.Client, other: quorlock.Client, keys: Keys) -> None:
+    """Dramatiq ends a job in this way when its time limit expires."""
 
     class TimeLimit(Exception):
         pass
@@ -288,7 +289,7 @@ def test_what_another_thread_raises_ends_a_wait(client: quorlock.Client, other: 
     with other.lock("a"):
         thread = threading.Thread(target=work)
         thread.start()
-        until(lambda: len(keys()) > 1)  # it stands in the queue
+        until(lambda: len(keys()) > 1)  # The thread is in the queue.
         ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(thread.ident or 0), ctypes.py_object(TimeLimit))
         thread.join(10)
         assert [type(error) for error in ended] == [TimeLimit]

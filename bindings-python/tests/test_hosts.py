@@ -1,4 +1,4 @@
-"""Programs that patch, fork and close: gevent, eventlet, gunicorn, Celery, daemons, sub-interpreters."""
+"""Host programs that monkey-patch, fork or close descriptors: gevent, eventlet, gunicorn, Celery, daemons and sub-interpreters."""
 
 import os
 import re
@@ -6,7 +6,6 @@ import signal
 import socket
 import subprocess
 import sys
-import time
 import urllib.request
 from collections.abc import Callable
 from pathlib import Path
@@ -15,6 +14,8 @@ import pytest
 from bed import Bed, finish, line, python, until
 
 import quorlock
+
+pytestmark = pytest.mark.slow
 
 Keys = Callable[[], list[str]]
 
@@ -42,7 +43,7 @@ green = pytest.mark.parametrize("package", GREEN)
 
 
 def run(package: str, url: str, code: str) -> str:
-    """What the program prints, which must end well and say nothing else."""
+    """Run the program and return its output. It must exit with 0 and print no errors."""
     process = python(GREEN[package] + "import sys\n" + code, url)
     output, errors = finish(process)
     assert (errors, process.returncode) == ("", 0), errors
@@ -51,7 +52,7 @@ def run(package: str, url: str, code: str) -> str:
 
 @green
 @pytest.mark.parametrize("order", ["patch(); import quorlock", "import quorlock; patch()", "import quorlock"])
-def test_greenlets_go_on_while_one_waits(url: str, package: str, order: str) -> None:
+def test_greenlets_keep_running_while_one_waits(url: str, package: str, order: str) -> None:
     program = f"""
 {order}
 client = quorlock.Client(sys.argv[1])
@@ -76,8 +77,8 @@ print(*steps)
 
 
 @green
-def test_a_client_from_before_the_patching(url: str, package: str) -> None:
-    """As in a module with Celery tasks."""
+def test_a_client_created_before_monkey_patching_works(url: str, package: str) -> None:
+    """A module with Celery tasks creates its client in this order."""
     program = """
 import quorlock
 client = quorlock.Client(sys.argv[1])
@@ -94,7 +95,7 @@ print(len(set(fences)))
     assert run(package, url, program) == "20"
 
 
-VERBS = """
+COUNT_TURNS = """
 import logging, quorlock
 logging.getLogger("quorlock").addHandler(logging.NullHandler())
 turns = 0
@@ -112,12 +113,12 @@ def during(call):
 
 
 @green
-def test_every_verb_that_waits_lets_others_run(bed: Bed, url: str, package: str) -> None:
-    # Each answer takes 20 ms, so others can be seen to run meanwhile.
+def test_every_blocking_method_lets_other_greenlets_run(bed: Bed, url: str, package: str) -> None:
+    # Each reply takes 200 ms, so that the other greenlet gets a turn even on a loaded machine.
     far = bed.ask("proxy", 0)
-    bed.ask("proxy-set", 0, "delay=10")
+    bed.ask("proxy-set", 0, "delay=100")
     program = f"""
-{VERBS}
+{COUNT_TURNS}
 client = quorlock.Client(sys.argv[1], server_timeout=5)
 spawn(turn)
 sleep(0)
@@ -145,7 +146,7 @@ print("done")
 
 @green
 @pytest.mark.parametrize("end", ["kill", "timeout", "signal"])
-def test_a_wait_of_a_greenlet_that_ends_is_undone(
+def test_an_interrupted_greenlet_leaves_the_queue(
     url: str, client: quorlock.Client, keys: Keys, package: str, end: str
 ) -> None:
     lease = client.acquire("a")
@@ -175,51 +176,48 @@ sleep(0)
 {ends[end]}
 sleep(0.3)
 with client.lock("b"):
-    print("goes on", flush=True)
+    print("still works", flush=True)
 """,
         url,
     )
     if end == "signal":
         assert line(process) == "waiting"
-        time.sleep(0.3)
+        until(lambda: client.inspect("a").waiters, 30)
         process.send_signal(signal.SIGINT)
     assert line(process) == "ended"
     assert lease.release()
     until(lambda: keys() == [] or keys() == ["lock:{b}"])
     output, errors = finish(process)
-    # gevent tells of each KeyboardInterrupt.
-    assert output == "goes on\n" and (errors == "" or end == "signal" and "Traceback" not in errors)
+    # gevent logs each KeyboardInterrupt.
+    assert output == "still works\n" and (errors == "" or end == "signal" and "Traceback" not in errors)
     assert keys() == []
 
 
 @green
-def test_a_greenlet_that_is_ended_as_it_is_granted_a_lock(url: str, keys: Keys, package: str) -> None:
+def test_a_greenlet_killed_during_the_grant_leaves_no_lock(url: str, keys: Keys, package: str) -> None:
     program = """
 import random
 patch()
 import quorlock
 client = quorlock.Client(sys.argv[1])
-with client.lock("a"):
-    pass
+def pair():
+    with client.lock("a"):
+        pass
+pair()
 for _ in range(60):
-    greenlet = spawn(client.acquire, "a")
+    greenlet = spawn(pair)
     sleep(random.uniform(0, 0.002))
     kill(greenlet)
-    if (lease := client.acquire("a", wait=20)) is not None:
-        lease.release()
+    client.acquire("a", wait=20).release()
 print("done")
 """
-    # A greenlet that has its lease when it is killed has ended, and its lease goes with it: it runs out.
-    program = program.replace('spawn(client.acquire, "a")', "spawn(pair)").replace(
-        "for _ in range(60)", "def pair():\n    with client.lock('a'): pass\nfor _ in range(60)"
-    )
     assert run(package, url, program) == "done"
     until(lambda: keys() == [])
 
 
 @green
 def test_greenlets_share_one_lock_object(url: str, package: str) -> None:
-    """Each has the lease that it entered with."""
+    """Each greenlet must keep the lease that it entered with."""
     program = """
 import quorlock
 client = quorlock.Client(sys.argv[1])
@@ -238,7 +236,7 @@ print("done")
 @green
 @pytest.mark.parametrize("early", [True, False], ids=["patched first", "client first"])
 def test_events_are_logged_from_a_patched_program(url: str, package: str, early: bool) -> None:
-    """They meet the program's own at the handler's lock, and neither waits for good."""
+    """Events and the program's own log records contend for the handler's lock, and neither may block forever."""
     program = f"early = {early}" + """
 from time import sleep as write
 if early: patch()
@@ -307,7 +305,7 @@ with quorlock.Client(sys.argv[1], server_timeout=1) as client:
 
 
 @green
-def test_a_fork_of_a_patched_program(url: str, package: str) -> None:
+def test_parent_and_child_of_a_patched_program_can_lock(url: str, package: str) -> None:
     program = """
 patch()
 import os, quorlock
@@ -336,7 +334,7 @@ print(os.waitstatus_to_exitcode(ended[1]))
 
 
 def serve(command: list[str], url: str, folder: Path) -> "tuple[subprocess.Popen[bytes], Path]":
-    """A program that goes on, and where it writes what it says."""
+    """Start a long-running program. Return it and its log file."""
     log = folder / "log"
     with log.open("w") as output:
         environment = {**os.environ, "REDIS_URL": url}
@@ -359,7 +357,7 @@ def app(environ, start_response):
 
 @pytest.mark.parametrize("preload", [[], ["--preload"]])
 @pytest.mark.parametrize("worker", ["gevent", "gthread"])
-def test_gunicorn(url: str, tmp_path: Path, worker: str, preload: list[str]) -> None:
+def test_gunicorn_workers_can_lock(url: str, tmp_path: Path, worker: str, preload: list[str]) -> None:
     (tmp_path / "page.py").write_text(APP)
     command = [sys.executable, "-m", "gunicorn", "-k", worker, "-w", "2", "-b", "127.0.0.1:0", *preload, "page:app"]
     server, log = serve(command, url, tmp_path)
@@ -381,7 +379,6 @@ def test_gunicorn(url: str, tmp_path: Path, worker: str, preload: list[str]) -> 
         assert server.wait(30) == 0, log.read_text()
 
 
-
 API = """
 import asyncio, contextlib, os, quorlock
 from fastapi import FastAPI
@@ -396,7 +393,7 @@ async def report():
 """
 
 
-def test_uvicorn_is_stopped_while_a_request_holds_a_lock(url: str, keys: Keys, tmp_path: Path) -> None:
+def test_stopping_uvicorn_releases_the_lock_of_a_request(url: str, keys: Keys, tmp_path: Path) -> None:
     (tmp_path / "api.py").write_text(API)
     command = [sys.executable, "-m", "uvicorn", "api:app", "--port", "0", "--timeout-graceful-shutdown", "1"]
     server, log = serve(command, url, tmp_path)
@@ -415,8 +412,8 @@ def test_uvicorn_is_stopped_while_a_request_holds_a_lock(url: str, keys: Keys, t
         server.wait()
 
 
-def test_celery(url: str, tmp_path: Path) -> None:
-    """Tasks in greenlets, with a client that the module has made."""
+def test_celery_tasks_in_greenlets_can_lock(url: str, tmp_path: Path) -> None:
+    """The tasks share a client that their module has created."""
     (tmp_path / "tasks.py").write_text("""
 import os, time, celery, quorlock
 app = celery.Celery("tasks", broker=os.environ["REDIS_URL"], backend=os.environ["REDIS_URL"])
@@ -447,7 +444,7 @@ lost = client.acquire("held")
 with client.lock("configuration"):
     pass
 def work():
-    # What the daemon opens has the old numbers, and a byte that nobody else may read.
+    # The daemon's sockets reuse the closed descriptors. Each has a byte that quorlock must not read.
     pairs = [socket.socketpair() for _ in range(50)]
     for a, b in pairs:
         a.send(b"x")
@@ -465,7 +462,7 @@ def work():
 @pytest.mark.parametrize(
     ("way", "threads"), [("forks", "1"), ("forks", "3 "), ("DaemonContext", "1"), ("DaemonContext", "3"), ("stays", "1")]
 )
-def test_a_program_that_closes_all_descriptors(
+def test_a_client_works_after_the_program_closes_all_descriptors(
     url: str, way: str, threads: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("QUORLOCK_WORKER_THREADS", threads)
@@ -505,8 +502,8 @@ with daemon.DaemonContext(stdout=sys.stdout, stderr=sys.stderr, detach_process=T
     assert finish(process) == ("worked\n", "")
 
 
-def test_sub_interpreters_end_and_others_go_on(url: str) -> None:
-    """As `mod_wsgi` reloads an application."""
+def test_locks_work_after_a_sub_interpreter_has_ended(url: str) -> None:
+    """`mod_wsgi` reloads an application in this way."""
     program = """
 import sys
 from _testcapi import run_in_subinterp

@@ -1,4 +1,4 @@
-"""An iterable that never ends is refused, and a message quotes one line of an input at most."""
+"""An endless iterable is refused, and an error message quotes at most one line of an input."""
 
 import itertools
 from collections.abc import Callable, Iterator
@@ -27,7 +27,7 @@ def test_an_endless_iterable_is_refused(client: Client) -> None:
             call()
 
 
-def test_a_message_is_short(client: Client) -> None:
+def test_an_error_message_truncates_a_huge_input(client: Client) -> None:
     huge: Any = "x" * 100_000
     calls: list[Callable[[], object]] = [
         lambda: client.lock("a", label=huge),

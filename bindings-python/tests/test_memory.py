@@ -1,4 +1,4 @@
-"""`memory://NAME`, and the faults that can be ordered for it."""
+"""`memory://NAME`, and the faults that a test can inject into it."""
 
 import asyncio
 import subprocess
@@ -19,7 +19,7 @@ def memory() -> Iterator[quorlock.MemoryServer]:
     server.reset()
 
 
-def test_each_fault(memory: quorlock.MemoryServer) -> None:
+def test_each_injected_fault_takes_effect(memory: quorlock.MemoryServer) -> None:
     with quorlock.Client(memory.url, server_timeout=0.5) as client:
         limit = client.rate_limit("a", limit=1, per=3600)
         memory.drop_answers(1)
@@ -40,7 +40,7 @@ def test_each_fault(memory: quorlock.MemoryServer) -> None:
         assert not lease.held
 
 
-def test_a_task_waits_for_what_a_thread_holds_until_that_expires(memory: quorlock.MemoryServer) -> None:
+def test_expiring_a_threads_lock_wakes_a_waiting_task(memory: quorlock.MemoryServer) -> None:
     async def main(held: quorlock.Lease) -> None:
         async with quorlock.AsyncClient(memory.url, server_timeout=5) as client:
             waiter = asyncio.ensure_future(client.lock("a", wait=20).acquire())
@@ -67,7 +67,7 @@ with lock:
     subprocess.run([sys.executable, "-c", program], check=True, timeout=60)
 
 
-def test_what_is_wrong_is_told(memory: quorlock.MemoryServer) -> None:
+def test_invalid_arguments_are_refused_by_name(memory: quorlock.MemoryServer) -> None:
     cases: list[tuple[str, Callable[[Any], object], object]] = [
         ("name", quorlock.MemoryServer, "a b"),
         ("name", quorlock.MemoryServer, None),

@@ -224,7 +224,7 @@ def test_a_forgotten_level_leaves_the_lock_to_its_ttl(client: Client) -> None:
     assert client.inspect("a").held and client.stats().abandoned == 1
 
 
-def test_asking_for_more_than_the_caller_holds(client: Client) -> None:
+def test_a_read_lock_cannot_be_upgraded(client: Client) -> None:
     prices = client.rw_lock("prices")
     with prices.read(reentrant=True):
         assert prices.write(reentrant=True).try_acquire() is None
@@ -232,7 +232,7 @@ def test_asking_for_more_than_the_caller_holds(client: Client) -> None:
             prices.write(reentrant=True).acquire()
 
 
-def test_invalid_uses(client: Client) -> None:
+def test_invalid_uses_are_refused(client: Client) -> None:
     with pytest.raises(InvalidArgumentError, match="reentrant = 'no'"):
         client.lock("a", reentrant="no")  # type: ignore[arg-type]
     with pytest.raises(TypeError, match="only locks, multi-locks and read-write locks can be reentrant"):

@@ -60,7 +60,7 @@ def test_close_inside_a_block_leaves_that_lock_and_releases_a_bare_lease(url, ke
     assert keys() == []
 
 
-def test_close_leaves_the_lock_of_a_task_until_its_clean_up_has_ended(url, keys):
+def test_close_leaves_the_lock_of_a_task_until_its_cleanup_has_ended(url, keys):
     async def main():
         client, started, closed = AsyncClient(url), asyncio.Event(), asyncio.Event()
 

@@ -35,7 +35,7 @@ install() {
 pytest() { env --default-signal "$python" -m pytest -q -c bindings-python/pyproject.toml "$@"; }
 
 on_python() {
-    pytest -n 2 bindings-python/tests/test_{conformance,ending,callers,reentrant,threads}.py -k 'not test_conformance_on_a_'
+    pytest -n 2 bindings-python/tests/test_{conformance,exit,deadlock_detection,current_lease,reentrant,threads}.py -k 'not test_conformance_on_a_'
 }
 on_node() { cd "$package" && "$RUNTIMES/node-24/bin/node" --test --test-reporter=tap --test-timeout=900000 tests/conformance.test.js; }
 on_bun() { cd "$package" && "$RUNTIMES/bun/node_modules/binary/bin/bun" test --timeout 120000 ./tests/conformance.test.js; }

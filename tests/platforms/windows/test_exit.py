@@ -1,4 +1,4 @@
-"""A normal exit releases the lock `main` after the program's own clean-up, and leaves the lock `busy` of a running thread to its TTL."""
+"""A normal exit releases the lock `main` after the program's own cleanup, and leaves the lock `busy` of a running thread to its TTL."""
 
 import pytest
 from bed import Bed
@@ -10,7 +10,7 @@ def held(bed: Bed) -> list[str]:
 
 
 @pytest.mark.parametrize("how", ["drop", "forget"])
-def test_rust(start: Start, bed: Bed, url: str, how: str) -> None:
+def test_rust_releases_at_exit(start: Start, bed: Bed, url: str, how: str) -> None:
     assert start(BIN / "windows-holder.exe", url, how).ends() == (0, "", "")
     assert held(bed) == ["busy"]
 
@@ -21,7 +21,7 @@ def test_rusts_process_exit_neither_releases_nor_hangs(start: Start, bed: Bed, u
 
 
 @pytest.mark.parametrize(("how", "status"), [("return", 0), ("exit", 3)])
-def test_c_with_the_dll(start: Start, bed: Bed, url: str, how: str, status: int) -> None:
+def test_c_with_the_dll_releases_at_exit(start: Start, bed: Bed, url: str, how: str, status: int) -> None:
     assert start(BIN / "c-holder.exe", url, how).ends() == (status, "held", "")
     assert held(bed) == ["busy"]
 
@@ -43,7 +43,7 @@ print(bool(ctypes.windll.kernel32.GetModuleHandleW("quorlock.dll")))"""
 
 
 @pytest.mark.parametrize(("end", "status"), [("pass", 0), ("raise SystemExit(3)", 3), ("1 / 0", 1), ("os._exit(4)", 4)])
-def test_python(start: Start, bed: Bed, url: str, end: str, status: int) -> None:
+def test_python_releases_at_exit(start: Start, bed: Bed, url: str, end: str, status: int) -> None:
     code = f"""import atexit, os, threading
 atexit.register(lambda: print(lease.held))
 import quorlock
@@ -59,7 +59,7 @@ lease = client.acquire("main")
 @pytest.mark.parametrize(
     ("end", "status"), [("", 0), ("process.exit(3)", 3), ("setImmediate(() => { throw new Error() })", 1), ("throw new Error()", 1)]
 )
-def test_node(start: Start, bed: Bed, url: str, end: str, status: int) -> None:
+def test_node_releases_at_exit(start: Start, bed: Bed, url: str, end: str, status: int) -> None:
     code = f"""new (require('quorlock').Client)('{url}', {{ serverTimeout: 5000 }}).acquire('main').then((lease) => {{
       process.on('exit', () => require('fs').writeSync(1, String(lease.held)))
       {end}

@@ -34,7 +34,7 @@ def test_unix_sockets_are_refused() -> None:
         quorlock.Client("unix:///tmp/redis.sock")
 
 
-def test_files_with_windows_paths_and_line_ends(start: Start, bed: Bed, tmp_path: Path) -> None:
+def test_files_with_windows_paths_and_line_ends_are_read(start: Start, bed: Bed, tmp_path: Path) -> None:
     folder = tmp_path / "größe 1"
     folder.mkdir()
     (folder / "url").write_bytes(f"\ufeff{bed.server('--requirepass', 'secret')}\r\n".encode())
