@@ -1,13 +1,16 @@
 # The tests of the Node.js package.
 
 NODE_TESTS := cd bindings-node && node --test --test-timeout=300000 --test-concurrency=3
-NODE_SLOW := $(patsubst %,tests/%.test.js,conformance_on_a_cluster conformance_on_stores atomic bundle from_redis process publish sql)
+
+# Slow test files go into tests/slow. These three must stay where they are.
+NODE_SLOW_OLDER := tests/atomic.test.js tests/process.test.js tests/sql.test.js
+NODE_FAST := $(filter-out $(NODE_SLOW_OLDER),$(subst bindings-node/,,$(wildcard bindings-node/tests/*.test.js)))
 
 .PHONY: test-node test-node-fast test-node-slow
 test-node: lint-node test-node-fast test-node-slow ## run the Node.js tests and type checks
 
 test-node-fast: setup-redis setup-tls npm testbed bindings-node/node_modules/.made ## the part of test-node that is in `make test`
-	$(NODE_TESTS) $(filter-out $(NODE_SLOW),$(subst bindings-node/,,$(wildcard bindings-node/tests/*.test.js)))
+	$(NODE_TESTS) $(NODE_FAST)
 
 test-node-slow: setup-redis setup-tls setup-databases setup-cxx npm testbed bindings-node/node_modules/.compiled ## the rest of test-node
-	$(NODE_TESTS) $(NODE_SLOW)
+	$(NODE_TESTS) tests/slow/*.test.js $(NODE_SLOW_OLDER)

@@ -74,7 +74,7 @@ test('options can follow the function', async (t) => {
   await Promise.all(leases.map((lease) => lease.release()))
 })
 
-test("redlock's habits get advice", async (t) => {
+test("redlock's arguments and methods are refused with advice", async (t) => {
   const client = connect(t, 'memory://mistakes')
   const habits = [
     [() => client.acquire(['job'], 5000), /acquireAll/],

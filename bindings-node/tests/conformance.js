@@ -1,5 +1,5 @@
 'use strict'
-// Runs the scenarios of ../../tests/conformance (the format: its README.md): each file of tests has a part of them, as it has a limit.
+// Runs the scenarios of ../../tests/conformance (see its README.md). Several test files share them, because the timeout applies to each file.
 const assert = require('node:assert/strict')
 const { AsyncLocalStorage } = require('node:async_hooks')
 const { readdirSync, readFileSync } = require('node:fs')
@@ -65,7 +65,7 @@ function given(list) {
   return Object.fromEntries(pairs(list).map(([name, value]) => [options[name][0], options[name][1](value)]))
 }
 
-// The names of options have capitals here: `max_hold` is `maxHold`.
+// Option names are in camel case here: `max_hold` is `maxHold`.
 const plain = (text) => text.replaceAll('_', '').toLowerCase()
 
 const inRange = (number, range) => {
@@ -154,7 +154,7 @@ class Scenario {
     return (this.clients[actor] = new Client(urls, given(own)))
   }
 
-  // What the step gave or threw, what it is called, and how long it took.
+  // Runs a step. Returns its result or error, the name of its slot, and its duration.
   async step(text) {
     const [slot, verb, ...rest] = words(this.filled(text))
     const start = performance.now()
@@ -167,7 +167,7 @@ class Scenario {
     }
   }
 
-  // Keeps a lease that was granted; gives the step's result in words.
+  // Stores a granted lease, and returns the step's result as the scenario spells it.
   kept(slot, value) {
     if (value === null) return 'none'
     if (!(value instanceof Lease)) return value
@@ -339,7 +339,7 @@ function runOnACluster() {
   for (const file of onACluster) test(`${file} on a cluster`, () => run(file, new Testbed('cluster')))
 }
 
-function runOnStores() {
+function runOnOtherBackends() {
   const on = (store) => async (t) => {
     const bed = new Testbed(store)
     t.after(() => bed.end())
@@ -350,7 +350,7 @@ function runOnStores() {
       await t.test(file, () => run(file, lent))
     }
   }
-  test('on stores', { concurrency: true }, (t) => Promise.all(['postgresql', 'etcd', 'mysql', 'zookeeper'].map((store) => t.test(store, on(store)))))
+  test('on other backends', { concurrency: true }, (t) => Promise.all(['postgresql', 'etcd', 'mysql', 'zookeeper'].map((store) => t.test(store, on(store)))))
 }
 
 async function run(file, bed) {
@@ -368,4 +368,4 @@ async function run(file, bed) {
   }
 }
 
-module.exports = { runAll, runOnACluster, runOnStores }
+module.exports = { runAll, runOnACluster, runOnOtherBackends }

@@ -1,5 +1,5 @@
 'use strict'
-// What people put where a URL, a certificate or a key is asked for.
+// Valid and invalid values for URLs, certificates and keys.
 const assert = require('node:assert/strict')
 const { execFileSync } = require('node:child_process')
 const { mkdtempSync, readFileSync, rmSync } = require('node:fs')
@@ -10,52 +10,52 @@ const { inspect } = require('node:util')
 const { Client, QuorlockError } = require('../index.js')
 const { connect, testbed } = require('./helpers.js')
 
-const key = '-----BEGIN PRIVATE KEY-----\ngeheim\n-----END PRIVATE KEY-----\n'
+const key = '-----BEGIN PRIVATE KEY-----\ns3cret\n-----END PRIVATE KEY-----\n'
 
 function refused(...args) {
   try {
     new Client(...args)
   } catch (error) {
     assert.ok(error instanceof QuorlockError && error.code === 'QUORLOCK_INVALID', error.stack)
-    assert.ok(!`${error.stack} ${inspect(error)} ${JSON.stringify(error)}`.includes('geheim'), error.message)
+    assert.ok(!`${error.stack} ${inspect(error)} ${JSON.stringify(error)}`.includes('s3cret'), error.message)
     return error.message
   }
-  assert.fail(`${inspect(args)} was taken`)
+  assert.fail(`${inspect(args)} was accepted`)
 }
 
-test('a URL may be an object, and typed as people do', async (t) => {
-  const bed = await testbed(t, 1, '--requirepass', 'ge/he#im')
+test('a URL may be an object, or have surrounding whitespace', async (t) => {
+  const bed = await testbed(t, 1, '--requirepass', 's3/cr#et')
   const url = new URL(bed.urls[0])
-  url.password = 'ge/he#im' // which escapes it
+  url.password = 's3/cr#et' // The setter escapes it.
   for (const given of [url, [url], ` ${url.href}\n`, `${url.href}?family=0`]) {
     const client = connect(t, given)
     assert.equal(await (await client.acquire('job')).release(), true)
   }
 })
 
-test('what is wrong with a URL is told without it', () => {
-  for (const [given, told] of [
-    ['redis://default:57#geheim@127.0.0.1:6379', /%23/],
-    [new URL('redis://default:57#geheim@127.0.0.1:6379'), /%23/],
-    ['cache:6380,password=geheim,ssl=True', /write rediss:\/\/:PASSWORD@cache:6380/],
-    ['rediss://:geheim@h?ssl_cert_reqs=optional', /ssl_cert_reqs/],
-    [['redis://h', 'geheim'], /^urls\[1\] = /],
-    [Buffer.from('redis://:geheim@h'), /^urls = \(not shown: object\)/],
-    [() => 'geheim', /^urls = \(not shown: function\)/],
+test('an invalid URL is explained without being shown', () => {
+  for (const [given, expected] of [
+    ['redis://default:57#s3cret@127.0.0.1:6379', /%23/],
+    [new URL('redis://default:57#s3cret@127.0.0.1:6379'), /%23/],
+    ['cache:6380,password=s3cret,ssl=True', /write rediss:\/\/:PASSWORD@cache:6380/],
+    ['rediss://:s3cret@h?ssl_cert_reqs=optional', /ssl_cert_reqs/],
+    [['redis://h', 's3cret'], /^urls\[1\] = /],
+    [Buffer.from('redis://:s3cret@h'), /^urls = \(not shown: object\)/],
+    [() => 's3cret', /^urls = \(not shown: function\)/],
     [undefined, /^urls = undefined: /],
   ]) {
-    assert.match(refused(given), told)
+    assert.match(refused(given), expected)
   }
 })
 
 test('certificates, keys and unknown options are not shown', () => {
   for (const name of ['caFile', 'clientCert', 'clientKey']) {
-    for (const value of [key, Buffer.from(key), 'geheim', { key }, [key], 5, 'geheim\ud800']) {
+    for (const value of [key, Buffer.from(key), 's3cret', { key }, [key], 5, 's3cret\ud800']) {
       assert.match(refused('rediss://127.0.0.1:1', { [name]: value }), new RegExp(`^${name.replace(/[A-Z]/, '.?$&')} = `, 'i'))
     }
   }
-  assert.match(refused('redis://h', { pass: 'geheim' }), /^pass = .*not an option/)
-  assert.match(refused('redis://h', 'geheim'), /^options = /)
+  assert.match(refused('redis://h', { pass: 's3cret' }), /^pass = .*not an option/)
+  assert.match(refused('redis://h', 's3cret'), /^options = /)
 })
 
 test('a certificate may be given as its bytes', async (t) => {

@@ -1,12 +1,12 @@
 'use strict'
-// A body that waits for what it holds itself is told so at once.
+// A body that waits for a lock that it holds gets a warning immediately.
 const assert = require('node:assert/strict')
 const test = require('node:test')
 const { connect, fails, sleep, testbed, until, warnings } = require('./helpers.js')
 
-const told = (warned, name) => warned(name).filter(({ message }) => message.includes('held by the very code that waits'))
+const deadlocks = (warned, name) => warned(name).filter(({ message }) => message.includes('held by the very code that waits'))
 
-test('a body that waits for its own lock is told so when the wait begins', async (t) => {
+test('a body that waits for its own lock gets a warning when the wait begins', async (t) => {
   const bed = await testbed(t)
   const client = connect(t, bed.urls)
   const warned = warnings(t)
@@ -33,32 +33,32 @@ test('a body that waits for its own lock is told so when the wait begins', async
       for (const [wait, begin] of Object.entries(waits)) {
         const controller = new AbortController()
         const waiting = assert.rejects(begin(controller.signal), { name: 'AbortError' })
-        assert.equal(told(warned, 'job').length, ++count, `${wait} in ${what}`)
+        assert.equal(deadlocks(warned, 'job').length, ++count, `${wait} in ${what}`)
         controller.abort()
         await waiting
       }
-      // These try once, and wait for nothing.
+      // These calls do not wait.
       assert.equal(await client.tryAcquire('job'), null)
       await fails(client.acquire('job', { wait: 0 }), 'QUORLOCK_BUSY')
-      assert.equal(told(warned, 'job').length, count)
+      assert.equal(deadlocks(warned, 'job').length, count)
       const { message } = await fails(client.acquire('job', { wait: 500 }), 'QUORLOCK_BUSY')
       assert.match(message, /this client already holds it/)
-      assert.equal(told(warned, 'job').length, ++count)
+      assert.equal(deadlocks(warned, 'job').length, ++count)
     })
   }
 })
 
-test('nobody is told who does not wait for himself, and nobody is refused', async (t) => {
+test('other callers get no warning, and no call is refused', async (t) => {
   const bed = await testbed(t)
   const [client, other] = [connect(t, bed.urls), connect(t, bed.urls)]
-  const impatient = connect(t, bed.urls, { wait: 0 })
+  const nonBlocking = connect(t, bed.urls, { wait: 0 })
   const warned = warnings(t)
   let later
   await client.withLock('job', async (lease) => {
     await client.withLock('another', () => {})
     await fails(other.acquire('job', { wait: 500 }), 'QUORLOCK_BUSY')
     await client.withLock('pool', () => client.semaphore('job', 1).withLock(() => client.rwLock('job').write.withLock(() => {})))
-    await impatient.withLock('job2', () => fails(impatient.acquire('job2'), 'QUORLOCK_BUSY'))
+    await nonBlocking.withLock('job2', () => fails(nonBlocking.acquire('job2'), 'QUORLOCK_BUSY'))
     later = (async () => {
       await until(() => !lease.held)
       return await client.withLock('job', () => 'later')
@@ -69,16 +69,16 @@ test('nobody is told who does not wait for himself, and nobody is refused', asyn
     await lease.release()
     await client.withLock('job', () => {})
   })
-  assert.deepEqual(['job', 'job2', 'another', 'pool'].flatMap((name) => told(warned, name)), [])
+  assert.deepEqual(['job', 'job2', 'another', 'pool'].flatMap((name) => deadlocks(warned, name)), [])
 
-  // What is started and not awaited gets the lock when the body has ended.
+  // A call that is not awaited gets the lock when the body has ended.
   let started
   await client.withLock('job', () => void (started = client.withLock('job', () => 'after the body')))
   assert.equal(await started, 'after the body')
-  assert.equal(told(warned, 'job').length, 1)
+  assert.equal(deadlocks(warned, 'job').length, 1)
 })
 
-test('permits, readers and writers wait for themselves when there is no room beside them', async (t) => {
+test('nested permits, readers and writers get a warning only if they cannot be admitted', async (t) => {
   const bed = await testbed(t)
   const client = connect(t, bed.urls)
   const warned = warnings(t)
@@ -96,7 +96,7 @@ test('permits, readers and writers wait for themselves when there is no room bes
     [write, [write], 1],
   ]
   for (const [i, [outer, inner, expected]] of nested.entries()) {
-    const before = told(warned, outer.name).length
+    const before = deadlocks(warned, outer.name).length
     const descend = async ([next, ...rest]) => {
       if (next === undefined) return
       const last = rest.length === 0 && expected > 0
@@ -104,6 +104,6 @@ test('permits, readers and writers wait for themselves when there is no room bes
       else await next.withLock(() => descend(rest))
     }
     await outer.withLock(() => descend(inner))
-    assert.equal(told(warned, outer.name).length - before, expected, `${i}`)
+    assert.equal(deadlocks(warned, outer.name).length - before, expected, `${i}`)
   }
 })

@@ -1,10 +1,10 @@
 'use strict'
-// A number of milliseconds that is negative, or no number: told by its name, value and unit, wherever one is taken.
+// Every option that takes milliseconds refuses a negative number and NaN.
 const assert = require('node:assert/strict')
 const test = require('node:test')
 const { connect, fails, testbed } = require('./helpers.js')
 
-test('a wrong duration is told by name, value and unit, before anything is sent', async (t) => {
+test('an invalid duration is reported with its name, value and unit, before anything is sent', async (t) => {
   const bed = await testbed(t)
   const client = connect(t, bed.urls)
   const lease = await client.acquire('held')
@@ -43,7 +43,7 @@ test('a wrong duration is told by name, value and unit, before anything is sent'
       }
     }
   }
-  // What the core finds wrong it tells by these names, too, but the caller's own words are left as they are.
+  // The core's errors use the JavaScript option names too, but leave the caller's own strings unchanged.
   const called = [
     [() => client.acquire('job', { maxHold: 5 }), /^maxHold = 5 ms: .* with this serverTimeout and drift$/],
     [async () => connect(t, bed.urls, { serverTimeout: 0 }), /^serverTimeout = 0 ms: /],

@@ -1,12 +1,12 @@
 'use strict'
-// What `run` of an election makes of what its body throws. That it campaigns again is in uses.test.js.
+// How an election's `run` handles errors of its body. uses.test.js checks that it campaigns again.
 const assert = require('node:assert/strict')
 const { once } = require('node:events')
 const test = require('node:test')
 const { FenceGate } = require('../index.js')
 const { connect, sleep, testbed } = require('./helpers.js')
 
-// Runs an election whose body ends its first term, which is lost, by `end(lease)`, and the next one by itself.
+// Runs an election whose first term is lost and then ends with `end(lease)`. The second term returns normally.
 async function afterLoss(t, end) {
   const bed = await testbed(t)
   const [a, b] = [connect(t, bed.urls), connect(t, bed.urls)]
@@ -20,24 +20,24 @@ async function afterLoss(t, end) {
   return [terms, result]
 }
 
-test('what the loss has thrown is void, and run campaigns again', async (t) => {
+test('an error caused by the loss is ignored, and run campaigns again', async (t) => {
   const gate = new FenceGate(1)
   const own = new AbortController()
   const canceled = Object.assign(new Error('canceled'), { name: 'CanceledError', code: 'ERR_CANCELED' })
   const ends = {
     'the loss': (lease) => lease.ensureHeld(),
     'its signal': (lease) => lease.signal.throwIfAborted(),
-    'what was given its signal': (lease) => sleep(60_000, undefined, { signal: lease.signal }),
-    'what was aborted for it': () => own.abort() ?? own.signal.throwIfAborted(),
+    'a call that got its signal': (lease) => sleep(60_000, undefined, { signal: lease.signal }),
+    'another aborted signal': () => own.abort() ?? own.signal.throwIfAborted(),
     'a request of axios': () => Promise.reject(canceled),
-    'a store': (lease) => [lease.fence + 1, lease.fence].forEach((fence) => gate.admit('sched', fence)),
+    'a protected resource': (lease) => [lease.fence + 1, lease.fence].forEach((fence) => gate.admit('sched', fence)),
   }
   await Promise.all(Object.entries(ends).map(async ([by, end]) => {
     assert.deepEqual(await afterLoss(t, end), [2, 'the next term'], by)
   }))
 })
 
-test('a fault of the body comes out, also after the loss', async (t) => {
+test('an error of the body itself propagates, even after the loss', async (t) => {
   const own = new TypeError('of the body')
   await assert.rejects(afterLoss(t, () => { throw own }), (error) => error === own)
   for (const odd of ['text', undefined, null]) {
@@ -45,7 +45,7 @@ test('a fault of the body comes out, also after the loss', async (t) => {
   }
 })
 
-test('while the term stands, what the body throws is about something else', async (t) => {
+test('every error propagates while the lease is held', async (t) => {
   const bed = await testbed(t)
   const election = connect(t, bed.urls).election('sched')
   const other = await connect(t, bed.urls).acquire('another', { ttl: 800, renew: false })

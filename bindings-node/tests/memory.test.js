@@ -1,10 +1,10 @@
 'use strict'
-// `memory://NAME`, and the faults that can be ordered for it.
+// `memory://NAME`, and the faults that a test can inject into it.
 const assert = require('node:assert/strict')
 const { test } = require('node:test')
 const { Client, MemoryServer } = require('../index.js')
 
-test('each fault of a server in memory', { timeout: 60_000 }, async () => {
+test('each injected fault takes effect', { timeout: 60_000 }, async () => {
   const server = new MemoryServer(new URL('memory://test'))
   const client = new Client(server.url, { serverTimeout: 500 })
   const limit = client.rateLimit('a', { limit: 1, per: 3_600_000 })
@@ -27,7 +27,7 @@ test('each fault of a server in memory', { timeout: 60_000 }, async () => {
   await client.close()
 })
 
-test('what is wrong for a server in memory is told', () => {
+test('invalid arguments are refused by name', () => {
   const server = new MemoryServer('wrong')
   for (const [message, call] of [
     [/^name = /, () => new MemoryServer('a b')],

@@ -1,5 +1,5 @@
 'use strict'
-// quorlock/redlock. The package of redlock has no tests, so what its README says is tried here: on redlock itself, and on the drop-in.
+// quorlock/redlock. redlock's package has no tests, so this file checks the claims of its README on both redlock and the drop-in.
 const assert = require('node:assert/strict')
 const { once } = require('node:events')
 const test = require('node:test')
@@ -14,41 +14,41 @@ const { Testbed, testbed, until, within } = require('./helpers.js')
 const minute = 60_000
 const noRetry = { retryCount: 0 }
 
-function closed(t, client) {
+function disconnectAfter(t, client) {
   t.after(() => client.disconnect())
   return client.on('error', () => {})
 }
 
-const places = {
-  'one server': async (t) => (await testbed(t)).urls.map((url) => closed(t, new Redis(url))),
-  'three servers': async (t) => (await testbed(t, 3)).urls.map((url) => closed(t, new Redis(url))),
+const deployments = {
+  'one server': async (t) => (await testbed(t)).urls.map((url) => disconnectAfter(t, new Redis(url))),
+  'three servers': async (t) => (await testbed(t, 3)).urls.map((url) => disconnectAfter(t, new Redis(url))),
   'a cluster': async (t) => {
     const bed = new Testbed('cluster')
     t.after(() => bed.end())
-    return [closed(t, new Cluster(await bed.servers(1)))]
+    return [disconnectAfter(t, new Cluster(await bed.servers(1)))]
   },
 }
 
 const documented = {
-  async 'acquires, extends and releases'({ redlock, a, b, everywhere }) {
+  async 'acquires, extends and releases'({ redlock, a, b, onMajority }) {
     for (const resources of [[a], [a, b]]) {
       const first = await redlock.acquire(resources, minute)
       within(first.expiration - Date.now(), minute / 2, minute)
-      await everywhere(async (redis) => (await redis.mget(resources)).every((value) => value === first.value))
+      await onMajority(async (redis) => (await redis.mget(resources)).every((value) => value === first.value))
       const second = await first.extend(3 * minute)
       assert.deepEqual([first.expiration, second.value, second.resources], [0, first.value, resources])
-      await everywhere(async (redis) => (await redis.pttl(resources.at(-1))) > 2 * minute)
+      await onMajority(async (redis) => (await redis.pttl(resources.at(-1))) > 2 * minute)
       assert.equal((await second.release()).attempts.length, 1)
-      await everywhere(async (redis) => (await redis.exists(resources)) === 0)
+      await onMajority(async (redis) => (await redis.exists(resources)) === 0)
     }
   },
-  async 'an extension may shorten, and a duration be very long'({ redlock, a, everywhere }) {
+  async 'an extension may shorten, and a duration be very long'({ redlock, a, onMajority }) {
     const lock = await redlock.acquire([a], 2 ** 49)
-    await everywhere(async (redis) => (await redis.pttl(a)) > 2 ** 48)
+    await onMajority(async (redis) => (await redis.pttl(a)) > 2 ** 48)
     await lock.extend(minute)
-    await everywhere(async (redis) => (await redis.pttl(a)) <= minute)
+    await onMajority(async (redis) => (await redis.pttl(a)) <= minute)
   },
-  async 'excludes, and says so by errors and events'({ library, redlock, a, b, everywhere }) {
+  async 'a busy lock causes an error and an event'({ library, redlock, a, b, onMajority }) {
     await redlock.acquire([b], minute)
     const emitted = once(redlock, 'error')
     const error = await redlock.acquire([a, b], minute, { retryCount: 3, retryDelay: 300 }).then(assert.fail, (error) => error)
@@ -58,22 +58,22 @@ const documented = {
     assert.equal(membershipSize, redlock.clients.size)
     assert.ok([...votesAgainst.values()].filter((why) => why instanceof library.ResourceLockedError).length >= quorumSize)
     assert.equal((await emitted)[0].name, 'ResourceLockedError')
-    await everywhere(async (redis) => (await redis.exists(a)) === 0)
+    await onMajority(async (redis) => (await redis.exists(a)) === 0)
   },
-  async 'a lock runs out, and then is not its holder\'s to extend or release'({ library, redlock, a, everywhere }) {
+  async 'an expired lock can be neither extended nor released'({ library, redlock, a, onMajority }) {
     const short = await redlock.acquire([a], 20)
-    await everywhere(async (redis) => (await redis.exists(a)) === 0)
+    await onMajority(async (redis) => (await redis.exists(a)) === 0)
     const next = await redlock.acquire([a], minute)
     await assert.rejects(short.extend(minute), { message: 'Cannot extend an already-expired lock.' })
     await assert.rejects(redlock.release(short, noRetry), library.ExecutionError)
     await next.release()
   },
-  async 'whoever knows the value has the lock'({ library, redlock, a }) {
+  async 'a lock can be rebuilt from its value'({ library, redlock, a }) {
     const { value, expiration } = await redlock.acquire([a], minute)
     await new library.Lock(new library.default(redlock.clients), [a], value, [], expiration).release()
     assert.notEqual((await redlock.acquire([a], minute)).value, value)
   },
-  async 'using excludes, gives what the routine gave, and releases after an error'({ redlock, a, clients }) {
+  async 'using excludes, returns the result of the routine, and releases after an error'({ redlock, a, clients }) {
     await assert.rejects(redlock.using([a], minute, () => Promise.reject(new RangeError())), RangeError)
     let count = 0
     const routine = async () => {
@@ -84,16 +84,16 @@ const documented = {
     const all = [1, 2, 3].map(() => redlock.using([a], minute, { retryCount: -1, retryDelay: 20, retryJitter: 20 }, routine))
     assert.deepEqual((await Promise.all(all)).sort(), [1, 2, 3])
   },
-  async 'using tells of a loss'({ library, a, clients }) {
-    let told
+  async 'using reports a loss'({ library, a, clients }) {
+    let reported
     const routine = async (signal) => {
       await Promise.all([once(signal, 'abort'), ...clients.map((redis) => redis.set(a, 'another'))])
-      told = signal.error
+      reported = signal.error
     }
     await assert.rejects(new library.default(clients, { retryCount: 2 }).using([a], 1500, routine), library.ExecutionError)
-    assert.ok(told instanceof library.ExecutionError)
+    assert.ok(reported instanceof library.ExecutionError)
   },
-  async 'refuses what is wrong'({ library, redlock, a }) {
+  async 'refuses invalid arguments'({ library, redlock, a }) {
     assert.throws(() => new library.default([]), /at least one redis client/)
     await assert.rejects(redlock.acquire([a], 1.5), { message: 'Duration must be an integer value in milliseconds.' })
     await assert.rejects(redlock.using([a], 550, assert.fail), /at least 100ms greater/)
@@ -116,15 +116,15 @@ const documented = {
   },
 }
 
-for (const [place, start] of Object.entries(places)) {
-  test(`on ${place}`, async (t) => {
+for (const [deployment, start] of Object.entries(deployments)) {
+  test(`the API of redlock 5 behaves as documented on ${deployment}`, async (t) => {
     const clients = await start(t)
-    // A majority: a server that was late may have been left out.
-    const everywhere = (holds) => until(async () => (await Promise.all(clients.map(holds))).filter(Boolean).length > clients.length / 2)
+    // A majority is enough, because a slow server may have been skipped.
+    const onMajority = (holds) => until(async () => (await Promise.all(clients.map(holds))).filter(Boolean).length > clients.length / 2)
     for (const [whose, library] of Object.entries({ theirs, ours })) {
       for (const [i, [what, body]] of Object.entries(documented).entries()) {
         const [a, b] = [`{${whose}${i}}a`, `{${whose}${i}}b`]
-        await t.test(`${whose}: ${what}`, () => body({ library, redlock: new library.default(clients), clients, a, b, everywhere }))
+        await t.test(`${whose}: ${what}`, () => body({ library, redlock: new library.default(clients), clients, a, b, onMajority }))
       }
     }
   })
@@ -155,13 +155,13 @@ test('password, database and keyPrefix are those of the client', async (t) => {
   const bed = await testbed(t)
   const password = 'p/?#@%+ &=word'
   await bed.redis(0, 'ACL', 'SETUSER', 'app', 'on', `>${password}`, '~*', '&*', '+@all')
-  const redis = closed(t, new Redis(bed.urls[0], { username: 'app', password, db: 3, keyPrefix: 'shop:' }))
+  const redis = disconnectAfter(t, new Redis(bed.urls[0], { username: 'app', password, db: 3, keyPrefix: 'shop:' }))
   const redlock = new ours.default([redis])
   assert.equal((await redlock.acquire(['a', 'a'], minute)).value, await redis.get('a'))
   await Promise.all([once(redis, 'end'), redlock.quit()])
 })
 
-// What the README of redlock 4 says, on redlock 4 itself and on the drop-in.
+// The claims of redlock 4's README, checked on both redlock 4 and the drop-in.
 const documented4 = {
   async 'locks, extends in place and unlocks'({ Redlock, redlock, redis, a }) {
     for (const [take, resource] of [['lock', a], ['acquire', a], ['lock', [a, `${a}2`]], ['acquire', [a]], ['acquireWithOptions', a]]) {
@@ -220,8 +220,8 @@ const documented4 = {
   },
 }
 
-test('redlock 4', async (t) => {
-  const redis = closed(t, new Redis((await testbed(t)).urls[0]))
+test('the API of redlock 4 behaves as documented', async (t) => {
+  const redis = disconnectAfter(t, new Redis((await testbed(t)).urls[0]))
   for (const [whose, Redlock] of Object.entries({ theirs: Redlock4, ours })) {
     for (const [i, [what, body]] of Object.entries(documented4).entries()) {
       const redlock = new Redlock([redis], { retryCount: 1, retryDelay: 10, retryJitter: 0 })
@@ -237,7 +237,7 @@ test('redlock 4', async (t) => {
 
 test('it follows select', async (t) => {
   const bed = await testbed(t)
-  const redis = closed(t, new Redis(bed.urls[0]))
+  const redis = disconnectAfter(t, new Redis(bed.urls[0]))
   const redlock = new ours.default([redis], noRetry)
   const isShared = async (name) => {
     const { value } = await redlock.acquire([name], minute)
@@ -268,7 +268,7 @@ test('jitter counts towards the wait', async (t) => {
   assert.ok(await new ours.default(bed.urls, { retryCount: 5, retryDelay: 1, retryJitter: minute }).acquire(['a'], minute))
 })
 
-test('an error says why', async (t) => {
+test('an error includes its cause', async (t) => {
   const bed = await testbed(t)
   await bed.ask('kill 0')
   const redlock = new ours.default(bed.urls, noRetry)
@@ -279,6 +279,6 @@ test('an error says why', async (t) => {
   assert.throws(() => new ours.default(bed.urls, {}, { acquireScript: 'return 1' }), /scripts = /)
 })
 
-test('import gives what require does', async () => {
+test('import and require return the same exports', async () => {
   assert.deepEqual({ ...(await import('quorlock/redlock')) }, { ...require('quorlock/redlock') })
 })

@@ -1,5 +1,5 @@
 'use strict'
-// Jobs that run once: what becomes of what they give, and what their callers are told. The rest is in uses.test.js and the scenarios.
+// Run-once jobs: how their results are stored, and what their callers get. The rest is in uses.test.js and the scenarios.
 const assert = require('node:assert/strict')
 const test = require('node:test')
 const { connect, fails, testbed, until, warnings } = require('./helpers.js')
@@ -11,7 +11,7 @@ async function workers(t) {
   return [connect(t, bed.urls), connect(t, bed.urls), bed]
 }
 
-test('whatever a job gives, it has run, and all callers are given the same', async (t) => {
+test('a job runs once whatever it returns, and all callers get the same result', async (t) => {
   const [a, b] = await workers(t)
   const when = new Date(0)
   const given = [
@@ -41,7 +41,7 @@ test('whatever a job gives, it has run, and all callers are given the same', asy
   }
 })
 
-test('what cannot be kept is given to who ran the job, with a warning', async (t) => {
+test('a result that cannot be stored is returned to the caller that ran the job, with a warning', async (t) => {
   const [a, b] = await workers(t)
   const warned = warnings(t)
   const [cycle, failing] = [{}, { toJSON: () => { throw new Error('no way') } }]
@@ -67,7 +67,7 @@ test('what cannot be kept is given to who ran the job, with a warning', async (t
   assert.equal(`${await b.runOnce('fits', { keep }, () => assert.fail())}`, fits)
 })
 
-test('callers can tell how it went', async (t) => {
+test('attempt reports whether the job ran, was stored or was skipped', async (t) => {
   const [a, b] = await workers(t)
   const [first, second] = [a, b].map((client) => client.runOnce('report', { keep, wait: 0, busy: 'skip' }))
   const skipped = { how: 'skipped', value: null }
@@ -83,7 +83,7 @@ test('callers can tell how it went', async (t) => {
   await assert.rejects(second.attempt(() => assert.fail(), { signal: AbortSignal.abort() }), { name: 'AbortError' })
 })
 
-test('a job that never ends well is given up, also by who would skip it', async (t) => {
+test('a job that always fails is refused after maxAttempts, even with busy: skip', async (t) => {
   const [a, b] = await workers(t)
   const options = { keep, maxAttempts: 2, busy: 'skip' }
   const own = new Error('of the job')

@@ -1,13 +1,13 @@
 'use strict'
-// The signal of a lease that nobody had asked for before the lease was over.
+// A lease's `signal` that is first read after the lease has ended.
 const assert = require('node:assert/strict')
 const test = require('node:test')
 const { connect, fails, sleep, testbed, until } = require('./helpers.js')
 
-// Whether it is aborted, and why, in the same turn of the event loop.
+// Reads the signal's state and reason synchronously.
 const seen = ({ signal }) => [signal.aborted, signal.reason?.code, signal.reason?.lockName]
 
-test('after the loss it is aborted at once, however the lease was lost', async (t) => {
+test('the signal of a lost lease is already aborted, however the lease was lost', async (t) => {
   const bed = await testbed(t)
   const [client, other, closed] = [1, 2, 3].map(() => connect(t, bed.urls))
   const expired = await client.acquire('expired', { ttl: 800, renew: false })
@@ -16,7 +16,7 @@ test('after the loss it is aborted at once, however the lease was lost', async (
   assert.equal(expired.signal, expired.signal)
   await assert.rejects(sleep(60_000, undefined, { signal: expired.signal }), { cause: expired.signal.reason })
 
-  // The first statement after a turn of the loop that was too long.
+  // The event loop is blocked until after the deadline.
   const slept = await client.acquire('slept', { ttl: 800, renew: false })
   const end = performance.now() + 850
   while (performance.now() < end);
@@ -33,7 +33,7 @@ test('after the loss it is aborted at once, however the lease was lost', async (
   assert.equal(left.lostReason, 'closed')
 })
 
-test('after a release it is not aborted, and never will be', async (t) => {
+test('the signal of a released lease is never aborted', async (t) => {
   const bed = await testbed(t)
   const client = connect(t, bed.urls)
   const lease = await client.acquire('job')

@@ -1,5 +1,5 @@
 'use strict'
-// OpenTelemetry, as its own SDK sees it; and the text for Prometheus.
+// Spans and metrics, as OpenTelemetry's own SDK receives them, and the Prometheus text format.
 const assert = require('node:assert/strict')
 const diagnostics = require('node:diagnostics_channel')
 const test = require('node:test')
@@ -18,7 +18,7 @@ tracing.register()
 
 const failing = () => assert.fail('a bug in the names function')
 for (const [names, labels] of [[undefined, {}], [failing, {}], [true, { lock: 'orders/42' }], [(name) => name.split('/')[0], { lock: 'orders' }]]) {
-  test(`spans and metrics with ${JSON.stringify(labels)}`, async (t) => {
+  test(`acquires and holds produce spans and metrics with ${JSON.stringify(labels)}`, async (t) => {
     const reader = new MetricReader()
     spans.reset()
     instrument({ names, meterProvider: new MeterProvider({ readers: [reader] }) })
@@ -112,7 +112,7 @@ test('a reentrant hold ends with its last level', async (t) => {
   assert.deepEqual(holds().map(({ attributes }) => attributes['quorlock.end']), ['released'])
 })
 
-test('counters keep the calls of clients that are gone', async (t) => {
+test('counters keep the calls of collected clients', async (t) => {
   const points = measured(t)
   const { urls } = await testbed(t)
   setFlagsFromString('--expose-gc')
@@ -133,7 +133,7 @@ test('counters keep the calls of clients that are gone', async (t) => {
   }
 })
 
-test('the text for Prometheus, and what is refused', async (t) => {
+test('prometheus() returns the text format, and refuses invalid labels', async (t) => {
   const client = connect(t, 'memory://telemetry')
   await client.withLock('a', () => assert.match(client.prometheus({ worker: 7 }), /^quorlock_holding{worker="7"} 1$/m))
   assert.throws(() => client.prometheus({ 'a-b': 1 }), /labels = "a-b"/)

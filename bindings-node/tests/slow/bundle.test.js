@@ -1,5 +1,5 @@
 'use strict'
-// A service that is bundled, and of which the bundle alone is deployed.
+// A bundled service finds the native library, although only the bundle is deployed.
 const assert = require('node:assert/strict')
 const { spawnSync } = require('node:child_process')
 const { cpSync, mkdirSync, mkdtempSync, readFileSync, readdirSync, realpathSync, renameSync, rmSync, writeFileSync } = require('node:fs')
@@ -8,13 +8,13 @@ const { join } = require('node:path')
 const test = require('node:test')
 const { promisify } = require('node:util')
 const webpack = require('webpack')
-const { package_, testbed } = require('./helpers.js')
+const { package_, testbed } = require('../helpers.js')
 
 const esbuild = join(package_, 'node_modules', '.bin', 'esbuild')
 const parts = ['index.js', 'index.mjs', 'sql.mjs', 'package.json', 'lib']
 const library = readdirSync(package_).find((name) => name.endsWith('.node'))
 
-// A project that has quorlock installed; `asPackage`: with its library in the package of the platform, as npm gets it.
+// Creates a project with quorlock installed. With `asPackage`, the library is in the platform's package, as after `npm install`.
 function project(t, asPackage) {
   const folder = realpathSync(mkdtempSync(join(tmpdir(), 'quorlock-')))
   t.after(() => rmSync(folder, { recursive: true }))
@@ -36,7 +36,7 @@ function project(t, asPackage) {
   return folder
 }
 
-// Moves what a bundler has made to a folder without the project.
+// Moves a bundler's output to a folder without the project.
 function deploy(t, out) {
   const deployed = realpathSync(mkdtempSync(join(tmpdir(), 'quorlock-')))
   t.after(() => rmSync(deployed, { recursive: true }))
@@ -45,7 +45,7 @@ function deploy(t, out) {
   return deployed
 }
 
-// Bundles it with esbuild, and gives what that has said, and where the bundle is now.
+// Bundles the project with esbuild. Returns esbuild's messages and the deployed folder.
 function bundle(t, folder, format, ...options) {
   const out = join(folder, `out-${format}`)
   const args = ['app.mjs', '--bundle', '--platform=node', `--format=${format}`, `--outdir=${out}`, ...options]
@@ -79,7 +79,7 @@ for (const format of ['cjs', 'esm']) {
     works(run(deployed, bed.urls[0]))
   })
 
-  test(`${format}: whoever did neither is told of it`, (t) => {
+  test(`${format}: a missing library is reported with advice`, (t) => {
     const { stderr } = bundle(t, project(t), format)
     assert.match(stderr, /No loader is configured for ".node" files.*\n.*\n.*\n.*or external/)
     // The library was copied, but not deployed.
@@ -91,7 +91,7 @@ for (const format of ['cjs', 'esm']) {
   })
 }
 
-// What webpack makes of it, as a service that has set nothing up for libraries.
+// Bundles the project with webpack, without any configuration for native libraries.
 async function packed(t, folder, filename, options) {
   const output = { path: join(folder, 'out'), filename }
   const compiler = webpack({ mode: 'production', target: 'node20', context: folder, entry: './app.mjs', output, ...options })
@@ -137,7 +137,7 @@ for (const format of ['cjs', 'es']) {
   })
 }
 
-test('outside of a bundle an ES module changes nothing', () => {
+test('an ES module that is not bundled is unaffected', () => {
   const script = `
     const sql = await import('quorlock/sql')
     await import('quorlock')

@@ -1,2 +1,2 @@
 'use strict'
-require('./conformance.js').runOnACluster()
+require('../conformance.js').runOnACluster()

@@ -1,2 +1,2 @@
 'use strict'
-require('./conformance.js').runOnStores()
+require('../conformance.js').runOnOtherBackends()

@@ -12,16 +12,16 @@ const { promisify } = require('node:util')
 const { Cluster, Redis } = require('ioredis')
 const Mock = require('ioredis-mock')
 const { createClient, createClientPool, createCluster, createSentinel } = require('redis')
-const { Client } = require('../index.js')
-const { Redlock } = require('../lib/redlock.js')
-const { Testbed, package_ } = require('./helpers.js')
+const { Client } = require('../../index.js')
+const { Redlock } = require('../../lib/redlock.js')
+const { Testbed, package_ } = require('../helpers.js')
 
 const run = promisify(execFile)
 const password = 'p/?#@%+&=word'
 const withLogin = (url, user = '') => url.replace('//', `//${user}:${encodeURIComponent(password)}@`)
-const placeOf = (url) => ({ host: new URL(url).hostname, port: Number(new URL(url).port) })
+const addressOf = (url) => ({ host: new URL(url).hostname, port: Number(new URL(url).port) })
 
-function bedOf(t) {
+function emptyTestbed(t) {
   const bed = new Testbed()
   t.after(() => bed.end())
   return bed
@@ -51,7 +51,7 @@ async function withTls(bed, t, clients = 'no') {
 
 async function sentinels(bed) {
   const url = await bed.ask('sentinels 1')
-  return { nodes: [placeOf(url)], name: new URL(url).pathname.slice(1) }
+  return { nodes: [addressOf(url)], name: new URL(url).pathname.slice(1) }
 }
 
 const cluster = (bed) => bed.ask(`cluster 1 --requirepass "${password}"`)
@@ -61,13 +61,13 @@ const login = { username: 'app', password }
 const kinds = {
   'ioredis: a user and a database': async (bed) => new Redis(await withUser(bed), { ...login, db: 3 }),
   'ioredis: a Unix socket': async (bed) => new Redis(await socketPath(bed), { db: 2 }),
-  'ioredis: client certificates': (bed, t) => withTls(bed, t, 'yes').then(({ url, tls }) => new Redis({ ...placeOf(url), tls })),
+  'ioredis: client certificates': (bed, t) => withTls(bed, t, 'yes').then(({ url, tls }) => new Redis({ ...addressOf(url), tls })),
   'ioredis: no verification': async (bed, t) => new Redis((await withTls(bed, t)).url, { tls: { rejectUnauthorized: false } }),
   'ioredis: sentinels': (bed) => sentinels(bed).then(({ nodes, name }) => new Redis({ sentinels: nodes, name, db: 1 })),
-  'ioredis: a cluster': async (bed) => new Cluster([placeOf(await cluster(bed))], { redisOptions: { password } }),
+  'ioredis: a cluster': async (bed) => new Cluster([addressOf(await cluster(bed))], { redisOptions: { password } }),
   "ioredis: a password in a cluster node's URL": async (bed) => new Cluster([withLogin(await cluster(bed))]),
   'node-redis: a URL': async (bed) => createClient({ url: `${withLogin(await withUser(bed), 'app')}/3` }),
-  'node-redis: options': async (bed) => createClient({ socket: placeOf(await withUser(bed)), ...login, database: 3 }),
+  'node-redis: options': async (bed) => createClient({ socket: addressOf(await withUser(bed)), ...login, database: 3 }),
   'node-redis: a Unix socket': async (bed) => createClient({ socket: { path: await socketPath(bed) } }),
   'node-redis: client certificates': (bed, t) => withTls(bed, t, 'yes').then(({ url, tls }) => createClient({ url, socket: { tls: true, ...tls } })),
   'node-redis: no verification': async (bed, t) => createClient({ url: (await withTls(bed, t)).url, socket: { rejectUnauthorized: false } }),
@@ -83,8 +83,8 @@ const kinds = {
 }
 
 for (const [kind, create] of Object.entries(kinds)) {
-  test(kind, async (t) => {
-    const redis = (await create(bedOf(t), t)).on('error', () => {})
+  test(`it locks on the server of ${kind}`, async (t) => {
+    const redis = (await create(emptyTestbed(t), t)).on('error', () => {})
     const isIoredis = kind.startsWith('ioredis')
     try {
       if (!isIoredis) await redis.connect()
@@ -98,8 +98,8 @@ for (const [kind, create] of Object.entries(kinds)) {
   })
 }
 
-test('NODE_EXTRA_CA_CERTS', async (t) => {
-  const { url, file } = await withTls(bedOf(t), t)
+test('NODE_EXTRA_CA_CERTS is trusted', async (t) => {
+  const { url, file } = await withTls(emptyTestbed(t), t)
   const script = `const redis = new (require('ioredis'))('${url}', { lazyConnect: true })
     require('quorlock').Client.fromRedis(redis).withLock('a', { wait: 0 }, () => 'held').then(console.log, (error) => console.log(error.message))`
   const says = async (env) => (await run(process.execPath, ['-e', script], { cwd: package_, env: { ...process.env, ...env } })).stdout
@@ -107,8 +107,8 @@ test('NODE_EXTRA_CA_CERTS', async (t) => {
   assert.match(await says({ NODE_EXTRA_CA_CERTS: undefined }), /certificate/)
 })
 
-test('a quorum whose servers have their own passwords', async (t) => {
-  const bed = bedOf(t)
+test('each server of a quorum uses its own password', async (t) => {
+  const bed = emptyTestbed(t)
   const clients = []
   for (const i of [0, 1, 2]) clients.push(createClient({ url: await bed.ask(`server --requirepass pw${i}`), password: `pw${i}` }))
   const client = Client.fromRedis(clients, { serverTimeout: 10_000 })
@@ -117,7 +117,7 @@ test('a quorum whose servers have their own passwords', async (t) => {
 })
 
 test('options take precedence, and a keyPrefix needs a prefix', async (t) => {
-  const bed = bedOf(t)
+  const bed = emptyTestbed(t)
   const redis = new Redis(await withUser(bed), { lazyConnect: true, keyPrefix: 'shop:', username: 'wrong', password: 'wrong' })
   assert.throws(() => Client.fromRedis(redis), /keyPrefix .* set the option prefix/)
   assert.throws(() => Client.fromRedis(redis, { prefix: 'shop:', exactKeys: true }), /keyPrefix does not apply with exactKeys/)
@@ -127,7 +127,7 @@ test('options take precedence, and a keyPrefix needs a prefix', async (t) => {
 })
 
 test("a password option keeps the client's user", async (t) => {
-  const redis = new Redis(await withUser(bedOf(t)), { lazyConnect: true, username: 'app', password: 'old' })
+  const redis = new Redis(await withUser(emptyTestbed(t)), { lazyConnect: true, username: 'app', password: 'old' })
   for (const options of [{ password }, { credentials: () => password }]) {
     const client = Client.fromRedis(redis, { ...options, wait: 30_000 })
     assert.equal(await client.withLock('job', () => 'held'), 'held')
@@ -135,7 +135,7 @@ test("a password option keeps the client's user", async (t) => {
   }
 })
 
-function closed(t, redis) {
+function disconnectAfter(t, redis) {
   t.after(() => redis.disconnect())
   return redis.on('error', () => {})
 }
@@ -160,9 +160,9 @@ const connectorTo = (place) =>
   }
 
 test('the drop-in accepts a customized client that uses the same keys', async (t) => {
-  const bed = bedOf(t)
-  const node = placeOf(await cluster(bedOf(t)))
-  const place = placeOf(await bed.ask('server'))
+  const bed = emptyTestbed(t)
+  const node = addressOf(await cluster(emptyTestbed(t)))
+  const place = addressOf(await bed.ask('server'))
   class Logging extends Redis {
     sendCommand(...args) {
       return super.sendCommand(...args)
@@ -173,7 +173,7 @@ test('the drop-in accepts a customized client that uses the same keys', async (t
     new Redis({ ...place, Connector: connectorTo(place) }),
     new Cluster([node], { redisOptions: { password }, natMap: { '10.0.0.1:1': place } }),
   ]
-  for (const redis of clients.map((each) => closed(t, each))) {
+  for (const redis of clients.map((each) => disconnectAfter(t, each))) {
     const redlock = new Redlock([redis], { retryCount: 150 })
     assert.equal((await redlock.acquire(['job'], 60_000)).value, await redis.get('job'))
     assert.equal(await redlock.using([Buffer.from('other')], 60_000, () => redis.exists('other')), 1)
@@ -182,14 +182,14 @@ test('the drop-in accepts a customized client that uses the same keys', async (t
 })
 
 test('the drop-in refuses a client as soon as it uses other keys', async (t) => {
-  const bed = bedOf(t)
+  const bed = emptyTestbed(t)
   const urls = [await bed.ask('server'), await bed.ask('server'), await bed.ask('server')]
-  const clients = urls.map((url) => closed(t, new Tenant(url)))
+  const clients = urls.map((url) => disconnectAfter(t, new Tenant(url)))
   const redlock = new Redlock(clients, { retryCount: 150 })
   assert.ok(await redlock.acquire(['shared'], 60_000))
   clients[2].tenant = 'acme:'
   await assert.rejects(redlock.acquire(['job'], 60_000), /Tenant overrides eval and quorlock cannot find a key/)
-  const patched = closed(t, new Redis(urls[0]))
+  const patched = disconnectAfter(t, new Redis(urls[0]))
   patched.evalsha = (sha, count, [key, ...args]) => Redis.prototype.evalsha.call(patched, sha, count, [`acme:${key}`, ...args])
   await assert.rejects(new Redlock([patched]).acquire(['job'], 60_000), /its evalsha is replaced and quorlock cannot find a key/)
   assert.equal(await clients[0].exists('job'), 0)
@@ -199,23 +199,23 @@ test('the drop-in refuses a client as soon as it uses other keys', async (t) => 
 })
 
 test('the drop-in does not contact the server in the options of a fake or a tunnel', async (t) => {
-  const bed = bedOf(t)
-  const [place, other] = [placeOf(await bed.ask('server')), placeOf(await bed.ask('server'))]
+  const bed = emptyTestbed(t)
+  const [place, other] = [addressOf(await bed.ask('server')), addressOf(await bed.ask('server'))]
   class Fake extends Redis {
     async sendCommand() {
       return 'OK'
     }
   }
   for (const redis of [new Fake({ ...place, lazyConnect: true }), new Redis({ ...place, Connector: connectorTo(other) })]) {
-    await assert.rejects(new Redlock([closed(t, redis)]).acquire(['job'], 60_000), /does not connect to the address in its options/)
+    await assert.rejects(new Redlock([disconnectAfter(t, redis)]).acquire(['job'], 60_000), /does not connect to the address in its options/)
   }
   assert.equal(await bed.ask('clients 0'), '0')
 })
 
 test('a client that would lock elsewhere is refused by name', async (t) => {
-  const bed = bedOf(t)
-  const place = placeOf(await bed.ask('server'))
-  const lazy = { ...place, lazyConnect: true, password: 'geheim' }
+  const bed = emptyTestbed(t)
+  const place = addressOf(await bed.ask('server'))
+  const lazy = { ...place, lazyConnect: true, password: 's3cret' }
   class Prefixed extends Redis {
     sendCommand() {}
   }
@@ -226,7 +226,7 @@ test('a client that would lock elsewhere is refused by name', async (t) => {
   }
   const ofIoredis = {
     'it is a mock': new Mock(place),
-    pfx: new Redis({ ...lazy, tls: { pfx: 'geheim' } }),
+    pfx: new Redis({ ...lazy, tls: { pfx: 's3cret' } }),
     servername: new Redis({ ...lazy, tls: { servername: 'other' } }),
     checkServerIdentity: new Redis({ ...lazy, tls: { checkServerIdentity: (_host, _certificate) => undefined } }),
     'tls must be on for both': new Redis({ ...lazy, sentinels: [place], name: 'main', sentinelTLS: {} }),
@@ -234,9 +234,9 @@ test('a client that would lock elsewhere is refused by name', async (t) => {
   const others = {
     nodeAddressMap: createCluster({ rootNodes: [{ socket: place }], nodeAddressMap: {} }),
     'hides its settings': createClientPool({ socket: place }),
-    'must be a client of ioredis or node-redis': 'redis://:geheim@127.0.0.1',
+    'must be a client of ioredis or node-redis': 'redis://:s3cret@127.0.0.1',
   }
-  const naming = (why) => (error) => error.code === 'QUORLOCK_INVALID' && error.message.includes(why) && !error.message.includes('geheim')
+  const naming = (why) => (error) => error.code === 'QUORLOCK_INVALID' && error.message.includes(why) && !error.message.includes('s3cret')
   for (const [why, redis] of Object.entries({ ...customized, ...ofIoredis, ...others })) assert.throws(() => Client.fromRedis(redis), naming(why), why)
   for (const [why, redis] of Object.entries(ofIoredis)) assert.throws(() => new Redlock([redis]), naming(why), why)
   assert.ok(Client.fromRedis(new (class extends Redis {})(lazy)), 'a subclass that changes nothing is accepted')

@@ -1,5 +1,5 @@
 'use strict'
-// The packages as users get them: the tarball of `make npm`, and those of a registry, with the native half in one of their own.
+// The packages as users get them: the tarball of `make npm`, and those for a registry, where the native library has its own package.
 const assert = require('node:assert/strict')
 const { execFile, execFileSync, spawnSync } = require('node:child_process')
 const { once } = require('node:events')
@@ -9,8 +9,8 @@ const { tmpdir } = require('node:os')
 const { join } = require('node:path')
 const { after, test } = require('node:test')
 const { promisify } = require('node:util')
-const { version } = require('../package.json')
-const { package_, testbed } = require('./helpers.js')
+const { version } = require('../../package.json')
+const { package_, testbed } = require('../helpers.js')
 
 const folder = mkdtempSync(join(tmpdir(), 'quorlock-'))
 const published = join(folder, 'published')
@@ -18,7 +18,7 @@ after(() => rmSync(folder, { recursive: true }))
 const run = (command, args, options) =>
   execFileSync(command, args, { cwd: folder, encoding: 'utf8', stdio: ['ignore', 'pipe', 'pipe'], ...options })
 
-// What is to be packed has been built by whoever runs the tests, and nothing else is taken.
+// The library must have been built already. Packing builds nothing.
 const [{ filename, files }] = JSON.parse(run('npm', ['pack', package_, '--ignore-scripts', '--json']))
 run(process.execPath, [join(package_, 'platforms.js'), filename, published], { env: { ...process.env, CARGO_TARGET_DIR: folder } })
 
@@ -47,7 +47,7 @@ test('publint and attw find nothing wrong', () => {
   run(tool('attw'), [join(published, filename)]) // fails if it finds something
 })
 
-test('npm installs the package of this platform, and the loader tells of one that is missing', async (t) => {
+test('npm installs the package of this platform, and the loader reports a missing one', async (t) => {
   const registry = createServer(({ url }, response) => {
     const name = url.slice(1)
     if (name.endsWith('.tgz')) return response.end(readFileSync(join(published, name)))
@@ -73,13 +73,13 @@ test('npm installs the package of this platform, and the loader tells of one tha
   assert.ok(stderr.includes(`the package ${own} is not installed. Install again without --no-optional`), stderr)
 })
 
-test('from a git URL the root of the repository offers the same', () => {
+test('the repository root has the same exports, for installs from a git URL', () => {
   const [root, own] = [join(package_, '..'), package_].map((path) => JSON.parse(readFileSync(join(path, 'package.json'))))
   const moved = JSON.parse(JSON.stringify(own.exports).replaceAll('"./', '"./bindings-node/'))
   assert.deepEqual(Object.values(root.exports), Object.values(moved))
 })
 
-test('who builds it without Rust is told where Rust is', () => {
+test('a build without Rust explains how to install it', () => {
   const { stderr } = spawnSync(process.execPath, ['build.js'], { cwd: package_, env: { PATH: folder }, encoding: 'utf8' })
   assert.match(stderr, /^quorlock could not be built from its source: there is no cargo\..* Rust 1\.\d+ or later: see https:\/\/rustup\.rs\n$/)
 })
