@@ -1,4 +1,4 @@
-/* pthread_cancel of a thread inside a call: it ends once the call has returned, and nothing else does. */
+/* pthread_cancel of a thread inside a call takes effect after the call has returned, and affects no other thread. */
 #include "testbed.h"
 
 static quorlock_client *client;
@@ -10,39 +10,39 @@ static int waiting(void) {
     return (int)stats.waiting;
 }
 
-static int state_of_this_thread(void) {
+static int cancel_state(void) {
     int state;
     pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state);
     pthread_setcancelstate(state, NULL);
     return state;
 }
 
-static void *waits_for_ever(void *unused) {
+static void *wait_forever(void *unused) {
     GIVES(OK, quorlock_client_acquire(client, "job", NULL, &granted));
     pthread_testcancel();
     return unused;
 }
 
-/* A watchdog ends a thread that waits for a lock, and with it went the whole process. */
-static void a_wait_is_not_torn(void) {
+/* Unwinding through the library would abort the whole process. */
+static void cancelling_a_waiting_thread_takes_effect_after_the_call(void) {
     pthread_t thread;
     void *end;
     client = patient_client(ask("server"));
     quorlock_lease *held = take(client, "job", lock_options(30000, 0));
-    CHECK(pthread_create(&thread, NULL, waits_for_ever, NULL) == 0);
+    CHECK(pthread_create(&thread, NULL, wait_forever, NULL) == 0);
     UNTIL(10000, waiting() == 1);
     CHECK(pthread_cancel(thread) == 0);
     CHECK(waiting() == 1);
     GIVES(OK, quorlock_lease_release(held));
     CHECK(pthread_join(thread, &end) == 0 && end == PTHREAD_CANCELED);
-    CHECK(quorlock_lease_held(granted)); /* so it is known, and no lock is left behind */
+    CHECK(quorlock_lease_held(granted)); /* The program has the lease, so it can release the lock. */
     GIVES(OK, quorlock_lease_release(granted));
     quorlock_lease_free(held);
     quorlock_lease_free(granted);
     quorlock_client_free(client);
 }
 
-static void asks_to_be_cancelled(void *called, const char *address, uint64_t round_trip_us, const char *cause) {
+static void cancel_self(void *called, const char *address, uint64_t round_trip_us, const char *cause) {
     (void)address, (void)round_trip_us, (void)cause;
     pthread_cancel(pthread_self());
     pthread_testcancel();
@@ -50,13 +50,13 @@ static void asks_to_be_cancelled(void *called, const char *address, uint64_t rou
 }
 
 static void *pings(void *called) {
-    GIVES(OK, quorlock_client_ping(client, 10000, asks_to_be_cancelled, called));
+    GIVES(OK, quorlock_client_ping(client, 10000, cancel_self, called));
     CHECK(*(int *)called == 1);
     pthread_testcancel();
     return NULL;
 }
 
-static void a_callback_on_the_own_thread_is_part_of_the_call(void) {
+static void cancellation_is_deferred_in_a_callback_on_the_calling_thread(void) {
     pthread_t thread;
     void *end;
     int called = 0;
@@ -69,23 +69,23 @@ static void a_callback_on_the_own_thread_is_part_of_the_call(void) {
 static pthread_t main_thread;
 static int lost, events;
 
-/* A program that manages its threads by pthread_self() may meet one of the library there. */
-static void cancels_a_thread_of_the_library(int *called) {
+/* A program that manages its threads by pthread_self() may get a library thread in a callback. */
+static void cancel_library_thread(int *called) {
     if (!pthread_equal(pthread_self(), main_thread)) pthread_cancel(pthread_self());
     __atomic_add_fetch(called, 1, __ATOMIC_SEQ_CST);
 }
 
 static void on_lost(void *unused, int reason) {
     (void)unused, (void)reason;
-    cancels_a_thread_of_the_library(&lost);
+    cancel_library_thread(&lost);
 }
 
 static void on_event(void *unused, int level, const char *message) {
     (void)unused, (void)level;
-    if (strstr(message, "lease lost")) cancels_a_thread_of_the_library(&events);
+    if (strstr(message, "lease lost")) cancel_library_thread(&events);
 }
 
-static void a_thread_of_the_library_goes_on(void) {
+static void library_threads_ignore_cancellation(void) {
     main_thread = pthread_self();
     client = quick_client(ask("server"));
     for (int round = 1; round <= 4; round++) {
@@ -100,25 +100,25 @@ static void a_thread_of_the_library_goes_on(void) {
     quorlock_client_free(client);
 }
 
-static void the_state_is_as_before(void) {
+static void calls_restore_the_cancel_state(void) {
     client = patient_client(ask("server"));
-    CHECK(state_of_this_thread() == PTHREAD_CANCEL_ENABLE);
+    CHECK(cancel_state() == PTHREAD_CANCEL_ENABLE);
     quorlock_lease *lease = take(client, "job", lock_options(30000, 0));
-    CHECK(state_of_this_thread() == PTHREAD_CANCEL_ENABLE);
+    CHECK(cancel_state() == PTHREAD_CANCEL_ENABLE);
     GIVES(INVALID, quorlock_client_acquire(client, NULL, NULL, &granted));
-    CHECK(state_of_this_thread() == PTHREAD_CANCEL_ENABLE);
+    CHECK(cancel_state() == PTHREAD_CANCEL_ENABLE);
     pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, NULL);
-    CHECK(quorlock_lease_held(lease) && state_of_this_thread() == PTHREAD_CANCEL_DISABLE);
+    CHECK(quorlock_lease_held(lease) && cancel_state() == PTHREAD_CANCEL_DISABLE);
     pthread_setcancelstate(PTHREAD_CANCEL_ENABLE, NULL);
     quorlock_lease_free(lease);
     quorlock_client_free(client);
 }
 
 static const test_case cases[] = {
-    CASE(a_wait_is_not_torn),
-    CASE(a_callback_on_the_own_thread_is_part_of_the_call),
-    CASE(a_thread_of_the_library_goes_on),
-    CASE(the_state_is_as_before),
+    CASE(cancelling_a_waiting_thread_takes_effect_after_the_call),
+    CASE(cancellation_is_deferred_in_a_callback_on_the_calling_thread),
+    CASE(library_threads_ignore_cancellation),
+    CASE(calls_restore_the_cancel_state),
 };
 
 int main(int argc, char **argv) {

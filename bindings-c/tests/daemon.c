@@ -1,4 +1,4 @@
-/* A program that becomes a daemon: it closes every descriptor that it finds, and opens its own under their numbers. */
+/* A program that becomes a daemon: it closes every descriptor, and opens its own, which reuse their numbers. */
 #include "testbed.h"
 #include <sys/socket.h>
 
@@ -6,7 +6,7 @@
 
 static int mine[PAIRS], peers[PAIRS];
 
-/* Closes all but the standard streams, and has sockets of its own then, each with a letter that nobody has read yet. */
+/* Closes all but the standard streams, and opens sockets that each have one unread byte. */
 static void become_daemon(void) {
     for (int fd = 3; fd < 1024; fd++) close(fd);
     for (int i = 0; i < PAIRS; i++) {
@@ -18,7 +18,7 @@ static void become_daemon(void) {
     }
 }
 
-/* Nobody has read from these sockets, written to them, or closed them. */
+/* Checks that the library has not read from these sockets, written to them, or closed them. */
 static void check_untouched(void) {
     for (int i = 0; i < PAIRS; i++) {
         char text[9];
@@ -29,7 +29,7 @@ static void check_untouched(void) {
 
 static void use(quorlock_client *client, const char *name) {
     quorlock_lease *lease = take(client, name, lock_options(900, 10000));
-    sleep_ms(1000); /* it is renewed */
+    sleep_ms(1000); /* longer than the TTL, so the lease must be renewed */
     GIVES(OK, quorlock_lease_ensure_held(lease));
     GIVES(OK, quorlock_lease_release(lease));
     quorlock_lease_free(lease);
@@ -44,7 +44,7 @@ static int close_all_in_child(void *client) {
     return 0;
 }
 
-static void a_forked_child_closes_all_descriptors(void) {
+static void a_forked_child_can_lock_after_closing_all_descriptors(void) {
     quorlock_client *client = quick_client(ask("server"));
     quorlock_lease *lease = take(client, "parent", lock_options(30000, 10000));
     CHECK(child_wait(child_start(close_all_in_child, client), 20000) == 0);
@@ -61,16 +61,26 @@ static void note_loss(void *user, int reason) {
     __atomic_store_n(&lost_reason, reason, __ATOMIC_SEQ_CST);
 }
 
-/* Without a fork: what was held is lost, who waits is told, and the client goes on. */
+/* Returns whether the server receives nothing for a while. No library can protect I/O that is in flight when its descriptor is closed. */
+static bool is_quiet(void) {
+    ask("monitor 0 start");
+    sleep_ms(100);
+    bool idle = strcmp(ask("monitor 0 idle"), "true") == 0;
+    ask("monitor 0 stop");
+    return idle;
+}
+
+/* Without a fork, held leases are lost and waits fail, but the client keeps working. */
 static int close_all_here(void *url) {
     quorlock_client *client = quick_client(url);
-    quorlock_lease *held = take(client, "held", lock_options(900, 10000));
+    quorlock_lease *held = take(client, "held", lock_options(4500, 10000));
     GIVES(OK, quorlock_lease_on_lost(held, note_loss, NULL));
     waiter w;
     waiter_start(&w, client, "held", lock_options(30000, QUORLOCK_FOREVER));
-    sleep_ms(150); /* nothing is under way: the next renewal comes at 300 */
+    UNTIL(10000, ASK_NUMBER("waiters 0 lock:{held}") == 1);
+    UNTIL(10000, is_quiet());
     become_daemon();
-    sleep_ms(600); /* the old renewal was due */
+    sleep_ms(2000); /* until after the next renewal was due, and well before the deadline */
     check_untouched();
     CHECK(!quorlock_lease_held(held));
     GIVES(LOST, quorlock_lease_ensure_held(held));
@@ -88,15 +98,15 @@ static int close_all_here(void *url) {
     return 0;
 }
 
-static void a_program_closes_all_descriptors(void) {
+static void closing_all_descriptors_loses_leases_but_keeps_the_client(void) {
     char *url = strdup(ask("server"));
     CHECK(child_wait(child_start(close_all_here, url), 20000) == 0);
     free(url);
 }
 
 static const test_case cases[] = {
-    CASE(a_forked_child_closes_all_descriptors),
-    CASE(a_program_closes_all_descriptors),
+    CASE(a_forked_child_can_lock_after_closing_all_descriptors),
+    CASE(closing_all_descriptors_loses_leases_but_keeps_the_client),
 };
 
 int main(int argc, char **argv) {

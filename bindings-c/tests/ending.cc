@@ -1,4 +1,4 @@
-// Programs that leave the end of their lease to a destructor, or to nobody: `ending URL HOW`.
+// Programs that leave the release of their lease to a destructor, or to the exit: `ending URL HOW`.
 #include <cstdlib>
 #include <cstring>
 #include <memory>

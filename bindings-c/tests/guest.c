@@ -64,8 +64,8 @@ static int opt_in_and_work(void *urls) {
     return pthread_join(thread, NULL);
 }
 
-/* The frozen server keeps the process alive for its whole budget, long after a majority has answered. */
-static void the_opt_in_frees_the_lock_only_when_the_process_is_dead(void) {
+/* The frozen server keeps the process alive for the whole timeout, long after a majority has answered. */
+static void release_on_signal_frees_the_lock_only_when_the_process_is_dead(void) {
     char *urls = strdup(ask("servers 3"));
     shared->ready = 0;
     pid_t child = child_start(opt_in_and_work, urls);
@@ -97,12 +97,12 @@ static int chain_handlers(void *unused) {
     struct sigaction action = {.sa_handler = call_previous};
     CHECK(sigaction(SIGTERM, &action, &previous) == 0 && previous.sa_handler != SIG_DFL);
     CHECK(raise(SIGTERM) == 0);
-    sleep_ms(700); /* longer than the opt-in lets a process live: the matter itself */
+    sleep_ms(700); /* longer than release_on_signal would let the process live */
     GIVES(OK, quorlock_lease_confirm(lease));
     _exit(7);
 }
 
-static void the_opt_in_does_nothing_when_called_as_the_previous_handler(void) {
+static void release_on_signal_does_nothing_when_called_as_the_previous_handler(void) {
     new_server();
     CHECK(child_wait(child_start(chain_handlers, NULL), 20000) == 7);
     CHECK(left_to_its_ttl("a"));
@@ -150,7 +150,7 @@ static void *hold_and_end(void *unused) {
 }
 
 /* A thread that is blocked in a stream holds that stream's lock. */
-static void *read_for_ever(void *unused) {
+static void *read_forever(void *unused) {
     int never[2];
     CHECK(pipe(never) == 0);
     FILE *input = fdopen(never[0], "r");
@@ -162,7 +162,7 @@ static void *read_for_ever(void *unused) {
 
 static int exit_beside_a_reader(void *unused) {
     pthread_t reader;
-    CHECK(pthread_create(&reader, NULL, read_for_ever, unused) == 0);
+    CHECK(pthread_create(&reader, NULL, read_forever, unused) == 0);
     UNTIL(20000, shared->ready);
     alarm(2);
     return 0;
@@ -173,7 +173,7 @@ static bool exit_waits_for_readers;
 
 static void *hold_and_block(void *unused) {
     hold("running");
-    if (!exit_waits_for_readers) return read_for_ever(unused);
+    if (!exit_waits_for_readers) return read_forever(unused);
     shared->ready = 1;
     for (;;) pause();
 }
@@ -226,14 +226,14 @@ static void a_loss_callback_ends_the_process_without_waiting_for_releases(void) 
     CHECK(child_wait(child_start(end_at_a_loss, "by signal"), 20000) == 128 + SIGTERM);
 }
 
-static void block_for_ever(void *unused, int level, const char *message) {
+static void block_forever(void *unused, int level, const char *message) {
     (void)unused, (void)level, (void)message;
     for (;;) pause();
 }
 
 static int log_into_a_blocked_callback(void *unused) {
     (void)unused;
-    GIVES(OK, quorlock_set_log(block_for_ever, NULL));
+    GIVES(OK, quorlock_set_log(block_forever, NULL));
     quorlock_client *client = quick_client(url);
     quorlock_lease *renewed = take(client, "a", lock_options(1500, 10000));
     quorlock_lock_options options = lock_options(2000, 10000);
@@ -380,8 +380,8 @@ static void a_coroutine_with_32_kib_of_stack_can_lock(void) {
 
 static const test_case cases[] = {
     CASE(no_handler_is_installed_and_a_signal_leaves_the_lease_to_its_ttl),
-    CASE(the_opt_in_frees_the_lock_only_when_the_process_is_dead),
-    CASE(the_opt_in_does_nothing_when_called_as_the_previous_handler),
+    CASE(release_on_signal_frees_the_lock_only_when_the_process_is_dead),
+    CASE(release_on_signal_does_nothing_when_called_as_the_previous_handler),
     CASE(exit_releases_after_it_has_flushed_the_streams),
     CASE(exit_leaves_the_lease_of_a_running_thread_to_its_ttl),
     CASE(a_loss_callback_ends_the_process_without_waiting_for_releases),

@@ -1,4 +1,4 @@
-/* Calls that are started, and ended from an event loop of the program: poll, epoll, libuv. */
+/* Non-blocking calls that the program's own event loop completes: poll, epoll and libuv. */
 #include "testbed.h"
 #include <poll.h>
 #include <sys/epoll.h>
@@ -103,7 +103,7 @@ static void a_cancelled_call_leaves_neither_lock_nor_descriptor(void) {
 
 static int finish_in_a_child(void *call) { return quorlock_call_finish(call, NULL) != QUORLOCK_CLOSED; }
 
-static void failures_and_losses_come_by_the_descriptor(void) {
+static void failures_and_losses_are_reported_through_the_descriptor(void) {
     quorlock_client *client = patient_client(ask("servers 1"));
     quorlock_lease *lease = lease_of(start(client, LIMIT_MS));
     quorlock_call *call;
@@ -135,7 +135,7 @@ static void release(quorlock_call *call, const char *key) {
     CHECK(ASK_NUMBER("cmd 0 EXISTS %s", key) == 0);
 }
 
-static void all_that_waits_can_be_started(void) {
+static void every_blocking_call_has_a_start_variant(void) {
     quorlock_client *client = patient_client(ask("servers 1"));
     quorlock_call *call;
     GIVES(OK, quorlock_client_acquire_all_start(client, (const char *[]){"a", "b"}, 2, NULL, &call));
@@ -185,8 +185,8 @@ int main(int argc, char **argv) {
         CASE(epoll_serves_waiters_in_order_on_one_thread),
         CASE(libuv_runs_its_timers_while_others_wait),
         CASE(a_cancelled_call_leaves_neither_lock_nor_descriptor),
-        CASE(failures_and_losses_come_by_the_descriptor),
-        CASE(all_that_waits_can_be_started),
+        CASE(failures_and_losses_are_reported_through_the_descriptor),
+        CASE(every_blocking_call_has_a_start_variant),
     };
     return RUN_CASES(argc, argv);
 }

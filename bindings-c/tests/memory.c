@@ -1,7 +1,7 @@
-/* memory://NAME, and the faults that can be ordered for it. */
+/* memory://NAME, and the faults that a test can inject into it. */
 #include "testbed.h"
 
-static void each_fault_of_a_server_in_memory(void) {
+static void each_injected_fault_takes_effect(void) {
     const char *url = "memory://test";
     quorlock_client_options options;
     quorlock_client *client;
@@ -30,6 +30,6 @@ static void each_fault_of_a_server_in_memory(void) {
 }
 
 int main(int argc, char **argv) {
-    static const test_case cases[] = {CASE(each_fault_of_a_server_in_memory)};
+    static const test_case cases[] = {CASE(each_injected_fault_takes_effect)};
     return RUN_CASES(argc, argv);
 }

@@ -1,4 +1,4 @@
-// A service in Go, where two calls in a row may run on different threads: each request is told why its own call failed, and its
+// A service in Go, where two calls in a row may run on different threads: each request gets the error of its own call, and its
 // context ends its own wait. Built together with the program of docs/other-languages.md, whose main is `page` here.
 package main
 
@@ -28,7 +28,7 @@ func check(fine bool, what ...any) {
 	}
 }
 
-// Takes a lock, and fails to take it a second time, in many ways.
+// Acquires a lock, and checks the errors of several calls that then fail.
 func serve(number int) {
 	var request *C.quorlock_client
 	check(C.quorlock_client_for_request(client, &request) == C.QUORLOCK_OK, "no request")
@@ -73,7 +73,7 @@ func giveUp(number int) {
 	check(lease == nil && strings.Contains(err.Error(), "interrupted"), "the wait ended by", err)
 }
 
-// All at once.
+// Runs the requests concurrently.
 func each(count int, request func(number int)) {
 	var all sync.WaitGroup
 	for number := 0; number < count; number++ {
