@@ -26,7 +26,7 @@ def busiest_proxy(client, bed):
     return max(range(3), key=lambda proxy: after[proxy] - before[proxy])
 
 
-@on_backends("etcd", "zookeeper")
+@on_backends("etcd", "zookeeper", slow=["zookeeper"])
 def test_clients_spread_over_equal_members(connect_with_defaults, three_proxies, bed):
     used = set()
     # The chance that a member is missed is below one in a billion.

@@ -16,7 +16,7 @@ def test_one_of_several_concurrent_attempts_succeeds(connect, pool):
     assert_one_attempt_succeeds(connect, pool)
 
 
-@on_backends()
+@on_backends(slow=["zookeeper"])
 def test_tasks_of_one_client_exclude_each_other(url):
     inside = set()
 
@@ -56,7 +56,7 @@ def test_cancelled_acquires_leave_no_holder_or_waiter(url, server):
     asyncio.run(main())
 
 
-@on_backends()
+@on_backends(slow=["zookeeper"])
 def test_a_forked_child_uses_its_own_connection_and_the_exit_releases(start, url, client):
     code = f"""import os, quorlock
 client = quorlock.Client({url!r}, ttl=600, wait=30)

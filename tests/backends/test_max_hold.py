@@ -50,6 +50,7 @@ def test_a_shorter_extension_neither_shortens_nor_restarts_the_ttl(server, clien
     assert 500_000 < server.left(KEY)[0] < 597_000
 
 
+@pytest.mark.slow
 def test_a_shorter_extension_keeps_the_lock_for_its_ttl(server, client):
     lease = client.acquire("job", ttl=60, renew=False, label="report")
     eventually(lambda: server.left(KEY)[0] < 53_000)

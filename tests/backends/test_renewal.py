@@ -19,7 +19,7 @@ def test_the_deadline_counts_from_before_the_request(connect, proxy_url, bed):
         assert lease.remaining < 29.8
 
 
-@on_backends()
+@on_backends(slow=["zookeeper"])
 def test_an_expired_lease_reports_the_last_renewal_failure(connect, proxy_url, bed, caplog):
     lease = connect(proxy_url, server_timeout=1).acquire("job", ttl=4)
     bed.ask("proxy-set", 0, "refuse")
@@ -29,7 +29,7 @@ def test_an_expired_lease_reports_the_last_renewal_failure(connect, proxy_url, b
     eventually(lambda: any("lease lost" in line and "connection refused" in line for line in caplog.messages))
 
 
-@on_backends()
+@on_backends(slow=["zookeeper"])
 def test_a_burst_of_acquires_does_not_delay_a_renewal(proxy_url, bed, backend):
     count, finished = 16 if backend == "mysql" else 96, []
 

@@ -7,6 +7,7 @@ from shared_fixtures import on_backends
 from .helpers import assert_refused, start_tls_server
 
 
+@pytest.mark.slow
 @on_backends("postgresql", "etcd", "mysql")
 def test_required_tls_verifies_certificates_and_never_falls_back(backend, server, start_server, connect, certificates):
     secure, ca = start_tls_server(start_server, backend, certificates, "local"), certificates / "ca"

@@ -41,7 +41,7 @@ def test_a_dead_waiter_is_skipped(connect, start, server, enqueue, fault, claim_
     first.exits(0 if fault == signal.SIGSTOP else -9)
 
 
-@on_backends()
+@on_backends(slow=["zookeeper"])
 def test_a_killed_waiter_is_skipped_although_its_child_keeps_its_sockets(server, connect, start, enqueue):
     code = """import os, threading, quorlock
 threading.Thread(target=quorlock.Client(os.environ["QUORLOCK_URL"]).acquire, args=["job"]).start()

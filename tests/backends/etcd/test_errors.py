@@ -58,6 +58,7 @@ def test_a_server_that_hides_its_version_is_used(connect, fake, version_warnings
     assert not version_warnings()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("route", ["direct", "grpc-proxy"])
 def test_a_user_with_the_documented_permissions_gets_the_version_warning_once(start_server, connect, grpc_proxy, version_warnings, route):
     etcd = start_server("--bcrypt-cost=4")
@@ -97,6 +98,7 @@ def test_a_malformed_reply_is_an_error(connect, fake, reply):
     assert "not valid etcd gRPC" in connect(fake(status_response("3.6.0"), reply)).ping(30)[0].error
 
 
+@pytest.mark.slow
 def test_a_full_quota_is_explained_and_held_locks_survive(start_server, connect):
     etcd = start_server("--quota-backend-bytes=2000000")
     client = connect(etcd.url)
@@ -115,6 +117,7 @@ def test_a_full_quota_is_explained_and_held_locks_survive(start_server, connect)
     assert client.acquire("job", wait=30).release()
 
 
+@pytest.mark.slow
 def test_a_cluster_without_a_leader_is_explained(start_server, connect):
     etcd = start_server(members=3)
     etcd.kill(1, 2)

@@ -26,6 +26,7 @@ def test_holder_and_waiter_survive_the_loss_of_any_member(connect, start_server,
     assert waiter.result().fence > lease.fence
 
 
+@pytest.mark.slow
 def test_a_restart_extends_neither_a_result_nor_a_released_lock(start_server, connect):
     etcd, runs = start_server(), []
     client = connect(etcd.url)

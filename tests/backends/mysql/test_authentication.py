@@ -2,6 +2,7 @@
 
 import shutil
 
+import pytest
 import quorlock
 from shared_fixtures import on_backends
 from stores import PROGRAMS
@@ -11,6 +12,7 @@ from ..helpers import assert_refused
 pytestmark = on_backends("mysql")
 
 
+@pytest.mark.slow
 def test_each_kind_of_account_logs_in_or_is_refused_with_advice(start_server, connect, certificates):
     shutil.copy(PROGRAMS / "lib/mysql/plugin/auth_ed25519.so", certificates)
     server = start_server(f"--plugin-dir={certificates}", "--plugin-load-add=auth_ed25519")

@@ -74,6 +74,7 @@ def test_a_full_disk_is_reported_with_advice(connect, fail):
         connect().try_acquire("job")
 
 
+@pytest.mark.slow
 def test_statement_logging_that_innodb_rejects_is_refused(start_server, connect):
     server = start_server("--log-bin=log", "--server-id=1", "--binlog-format=MIXED")
     server.sql("SET GLOBAL binlog_format = STATEMENT")

@@ -13,7 +13,7 @@ from ..helpers import KEY
 pytestmark = on_backends("mysql")
 
 
-@pytest.mark.parametrize("binlog_format", ["MIXED", "STATEMENT"])
+@pytest.mark.parametrize("binlog_format", ["MIXED", pytest.param("STATEMENT", marks=pytest.mark.slow)])
 def test_a_switchover_keeps_mutual_exclusion(start_server, connect, pool, binlog_format):
     old = start_server("--log-bin=log", "--server-id=1", f"--binlog-format={binlog_format}", "--transaction-isolation=REPEATABLE-READ")
     new = start_server("--server-id=2", "--read-only")
@@ -45,6 +45,7 @@ def test_a_switchover_keeps_mutual_exclusion(start_server, connect, pool, binlog
     assert old.sql("SHOW MASTER STATUS").split()[:2] == [log, position], "the old primary got no write"
 
 
+@pytest.mark.slow
 def test_a_host_with_read_only_tables_is_skipped(server, start_server, connect):
     replica = start_server()
     connect(replica.url).ping(30)

@@ -1,5 +1,6 @@
 """MySQL's `ssl-mode`."""
 
+import pytest
 from shared_fixtures import on_backends
 
 from ..helpers import assert_refused, start_tls_server
@@ -7,6 +8,7 @@ from ..helpers import assert_refused, start_tls_server
 pytestmark = on_backends("mysql")
 
 
+@pytest.mark.slow
 def test_the_auto_generated_certificate_works_unless_the_host_name_is_verified(start_server, connect, certificates):
     secure, ca = start_tls_server(start_server, "mysql", certificates, "generated"), certificates / "ca"
     secure.sql("ALTER USER app REQUIRE SSL")

@@ -11,6 +11,7 @@ from shared_fixtures import on_backends
 pytestmark = on_backends("postgresql")
 
 
+@pytest.mark.slow
 def test_a_lease_survives_a_short_login_refusal(server, connect, stack):
     """The usual backoff would put the fourth login 26 s after the first."""
     lease, refused = connect(server_timeout=1).acquire("job", ttl=20), "is not permitted to log in"

@@ -58,6 +58,7 @@ def proxy(server, stack):
     return stack.enter_context(contextlib.closing(StallingProxy(server)))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("level", ["serializable", "repeatable read"])
 @pytest.mark.parametrize(("mode", "size"), [("session", 20), ("transaction", 2)])
 def test_locks_work_with_a_stricter_default_behind_pgbouncer(server, connect, pool, pgbouncer, set_default, level, mode, size):

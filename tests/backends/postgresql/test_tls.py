@@ -1,5 +1,6 @@
 """libpq's `sslmode` and environment variables."""
 
+import pytest
 from databases import PASSWORD
 from programs import eventually
 from shared_fixtures import on_backends
@@ -9,6 +10,7 @@ from ..helpers import assert_refused, start_tls_server
 pytestmark = on_backends("postgresql")
 
 
+@pytest.mark.slow
 def test_every_sslmode_and_pg_variable_is_honoured(server, start_server, connect, certificates, monkeypatch):
     secure = start_tls_server(start_server, "postgresql", certificates, "elsewhere")
 

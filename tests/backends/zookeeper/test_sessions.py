@@ -35,7 +35,7 @@ def test_a_lease_that_was_renewed_in_a_new_session_expires_on_time(connect, prox
     assert connect().acquire("job", wait=22).release()
 
 
-@pytest.mark.parametrize("fault", [signal.SIGKILL, signal.SIGSTOP], ids=["killed", "frozen"])
+@pytest.mark.parametrize("fault", [signal.SIGKILL, pytest.param(signal.SIGSTOP, marks=pytest.mark.slow)], ids=["killed", "frozen"])
 def test_a_dead_holders_lock_is_free_when_its_ttl_ends(start, connect, server, fault):
     holder = start("python", "-c", HOLD, 12)
     holder.expect("held")
