@@ -1,11 +1,13 @@
 # The tests of the C library.
 
-.PHONY: test-c test-c-fast test-c-slow
-test-c: test-c-fast test-c-slow ## test the C library: programs built with pkg-config, header, symbols and valgrind
+.PHONY: test-c test-c-fast test-c-slow test-header
+test-c: test-header test-c-fast test-c-slow ## test the C library: programs built with pkg-config, header, symbols and valgrind
+
+test-header: setup-build ## check that include/quorlock.h is what `make header` generates
+	cargo test --profile ci -p quorlock-c --test header
 
 test-c-fast: setup-redis setup-cxx setup-libuv ## the part of test-c that is in `make test`
 	bindings-c/test.sh fast
 
 test-c-slow: setup-redis setup-cxx setup-databases setup-cmake setup-go setup-php setup-valgrind $(TARGET)/programs/.made ## the rest of test-c
-	cargo test --profile ci -p quorlock-c
 	bindings-c/test.sh slow

@@ -4,7 +4,7 @@
 # deadlines. c, examples, demo, faults and bench must share a lane, because they replace or install the C library in target/ci.
 # free-threaded belongs there too, because it replaces the Python module that the demo builds.
 LANES := "rust-fast outside-fast" "c-fast node-fast python-fast"
-BEHIND := lint
+BEHIND := "lint header"
 SLOW_LANES := "python-slow node-slow outside-slow rust-slow model runtimes" "faults c-slow demo examples bench free-threaded"
 SLOW_BEHIND := "sim mutants" "platforms docs git-url packages workflows windows-build"
 # These run afterwards, one at a time: dozens of servers, an emulator, Wine or an unoptimized core would break the tests' time bounds on a busy machine.
