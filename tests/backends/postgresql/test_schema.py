@@ -31,7 +31,7 @@ def test_the_database_owner_can_dump_a_schema_that_an_administrator_installed(se
 
 
 def test_schema_version_1_is_used_and_upgraded(server, drop_schema, connect, pool):
-    first = (ROOT / "tests/format2/postgresql.sql").read_text()
+    first = (ROOT / "tests/formats/2/postgresql.sql").read_text()
     server.sql(f"SET check_function_bodies = off; {first}; {GRANTS.format('app')}")
     token = "0" * 73
     server.sql(f"SET ROLE app; SELECT quorlock.take('{KEY}', '{token}', {2**32}, {2**32}, 600000000, 'old', NULL, 1000000)")

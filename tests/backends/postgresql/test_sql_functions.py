@@ -21,7 +21,7 @@ Session = psycopg.Connection[Any]
 CLIENT = "c" * 32
 EXCLUSIVE, READER = (2**32, 2**32), (1, 2**32)
 SECOND = 1_000_000
-FIRST_SCHEMA = "SET check_function_bodies = off;" + (ROOT / "tests/format2/postgresql.sql").read_text()
+FIRST_SCHEMA = "SET check_function_bodies = off;" + (ROOT / "tests/formats/2/postgresql.sql").read_text()
 DROP_SCHEMA = "DROP SCHEMA IF EXISTS quorlock CASCADE"
 
 
