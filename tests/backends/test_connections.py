@@ -1,0 +1,90 @@
+"""Which host a client connects to, and how many connections and statements it keeps on the server."""
+
+import pytest
+import quorlock
+from programs import eventually
+from shared_fixtures import on_backends
+
+from .helpers import peak, request_counts
+
+
+@pytest.fixture
+def three_proxies(bed, server):
+    """A URL with three hosts, which lead to the same server through the proxies 0 to 2."""
+    hosts = [bed.ask("proxy", f"127.0.0.1:{server.port}").removeprefix("redis://") for _ in range(3)]
+    return server.url.replace(f"127.0.0.1:{server.port}", ",".join(hosts))
+
+
+def busiest_proxy(client, bed):
+    """Returns the number of the proxy that carries most of a client's calls, and closes the client."""
+    client.acquire("job", wait=30).release()
+    before = request_counts(bed)
+    for _ in range(5):
+        client.acquire("job", wait=30).release()
+    after = request_counts(bed)
+    client.close()
+    return max(range(3), key=lambda proxy: after[proxy] - before[proxy])
+
+
+@on_backends("etcd", "zookeeper", slow=["zookeeper"])
+def test_clients_spread_over_equal_members(connect_with_defaults, three_proxies, bed):
+    used = set()
+    # The chance that a member is missed is below one in a billion.
+    for _ in range(60):
+        used.add(busiest_proxy(connect_with_defaults(three_proxies), bed))
+        if len(used) == 3:
+            break
+    assert used == {0, 1, 2}
+
+
+@on_backends("postgresql", "mysql")
+def test_writable_hosts_are_tried_in_the_order_of_the_url(connect_with_defaults, three_proxies, bed):
+    """On a loaded machine, the next host may overtake a slow login. A random order would pass in less than 1 % of the runs."""
+    assert [busiest_proxy(connect_with_defaults(three_proxies), bed) for _ in range(18)].count(0) >= 12
+
+
+@on_backends("postgresql", "mysql")
+def test_an_idle_client_reconnects_only_when_it_is_called(server, connect, count_sessions):
+    client = connect()
+    client.acquire("job").release()
+    server.cut()
+    eventually(lambda: not count_sessions())
+    for _ in range(5):
+        server.sql("SELECT 1")
+        assert not count_sessions()
+    assert client.try_acquire("job").release()
+
+
+@on_backends("postgresql", "mysql")
+def test_a_locked_table_does_not_multiply_connections(connect, count_sessions, open_session, pool, backend):
+    client, run = connect(server_timeout=0.2), open_session()
+    client.acquire("job").release()
+    run("BEGIN; LOCK quorlock.places" if backend == "postgresql" else "LOCK TABLES quorlock READ")
+    attempts = [pool.submit(client.acquire, f"job{n}", wait=5) for n in range(6)]
+    assert peak(count_sessions, attempts[-1]) <= 6
+    assert all(isinstance(attempt.exception(), quorlock.UnavailableError) for attempt in attempts)
+    run("COMMIT" if backend == "postgresql" else "UNLOCK TABLES")
+    assert client.acquire("job0").release()
+
+
+@on_backends("postgresql", "mysql")
+def test_a_login_cancels_only_overdue_statements_of_its_own_user(server, connect, open_session, pool, backend):
+    table, text = ("pg_stat_activity", "query") if backend == "postgresql" else ("information_schema.PROCESSLIST", "INFO")
+    sleep = "SELECT pg_sleep(600)" if backend == "postgresql" else "SELECT SLEEP(600)"
+
+    def running():
+        return set(server.sql(f"SELECT substring({text}, 4, 17) FROM {table} WHERE {text} LIKE '/*%(600)'").splitlines())
+
+    tags = {"quorlock one 000s": "admin", "quorlock two 999s": "admin", "quorlock app 000s": "app", "shop reports 000s": "admin"}
+    statements = [pool.submit(open_session(user), f"/* {tag} */ {sleep}") for tag, user in tags.items()]
+    try:
+        eventually(lambda: running() == set(tags))
+        assert connect(server.url_of("admin")).ping(30)[0].error is None
+        eventually(lambda: "quorlock one 000s" not in running())
+        assert running() == set(tags) - {"quorlock one 000s"}
+    finally:
+        column, kill = ("pid", "SELECT pg_terminate_backend({})") if backend == "postgresql" else ("ID", "KILL {}")
+        for session in server.sql(f"SELECT {column} FROM {table} WHERE {text} LIKE '/*%(600)'").split():
+            server.sql(kill.format(session))
+        # The sessions end asynchronously, and a connection must not be closed while a thread still reads from it.
+        eventually(lambda: all(statement.done() for statement in statements))

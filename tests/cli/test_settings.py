@@ -1,0 +1,82 @@
+"""The command reads each flag and environment variable as it was meant, or refuses it."""
+
+import json
+from pathlib import Path
+
+import pytest
+from bed import Bed, connect
+from quorlock import Client
+
+from .helpers import Start, each_build
+
+
+def test_quotes_and_whitespace_in_variables_do_not_change_the_key(run: Start, client: Client, url: str) -> None:
+    variables = {
+        "QUORLOCK_EXACT_KEYS": ["false\r", '"false"', " 'OFF' ", "", '""'],
+        "QUORLOCK_KEY_PREFIX": ["", "\r", "lock:\r", '"lock:"\r', "''"],
+        "QUORLOCK_URL": [f'" {url} "\r'],
+        "QUORLOCK_URL_FILE": ["", '""'],
+        "QUORLOCK_CA_FILE": ['""\r'],
+    }
+    with client.lock("job"):
+        for name, values in variables.items():
+            for value in values:
+                run("true", **{name: value}).exits(75)
+        run("true", "--key-prefix=lock:\r", QUORLOCK_KEY_PREFIX="other:").exits(75)
+
+
+@pytest.mark.parametrize(
+    ("flags", "env", "key"),
+    [([], {"QUORLOCK_EXACT_KEYS": '"Yes"\r'}, "job"), ([], {"QUORLOCK_KEY_PREFIX": "'a:' "}, "a:{job}"), (["--key-prefix="], {}, "{job}")],
+)
+def test_settings_select_their_key(run: Start, url: str, flags: list[str], env: dict[str, str], key: str) -> None:
+    run("echo ready; read _", *flags, **env).expect("ready")
+    assert connect(url).exists(key)
+
+
+def test_the_password_can_come_from_a_file(run: Start, bed: Bed, url: str) -> None:
+    file, as_app = bed.ask("rotate", "p/w#1"), url.replace("//", "//app@")
+    run("true", f"--password-file={file}", QUORLOCK_URL=as_app).exits(0)
+    run("true", QUORLOCK_PASSWORD_FILE=file, QUORLOCK_URL=as_app).exits(0)
+    assert "cannot be read" in run("true", "--password-file=missing").exits(64).err
+
+
+@each_build
+def test_ambiguous_settings_are_refused_by_name(cli: Start, url: str, tmp_path: Path) -> None:
+    (tmp_path / "empty").write_text("\n")
+    cases: list[tuple[str, dict[str, str | None], str]] = [
+        ("ping", {"QUORLOCK_EXACT_KEYS": "none"}, 'QUORLOCK_EXACT_KEYS = "none"'),
+        ("ping", {"QUORLOCK_KEY_PREFIX": '"lock:'}, "QUORLOCK_KEY_PREFIX"),
+        ("ping", {"QUORLOCK_KEY_PREFIX": "lock: # the default"}, "QUORLOCK_KEY_PREFIX"),
+        ("ping", {"QUORLOCK_KEY_PREFIX": "\udcfc"}, "QUORLOCK_KEY_PREFIX is not valid UTF-8"),
+        ("--key-prefix=a ping --key-prefix=b", {}, "--key-prefix is given twice"),
+        (f"ping --url={url} --url=", {}, '--url = ""'),
+        ("ping", {"QUORLOCK_URL_FILE": "empty"}, "both QUORLOCK_URL and QUORLOCK_URL_FILE"),
+        ("ping", {"QUORLOCK_URL_FILE": "empty", "QUORLOCK_URL": ""}, 'QUORLOCK_URL_FILE = "empty": the file contains no URL'),
+        ("ping", {"QUORLOCK_URL_FILE": "missing", "QUORLOCK_URL": None}, 'QUORLOCK_URL_FILE = "missing": cannot read'),
+        ("ping --url-file=redis://:s3cret@127.0.0.1", {}, "--url-file = (not shown)"),
+    ]
+    for words, env, message in cases:
+        printed = cli(*words.split(), **env).exits(64).err
+        assert message in printed and "s3cret" not in printed
+
+
+def test_urls_from_all_flags_and_files_are_combined(cli: Start, bed: Bed, url: str, tmp_path: Path) -> None:
+    a, b, c = url, *bed.servers(2)
+    (tmp_path / "all").write_text(f"\ufeff# the quorum\r\n{a}\r\n\r\n'{b}', {c}\r\n")
+    (tmp_path / "one").write_text(c, encoding="utf-16")
+
+    def servers(*words: str, **env: str | None) -> list[str]:
+        return [f"redis://{server['address']}" for server in json.loads(cli(*words, "--json", **env).exits().out)]
+
+    assert servers("--url", a, "ping", "--url", b, "--url-file", "one") == [a, b, c]
+    assert servers("--url", b, "ping", "--url", b) == [b]
+    assert servers("ping", QUORLOCK_URL=None, QUORLOCK_URL_FILE="all\r") == [a, b, c]
+
+
+def test_max_ttl_does_not_limit_a_job_on_one_server(run):
+    run("true", QUORLOCK_MAX_TTL="10").exits()
+
+
+def test_an_invalid_max_ttl_is_refused_by_name(cli):
+    assert 'QUORLOCK_MAX_TTL = "soon"' in cli("ping", QUORLOCK_MAX_TTL="soon").exits(64).err

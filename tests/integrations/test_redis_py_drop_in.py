@@ -1,0 +1,150 @@
+"""`quorlock.compat.redis_lock` behaves like redis-py's `Lock`, and shares its keys."""
+
+import asyncio
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+import quorlock
+import redis
+from programs import eventually
+from quorlock.compat.redis_lock import AsyncLock, Lock
+
+pytestmark = pytest.mark.slow
+
+REACQUIRES = """
+import sys, redis, quorlock.compat.redis_lock as ours
+r = redis.from_url(sys.argv[1])
+lock = ours.Lock(r, "job", 60)
+lock.acquire(token="mine")
+r.config_set("min-replicas-to-write", 1)
+try:
+    lock.release()
+except redis.ConnectionError:
+    r.config_set("min-replicas-to-write", 0)
+    r.delete("job")
+    lock.acquire(token="mine")
+ours.client_of(r).close()
+"""
+
+
+@pytest.mark.parametrize("cluster", [False, True])
+def test_every_name_that_redis_py_accepts_works(bed, cluster):
+    r = redis.RedisCluster.from_url(bed.ask("cluster", 3)) if cluster else redis.from_url(bed.server())
+    names = ["", "}", "a}b", "f-{}", "{t}:queue", "lock:{u}:fence", "x" * 5000, b"\xff", b"a {\xfe} b", b"{t}\x80" * 400, 42, 1.5]
+    with ThreadPoolExecutor(1) as pool:
+        for name in names:
+            theirs, ours = (lock_class(r, name, 60, sleep=5, thread_local=False) for lock_class in (redis.lock.Lock, Lock))
+            with theirs:
+                assert not ours.acquire(blocking=False)
+            with ours:
+                assert ours.owned() and ours.extend(5) and not theirs.acquire(blocking=False)
+                fence, waiter = ours.fence, Lock(r, name, sleep=5, thread_local=False)
+                acquired = pool.submit(waiter.acquire, token="mine")
+                eventually(lambda: any(r.type(key) == b"zset" for key in r.scan_iter()))
+            assert acquired.result() and waiter.fence > fence and r.get(name) == b"mine"
+            waiter.release()
+            assert not r.exists(name)
+
+
+def test_the_handoff_message_keeps_a_binary_name(r):
+    holder, waiter = (Lock(r, b"\xff", 60, thread_local=False) for _ in range(2))
+    with ThreadPoolExecutor(1) as pool:
+        holder.acquire()
+        acquired = pool.submit(waiter.acquire)
+        eventually(lambda: r.keys("*:queue"))
+        with r.pubsub() as listener:
+            listener.psubscribe("lock:wake:*")
+            assert listener.get_message(timeout=30)
+            holder.release()
+            while not (message := listener.get_message(timeout=30)["data"]).startswith(b"granted"):
+                pass
+        assert message.endswith(b" \xff") and acquired.result() and waiter.owned()
+
+
+def test_exact_keys_share_unusual_names_with_the_drop_in(r, url):
+    with quorlock.Client.from_redis(r, exact_keys=True) as client:
+        for name in ("f-{}", "{t}:queue", "}"):
+            with client.lock(name) as lease:
+                assert not Lock(r, name).acquire(blocking=False) and client.inspect(name).fence == lease.fence
+            with Lock(r, name, 60) as lock:
+                assert lock.fence > lease.fence and client.try_acquire(name) is None
+
+
+def test_redis_py_and_the_drop_in_exclude_each_other(r):
+    def count(lock_class):
+        for _ in range(25):
+            with r.lock("job", timeout=60, sleep=0.002, lock_class=lock_class):
+                r.set("count", int(r.get("count") or 0) + 1)
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(count, [Lock, redis.lock.Lock] * 2))
+    assert r.get("count") == b"100"
+
+
+def test_the_first_waiter_polls_as_often_as_redis_py_would(r, bed):
+    with r.lock("job"):
+        assert not Lock(r, "job").acquire(blocking=False)
+        bed.ask("monitor", 0, "start")
+        assert not Lock(r, "job", sleep=0.02, blocking_timeout=2).acquire()
+        assert 10 < int(bed.ask("monitor", 0, "count")) < 120
+
+
+def test_a_free_lock_is_acquired_from_a_server_slower_than_the_timeout(url, bed):
+    far = redis.from_url(bed.ask("proxy", 0))
+    bed.ask("proxy-set", 0, "delay=100")
+    assert [Lock(far, "job", timeout=60, blocking_timeout=0.1).acquire() for _ in range(2)] == [True, False]
+
+
+def test_waiters_are_served_in_order_with_rising_fences(r):
+    lock = Lock(r, b"job")
+
+    def visit():
+        with lock:
+            return lock.fence
+
+    with ThreadPoolExecutor(4) as pool, lock:
+        visits = []
+        for _ in range(4):
+            visits.append(pool.submit(visit))
+            eventually(lambda: r.zcard("lock:{job}:queue") == len(visits))
+    fences = [visit.result() for visit in visits]
+    assert fences == sorted(set(fences)) and lock.fence is None
+
+
+def test_a_lock_outlives_its_process_and_is_released_by_its_token(start, r, url):
+    code = f"import redis, quorlock.compat.redis_lock as ours; ours.Lock(redis.from_url('{url}'), 'job', 60).acquire(token=b'\\xff t')"
+    assert repr(start("python", "-W", "error", "-c", code).exits()) == ""
+    assert r.get("job") == b"\xff t" and r.ttl("job") > 30
+    Lock(r, "job").do_release(b"\xff t")
+    assert not r.exists("job")
+
+
+def test_a_release_that_failed_frees_no_later_lock_with_its_token(start, r, url):
+    start("python", "-c", REACQUIRES, url).exits()
+    assert r.get("job") == b"mine" and r.config_get("min-replicas-to-write") == {"min-replicas-to-write": "0"}
+
+
+@pytest.mark.parametrize("token", [None, "mine"])
+def test_a_cancelled_acquire_leaves_no_lock_without_a_ttl(r, url, token):
+    async def main():
+        connection = redis.asyncio.from_url(url)
+        for turns in range(200):
+            lock = AsyncLock(connection, f"job{turns}")
+            task = asyncio.create_task(lock.acquire(token=token))
+            for _ in range(turns):
+                await asyncio.sleep(0)
+            task.cancel()
+            if await asyncio.gather(task, return_exceptions=True) == [True]:
+                await lock.release()
+
+    asyncio.run(main())
+    eventually(lambda: not r.keys("job*"))
+
+
+def test_errors_are_those_of_redis_py(r, bed):
+    for name, timeout, expected in [(None, 1, "NoneType"), ("a", -1, "timeout = -1"), ("a", "5", "timeout = '5'")]:
+        with pytest.raises(redis.DataError, match=expected):
+            Lock(r, name, timeout).acquire()
+    bed.ask("kill", 0)
+    with pytest.raises(redis.ConnectionError):
+        Lock(r, "job").acquire(blocking=False)
