@@ -1,5 +1,5 @@
-//! A rolling upgrade: programs of format 1 (commit e481ad6), of format 2 (commit 8600ff3) and of today use the same keys. `../format1`
-//! and `../format2` have the scripts that those run.
+//! A rolling upgrade: programs of format 1 (commit e481ad6), of format 2 (commit 8600ff3) and of today use the same keys. `../formats/1`
+//! and `../formats/2` have the scripts that those run.
 
 use quorlock::{Begun, Client, ErrorKind, Rate, RunOnceOptions, Wait};
 use quorlock_tests::{Server, eventually, ms, patient, run};
@@ -12,7 +12,7 @@ fn script(name: &str) -> String {
 }
 
 fn script_of(format: u8, name: &str) -> String {
-    let text = std::fs::read_to_string(format!("{}/format{format}/{name}.lua", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    let text = std::fs::read_to_string(format!("{}/formats/{format}/{name}.lua", env!("CARGO_MANIFEST_DIR"))).unwrap();
     let line = |line: &str| match line.strip_prefix("-- include ") {
         Some(file) => script_of(format, file.trim_end_matches(".lua")),
         None => format!("{line}\n"),
