@@ -1,7 +1,7 @@
 //! The engine of `memory://` and of the simulation beside a real server: random traces of our scripts and of commands give equal replies, equal
 //! messages and equal keys.
 
-use crate::fuzz::seeded;
+use crate::validation::fuzz::seeded;
 use proptest::prelude::*;
 use quorlock::memory_parts::{Engine, Interpreter, Reply};
 use quorlock_tests::{Connection, Reply as JsonReply, Server, ms};

@@ -205,7 +205,7 @@ fn many_at_once() {
 #[test]
 fn rights_to_wait() {
     let (primary, replica, _) = confirmed(ms(1000));
-    let page = include_str!("../../docs/redis-keys.md");
+    let page = include_str!("../../../docs/redis-keys.md");
     let rights = page.lines().find_map(|line| line.strip_prefix("ACL SETUSER locks ")).unwrap();
     let rights: Vec<_> = rights.split(' ').collect();
     primary.cmd(&[&["ACL", "SETUSER", "locks"], &rights[..]].concat());

@@ -1,6 +1,6 @@
 //! Field cases: majorities, failing minorities, late writes, and what errors say.
 
-use crate::two_engines::text_of;
+use crate::redis::memory_engine::text_of;
 use quorlock::blocking::{Client, Lease};
 use quorlock::{ClientOptions, ErrorKind, Wait};
 use quorlock_tests::{Server, all_have, eventually, ms, patient, waiting};

@@ -576,7 +576,7 @@ fn what_happens_to_a_lock_is_an_event() {
 
 #[test]
 fn the_rights_in_the_manual_are_enough() {
-    let page = include_str!("../../docs/redis-keys.md");
+    let page = include_str!("../../../docs/redis-keys.md");
     let rights = page.lines().find(|line| line.starts_with("ACL SETUSER ")).unwrap();
     let servers = Server::several::<3>();
     for server in &servers {

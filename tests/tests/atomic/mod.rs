@@ -1,0 +1,6 @@
+//! Atomic updates and fenced writes.
+
+mod chaos;
+mod faults;
+mod operations;
+mod transactions;

@@ -1,0 +1,7 @@
+//! URLs, TLS, credentials, timeouts and reconnects.
+
+mod credentials;
+mod reconnect;
+mod timeouts;
+mod tls;
+mod urls;

@@ -1,0 +1,4 @@
+//! Statistics, logs and error messages.
+
+mod error_messages;
+mod logging;

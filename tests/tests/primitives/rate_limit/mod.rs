@@ -1,0 +1,5 @@
+//! Rate limits.
+
+mod strict;
+mod tokens;
+mod waiting;

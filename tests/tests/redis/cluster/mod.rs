@@ -1,0 +1,4 @@
+//! Redis Cluster.
+
+mod addresses;
+mod routing;

@@ -1,0 +1,20 @@
+//! Redis deployments, and how they fail.
+
+mod acl;
+mod cluster;
+mod failover;
+mod handshake;
+mod long_ttl;
+mod memory;
+mod moved_addresses;
+mod proxies;
+mod quorum;
+mod replicas;
+mod restart_guard;
+mod restarts;
+mod restores;
+mod scripts;
+mod sentinel;
+mod split_votes;
+mod undone_releases;
+mod write_pauses;

@@ -1,0 +1,8 @@
+//! The library inside its host process.
+
+mod callbacks;
+mod close;
+mod event_loops;
+mod exit;
+mod memory_leaks;
+mod resource_limits;

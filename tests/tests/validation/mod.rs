@@ -1,0 +1,4 @@
+//! Invalid and oversized input.
+
+pub mod fuzz;
+mod limits;
