@@ -52,4 +52,4 @@ check: setup-redis ## run a quick check: core lint, unit tests and the conforman
 	$(PYTHON) tools/layers.py
 	cargo clippy --quiet --profile ci -p quorlock --all-targets --no-default-features --features tls-ring -- -D warnings
 	cargo test --quiet --profile ci -p quorlock --lib --no-default-features --features tls-ring
-	cargo test --quiet --profile ci -p quorlock-tests conformance:: -- --skip stored_in
+	cargo test --quiet --profile ci -p quorlock-tests conformance:: -- --skip other_backends::

@@ -65,7 +65,7 @@ jobs:
           read -r port <&"${COPROC[0]}"
           root=$(pwd -W)
           export QUORLOCK_TESTBED_PORT=${port%$'\r'} QUORLOCK_TESTBED=$root/target/ci/testbed-relay.exe QUORLOCK_WINDOWS=$root/target/windows
-          cargo test --profile ci -p quorlock-windows-tests --test scenarios -- --skip on_a_cluster:: --skip stored_in --skip credentials_
+          cargo test --profile ci -p quorlock-windows-tests --test scenarios -- --skip on_a_cluster:: --skip other_backends:: --skip credentials_
           python -m pytest -q bindings-python/tests/test_conformance.py -k 'test_conformance[ and not credentials_'
           node --test --test-skip-pattern=credentials_ bindings-node/tests/conformance.test.js
           PYTHONPATH=bindings-python/tests python -m pytest -q -c bindings-python/pyproject.toml \

@@ -10,7 +10,7 @@ ulimit -S -n 4096 # the default is 256
 mkdir -p "$work"
 
 echo "== Rust"
-cargo test --profile ci -p quorlock-tests --test servers conformance:: -- --skip stored_in
+cargo test --profile ci -p quorlock-tests --test servers conformance:: -- --skip other_backends::
 
 echo "== C"
 cargo build --profile ci -p quorlock-c

@@ -1,4 +1,4 @@
-//! Servers that share the keys among them.
+//! A Redis Cluster whose slots move and whose primaries fail over.
 
 use crate::resp::Reply;
 use crate::server::{BUS, Server};
@@ -7,25 +7,25 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-/// How many slots the primaries share.
+/// The number of hash slots.
 const SLOTS: usize = 16384;
 
-/// A cluster: its primaries in the order of their slots, and then the replicas. It ends when this is dropped.
+/// The primaries in slot order, followed by the replicas. All nodes stop when this is dropped.
 pub struct Cluster(pub Vec<Server>);
 
-/// What a node says of one.
+/// One line of `CLUSTER NODES`.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Node {
     id: String,
     /// The id of its primary, if it is a replica.
     replica_of: Option<String>,
     epoch: u64,
-    /// `FIRST-LAST`, or one; `[SLOT->-ID]` if it moves to that node.
+    /// Each is `SLOT`, `FIRST-LAST`, or `[SLOT->-ID]` for a slot that is migrating to that node.
     slots: Vec<String>,
 }
 
 impl Cluster {
-    /// Starts a cluster with these arguments in addition. With replicas a primary that is silent for half a second is replaced.
+    /// Starts a cluster with these extra server arguments. With replicas, a primary fails over after 0.5 s of silence.
     pub fn start(primaries: usize, replicas_each: usize, args: &[&str]) -> Cluster {
         let mut all = vec!["--cluster-enabled", "yes", "--cluster-node-timeout", "500"];
         all.extend(["--cluster-replica-validity-factor", "0"]);
@@ -36,17 +36,17 @@ impl Cluster {
         cluster
     }
 
-    /// Starts all nodes, none of which runs, as an empty cluster with so many primaries.
+    /// Starts all nodes, which must be stopped, as an empty cluster with this number of primaries.
     pub fn assemble(&self, primaries: usize) {
         let id = |i: usize| format!("{:0>40}", self.0[i].address().port());
-        let ghost = |i: usize| format!("{:a>40}", self.0[i].address().port());
-        // A primary that starts takes no writes for two seconds, but a replica that replaces one does. So each begins as the
-        // replica of one that never was, and takes its slots over.
+        let phantom = |i: usize| format!("{:a>40}", self.0[i].address().port());
+        // A new primary rejects writes for two seconds, but a promoted replica does not. So each primary starts as the
+        // replica of a nonexistent node, and takes over its slots.
         for (i, server) in self.0.iter().enumerate() {
             let mut nodes = "vars currentEpoch 0 lastVoteEpoch 0\n".to_owned();
             for (j, other) in self.0.iter().enumerate() {
                 let myself = if i == j { "myself," } else { "" };
-                let primary = if j < primaries { ghost(j) } else { id(j % primaries) };
+                let primary = if j < primaries { phantom(j) } else { id(j % primaries) };
                 let (address, bus) = (other.address(), other.address().port() + BUS);
                 let shard = id(j % primaries);
                 nodes +=
@@ -54,28 +54,30 @@ impl Cluster {
             }
             for j in 0..primaries {
                 let (first, next) = (SLOTS * j / primaries, SLOTS * (j + 1) / primaries);
-                let (ghost, shard, last) = (ghost(j), id(j), next - 1);
-                nodes += &format!("{ghost} :0@0,,shard-id={shard} master,noaddr - 0 0 0 connected {first}-{last}\n");
+                let (phantom, shard, last) = (phantom(j), id(j), next - 1);
+                nodes += &format!("{phantom} :0@0,,shard-id={shard} master,noaddr - 0 0 0 connected {first}-{last}\n");
             }
             server.start_among(&nodes);
             if i < primaries {
-                // Valkey 9 takes the one that never was for dead: there it is two seconds all the same.
-                eventually("it has looked at the slots", || is_ok(server) || says(server).contains("fail,noaddr"));
+                // Valkey 9 marks the nonexistent node as failed, so there it still takes two seconds.
+                eventually("the node has checked its slots", || {
+                    is_ok(server) || cluster_nodes(server).contains("fail,noaddr")
+                });
                 server.cmd(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
             }
         }
-        self.agree();
+        self.wait_for_agreement();
         if self.0.len() == primaries {
-            // To miss a node that nobody can replace would only stop all locks, and that on a loaded machine, too.
+            // Without replicas, a node that is marked as failed only stops all locks, and load alone can cause that.
             self.cmd(&["CONFIG", "SET", "cluster-node-timeout", "15000"]);
         }
         for server in &self.0 {
             for i in 0..primaries {
-                server.cmd(&["CLUSTER", "FORGET", &ghost(i)]);
+                server.cmd(&["CLUSTER", "FORGET", &phantom(i)]);
             }
         }
         for replica in &self.0[primaries..] {
-            eventually("the replica has a copy", || {
+            eventually("the replica has synced", || {
                 replica
                     .cmd(&["INFO", "replication"])
                     .as_str()
@@ -94,8 +96,8 @@ impl Cluster {
         self.0.iter().map(Server::url).collect()
     }
 
-    /// Waits until all nodes that run say the same of the slots, and that all is well.
-    pub fn agree(&self) {
+    /// Waits until all running nodes have the same slot table and report a healthy cluster.
+    pub fn wait_for_agreement(&self) {
         eventually("the nodes agree", || {
             let running: Vec<_> = self.running().collect();
             running.iter().all(|server| is_ok(server))
@@ -103,12 +105,12 @@ impl Cluster {
         });
     }
 
-    /// The server that has the key, or the lock, of this name now.
+    /// Returns the node that owns the slot of this key or lock name.
     pub fn owner(&self, name: &str) -> &Server {
         let slot = self.slot(name);
         let mut owner = None;
-        eventually("somebody has the slot", || {
-            // One that came back may not know yet that it was replaced.
+        eventually("a node owns the slot", || {
+            // A restarted node may not know yet that it was replaced.
             let claims = self.running().map(|server| (myself(server), server)).filter(|(node, _)| node.has(slot));
             owner = claims.max_by_key(|(node, _)| node.epoch).map(|(_, server)| server);
             owner.is_some()
@@ -116,27 +118,27 @@ impl Cluster {
         owner.expect("it was found")
     }
 
-    /// A replica of that.
+    /// Returns a replica of [`Cluster::owner`].
     pub fn replica(&self, name: &str) -> &Server {
         let primary = Some(myself(self.owner(name)).id);
         self.running().find(|server| myself(server).replica_of == primary).expect("it has a replica")
     }
 
-    /// One command, at the owner of its first key. Panics if there is no reply, or an error reply.
+    /// Runs a command on the owner of its first key. Panics on an error reply, or if there is no reply.
     pub fn cmd<A: AsRef<[u8]>>(&self, args: &[A]) -> Value {
         self.try_cmd(args).expect("a reply").expect("no error")
     }
 
-    /// One command, at the owner of its first key; the outer error says that no reply came. One without a key goes to all
-    /// nodes, whose numbers are added, and whose lists are joined.
+    /// Runs a command on the owner of its first key. The outer error means that no reply came. A command without a key
+    /// goes to all nodes: their numbers are added, and their lists are concatenated.
     pub fn try_cmd<A: AsRef<[u8]>>(&self, args: &[A]) -> std::io::Result<Reply> {
         let mut server = self.running().next().expect("one runs");
-        let question = [b"COMMAND", b"GETKEYS" as &[u8]].into_iter().chain(args.iter().map(A::as_ref));
-        let keys = server.try_cmd(&question.collect::<Vec<_>>())?;
+        let get_keys = [b"COMMAND", b"GETKEYS" as &[u8]].into_iter().chain(args.iter().map(A::as_ref));
+        let keys = server.try_cmd(&get_keys.collect::<Vec<_>>())?;
         if keys.map_or(true, |keys| keys[0].is_null()) {
             let replies = self.running().map(|server| server.try_cmd(args)).collect::<std::io::Result<Vec<_>>>()?;
             let values = replies.into_iter().collect::<Result<Vec<_>, _>>();
-            return Ok(values.map(|values| values.into_iter().reduce(both).expect("one runs")));
+            return Ok(values.map(|values| values.into_iter().reduce(merge).expect("one runs")));
         }
         loop {
             let reply = server.try_cmd(args)?;
@@ -144,7 +146,7 @@ impl Cluster {
             match words[..] {
                 ["MOVED", _, address] => server = self.at(address),
                 ["ASK", _, address] => {
-                    let mut connection = self.at(address).connect(Some(crate::server::PATIENCE))?;
+                    let mut connection = self.at(address).connect(Some(crate::server::TIMEOUT))?;
                     let _ = connection.call(&["ASKING"])?;
                     return connection.call(args);
                 }
@@ -172,7 +174,7 @@ impl Cluster {
         from.cmd(&["CLUSTER", "SETSLOT", &slot.to_string(), "MIGRATING", &myself(to).id]);
     }
 
-    /// Moves so many keys of a slot that is being moved, at most.
+    /// Migrates up to `count` keys of a slot that is being moved.
     pub fn move_keys(&self, name: &str, count: usize) {
         let (slot, from) = (self.slot(name).to_string(), self.owner(name));
         let to = self.target(name).address();
@@ -187,37 +189,37 @@ impl Cluster {
         self.move_keys(name, usize::MAX >> 1);
         let to = self.target(name);
         let id = myself(to).id;
-        // It must have the slot before another may say so.
+        // The target must own the slot before other nodes announce that.
         let others = self.running().filter(|server| server.address() != to.address());
         for server in std::iter::once(to).chain(others).filter(|server| myself(server).replica_of.is_none()) {
             server.cmd(&["CLUSTER", "SETSLOT", &self.slot(name).to_string(), "NODE", &id]);
         }
-        self.agree();
+        self.wait_for_agreement();
     }
 
-    /// A replica of the primary that has this name takes its place, as planned; nothing is lost.
+    /// Promotes a replica of this name's primary with a planned failover, which loses no data.
     pub fn failover(&self, name: &str) {
         let replica = self.replica(name);
-        // One that has not caught up yet gives up after some seconds.
+        // A replica that has not caught up abandons the failover after a few seconds.
         let mut asked: Option<Instant> = None;
-        eventually("the replica has taken its place", || {
+        eventually("the replica is promoted", || {
             if asked.is_none_or(|asked| asked.elapsed() > ms(2000)) {
                 let _ = replica.try_cmd(&["CLUSTER", "FAILOVER"]);
                 asked = Some(Instant::now());
             }
             myself(replica).has(self.slot(name))
         });
-        self.agree();
+        self.wait_for_agreement();
     }
 
-    /// Kills the primary that has this name, and waits until its replica has taken its place.
+    /// Kills this name's primary, and waits until its replica is promoted.
     pub fn kill_owner(&self, name: &str) {
         let replica = self.replica(name);
         self.owner(name).kill();
         self.replaced(name, replica);
     }
 
-    /// The replica of the primary that has this name hears no more of what is written there, but may still take its place.
+    /// Stops replication from this name's primary. The replica can still be promoted.
     pub fn cut_replica(&self, name: &str) {
         let replica = self.replica(name);
         replica.cmd(&["CONFIG", "SET", "masterauth", "wrong"]);
@@ -225,12 +227,12 @@ impl Cluster {
     }
 
     fn replaced(&self, name: &str, by: &Server) {
-        eventually("the replica has taken its place", || myself(by).has(self.slot(name)));
-        self.agree();
+        eventually("the replica is promoted", || myself(by).has(self.slot(name)));
+        self.wait_for_agreement();
     }
 
     fn running(&self) -> impl Iterator<Item = &Server> {
-        self.0.iter().filter(|server| server.runs())
+        self.0.iter().filter(|server| server.is_running())
     }
 
     fn at(&self, address: &str) -> &Server {
@@ -242,7 +244,7 @@ impl Cluster {
         server.cmd(&["CLUSTER", "KEYSLOT", name]).as_u64().expect("a slot")
     }
 
-    /// Where the slot of this name is being moved to.
+    /// Returns the node to which this name's slot is being moved.
     fn target(&self, name: &str) -> &Server {
         let moves = format!("[{}->-", self.slot(name));
         let node = myself(self.owner(name));
@@ -272,8 +274,8 @@ impl Node {
     }
 }
 
-/// What two nodes have answered, as one answer.
-fn both(one: Value, other: Value) -> Value {
+/// Merges the replies of two nodes.
+fn merge(one: Value, other: Value) -> Value {
     match (one, other) {
         (Value::Array(one), Value::Array(other)) => one.into_iter().chain(other).collect(),
         (one, other) => match (one.as_i64(), other.as_i64()) {
@@ -283,22 +285,22 @@ fn both(one: Value, other: Value) -> Value {
     }
 }
 
-/// All nodes, as this server sees them. Slots that are being moved are only known to the two that move them.
+/// Returns all nodes as this server sees them. Migrations are left out, because only the two nodes involved know them.
 fn nodes(server: &Server) -> BTreeSet<Node> {
     let settled = |mut node: Node| {
         node.slots.retain(|part| !part.starts_with('['));
         node
     };
-    says(server).lines().map(Node::parse).map(settled).collect()
+    cluster_nodes(server).lines().map(Node::parse).map(settled).collect()
 }
 
-/// What this server says of itself.
+/// Returns the server's own entry.
 fn myself(server: &Server) -> Node {
-    Node::parse(says(server).lines().find(|line| line.contains("myself")).expect("itself"))
+    Node::parse(cluster_nodes(server).lines().find(|line| line.contains("myself")).expect("itself"))
 }
 
-fn says(server: &Server) -> String {
-    server.cmd(&["CLUSTER", "NODES"]).as_str().expect("a text").to_owned()
+fn cluster_nodes(server: &Server) -> String {
+    server.cmd(&["CLUSTER", "NODES"]).as_str().expect("a string").to_owned()
 }
 
 fn is_ok(server: &Server) -> bool {

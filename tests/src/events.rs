@@ -1,4 +1,4 @@
-//! What the library says. It has one hook for the process, which all tests share.
+//! Records the library's log events. A process has only one log hook, so all tests share it.
 
 use quorlock::log::{Event, Level, set_nonblocking_hook};
 use std::sync::{LazyLock, Mutex, PoisonError};
@@ -11,7 +11,7 @@ static HOOK: LazyLock<()> = LazyLock::new(|| {
     );
 });
 
-/// What was said from the first call on about the server, or the lock, for which `field` has this value.
+/// Returns the events in which `field` has this value. Recording starts with the first call.
 pub fn events(field: &str, value: &str) -> Vec<Event> {
     LazyLock::force(&HOOK);
     let about = |event: &&Event| event.fields.iter().any(|(key, is)| *key == field && is == value);

@@ -1,12 +1,11 @@
-//! Real servers and faulty links for tests.
+//! Real servers and faulty connections for tests.
 //!
-//! [`Server`] is a redis-server that starts on a free port, freezes, dies and comes back. [`Proxy`] stands between it
-//! and a client: it delays, cuts, swallows, refuses. [`Sentinels`] replace a server by its replica; the slots of a [`Cluster`] move.
-//! [`Monitor`] tells what clients have sent. Everything that these start ends when they are dropped, and with the process. The
-//! command `quorlock-testbed` gives all of it to tests in other languages; [`words`] is the syntax that it shares with the
-//! conformance scenarios.
+//! [`Server`] is a redis-server on a free port that can be frozen, killed and restarted. [`Proxy`] delays, cuts, drops
+//! or refuses a client's traffic. [`Sentinels`] and [`Cluster`] run failovers and move slots. [`Monitor`] records what
+//! clients send. Everything stops when it is dropped, or when the process ends. The program `quorlock-testbed` offers
+//! the same to tests in other languages; `README.md` in this folder has its protocol.
 //!
-//! All calls block and panic on surprise: they are for tests, and the clients under test have threads of their own.
+//! All calls block, and panic on any unexpected result. The clients under test have their own threads.
 
 mod acl;
 mod cluster;
@@ -26,9 +25,9 @@ pub use acl::as_lock_user;
 pub use cluster::Cluster;
 pub use events::events;
 pub use lock_steps::LockStep;
-pub use monitor::{Monitor, Seen, Source};
+pub use monitor::{Monitor, RecordedCommand, Source};
 pub use port::Port;
-pub use process::{Dialogue, Process, boot_time, die_with_parent, eventually, terminated};
+pub use process::{PipedProcess, Process, boot_time, die_with_parent, eventually, sigterm_receiver};
 pub use proxy::Proxy;
 pub use resp::{Connection, Reply};
 pub use sentinels::Sentinels;
@@ -43,19 +42,19 @@ pub const fn ms(count: u64) -> std::time::Duration {
     std::time::Duration::from_millis(count)
 }
 
-/// How many waiters stand in the queue of the lock `name`.
-pub fn waiting(server: &Server, name: &str) -> i64 {
+/// Returns the number of waiters in the queue of the lock `name`.
+pub fn queue_length(server: &Server, name: &str) -> i64 {
     server.cmd(&["ZCARD", &format!("lock:{{{name}}}:queue")]).as_i64().expect("a number")
 }
 
-/// Waits until all servers have the lock `name`: a majority is enough for a lease, and a waiter may be given the rest.
-pub fn all_have(servers: &[Server], name: &str) {
+/// Waits until all servers have the lock `name`. An acquire returns after a majority, and a waiter could get the rest.
+pub fn wait_until_held_on_all(servers: &[Server], name: &str) {
     let key = format!("lock:{{{name}}}");
     eventually("all servers have it", || servers.iter().all(|server| server.exists(&key)));
 }
 
-/// What is left of locks on a server: all but fences and the registrations of clients.
-pub fn left(server: &Server) -> Vec<String> {
+/// Returns the lock keys on a server, except for fences and client registrations.
+pub fn leftover_keys(server: &Server) -> Vec<String> {
     let mut keys = server.keys("lock:*");
     keys.retain(|key| !key.ends_with(":fence") && !key.starts_with("lock:client:"));
     keys
@@ -66,15 +65,16 @@ pub fn run<T>(test: impl Future<Output = T>) -> T {
     tokio::runtime::Runtime::new().expect("a runtime").block_on(test)
 }
 
-/// Options of a client whose limit for one server is as long as locks with this TTL allow, at most a second: on a
-/// loaded machine even a server that is well may take longer than the usual 50 ms to answer.
-pub fn patient(ttl: std::time::Duration) -> quorlock::ClientOptions {
+/// Returns client options with the longest `server_timeout` that this TTL allows, up to a second. On a loaded machine,
+/// even a healthy server may exceed the default of 50 ms.
+pub fn options_for_ttl(ttl: std::time::Duration) -> quorlock::ClientOptions {
     quorlock::ClientOptions { server_timeout: Some((ttl / 2).min(ms(1000))), ..Default::default() }
 }
 
-/// Runs the `body` of a test in a process of its own, whose limits, threads and descriptors are its own affair. It gets the URL of a server.
-pub fn apart(body: impl FnOnce(&str)) {
-    const CHILD: &str = "QUORLOCK_APART";
+/// Runs a test's `body` in a new process, so that it has its own limits, threads and descriptors. `body` gets the URL
+/// of a server.
+pub fn in_subprocess(body: impl FnOnce(&str)) {
+    const CHILD: &str = "QUORLOCK_SUBPROCESS_URL";
     if let Ok(url) = std::env::var(CHILD) {
         return body(&url);
     }

@@ -12,12 +12,12 @@ pub struct LockStep {
 
 impl LockStep {
     /// `args` are the words after the server's number. Returns `None` for any other command.
-    pub fn parse(verb: &str, args: &[&str]) -> Option<LockStep> {
+    pub fn parse(operation: &str, args: &[&str]) -> Option<LockStep> {
         let (key, args) = args.split_first()?;
         let [queue, label, fence] = ["queue", "label", "fence"].map(|suffix| format!("{key}:{suffix}"));
         let json = |reply: Value| reply.to_string();
         let nothing = |_| String::new();
-        let (command, answer): (&[&str], fn(Value) -> String) = match (verb, args) {
+        let (command, answer): (&[&str], fn(Value) -> String) = match (operation, args) {
             ("is-held", []) => (&["EXISTS", key], |count| (count == 1).to_string()),
             ("remaining", []) => (&["PTTL", key], |ms| if ms == -2 { "0".to_owned() } else { ms.to_string() }),
             ("waiters", []) => (&["ZCARD", &queue], json),

@@ -1,4 +1,4 @@
-//! What clients have sent to a server.
+//! Records the commands that clients send to a server.
 
 use crate::resp::Connection;
 use crate::server::Server;
@@ -18,18 +18,18 @@ pub enum Source {
     Script,
 }
 
-/// One command that the server got.
+/// One command that the server received.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Seen {
+pub struct RecordedCommand {
     /// Where it came from.
     pub source: Source,
-    /// Its words; not quite the bytes where these are no UTF-8.
+    /// The command's name and arguments. Invalid UTF-8 is replaced.
     pub args: Vec<String>,
 }
 
-impl Seen {
-    /// Whether a client says it to get to know a server, or to make itself known.
-    pub fn is_set_up(&self) -> bool {
+impl RecordedCommand {
+    /// Whether the command is part of a client's handshake, discovery or registration.
+    pub fn is_setup(&self) -> bool {
         ["HELLO", "CLIENT", "INFO", "CLUSTER"].iter().any(|name| self.args[0].eq_ignore_ascii_case(name))
             || self.args.get(1).is_some_and(|key| key.starts_with("lock:client:"))
     }
@@ -43,16 +43,16 @@ impl Seen {
     }
 }
 
-/// Records the commands that a server gets, without those of the test itself, until it is dropped.
+/// Records the commands that a server receives, except for the test's own, until it is dropped.
 ///
-/// The server leaves out AUTH and its administrative commands.
+/// The server leaves out AUTH and administrative commands.
 pub struct Monitor {
     marker: Connection,
     own: Arc<Mutex<HashSet<String>>>,
     socket: TcpStream,
     lines: mpsc::Receiver<String>,
     thread: Option<JoinHandle<()>>,
-    seen: Vec<Seen>,
+    seen: Vec<RecordedCommand>,
     marks: u64,
 }
 
@@ -71,9 +71,9 @@ impl Monitor {
         Monitor { marker, own: server.own(), socket, lines, thread: Some(thread), seen: Vec::new(), marks: 0 }
     }
 
-    /// Everything since the start, in order: all that the server got before this call is in it.
-    pub fn seen(&mut self) -> &[Seen] {
-        // Our own ECHO comes back through the same stream: what came before it has been read then.
+    /// Returns, in order, every command that the server received between the start and this call.
+    pub fn commands(&mut self) -> &[RecordedCommand] {
+        // Our own ECHO arrives on the same stream, so everything before it has been read by then.
         self.marks += 1;
         let mark = format!("mark {}", self.marks);
         self.marker.call(&["ECHO", &mark]).expect("the server answers").expect("ECHO is allowed");
@@ -86,24 +86,25 @@ impl Monitor {
                 }
             } else {
                 let source = if source == "lua" { Source::Script } else { Source::Client };
-                self.seen.push(Seen { source, args });
+                self.seen.push(RecordedCommand { source, args });
             }
         }
     }
 
-    /// How many commands clients have sent, not counting those inside of scripts or those for the roster.
+    /// Returns how many commands clients have sent, not counting those inside scripts or those for the roster.
     pub fn count(&mut self) -> usize {
-        self.seen().iter().filter(|seen| seen.is_counted()).count()
+        self.commands().iter().filter(|seen| seen.is_counted()).count()
     }
 
-    /// The same without PING, which goes before a call that cannot be sent twice if the connection has rested for 100 ms.
+    /// Like [`Monitor::count`], but without PING, which precedes a non-idempotent call on a connection that was idle
+    /// for 100 ms.
     pub fn calls(&mut self) -> usize {
-        self.seen().iter().filter(|seen| seen.is_counted() && seen.args[0] != "PING").count()
+        self.commands().iter().filter(|seen| seen.is_counted() && seen.args[0] != "PING").count()
     }
 
-    /// Forgets what was seen so far.
+    /// Discards the commands recorded so far.
     pub fn clear(&mut self) {
-        self.seen();
+        self.commands();
         self.seen.clear();
     }
 }
@@ -115,7 +116,7 @@ impl Drop for Monitor {
     }
 }
 
-/// Reads `1700000000.123456 [0 127.0.0.1:50000] "SET" "k" "v"`: the source and the words.
+/// Parses `1700000000.123456 [0 127.0.0.1:50000] "SET" "k" "v"` into the source and the arguments.
 fn parse(line: &str) -> (&str, Vec<String>) {
     let (head, args) = line.split_once("] ").unwrap_or((line, ""));
     let source = head.split_once(" [").and_then(|(_, place)| place.split_once(' ')).map_or("", |(_, source)| source);

@@ -1,24 +1,24 @@
 //! Loopback ports that stay reserved while their server is down.
 
-use crate::server::{BUS, PATIENCE};
+use crate::server::{BUS, TIMEOUT};
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::time::{Duration, Instant};
 
 /// A loopback port that no other test can take, whether or not a server listens on it. Without a server it refuses connections.
 pub struct Port {
-    /// Where it is.
+    /// The loopback address with this port.
     pub address: SocketAddr,
     _holder: Holder,
 }
 
 impl Port {
-    /// Any that is free.
+    /// Reserves any free port.
     pub fn reserve() -> Port {
         Port::any().expect("bind to a free port")
     }
 
-    /// One for a node of a cluster, which listens to the others 10,000 above it.
+    /// Reserves a port for a cluster node, and its bus port 10,000 above.
     pub(crate) fn reserve_with_bus() -> (Port, Port) {
         loop {
             let port = Port::reserve();
@@ -29,13 +29,13 @@ impl Port {
         }
     }
 
-    /// Listens on it. A process that is being made by another thread has a copy of our sockets until its program starts:
-    /// so a listener that was closed a moment ago may still be there.
+    /// Listens on the port. A process that another thread is spawning holds copies of our sockets until it calls exec,
+    /// so a listener that was just closed may still exist.
     pub(crate) fn listen(&self) -> TcpListener {
-        let patience = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             match TcpListener::bind(self.address) {
-                Err(error) if error.kind() == ErrorKind::AddrInUse && Instant::now() < patience => {
+                Err(error) if error.kind() == ErrorKind::AddrInUse && Instant::now() < deadline => {
                     std::thread::sleep(Duration::from_millis(1));
                 }
                 listener => return listener.expect("listen on the reserved port"),
@@ -80,7 +80,7 @@ impl Port {
         let address = (Ipv4Addr::LOCALHOST, number).into();
         let holder = Holder::bind(address)?;
         // Probing with a listener would be wrong: a process that another thread is starting could inherit it, and block the server.
-        match std::net::TcpStream::connect_timeout(&address, PATIENCE) {
+        match std::net::TcpStream::connect_timeout(&address, TIMEOUT) {
             Err(error) if error.kind() == ErrorKind::ConnectionRefused => Ok(Port { address, _holder: holder }),
             _ => Err(ErrorKind::AddrInUse.into()),
         }

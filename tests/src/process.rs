@@ -1,4 +1,4 @@
-//! Child processes that can be stopped and never outlive this one.
+//! Child processes that can be frozen, and that never outlive this process.
 
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions};
 use std::io::{self, BufRead, BufReader, Lines, Write};
@@ -8,11 +8,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{LazyLock, mpsc};
 use std::time::{Duration, Instant};
 
-/// Tells of SIGTERM, which ends this process no more. To be called before there are threads that SIGTERM could hit.
+/// Blocks SIGTERM, and reports each one on the channel. Call it before any other thread starts.
 ///
-/// `tokio::signal` is a feature that would change the core under test.
-pub fn terminated() -> tokio::sync::mpsc::Receiver<()> {
-    let (tell, told) = tokio::sync::mpsc::channel(1);
+/// `tokio::signal` would enable a feature that changes the library under test.
+pub fn sigterm_receiver() -> tokio::sync::mpsc::Receiver<()> {
+    let (sender, receiver) = tokio::sync::mpsc::channel(1);
     #[allow(unsafe_code)]
     // SAFETY: the calls write only to this set, and change the mask of this thread and of those that it starts.
     let set = unsafe {
@@ -25,9 +25,9 @@ pub fn terminated() -> tokio::sync::mpsc::Receiver<()> {
     std::thread::spawn(move || {
         #[allow(unsafe_code)]
         // SAFETY: waits for a signal of this set, and writes to the number alone.
-        while unsafe { libc::sigwait(&set, &mut 0) } == 0 && tell.blocking_send(()).is_ok() {}
+        while unsafe { libc::sigwait(&set, &mut 0) } == 0 && sender.blocking_send(()).is_ok() {}
     });
-    told
+    receiver
 }
 
 /// Has the kernel kill this process when the thread that started it ends. Only Linux can: elsewhere, a killed test leaves its servers.
@@ -52,10 +52,10 @@ pub struct Process {
 impl Process {
     /// Starts `command`.
     pub fn start(mut command: Command) -> io::Result<Process> {
-        // A child is killed when the *thread* that made it ends; tests run on short-lived threads, so one thread that
-        // never ends makes all children.
+        // The parent-death signal fires when the spawning *thread* ends. Test threads are short-lived, so one permanent
+        // thread spawns all children.
         type Request = (Command, mpsc::Sender<io::Result<Child>>);
-        static MAKER: LazyLock<mpsc::Sender<Request>> = LazyLock::new(|| {
+        static SPAWNER: LazyLock<mpsc::Sender<Request>> = LazyLock::new(|| {
             let (requests, queue) = mpsc::channel::<Request>();
             std::thread::spawn(move || {
                 for (mut command, reply) in queue {
@@ -70,7 +70,7 @@ impl Process {
             command.pre_exec(die_with_parent);
         }
         let (reply, answer) = mpsc::channel();
-        MAKER.send((command, reply)).expect("the thread that makes children never ends");
+        SPAWNER.send((command, reply)).expect("the spawning thread never ends");
         Ok(Process { child: answer.recv().expect("it answers each request")?, frozen: AtomicBool::new(false) })
     }
 
@@ -108,21 +108,21 @@ impl Process {
     pub fn cpu_time(&self) -> Duration {
         let threads = std::fs::read_dir(format!("/proc/{}/task", self.child.id())).expect("it runs");
         let of_thread = |thread: io::Result<std::fs::DirEntry>| {
-            // Nothing of a thread that has just ended. `NANOSECONDS …`
+            // A thread that has just ended is skipped. The first field is in nanoseconds.
             let stat = std::fs::read_to_string(thread.ok()?.path().join("schedstat")).ok()?;
             stat.split(' ').next()?.parse().ok().map(Duration::from_nanos)
         };
         threads.filter_map(of_thread).sum()
     }
 
-    /// Memory of its own that it has in use, in bytes: without the pages of its file.
+    /// Returns its resident anonymous memory, in bytes.
     pub fn resident(&self) -> i64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).expect("it runs");
         let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).expect("it has memory");
         line.trim().trim_end_matches(" kB").parse::<i64>().expect("a number") * 1024
     }
 
-    /// Whether it has ended by itself.
+    /// Whether it has exited.
     pub fn ended(&mut self) -> bool {
         self.child.try_wait().is_ok_and(|status| status.is_some())
     }
@@ -142,36 +142,36 @@ impl Drop for Process {
     }
 }
 
-/// A child process with which a test talks line by line: a `quorlock-worker` or a `quorlock-testbed`.
-pub struct Dialogue {
+/// A child process with a line protocol on stdin and stdout, such as `quorlock-worker` or `quorlock-testbed`.
+pub struct PipedProcess {
     /// The process.
     pub process: Process,
     input: Option<ChildStdin>,
     output: Lines<BufReader<ChildStdout>>,
 }
 
-impl Dialogue {
+impl PipedProcess {
     /// Starts the program at `path` (in a test: `env!("CARGO_BIN_EXE_quorlock-worker")`).
-    pub fn start(path: &str, args: &[&str]) -> Dialogue {
+    pub fn start(path: &str, args: &[&str]) -> PipedProcess {
         let mut command = Command::new(path);
         command.args(args).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut process = Process::start(command).expect("start the program");
         let input = process.child.stdin.take();
         let output = BufReader::new(process.child.stdout.take().expect("its output is a pipe")).lines();
-        Dialogue { process, input, output }
+        PipedProcess { process, input, output }
     }
 
     /// Writes one line to its input.
-    pub fn say(&mut self, line: &str) {
+    pub fn send_line(&mut self, line: &str) {
         writeln!(self.input.as_ref().expect("its input is a pipe"), "{line}").expect("write to the program");
     }
 
-    /// Waits for the next line of its output; `None` at its end.
-    pub fn hear(&mut self) -> Option<String> {
+    /// Waits for the next line of its output. Returns `None` at the end of the output.
+    pub fn read_line(&mut self) -> Option<String> {
         self.output.next().map(|line| line.expect("read from the program"))
     }
 
-    /// Ends its input and waits for its end; gives whether that was a good one.
+    /// Closes its input, waits for it to exit, and returns whether it succeeded.
     pub fn finish(mut self) -> bool {
         self.input = None;
         self.process.child.wait().expect("wait for the program").success()
@@ -188,11 +188,11 @@ pub fn boot_time() -> Duration {
     Duration::new(now.tv_sec as u64, now.tv_nsec as u32)
 }
 
-/// Waits for what happens without us, looking every 5 ms for at most 10 s.
+/// Polls `condition` every 5 ms, and panics if it is still false after 10 s.
 pub fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
-    let patience = Instant::now() + Duration::from_secs(10);
+    let deadline = Instant::now() + Duration::from_secs(10);
     while !condition() {
-        assert!(Instant::now() < patience, "not within 10 s: {what}");
+        assert!(Instant::now() < deadline, "not within 10 s: {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }

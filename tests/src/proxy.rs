@@ -1,4 +1,4 @@
-//! A TCP proxy that misbehaves on demand.
+//! A TCP proxy that injects faults.
 
 use crate::{Port, resp};
 use std::collections::HashMap;
@@ -13,17 +13,17 @@ use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// All proxies of the process; apart from the runtime of the clients under test.
+/// Runs all proxies of the process, separately from the clients under test.
 static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
     tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime for proxies")
 });
 
-/// What becomes of one connection's data.
+/// What a connection does with its data.
 const PASS: u8 = 0;
 const MUTE: u8 = 1;
 const SWALLOW: u8 = 2;
 
-/// Stands between clients and one server. Closes everything when dropped.
+/// A proxy between clients and one server. It closes all connections when it is dropped.
 pub struct Proxy {
     port: Port,
     shared: Arc<Shared>,
@@ -36,26 +36,26 @@ struct Shared {
     without: Vec<String>,
     delay: Mutex<Duration>,
     login_delay: Mutex<Duration>,
-    /// How many pieces of data have arrived from clients.
+    /// The number of reads that returned data from clients.
     requests: AtomicUsize,
     late: Mutex<Option<(String, Duration)>>,
-    hang_ups: Mutex<HashMap<String, u32>>,
+    close_at: Mutex<HashMap<String, u32>>,
     mute_at: Mutex<Option<String>>,
     /// What to replace in replies, and with what.
     rewriting: Mutex<Option<(String, String)>>,
-    /// Bytes that may still pass: replies, requests.
+    /// The bytes that may pass before the next cut: replies, then requests.
     left: [AtomicUsize; 2],
     links: Mutex<Vec<Link>>,
 }
 
 /// One connection through the proxy.
 struct Link {
-    fate: Arc<AtomicU8>,
+    mode: Arc<AtomicU8>,
     task: JoinHandle<()>,
 }
 
 impl Proxy {
-    /// Before any server of the test. It answers itself that these commands of Redis are unknown.
+    /// Starts a proxy for any TCP server. The Redis commands in `without` fail as unknown.
     pub fn start(server: SocketAddr, without: &[&str]) -> Proxy {
         let shared = Shared {
             servers: Mutex::new(vec![server]),
@@ -64,7 +64,7 @@ impl Proxy {
             login_delay: Mutex::default(),
             requests: AtomicUsize::default(),
             late: Mutex::default(),
-            hang_ups: Mutex::default(),
+            close_at: Mutex::default(),
             mute_at: Mutex::default(),
             rewriting: Mutex::default(),
             left: [const { AtomicUsize::new(usize::MAX) }; 2],
@@ -85,17 +85,17 @@ impl Proxy {
         self.port.address
     }
 
-    /// New connections lead to that server, as behind a name or an address that moves at a failover.
-    pub fn lead_to(&self, server: &crate::Server) {
+    /// Routes new connections to this server, like a DNS name or an IP address that moves in a failover.
+    pub fn route_to(&self, server: &crate::Server) {
         self.balance(&[server]);
     }
 
-    /// New connections lead to these servers in turn, as behind a load balancer.
+    /// Routes new connections to these servers in turn, like a load balancer.
     pub fn balance(&self, servers: &[&crate::Server]) {
         *self.shared.servers.lock().unwrap() = servers.iter().map(|server| server.address()).collect();
     }
 
-    /// Back to normal, without delay. Connections that were ended or swallowed stay so.
+    /// Removes all delays and accepts connections. Connections that were closed or swallowed stay that way.
     pub fn pass(&self) {
         self.delay(Duration::ZERO);
         self.delay_logins(Duration::ZERO);
@@ -118,7 +118,7 @@ impl Proxy {
         }
     }
 
-    /// Everything that arrives from now on is passed on this much later, each way.
+    /// Delays all data from now on by this much in each direction.
     pub fn delay(&self, delay: Duration) {
         *self.shared.delay.lock().unwrap() = delay;
     }
@@ -133,15 +133,14 @@ impl Proxy {
         self.shared.requests.load(Ordering::SeqCst)
     }
 
-    /// On connections made from now on, this command (its name) reaches the server this much later, and with it all that
-    /// follow it on its connection.
+    /// On new connections, delays the command with this name, and with it everything that follows on its connection.
     pub fn delay_command(&self, name: &str, delay: Duration) {
         *self.shared.late.lock().unwrap() = Some((name.to_ascii_uppercase(), delay));
     }
 
-    /// Closes a connection at both ends when its client says this command (its name), so many times.
-    pub fn hang_up_at(&self, name: &str, times: u32) {
-        self.shared.hang_ups.lock().unwrap().insert(name.to_ascii_uppercase(), times);
+    /// Closes a connection at both ends when its client sends the command with this name, up to `times` times.
+    pub fn close_at(&self, name: &str, times: u32) {
+        self.shared.close_at.lock().unwrap().insert(name.to_ascii_uppercase(), times);
     }
 
     /// Replaces `old` with `new` in all replies from now on, wherever it arrives in one piece.
@@ -149,35 +148,35 @@ impl Proxy {
         *self.shared.rewriting.lock().unwrap() = Some((old.to_owned(), new.to_owned()));
     }
 
-    /// So many bytes of requests and of replies pass from now on, in all; the connection that brings more is closed there.
-    /// Then all pass again.
+    /// Lets this many bytes of requests and of replies pass in total, and closes the connection that exceeds either.
+    /// After that, everything passes again.
     pub fn cut_after(&self, requests: usize, replies: usize) {
         let [of_replies, of_requests] = &self.shared.left;
         of_replies.store(replies, Ordering::SeqCst);
         of_requests.store(requests, Ordering::SeqCst);
     }
 
-    /// What is left of that: requests, replies.
-    pub fn left(&self) -> (usize, usize) {
+    /// Returns the bytes of requests and of replies that may pass before [`Proxy::cut_after`] cuts.
+    pub fn bytes_until_cut(&self) -> (usize, usize) {
         let [replies, requests] = &self.shared.left;
         (requests.load(Ordering::SeqCst), replies.load(Ordering::SeqCst))
     }
 
-    /// Closes the connections of the moment at both ends; new ones pass.
+    /// Closes the current connections at both ends. New ones pass.
     pub fn cut(&self) {
-        // Taken in a statement of its own: a task that is being ended may be waiting for this lock.
+        // The lock must be released first, because a task that is being aborted may be waiting for it.
         let tasks = self.shared.links.lock().unwrap().drain(..).map(|link| link.task).collect();
         end(tasks);
     }
 
-    /// The connections of the moment stay open but carry nothing any more; new ones pass.
+    /// Keeps the current connections open, but drops all their data. New ones pass.
     pub fn swallow(&self) {
-        self.set_fate(SWALLOW);
+        self.set_mode(SWALLOW);
     }
 
-    /// As [`Proxy::swallow`], but the server still gets the commands: only replies are lost.
+    /// Like [`Proxy::swallow`], but drops only replies, so the server still receives the commands.
     pub fn mute(&self) {
-        self.set_fate(MUTE);
+        self.set_mode(MUTE);
     }
 
     /// Mutes the connection that carries the next request with this text in it. [`Proxy::mute`] can miss a write: a client
@@ -186,16 +185,16 @@ impl Proxy {
         *self.shared.mute_at.lock().unwrap() = Some(text.to_owned());
     }
 
-    /// Closes the connections of the moment and refuses new ones, until [`Proxy::pass`].
+    /// Closes the current connections and refuses new ones, until [`Proxy::pass`].
     pub fn refuse(&self) {
         let listening = self.listening.lock().unwrap().take();
         end(listening.into_iter().collect());
         self.cut();
     }
 
-    fn set_fate(&self, fate: u8) {
+    fn set_mode(&self, mode: u8) {
         for link in self.shared.links.lock().unwrap().iter() {
-            link.fate.store(fate, Ordering::SeqCst);
+            link.mode.store(mode, Ordering::SeqCst);
         }
     }
 }
@@ -206,7 +205,7 @@ impl Drop for Proxy {
     }
 }
 
-/// Aborts tasks and waits until what they held is closed.
+/// Aborts the tasks, and waits until their sockets are closed.
 fn end(tasks: Vec<JoinHandle<()>>) {
     let (done, ended) = mpsc::channel();
     RUNTIME.spawn(async move {
@@ -221,9 +220,9 @@ fn end(tasks: Vec<JoinHandle<()>>) {
 
 impl Shared {
     fn link(self: Arc<Shared>, client: TcpStream) {
-        let fate = Arc::new(AtomicU8::new(PASS));
+        let mode = Arc::new(AtomicU8::new(PASS));
         let shared = self.clone();
-        let own_fate = fate.clone();
+        let own_mode = mode.clone();
         let task = RUNTIME.spawn(async move {
             let login_delay = *shared.login_delay.lock().unwrap();
             if !login_delay.is_zero() {
@@ -239,21 +238,21 @@ impl Shared {
             let (from_client, to_client) = client.into_split();
             let (from_server, to_server) = server.into_split();
             let _ = tokio::join!(
-                shared.pump(from_client, to_server, &own_fate, SWALLOW, true),
-                shared.pump(from_server, to_client, &own_fate, MUTE, false),
+                shared.pump(from_client, to_server, &own_mode, SWALLOW, true),
+                shared.pump(from_server, to_client, &own_mode, MUTE, false),
             );
         });
         let mut links = self.links.lock().unwrap();
         links.retain(|link| !link.task.is_finished());
-        links.push(Link { fate, task });
+        links.push(Link { mode, task });
     }
 
-    /// Carries one direction until its end; a fate of `lost_at` or worse throws its data away.
+    /// Forwards one direction until it ends. Data is dropped while the mode is `lost_at` or higher.
     async fn pump(
         &self,
         mut from: OwnedReadHalf,
         mut to: OwnedWriteHalf,
-        fate: &AtomicU8,
+        mode: &AtomicU8,
         lost_at: u8,
         commands: bool,
     ) -> std::io::Result<()> {
@@ -265,9 +264,9 @@ impl Shared {
             loop {
                 let length = from.read(&mut chunk).await.unwrap_or(0);
                 self.requests.fetch_add(usize::from(commands && length > 0), Ordering::SeqCst);
-                if fate.load(Ordering::SeqCst) >= lost_at {
+                if mode.load(Ordering::SeqCst) >= lost_at {
                     if length == 0 {
-                        // The other end must not learn of it.
+                        // The other end must not see the close.
                         std::future::pending::<()>().await;
                     }
                     continue;
@@ -277,12 +276,12 @@ impl Shared {
                 }
                 let passes = self.take(length, commands);
                 pending.extend_from_slice(&chunk[..passes]);
-                if commands && self.hangs_up_at(&pending) {
+                if commands && self.closes_at(&pending) {
                     return;
                 }
                 let sent = |text: &mut String| commands && String::from_utf8_lossy(&pending).contains(text.as_str());
                 if self.mute_at.lock().unwrap().take_if(sent).is_some() {
-                    fate.store(MUTE, Ordering::SeqCst);
+                    mode.store(MUTE, Ordering::SeqCst);
                 }
                 if let Some((old, new)) = self.rewriting.lock().unwrap().as_ref().filter(|_| !commands) {
                     pending = String::from_utf8_lossy(&pending).replace(old, new).into_bytes();
@@ -307,8 +306,8 @@ impl Shared {
         let write = async move {
             while let Some((at, bytes)) = due.recv().await {
                 tokio::time::sleep_until(at).await;
-                // Swallowed while it was on its way.
-                if fate.load(Ordering::SeqCst) < lost_at {
+                // The connection may have been swallowed during the delay.
+                if mode.load(Ordering::SeqCst) < lost_at {
                     to.write_all(&bytes).await?;
                 }
             }
@@ -317,7 +316,7 @@ impl Shared {
         tokio::join!(read, write).1
     }
 
-    /// How many of these bytes may pass.
+    /// Returns how many of these bytes may pass.
     fn take(&self, length: usize, commands: bool) -> usize {
         let left = &self.left[usize::from(commands)];
         let passes = left.load(Ordering::SeqCst).min(length);
@@ -330,18 +329,18 @@ impl Shared {
         passes
     }
 
-    /// Whether to hang up at what has come, which is counted.
-    fn hangs_up_at(&self, pending: &[u8]) -> bool {
+    /// Returns whether to close the connection at this command, and counts it.
+    fn closes_at(&self, pending: &[u8]) -> bool {
         let Some(first) = resp::unpack(pending).and_then(|(args, _)| args.into_iter().next()) else { return false };
-        let mut hang_ups = self.hang_ups.lock().unwrap();
+        let mut close_at = self.close_at.lock().unwrap();
         let name = String::from_utf8_lossy(&first).to_ascii_uppercase();
-        let Some(times @ 1..) = hang_ups.get_mut(&name) else { return false };
+        let Some(times @ 1..) = close_at.get_mut(&name) else { return false };
         *times -= 1;
         true
     }
 
-    /// Takes the complete commands out of `pending`. An unwanted one becomes a name that no server knows, so that the
-    /// server itself gives the error, in its place among the replies.
+    /// Takes the complete commands out of `pending`. A disabled command is renamed, so that the server itself returns
+    /// the error, in the right order among the replies.
     fn rewrite(&self, pending: &mut Vec<u8>) -> Vec<u8> {
         let mut ready = Vec::new();
         while let Some((args, length)) = resp::unpack(pending) {

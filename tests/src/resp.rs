@@ -14,7 +14,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Connects, and logs in if there is a password. Each reply must come within `limit`.
+    /// Connects, and logs in if there is a password. `limit` is the timeout for each reply.
     pub fn open(address: SocketAddr, password: Option<&str>, limit: Option<Duration>) -> io::Result<Connection> {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
@@ -80,7 +80,7 @@ impl Connection {
     }
 }
 
-/// The bytes of one command.
+/// Encodes one command.
 pub(crate) fn pack<A: AsRef<[u8]>>(args: &[A]) -> Vec<u8> {
     let mut out = format!("*{}\r\n", args.len()).into_bytes();
     for arg in args {
@@ -92,7 +92,7 @@ pub(crate) fn pack<A: AsRef<[u8]>>(args: &[A]) -> Vec<u8> {
     out
 }
 
-/// The first command in `bytes` and its length there, if it is complete.
+/// Decodes the first command in `bytes`, if it is complete, and returns it with its encoded length.
 pub(crate) fn unpack(bytes: &[u8]) -> Option<(Vec<Vec<u8>>, usize)> {
     fn header(bytes: &[u8], at: &mut usize) -> Option<usize> {
         let rest = bytes.get(*at..)?;

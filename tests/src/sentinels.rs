@@ -4,15 +4,15 @@ use crate::eventually;
 use crate::server::Server;
 use std::net::SocketAddr;
 
-/// The name by which they know the primary.
+/// The name under which the sentinels monitor the primary.
 const NAME: &str = "mymaster";
 
-/// Some that watch one primary. They end when this is dropped.
+/// Sentinels that monitor one primary. They stop when this is dropped.
 pub struct Sentinels(pub Vec<Server>);
 
 impl Sentinels {
-    /// Starts so many, with these arguments in addition. A failover needs more than half of them, and begins when the primary has
-    /// been silent for a second.
+    /// Starts `count` sentinels with these extra arguments. A failover needs a majority of them, and starts when the
+    /// primary has been silent for a second.
     pub fn watch(primary: &Server, count: usize, args: &[&str]) -> Sentinels {
         let address = primary.address();
         let config = format!(
@@ -24,19 +24,20 @@ impl Sentinels {
         );
         let sentinels = Sentinels((0..count).map(|_| Server::sentinel(&config, args)).collect());
         if count > 1 {
-            let greet_every = |ms| {
+            let set_hello_period = |ms| {
                 for sentinel in &sentinels.0 {
-                    // Those before Redis 7 refuse, and take 2 s.
+                    // Before Redis 7 this fails, and the period stays at 2 s.
                     let _ = sentinel.try_cmd(&["SENTINEL", "DEBUG", "PUBLISH-PERIOD", ms]);
                 }
             };
-            // They find each other by their greetings. The pace is also how soon an old primary is made a replica.
-            greet_every("100");
-            eventually("they know each other", || {
+            // Sentinels discover each other by hello messages. The period also decides how soon an old primary is
+            // demoted.
+            set_hello_period("100");
+            eventually("the sentinels have discovered each other", || {
                 let others = |sentinel: &Server| sentinel.cmd(&["SENTINEL", "SENTINELS", NAME]);
                 sentinels.0.iter().all(|sentinel| others(sentinel).as_array().is_some_and(|all| all.len() == count - 1))
             });
-            greet_every("2000");
+            set_hello_period("2000");
         }
         sentinels
     }
@@ -46,32 +47,37 @@ impl Sentinels {
         format!("redis+sentinel://{}/{NAME}", self.hosts())
     }
 
-    /// Their addresses, as a URL has them.
+    /// Returns their addresses, joined as in a URL.
     pub fn hosts(&self) -> String {
         self.0.iter().map(|sentinel| sentinel.address().to_string()).collect::<Vec<_>>().join(",")
     }
 
-    /// Waits until all of them say that the primary is this server.
-    pub fn all_name(&self, server: &Server) {
-        eventually("all sentinels name it", || self.named().iter().all(|address| *address == server.address()));
+    /// Waits until all sentinels report this server as the primary.
+    pub fn wait_for_primary(&self, server: &Server) {
+        eventually("all sentinels report the primary", || {
+            self.reported_primaries().iter().all(|address| *address == server.address())
+        });
     }
 
-    /// Makes a replica the primary, and waits until all of them say so. The old one takes writes for some seconds more.
+    /// Promotes a replica, and waits until all sentinels report it. The old primary accepts writes for a few more
+    /// seconds.
     pub fn failover(&self) {
-        let before = self.named();
-        // At first none may know that the replica is well.
+        let before = self.reported_primaries();
+        // At first, no sentinel may know that the replica is healthy.
         eventually("the failover begins", || {
             self.0[0].try_cmd(&["SENTINEL", "FAILOVER", NAME]).is_ok_and(|answer| answer.is_ok())
         });
-        eventually("the failover is over", || self.named().iter().all(|address| !before.contains(address)));
+        eventually("the failover is over", || {
+            self.reported_primaries().iter().all(|address| !before.contains(address))
+        });
     }
 
-    fn named(&self) -> Vec<SocketAddr> {
-        let named = |sentinel: &Server| {
+    fn reported_primaries(&self) -> Vec<SocketAddr> {
+        let reported_primaries = |sentinel: &Server| {
             let address = sentinel.cmd(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", NAME]);
             let part = |i: usize| address[i].as_str().expect("it knows the primary");
             format!("{}:{}", part(0), part(1)).parse().expect("an address")
         };
-        self.0.iter().map(named).collect()
+        self.0.iter().map(reported_primaries).collect()
     }
 }

@@ -1,4 +1,4 @@
-//! A real redis-server under control.
+//! Starts and controls a redis-server.
 
 use crate::process::{self, Process, eventually};
 use crate::resp::{Connection, Reply};
@@ -12,24 +12,24 @@ use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex, Once};
 use std::time::{Duration, Instant};
 
-/// The one in the PATH: so all tests run on any version that stands first there.
+/// It is looked up in the PATH, so the tests run on whichever version comes first there.
 const PROGRAM: &str = "redis-server";
 
-/// Limit for anything that is asked of a server that should answer.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
+/// The timeout for a server that should answer.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Directories of servers: this, the process that started the server, the port.
+/// The prefix of a server's directory. The parent's process ID and the port follow.
 const DIRECTORY: &str = "quorlock-server-";
 
-/// What a node keeps of its cluster.
+/// The file in which a node stores its view of the cluster.
 const NODES: &str = "nodes.conf";
 
-/// How far the port of a cluster's node for other nodes is above that for clients.
+/// The offset of a cluster node's bus port from its client port.
 pub(crate) const BUS: u16 = 10_000;
 
 static SWEPT: Once = Once::new();
 
-/// Removes what processes that were killed have left behind.
+/// Removes the directories that killed test processes have left behind.
 fn sweep() {
     for entry in std::fs::read_dir(std::env::temp_dir()).into_iter().flatten().flatten() {
         let name = entry.file_name();
@@ -47,11 +47,11 @@ pub struct Server {
     args: Vec<String>,
     directory: PathBuf,
     unix: bool,
-    /// What it watches, if it is a sentinel.
+    /// The configuration, if it is a sentinel.
     watches: Option<String>,
     process: Mutex<Option<Process>>,
     control: Mutex<Option<Connection>>,
-    /// Addresses of the test's own connections, that a look at clients leaves out.
+    /// The addresses of the test's own connections, which [`Server::clients`] and monitors leave out.
     own: Arc<Mutex<HashSet<String>>>,
 }
 
@@ -61,21 +61,21 @@ impl Server {
         Server::with_args(&[])
     }
 
-    /// Starts a server with these arguments in addition.
+    /// Starts a server with these extra arguments.
     pub fn with_args(args: &[&str]) -> Server {
         Server::launch(args, false, None)
     }
 
-    /// Starts a replica, and waits until it is told what is written here.
+    /// Starts a replica, and waits until it receives this server's writes.
     pub fn replica(&self) -> Server {
         self.cmd(&["CONFIG", "SET", "repl-diskless-sync-delay", "0"]);
         let replica = Server::start();
         replica.cmd(&["REPLICAOF", &self.address().ip().to_string(), &self.address().port().to_string()]);
-        // Up to a second lies between what it copies and what it is told.
+        // The replication stream can start up to a second after the initial sync.
         self.cmd(&["SET", "copied", ""]);
         eventually("the replica has a copy", || replica.exists("copied"));
         self.cmd(&["DEL", "copied"]);
-        eventually("the replica is told", || !replica.exists("copied"));
+        eventually("the replica receives writes", || !replica.exists("copied"));
         replica
     }
 
@@ -100,7 +100,7 @@ impl Server {
         server
     }
 
-    /// One that does not run yet.
+    /// Creates a server without starting it.
     fn prepare(args: &[&str], unix: bool, watches: Option<&str>) -> Server {
         SWEPT.call_once(sweep);
         let (port, bus) = if args.contains(&"--cluster-enabled") {
@@ -123,16 +123,16 @@ impl Server {
         }
     }
 
-    /// A node of a cluster that does not run yet.
+    /// Creates a cluster node without starting it.
     pub(crate) fn node(args: &[&str]) -> Server {
         Server::prepare(args, false, None)
     }
 
-    /// Starts a node, empty, that knows these.
+    /// Starts an empty cluster node with this `nodes.conf`.
     pub(crate) fn start_among(&self, nodes: &str) {
         let _ = std::fs::remove_dir_all(&self.directory);
         std::fs::create_dir_all(&self.directory).expect("make its directory");
-        std::fs::write(self.directory.join(NODES), nodes).expect("write what it knows");
+        std::fs::write(self.directory.join(NODES), nodes).expect("write nodes.conf");
         self.start_with_data();
     }
 
@@ -146,7 +146,7 @@ impl Server {
         self.port.address
     }
 
-    /// SIGSTOP: it accepts connections (the kernel does) and stays silent.
+    /// Sends SIGSTOP. The kernel still accepts connections, but nothing is answered.
     pub fn freeze(&self) {
         self.process.lock().unwrap().as_ref().expect("it runs").freeze();
     }
@@ -164,11 +164,11 @@ impl Server {
     }
 
     /// Whether it is neither frozen nor dead.
-    pub fn runs(&self) -> bool {
+    pub fn is_running(&self) -> bool {
         self.process.lock().unwrap().as_ref().is_some_and(|process| !process.frozen())
     }
 
-    /// Starts it after a kill, with the same port and arguments, empty. A node of a cluster is still the same node.
+    /// Restarts it after a kill, with the same port and arguments but no data. A cluster node keeps its identity.
     pub fn start_empty(&self) {
         if let Ok(nodes) = std::fs::read_to_string(self.directory.join(NODES)) {
             return self.start_among(&nodes);
@@ -177,7 +177,7 @@ impl Server {
         self.start_with_data();
     }
 
-    /// Starts it after a kill, with what it kept on disk.
+    /// Restarts it after a kill, with the data that it has saved.
     pub fn start_with_data(&self) {
         std::fs::create_dir_all(&self.directory).expect("make its directory");
         let mut command = Command::new(PROGRAM);
@@ -188,7 +188,7 @@ impl Server {
         }
         command.args(["--bind", "127.0.0.1", "--port", &self.address().port().to_string()]);
         command.args(["--save", "", "--appendonly", "no"]);
-        if !Server::is_old() {
+        if !Server::is_redis_6() {
             command.args(["--enable-debug-command", "yes"]);
         }
         command.arg("--dir").arg(&self.directory).arg("--logfile").arg(self.directory.join("log"));
@@ -197,9 +197,9 @@ impl Server {
         }
         command.args(&self.args).stdin(Stdio::null()).stdout(Stdio::null());
         let mut process = Process::start(command).expect("start redis-server: is it installed?");
-        let patience = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while let Err(error) = self.try_cmd(&["PING"]) {
-            if process.ended() || Instant::now() > patience {
+            if process.ended() || Instant::now() > deadline {
                 let log = std::fs::read_to_string(self.directory.join("log")).unwrap_or_default();
                 panic!("redis-server did not start: {error}\n{log}");
             }
@@ -208,19 +208,19 @@ impl Server {
         *self.process.lock().unwrap() = Some(process);
     }
 
-    /// Whether it is from before Redis 7, which has DEBUG without being asked.
-    pub fn is_old() -> bool {
+    /// Whether the installed server is Redis 6, which always allows DEBUG.
+    pub fn is_redis_6() -> bool {
         let version = Command::new(PROGRAM).arg("--version").output().expect("run redis-server: is it installed?");
         String::from_utf8_lossy(&version.stdout).contains(" v=6.")
     }
 
-    /// One command. Panics if there is no reply, or an error reply.
+    /// Runs a command. Panics on an error reply, or if there is no reply.
     pub fn cmd<A: AsRef<[u8]>>(&self, args: &[A]) -> Value {
         let reply = self.try_cmd(args).unwrap_or_else(|error| panic!("{}: {error}", self.address()));
         reply.unwrap_or_else(|error| panic!("{}: {error}", self.address()))
     }
 
-    /// One command; the outer error says that no reply came.
+    /// Runs a command. The outer error means that no reply came.
     pub fn try_cmd<A: AsRef<[u8]>>(&self, args: &[A]) -> std::io::Result<Reply> {
         let mut slot = self.control.lock().unwrap();
         if let Some(connection) = slot.as_mut() {
@@ -234,13 +234,13 @@ impl Server {
                 reply => return reply,
             }
         }
-        let mut connection = self.connect(Some(PATIENCE))?;
+        let mut connection = self.connect(Some(TIMEOUT))?;
         let reply = connection.call(args);
         *slot = Some(connection).filter(|_| reply.is_ok());
         reply
     }
 
-    /// A connection of the test's own.
+    /// Opens a connection that counts as the test's own.
     pub(crate) fn connect(&self, limit: Option<Duration>) -> std::io::Result<Connection> {
         let password = self.args.iter().skip_while(|arg| *arg != "--requirepass").nth(1);
         let connection = Connection::open(self.address(), password.map(String::as_str), limit)?;
@@ -264,7 +264,7 @@ impl Server {
 
     /// Milliseconds until `key` expires; -1 without an expiry, -2 without the key.
     pub fn pttl(&self, key: &str) -> i64 {
-        self.cmd(&["PTTL", key]).as_i64().expect("PTTL gives a number")
+        self.cmd(&["PTTL", key]).as_i64().expect("PTTL returns a number")
     }
 
     /// Every key that matches `pattern`, sorted.
@@ -276,7 +276,7 @@ impl Server {
         keys
     }
 
-    /// The clients' connections by id, without the test's own.
+    /// Returns the IDs of all connections, except for the test's own.
     pub fn clients(&self) -> Vec<String> {
         let list = self.cmd(&["CLIENT", "LIST"]);
         let own = self.own.lock().unwrap();
@@ -287,7 +287,7 @@ impl Server {
         lines.filter(|line| !own.contains(&field(line, "addr"))).map(|line| field(line, "id")).collect()
     }
 
-    /// Closes every client's connection, of whatever type; gives how many were hit.
+    /// Closes every client's connection, and returns how many there were.
     pub fn kill_clients(&self) -> usize {
         self.clients().iter().filter(|id| self.cmd(&["CLIENT", "KILL", "ID", id.as_str()]) == 1).count()
     }
@@ -302,8 +302,8 @@ impl Server {
         Proxy::start(self.address(), &[])
     }
 
-    /// A front that answers `-ERR unknown command` to these commands and passes on all others.
-    pub fn front_without(&self, commands: &[&str]) -> Proxy {
+    /// Starts a proxy that answers these commands with `-ERR unknown command`, and forwards all others.
+    pub fn proxy_without(&self, commands: &[&str]) -> Proxy {
         Proxy::start(self.address(), commands)
     }
 

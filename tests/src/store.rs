@@ -1,6 +1,6 @@
 //! PostgreSQL, MySQL, etcd or ZooKeeper in the place of the testbed's Redis servers.
 
-use crate::{Dialogue, Proxy};
+use crate::{PipedProcess, Proxy};
 use serde_json::json;
 use std::net::SocketAddr;
 
@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 /// Clients connect through a proxy, because etcd and ZooKeeper have no command that closes a connection.
 pub struct Store {
     /// `None` only during the drop.
-    script: Option<Dialogue>,
+    script: Option<PipedProcess>,
     address: SocketAddr,
     /// The database's own URL.
     url: String,
@@ -22,8 +22,8 @@ impl Store {
     /// `kind` is `postgresql`, `mysql`, `etcd` or `zookeeper`.
     pub fn start(kind: &str) -> Store {
         let mut script =
-            Dialogue::start("python3", &["-B", concat!(env!("CARGO_MANIFEST_DIR"), "/store_steps.py"), kind]);
-        let greeting = script.hear().expect("the database starts");
+            PipedProcess::start("python3", &["-B", concat!(env!("CARGO_MANIFEST_DIR"), "/store_steps.py"), kind]);
+        let greeting = script.read_line().expect("the database starts");
         let (address, url) = greeting.split_once(' ').expect("an address and a URL");
         let address = address.parse().expect("an address");
         Store { script: Some(script), address, url: url.to_owned(), front: Proxy::start(address, &[]), monitored: None }
@@ -73,8 +73,8 @@ impl Store {
 
     fn ask(&mut self, words: &[&str]) -> Result<String, String> {
         let script = self.script.as_mut().expect("the script runs");
-        script.say(&json!(words).to_string());
-        let answer = script.hear().ok_or("store_steps.py has ended")?;
+        script.send_line(&json!(words).to_string());
+        let answer = script.read_line().ok_or("store_steps.py has ended")?;
         match answer.split_once(' ') {
             Some(("ok", text)) => Ok(text.to_owned()),
             _ => Err(answer.trim_start_matches("error ").to_owned()),
@@ -87,7 +87,7 @@ impl Store {
 
     /// A number that changes whenever a client sends something.
     fn traffic(&self) -> usize {
-        self.front.left().0
+        self.front.bytes_until_cut().0
     }
 
     /// The number of open client connections.
@@ -103,6 +103,6 @@ impl Store {
 impl Drop for Store {
     /// Lets the script stop the database and delete its files.
     fn drop(&mut self) {
-        self.script.take().map(Dialogue::finish);
+        self.script.take().map(PipedProcess::finish);
     }
 }

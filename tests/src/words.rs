@@ -1,6 +1,7 @@
-//! How a line becomes words, in testbed commands and in conformance scenarios.
+//! Splits the lines of testbed commands and conformance scenarios into words.
 
-/// Splits a testbed command (tests/README.md): `"…"` keeps spaces, with `\"`, `\\`, `\n`, `\r`, `\t` and `\xHH` inside.
+/// Splits a testbed command (tests/src/README.md). `"…"` keeps spaces, and allows `\"`, `\\`, `\n`, `\r`, `\t` and
+/// `\xHH`.
 pub fn split_escaped(line: &str) -> Result<Vec<Vec<u8>>, String> {
     let mut words = Vec::new();
     let mut word: Option<Vec<u8>> = None;

@@ -1,7 +1,7 @@
-//! The testbed itself: what the other tests stand on.
+//! Tests of the testbed, on which all other tests depend.
 
-use quorlock_tests::{Cluster, Connection, Dialogue, Process, Server, Source, eventually};
-use serde_json::{Value, json};
+use quorlock_tests::{Cluster, Connection, PipedProcess, Process, Server, Source, eventually};
+use serde_json::Value;
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -9,8 +9,8 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use tokio::net::TcpSocket;
 
-/// The command, as a test in another language uses it.
-struct Testbed(Dialogue);
+/// The testbed program, as tests in other languages use it.
+struct Testbed(PipedProcess);
 
 impl Testbed {
     fn start() -> Testbed {
@@ -18,12 +18,12 @@ impl Testbed {
     }
 
     fn with(args: &[&str]) -> Testbed {
-        Testbed(Dialogue::start(env!("CARGO_BIN_EXE_quorlock-testbed"), args))
+        Testbed(PipedProcess::start(env!("CARGO_BIN_EXE_quorlock-testbed"), args))
     }
 
     fn answer(&mut self, line: &str) -> String {
-        self.0.say(line);
-        self.0.hear().expect("an answer")
+        self.0.send_line(line);
+        self.0.read_line().expect("an answer")
     }
 
     fn ok(&mut self, line: &str) -> String {
@@ -39,7 +39,7 @@ fn open(url: &str) -> std::io::Result<Connection> {
 }
 
 #[test]
-fn commands_and_their_answers() {
+fn each_command_gets_one_answer() {
     let mut bed = Testbed::start();
     let urls = bed.ok("servers 2");
     assert_eq!(urls.split(' ').count(), 2);
@@ -73,7 +73,7 @@ fn commands_and_their_answers() {
 }
 
 #[test]
-fn the_nodes_of_a_cluster_are_servers() {
+fn the_nodes_of_a_cluster_are_numbered_like_servers() {
     let mut bed = Testbed::start();
     let url = bed.ok("cluster 2 replicas=1 --maxmemory 100mb");
     assert_eq!(bed.ok("url 0"), url);
@@ -99,7 +99,7 @@ fn the_nodes_of_a_cluster_are_servers() {
 }
 
 #[test]
-fn a_cluster_stands_for_one_server() {
+fn a_cluster_can_stand_in_for_one_server() {
     let mut bed = Testbed::with(&["cluster"]);
     let url = bed.ok("servers 1");
     let keys: Vec<String> = (0..20).map(|i| format!("key:{i}")).collect();
@@ -134,7 +134,7 @@ fn a_cluster_stands_for_one_server() {
 }
 
 #[test]
-fn a_dead_server_refuses_and_comes_back_empty_on_the_same_port() {
+fn a_killed_server_refuses_connections_and_restarts_on_the_same_port() {
     let mut bed = Testbed::start();
     let url = bed.ok("server --appendonly yes --appendfsync always");
     bed.ok("cmd 0 SET k v");
@@ -155,7 +155,7 @@ fn a_dead_server_refuses_and_comes_back_empty_on_the_same_port() {
 }
 
 #[test]
-fn a_frozen_server_stays_silent_and_then_goes_on() {
+fn a_frozen_server_executes_commands_after_the_thaw() {
     let server = Server::start();
     let mut client = open(&server.url()).unwrap();
     server.freeze();
@@ -186,8 +186,8 @@ fn a_monitor_shows_clients_and_scripts_but_not_the_test() {
     let server = Server::start();
     let mut monitor = server.monitor();
     open(&server.url()).unwrap().call(&["PING"]).unwrap().unwrap();
-    assert_eq!(monitor.seen().len(), 1);
-    assert_eq!((monitor.seen()[0].source, monitor.seen()[0].args[0].as_str()), (Source::Client, "PING"));
+    assert_eq!(monitor.commands().len(), 1);
+    assert_eq!((monitor.commands()[0].source, monitor.commands()[0].args[0].as_str()), (Source::Client, "PING"));
     monitor.clear();
     assert_eq!(monitor.count(), 0);
 }
@@ -201,7 +201,7 @@ fn a_monitor_does_not_count_the_roster() {
     for command in [&["GET", roster][..], &["INFO", "server"], &["SET", roster, "a"], &["SET", "lock:client:1", "a"]] {
         client.call(command).unwrap().unwrap();
     }
-    assert_eq!((monitor.seen().len(), monitor.count(), monitor.calls()), (4, 1, 1));
+    assert_eq!((monitor.commands().len(), monitor.count(), monitor.calls()), (4, 1, 1));
 }
 
 #[test]
@@ -258,13 +258,13 @@ fn a_proxy_delays_cuts_swallows_mutes_and_refuses() {
     assert_eq!(error.kind(), std::io::ErrorKind::WouldBlock, "open, but silent");
     assert_eq!(bed.ok("cmd 0 GET swallowed"), "null");
     bed.ok("proxy-set 0 pass");
-    assert!(client.call(&["PING"]).is_err(), "swallowed for ever");
+    assert!(client.call(&["PING"]).is_err(), "the connection stays swallowed");
 
     let mut client = open(&url).unwrap();
     client.call(&["PING"]).unwrap().unwrap();
     bed.ok("proxy-set 0 cut");
     let error = client.call(&["PING"]).unwrap_err();
-    assert_ne!(error.kind(), std::io::ErrorKind::WouldBlock, "closed at once");
+    assert_ne!(error.kind(), std::io::ErrorKind::WouldBlock, "closed immediately");
     let mut client = open(&url).unwrap();
     client.call(&["PING"]).unwrap().expect("new connections pass");
 
@@ -277,7 +277,7 @@ fn a_proxy_delays_cuts_swallows_mutes_and_refuses() {
 }
 
 #[test]
-fn a_fake_does_not_know_some_commands_and_keeps_replies_in_order() {
+fn a_fake_rejects_some_commands_and_keeps_replies_in_order() {
     let mut bed = Testbed::start();
     let url = bed.ok("server");
     let fake = bed.ok("fake 0");
@@ -310,7 +310,7 @@ fn everything_ends_at_the_end_of_input_and_when_the_parent_dies() {
     bed.0.process.kill();
     eventually("a frozen server dies with its testbed", || open(&url).is_err());
 
-    // The shell that starts this testbed dies; the pipe of its input stays open here.
+    // The shell that started this testbed dies, while its stdin pipe stays open.
     let script = "exec 3<&0; \"$0\" <&3 & wait";
     let mut shell = Command::new("sh");
     shell.args(["-c", script, env!("CARGO_BIN_EXE_quorlock-testbed")]).stdin(Stdio::piped()).stdout(Stdio::piped());

@@ -1,12 +1,12 @@
-//! A rolling upgrade: programs of format 1 (commit e481ad6), of format 2 (commit 8600ff3) and of today use the same keys. `../formats/1`
-//! and `../formats/2` have the scripts that those run.
+//! A rolling upgrade: programs of format 1 (commit e481ad6), of format 2 (commit 8600ff3) and of the current version
+//! use the same keys. `tests/formats` has the scripts of the earlier versions.
 
 use quorlock::{Begun, Client, ErrorKind, Rate, RunOnceOptions, Wait};
-use quorlock_tests::{Server, eventually, ms, patient, run};
+use quorlock_tests::{Server, eventually, ms, options_for_ttl, run};
 use serde_json::Value;
 use std::time::Duration;
 
-/// A script, with what it includes.
+/// Returns a script of format 1, with its includes expanded.
 fn script(name: &str) -> String {
     script_of(1, name)
 }
@@ -21,7 +21,7 @@ fn script_of(format: u8, name: &str) -> String {
 }
 
 fn client(server: &Server) -> Client {
-    Client::with_options(server.url(), patient(ms(30_000))).unwrap()
+    Client::with_options(server.url(), options_for_ttl(ms(30_000))).unwrap()
 }
 
 /// A permit of the semaphore `pool`, as a program of format 1 takes it.
@@ -35,7 +35,7 @@ impl<'a> OldPermit<'a> {
         OldPermit { server, token: format!("{:032x}.{:040x}{permits}", number, number) }
     }
 
-    /// The first number of what the script replies.
+    /// Returns the first number of the script's reply.
     fn run(&self, name: &str, args: &[&str]) -> i64 {
         let text = script(&format!("shared/{name}"));
         let keys = ["", ":fence", ":label", ":queue"].map(|end| format!("lock:{{pool}}:semaphore{end}"));
@@ -56,36 +56,21 @@ impl<'a> OldPermit<'a> {
     }
 }
 
-#[test]
-fn a_semaphore_is_shared_with_programs_that_take_one_permit_at_a_time() {
-    let server = Server::start();
-    let old = [1, 2, 3].map(|number| OldPermit::new(&server, number, 4));
-    run(async {
-        let three = client(&server).semaphore("pool", 4).unwrap().taking(3).unwrap();
-        let lease = three.permit().acquire().await.unwrap();
-        assert!(old[0].takes() && !old[1].takes(), "there are four, and three are one lease");
-        assert_eq!(old[0].run("extend", &["30000", "0", "1", ""]), 1);
-        lease.extend(None).await.unwrap();
-        assert_eq!(three.available().await.unwrap(), 0);
-        lease.release().await.unwrap();
-        assert!(old[1].takes() && three.permit().try_acquire().await.unwrap().is_none(), "two are left");
-
-        // They let in a waiter that takes several, although they know of one only.
-        let waiting = tokio::spawn(async move { three.permit().acquire().await });
-        eventually("it waits", || server.cmd(&["ZCARD", "lock:{pool}:semaphore:queue"]) == 1);
-        assert!(old[0].release());
-        let lease = waiting.await.unwrap().unwrap();
-        eventually("it has three", || server.cmd(&["ZCARD", "lock:{pool}:semaphore"]) == 4);
-        assert!(!old[2].takes());
-        lease.confirm().await.unwrap();
-        assert!(old[1].release() && lease.release().await.unwrap());
-        assert!(old[2].takes());
-        assert_eq!(old[2].run("claim", &["30000", "0", ""]), 1);
-    });
+/// Calls a limit of `limit` an hour as format 2 does, with a wait of up to a year. Returns the microseconds until the tokens are there.
+fn reserve_in_format_2(server: &Server, n: u64, limit: u64, strict: bool) -> u64 {
+    let (per, burst) = (3_600_000_000, if strict { 0 } else { limit });
+    let bytes = [limit, per, burst].into_iter().flat_map(u64::to_le_bytes);
+    let hash =
+        bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3));
+    let (name, key) = if strict { ("rate_several", "lock:{api}:rate:queue") } else { ("rate", "lock:{api}:rate") };
+    let mut command = vec!["EVAL".to_owned(), script_of(2, name), "1".to_owned(), key.to_owned()];
+    command.extend([n, n, 31_536_000_000_000, limit, per, burst].map(|number| number.to_string()));
+    command.extend([format!("{:08}", hash % 100_000_000), "1".to_owned()]);
+    server.cmd(&command)[3].as_u64().unwrap()
 }
 
 #[test]
-fn a_lock_is_shared() {
+fn a_lock_is_shared_with_format_1() {
     let (server, token) = (Server::start(), format!("{:032x}.{:040x}", 1, 1));
     let old = |name: &str, args: &[&str]| {
         let keys = ["lock:{a}", "lock:{a}:fence", "lock:{a}:label", "lock:{a}:queue"];
@@ -107,7 +92,7 @@ fn a_lock_is_shared() {
 }
 
 #[test]
-fn a_lock_with_exact_keys_is_shared_with_its_queue_and_its_fences() {
+fn an_exact_key_lock_shares_its_queue_and_fences_with_format_1() {
     let (server, token) = (Server::start(), format!("{:032x}.{:040x}", 1, 1));
     let old = |name: &str, args: &[&str]| {
         let keys = ["a", "lock:{a}:fence", "lock:{a}:label", "lock:{a}:queue"];
@@ -118,7 +103,7 @@ fn a_lock_with_exact_keys_is_shared_with_its_queue_and_its_fences() {
     let ahead = server.cmd(&["TIME"])[0].as_str().unwrap().parse::<u64>().unwrap() * 1_000_000 + 600_000_000;
     server.cmd(&["SET", "lock:{a}:fence", &ahead.to_string(), "EX", "3600"]);
     run(async {
-        let options = quorlock::ClientOptions { exact_keys: Some(true), ..patient(ms(30_000)) };
+        let options = quorlock::ClientOptions { exact_keys: Some(true), ..options_for_ttl(ms(30_000)) };
         let client = Client::with_options(server.url(), options).unwrap();
         let first = client.lock("a").acquire().await.unwrap();
         assert_eq!(old_try()[0], 0);
@@ -128,7 +113,7 @@ fn a_lock_with_exact_keys_is_shared_with_its_queue_and_its_fences() {
         let waiting = tokio::spawn(client.lock("a").acquire());
         eventually("it waits", || server.exists("lock:{a}:queue"));
         assert_eq!(old("release", &["1000", "lock:", "0"]), 1);
-        assert!(server.exists("a"), "it was handed over");
+        assert!(server.exists("a"), "it was handed off");
         let third = waiting.await.unwrap().unwrap();
         third.extend(None).await.unwrap();
         assert!(ahead < first.fence() && first.fence() < second && second < third.fence());
@@ -140,10 +125,38 @@ fn a_lock_with_exact_keys_is_shared_with_its_queue_and_its_fences() {
 }
 
 #[test]
-fn a_rate_limit_is_shared() {
+fn a_semaphore_is_shared_with_format_1() {
+    let server = Server::start();
+    let old = [1, 2, 3].map(|number| OldPermit::new(&server, number, 4));
+    run(async {
+        let three = client(&server).semaphore("pool", 4).unwrap().taking(3).unwrap();
+        let lease = three.permit().acquire().await.unwrap();
+        assert!(old[0].takes() && !old[1].takes(), "there are four permits, and one lease has three");
+        assert_eq!(old[0].run("extend", &["30000", "0", "1", ""]), 1);
+        lease.extend(None).await.unwrap();
+        assert_eq!(three.available().await.unwrap(), 0);
+        lease.release().await.unwrap();
+        assert!(old[1].takes() && three.permit().try_acquire().await.unwrap().is_none(), "two are left");
+
+        // Format 1 hands off to a waiter for several permits, although it counts only one.
+        let waiting = tokio::spawn(async move { three.permit().acquire().await });
+        eventually("it waits", || server.cmd(&["ZCARD", "lock:{pool}:semaphore:queue"]) == 1);
+        assert!(old[0].release());
+        let lease = waiting.await.unwrap().unwrap();
+        eventually("it has three", || server.cmd(&["ZCARD", "lock:{pool}:semaphore"]) == 4);
+        assert!(!old[2].takes());
+        lease.confirm().await.unwrap();
+        assert!(old[1].release() && lease.release().await.unwrap());
+        assert!(old[2].takes());
+        assert_eq!(old[2].run("claim", &["30000", "0", ""]), 1);
+    });
+}
+
+#[test]
+fn a_rate_limit_is_shared_with_format_1() {
     let server = Server::start();
     let rate = script("rate");
-    // With a `most` of 0 it only looks.
+    // With a `most` of 0, the script only reads.
     let old = |n: &str, most: &str| -> Vec<i64> {
         let reply = server.cmd(&["EVAL", &rate, "1", "lock:{api}:rate", n, most, "10", "3600000000", "10"]);
         reply.as_array().unwrap().iter().map(|number: &Value| number.as_i64().unwrap()).collect()
@@ -161,21 +174,8 @@ fn a_rate_limit_is_shared() {
         });
         eventually("they are reserved", || old("1", "0")[1] == 0);
         waiting.abort();
-        eventually("they are given back", || old("1", "0")[1] == 1);
+        eventually("they are returned", || old("1", "0")[1] == 1);
     });
-}
-
-/// Calls a limit of `limit` an hour as format 2 does, with a wait of up to a year. Returns the microseconds until the tokens are there.
-fn reserve_in_format_2(server: &Server, n: u64, limit: u64, strict: bool) -> u64 {
-    let (per, burst) = (3_600_000_000, if strict { 0 } else { limit });
-    let bytes = [limit, per, burst].into_iter().flat_map(u64::to_le_bytes);
-    let hash =
-        bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3));
-    let (name, key) = if strict { ("rate_several", "lock:{api}:rate:queue") } else { ("rate", "lock:{api}:rate") };
-    let mut command = vec!["EVAL".to_owned(), script_of(2, name), "1".to_owned(), key.to_owned()];
-    command.extend([n, n, 31_536_000_000_000, limit, per, burst].map(|number| number.to_string()));
-    command.extend([format!("{:08}", hash % 100_000_000), "1".to_owned()]);
-    server.cmd(&command)[3].as_u64().unwrap()
 }
 
 #[test]
@@ -257,7 +257,8 @@ fn results_and_attempts_are_shared_with_format_2() {
         let (result, attempts) = ("lock:{job}:result", "lock:{job}:result:fence");
         run(async {
             let client =
-                Client::with_options(servers.iter().map(Server::url).collect::<Vec<_>>(), patient(ms(30_000))).unwrap();
+                Client::with_options(servers.iter().map(Server::url).collect::<Vec<_>>(), options_for_ttl(ms(30_000)))
+                    .unwrap();
             let job = client.run_once("job", ms(600_000), RunOnceOptions::default()).unwrap().max_attempts(2).unwrap();
             old("attempt", &[attempts], &["17", "2", "600000"]);
             let Begun::Ours(lease) = job.begin().await.unwrap() else { panic!("it has not run") };

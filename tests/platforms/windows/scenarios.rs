@@ -17,22 +17,22 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 
 const SCENARIOS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../conformance");
 
-/// A child process with which a test talks line by line. It ends when its input is closed.
-struct Dialogue(Child, Lines<BufReader<ChildStdout>>);
+/// A child process with a line protocol on stdin and stdout. It exits when its input is closed.
+struct PipedProcess(Child, Lines<BufReader<ChildStdout>>);
 
-impl Dialogue {
-    fn start(path: &str, args: &[&str]) -> Dialogue {
+impl PipedProcess {
+    fn start(path: &str, args: &[&str]) -> PipedProcess {
         let mut command = Command::new(path);
         let mut child = command.args(args).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it starts");
         let output = BufReader::new(child.stdout.take().expect("its output is a pipe")).lines();
-        Dialogue(child, output)
+        PipedProcess(child, output)
     }
 
-    fn say(&mut self, line: &str) {
+    fn send_line(&mut self, line: &str) {
         writeln!(self.0.stdin.as_ref().expect("its input is a pipe"), "{line}").expect("write to the program");
     }
 
-    fn hear(&mut self) -> Option<String> {
+    fn read_line(&mut self) -> Option<String> {
         self.1.next().map(|line| line.expect("read from the program"))
     }
 

@@ -1,4 +1,4 @@
-//! What a program of another language meets: quorlock-interop URL. tests/interop/run.py says what it is asked.
+//! The Rust worker of the cross-language test: `quorlock-interop URL`. tests/interop/run.py describes its commands.
 
 use quorlock::blocking::{Begun, Client, Lease};
 use quorlock::{ClientOptions, ElectionOptions, LockOptions, RunOnceOptions};
@@ -14,8 +14,8 @@ fn main() -> quorlock::Result<()> {
     let mut lease: Option<Lease> = None;
     for line in std::io::stdin().lines() {
         let line = line.expect("a line");
-        let (verb, given) = line.split_once(' ').unwrap_or((&line, ""));
-        let taken = match verb {
+        let (operation, given) = line.split_once(' ').unwrap_or((&line, ""));
+        let taken = match operation {
             "lock" => Some(client.lock(given).acquire()?),
             "all" => Some(client.lock_all(given.split(','), LockOptions::default())?.acquire()?),
             "permit" => Some(client.semaphore(given, 2)?.permit().acquire()?),
@@ -25,7 +25,7 @@ fn main() -> quorlock::Result<()> {
             "adopt" => Some(client.adopt(given)?),
             _ => None,
         };
-        let answer = match (verb, &lease) {
+        let answer = match (operation, &lease) {
             _ if taken.is_some() => "held".to_owned(),
             ("begin", _) => match client.run_once(given, KEEP, RunOnceOptions::default())?.begin()? {
                 Begun::Ours(ours) => {

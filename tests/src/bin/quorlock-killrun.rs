@@ -1,10 +1,10 @@
-//! The kill run's worker in Rust: takes the lock, works behind the store's check, and so on until SIGTERM.
+//! The Rust worker of the kill run. It acquires the lock and writes to the protected resource in a loop, until SIGTERM.
 //!
-//! Arguments: the lock's servers (URLs with commas between), the store's port, the lock's name, this worker's name, a
-//! seed, TTL and server_timeout in ms. What it tells, and what it does at random, is in tests/README.md.
+//! Arguments: the lock's URLs (separated by spaces), the port of the protected resource, the lock's name, this worker's
+//! name, a seed, the TTL and `server_timeout` in ms. tests/killrun/run.py reads the events that it prints.
 
 use quorlock::{Client, ClientOptions, ErrorKind, Lease, LockOptions, Wait};
-use quorlock_tests::{Connection, ms, terminated};
+use quorlock_tests::{Connection, ms, sigterm_receiver};
 use std::time::{Duration, SystemTime};
 use tokio::sync::mpsc::Receiver;
 use tokio::time::sleep;
@@ -25,8 +25,8 @@ async fn main() {
         client: Client::with_options(urls.split(' ').collect::<Vec<_>>(), options).expect("make the client"),
         name,
         store: Connection::open(address, None, None).expect("reach the store"),
-        dice: number(seed),
-        stop: terminated(),
+        rng: number(seed),
+        stop: sigterm_receiver(),
         stopping: false,
     };
     let mut bodies = 0;
@@ -43,16 +43,16 @@ struct Worker<'a> {
     client: Client,
     name: &'a str,
     store: Connection,
-    dice: u64,
+    rng: u64,
     stop: Receiver<()>,
     stopping: bool,
 }
 
 impl Worker<'_> {
-    /// The same numbers in every language.
+    /// A random number generator that is the same in every language.
     fn pick(&mut self, below: u64) -> u64 {
-        self.dice = self.dice * 48271 % 2147483647;
-        self.dice % below
+        self.rng = self.rng * 48271 % 2147483647;
+        self.rng % below
     }
 
     async fn acquire(&mut self) -> Option<Lease> {
@@ -63,26 +63,26 @@ impl Worker<'_> {
             3..6 => wait = Wait::For(ms(5000)),
             _ => {}
         }
-        tell("wait", "");
+        report("wait", "");
         let options = LockOptions { wait: Some(wait), ..LockOptions::default() };
         let lock = self.client.lock_with(self.name, options).expect("options");
         let taken = tokio::select! {
             taken = lock.acquire() => taken,
-            // From here on the future of the acquire is dropped.
+            // This branch drops the acquire's future.
             () = sleep(cancel_after) => {
-                tell("ended", "cancelled");
+                report("ended", "cancelled");
                 return None;
             }
             _ = self.stop.recv() => {
                 self.stopping = true;
-                tell("ended", "cancelled");
+                report("ended", "cancelled");
                 return None;
             }
         };
         match taken {
             Ok(lease) => Some(lease),
             Err(error) if matches!(error.kind(), ErrorKind::Busy | ErrorKind::Unavailable) => {
-                tell("ended", error.kind().name());
+                report("ended", error.kind().name());
                 None
             }
             Err(error) => panic!("{error}"),
@@ -90,25 +90,25 @@ impl Worker<'_> {
     }
 
     async fn work(&mut self, lease: Lease, body: &str) {
-        tell("granted", lease.fence());
+        report("granted", lease.fence());
         let mut value = self.act(body, lease.fence(), None);
         if value >= 0 {
             sleep(ms(5 + self.pick(46))).await;
             value = self.act(body, lease.fence(), Some(value + 1));
         }
         if value < 0 {
-            tell("refused", if lease.held() { "held" } else { "lost" });
+            report("refused", if lease.held() { "held" } else { "lost" });
         }
         match lease.release().await {
-            Ok(_) => tell("released", ""),
+            Ok(_) => report("released", ""),
             Err(error) if matches!(error.kind(), ErrorKind::Lost | ErrorKind::Unavailable) => {
-                tell("unreleased", error.kind().name());
+                report("unreleased", error.kind().name());
             }
             Err(error) => panic!("{error}"),
         }
     }
 
-    /// The store's value, or -1 if it refuses.
+    /// Returns the value of the protected resource, or -1 if it rejects the fence.
     fn act(&mut self, body: &str, fence: u64, value: Option<i64>) -> i64 {
         let words = ["FCALL", "act", "0", body, &fence.to_string()].map(str::to_owned);
         let words: Vec<_> = words.into_iter().chain(value.map(|value| value.to_string())).collect();
@@ -117,7 +117,7 @@ impl Worker<'_> {
     }
 }
 
-fn tell(event: &str, detail: impl std::fmt::Display) {
+fn report(event: &str, detail: impl std::fmt::Display) {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).expect("a clock");
     println!("{event} {:.6} {detail}", now.as_secs_f64());
 }

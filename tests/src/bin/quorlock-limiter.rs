@@ -1,4 +1,5 @@
-//! Hammers a rate limit: quorlock-limiter URL take|acquire SECONDS LIMIT BURST. tests/limiter/run.py says what it tells.
+//! The Rust worker of the rate limit test: `quorlock-limiter URL take|acquire SECONDS LIMIT BURST`.
+//! tests/limiter/run.py describes its output.
 
 use quorlock::blocking::Client;
 use quorlock::{ClientOptions, Rate, Wait};

@@ -1,7 +1,8 @@
-//! Servers, proxies and a look at clients for tests in other languages: see tests/README.md. With the argument `cluster` a cluster
-//! stands for one server that is alone; with the name of a store, that does.
+//! Servers, proxies and command monitors for tests in other languages. tests/src/README.md describes the protocol. With
+//! the argument `cluster`, a cluster stands in for a single server. With the name of another backend, that backend
+//! does.
 
-use quorlock_tests::{Cluster, LockStep, Monitor, Proxy, Seen, Sentinels, Server, Source, Store, words};
+use quorlock_tests::{Cluster, LockStep, Monitor, Proxy, RecordedCommand, Sentinels, Server, Source, Store, words};
 use serde_json::Value;
 use std::collections::HashMap;
 use std::io::{BufRead, Write};
@@ -11,12 +12,12 @@ use std::time::Duration;
 
 type Answer = Result<String, String>;
 
-/// How many nodes stand for one server.
+/// The size of the cluster that stands in for one server.
 const NODES: usize = 3;
 
 #[derive(Default)]
 struct Testbed {
-    /// A cluster stands for one server that is alone.
+    /// Whether a cluster stands in for a single server.
     clustered: bool,
     cluster: Option<Cluster>,
     /// Another backend, which stands for all servers.
@@ -52,7 +53,7 @@ fn main() {
         Some("cluster") => Testbed { clustered: true, ..Testbed::default() },
         Some(kind) => Testbed { store: Some(Store::start(kind)), ..Testbed::default() },
     };
-    // The library panics where a test would fail; here the text of the panic is the answer.
+    // The testbed library panics on failure. Here, the panic message becomes the error answer.
     std::panic::set_hook(Box::new(|_| ()));
     let mut output = std::io::stdout();
     for line in std::io::stdin().lock().lines().map_while(Result::ok) {
@@ -160,14 +161,14 @@ impl Testbed {
             }
             ["monitor", i, "count"] => {
                 let monitors = self.monitors.get_mut(&index(i)?).ok_or("no monitor was started there")?;
-                // A client gets to know a cluster in the background.
+                // A client discovers a cluster's topology in the background.
                 let cluster = monitors.len() > 1;
-                let counts = |seen: &&Seen| seen.is_counted() && !(cluster && seen.is_set_up());
-                Ok(monitors.iter_mut().flat_map(Monitor::seen).filter(counts).count().to_string())
+                let counts = |seen: &&RecordedCommand| seen.is_counted() && !(cluster && seen.is_setup());
+                Ok(monitors.iter_mut().flat_map(Monitor::commands).filter(counts).count().to_string())
             }
             ["monitor", i, "idle"] => {
                 let monitors = self.monitors.get_mut(&index(i)?).ok_or("no monitor was started there")?;
-                Ok(monitors.iter_mut().flat_map(Monitor::seen).next().is_none().to_string())
+                Ok(monitors.iter_mut().flat_map(Monitor::commands).next().is_none().to_string())
             }
             ["monitor", i, "calls"] => {
                 let monitors = self.monitors.get_mut(&index(i)?).ok_or("no monitor was started there")?;
@@ -175,7 +176,7 @@ impl Testbed {
             }
             ["monitor", i, "stop"] => {
                 let mut monitors = self.monitors.remove(&index(i)?).ok_or("no monitor was started there")?;
-                let commands = monitors.iter_mut().flat_map(Monitor::seen).map(|seen| {
+                let commands = monitors.iter_mut().flat_map(Monitor::commands).map(|seen| {
                     let source = if seen.source == Source::Client { "client" } else { "script" };
                     std::iter::once(source).chain(seen.args.iter().map(String::as_str)).collect::<Value>()
                 });
@@ -200,7 +201,7 @@ impl Testbed {
             }
             ["fake", i, ref names @ ..] => {
                 let names = if names.is_empty() { &["HELLO", "CLIENT"] } else { names };
-                let fake = self.server(i)?.front_without(names);
+                let fake = self.server(i)?.proxy_without(names);
                 let url = fake.url();
                 self.fakes.push(fake);
                 Ok(url)
@@ -222,7 +223,7 @@ impl Testbed {
                 self.proxies.push(proxy);
                 return Some(Ok(url));
             }
-            [verb, ..] if verb.starts_with("proxy") => return None,
+            [operation, ..] if operation.starts_with("proxy") => return None,
             ["servers" | "reset", ..] => self.proxies.clear(),
             _ => {}
         }
@@ -231,8 +232,8 @@ impl Testbed {
 
     /// Runs a [`LockStep`] on one server, or on `all`, which must then agree. Returns `None` for any other command.
     fn lock_step(&self, words: &[&str]) -> Option<Answer> {
-        let [verb, i, ref args @ ..] = *words else { return None };
-        let step = LockStep::parse(verb, args)?;
+        let [operation, i, ref args @ ..] = *words else { return None };
+        let step = LockStep::parse(operation, args)?;
         let ask = |i: &str| self.cmd(i, &step.command).map(step.answer);
         if i != "all" || self.stand_in().is_some() {
             return Some(ask(i));
@@ -282,7 +283,7 @@ impl Testbed {
 
     fn cluster(&mut self, primaries: usize, replicas_each: usize, args: &[&str]) -> Result<&Cluster, String> {
         if self.cluster.is_some() || !self.servers.is_empty() {
-            return Err("a cluster comes before all other servers".to_owned());
+            return Err("a cluster must be started before any other server".to_owned());
         }
         Ok(self.cluster.insert(Cluster::start(primaries, replicas_each, args)))
     }
@@ -291,12 +292,12 @@ impl Testbed {
         self.cluster.as_ref().ok_or_else(|| "no cluster was started".to_owned())
     }
 
-    /// The cluster that stands for one server.
+    /// Returns the cluster that stands in for one server.
     fn stand_in(&self) -> Option<&Cluster> {
         self.cluster.as_ref().filter(|_| self.clustered)
     }
 
-    /// What is behind this number.
+    /// Returns the servers that this number refers to.
     fn servers(&self, i: &str) -> Result<&[Server], String> {
         match self.stand_in() {
             Some(cluster) => Ok(&cluster.0),

@@ -1,20 +1,20 @@
-//! A client in a process of its own, for tests that stop, kill or fork it.
+//! A client in its own process, for tests that freeze, kill or fork it: `quorlock-worker URL[,URL…] MODE NAME …`
 //!
-//! `quorlock-worker URL[,URL…] hold NAME [ttl=MS] [wait=MS] [renew=off] [max_hold=MS] [as=WHAT]` acquires, then answers one
-//! line of its input at a time (`remaining`, `release`, `extend MS`), and exits at its end. WHAT is `reader`, `writer`, `permits:N`
-//! (one of them), or `all`: this lock and that of the name `b`.
-//! `… loop NAME [ttl=MS]` acquires and releases for ever, telling each fence.
-//! `… fork NAME CHILDREN TIMES` acquires, forks so many children one after the other, lets each use the inherited
-//! client so many times (on names of its own) and try the inherited lease, waits for them, and releases.
-//! `… crowd NAME COUNT [body=MS] […]` connects, tells `ready`, and at a line of its input begins so many acquires at once, on
-//! NAME with `#` replaced by 0, 1, …; each holds for the time of its body, and tells when it began and ended. It exits at
-//! the end of its input.
-//! `… end NAME HOW` acquires and ends: `drop` lets the lease go first, `exit` ends in the middle, `forget` at the end of `main`.
-//! `… names NAME […]` takes and releases NAME0, NAME1, … up to the number that it reads, 100 at a time; then the next line.
+//! - `hold NAME [ttl=MS] [wait=MS] [renew=off] [max_hold=MS] [as=KIND]` acquires, and then runs the commands
+//!   `remaining`, `release` and `extend MS` from stdin. KIND is `reader`, `writer`, `permits:N` (one of N), or `all`
+//!   (NAME and `b`).
+//! - `loop NAME [ttl=MS]` acquires and releases forever, and prints each fence.
+//! - `fork NAME CHILDREN TIMES` acquires, and forks one child after another. Each child uses the inherited client TIMES
+//!   times on its own names, and tries to release the inherited lease. Then the parent releases.
+//! - `crowd NAME COUNT [body=MS] […]` connects and prints `ready`. After a line on stdin, it starts COUNT concurrent
+//!   acquires of NAME, with `#` replaced by 0, 1, …. Each holds the lock for `body`, and prints when it did.
+//! - `end NAME HOW` acquires and exits. `drop` drops the lease first, `exit` calls `exit`, `forget` leaks the lease,
+//!   and `by signal` waits to be killed.
+//! - `names NAME […]` acquires and releases NAME0, NAME1, …, 100 at a time, up to each number that it reads.
 //!
-//! Events are lines of words: the event, the time since boot in ms, details. `acquired T FENCE`, `failed T KIND`,
+//! Each output line has the event, the time since boot in ms, and details: `acquired T FENCE`, `failed T KIND`,
 //! `lost T REASON`, `remaining T MS`, `released T true`, `extended T MS`, `child T held=… release=… times=…`,
-//! `served T FENCE FROM_US TO_US`, `done T TAKEN FAILED`.
+//! `served T FENCE FROM_US TO_US` and `done T ACQUIRED FAILED`.
 
 use quorlock::blocking::{Client, Lease, Lock};
 use quorlock::{LockOptions, Wait};
@@ -29,19 +29,19 @@ fn main() {
     let [urls, mode, name, ref rest @ ..] = args[..] else { panic!("too few arguments: {args:?}") };
     let ttl = rest.iter().find_map(|word| word.strip_prefix("ttl=")).map_or(ms("2000"), ms);
     let urls: Vec<_> = urls.split(',').collect();
-    let patient = quorlock_tests::patient(ttl);
+    let client_options = quorlock_tests::options_for_ttl(ttl);
     if let "crowd" | "names" = mode {
-        let client = quorlock::Client::with_options(urls, patient).expect("make the client");
+        let client = quorlock::Client::with_options(urls, client_options).expect("make the client");
         return if mode == "crowd" { crowd(&client, name, rest) } else { names(&client, name, rest) };
     }
-    let client = Client::with_options(urls, patient).expect("make the client");
+    let client = Client::with_options(urls, client_options).expect("make the client");
     match mode {
         "hold" => hold(&client, name, rest),
         "loop" => {
             let lock = client.lock_with(name, options(rest)).expect("options");
             loop {
                 let lease = lock.acquire().expect("acquire");
-                tell("acquired", lease.as_async().fence());
+                report("acquired", lease.as_async().fence());
                 lease.release().expect("release");
             }
         }
@@ -52,7 +52,7 @@ fn main() {
                 ["exit"] => std::process::exit(0),
                 ["forget"] => std::mem::forget((lease, client)),
                 ["by signal", busy_with] => {
-                    tell("acquired", lease.fence());
+                    report("acquired", lease.fence());
                     match *busy_with {
                         "a wait" => drop(client.lock(name).acquire()),
                         "short calls" => while client.inspect(name).is_ok() {},
@@ -71,23 +71,23 @@ fn main() {
     }
 }
 
-fn tell(event: &str, details: impl std::fmt::Display) {
+fn report(event: &str, details: impl std::fmt::Display) {
     println!("{event} {} {details}", boot_time().as_millis());
 }
 
 fn hold(client: &Client, name: &str, rest: &[&str]) {
     let lease = match lock(client, name, rest).acquire() {
         Ok(lease) => lease,
-        Err(error) => return tell("failed", error.kind().name()),
+        Err(error) => return report("failed", error.kind().name()),
     };
-    tell("acquired", lease.as_async().fence());
-    lease.as_async().on_lost(Some(Box::new(|reason| tell("lost", reason.name()))));
+    report("acquired", lease.as_async().fence());
+    lease.as_async().on_lost(Some(Box::new(|reason| report("lost", reason.name()))));
     for line in std::io::stdin().lock().lines().map_while(Result::ok) {
         match line.split_once(' ').unwrap_or((&line, "")) {
-            ("remaining", _) => tell("remaining", lease.as_async().remaining().as_millis()),
-            ("release", _) => tell("released", outcome(lease.release())),
-            ("extend", ttl) => tell("extended", outcome(lease.extend(Some(ms(ttl))).map(|left| left.as_millis()))),
-            other => panic!("no such order: {other:?}"),
+            ("remaining", _) => report("remaining", lease.as_async().remaining().as_millis()),
+            ("release", _) => report("released", outcome(lease.release())),
+            ("extend", ttl) => report("extended", outcome(lease.extend(Some(ms(ttl))).map(|left| left.as_millis()))),
+            other => panic!("no such command: {other:?}"),
         }
     }
 }
@@ -103,28 +103,28 @@ fn lock(client: &Client, name: &str, rest: &[&str]) -> Lock {
         Some(("as=permits", n)) => client.semaphore(name, n.parse().expect("a number")).expect("a name").permit(),
         other => panic!("no such kind: {other:?}"),
     };
-    lock.ttl(options.ttl.expect("these are given a TTL"))
+    lock.ttl(options.ttl.expect("this kind needs a ttl"))
 }
 
 fn fork(client: &Client, name: &str, rest: &[&str]) {
     let [children, times] = rest[..] else { panic!("fork needs two numbers") };
     let lease = client.lock(name).acquire().expect("acquire in the parent");
-    tell("acquired", lease.as_async().fence());
+    report("acquired", lease.as_async().fence());
     for child in 0..children.parse().expect("a number of children") {
         #[allow(unsafe_code)]
-        // SAFETY: that a child of a process with threads can go on using the client is what is tested here.
+        // SAFETY: the purpose of this mode is to test that the child of a multi-threaded process can use the client.
         let pid = unsafe { libc::fork() };
         if pid == 0 {
             use_in_child(client, lease, child, times.parse().expect("a number of times"));
-            // The end of main: whatever the inherited objects do when they are dropped has happened by now.
+            // Returning from `main` drops the inherited objects.
             return;
         }
         let pid = rustix::process::Pid::from_raw(pid).expect("fork");
         let end =
             rustix::process::waitpid(Some(pid), rustix::process::WaitOptions::empty()).expect("wait for the child");
-        assert_eq!(end.and_then(|(_, status)| status.exit_status()), Some(0), "the child ends well");
+        assert_eq!(end.and_then(|(_, status)| status.exit_status()), Some(0), "the child exits successfully");
     }
-    tell("released", outcome(lease.release()));
+    report("released", outcome(lease.release()));
 }
 
 fn use_in_child(client: &Client, lease: Lease, child: u32, times: u32) {
@@ -134,7 +134,7 @@ fn use_in_child(client: &Client, lease: Lease, child: u32, times: u32) {
         acquired += u32::from(own.expect("nobody else wants it").release().expect("release in the child"));
     }
     let held = lease.as_async().held();
-    tell("child", format_args!("held={held} release={} times={acquired}", outcome(lease.release())));
+    report("child", format_args!("held={held} release={} times={acquired}", outcome(lease.release())));
 }
 
 #[tokio::main(flavor = "current_thread")]
@@ -145,7 +145,7 @@ async fn crowd(client: &quorlock::Client, name: &str, rest: &[&str]) {
         None => (Duration::ZERO, rest),
     };
     client.ping(Duration::from_secs(5)).await.expect("ping");
-    tell("ready", "");
+    report("ready", "");
     std::io::stdin().lock().lines().next();
     let mut tasks = JoinSet::new();
     for number in 0..count.parse::<usize>().expect("a number of waiters") {
@@ -158,9 +158,9 @@ async fn crowd(client: &quorlock::Client, name: &str, rest: &[&str]) {
                     tokio::time::sleep(body).await;
                     let to = boot_time().as_micros();
                     lease.release().await.expect("release");
-                    tell("served", format_args!("{} {from} {to}", lease.fence()));
+                    report("served", format_args!("{} {from} {to}", lease.fence()));
                 }
-                Err(error) => tell("failed", error.kind().name()),
+                Err(error) => report("failed", error.kind().name()),
             }
         });
     }
@@ -170,10 +170,10 @@ async fn crowd(client: &quorlock::Client, name: &str, rest: &[&str]) {
 
 #[tokio::main(flavor = "current_thread")]
 async fn names(client: &quorlock::Client, name: &str, rest: &[&str]) {
-    // Who weighs this process is not to see that the kernel puts 2 MiB in the place of a page.
+    // Transparent huge pages would add 2 MiB steps to the memory that tests measure.
     #[cfg(target_os = "linux")]
     #[allow(unsafe_code)]
-    // SAFETY: it changes nothing but that.
+    // SAFETY: the call only changes that setting.
     unsafe {
         libc::prctl(libc::PR_SET_THP_DISABLE, 1, 0, 0, 0)
     };
@@ -196,7 +196,7 @@ async fn names(client: &quorlock::Client, name: &str, rest: &[&str]) {
             });
         }
         let (taken, failed) = tasks.join_all().await.into_iter().fold((0, 0), |(a, b), (c, d)| (a + c, b + d));
-        tell("done", format_args!("{taken} {failed}"));
+        report("done", format_args!("{taken} {failed}"));
         from = to;
     }
 }

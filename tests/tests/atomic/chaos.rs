@@ -1,5 +1,5 @@
-//! Atomic updates in a storm: connections are cut, muted and killed, the server is stopped and restarted, scripts are
-//! forgotten, futures dropped. What the callers were told must agree with what is there at the end.
+//! Atomic updates under many faults: connections are cut, muted and killed, the server is frozen and restarted, scripts
+//! are flushed, and futures are dropped. The outcomes that callers saw must match the final data.
 
 use quorlock::atomic::{Atomic, Kind, TransactionOptions};
 use quorlock::{Client, ClientOptions, Error, ErrorKind, Outcome, Result, Value};
@@ -9,17 +9,17 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// The verbs that count: key `count:VERB` goes up by one each time.
+/// The operations that increment the key `count:OPERATION` by one.
 const COUNTING: [&str; 5] = ["increment", "transaction", "compare and set", "transfer", "fenced update"];
 const STOCK: i64 = 400;
 const ACCOUNTS: [&[u8]; 4] = [b"bank:0", b"bank:1", b"bank:2", b"bank:3"];
 const MONEY: i64 = 50;
-/// Parts of a value that is replaced.
+/// The number of items in a replaced value.
 const FIELDS: usize = 40;
-/// What `fenced update` has from the start.
+/// The initial fence for `fenced update`.
 const FENCE: u64 = 7;
 
-/// What callers of one verb were told.
+/// The outcomes that the callers of one operation saw.
 #[derive(Debug, Default, Clone)]
 struct Tally {
     done: i64,
@@ -29,31 +29,31 @@ struct Tally {
 }
 
 impl Tally {
-    /// Whether it can have been done so many times.
+    /// Whether the operation can have been applied `count` times.
     fn allows(&self, count: i64) -> bool {
         (self.done..=self.done + self.unknown + self.cancelled).contains(&count)
     }
 }
 
-/// What all tasks share.
+/// The state that all tasks share.
 #[derive(Default)]
-struct World {
+struct Shared {
     over: AtomicBool,
     tallies: Mutex<BTreeMap<&'static str, Tally>>,
-    /// By client: calls that were done, and that failed.
-    felt: [(AtomicU64, AtomicU64); 4],
+    /// For each client, the numbers of successful and of failed calls.
+    calls: [(AtomicU64, AtomicU64); 4],
     serial: AtomicU64,
     fence: AtomicU64,
-    /// The largest fence of a write that was done.
+    /// The largest fence of a successful write.
     floor: AtomicU64,
-    /// Serials that were not written, as told, and those that were read.
+    /// The serial numbers of writes that were reported as not applied, and of values that were read.
     refused: Mutex<HashSet<u64>>,
     seen: Mutex<HashSet<u64>>,
 }
 
-impl World {
-    fn tally(&self, verb: &'static str, count: impl FnOnce(&mut Tally)) {
-        count(self.tallies.lock().unwrap().entry(verb).or_default());
+impl Shared {
+    fn tally(&self, operation: &'static str, count: impl FnOnce(&mut Tally)) {
+        count(self.tallies.lock().unwrap().entry(operation).or_default());
     }
 
     fn next(&self) -> u64 {
@@ -61,9 +61,9 @@ impl World {
     }
 }
 
-/// One task: a client's, with some chance.
+/// One task, with its client and its random number generator.
 struct Actor {
-    world: Arc<World>,
+    world: Arc<Shared>,
     client: usize,
     atomic: Atomic,
     random: u64,
@@ -77,13 +77,17 @@ impl Actor {
         self.random % below
     }
 
-    /// Makes a call and notes what it tells: `None` if it failed or was dropped in the middle, as one of eight is.
-    async fn call<T>(&mut self, verb: &'static str, call: impl Future<Output = Result<T>>) -> Result<T, Option<Error>> {
+    /// Makes a call and records its outcome. One call in eight is dropped halfway, which returns `Err(None)`.
+    async fn call<T>(
+        &mut self,
+        operation: &'static str,
+        call: impl Future<Output = Result<T>>,
+    ) -> Result<T, Option<Error>> {
         let limit = if self.random(8) == 0 { Duration::from_micros(self.random(3000)) } else { ms(60_000) };
-        let (done, failed) = &self.world.felt[self.client];
+        let (done, failed) = &self.world.calls[self.client];
         match tokio::time::timeout(limit, call).await {
             Err(_) => {
-                self.world.tally(verb, |tally| tally.cancelled += 1);
+                self.world.tally(operation, |tally| tally.cancelled += 1);
                 Err(None)
             }
             Ok(Ok(given)) => {
@@ -93,25 +97,25 @@ impl Actor {
             Ok(Err(error)) if error.kind() == ErrorKind::Stale => Err(Some(error)),
             Ok(Err(error)) => {
                 failed.fetch_add(1, Ordering::Relaxed);
-                assert!(matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Conflict), "{verb}: {error}");
-                self.world.tally(verb, |tally| match error.outcome() {
+                assert!(matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Conflict), "{operation}: {error}");
+                self.world.tally(operation, |tally| match error.outcome() {
                     Some(Outcome::NotApplied) => tally.not_applied += 1,
                     Some(Outcome::Unknown) => tally.unknown += 1,
-                    other => panic!("{verb}: {other:?}: {error}"),
+                    other => panic!("{operation}: {other:?}: {error}"),
                 });
                 Err(Some(error))
             }
         }
     }
 
-    /// As [`Actor::call`], of a verb that says whether it did it.
-    async fn count(&mut self, verb: &'static str, call: impl Future<Output = Result<bool>>) -> bool {
-        let done = matches!(self.call(verb, call).await, Ok(true));
-        self.world.tally(verb, |tally| tally.done += i64::from(done));
+    /// Like [`Actor::call`], for an operation that returns whether it was applied.
+    async fn count(&mut self, operation: &'static str, call: impl Future<Output = Result<bool>>) -> bool {
+        let done = matches!(self.call(operation, call).await, Ok(true));
+        self.world.tally(operation, |tally| tally.done += i64::from(done));
         done
     }
 
-    /// Notes the serial of a write that was told not to have happened.
+    /// Records the serial number of a write that was reported as not applied.
     fn refuse(&self, serial: u64, error: &Option<Error>) {
         let error = error.as_ref();
         if error.is_some_and(|e| e.kind() == ErrorKind::Stale || e.outcome() == Some(Outcome::NotApplied)) {
@@ -119,7 +123,7 @@ impl Actor {
         }
     }
 
-    /// The texts that one command of a transaction that writes nothing gives; none if there was no answer.
+    /// Runs one command in a read-only transaction. Returns `None` if the call failed.
     async fn read(&mut self, command: &[&[u8]]) -> Option<Vec<String>> {
         let command: Arc<Vec<Vec<u8>>> = Arc::new(command.iter().map(|word| word.to_vec()).collect());
         let atomic = self.atomic.clone();
@@ -147,17 +151,17 @@ impl Actor {
         self.call("read", reading).await.ok()
     }
 
-    /// One call of this verb.
-    async fn act(&mut self, verb: &'static str) {
+    /// Calls this operation once.
+    async fn act(&mut self, operation: &'static str) {
         let atomic = self.atomic.clone();
-        match verb {
+        match operation {
             "increment" => {
                 let call = async { Ok(atomic.increment_if_at_most("count:increment", 1, i64::MAX).await?.is_some()) };
-                self.count(verb, call).await;
+                self.count(operation, call).await;
             }
             "decrement" => {
                 let call = async { Ok(atomic.decrement_if_at_least("stock", 1, 0).await?.is_some()) };
-                self.count(verb, call).await;
+                self.count(operation, call).await;
             }
             "transaction" => {
                 let call = atomic.transaction(["count:transaction"], TransactionOptions::default(), |tx| async move {
@@ -167,7 +171,7 @@ impl Actor {
                     tx.queue(&[b"INCR", b"twin"])?;
                     Ok(true)
                 });
-                self.count(verb, call).await;
+                self.count(operation, call).await;
                 if let Some(twins) = self.numbers(&[b"count:transaction", b"twin"]).await {
                     assert_eq!(twins[0], twins[1]);
                 }
@@ -176,19 +180,19 @@ impl Actor {
                 let Some(old) = self.numbers(&[b"count:compare and set"]).await else { return };
                 let [old, new] = [old[0], old[0] + 1].map(|number| number.to_string().into_bytes());
                 let call = atomic.compare_and_set("count:compare and set", Some(&old), Some(&new), None);
-                self.count(verb, call).await;
+                self.count(operation, call).await;
             }
             "transfer" => {
                 let call = async { Ok(atomic.transfer("purse", "count:transfer", 1).await?.is_some()) };
-                self.count(verb, call).await;
+                self.count(operation, call).await;
             }
             "bank" => {
                 let (from, to) = (self.random(4), self.random(3));
                 let (from, to) = (format!("bank:{from}"), format!("bank:{}", (from + to + 1) % 4));
                 let amount = 1 + self.random(40) as i64;
-                if let Ok(Some(left)) = self.call(verb, atomic.transfer(&from, &to, amount)).await {
+                if let Ok(Some(left)) = self.call(operation, atomic.transfer(&from, &to, amount)).await {
                     assert!(left.from >= 0 && left.to >= amount, "{left:?}");
-                    self.world.tally(verb, |tally| tally.done += 1);
+                    self.world.tally(operation, |tally| tally.done += 1);
                 }
                 if let Some(accounts) = self.numbers(&ACCOUNTS).await {
                     check_accounts(&accounts);
@@ -204,10 +208,10 @@ impl Actor {
                     }
                     new.commit().await
                 };
-                match self.call(verb, call).await {
+                match self.call(operation, call).await {
                     Ok(size) => {
                         assert_eq!(size, FIELDS as u64);
-                        self.world.tally(verb, |tally| tally.done += 1);
+                        self.world.tally(operation, |tally| tally.done += 1);
                     }
                     Err(error) => self.refuse(serial, &error),
                 }
@@ -219,16 +223,16 @@ impl Actor {
             }
             "fenced set" => {
                 let serial = self.world.next();
-                // Some come late.
+                // Some writes use a stale fence.
                 let fence = match self.random(3) {
                     0 => self.world.fence.load(Ordering::SeqCst).saturating_sub(self.random(20)).max(1),
                     _ => self.world.fence.fetch_add(1, Ordering::SeqCst) + 1,
                 };
                 let value = format!("{fence}.{serial}");
-                match self.call(verb, atomic.fenced_set("fenced", value.as_bytes(), fence, None)).await {
+                match self.call(operation, atomic.fenced_set("fenced", value.as_bytes(), fence, None)).await {
                     Ok(()) => {
                         self.world.floor.fetch_max(fence, Ordering::SeqCst);
-                        self.world.tally(verb, |tally| tally.done += 1);
+                        self.world.tally(operation, |tally| tally.done += 1);
                     }
                     Err(error) => {
                         if let Some(current) = error.as_ref().and_then(Error::current_fence) {
@@ -249,35 +253,35 @@ impl Actor {
                 let fence = if self.random(10) == 0 { FENCE - 1 } else { FENCE };
                 let call = atomic.fenced_update(&["count:fenced update"], fence, SCRIPT, &[]);
                 let call = async { Ok(call.await?.as_integer().is_some()) };
-                assert!(!self.count(verb, call).await || fence == FENCE, "a stale one has passed");
+                assert!(!self.count(operation, call).await || fence == FENCE, "a stale write was applied");
             }
             other => panic!("{other}"),
         }
     }
 
-    async fn live(mut self, verb: &'static str) {
+    async fn run(mut self, operation: &'static str) {
         while !self.world.over.load(Ordering::Relaxed) {
-            self.act(verb).await;
+            self.act(operation).await;
             tokio::time::sleep(ms(2 + self.random(12))).await;
         }
     }
 }
 
-/// A list, or fields and values, of which each names the serial.
+/// Returns the items of a list or a hash, whose values all equal `serial`.
 fn parts(serial: u64, list: bool) -> Vec<Vec<u8>> {
     let field = |i: usize| format!("field {i}").into_bytes();
     let parts = (0..FIELDS).map(|i| vec![field(i), serial.to_string().into_bytes()]);
     if list { parts.map(|mut part| part.remove(1)).collect() } else { parts.flatten().collect() }
 }
 
-/// All parts are of one version, whose serial it gives.
+/// Asserts that all items have the same serial number, and returns it.
 fn check_whole(parts: &[String]) -> u64 {
     assert_eq!(parts.len(), FIELDS);
     assert!(parts.iter().all(|part| *part == parts[0]), "{parts:?}");
     parts[0].parse().unwrap()
 }
 
-/// The value is that of the stored fence, which is not below `floor`; gives its serial.
+/// Asserts that the value belongs to the stored fence, which is at least `floor`. Returns the value's serial number.
 fn check_fenced(read: &[String], floor: u64) -> u64 {
     let (fence, serial) = read[0].split_once('.').unwrap();
     assert_eq!(fence, read[1]);
@@ -290,18 +294,19 @@ fn check_accounts(accounts: &[i64]) {
     assert_eq!(accounts.iter().sum::<i64>(), MONEY * ACCOUNTS.len() as i64);
 }
 
-/// What an accident does to the clients, and waits for their noticing it.
-struct Storm<'a> {
+/// Injects faults, and waits until clients notice them.
+struct FaultInjector<'a> {
     server: &'a Server,
     proxies: &'a [Proxy; 2],
-    world: &'a World,
+    world: &'a Shared,
     happened: BTreeMap<&'static str, u32>,
 }
 
-impl Storm<'_> {
-    /// `again` and again, until calls of one of these clients fail; then all of them come back.
-    fn accident(&mut self, name: &'static str, of: &[usize], mut again: impl FnMut(), end: impl FnOnce()) {
-        let failed = || of.iter().map(|&client| self.world.felt[client].1.load(Ordering::Relaxed)).sum::<u64>();
+impl FaultInjector<'_> {
+    /// Repeats `again` until a call of one of these clients fails. Then calls `end`, and waits for all clients to
+    /// recover.
+    fn inject(&mut self, name: &'static str, of: &[usize], mut again: impl FnMut(), end: impl FnOnce()) {
+        let failed = || of.iter().map(|&client| self.world.calls[client].1.load(Ordering::Relaxed)).sum::<u64>();
         let before = failed();
         eventually(name, || {
             again();
@@ -309,14 +314,14 @@ impl Storm<'_> {
         });
         *self.happened.entry(name).or_default() += 1;
         end();
-        self.calm(name);
+        self.wait_for_recovery(name);
     }
 
-    /// Waits until each client has had something done.
-    fn calm(&self, after: &str) {
-        for (client, (done, _)) in self.world.felt.iter().enumerate() {
+    /// Waits until each client has had successful calls.
+    fn wait_for_recovery(&self, after: &str) {
+        for (client, (done, _)) in self.world.calls.iter().enumerate() {
             let before = done.load(Ordering::Relaxed);
-            eventually(&format!("client {client} comes back after {after}"), || {
+            eventually(&format!("client {client} recovers after {after}"), || {
                 done.load(Ordering::Relaxed) > before + 2
             });
         }
@@ -324,136 +329,143 @@ impl Storm<'_> {
 
     fn round(&mut self, cut_at: usize) {
         let (server, [one, other]) = (self.server, self.proxies);
-        self.accident("kill", &[0, 1, 2, 3], || _ = server.kill_clients(), || ());
+        self.inject("kill", &[0, 1, 2, 3], || _ = server.kill_clients(), || ());
         server.freeze();
-        self.accident("freeze", &[0], || (), || server.thaw());
+        self.inject("freeze", &[0], || (), || server.thaw());
         server.kill();
-        self.accident("restart", &[0], || (), || server.start_with_data());
+        self.inject("restart", &[0], || (), || server.start_with_data());
         one.mute();
-        self.accident("mute", &[2], || (), || one.cut());
+        self.inject("mute", &[2], || (), || one.cut());
         other.swallow();
-        self.accident("swallow", &[3], || (), || other.cut());
+        self.inject("swallow", &[3], || (), || other.cut());
         one.refuse();
-        self.accident("refuse", &[2], || (), || one.pass());
+        self.inject("refuse", &[2], || (), || one.pass());
         other.delay(ms(100));
-        self.accident("delay", &[3], || (), || other.pass());
-        self.accident("cut", &[2], || one.cut(), || ());
-        let armed = |proxy: &Proxy| proxy.left().0.min(proxy.left().1) <= cut_at;
+        self.inject("delay", &[3], || (), || other.pass());
+        self.inject("cut", &[2], || one.cut(), || ());
+        let armed = |proxy: &Proxy| proxy.bytes_until_cut().0.min(proxy.bytes_until_cut().1) <= cut_at;
         let in_a_request = || {
             if !armed(other) {
                 other.cut_after(cut_at, usize::MAX)
             }
         };
-        self.accident("cut in a request", &[3], in_a_request, || other.cut_after(usize::MAX, usize::MAX));
+        self.inject("cut in a request", &[3], in_a_request, || other.cut_after(usize::MAX, usize::MAX));
         let in_a_reply = || {
             if !armed(one) {
                 one.cut_after(usize::MAX, cut_at)
             }
         };
-        self.accident("cut in a reply", &[2], in_a_reply, || one.cut_after(usize::MAX, usize::MAX));
-        // Nobody is to notice this one.
+        self.inject("cut in a reply", &[2], in_a_reply, || one.cut_after(usize::MAX, usize::MAX));
+        // No caller should notice flushed scripts.
         for _ in 0..5 {
             let info = server.cmd(&["INFO", "memory"]);
-            assert!(!info.as_str().unwrap().contains("number_of_cached_scripts:0\r"), "there are scripts to forget");
+            assert!(!info.as_str().unwrap().contains("number_of_cached_scripts:0\r"), "there are scripts to flush");
             server.cmd(&["SCRIPT", "FLUSH"]);
-            self.calm("forgotten scripts");
+            self.wait_for_recovery("forgotten scripts");
         }
     }
 }
 
-#[test]
-fn what_callers_are_told_agrees_with_what_is_there() {
-    let server = Server::with_args(&["--appendonly", "yes", "--appendfsync", "always"]);
-    let proxies = [server.proxy(), server.proxy()];
-    for key in COUNTING.map(|verb| format!("count:{verb}")).iter().map(String::as_str).chain(["twin"]) {
-        server.cmd(&["SET", key, "0"]);
-    }
-    server.cmd(&["MSET", "stock", &STOCK.to_string(), "purse", "1000000", "fenced", "1.0", "{fenced}:fence", "1"]);
-    server.cmd(&["SET", "{count:fenced update}:fence", &FENCE.to_string()]);
-    for account in ACCOUNTS {
-        server.cmd(&[b"SET", account, MONEY.to_string().as_bytes()]);
-    }
-    for (command, key, list) in [("HSET", "hash", false), ("RPUSH", "list", true)] {
-        let head = [command, key].map(|word| word.as_bytes().to_vec());
-        server.cmd(&head.into_iter().chain(parts(0, list)).collect::<Vec<_>>());
-    }
+mod slow {
+    use super::*;
 
-    let world = Arc::new(World::default());
-    world.fence.store(1, Ordering::SeqCst);
-    world.serial.store(1, Ordering::SeqCst);
-    let urls = [server.url(), server.url(), proxies[0].url(), proxies[1].url()];
-    let options = || ClientOptions { server_timeout: Some(ms(50)), ..Default::default() };
-    let clients = urls.map(|url| Client::with_options(url, options()).unwrap());
-    let verbs = COUNTING.into_iter().chain(["decrement", "bank", "replace", "fenced set"]);
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
-    let mut tasks = Vec::new();
-    for (i, verb) in verbs.enumerate() {
-        for (client, of) in clients.iter().enumerate() {
-            let random = 0x9E37_79B9 * (1 + i as u64 * 4 + client as u64);
-            let actor = Actor { world: world.clone(), client, atomic: of.atomic(), random };
-            tasks.push(runtime.spawn(actor.live(verb)));
+    #[test]
+    fn reported_outcomes_match_the_final_data() {
+        let server = Server::with_args(&["--appendonly", "yes", "--appendfsync", "always"]);
+        let proxies = [server.proxy(), server.proxy()];
+        for key in COUNTING.map(|operation| format!("count:{operation}")).iter().map(String::as_str).chain(["twin"]) {
+            server.cmd(&["SET", key, "0"]);
         }
-    }
-    let most = clients.len() + tasks.len();
-
-    let mut storm = Storm { server: &server, proxies: &proxies, world: &world, happened: BTreeMap::new() };
-    storm.calm("the start");
-    for cut_at in [3, 10, 40, 100, 150, 400] {
-        storm.round(cut_at);
-    }
-    let happened = storm.happened;
-    world.over.store(true, Ordering::Relaxed);
-    // A task that has found something wrong panics here.
-    runtime.block_on(async {
-        for task in tasks {
-            task.await.unwrap();
+        server.cmd(&["MSET", "stock", &STOCK.to_string(), "purse", "1000000", "fenced", "1.0", "{fenced}:fence", "1"]);
+        server.cmd(&["SET", "{count:fenced update}:fence", &FENCE.to_string()]);
+        for account in ACCOUNTS {
+            server.cmd(&[b"SET", account, MONEY.to_string().as_bytes()]);
         }
-    });
-    eventually("dead connections are gone", || server.clients().len() <= most);
-    for client in &clients[..2] {
-        runtime.block_on(client.close(ms(1000))).unwrap();
-    }
-    // Also what is still on its way comes to its end then.
-    drop((clients, proxies));
-    eventually("no connection is left", || server.clients().is_empty());
+        for (command, key, list) in [("HSET", "hash", false), ("RPUSH", "list", true)] {
+            let head = [command, key].map(|word| word.as_bytes().to_vec());
+            server.cmd(&head.into_iter().chain(parts(0, list)).collect::<Vec<_>>());
+        }
 
-    let tallies = world.tallies.lock().unwrap().clone();
-    println!("{happened:?}");
-    for (verb, tally) in &tallies {
-        println!("{verb}: {tally:?}");
-    }
-    let number = |key: &str| server.get(key).unwrap().parse::<i64>().unwrap();
-    for verb in COUNTING {
-        let count = number(&format!("count:{verb}"));
-        assert!(tallies[verb].allows(count), "{verb}: {count}, but {:?}", tallies[verb]);
-    }
-    let left = number("stock");
-    assert!(left >= 0 && tallies["decrement"].allows(STOCK - left), "{left}, but {:?}", tallies["decrement"]);
-    assert_eq!(number("twin"), number("count:transaction"));
-    assert_eq!(number("purse") + number("count:transfer"), 1_000_000);
-    check_accounts(&[0, 1, 2, 3].map(|i| number(&format!("bank:{i}"))));
+        let world = Arc::new(Shared::default());
+        world.fence.store(1, Ordering::SeqCst);
+        world.serial.store(1, Ordering::SeqCst);
+        let urls = [server.url(), server.url(), proxies[0].url(), proxies[1].url()];
+        let options = || ClientOptions { server_timeout: Some(ms(50)), ..Default::default() };
+        let clients = urls.map(|url| Client::with_options(url, options()).unwrap());
+        let operations = COUNTING.into_iter().chain(["decrement", "bank", "replace", "fenced set"]);
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
+        let mut tasks = Vec::new();
+        for (i, operation) in operations.enumerate() {
+            for (client, of) in clients.iter().enumerate() {
+                let random = 0x9E37_79B9 * (1 + i as u64 * 4 + client as u64);
+                let actor = Actor { world: world.clone(), client, atomic: of.atomic(), random };
+                tasks.push(runtime.spawn(actor.run(operation)));
+            }
+        }
+        let most = clients.len() + tasks.len();
 
-    let texts = |command: &[&str]| -> Vec<String> {
-        let reply = server.cmd(command);
-        reply.as_array().unwrap().iter().map(|item| item.as_str().unwrap().to_owned()).collect()
-    };
-    let mut seen = world.seen.lock().unwrap().clone();
-    seen.insert(check_whole(&texts(&["LRANGE", "list", "0", "-1"])));
-    seen.insert(check_whole(&texts(&["HVALS", "hash"])));
-    let floor = world.floor.load(Ordering::SeqCst);
-    seen.insert(check_fenced(&texts(&["MGET", "fenced", "{fenced}:fence"]), floor));
-    let wrong: Vec<_> = world.refused.lock().unwrap().intersection(&seen).copied().collect();
-    assert!(wrong.is_empty(), "{wrong:?} were read, though told not to have been written");
-    for shadow in server.keys("*shadow*") {
-        assert!(server.pttl(&shadow) > 0, "{shadow}");
-    }
+        let mut injector =
+            FaultInjector { server: &server, proxies: &proxies, world: &world, happened: BTreeMap::new() };
+        injector.wait_for_recovery("the start");
+        for cut_at in [3, 10, 40, 100, 150, 400] {
+            injector.round(cut_at);
+        }
+        let happened = injector.happened;
+        world.over.store(true, Ordering::Relaxed);
+        // A failed assertion in a task panics here.
+        runtime.block_on(async {
+            for task in tasks {
+                task.await.unwrap();
+            }
+        });
+        eventually("dead connections are gone", || server.clients().len() <= most);
+        for client in &clients[..2] {
+            runtime.block_on(client.close(ms(1000))).unwrap();
+        }
+        // This also ends the requests that are still in flight.
+        drop((clients, proxies));
+        eventually("no connection is left", || server.clients().is_empty());
 
-    // Enough has happened.
-    let sum = |of: fn(&Tally) -> i64| tallies.values().map(of).sum::<i64>();
-    assert!(sum(|tally| tally.not_applied) > 0 && sum(|tally| tally.unknown) > 0 && sum(|tally| tally.cancelled) > 0);
-    for (verb, tally) in &tallies {
-        assert!(tally.done > 0 || *verb == "read", "{verb}");
+        let tallies = world.tallies.lock().unwrap().clone();
+        println!("{happened:?}");
+        for (operation, tally) in &tallies {
+            println!("{operation}: {tally:?}");
+        }
+        let number = |key: &str| server.get(key).unwrap().parse::<i64>().unwrap();
+        for operation in COUNTING {
+            let count = number(&format!("count:{operation}"));
+            assert!(tallies[operation].allows(count), "{operation}: {count}, but {:?}", tallies[operation]);
+        }
+        let left = number("stock");
+        assert!(left >= 0 && tallies["decrement"].allows(STOCK - left), "{left}, but {:?}", tallies["decrement"]);
+        assert_eq!(number("twin"), number("count:transaction"));
+        assert_eq!(number("purse") + number("count:transfer"), 1_000_000);
+        check_accounts(&[0, 1, 2, 3].map(|i| number(&format!("bank:{i}"))));
+
+        let texts = |command: &[&str]| -> Vec<String> {
+            let reply = server.cmd(command);
+            reply.as_array().unwrap().iter().map(|item| item.as_str().unwrap().to_owned()).collect()
+        };
+        let mut seen = world.seen.lock().unwrap().clone();
+        seen.insert(check_whole(&texts(&["LRANGE", "list", "0", "-1"])));
+        seen.insert(check_whole(&texts(&["HVALS", "hash"])));
+        let floor = world.floor.load(Ordering::SeqCst);
+        seen.insert(check_fenced(&texts(&["MGET", "fenced", "{fenced}:fence"]), floor));
+        let wrong: Vec<_> = world.refused.lock().unwrap().intersection(&seen).copied().collect();
+        assert!(wrong.is_empty(), "{wrong:?} were read, but reported as not applied");
+        for shadow in server.keys("*shadow*") {
+            assert!(server.pttl(&shadow) > 0, "{shadow}");
+        }
+
+        // The run must have covered every outcome and every fault.
+        let sum = |of: fn(&Tally) -> i64| tallies.values().map(of).sum::<i64>();
+        assert!(
+            sum(|tally| tally.not_applied) > 0 && sum(|tally| tally.unknown) > 0 && sum(|tally| tally.cancelled) > 0
+        );
+        for (operation, tally) in &tallies {
+            assert!(tally.done > 0 || *operation == "read", "{operation}");
+        }
+        assert_eq!(happened.len(), 10);
+        assert!(seen.len() > 10 && !world.refused.lock().unwrap().is_empty());
     }
-    assert_eq!(happened.len(), 10);
-    assert!(seen.len() > 10 && !world.refused.lock().unwrap().is_empty());
 }

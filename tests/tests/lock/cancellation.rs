@@ -1,81 +1,16 @@
-//! Field cases: waiting, and ways to stop it.
+//! Cancelling an acquire, by dropping its future or with `interrupt`.
 
+use crate::support::waiters::{
+    client_with_long_window, delete_lock, eventually_waiting, hold_on_all, on_one_and_on_three, queue_up, start_proxies,
+};
+use crate::support::{LONG, SLACK, assert_no_keys_remain, urls};
 use quorlock::blocking::Client;
 use quorlock::{ClientOptions, ErrorKind, Wait};
-use quorlock_tests::{Server, Source, eventually, left, ms, patient, waiting};
-use std::future::Future;
-use std::task::{Context, Poll, Waker};
+use quorlock_tests::{Server, eventually, leftover_keys, ms, options_for_ttl, queue_length, wait_until_held_on_all};
 use std::time::Instant;
 
-#[test]
-fn o16_a_wait_is_a_time_and_not_a_number_of_attempts() {
-    for servers in [1, 5] {
-        let servers: Vec<Server> = (0..servers).map(|_| Server::start()).collect();
-        let urls: Vec<String> = servers.iter().map(Server::url).collect();
-        let [a, b, c] = std::array::from_fn(|_| Client::with_options(&urls[..], patient(ms(2000))).unwrap());
-        let held = a.lock("a").acquire().unwrap();
-        let begin = Instant::now();
-        std::thread::scope(|scope| {
-            let patient = scope.spawn(|| {
-                let lease = b.lock("a").wait(ms(6000)).acquire().unwrap();
-                (begin.elapsed(), lease.release().unwrap())
-            });
-            let impatient = scope.spawn(|| {
-                let error = c.lock("a").wait(ms(1000)).acquire().err().unwrap();
-                (begin.elapsed(), error)
-            });
-            let (took, error) = impatient.join().unwrap();
-            assert_eq!(error.kind(), ErrorKind::Busy, "{error}");
-            assert!(took >= ms(1000) && took < ms(1000 + 300), "{took:?}");
-            assert!(error.attempts() >= 1 && error.elapsed() >= ms(995), "{error}");
-            std::thread::sleep(ms(1500).saturating_sub(begin.elapsed()));
-            held.release().unwrap();
-            let (took, released) = patient.join().unwrap();
-            assert!(took >= ms(1500) && took < ms(1620 + 300), "{} servers: {took:?}", servers.len());
-            assert!(released);
-        });
-    }
-}
-
-#[test]
-fn o18_whoever_left_does_not_go_on_trying() {
-    let server = Server::start();
-    let holder = Client::with_options(server.url(), patient(ms(2000))).unwrap();
-    let waiter = Client::with_options(server.url(), patient(ms(2000))).unwrap();
-    let held = holder.lock("a").acquire().unwrap();
-    assert_eq!(waiter.lock("a").wait(ms(300)).acquire().err().unwrap().kind(), ErrorKind::Busy);
-    eventually("it has left the queue", || waiting(&server, "a") == 0);
-    let mut monitor = server.monitor();
-    assert!(held.release().unwrap());
-    std::thread::sleep(ms(2000));
-    assert_eq!(left(&server), [""; 0]);
-    // The release, perhaps once more by EVAL.
-    let commands: Vec<_> = monitor.seen().iter().filter(|seen| seen.source == Source::Client).collect();
-    assert!(
-        commands.len() <= 2 && commands.iter().all(|seen| seen.args.iter().any(|arg| arg == "lock:{a}")),
-        "{commands:?}"
-    );
-}
-
-#[test]
-fn o19_the_body_does_not_run_without_the_lock() {
-    let server = Server::start();
-    let [a, b] = std::array::from_fn(|_| Client::with_options(server.url(), patient(ms(1000))).unwrap());
-    let _held = a.lock("a").acquire().unwrap();
-    let mut ran = false;
-    let mut guarded = || -> quorlock::Result<()> {
-        let _lease = b.lock("a").ttl(ms(1000)).wait(ms(200)).acquire()?;
-        ran = true;
-        Ok(())
-    };
-    let begin = Instant::now();
-    assert_eq!(guarded().unwrap_err().kind(), ErrorKind::Busy);
-    assert!(begin.elapsed() >= ms(200) && begin.elapsed() < ms(200 + 300), "{:?}", begin.elapsed());
-    assert!(!ran);
-}
-
 #[tokio::test(flavor = "multi_thread")]
-async fn o36_an_acquire_dropped_at_any_moment_leaves_nothing() {
+async fn an_acquire_dropped_at_any_moment_leaves_nothing() {
     let server = Server::start();
     let proxy = server.proxy();
     let options = ClientOptions { server_timeout: Some(ms(1000)), ..Default::default() };
@@ -86,7 +21,7 @@ async fn o36_an_acquire_dropped_at_any_moment_leaves_nothing() {
         let client = client.clone();
         tokio::spawn(async move {
             let lock = client.lock(format!("a{task}")).ttl(ms(30_000));
-            // A lease that comes before the drop is dropped with it.
+            // A lease that is granted before the timeout is dropped too.
             let _ = tokio::time::timeout(ms(task * 3), lock.acquire()).await;
         })
     });
@@ -94,10 +29,10 @@ async fn o36_an_acquire_dropped_at_any_moment_leaves_nothing() {
         task.await.unwrap();
     }
     let dropped = Instant::now();
-    eventually("no lock is left", || left(&server).is_empty());
+    eventually("no lock is left", || leftover_keys(&server).is_empty());
     assert!(dropped.elapsed() < ms(2000), "{:?}", dropped.elapsed());
     proxy.pass();
-    // The connection is still in step: each answer belongs to its question.
+    // Each reply on the connection still belongs to its request.
     let mut last = 0;
     for call in 0..100 {
         let lease = client.lock("b").acquire().await.unwrap();
@@ -106,78 +41,47 @@ async fn o36_an_acquire_dropped_at_any_moment_leaves_nothing() {
         assert!(client.lock("b").try_acquire().await.unwrap().is_none());
         assert!(lease.release().await.unwrap());
     }
-    assert_eq!(left(&server), [""; 0]);
+    assert_eq!(leftover_keys(&server), [""; 0]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn o36_an_acquire_dropped_while_it_waits_stops_asking() {
+async fn a_dropped_wait_sends_nothing_more() {
     let server = Server::start();
-    let [a, b] = std::array::from_fn(|_| quorlock::Client::with_options(server.url(), patient(ms(2000))).unwrap());
+    let [a, b] =
+        std::array::from_fn(|_| quorlock::Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap());
     let held = a.lock("a").ttl(ms(60_000)).acquire().await.unwrap();
     let lock = b.lock("a").wait(Wait::Forever);
     assert!(tokio::time::timeout(ms(300), lock.acquire()).await.is_err());
     held.release().await.unwrap();
     let mut monitor = server.monitor();
     tokio::time::sleep(ms(500)).await;
-    assert_eq!(monitor.seen().iter().filter(|seen| seen.args.iter().any(|arg| arg.contains("lock:"))).count(), 0);
-    assert_eq!(left(&server), [""; 0]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn o38_a_dropped_scope_releases_its_lease() {
-    let server = Server::start();
-    let client = quorlock::Client::with_options(server.url(), patient(ms(2000))).unwrap();
-    let body = async {
-        let _lease = client.lock("a").ttl(ms(30_000)).acquire().await.unwrap();
-        std::future::pending::<()>().await;
-    };
-    assert!(tokio::time::timeout(ms(500), body).await.is_err());
-    let begin = Instant::now();
-    eventually("the lock is free", || left(&server).is_empty());
-    assert!(begin.elapsed() < ms(1000), "{:?}", begin.elapsed());
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn o38_a_dropped_release_still_releases() {
-    let server = Server::start();
-    let proxy = server.proxy();
-    let client = quorlock::Client::with_options(proxy.url(), patient(ms(2000))).unwrap();
-    let lease = client.lock("a").ttl(ms(30_000)).acquire().await.unwrap();
-    server.freeze();
-    {
-        let mut release = std::pin::pin!(lease.release());
-        // Polled once: begun, and then dropped.
-        assert!(matches!(release.as_mut().poll(&mut Context::from_waker(Waker::noop())), Poll::Pending));
-    }
-    server.thaw();
-    assert!(!lease.held());
-    eventually("the lock is free", || left(&server).is_empty());
-    assert!(!lease.release().await.unwrap());
+    assert_eq!(monitor.commands().iter().filter(|seen| seen.args.iter().any(|arg| arg.contains("lock:"))).count(), 0);
+    assert_eq!(leftover_keys(&server), [""; 0]);
 }
 
 #[test]
-fn interrupt_ends_the_waits_of_the_moment_only() {
+fn interrupt_cancels_current_waits_but_not_later_ones() {
     let server = Server::start();
-    let [a, b] = std::array::from_fn(|_| Client::with_options(server.url(), patient(ms(2000))).unwrap());
+    let [a, b] = std::array::from_fn(|_| Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap());
     let held = a.lock("a").acquire().unwrap();
     let waiting = {
         let b = b.clone();
         std::thread::spawn(move || b.lock("a").wait(Wait::Forever).acquire().err().unwrap().kind())
     };
-    // Whether the wait has begun cannot be seen from outside: interrupt until it has.
+    // The wait may not have started yet, so the interrupt is repeated.
     eventually("the wait ends", || {
         b.interrupt();
         waiting.is_finished()
     });
     assert_eq!(waiting.join().unwrap(), ErrorKind::Cancelled);
     held.release().unwrap();
-    assert!(b.lock("a").wait(ms(5000)).acquire().unwrap().release().unwrap(), "later calls go on");
+    assert!(b.lock("a").wait(ms(5000)).acquire().unwrap().release().unwrap(), "later calls work");
 }
 
 #[test]
-fn one_request_is_interrupted_alone() {
+fn interrupting_one_request_leaves_the_others_waiting() {
     let server = Server::start();
-    let client = Client::with_options(server.url(), patient(ms(2000))).unwrap();
+    let client = Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap();
     let held = client.lock("a").acquire().unwrap();
     let wait = |request: &Client| {
         let request = request.clone();
@@ -185,42 +89,124 @@ fn one_request_is_interrupted_alone() {
     };
     let [gone, other] = std::array::from_fn(|_| client.for_request());
     let (ended, waits) = (wait(&gone), wait(&other));
-    eventually("both wait", || waiting(&server, "a") == 2);
+    eventually("both wait", || queue_length(&server, "a") == 2);
     gone.interrupt();
     assert_eq!(ended.join().unwrap().unwrap_err().kind(), ErrorKind::Cancelled);
-    assert_eq!(gone.lock("a").acquire().unwrap_err().kind(), ErrorKind::Cancelled, "it is over");
+    assert_eq!(gone.lock("a").acquire().unwrap_err().kind(), ErrorKind::Cancelled, "the request stays interrupted");
     assert!(!waits.is_finished());
     held.release().unwrap();
     assert!(waits.join().unwrap().unwrap() > held.fence());
     let held = client.lock("a").acquire().unwrap();
     let waits = wait(&other);
-    eventually("it waits", || waiting(&server, "a") == 1);
+    eventually("it waits", || queue_length(&server, "a") == 1);
     client.interrupt();
-    assert_eq!(waits.join().unwrap().unwrap_err().kind(), ErrorKind::Cancelled, "with all others");
+    assert_eq!(waits.join().unwrap().unwrap_err().kind(), ErrorKind::Cancelled, "the client interrupts all requests");
     held.release().unwrap();
 }
 
 #[test]
-fn acquires_run_side_by_side_and_as_tasks() {
-    let server = Server::start();
-    quorlock_tests::run(async {
-        let client = quorlock::Client::with_options(server.url(), patient(ms(30_000))).unwrap();
-        let (a, b) = tokio::join!(client.lock("a").acquire(), client.lock("b").try_acquire());
-        let c = tokio::spawn(client.lock("c").acquire()).await.unwrap();
-        assert!(a.unwrap().held() && b.unwrap().is_some() && c.unwrap().held());
+fn the_next_waiter_is_woken_when_the_first_leaves_the_queue() {
+    on_one_and_on_three(|servers| {
+        let [holder, leaving, staying] = std::array::from_fn(|_| client_with_long_window(urls(servers)));
+        for wait in [Wait::Forever, Wait::For(ms(500))] {
+            let held = hold_on_all(servers, &holder, "a");
+            let lock = leaving.lock("a").wait(wait);
+            let first = std::thread::spawn(move || lock.acquire().err().unwrap().kind());
+            eventually_waiting(servers, "a", 1);
+            let second = queue_up(servers, &staying, "a", 2);
+            if wait == Wait::Forever {
+                leaving.interrupt();
+                assert_eq!(first.join().unwrap(), ErrorKind::Cancelled);
+            } else {
+                assert_eq!(first.join().unwrap(), ErrorKind::Busy);
+            }
+            eventually_waiting(servers, "a", 1);
+            // Only the first waiter polls, once a second. Without a wake-up, the second would sleep until the lock
+            // expires.
+            let deleted = Instant::now();
+            delete_lock(servers, "a");
+            let (lease, at) = second.join().unwrap();
+            assert!(at < deleted + ms(1000) + SLACK, "{:?}", at - deleted);
+            assert!(lease.release().unwrap());
+            drop(held);
+            assert_no_keys_remain(servers);
+        }
     });
 }
 
-/// A caller backs off when servers fail, and comes again when others are busy.
 #[test]
-fn a_wait_that_ends_between_two_answers_knows_the_first() {
-    let server = Server::start();
-    let proxy = server.proxy();
-    let [a, b] = [server.url(), proxy.url()].map(|url| Client::with_options(url, patient(ms(5000))).unwrap());
-    let _held = a.lock("a").acquire().unwrap();
-    assert!(b.lock("a").try_acquire().unwrap().is_none());
-    proxy.delay(ms(200));
-    // The first answer takes 400 ms, and so does the one from the queue.
-    let error = b.lock("a").wait(ms(700)).acquire().unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Busy, "{error}");
+fn a_wait_cancelled_during_its_handoff_passes_the_lock_on() {
+    // With 200 ms each way, the grant is made at 0 ms and received at 200. The claim arrives at 400, and is answered at
+    // 600.
+    for ends_after in [100, 300, 500] {
+        on_one_and_on_three(|servers| {
+            let (proxies, through_proxies) = start_proxies(servers);
+            let [holder, others] = std::array::from_fn(|_| client_with_long_window(urls(servers)));
+            let leaving = client_with_long_window(through_proxies);
+            let held = hold_on_all(servers, &holder, "a");
+            // With renewal, the lease would start before its claim.
+            let lock = leaving.lock("a").ttl(LONG).renew(false);
+            let first = std::thread::spawn(move || lock.acquire().err().unwrap().kind());
+            eventually_waiting(servers, "a", 1);
+            let second = queue_up(servers, &others, "a", 2);
+            proxies.iter().for_each(|proxy| proxy.delay(ms(200)));
+            let released = Instant::now();
+            assert!(held.release().unwrap());
+            std::thread::sleep(ms(ends_after).saturating_sub(released.elapsed()));
+            eventually_waiting(servers, "a", 1);
+            leaving.interrupt();
+            assert_eq!(first.join().unwrap(), ErrorKind::Cancelled);
+            let (lease, at) = second.join().unwrap();
+            let expected = ms(ends_after + 200) + SLACK;
+            assert!(at < released + expected, "ended after {ends_after} ms: {:?}", at - released);
+            assert!(lease.release().unwrap());
+            assert_no_keys_remain(servers);
+        });
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dropped_waits_do_not_delay_the_other_waiters() {
+    for count in [1, 3] {
+        let servers: Vec<Server> = (0..count).map(|_| Server::start()).collect();
+        let (proxies, through_proxies) = start_proxies(&servers);
+        proxies.iter().for_each(|proxy| proxy.delay(ms(5)));
+        let options = ClientOptions { claim_window: Some(LONG), ..options_for_ttl(ms(2000)) };
+        let client = quorlock::Client::with_options(through_proxies, options).unwrap();
+        let held = client.lock("a").ttl(LONG).acquire().await.unwrap();
+        wait_until_held_on_all(&servers, "a");
+        let (begin, begun) = tokio::sync::watch::channel(false);
+        let tasks = (0..100u64).map(|task| {
+            let (lock, mut begun) = (client.lock("a").ttl(LONG), begun.clone());
+            tokio::spawn(async move {
+                let turn = async {
+                    let lease = lock.acquire().await.unwrap();
+                    assert!(lease.release().await.unwrap());
+                };
+                // Every other task is dropped, at moments spread over the time that serving the rest takes.
+                let limit = async {
+                    begun.wait_for(|begun| *begun).await.unwrap();
+                    tokio::time::sleep(ms(task * 16)).await;
+                };
+                tokio::select! {
+                    () = turn => true,
+                    () = limit, if task % 2 == 0 => false,
+                }
+            })
+        });
+        let tasks: Vec<_> = tasks.collect();
+        eventually_waiting(&servers, "a", 100);
+        begin.send(true).unwrap();
+        let begin = Instant::now();
+        assert!(held.release().await.unwrap());
+        let mut served = 0;
+        for (number, task) in tasks.into_iter().enumerate() {
+            let done = task.await.unwrap();
+            assert!(done || number % 2 == 0, "{number} was not served");
+            served += u32::from(done);
+        }
+        assert!((50..100).contains(&served), "some were dropped: {served}");
+        assert!(begin.elapsed() < ms(6000), "no dropped wait cost a claim window: {:?}", begin.elapsed());
+        assert_no_keys_remain(&servers);
+    }
 }

@@ -3,10 +3,13 @@
 mod acquire;
 mod cancellation;
 mod expiry;
+mod fairness;
 mod fencing;
+mod handoff;
 mod handoff_faults;
 mod keys;
 mod reentrancy;
+mod release;
 mod renewal;
 mod transfer;
 mod waiting;

@@ -1,12 +1,49 @@
-//! Acquires that name their outer lease with `within`. The scenarios cover what all languages share.
+//! Reentrant locks, and nested acquires with `within`. The scenarios `reentrant*` and `within*` cover the rules that
+//! all languages share.
 
+use crate::support::client;
 use quorlock::blocking::{Begun, Client};
 use quorlock::{ElectionOptions, ErrorKind, RunOnceOptions};
 use quorlock_tests::{Server, eventually, ms};
 use std::sync::{Barrier, mpsc};
 
 #[test]
-fn a_callback_that_was_set_before_the_nesting_still_runs() {
+fn the_thread_owns_a_reentrant_lock_and_the_last_drop_releases_it() {
+    let server = Server::start();
+    let lock = client(server.url()).lock("job").reentrant(true).ttl(ms(60_000));
+    let outer = lock.acquire().unwrap();
+    let inner = lock.try_acquire().unwrap().unwrap();
+    assert_eq!(inner.fence(), outer.fence());
+    assert!(std::thread::scope(|scope| scope.spawn(|| lock.try_acquire().unwrap().is_none()).join().unwrap()));
+    drop(outer);
+    inner.confirm().unwrap();
+    drop(inner);
+    eventually("the lock is free", || !server.exists("lock:{job}"));
+}
+
+#[test]
+fn tasks_on_one_thread_exclude_each_other() {
+    let server = Server::start();
+    let lock = client(server.url()).lock("job").reentrant(true);
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let try_in_a_task = || {
+        let lock = lock.clone();
+        runtime.block_on(runtime.spawn(async move { lock.try_acquire().unwrap() })).unwrap()
+    };
+    let first = try_in_a_task();
+    assert!(first.is_some() && try_in_a_task().is_none());
+}
+
+#[test]
+fn a_semaphore_cannot_be_reentrant() {
+    let server = Server::start();
+    let error = client(server.url()).semaphore("pool", 2).unwrap().permit().reentrant(true).acquire().unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Invalid);
+    assert!(error.to_string().contains("semaphore"), "{error}");
+}
+
+#[test]
+fn a_loss_callback_set_before_nesting_still_runs() {
     let server = Server::start();
     let client = Client::new(server.url()).unwrap();
     let outer = client.lock_all(["a", "b"], Default::default()).unwrap().acquire().unwrap();
@@ -24,7 +61,7 @@ fn a_callback_that_was_set_before_the_nesting_still_runs() {
 }
 
 #[test]
-fn an_entry_that_races_with_the_release_either_fails_or_keeps_the_lock() {
+fn a_nested_acquire_that_races_with_the_release_either_fails_or_keeps_the_lock() {
     let server = Server::start();
     let client = Client::new(server.url()).unwrap();
     for _ in 0..300 {

@@ -1,35 +1,30 @@
-//! Field cases: renewal and release of the right lease, tokens, threads, forks.
+//! The watchdog, `extend` and `max_hold`.
 
-use quorlock::ErrorKind;
+use crate::support::WORKER;
+use quorlock::LostReason;
 use quorlock::blocking::Client;
-use quorlock_tests::{Dialogue, Monitor, Server, boot_time, left, ms, patient};
-use std::collections::{HashMap, HashSet};
+use quorlock_tests::{PipedProcess, Server, boot_time, leftover_keys, ms, options_for_ttl};
 use std::time::{Duration, Instant};
 
-const WORKER: &str = env!("CARGO_BIN_EXE_quorlock-worker");
-
-/// The owner tokens that clients sent, each with the keys it was sent for.
-fn tokens(monitor: &mut Monitor) -> HashMap<String, HashSet<String>> {
-    let mut tokens: HashMap<String, HashSet<String>> = HashMap::new();
-    for seen in monitor.seen() {
-        let is_token = |arg: &&String| {
-            let hex = |text: &str| text.bytes().all(|byte| byte.is_ascii_hexdigit());
-            arg.split_once('.')
-                .is_some_and(|(id, secret)| id.len() == 32 && hex(id) && secret.len() >= 40 && hex(secret))
-        };
-        if let Some(token) = seen.args.iter().find(is_token) {
-            let locks = seen.args.iter().filter(|arg| arg.starts_with("lock:{") && arg.ends_with('}'));
-            tokens.entry(token.clone()).or_default().extend(locks.cloned());
-        }
+#[test]
+fn extend_sets_the_ttl_instead_of_adding_to_it() {
+    let server = Server::start();
+    let client = Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap();
+    let lease = client.lock("a").ttl(ms(10_000)).renew(false).acquire().unwrap();
+    for _ in 0..5 {
+        let remaining = lease.extend(Some(ms(10_000))).unwrap();
+        assert!(remaining <= ms(9_898) && remaining > ms(8_000), "{remaining:?}");
+        assert!((8_000..=10_000).contains(&server.pttl("lock:{a}")));
+        assert!(lease.as_async().remaining() <= remaining, "the same lease is current");
+        assert!(lease.as_async().remaining() > ms(8_000));
     }
-    tokens
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn o10_no_renewal_outlives_its_release() {
+async fn no_renewal_is_sent_after_the_release() {
     let server = Server::start();
-    let client = quorlock::Client::with_options(server.url(), patient(ms(900))).unwrap();
-    // The renewal is due after 289 ms: half of the bodies end just before it, half just after.
+    let client = quorlock::Client::with_options(server.url(), options_for_ttl(ms(900))).unwrap();
+    // The renewal is due after 289 ms. Half of the releases come just before it, and half just after.
     let tasks = (0..100u64).map(|task| {
         let client = client.clone();
         tokio::spawn(async move {
@@ -53,16 +48,19 @@ async fn o10_no_renewal_outlives_its_release() {
     }
     let mut monitor = server.monitor();
     tokio::time::sleep(ms(1000)).await;
-    assert_eq!(monitor.seen().iter().filter(|seen| seen.args.iter().any(|arg| arg.starts_with("lock:"))).count(), 0);
-    assert_eq!(left(&server), [""; 0]);
+    assert_eq!(
+        monitor.commands().iter().filter(|seen| seen.args.iter().any(|arg| arg.starts_with("lock:"))).count(),
+        0
+    );
+    assert_eq!(leftover_keys(&server), [""; 0]);
 }
 
 #[test]
-fn o11_a_renewal_does_not_revive_what_was_lost_in_between() {
+fn a_renewal_does_not_revive_a_lost_lease() {
     let server = Server::start();
-    let client = Client::with_options(server.url(), patient(ms(2000))).unwrap();
-    let mut worker = Dialogue::start(WORKER, &[&server.url(), "hold", "a", "ttl=600"]);
-    let acquired = worker.hear().unwrap();
+    let client = Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap();
+    let mut worker = PipedProcess::start(WORKER, &[&server.url(), "hold", "a", "ttl=600"]);
+    let acquired = worker.read_line().unwrap();
     worker.process.freeze();
     let lease = client.lock("a").wait(ms(10_000)).acquire().unwrap();
     assert!(lease.as_async().fence() > acquired.split(' ').nth(2).unwrap().parse().unwrap());
@@ -70,22 +68,22 @@ fn o11_a_renewal_does_not_revive_what_was_lost_in_between() {
     let mut monitor = server.monitor();
     let woken = boot_time();
     worker.process.thaw();
-    let lost = worker.hear().unwrap();
+    let lost = worker.read_line().unwrap();
     let lost: Vec<_> = lost.split(' ').collect();
     assert_eq!((lost[0], lost[2]), ("lost", "expired"));
-    let told = Duration::from_millis(lost[1].parse().unwrap());
-    assert!(told < woken + ms(50 + 100), "told after {:?}", told - woken);
-    worker.say("extend 5000");
-    assert!(worker.hear().unwrap().ends_with(" lost"));
+    let reported = Duration::from_millis(lost[1].parse().unwrap());
+    assert!(reported < woken + ms(50 + 100), "told after {:?}", reported - woken);
+    worker.send_line("extend 5000");
+    assert!(worker.read_line().unwrap().ends_with(" lost"));
     assert!(!server.exists("lock:{a}"));
-    assert!(!monitor.seen().iter().any(|seen| seen.args[0].eq_ignore_ascii_case("SET")), "nothing was set");
+    assert!(!monitor.commands().iter().any(|seen| seen.args[0].eq_ignore_ascii_case("SET")), "nothing was set");
     assert!(worker.finish());
 }
 
 #[test]
-fn o13_broken_connections_do_not_end_a_lease() {
+fn renewal_survives_closed_connections() {
     let server = Server::start();
-    let client = Client::with_options(server.url(), patient(ms(1000))).unwrap();
+    let client = Client::with_options(server.url(), options_for_ttl(ms(1000))).unwrap();
     let lease = client.lock("a").ttl(ms(1000)).acquire().unwrap();
     let begin = Instant::now();
     for at in [250, 600, 1400] {
@@ -98,105 +96,51 @@ fn o13_broken_connections_do_not_end_a_lease() {
     assert!(!server.exists("lock:{a}"));
 }
 
-#[test]
-fn o14_a_late_finisher_does_not_free_the_next_holder() {
-    let server = Server::start();
-    let [a, b, c] = [200, 2000, 2000].map(|ttl| Client::with_options(server.url(), patient(ms(ttl))).unwrap());
-    let first = a.lock("a").ttl(ms(200)).renew(false).acquire().unwrap();
-    let second = b.lock("a").ttl(ms(30_000)).renew(false).wait(ms(10_000)).acquire().unwrap();
-    let token = server.get("lock:{a}");
-    assert_eq!(first.release().unwrap_err().kind(), ErrorKind::Lost);
-    drop(first);
-    assert_eq!(c.lock("a").wait(ms(0)).acquire().err().unwrap().kind(), ErrorKind::Busy);
-    assert_eq!(server.get("lock:{a}"), token);
-    assert!(server.pttl("lock:{a}") > 15_000);
-    second.confirm().unwrap();
-    assert!(second.release().unwrap());
+#[tokio::test(flavor = "multi_thread")]
+async fn a_frozen_server_does_not_delay_renewals_on_other_servers() {
+    let [good, stuck] = Server::several::<2>();
+    let [client, other] =
+        [&good, &stuck].map(|server| quorlock::Client::with_options(server.url(), options_for_ttl(ms(1000))).unwrap());
+    let _stuck_lease = other.lock("b").ttl(ms(1000)).acquire().await.unwrap();
+    let mut leases = Vec::new();
+    for number in 0..200 {
+        leases.push(client.lock(format!("a{number}")).ttl(ms(1000)).acquire().await.unwrap());
+    }
+    let threads = std::fs::read_dir("/proc/self/task").unwrap().filter_map(|thread| {
+        let name = std::fs::read_to_string(thread.ok()?.path().join("comm")).ok()?;
+        name.starts_with("quorlock").then_some(name)
+    });
+    // The executor, the log thread and a few for the loss callbacks of other tests in this process.
+    let threads = threads.count();
+    assert!((1..=6).contains(&threads), "{threads}: no thread per lock or client");
+    stuck.freeze();
+    tokio::time::sleep(ms(3000)).await;
+    let lost: Vec<_> = leases.iter().filter_map(quorlock::Lease::lost_reason).collect();
+    assert_eq!(lost, []);
+    for lease in &leases {
+        lease.ensure_held().unwrap();
+        assert!(lease.release().await.unwrap());
+    }
+    assert_eq!(leftover_keys(&good), [""; 0]);
 }
 
 #[test]
-fn o15_every_acquisition_has_a_token_of_its_own() {
+fn max_hold_ends_the_lease_of_a_stuck_holder() {
     let server = Server::start();
-    let mut monitor = server.monitor();
-    let client = Client::with_options(server.url(), patient(ms(2000))).unwrap();
-    std::thread::scope(|scope| {
-        for thread in 0..8 {
-            let client = &client;
-            scope.spawn(move || {
-                for time in 0..1000 {
-                    assert!(client.lock(format!("{thread}-{time}")).try_acquire().unwrap().unwrap().release().unwrap());
-                }
-            });
+    let client = Client::with_options(server.url(), options_for_ttl(ms(600))).unwrap();
+    let begin = Instant::now();
+    let lease = client.lock("a").ttl(ms(600)).max_hold(ms(1000)).acquire().unwrap();
+    let second = std::thread::spawn({
+        let other = Client::with_options(server.url(), options_for_ttl(ms(300))).unwrap();
+        move || {
+            let lease = other.lock("a").wait(ms(10_000)).acquire().unwrap();
+            (lease.as_async().fence(), Instant::now())
         }
     });
-    let tokens = tokens(&mut monitor);
-    assert_eq!(tokens.len(), 8 * 1000);
-    assert!(tokens.values().all(|locks| locks.len() == 1), "one token, one lock");
-    let secrets: HashSet<_> = tokens.keys().map(|token| token.split_once('.').unwrap().1).collect();
-    assert_eq!(secrets.len(), tokens.len());
-}
-
-#[test]
-fn o15_forked_children_have_tokens_of_their_own() {
-    let server = Server::start();
-    let mut monitor = server.monitor();
-    let mut worker = Dialogue::start(WORKER, &[&server.url(), "fork", "a", "50", "40"]);
-    while worker.hear().is_some() {}
-    assert!(worker.finish());
-    let tokens = tokens(&mut monitor);
-    assert_eq!(tokens.len(), 1 + 50 * 40);
-    assert!(tokens.values().all(|locks| locks.len() == 1), "one token, one lock");
-    let ids: HashSet<_> = tokens.keys().map(|token| token.split_once('.').unwrap().0).collect();
-    assert_eq!(ids.len(), 1 + 50, "each process is a client instance of its own");
-}
-
-#[test]
-fn o39_a_client_made_before_a_fork_works_in_the_child() {
-    for servers in [1, 3] {
-        let servers: Vec<Server> = (0..servers).map(|_| Server::start()).collect();
-        let urls: Vec<String> = servers.iter().map(Server::url).collect();
-        let mut worker = Dialogue::start(WORKER, &[&urls.join(","), "fork", "a", "3", "5"]);
-        let begin = Instant::now();
-        assert!(worker.hear().unwrap().starts_with("acquired "));
-        for _ in 0..3 {
-            let child = worker.hear().unwrap();
-            assert!(child.starts_with("child ") && child.ends_with(" times=5"), "{child}");
-        }
-        assert!(worker.hear().unwrap().ends_with(" true"), "the parent still works");
-        assert!(begin.elapsed() < ms(5000));
-        assert!(worker.finish());
-    }
-}
-
-#[test]
-fn o40_a_child_neither_frees_nor_renews_its_parents_lock() {
-    let server = Server::start();
-    let mut monitor = server.monitor();
-    let mut worker = Dialogue::start(WORKER, &[&server.url(), "fork", "a", "2", "1"]);
-    assert!(worker.hear().unwrap().starts_with("acquired "));
-    for _ in 0..2 {
-        let child = worker.hear().unwrap();
-        assert!(child.contains(" held=false release=closed "), "{child}");
-    }
-    // The worker tells `true` only if the key still had its token after both children had ended.
-    assert!(worker.hear().unwrap().ends_with(" true"));
-    assert!(worker.finish());
-    let about = monitor.seen().iter().filter(|seen| seen.args.iter().any(|arg| arg == "lock:{a}"));
-    let by_clients = about.filter(|seen| seen.source == quorlock_tests::Source::Client).count();
-    assert!(by_clients <= 4, "acquire and release, each at most sent twice (EVALSHA, EVAL): {by_clients}");
-}
-
-#[test]
-fn o41_a_lease_acquired_in_one_thread_is_released_in_another() {
-    let server = Server::start();
-    let client = Client::with_options(server.url(), patient(ms(2000))).unwrap();
-    let lease = std::thread::spawn(move || client.lock("a").acquire().unwrap()).join().unwrap();
-    let lease = std::thread::spawn(move || {
-        assert!(lease.release().unwrap());
-        lease
-    });
-    let lease = lease.join().unwrap();
-    assert!(!lease.release().unwrap(), "released already, not lost");
-    assert_eq!(lease.as_async().lost_reason(), None);
-    assert!(!server.exists("lock:{a}"));
+    assert_eq!(lease.wait_lost(Some(ms(5000))).unwrap(), Some(LostReason::MaxHold));
+    assert!(begin.elapsed() >= ms(950) && begin.elapsed() < ms(1300 + 200), "{:?}", begin.elapsed());
+    assert!(!lease.as_async().held());
+    let (fence, at) = second.join().unwrap();
+    assert!(fence > lease.as_async().fence());
+    assert!(at >= begin + ms(950) && at < begin + ms(1450 + 550), "{:?}", at - begin);
 }

@@ -1,130 +1,139 @@
-//! Field cases: many locks, many waiters, many processes.
+//! Waiting for a lock: timeouts, what a wait costs, and what it leaves behind.
 
+use crate::support::crowd::{assert_no_overlap, crowd, leases};
+use crate::support::waiters::{eventually_waiting, hold_on_all, holder_process, on_one_and_on_three, queue_up_process};
+use crate::support::{SLACK, assert_no_keys_remain, client, urls};
 use quorlock::blocking::Client;
-use quorlock::{ClientOptions, ErrorKind, Wait};
-use quorlock_tests::{Dialogue, Server, Source, all_have, eventually, left, ms, patient, waiting};
+use quorlock::{ErrorKind, Wait};
+use quorlock_tests::{PipedProcess, Server, Source, eventually, leftover_keys, ms, options_for_ttl, queue_length};
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 
-const WORKER: &str = env!("CARGO_BIN_EXE_quorlock-worker");
-
-/// A crowd of waiters in a process of its own, connected and ready to begin.
-fn crowd(urls: &str, name: &str, count: usize, options: &[&str]) -> Dialogue {
-    let count = count.to_string();
-    let mut worker = Dialogue::start(WORKER, &[&[urls, "crowd", name, &count], options].concat());
-    assert!(worker.hear().unwrap().starts_with("ready "));
-    worker
-}
-
-/// Who held the lock from when to when (microseconds since boot), in order of their fences.
-fn bodies(workers: &mut [Dialogue], each: usize) -> Vec<(u64, u64, u64)> {
-    let mut bodies = Vec::new();
-    for worker in workers {
-        for _ in 0..each {
-            let line = worker.hear().expect("it tells of each");
-            let words: Vec<_> = line.split(' ').collect();
-            assert_eq!(words[0], "served", "{line}");
-            let [fence, from, to] = [2, 3, 4].map(|word| words[word].parse().unwrap());
-            bodies.push((fence, from, to));
-        }
-    }
-    bodies.sort_unstable();
-    bodies
-}
-
-fn assert_one_at_a_time(bodies: &[(u64, u64, u64)]) {
-    for pair in bodies.windows(2) {
-        assert!(pair[0].0 < pair[1].0 && pair[0].2 <= pair[1].1, "two at once: {pair:?}");
+#[test]
+fn a_wait_ends_at_its_timeout_or_at_the_release() {
+    for servers in [1, 5] {
+        let servers: Vec<Server> = (0..servers).map(|_| Server::start()).collect();
+        let urls: Vec<String> = servers.iter().map(Server::url).collect();
+        let [a, b, c] = std::array::from_fn(|_| Client::with_options(&urls[..], options_for_ttl(ms(2000))).unwrap());
+        let held = a.lock("a").acquire().unwrap();
+        let begin = Instant::now();
+        std::thread::scope(|scope| {
+            let long_wait = scope.spawn(|| {
+                let lease = b.lock("a").wait(ms(6000)).acquire().unwrap();
+                (begin.elapsed(), lease.release().unwrap())
+            });
+            let short_wait = scope.spawn(|| {
+                let error = c.lock("a").wait(ms(1000)).acquire().err().unwrap();
+                (begin.elapsed(), error)
+            });
+            let (took, error) = short_wait.join().unwrap();
+            assert_eq!(error.kind(), ErrorKind::Busy, "{error}");
+            assert!(took >= ms(1000) && took < ms(1000 + 300), "{took:?}");
+            assert!(error.attempts() >= 1 && error.elapsed() >= ms(995), "{error}");
+            std::thread::sleep(ms(1500).saturating_sub(begin.elapsed()));
+            held.release().unwrap();
+            let (took, released) = long_wait.join().unwrap();
+            assert!(took >= ms(1500) && took < ms(1620 + 300), "{} servers: {took:?}", servers.len());
+            assert!(released);
+        });
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn o12_a_stuck_server_stops_no_renewal_of_other_locks() {
-    let [good, stuck] = Server::several::<2>();
-    let [client, other] =
-        [&good, &stuck].map(|server| quorlock::Client::with_options(server.url(), patient(ms(1000))).unwrap());
-    let _stuck_lease = other.lock("b").ttl(ms(1000)).acquire().await.unwrap();
-    let mut leases = Vec::new();
-    for number in 0..200 {
-        leases.push(client.lock(format!("a{number}")).ttl(ms(1000)).acquire().await.unwrap());
-    }
-    let threads = std::fs::read_dir("/proc/self/task").unwrap().filter_map(|thread| {
-        let name = std::fs::read_to_string(thread.ok()?.path().join("comm")).ok()?;
-        name.starts_with("quorlock").then_some(name)
-    });
-    // The executor, the log thread and a few for the loss callbacks of other tests in this process.
-    let threads = threads.count();
-    assert!((1..=6).contains(&threads), "{threads}: no thread per lock or client");
-    stuck.freeze();
-    tokio::time::sleep(ms(3000)).await;
-    let lost: Vec<_> = leases.iter().filter_map(quorlock::Lease::lost_reason).collect();
-    assert_eq!(lost, []);
-    for lease in &leases {
-        lease.ensure_held().unwrap();
-        assert!(lease.release().await.unwrap());
-    }
-    assert_eq!(left(&good), [""; 0]);
+/// The kind matters, because callers back off after `Unavailable` but retry after `Busy`.
+#[test]
+fn a_timeout_between_two_replies_reports_busy() {
+    let server = Server::start();
+    let proxy = server.proxy();
+    let [a, b] = [server.url(), proxy.url()].map(|url| Client::with_options(url, options_for_ttl(ms(5000))).unwrap());
+    let _held = a.lock("a").acquire().unwrap();
+    assert!(b.lock("a").try_acquire().unwrap().is_none());
+    proxy.delay(ms(200));
+    // The first reply takes 400 ms, and so does the reply to entering the queue.
+    let error = b.lock("a").wait(ms(700)).acquire().unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Busy, "{error}");
 }
 
 #[test]
-fn o25_twenty_processes_do_not_split_the_votes_for_ever() {
-    let servers = Server::several::<5>();
-    let urls = servers.each_ref().map(Server::url).join(",");
-    let mut workers: Vec<_> = (0..20).map(|_| crowd(&urls, "a", 1, &["body=10", "ttl=10000", "wait=20000"])).collect();
-    let begin = Instant::now();
-    workers.iter_mut().for_each(|worker| worker.say("go"));
-    let bodies = bodies(&mut workers, 1);
-    assert!(begin.elapsed() < ms(3000 + 1000), "{:?}", begin.elapsed());
-    assert_one_at_a_time(&bodies);
-    eventually("nothing is left", || {
-        servers.iter().all(|server| left(server).is_empty() || left(server) == ["lock:boot"])
+fn a_waiter_that_timed_out_sends_nothing_more() {
+    let server = Server::start();
+    let holder = Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap();
+    let waiter = Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap();
+    let held = holder.lock("a").acquire().unwrap();
+    assert_eq!(waiter.lock("a").wait(ms(300)).acquire().err().unwrap().kind(), ErrorKind::Busy);
+    eventually("it has left the queue", || queue_length(&server, "a") == 0);
+    let mut monitor = server.monitor();
+    assert!(held.release().unwrap());
+    std::thread::sleep(ms(2000));
+    assert_eq!(leftover_keys(&server), [""; 0]);
+    // Only the release is sent, perhaps twice because of EVAL.
+    let commands: Vec<_> = monitor.commands().iter().filter(|seen| seen.source == Source::Client).collect();
+    assert!(
+        commands.len() <= 2 && commands.iter().all(|seen| seen.args.iter().any(|arg| arg == "lock:{a}")),
+        "{commands:?}"
+    );
+}
+
+#[test]
+fn a_wait_that_ends_leaves_no_queue_entry_or_key() {
+    on_one_and_on_three(|servers| {
+        let holder = client(urls(servers));
+        let held = hold_on_all(servers, &holder, "a");
+        let ends: [fn(&Client); 3] = [|_| {}, Client::interrupt, |client| client.close(ms(0)).unwrap()];
+        for (end, kind) in ends.into_iter().zip([ErrorKind::Busy, ErrorKind::Cancelled, ErrorKind::Closed]) {
+            let waiter = client(urls(servers));
+            let lock = waiter.lock("a").wait(if kind == ErrorKind::Busy { ms(500) } else { ms(20_000) });
+            let wait = std::thread::spawn(move || lock.acquire().err().unwrap().kind());
+            eventually_waiting(servers, "a", 1);
+            end(&waiter);
+            assert_eq!(wait.join().unwrap(), kind);
+            eventually("it has left", || {
+                servers.iter().all(|server| server.keys("lock:{*") == ["lock:{a}", "lock:{a}:fence"])
+            });
+        }
+        assert!(held.release().unwrap());
+        eventually("only the fence is left", || {
+            servers.iter().all(|server| server.keys("lock:{*") == ["lock:{a}:fence"])
+        });
     });
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn o25_servers_that_were_given_to_different_waiters_are_given_back() {
-    // Each server is near to another waiter, so all begin with one server each; and what is given to one who does not get
-    // a majority would stay with it for longer than this test may take.
-    let servers = Server::several::<3>();
-    let mut proxies = Vec::new();
-    let mut clients = Vec::new();
-    for near in 0..3 {
-        let urls = servers.iter().enumerate().map(|(number, server)| {
-            let proxy = server.proxy();
-            proxy.delay(ms(if number == near { 0 } else { 30 }));
-            proxies.push(proxy);
-            proxies[proxies.len() - 1].url()
-        });
-        let urls: Vec<_> = urls.collect();
-        let options = ClientOptions { claim_window: Some(ms(30_000)), ..patient(ms(2000)) };
-        let client = quorlock::Client::with_options(urls, options).unwrap();
-        client.ping(ms(5000)).await.unwrap();
-        clients.push(client);
-    }
-    for round in 0..10 {
-        let begin = Instant::now();
-        let mut waits = JoinSet::new();
-        for client in &clients {
-            let lock = client.lock(format!("a{round}")).ttl(ms(30_000)).wait(ms(20_000));
-            waits.spawn(async move {
-                let lease = lock.acquire().await.unwrap();
-                assert!(lease.release().await.unwrap());
-                lease.fence()
-            });
-        }
-        let mut fences = waits.join_all().await;
-        fences.sort_unstable();
-        assert!(fences.is_sorted_by(|a, b| a < b), "{fences:?}");
-        assert!(begin.elapsed() < ms(3000), "round {round}: {:?}", begin.elapsed());
-    }
-    eventually("nothing is left", || servers.iter().all(|server| left(server).iter().all(|key| key == "lock:boot")));
+#[test]
+fn the_queue_expires_when_all_clients_have_died() {
+    on_one_and_on_three(|servers| {
+        let mut workers = vec![holder_process(servers)];
+        workers.extend((1..=2).map(|place| queue_up_process(servers, urls(servers), place)));
+        workers.iter_mut().for_each(|worker| worker.process.kill());
+        let killed = Instant::now();
+        // PROTOCOL: what is left of the lock's TTL, and 5 s.
+        assert!(servers.iter().all(|server| (1..=6000).contains(&server.pttl("lock:{a}:queue"))));
+        eventually("the lock is gone", || servers.iter().all(|server| !server.exists("lock:{a}")));
+        assert!(killed.elapsed() < ms(1000) + SLACK);
+        assert_no_keys_remain(servers);
+        assert!(killed.elapsed() < ms(6000) + SLACK, "{:?}", killed.elapsed());
+    });
+}
+
+#[test]
+fn a_waiter_suspended_past_its_timeout_still_gets_a_free_lock() {
+    let server = Server::start();
+    let client = quorlock::blocking::Client::with_options(server.url(), options_for_ttl(ms(4000))).unwrap();
+    let held = client.lock("a").acquire().unwrap();
+    let mut waiter =
+        PipedProcess::start(env!("CARGO_BIN_EXE_quorlock-worker"), &[&server.url(), "hold", "a", "wait=2000"]);
+    eventually("it waits", || queue_length(&server, "a") == 1);
+    waiter.process.freeze();
+    held.release().unwrap();
+    std::thread::sleep(ms(2200));
+    waiter.process.thaw();
+    let line = waiter.read_line().unwrap();
+    assert!(line.starts_with("acquired"), "{line}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn o33_waiters_take_no_connection_from_the_holder() {
+async fn waiters_share_the_connections_of_their_client() {
     let server = Server::start();
     let [client, others] =
-        std::array::from_fn(|_| quorlock::Client::with_options(server.url(), patient(ms(2000))).unwrap());
+        std::array::from_fn(|_| quorlock::Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap());
     let mut names: Vec<String> = (0..500).map(|number| format!("b{number}")).collect();
     let mut blocking = Vec::new();
     for name in &names {
@@ -138,11 +147,11 @@ async fn o33_waiters_take_no_connection_from_the_holder() {
         let lock = client.lock(name);
         waits.spawn(async move { lock.acquire().await?.release().await });
     }
-    eventually("all stand in the queues", || names.iter().all(|name| waiting(&server, name) > 0));
-    eventually("all stand in the queue", || waiting(&server, "a") == 50);
+    eventually("all are queued", || names.iter().all(|name| queue_length(&server, name) > 0));
+    eventually("all are queued", || queue_length(&server, "a") == 50);
     let connections = server.clients().len() - others_connections;
     assert!(connections <= 3, "{connections}");
-    // With the test's own connection there is room for one more.
+    // Counting the test's own connection, there is room for one more.
     let full = (server.clients().len() + 2).to_string();
     server.cmd(&["CONFIG", "SET", "maxclients", &full]);
     let begin = Instant::now();
@@ -155,82 +164,30 @@ async fn o33_waiters_take_no_connection_from_the_holder() {
         assert!(released.unwrap().unwrap());
     }
     assert_eq!(server.clients().len() - others_connections, connections);
-    assert_eq!(left(&server), [""; 0]);
+    assert_eq!(leftover_keys(&server), [""; 0]);
 }
 
 #[test]
-fn o45_closing_frees_what_is_held_and_ends_what_waits() {
-    let servers = Server::several::<3>();
-    let urls = servers.each_ref().map(Server::url);
-    let [client, other] = std::array::from_fn(|_| Client::with_options(&urls[..], patient(ms(2000))).unwrap());
-    // A thread that is still running would keep its locks.
-    let locks: Vec<_> = (0..20).map(|number| client.lock(format!("a{number}")).ttl(ms(60_000))).collect();
-    let acquiring = std::thread::spawn(move || locks.iter().map(|lock| lock.acquire().unwrap()).collect::<Vec<_>>());
-    let leases = acquiring.join().unwrap();
-    (0..20).for_each(|number| all_have(&servers, &format!("a{number}")));
-    let _others = other.lock("b").acquire().unwrap();
-    all_have(&servers, "b");
-    let waits: Vec<_> = (0..5)
-        .map(|_| {
-            let lock = client.lock("b").wait(Wait::Forever);
-            std::thread::spawn(move || (lock.acquire().err().unwrap().kind(), Instant::now()))
-        })
-        .collect();
-    let [good @ .., hung] = &servers;
-    eventually("they wait", || good.iter().all(|server| server.cmd(&["PUBSUB", "CHANNELS"]) != serde_json::json!([])));
-    hung.freeze();
-    let closing = {
-        let client = client.clone();
-        std::thread::spawn(move || client.close(ms(0)))
-    };
-    let begin = Instant::now();
-    let held = || good.iter().flat_map(|server| server.keys("lock:{a*}")).count();
-    eventually("the locks are free", || held() == 0);
-    assert!(begin.elapsed() < ms(300 + 400), "{:?}", begin.elapsed());
-    for wait in waits {
-        let (kind, at) = wait.join().unwrap();
-        assert_eq!(kind, ErrorKind::Closed);
-        assert!(at < begin + ms(200 + 400), "{:?}", at - begin);
-    }
-    closing.join().unwrap().unwrap();
-    assert!(begin.elapsed() < ms(1000 + 1000), "{:?}", begin.elapsed());
-    assert!(leases.iter().all(|lease| lease.as_async().lost_reason() == Some(quorlock::LostReason::Closed)));
-}
-
-#[test]
-fn o45_what_a_killed_process_held_is_free_after_its_ttl() {
-    let server = Server::start();
-    let mut worker = crowd(&server.url(), "a#", 20, &["body=60000", "ttl=1000"]);
-    worker.say("go");
-    let held = || left(&server).len();
-    eventually("it holds all", || held() == 20);
-    worker.process.kill();
-    let killed = Instant::now();
-    eventually("all are free", || held() == 0);
-    assert!(killed.elapsed() < ms(1000 + 200), "{:?}", killed.elapsed());
-}
-
-#[test]
-fn o50_a_hundred_waiters_cost_four_commands_a_hold() {
-    // Bodies of 30 ms instead of 300.
+fn a_hundred_waiters_cost_four_commands_each_and_little_cpu() {
     const BODY: Duration = ms(30);
     for (processes, each) in [(1, 100), (10, 10)] {
         let server = Server::start();
-        let holder = Client::with_options(server.url(), patient(ms(2000))).unwrap();
-        // So that the server knows all scripts.
+        let holder = Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap();
+        // This loads all scripts into the server's cache.
         let first = holder.lock("a").acquire().unwrap();
         let second = holder.lock("a");
         let second = std::thread::spawn(move || second.acquire().unwrap().release());
-        eventually("it stands in the queue", || waiting(&server, "a") == 1);
+        eventually("it is queued", || queue_length(&server, "a") == 1);
         assert!(first.release().unwrap() && second.join().unwrap().unwrap());
 
         let held = holder.lock("a").acquire().unwrap();
         let mut workers: Vec<_> =
             (0..processes).map(|_| crowd(&server.url(), "a", each, &["body=30", "ttl=30000", "wait=60000"])).collect();
         let mut monitor = server.monitor();
-        workers.iter_mut().for_each(|worker| worker.say("go"));
-        eventually("all stand in the queue", || waiting(&server, "a") == 100);
-        let cpu_time = |workers: &[Dialogue]| workers.iter().map(|worker| worker.process.cpu_time()).sum::<Duration>();
+        workers.iter_mut().for_each(|worker| worker.send_line("go"));
+        eventually("all are queued", || queue_length(&server, "a") == 100);
+        let cpu_time =
+            |workers: &[PipedProcess]| workers.iter().map(|worker| worker.process.cpu_time()).sum::<Duration>();
         let cpu_before = cpu_time(&workers);
         std::thread::sleep(ms(1000));
         let cpu_waiting = cpu_time(&workers) - cpu_before;
@@ -239,18 +196,58 @@ fn o50_a_hundred_waiters_cost_four_commands_a_hold() {
         let cpu_before = cpu_time(&workers);
         let begin = Instant::now();
         assert!(held.release().unwrap());
-        let bodies = bodies(&mut workers, each);
+        let leases = leases(&mut workers, each);
         let took = begin.elapsed();
         let cpu = cpu_time(&workers) - cpu_before;
-        // 5 % of the case's bodies, which are ten times as long, would be half of the time here.
+        // The waiters sleep until their handoff, so they use a fraction of the elapsed time.
         assert!(cpu < took / 4, "{cpu:?} in {took:?}");
-        assert_one_at_a_time(&bodies);
-        // The case allows 3 s for the hand-overs.
+        assert_no_overlap(&leases);
+        // The handoffs may take 3 s in total.
         assert!(took >= 100 * BODY && took < 100 * BODY + ms(3000), "{took:?}");
-        let commands = monitor.seen().iter().filter(|seen| seen.source == Source::Client).count();
-        // The first waiter looks once a second: apart.
-        let looks = took.as_secs() as usize + 2;
-        assert!(commands <= 4 * 100 + looks, "{commands} commands");
-        assert_eq!(left(&server), [""; 0]);
+        let commands = monitor.commands().iter().filter(|seen| seen.source == Source::Client).count();
+        // In addition, the first waiter polls once a second.
+        let polls = took.as_secs() as usize + 2;
+        assert!(commands <= 4 * 100 + polls, "{commands} commands");
+        assert_eq!(leftover_keys(&server), [""; 0]);
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn finished_waits_leave_no_keys_or_subscriptions() {
+        let servers = Server::several::<4>();
+        let [urls @ .., single] = servers.each_ref().map(Server::url);
+        let clients = [vec![single], urls.to_vec()].map(|urls| {
+            std::array::from_fn::<_, 2, _>(|_| Client::with_options(&urls[..], options_for_ttl(ms(2000))).unwrap())
+        });
+        std::thread::scope(|scope| {
+            for [holder, waiter] in &clients {
+                for number in 0..20 {
+                    scope.spawn(move || {
+                        let name = format!("a{number}");
+                        let held = holder.lock(&name).acquire().unwrap();
+                        // The first wait times out, and the second succeeds.
+                        let error = waiter.lock(&name).wait(ms(300)).acquire().err().unwrap();
+                        assert_eq!(error.kind(), ErrorKind::Busy);
+                        let lock = waiter.lock(&name).wait(Wait::Forever);
+                        let next = std::thread::spawn(move || lock.acquire().unwrap().release().unwrap());
+                        std::thread::sleep(ms(100));
+                        assert!(held.release().unwrap() && next.join().unwrap());
+                    });
+                }
+            }
+        });
+        let ended = Instant::now();
+        let listening = || servers.iter().any(|server| server.cmd(&["PUBSUB", "CHANNELS"]) != json!([]));
+        while listening() {
+            assert!(ended.elapsed() < ms(5000 + 1000), "a subscription is left");
+            std::thread::sleep(ms(50));
+        }
+        for server in &servers {
+            assert_eq!(leftover_keys(server), [""; 0]);
+            assert_eq!(server.keys("lock:*:fence").len(), 20);
+        }
     }
 }

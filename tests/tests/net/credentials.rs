@@ -54,24 +54,14 @@ fn connections_of(server: &Server, user: &str) -> Vec<String> {
     lines.map(|line| line.split(' ').next().unwrap().to_owned()).collect()
 }
 
-#[test]
-fn a_hanging_or_failing_provider_does_not_cost_a_lease_its_reconnect() {
-    for hangs in [true, false] {
-        let (server, vault) = (Server::start(), Arc::<Vault>::default());
-        vault.rotate([&server], "app", "first");
-        let client = vault.client(server.url());
-        let lease = client.lock("job").acquire().unwrap();
-        let _gate = hangs.then(|| vault.gate.write().unwrap());
-        *vault.secret.lock().unwrap() = None;
-        let before = vault.calls.load(SeqCst);
-        eventually("a reconnect calls the provider", || {
-            server.cmd(&["CLIENT", "KILL", "USER", "app"]);
-            eventually("it reconnects with the previous password", || lease.extend(None).is_ok());
-            vault.calls.load(SeqCst) > before
-        });
-        assert!(lease.release().unwrap());
-        client.close(Duration::ZERO).unwrap();
-    }
+/// Returns a connected client, and the ID of its connection, after the provider has switched to the user `second`.
+fn with_replaced_user(server: &Server) -> (Client, String) {
+    let vault = Arc::<Vault>::default();
+    vault.rotate([server], "first", "one");
+    let client = vault.client(server.url());
+    client.lock("job").acquire().unwrap().release().unwrap();
+    vault.rotate([server], "second", "two");
+    (client, connections_of(server, "first").pop().unwrap())
 }
 
 #[test]
@@ -128,16 +118,6 @@ fn rejected_tokens_cause_about_one_call_per_second() {
     assert!(calls.load(SeqCst) as u64 <= began.elapsed().as_secs() + 2, "{calls:?} in {:?}", began.elapsed());
 }
 
-/// Returns a connected client, and the ID of its connection, after the provider has switched to the user `second`.
-fn with_replaced_user(server: &Server) -> (Client, String) {
-    let vault = Arc::<Vault>::default();
-    vault.rotate([server], "first", "one");
-    let client = vault.client(server.url());
-    client.lock("job").acquire().unwrap().release().unwrap();
-    vault.rotate([server], "second", "two");
-    (client, connections_of(server, "first").pop().unwrap())
-}
-
 #[test]
 fn a_transaction_logs_in_with_new_credentials_and_the_open_connection_follows() {
     let server = Server::start();
@@ -146,16 +126,6 @@ fn a_transaction_logs_in_with_new_credentials_and_the_open_connection_follows() 
     let commit = || client.atomic().transaction(["key"], Default::default(), |_| Ok::<_, quorlock::Error>(()));
     eventually("the transaction gets a connection", || commit().is_ok());
     eventually("the open connection sends AUTH", || connections_of(&server, "second").contains(&id));
-}
-
-#[test]
-fn an_idle_connection_is_reauthenticated_within_a_minute() {
-    let (server, began) = (Server::start(), Instant::now());
-    let (_client, id) = with_replaced_user(&server);
-    while !connections_of(&server, "second").contains(&id) {
-        assert!(began.elapsed() < Duration::from_secs(60) + LONG);
-        std::thread::sleep(Duration::from_millis(200));
-    }
 }
 
 #[test]
@@ -174,32 +144,6 @@ fn a_connection_that_has_lost_its_authentication_is_replaced() {
 }
 
 #[test]
-fn sentinels_use_the_provider_unless_they_have_their_own_password() {
-    let (server, vault) = (Server::start(), Arc::<Vault>::default());
-    let sentinels = Sentinels::watch(&server, 1, &[]);
-    let sentinel = &sentinels.0[0];
-    let works = |client: &Client| {
-        eventually("it gets the lock", || client.lock("job").acquire().is_ok_and(|lease| lease.release().is_ok()));
-        assert!(!connections_of(&server, "app").is_empty());
-    };
-    vault.rotate([&server], "app", "first");
-    let client = vault.client(sentinels.url());
-    works(&client);
-
-    // The testbed keeps its own connection, which has no password.
-    sentinel.cmd(&["ACL", "SETUSER", "default", "-sentinel"]);
-    vault.rotate([&server, sentinel], "app", "second");
-    [sentinel, &server].iter().for_each(|each| _ = each.kill_clients());
-    works(&client);
-    assert!(!connections_of(sentinel, "app").is_empty());
-    client.close(Duration::ZERO).unwrap();
-
-    sentinel.cmd(&["ACL", "SETUSER", "app", "off"]);
-    sentinel.cmd(&["ACL", "SETUSER", "watcher", "on", ">own", "+@all"]);
-    works(&vault.client(format!("{}?sentinel_user=watcher&sentinel_pass=own", sentinels.url())));
-}
-
-#[test]
 fn options_show_no_secret() {
     let secret = || Some("s3cret".to_owned());
     let options = ClientOptions {
@@ -209,4 +153,68 @@ fn options_show_no_secret() {
         ..Default::default()
     };
     assert!(!format!("{options:?} {:?}", Credentials::new("s3cret", "s3cret")).contains("s3cret"));
+}
+
+mod every_version {
+    use super::*;
+
+    #[test]
+    fn sentinels_use_the_provider_unless_they_have_their_own_password() {
+        let (server, vault) = (Server::start(), Arc::<Vault>::default());
+        let sentinels = Sentinels::watch(&server, 1, &[]);
+        let sentinel = &sentinels.0[0];
+        let works = |client: &Client| {
+            eventually("it gets the lock", || client.lock("job").acquire().is_ok_and(|lease| lease.release().is_ok()));
+            assert!(!connections_of(&server, "app").is_empty());
+        };
+        vault.rotate([&server], "app", "first");
+        let client = vault.client(sentinels.url());
+        works(&client);
+
+        // The testbed keeps its own connection, which has no password.
+        sentinel.cmd(&["ACL", "SETUSER", "default", "-sentinel"]);
+        vault.rotate([&server, sentinel], "app", "second");
+        [sentinel, &server].iter().for_each(|each| _ = each.kill_clients());
+        works(&client);
+        assert!(!connections_of(sentinel, "app").is_empty());
+        client.close(Duration::ZERO).unwrap();
+
+        sentinel.cmd(&["ACL", "SETUSER", "app", "off"]);
+        sentinel.cmd(&["ACL", "SETUSER", "watcher", "on", ">own", "+@all"]);
+        works(&vault.client(format!("{}?sentinel_user=watcher&sentinel_pass=own", sentinels.url())));
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_lease_reconnects_although_the_provider_hangs_or_fails() {
+        for hangs in [true, false] {
+            let (server, vault) = (Server::start(), Arc::<Vault>::default());
+            vault.rotate([&server], "app", "first");
+            let client = vault.client(server.url());
+            let lease = client.lock("job").acquire().unwrap();
+            let _gate = hangs.then(|| vault.gate.write().unwrap());
+            *vault.secret.lock().unwrap() = None;
+            let before = vault.calls.load(SeqCst);
+            eventually("a reconnect calls the provider", || {
+                server.cmd(&["CLIENT", "KILL", "USER", "app"]);
+                eventually("it reconnects with the previous password", || lease.extend(None).is_ok());
+                vault.calls.load(SeqCst) > before
+            });
+            assert!(lease.release().unwrap());
+            client.close(Duration::ZERO).unwrap();
+        }
+    }
+
+    #[test]
+    fn an_idle_connection_is_reauthenticated_within_a_minute() {
+        let (server, began) = (Server::start(), Instant::now());
+        let (_client, id) = with_replaced_user(&server);
+        while !connections_of(&server, "second").contains(&id) {
+            assert!(began.elapsed() < Duration::from_secs(60) + LONG);
+            std::thread::sleep(Duration::from_millis(200));
+        }
+    }
 }

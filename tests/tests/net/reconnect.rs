@@ -1,57 +1,25 @@
-//! What waits in our own process is no silence of the server.
+//! Detecting dead connections, and reconnecting with backoff.
 
+use crate::support::locks::try_once;
 use quorlock::atomic::TransactionOptions;
-use quorlock::{Client, Rate, RunOnceOptions};
-use quorlock_tests::{Dialogue, Server, apart, eventually, ms, patient, run, waiting};
+use quorlock::blocking::Client;
+use quorlock::{ErrorKind, Rate, RunOnceOptions};
+use quorlock_tests::{Server, eventually, ms, options_for_ttl, run};
+use std::net::TcpListener;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread::sleep;
 use std::time::Instant;
 
+/// While the client was idle, a gateway silently dropped its connections, or the server closed them.
 #[test]
-fn a_process_that_stands_still_reads_its_answers_when_it_goes_on() {
-    // Or the tests beside it would stand still, too.
-    apart(|_| {
-        let server = Server::start();
-        // With the default limit: 50 ms.
-        let client = Client::new(server.url()).unwrap();
-        run(async {
-            let limiter =
-                client.rate_limit("api", Rate { limit: 1_000_000, per: ms(60_000), ..Rate::default() }).unwrap();
-            assert!(limiter.take(1).await.unwrap().allowed);
-            for round in 0..5 {
-                let lease = client.lock(format!("{round}")).acquire().await.unwrap();
-                let stood = Arc::new(AtomicBool::new(false));
-                let told = stood.clone();
-                // It runs where the connections are read.
-                lease.on_lost(Some(Box::new(move |_| {
-                    std::thread::sleep(ms(200));
-                    told.store(true, Ordering::SeqCst);
-                })));
-                server.cmd(&["DEL", &format!("lock:{{{round}}}")]);
-                let asking = (0..300).map(|_| {
-                    let limiter = limiter.clone();
-                    tokio::spawn(async move { limiter.take(1).await })
-                });
-                let (lost, asked) = tokio::join!(lease.confirm(), futures_util::future::join_all(asking));
-                assert!(lost.is_err());
-                eventually("it has stood still", || stood.load(Ordering::SeqCst));
-                for taken in asked {
-                    assert!(taken.unwrap().unwrap().allowed);
-                }
-            }
-        });
-    });
-}
-
-/// A process was frozen, and goes on: a gateway has forgotten its connections without a word, or the server has closed them.
-#[test]
-fn the_first_call_after_a_rest_does_not_need_the_old_connection() {
+fn the_first_call_after_an_idle_period_replaces_a_dead_connection() {
     let server = Server::start();
     let proxy = server.proxy();
     run(async {
         for ended in [quorlock_tests::Proxy::swallow, quorlock_tests::Proxy::cut] {
-            for verb in ["lock", "limit", "set", "transaction", "job", "inspect", "ping"] {
-                let client = Client::with_options(proxy.url(), patient(ms(4000))).unwrap();
+            for operation in ["lock", "limit", "set", "transaction", "job", "inspect", "ping"] {
+                let client = quorlock::Client::with_options(proxy.url(), options_for_ttl(ms(4000))).unwrap();
                 let limiter = client.rate_limit("api", Rate { limit: 9, per: ms(1), ..Rate::default() }).unwrap();
                 let transaction = async || {
                     let transaction = client.atomic().begin(["k"], TransactionOptions::default()).unwrap();
@@ -62,10 +30,11 @@ fn the_first_call_after_a_rest_does_not_need_the_old_connection() {
                 let began = Instant::now();
                 client.ping(ms(5000)).await.unwrap();
                 let rest = began.elapsed() * 20;
-                // Whoever had used them just now would be told that a call may have taken effect. A busy machine hears the last answers late.
+                // On a recently used connection, the outcome would be unknown. A loaded machine reads the last replies
+                // late.
                 tokio::time::sleep(ms(350) + rest).await;
                 ended(&proxy);
-                let failed = match verb {
+                let failed = match operation {
                     "lock" => client.lock("a").acquire().await.err(),
                     "limit" => limiter.take(1).await.err(),
                     "set" => client.atomic().compare_and_set("k", None, Some(b"v"), None).await.err(),
@@ -74,57 +43,42 @@ fn the_first_call_after_a_rest_does_not_need_the_old_connection() {
                     "inspect" => client.inspect("a").await.err(),
                     _ => client.ping(ms(2000)).await.unwrap().remove(0).answer.err().map(|why| panic!("{why}")),
                 };
-                assert!(failed.is_none(), "{verb}: {failed:?}");
+                assert!(failed.is_none(), "{operation}: {failed:?}");
             }
         }
     });
 }
 
 #[test]
-fn a_server_that_is_slow_after_a_rest_keeps_its_connection() {
+fn a_slow_reply_after_an_idle_period_keeps_the_connection() {
     let server = Server::start();
     let proxy = server.proxy();
-    let client = quorlock::blocking::Client::with_options(proxy.url(), patient(ms(4000))).unwrap();
+    let client = quorlock::blocking::Client::with_options(proxy.url(), options_for_ttl(ms(4000))).unwrap();
     assert!(client.lock("a").acquire().unwrap().release().unwrap());
     let before = server.clients();
     for _ in 0..3 {
         std::thread::sleep(ms(150));
-        // Longer than a call waits before it looks for another connection.
+        // This is longer than a call waits before it opens a second connection.
         proxy.delay(ms(150));
         assert!(client.lock("a").acquire().unwrap().release().unwrap());
         proxy.pass();
     }
-    eventually("no other is left", || server.clients() == before);
+    eventually("the extra connections are closed", || server.clients() == before);
 }
 
+/// The check is due after 20 round trips, measured by the fastest reply and not by the first.
 #[test]
-fn who_was_frozen_beyond_the_end_of_a_wait_gets_what_is_free() {
-    let server = Server::start();
-    let client = quorlock::blocking::Client::with_options(server.url(), patient(ms(4000))).unwrap();
-    let held = client.lock("a").acquire().unwrap();
-    let mut waiter = Dialogue::start(env!("CARGO_BIN_EXE_quorlock-worker"), &[&server.url(), "hold", "a", "wait=2000"]);
-    eventually("it waits", || waiting(&server, "a") == 1);
-    waiter.process.freeze();
-    held.release().unwrap();
-    std::thread::sleep(ms(2200));
-    waiter.process.thaw();
-    let said = waiter.hear().unwrap();
-    assert!(said.starts_with("acquired"), "{said}");
-}
-
-/// A connection may rest for 20 round trips: that is the shortest one, not the first.
-#[test]
-fn a_slow_first_answer_does_not_make_a_dead_connection_trusted() {
+fn a_slow_first_reply_does_not_delay_the_liveness_check() {
     let server = Server::start();
     let proxy = server.proxy();
     for by_ping in [false, true] {
-        let client = quorlock::blocking::Client::with_options(proxy.url(), patient(ms(4000))).unwrap();
+        let client = quorlock::blocking::Client::with_options(proxy.url(), options_for_ttl(ms(4000))).unwrap();
         let limiter = client.rate_limit("api", Rate { limit: 1000, per: ms(1), ..Rate::default() }).unwrap();
         let ping = || client.ping(ms(5000)).unwrap()[0].answer.is_ok();
         proxy.delay(ms(150));
         assert!(ping());
         proxy.pass();
-        eventually("an answer is quick", || {
+        eventually("a reply is fast", || {
             let began = Instant::now();
             let answered = if by_ping { ping() } else { limiter.take(1).unwrap().allowed };
             answered && began.elapsed() < ms(15)
@@ -133,4 +87,68 @@ fn a_slow_first_answer_does_not_make_a_dead_connection_trusted() {
         proxy.swallow();
         assert!(limiter.take(1).unwrap().allowed);
     }
+}
+
+#[test]
+fn a_connection_that_goes_silent_while_in_use_is_replaced_within_the_call() {
+    let server = Server::start();
+    let proxy = server.proxy();
+    let client = Client::new(proxy.url()).unwrap();
+    let lease = client.lock("a").wait(ms(10_000)).acquire().unwrap();
+    lease.confirm().unwrap();
+    proxy.swallow();
+    lease.confirm().unwrap();
+}
+
+#[test]
+fn ping_replaces_a_connection_that_never_answers() {
+    let server = Server::start();
+    let proxy = server.proxy();
+    let client = Client::with_options(proxy.url(), options_for_ttl(ms(2000))).unwrap();
+    assert!(client.ping(ms(5000)).unwrap()[0].answer.is_ok());
+    // New connections are not muted.
+    proxy.mute();
+    eventually("the client reconnects", || client.ping(ms(2000)).unwrap()[0].answer.is_ok());
+}
+
+#[test]
+fn no_request_is_buffered_for_a_server_that_is_down() {
+    let server = Server::start();
+    let client = Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap();
+    client.ping(ms(1000)).unwrap();
+    server.kill();
+    assert_eq!(try_once(&client).err().unwrap().kind(), ErrorKind::Unavailable);
+    server.start_empty();
+    let mut monitor = server.monitor();
+    eventually("the client is connected again", || client.ping(ms(200)).unwrap()[0].answer.is_ok());
+    // The only write is the client's registration, which every new connection sends.
+    let set = monitor.commands().iter().filter(|seen| seen.args[0].eq_ignore_ascii_case("SET"));
+    assert!(set.into_iter().all(|seen| seen.args[1].starts_with("lock:client:")));
+    assert_eq!(server.keys("*{a}*"), [""; 0]);
+}
+
+/// Hundreds of clients that reconnect ten times a second would overload a server that is recovering.
+#[test]
+fn reconnects_back_off_to_once_a_second() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let client = Client::new(format!("redis://{}", listener.local_addr().unwrap())).unwrap();
+    let dialled = Arc::new(AtomicUsize::new(0));
+    let count = dialled.clone();
+    std::thread::spawn(move || {
+        for connection in listener.incoming() {
+            drop(connection);
+            count.fetch_add(1, Ordering::Relaxed);
+        }
+    });
+    assert!(client.ping(ms(100)).unwrap()[0].answer.is_err());
+    let in_a_second = || {
+        let before = dialled.load(Ordering::Relaxed);
+        sleep(ms(1_000));
+        dialled.load(Ordering::Relaxed) - before
+    };
+    let at_first = in_a_second();
+    sleep(ms(10_000));
+    // Each attempt also tries an older protocol version and TLS.
+    let later = in_a_second();
+    assert!(at_first > 8 && later <= 8, "{at_first}, then {later}");
 }

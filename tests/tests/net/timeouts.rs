@@ -1,18 +1,37 @@
-//! Servers that are far away, near ones that hang, and what either costs with the default options.
+//! Request timeouts: distant servers, servers that stall, and stalls of the client's own process.
 
+use crate::support::timed;
 use quorlock::blocking::Client;
-use quorlock::{ClientOptions, ErrorKind};
-use quorlock_tests::{Server, eventually, ms};
+use quorlock::{ClientOptions, ErrorKind, Rate};
+use quorlock_tests::{Server, eventually, in_subprocess, ms, run};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-fn timed<T>(work: impl FnOnce() -> T) -> (T, Duration) {
-    let begin = Instant::now();
-    let result = work();
-    (result, begin.elapsed())
+/// Runs `call` while the server is frozen for 200 ms.
+fn during_a_stall<T>(server: &Server, call: impl FnOnce() -> T) -> T {
+    server.freeze();
+    std::thread::scope(|threads| {
+        threads.spawn(|| {
+            std::thread::sleep(ms(200));
+            server.thaw();
+        });
+        call()
+    })
+}
+
+fn rate() -> Rate {
+    Rate { limit: 10, per: ms(1000), ..Rate::default() }
+}
+
+fn connected(server: &Server) -> Client {
+    let client = Client::new(server.url()).unwrap();
+    eventually("a call succeeds", || client.lock("warm").acquire().unwrap().release().is_ok());
+    client
 }
 
 #[test]
-fn the_first_try_gets_a_lock_across_a_continent() {
+fn the_first_attempt_succeeds_on_a_distant_server() {
     let server = Server::start();
     for each_way in [100, 30, 20] {
         let far = server.proxy();
@@ -31,7 +50,7 @@ fn the_first_try_gets_a_lock_across_a_continent() {
 }
 
 #[test]
-fn a_lease_on_a_far_server_is_renewed_and_a_waiter_gets_it() {
+fn renewal_and_handoff_work_on_a_distant_server() {
     let server = Server::start();
     let far = server.proxy();
     far.delay(ms(60));
@@ -39,21 +58,23 @@ fn a_lease_on_a_far_server_is_renewed_and_a_waiter_gets_it() {
     let lease = client.lock("a").acquire().unwrap();
     std::thread::scope(|threads| {
         let waiter = threads.spawn(|| client.lock("a").wait(ms(20_000)).acquire().unwrap());
-        eventually("the waiter stands in the queue", || quorlock_tests::waiting(&server, "a") == 1);
+        eventually("the waiter is queued", || quorlock_tests::queue_length(&server, "a") == 1);
         let began = Instant::now();
-        eventually("it was renewed past its first end", || began.elapsed() > ms(2000));
+        eventually("the lease is older than its TTL", || began.elapsed() > ms(2000));
         assert!(lease.held() && lease.release().unwrap());
         assert!(waiter.join().unwrap().release().unwrap());
     });
 }
 
 #[test]
-fn near_servers_that_hang_cost_what_the_default_says() {
+fn frozen_local_servers_time_out_after_the_default_timeout() {
     for (count, timeout) in [(1, 1000), (3, 50)] {
         let servers: Vec<_> = (0..count).map(|_| Server::start()).collect();
         let client = Client::new(servers.iter().map(Server::url).collect::<Vec<_>>()).unwrap();
-        eventually("all are reached", || client.ping(ms(5000)).unwrap().iter().all(|server| server.answer.is_ok()));
-        eventually("it is answered in time", || client.lock("a").acquire().unwrap().release().is_ok());
+        eventually("all servers are reachable", || {
+            client.ping(ms(5000)).unwrap().iter().all(|server| server.answer.is_ok())
+        });
+        eventually("a call succeeds", || client.lock("a").acquire().unwrap().release().is_ok());
         servers.iter().for_each(Server::freeze);
         let (error, taken) = timed(|| client.lock("a").try_acquire().unwrap_err());
         assert_eq!(error.kind(), ErrorKind::Unavailable);
@@ -63,7 +84,7 @@ fn near_servers_that_hang_cost_what_the_default_says() {
 }
 
 #[test]
-fn a_limit_that_was_set_is_kept_and_named() {
+fn an_explicit_timeout_is_enforced_and_named() {
     let server = Server::start();
     let far = server.proxy();
     far.delay(ms(60));
@@ -75,31 +96,101 @@ fn a_limit_that_was_set_is_kept_and_named() {
 }
 
 #[test]
-fn a_server_that_moves_away_is_given_more_time() {
+fn the_timeout_grows_with_the_round_trip_time() {
     let server = Server::start();
     let proxy = server.proxy();
     let client = Client::new(proxy.url()).unwrap();
-    eventually("it is answered in time", || client.lock("a").acquire().unwrap().release().is_ok());
+    eventually("a call succeeds", || client.lock("a").acquire().unwrap().release().is_ok());
     proxy.delay(ms(60));
     let lease = client.lock("a").wait(ms(20_000)).acquire().unwrap();
-    // The lock may come a moment before the new measure.
-    eventually("it has more time", || lease.confirm().is_ok());
+    // The lock may be granted just before the round trip is measured again.
+    eventually("the timeout has grown", || lease.confirm().is_ok());
     for _ in 0..3 {
         lease.confirm().unwrap();
     }
     assert!(lease.release().unwrap());
 }
 
-/// Its limit is longer than the new TTL.
+/// The distant server's timeout is longer than the new TTL.
 #[test]
-fn one_far_server_that_is_silent_at_an_extension_holds_up_no_renewal() {
+fn a_frozen_distant_server_does_not_delay_renewals() {
     let servers = Server::several::<3>();
     let far = servers[2].proxy();
     far.delay(ms(500));
     let client = Client::new([servers[0].url(), servers[1].url(), far.url()]).unwrap();
-    eventually("all are reached", || client.ping(ms(5000)).unwrap().iter().all(|server| server.answer.is_ok()));
+    eventually("all servers are reachable", || {
+        client.ping(ms(5000)).unwrap().iter().all(|server| server.answer.is_ok())
+    });
     let lease = client.lock("a").acquire().unwrap();
     servers[2].freeze();
     eventually("it is extended", || lease.extend(Some(ms(1500))).is_ok());
     assert_eq!(lease.wait_lost(Some(ms(2500))).unwrap(), None);
+}
+
+#[test]
+fn a_short_server_stall_fails_no_call() {
+    let server = Server::start();
+    let client = connected(&server);
+    let lease = during_a_stall(&server, || client.lock("a").try_acquire()).unwrap().expect("it is free");
+    assert!(during_a_stall(&server, || lease.release()).unwrap());
+    assert!(during_a_stall(&server, || client.rate_limit("api", rate()).unwrap().take(1)).unwrap().allowed);
+    server.cmd(&["SET", "stock", "100"]);
+    during_a_stall(&server, || client.atomic().decrement_if_at_least("stock", 1, 0)).unwrap();
+    assert_eq!(server.get("stock").as_deref(), Some("99"));
+}
+
+#[test]
+fn the_ttl_and_the_wait_bound_the_timeout() {
+    let server = Server::start();
+    let [by_ttl, by_wait, limited] = [(); 3].map(|()| connected(&server));
+    // The shortest TTL that the default options allow.
+    assert!(by_ttl.lock("short").ttl(ms(100)).wait(ms(10_000)).acquire().is_ok());
+    server.freeze();
+    let calls: [&dyn Fn() -> quorlock::Error; 3] = [
+        &|| by_ttl.lock("a").ttl(ms(150)).try_acquire().unwrap_err(),
+        &|| by_wait.lock("a").wait(ms(150)).acquire().unwrap_err(),
+        &|| limited.rate_limit("api", rate()).unwrap().acquire(1, ms(150)).unwrap_err(),
+    ];
+    for call in calls {
+        let began = Instant::now();
+        let error = call();
+        assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
+        assert!(began.elapsed() < ms(900), "{:?}: {error}", began.elapsed());
+    }
+}
+
+#[test]
+fn a_stall_of_the_client_does_not_count_against_the_server() {
+    // Or the tests beside it would stand still, too.
+    in_subprocess(|_| {
+        let server = Server::start();
+        // With the default limit: 50 ms.
+        let client = quorlock::Client::new(server.url()).unwrap();
+        run(async {
+            let limiter =
+                client.rate_limit("api", Rate { limit: 1_000_000, per: ms(60_000), ..Rate::default() }).unwrap();
+            assert!(limiter.take(1).await.unwrap().allowed);
+            for round in 0..5 {
+                let lease = client.lock(format!("{round}")).acquire().await.unwrap();
+                let stood = Arc::new(AtomicBool::new(false));
+                let told = stood.clone();
+                // It runs where the connections are read.
+                lease.on_lost(Some(Box::new(move |_| {
+                    std::thread::sleep(ms(200));
+                    told.store(true, Ordering::SeqCst);
+                })));
+                server.cmd(&["DEL", &format!("lock:{{{round}}}")]);
+                let asking = (0..300).map(|_| {
+                    let limiter = limiter.clone();
+                    tokio::spawn(async move { limiter.take(1).await })
+                });
+                let (lost, asked) = tokio::join!(lease.confirm(), futures_util::future::join_all(asking));
+                assert!(lost.is_err());
+                eventually("it has stood still", || stood.load(Ordering::SeqCst));
+                for taken in asked {
+                    assert!(taken.unwrap().unwrap().allowed);
+                }
+            }
+        });
+    });
 }

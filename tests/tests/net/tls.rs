@@ -1,4 +1,4 @@
-//! O75: TLS to a server whose certificate comes from an authority of its own.
+//! TLS: private CAs, client certificates, and the errors for certificates that are rejected.
 
 use quorlock::blocking::Client;
 use quorlock::{ClientOptions, ErrorKind};
@@ -7,16 +7,16 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// Certificates by the openssl command, in a folder of their own.
-struct Certificates(PathBuf);
-
-/// As quick as can be.
+/// The fastest kind of key to generate.
 const EC: [&str; 5] = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes"];
 const RSA: [&str; 3] = ["-newkey", "rsa:2048", "-nodes"];
 const LEAF: &str = "basicConstraints=critical,CA:FALSE";
 
+/// Certificates made with the openssl command, in a temporary folder.
+struct Certificates(PathBuf);
+
 impl Certificates {
-    /// An authority `ca`, which has signed a server for `localhost` and a client.
+    /// Creates a CA, and certificates that it has signed for a server on `localhost` and for a client.
     fn make(name: &str) -> Certificates {
         let folder = std::env::temp_dir().join(format!("quorlock-tls-{name}-{}", std::process::id()));
         std::fs::create_dir_all(&folder).unwrap();
@@ -35,18 +35,19 @@ impl Certificates {
         assert!(out.status.success(), "{args:?}: {}", String::from_utf8_lossy(&out.stderr));
     }
 
-    /// A certificate that nobody but itself has signed, as everybody makes it.
+    /// Creates a self-signed certificate.
     fn own(&self, who: &str, key: &[&str], args: &[&str]) {
         let (key_file, file) = (format!("{who}.key"), format!("{who}.pem"));
         self.openssl(&[&["req", "-x509", "-days", "2", "-keyout", &key_file, "-out", &file], key, args].concat());
     }
 
-    /// One that the authority has signed.
+    /// Creates a certificate that the CA has signed.
     fn signed(&self, who: &str, key: &[&str], args: &[&str]) {
         self.own(who, key, &[&["-CA", "ca.pem", "-CAkey", "ca.key"], args].concat());
     }
 
-    /// One that `authority` has signed as Redis's own script does it: without extensions, so a name only in the subject.
+    /// Creates a certificate the way Redis's own script does: signed by `authority`, without extensions, with the name
+    /// only in the subject.
     fn requested(&self, who: &str, authority: &str, key: &[&str], subject: &str, days: &str) {
         let (key_file, file) = (format!("{who}.key"), format!("{who}.pem"));
         self.openssl(&[&["req", "-subj", subject, "-keyout", &key_file, "-out", "request"], key].concat());
@@ -63,7 +64,7 @@ impl Certificates {
         std::fs::read_to_string(self.file(name)).unwrap()
     }
 
-    /// Starts what also listens with TLS and shows `who`'s certificate; gives its TLS port, too.
+    /// Calls `start` with the arguments for a TLS port that presents `who`'s certificate. Also returns that port.
     fn start<T>(&self, who: &str, args: &[&str], start: impl FnOnce(&[&str]) -> T) -> (T, u16) {
         let reserved = quorlock_tests::Port::reserve();
         let port = reserved.address.port();
@@ -88,7 +89,7 @@ impl Drop for Certificates {
     }
 }
 
-/// TLS handshakes take longer than a call may by default.
+/// A TLS handshake can take longer than the default timeout.
 fn options() -> ClientOptions {
     ClientOptions { server_timeout: Some(Duration::from_secs(2)), ..Default::default() }
 }
@@ -99,24 +100,8 @@ fn try_with(url: &str, options: ClientOptions) -> quorlock::Result<bool> {
     lease.release()
 }
 
-#[test]
-fn o75_tls_with_an_authority_of_its_own() {
-    let certificates = Certificates::make("ca");
-    let (server, port) = certificates.server("no");
-    let url = format!("rediss://localhost:{port}/3");
-    let ca = || Some(certificates.file("ca.pem"));
-    assert!(try_with(&url, ClientOptions { ca_file: ca(), ..options() }).unwrap());
-    assert_eq!(server.keys("*"), Vec::<String>::new(), "the lock was in database 3");
-
-    // Without the authority, and under a name that the certificate does not have: never in plain text.
-    let told = refused(&url, options());
-    assert!(told.contains("\"CN=test authority\"") && told.contains("ca_file"), "{told}");
-    let told = refused(&format!("rediss://127.0.0.1:{port}"), ClientOptions { ca_file: ca(), ..options() });
-    assert!(told.contains("the certificate of 127.0.0.1 is for localhost"), "{told}");
-}
-
-/// What is said of a server that is not trusted: at once, however long the call might wait.
-fn refused(url: &str, options: ClientOptions) -> String {
+/// Asserts that the acquire is refused long before its timeout, and returns the message.
+fn refusal_message(url: &str, options: ClientOptions) -> String {
     let client = Client::with_options(url, options).unwrap();
     let began = Instant::now();
     let error =
@@ -126,9 +111,25 @@ fn refused(url: &str, options: ClientOptions) -> String {
     error.to_string()
 }
 
-/// They name the primary by its IP address, which few certificates are for.
 #[test]
-fn sentinels_and_the_primary_that_they_name_speak_tls() {
+fn a_private_ca_is_trusted_only_with_ca_file() {
+    let certificates = Certificates::make("ca");
+    let (server, port) = certificates.server("no");
+    let url = format!("rediss://localhost:{port}/3");
+    let ca = || Some(certificates.file("ca.pem"));
+    assert!(try_with(&url, ClientOptions { ca_file: ca(), ..options() }).unwrap());
+    assert_eq!(server.keys("*"), Vec::<String>::new(), "the lock was in database 3");
+
+    // An unknown CA or a wrong host name is refused. There is no fallback to plain text.
+    let message = refusal_message(&url, options());
+    assert!(message.contains("\"CN=test authority\"") && message.contains("ca_file"), "{message}");
+    let message = refusal_message(&format!("rediss://127.0.0.1:{port}"), ClientOptions { ca_file: ca(), ..options() });
+    assert!(message.contains("the certificate of 127.0.0.1 is for localhost"), "{message}");
+}
+
+/// Sentinels report the primary by its IP address, which few certificates contain.
+#[test]
+fn sentinels_and_their_primary_work_over_tls() {
     let certificates = Certificates::make("sentinel");
     let (server, port) = certificates.server("no");
     let watch = |args: &[&str]| Sentinels::watch(&server, 1, args);
@@ -150,14 +151,14 @@ fn sentinels_and_the_primary_that_they_name_speak_tls() {
         if is_accepted {
             assert!(try_with(&url, with("ca.pem")).unwrap());
         } else {
-            let told = refused(&url, with("ca.pem"));
-            assert!(told.contains("is for elsewhere.test"), "{told}");
+            let message = refusal_message(&url, with("ca.pem"));
+            assert!(message.contains("is for elsewhere.test"), "{message}");
         }
     }
 }
 
 #[test]
-fn nodes_that_are_announced_by_number_are_checked_against_any_host_of_the_url() {
+fn a_node_announced_by_ip_address_is_verified_against_any_host_of_the_url() {
     let certificates = Certificates::make("cluster");
     let start = |args: &[&str]| Cluster::start(1, 0, args);
     let (cluster, port) = certificates.start("server", &["--tls-auth-clients", "no"], start);
@@ -169,12 +170,12 @@ fn nodes_that_are_announced_by_number_are_checked_against_any_host_of_the_url() 
     let mut monitor = cluster.0[0].monitor();
     eventually("it has connected to the announced address too", || {
         assert!(client.lock("a").wait(Duration::from_secs(10)).acquire().unwrap().release().unwrap());
-        monitor.seen().iter().filter(|seen| seen.args[0] == "SET" && seen.args[1].contains(":client:")).count() > 1
+        monitor.commands().iter().filter(|seen| seen.args[0] == "SET" && seen.args[1].contains(":client:")).count() > 1
     });
 }
 
 #[test]
-fn o75_a_client_certificate_is_shown() {
+fn a_client_certificate_is_sent_from_a_file_or_a_string() {
     let certificates = Certificates::make("client");
     let (_server, port) = certificates.server("yes");
     let url = format!("rediss://localhost:{port}");
@@ -183,14 +184,14 @@ fn o75_a_client_certificate_is_shown() {
     let (cert, key) = (certificates.text("client.pem"), certificates.text("client.key"));
     let both = format!("{key}\n{cert}");
     assert!(try_with(&url, with(certificates.file("client.pem"), Some(certificates.file("client.key")))).unwrap());
-    // The texts themselves, as hosting panels hand them out.
+    // The options also accept PEM strings, in the forms that hosting dashboards provide.
     assert!(try_with(&url, with(format!(" {cert}\n"), Some(key.replace('\n', "\\n")))).unwrap());
     assert!(try_with(&url, with(both.replace('\n', "\r\n"), Some(both.replace('\n', " ")))).unwrap());
     assert!(try_with(&url, with(both, None)).unwrap());
-    assert!(refused(&url, base()).contains("set client_cert and client_key"));
+    assert!(refusal_message(&url, base()).contains("set client_cert and client_key"));
     certificates.own("stranger", &EC, &["-subj", "/CN=worker"]);
     let stranger = with(certificates.file("stranger.pem"), Some(certificates.file("stranger.key")));
-    assert!(refused(&url, stranger).contains("rejected the certificate in client_cert"));
+    assert!(refusal_message(&url, stranger).contains("rejected the certificate in client_cert"));
 
     let error = Client::with_options(&*url, with(cert, Some(certificates.text("server.key")))).err().unwrap();
     assert_eq!(error.message(), "client_cert = (not shown): does not match client_key");
@@ -207,8 +208,8 @@ fn verification_is_off_only_on_request_and_warns_once() {
     };
     assert_eq!(warnings(), 0);
     let verifying = |tls_verify| ClientOptions { tls_verify, ..options() };
-    refused(&url, verifying(None));
-    refused(&format!("{url}?ssl_cert_reqs=none"), verifying(Some(true)));
+    refusal_message(&url, verifying(None));
+    refusal_message(&format!("{url}?ssl_cert_reqs=none"), verifying(Some(true)));
     assert_eq!(warnings(), 0);
 
     let client = Client::with_options(&*url, verifying(Some(false))).unwrap();
@@ -264,9 +265,9 @@ fn changed_certificate_files_are_used_for_the_next_connection() {
     assert!(lease.release().unwrap());
 }
 
-/// What `redis-cli --cacert` accepts, for certificates as people make them for Redis.
+/// These are the kinds of certificates that people commonly create for Redis.
 #[test]
-fn certificates_as_people_make_them() {
+fn certificates_that_redis_cli_accepts_are_accepted() {
     let certificates = Certificates::make("own");
     let localhost = ["-subj", "/CN=localhost"];
     let alternative = ["-addext", "subjectAltName=DNS:localhost"];
@@ -276,7 +277,7 @@ fn certificates_as_people_make_them() {
     certificates.signed("authority", &EC, &localhost);
     certificates.requested("script", "ca", &RSA, "/O=Redis Test/CN=localhost", "2");
     certificates.requested("curve", "ca", &EC, "/O=Redis Test/CN=localhost", "2");
-    // What has the authority's name, but not its key, has signed nothing.
+    // This certificate has the CA's name but not its key, and must not be trusted.
     certificates.own("forger", &RSA, &["-subj", "/CN=test authority"]);
     for (server, ca, args) in [
         ("one", "one", &[][..]),
@@ -293,18 +294,18 @@ fn certificates_as_people_make_them() {
         let with = |file: &str| ClientOptions { ca_file: Some(certificates.file(file)), ..options() };
         assert!(try_with(&url, with(&format!("{ca}.pem"))).unwrap_or_else(|e| panic!("{server}: {e}")));
         for options in [options(), with("forger.pem"), with("client.pem")] {
-            let told = refused(&url, options);
-            assert!(told.contains("ca_file"), "{server}: {told}");
+            let message = refusal_message(&url, options);
+            assert!(message.contains("ca_file"), "{server}: {message}");
         }
     }
 }
 
 #[test]
-fn a_certificate_that_is_refused_says_why() {
+fn a_rejected_certificate_is_explained() {
     let certificates = Certificates::make("why");
     certificates.requested("old", "ca", &EC, "/CN=localhost", "-1");
     certificates.requested("elsewhere", "ca", &EC, "/CN=Generic-cert", "2");
-    for (server, ca, told) in [
+    for (server, ca, message) in [
         ("old", "ca", "has expired: it was valid until 20"),
         ("old", "old", "has expired: it was valid until 20"),
         ("elsewhere", "ca", "the certificate of localhost is for Generic-cert: use one of its names in the URL"),
@@ -312,13 +313,13 @@ fn a_certificate_that_is_refused_says_why() {
     ] {
         let (_server, port) = certificates.server_of(server, &["--tls-auth-clients", "no"]);
         let ca_file = Some(certificates.file(&format!("{ca}.pem")));
-        let all = refused(&format!("rediss://localhost:{port}"), ClientOptions { ca_file, ..options() });
-        assert!(all.contains(told), "{all}");
+        let all = refusal_message(&format!("rediss://localhost:{port}"), ClientOptions { ca_file, ..options() });
+        assert!(all.contains(message), "{all}");
     }
 }
 
 #[test]
-fn files_that_cannot_be_used_are_invalid() {
+fn an_unusable_ca_file_is_invalid() {
     let certificates = Certificates::make("invalid");
     let missing = certificates.file("missing.pem");
     let not_pem = certificates.file("not.pem");
@@ -332,8 +333,8 @@ fn files_that_cannot_be_used_are_invalid() {
 }
 
 #[test]
-fn a_thread_with_a_small_stack_is_spared_the_handshake() {
-    quorlock_tests::apart(|_| {
+fn the_handshake_does_not_run_on_the_callers_small_stack() {
+    quorlock_tests::in_subprocess(|_| {
         let certificates = Certificates::make("stack");
         let (_server, port) = certificates.server("no");
         let options = ClientOptions { ca_file: Some(certificates.file("ca.pem")), ..options() };

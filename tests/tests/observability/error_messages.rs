@@ -1,12 +1,14 @@
 //! The wording of the errors and log events that users meet most often.
 
+use crate::support::timed;
+use quorlock::ErrorKind;
 use quorlock::blocking::Client;
-use quorlock_tests::{Server, events, eventually, ms, patient};
+use quorlock_tests::{Server, events, eventually, ms, options_for_ttl};
 
 #[test]
 fn a_busy_error_names_the_lock_and_its_label() {
     let server = Server::start();
-    let [holder, waiter] = [(); 2].map(|()| Client::with_options(server.url(), patient(ms(2000))).unwrap());
+    let [holder, waiter] = [(); 2].map(|()| Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap());
     waiter.ping(ms(10_000)).unwrap();
     let _held = holder.lock("orders/42").acquire().unwrap();
     let error = waiter.lock("orders/42").label("billing").wait(ms(0)).acquire().unwrap_err();
@@ -38,20 +40,31 @@ fn only_a_client_of_several_servers_reports_a_missing_quorum() {
 }
 
 #[test]
-fn a_wrong_password_is_reported_as_failed_authentication() {
-    let server = Server::start();
-    server.cmd(&["ACL", "SETUSER", "app", "on", ">right"]);
-    let address = server.address().to_string();
-    let logged = || events("server", &address).into_iter().map(|event| event.to_string()).collect::<Vec<_>>();
-    logged();
-    let expected = format!("authentication failed on {address}: wrong user or password");
-    // A client logs only its first failure, which on a loaded machine may be a timeout.
-    eventually("the failure is logged", || {
-        let client = Client::new([format!("redis://app:wrong@{address}")]).unwrap();
-        let error = client.lock("a").acquire().unwrap_err().to_string();
-        assert!(error.starts_with(&format!(r#"cannot acquire "a": {expected} ("#)), "{error}");
-        logged().contains(&expected)
-    });
+fn a_quorum_error_reports_each_servers_cause_and_no_secret() {
+    let [refusing, held] = Server::several::<2>();
+    let locked = Server::with_args(&["--requirepass", "right-s3cret"]);
+    refusing.kill();
+    held.cmd(&["SET", "lock:{a}", "their-token", "PX", "60000"]);
+    let with_password = locked.url().replace("redis://", "redis://user:wrong-s3cret@");
+    let client = Client::with_options([refusing.url(), with_password, held.url()], options_for_ttl(ms(2000))).unwrap();
+    let (result, took) = timed(|| client.lock("a").wait(ms(500)).acquire());
+    let error = result.err().unwrap();
+    assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
+    assert_eq!(error.name(), Some("a"));
+    assert!(error.attempts() >= 1);
+    assert!(error.elapsed() <= took && error.elapsed() >= ms(495), "{:?} of {took:?}", error.elapsed());
+    let reports: Vec<_> =
+        error.servers().iter().map(|report| (report.address.as_str(), report.cause.as_str())).collect();
+    let addresses = [&refusing, &locked, &held].map(|server| server.address().to_string());
+    assert_eq!(reports.iter().map(|report| report.0).collect::<Vec<_>>(), addresses);
+    for (report, word) in reports.iter().zip(["refused", "wrong user or password", "held"]) {
+        assert!(report.1.contains(word), "{report:?}");
+        assert!(error.to_string().contains(report.0) && error.to_string().contains(report.1), "{error}");
+    }
+    let shown = format!("{error} {error:?}");
+    for secret in ["s3cret", "their-token"] {
+        assert!(!shown.contains(secret), "{shown}");
+    }
 }
 
 #[test]
@@ -69,4 +82,47 @@ fn an_expired_lease_reports_its_options_and_its_label() {
     eventually("the loss is logged", || {
         logged().iter().any(|line| line.starts_with("lease lost name=expiring report label=nightly "))
     });
+}
+
+mod every_version {
+    use super::*;
+
+    #[test]
+    fn a_wrong_password_is_reported_as_failed_authentication() {
+        let server = Server::start();
+        server.cmd(&["ACL", "SETUSER", "app", "on", ">right"]);
+        let address = server.address().to_string();
+        let logged = || events("server", &address).into_iter().map(|event| event.to_string()).collect::<Vec<_>>();
+        logged();
+        let expected = format!("authentication failed on {address}: wrong user or password");
+        // A client logs only its first failure, which on a loaded machine may be a timeout.
+        eventually("the failure is logged", || {
+            let client = Client::new([format!("redis://app:wrong@{address}")]).unwrap();
+            let error = client.lock("a").acquire().unwrap_err().to_string();
+            assert!(error.starts_with(&format!(r#"cannot acquire "a": {expected} ("#)), "{error}");
+            logged().contains(&expected)
+        });
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn the_error_of_a_long_wait_is_short() {
+        for count in [1, 3] {
+            let servers: Vec<Server> = (0..count).map(|_| Server::start()).collect();
+            let urls: Vec<String> = servers.iter().map(Server::url).collect();
+            let [holder, waiter] =
+                std::array::from_fn(|_| Client::with_options(&urls[..], options_for_ttl(ms(400))).unwrap());
+            let _held = holder.lock("a").ttl(ms(1000)).acquire().unwrap();
+            let waited = waiter.lock("a").ttl(ms(400)).wait(ms(4000)).acquire().err().unwrap();
+            assert_eq!(waited.kind(), ErrorKind::Busy);
+            assert!(waited.attempts() > 3, "it has made many attempts: {waited}");
+            assert_eq!(waited.servers().len(), count);
+            let brief = waiter.lock("a").ttl(ms(400)).wait(ms(200)).acquire().err().unwrap();
+            assert!(waited.to_string().len() < brief.to_string().len() + 10, "{waited}\n{brief}");
+            assert!(format!("{waited:?}").len() < format!("{brief:?}").len() + 20, "{waited:?}\n{brief:?}");
+        }
+    }
 }

@@ -2,3 +2,4 @@
 
 mod error_messages;
 mod logging;
+mod stats;

@@ -1,26 +1,24 @@
-//! Several locks at once, on real servers.
+//! `lock_all`: several locks under one lease.
 
-use quorlock::{Client, ErrorKind, LockOptions, LostReason, Wait};
-use quorlock_tests::{Server, eventually, left, ms, patient, run};
+use crate::support::{LONG, async_client_of, async_client_with_ttl};
+use quorlock::{Client, ErrorKind, Lease, LockOptions, LostReason, Wait};
+use quorlock_tests::{
+    Server, eventually, leftover_keys, ms, options_for_ttl, queue_length, run, wait_until_held_on_all,
+};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI32, AtomicUsize, Ordering};
 use std::time::Duration;
-
-fn client(servers: &[Server]) -> Client {
-    let urls: Vec<_> = servers.iter().map(Server::url).collect();
-    Client::with_options(urls, patient(ms(30_000))).unwrap()
-}
 
 fn all(client: &Client, names: &[&str]) -> quorlock::Lock {
     client.lock_all(names.iter().copied(), LockOptions::default()).unwrap()
 }
 
 #[test]
-fn all_are_taken_with_one_fence_or_none() {
+fn all_locks_are_acquired_with_one_fence_or_none_is() {
     for n in [1, 3] {
         let servers: Vec<_> = (0..n).map(|_| Server::start()).collect();
         run(async {
-            let (a, b) = (client(&servers), client(&servers));
+            let (a, b) = (async_client_of(&servers), async_client_of(&servers));
             let earlier = b.lock("c").acquire().await.unwrap();
             earlier.release().await.unwrap();
             let lease = all(&a, &["c", "a", "b"]).acquire().await.unwrap();
@@ -34,7 +32,7 @@ fn all_are_taken_with_one_fence_or_none() {
             assert!(lease.extend(None).await.unwrap() > ms(20_000));
             assert_eq!(lease.export().await.unwrap_err().kind(), ErrorKind::Invalid);
 
-            // None of the others stays with who cannot have one.
+            // A caller that cannot get one lock keeps none of the others.
             let other = all(&b, &["x", "b", "y"]);
             assert!(other.try_acquire().await.unwrap().is_none());
             let busy = other.clone().wait(ms(500)).acquire().await.unwrap_err();
@@ -47,45 +45,45 @@ fn all_are_taken_with_one_fence_or_none() {
             let next = b.lock("a").acquire().await.unwrap();
             assert!(next.fence() > lease.fence());
             drop(next);
-            eventually("nothing is left", || servers.iter().all(|server| left(server).is_empty()));
+            eventually("nothing is left", || servers.iter().all(|server| leftover_keys(server).is_empty()));
         });
     }
 }
 
 #[test]
-fn free_locks_of_one_server_take_one_command() {
+fn free_locks_on_one_server_take_one_command() {
     let servers = [Server::start()];
     run(async {
-        let a = client(&servers);
+        let a = async_client_of(&servers);
         all(&a, &["a", "b", "c"]).acquire().await.unwrap().release().await.unwrap();
         let mut monitor = servers[0].monitor();
         let lease = all(&a, &["a", "b", "c"]).acquire().await.unwrap();
-        assert_eq!(monitor.count(), 1, "{:?}", monitor.seen());
+        assert_eq!(monitor.count(), 1, "{:?}", monitor.commands());
         lease.release().await.unwrap();
     });
 }
 
 #[test]
-fn the_first_loss_ends_it() {
+fn losing_one_lock_ends_the_lease() {
     let servers = [Server::start()];
     run(async {
-        let a = client(&servers);
+        let a = async_client_of(&servers);
         let options = LockOptions { ttl: Some(ms(3000)), ..LockOptions::default() };
         let lease = a.lock_all(["a", "b"], options).unwrap().acquire().await.unwrap();
-        let told = Arc::new(AtomicI32::new(0));
-        let tells = told.clone();
+        let reported = Arc::new(AtomicI32::new(0));
+        let sink = reported.clone();
         lease.on_lost(Some(Box::new(move |reason| {
-            tells.fetch_add(reason as i32, Ordering::SeqCst);
+            sink.fetch_add(reason as i32, Ordering::SeqCst);
         })));
         a.break_lock("b").await.unwrap();
         assert_eq!(lease.lost().await, LostReason::Taken);
         assert!(!lease.held() && lease.remaining() == Duration::ZERO);
-        eventually("it is told once", || told.load(Ordering::SeqCst) == LostReason::Taken as i32);
-        assert!(servers[0].exists("lock:{a}"), "the other stays for what its holder has begun");
+        eventually("the callback runs once", || reported.load(Ordering::SeqCst) == LostReason::Taken as i32);
+        assert!(servers[0].exists("lock:{a}"), "the other lock stays until the release");
         assert_eq!(lease.release().await.unwrap_err().kind(), ErrorKind::Lost);
-        eventually("nothing is left", || left(&servers[0]).is_empty());
+        eventually("nothing is left", || leftover_keys(&servers[0]).is_empty());
 
-        // Without a release it runs out.
+        // Without a release, the remaining lock expires.
         let options = LockOptions { ttl: Some(ms(2000)), ..LockOptions::default() };
         let kept = a.lock_all(["a", "b"], options).unwrap().acquire().await.unwrap();
         a.break_lock("b").await.unwrap();
@@ -95,13 +93,13 @@ fn the_first_loss_ends_it() {
 }
 
 #[test]
-fn callers_that_name_them_in_other_orders_never_wait_in_a_circle() {
+fn callers_with_different_name_orders_never_deadlock() {
     for n in [1, 3] {
         let servers: Vec<_> = (0..n).map(|_| Server::start()).collect();
         run(async {
             let inside: Arc<[AtomicUsize; 4]> = Arc::default();
             let tasks = (0..8).map(|task: usize| {
-                let (client, inside) = (client(&servers), inside.clone());
+                let (client, inside) = (async_client_of(&servers), inside.clone());
                 tokio::spawn(async move {
                     for turn in 0..15 {
                         let picked = [(task + turn) % 4, (task * 3 + turn * 2 + 1) % 4];
@@ -120,72 +118,42 @@ fn callers_that_name_them_in_other_orders_never_wait_in_a_circle() {
                 })
             });
             for task in tasks.collect::<Vec<_>>() {
-                tokio::time::timeout(ms(60_000), task).await.expect("no circle").unwrap();
+                tokio::time::timeout(ms(60_000), task).await.expect("no deadlock").unwrap();
             }
         });
     }
 }
 
 #[test]
-fn wrong_names_are_told() {
+fn invalid_names_are_rejected() {
     let servers = [Server::start()];
-    let a = client(&servers);
+    let a = async_client_of(&servers);
     let none: [&str; 0] = [];
-    let told = |names: &[&str]| {
+    let reported = |names: &[&str]| {
         let error = a.lock_all(names.iter().copied(), LockOptions::default()).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Invalid);
         error.message().to_owned()
     };
-    assert!(told(&none).starts_with("names = []"));
-    assert!(told(&["a", "b", "{a}"]).contains("is given twice"));
-    assert!(told(&["a", ""]).starts_with("name = "));
+    assert!(reported(&none).starts_with("names = []"));
+    assert!(reported(&["a", "b", "{a}"]).contains("is given twice"));
+    assert!(reported(&["a", ""]).starts_with("name = "));
     let wait = LockOptions { wait: Some(Wait::For(Duration::MAX)), ..LockOptions::default() };
     assert!(a.lock_all(["a"], wait).is_err());
 }
 
 #[test]
-fn who_is_told_that_one_is_busy_has_given_the_others_back() {
+fn the_other_locks_are_released_before_busy_is_returned() {
     let server = Server::start();
     let far = server.proxy();
     far.delay(ms(50));
     run(async {
-        let holder = client(std::slice::from_ref(&server));
+        let holder = async_client_of(std::slice::from_ref(&server));
         let _held = holder.lock("b").acquire().await.unwrap();
-        let far = Client::with_options(far.url(), patient(ms(30_000))).unwrap();
+        let far = Client::with_options(far.url(), options_for_ttl(ms(30_000))).unwrap();
         all(&far, &["a", "c"]).acquire().await.unwrap().release().await.unwrap();
         let busy = all(&far, &["a", "b"]).wait(ms(2000)).acquire().await.unwrap_err();
         assert_eq!(busy.kind(), ErrorKind::Busy);
         assert!(!server.exists("lock:{a}"));
-    });
-}
-
-#[test]
-fn the_ttl_and_max_hold_start_at_the_last_grant() {
-    let limit = ms(2000);
-    let by_max_hold = LockOptions { max_hold: Some(limit), ..LockOptions::default() };
-    let by_ttl = LockOptions { ttl: Some(limit), renew: Some(false), ..LockOptions::default() };
-    let case = |count: usize, options: LockOptions, reason| async move {
-        let servers: Vec<_> = (0..count).map(|_| Server::start()).collect();
-        let (a, b) = (client(&servers), client(&servers));
-        let held = b.lock("b").acquire().await.unwrap();
-        let both = tokio::spawn(a.lock_all(["a", "b"], options).unwrap().acquire());
-        // The first lock is renewed meanwhile: a probe that began with it runs out.
-        eventually("it has the first", || servers.iter().any(|server| server.exists("lock:{a}")));
-        b.lock("probe").ttl(limit).renew(false).acquire().await.unwrap().lost().await;
-        let released = std::time::Instant::now();
-        held.release().await.unwrap();
-        let both = both.await.unwrap().unwrap();
-        assert_eq!((a.stats().lost.expired, a.stats().lost.max_hold), (0, 0));
-        assert!(servers.iter().all(|server| server.pttl("lock:{a}") < 2200), "others get it when max_hold is over");
-        assert_eq!(both.lost().await, reason);
-        assert!(released.elapsed() > limit - ms(50), "{:?}", released.elapsed());
-    };
-    std::thread::scope(|threads| {
-        for count in [1, 3] {
-            for (options, reason) in [(&by_max_hold, LostReason::MaxHold), (&by_ttl, LostReason::Expired)] {
-                threads.spawn(move || run(case(count, options.clone(), reason)));
-            }
-        }
     });
 }
 
@@ -197,7 +165,7 @@ fn one_fence_may_be_far_ahead_of_the_clock() {
         let ahead = (now + 7200) * 1_000_000;
         servers.iter().for_each(|server| drop(server.cmd(&["SET", "lock:{a}:fence", &ahead.to_string()])));
         run(async {
-            let client = client(&servers);
+            let client = async_client_of(&servers);
             let held = if contended { Some(client.lock("b").acquire().await.unwrap()) } else { None };
             let both = tokio::spawn(all(&client, &["a", "b"]).acquire());
             if let Some(held) = held {
@@ -209,6 +177,61 @@ fn one_fence_may_be_far_ahead_of_the_clock() {
             both.extend(None).await.unwrap();
             both.release().await.unwrap();
             assert!(client.lock("b").acquire().await.unwrap().fence() > both.fence());
+        });
+    }
+}
+
+#[test]
+fn the_acquire_starts_over_if_one_lock_is_lost_while_it_waits_for_another() {
+    for n in [1, 3] {
+        let servers: Vec<_> = (0..n).map(|_| Server::start()).collect();
+        run(async {
+            let (a, b) = (async_client_with_ttl(&servers, ms(1500)), async_client_with_ttl(&servers, LONG));
+            let held = b.lock("b").acquire().await.unwrap();
+            wait_until_held_on_all(&servers, "b");
+            let lock = a.lock_all(["a", "b"], LockOptions::default()).unwrap();
+            let all = tokio::spawn(async move { lock.acquire().await });
+            eventually("it waits", || servers.iter().all(|server| queue_length(server, "b") == 1));
+            b.break_lock("a").await.unwrap();
+            eventually("it has lost the first", || a.stats().lost.taken == 1);
+            held.release().await.unwrap();
+            let all: Lease = all.await.unwrap().unwrap();
+            all.confirm().await.unwrap();
+            assert!(b.lock("a").try_acquire().await.unwrap().is_none());
+        });
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn the_ttl_and_max_hold_start_at_the_last_grant() {
+        let limit = ms(2000);
+        let by_max_hold = LockOptions { max_hold: Some(limit), ..LockOptions::default() };
+        let by_ttl = LockOptions { ttl: Some(limit), renew: Some(false), ..LockOptions::default() };
+        let case = |count: usize, options: LockOptions, reason| async move {
+            let servers: Vec<_> = (0..count).map(|_| Server::start()).collect();
+            let (a, b) = (async_client_of(&servers), async_client_of(&servers));
+            let held = b.lock("b").acquire().await.unwrap();
+            let both = tokio::spawn(a.lock_all(["a", "b"], options).unwrap().acquire());
+            // A probe lease with the same TTL expires meanwhile, so the first lock must have been renewed.
+            eventually("it has the first", || servers.iter().any(|server| server.exists("lock:{a}")));
+            b.lock("probe").ttl(limit).renew(false).acquire().await.unwrap().lost().await;
+            let released = std::time::Instant::now();
+            held.release().await.unwrap();
+            let both = both.await.unwrap().unwrap();
+            assert_eq!((a.stats().lost.expired, a.stats().lost.max_hold), (0, 0));
+            assert!(servers.iter().all(|server| server.pttl("lock:{a}") < 2200), "others get it when max_hold is over");
+            assert_eq!(both.lost().await, reason);
+            assert!(released.elapsed() > limit - ms(50), "{:?}", released.elapsed());
+        };
+        std::thread::scope(|threads| {
+            for count in [1, 3] {
+                for (options, reason) in [(&by_max_hold, LostReason::MaxHold), (&by_ttl, LostReason::Expired)] {
+                    threads.spawn(move || run(case(count, options.clone(), reason)));
+                }
+            }
         });
     }
 }

@@ -1,20 +1,18 @@
-//! Jobs that run once, on real servers.
+//! Jobs that run once.
 
-use quorlock::{Begun, Client, Error, ErrorKind, LockOptions, RunOnce, RunOnceOptions, Wait};
-use quorlock_tests::{Server, all_have, eventually, left, ms, patient, run, waiting};
+use crate::support::{HOUR, LONG, async_client_with_ttl};
+use quorlock::{Begun, Client, ClientOptions, Error, ErrorKind, LockOptions, RunOnce, RunOnceOptions, Wait};
+use quorlock_tests::{
+    Server, eventually, leftover_keys, ms, options_for_ttl, queue_length, run, wait_until_held_on_all,
+};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-const HOUR: Duration = Duration::from_secs(3600);
+const RESULT: &str = "lock:{report}:result";
 
-fn client(servers: &[Server], ttl: Duration) -> Client {
-    let urls: Vec<_> = servers.iter().map(Server::url).collect();
-    Client::with_options(urls, quorlock::ClientOptions { ttl: Some(ttl), ..patient(ttl) }).unwrap()
-}
-
-fn impatient() -> RunOnceOptions {
+fn without_waiting() -> RunOnceOptions {
     RunOnceOptions {
         lock: LockOptions { wait: Some(Wait::For(Duration::ZERO)), ..Default::default() },
         ..Default::default()
@@ -34,31 +32,39 @@ async fn ran(job: &RunOnce, result: Option<&str>) -> Option<String> {
     result.map(|bytes| String::from_utf8(bytes).unwrap())
 }
 
+/// A new client for each step, as with jobs that cron starts.
+fn report(servers: &[Server]) -> RunOnce {
+    let options = quorlock::ClientOptions { restart_guard: Some(false), ..options_for_ttl(ms(30_000)) };
+    let client = Client::with_options(servers.iter().map(Server::url).collect::<Vec<_>>(), options).unwrap();
+    client.run_once("report", HOUR, Default::default()).unwrap()
+}
+
 #[test]
-fn it_runs_once_and_the_others_get_what_it_gave() {
+fn a_job_runs_once_and_other_callers_get_its_result() {
     for n in [1, 3] {
         let servers: Vec<_> = (0..n).map(|_| Server::start()).collect();
         run(async {
-            let (a, b) = (client(&servers, ms(30_000)), client(&servers, ms(30_000)));
+            let (a, b) = (async_client_with_ttl(&servers, ms(30_000)), async_client_with_ttl(&servers, ms(30_000)));
             let [a, b] = [a, b].map(|client| client.run_once("report", HOUR, Default::default()).unwrap());
-            let hurry = client(&servers, ms(30_000)).run_once("report", HOUR, impatient()).unwrap();
+            let non_blocking =
+                async_client_with_ttl(&servers, ms(30_000)).run_once("report", HOUR, without_waiting()).unwrap();
             assert_eq!(a.result().await.unwrap(), None);
             let lease = ours(a.begin().await.unwrap());
-            all_have(&servers, "report");
-            assert_eq!(hurry.begin().await.unwrap_err().kind(), ErrorKind::Busy);
+            wait_until_held_on_all(&servers, "report");
+            assert_eq!(non_blocking.begin().await.unwrap_err().kind(), ErrorKind::Busy);
             let waits = b.clone();
             let waits = tokio::spawn(async move { ran(&waits, Some("again")).await });
-            eventually("it waits", || servers.iter().all(|server| waiting(server, "report") == 1));
+            eventually("it waits", || servers.iter().all(|server| queue_length(server, "report") == 1));
             a.finish(&lease, Some(b"done")).await.unwrap();
             assert!(!lease.held());
             assert_eq!(waits.await.unwrap().as_deref(), Some("done"));
             assert_eq!(a.result().await.unwrap(), Some(Some(b"done".to_vec())));
             b.forget().await.unwrap();
             assert_eq!(ran(&b, None).await, None);
-            assert_eq!(ran(&a, Some("x")).await, None, "it gave nothing, once");
-            // One of three may have given the lock back too late to take part.
+            assert_eq!(ran(&a, Some("x")).await, None, "its stored result is empty");
+            // One of the three servers may have released the lock too late to take part.
             eventually("its result alone is kept", || {
-                let mut left: Vec<_> = servers.iter().map(left).collect();
+                let mut left: Vec<_> = servers.iter().map(leftover_keys).collect();
                 // On a quorum `forget` leaves a tombstone.
                 left.iter_mut().for_each(|keys| keys.retain(|key| n == 1 || key != "lock:{report}:result:label"));
                 let kept = left.iter().filter(|keys| **keys == ["lock:{report}:result"]).count();
@@ -69,10 +75,10 @@ fn it_runs_once_and_the_others_get_what_it_gave() {
 }
 
 #[test]
-fn a_failure_frees_it_at_once_or_after_a_while_and_a_crash_is_no_success() {
+fn a_failed_or_crashed_job_runs_again_after_retry_after() {
     let servers = [Server::start()];
     run(async {
-        let client = client(&servers, ms(1000));
+        let client = async_client_with_ttl(&servers, ms(1000));
         let job = client.run_once("report", HOUR, Default::default()).unwrap();
         let failed = job.run(|_| async { Err(Error::new(ErrorKind::Stale, "mine")) }).await.unwrap_err();
         assert_eq!(failed.message(), "mine");
@@ -84,11 +90,11 @@ fn a_failure_frees_it_at_once_or_after_a_while_and_a_crash_is_no_success() {
         let lease = ours(job.begin().await.unwrap());
         let released = Instant::now();
         lease.release().await.unwrap();
-        assert!(servers[0].pttl("lock:{later}:label") <= 700, "who ran it is told no longer than the lock rests");
+        assert!(servers[0].pttl("lock:{later}:label") <= 700, "the label expires with the retry delay");
         assert_eq!(ran(&job, Some("2")).await.as_deref(), Some("2"));
         assert!(released.elapsed() >= ms(600), "{:?}", released.elapsed());
 
-        // A crash: nobody renews the lease, and nothing was kept.
+        // This simulates a crash: the lease is not renewed, and no result is stored.
         let job = client.run_once("crashed", HOUR, later).unwrap();
         ours(job.begin().await.unwrap()).abandon();
         let crashed = Instant::now();
@@ -98,19 +104,19 @@ fn a_failure_frees_it_at_once_or_after_a_while_and_a_crash_is_no_success() {
 }
 
 #[test]
-fn it_counts_as_running_for_a_minimum_of_time() {
+fn a_job_counts_as_running_for_at_least_for() {
     for n in [1, 3] {
         let servers: Vec<_> = (0..n).map(|_| Server::start()).collect();
         run(async {
-            let options = RunOnceOptions { at_least_for: Some(ms(1000)), ..impatient() };
-            let job = client(&servers, ms(5000)).run_once("tick", Duration::ZERO, options).unwrap();
+            let options = RunOnceOptions { at_least_for: Some(ms(1000)), ..without_waiting() };
+            let job = async_client_with_ttl(&servers, ms(5000)).run_once("tick", Duration::ZERO, options).unwrap();
             let began = Instant::now();
             assert_eq!(ran(&job, Some("1")).await.as_deref(), Some("1"));
             let Err(busy) = job.begin().await else {
                 panic!("ran twice after {:?}", began.elapsed());
             };
             assert_eq!(busy.kind(), ErrorKind::Busy);
-            // Without a kept result it runs again after that.
+            // No result is stored, so the job runs again after that.
             while job.begin().await.is_err() {
                 tokio::time::sleep(ms(10)).await;
             }
@@ -120,10 +126,32 @@ fn it_counts_as_running_for_a_minimum_of_time() {
 }
 
 #[test]
-fn a_result_is_kept_only_by_who_still_has_the_lease() {
+fn a_waiter_gets_the_result_without_waiting_for_at_least_for() {
+    for keep in [HOUR, ms(3000)] {
+        let servers = Server::several::<1>();
+        run(async {
+            let options = RunOnceOptions { at_least_for: Some(LONG), ..RunOnceOptions::default() };
+            let [a, b] = [async_client_with_ttl(&servers, LONG), async_client_with_ttl(&servers, LONG)];
+            let [a, b] = [a, b].map(|client| client.run_once("a", keep, options.clone()).unwrap());
+            let Begun::Ours(lease) = a.begin().await.unwrap() else { panic!("it has not run") };
+            let waits = tokio::spawn(async move { b.begin().await });
+            eventually("it waits", || queue_length(&servers[0], "a") == 1);
+            a.finish(&lease, Some(b"done")).await.unwrap();
+            let Begun::Done(result) =
+                tokio::time::timeout(ms(10_000), waits).await.expect("without delay").unwrap().unwrap()
+            else {
+                panic!("it ran again");
+            };
+            assert_eq!(result.as_deref(), Some(&b"done"[..]));
+        });
+    }
+}
+
+#[test]
+fn only_the_holder_of_the_lease_can_store_a_result() {
     let servers = [Server::start()];
     run(async {
-        let client = client(&servers, ms(30_000));
+        let client = async_client_with_ttl(&servers, ms(30_000));
         let job = client.run_once("report", HOUR, Default::default()).unwrap();
         let lease = ours(job.begin().await.unwrap());
         let other = client.run_once("other", HOUR, Default::default()).unwrap();
@@ -138,7 +166,7 @@ fn a_result_is_kept_only_by_who_still_has_the_lease() {
         job.finish(&lease, Some(&[0xff; 65_536])).await.unwrap();
         assert_eq!(job.finish(&lease, None).await.unwrap_err().kind(), ErrorKind::Closed);
         assert_eq!(job.result().await.unwrap(), Some(Some(vec![0xff; 65_536])), "bytes, not text");
-        // What is too large is not kept, but the job has run.
+        // A result that is too large is not stored, but the job counts as done.
         let large = client.run_once("large", HOUR, Default::default()).unwrap();
         large.finish(&ours(large.begin().await.unwrap()), Some(&[0; 65_537])).await.unwrap();
         assert_eq!(large.result().await.unwrap(), Some(None));
@@ -150,13 +178,38 @@ fn a_result_is_kept_only_by_who_still_has_the_lease() {
 }
 
 #[test]
-fn an_interrupt_ends_the_wait_also_during_the_first_look() {
+fn finish_succeeds_if_the_result_is_stored_while_the_lease_expires() {
+    let servers = Server::several::<1>();
+    run(async {
+        let lock = LockOptions { renew: Some(false), ..LockOptions::default() };
+        let options = RunOnceOptions { lock, retry_after: Some(LONG), ..RunOnceOptions::default() };
+        let slow = ClientOptions { ttl: Some(ms(4000)), server_timeout: Some(ms(2000)), ..ClientOptions::default() };
+        let client = Client::with_options(servers[0].url(), slow).unwrap();
+        let job = client.run_once("a", HOUR, options).unwrap();
+        let Begun::Ours(lease) = job.begin().await.unwrap() else { panic!("it has not run") };
+        while lease.remaining() > ms(1000) {
+            tokio::time::sleep(ms(10)).await;
+        }
+        let left = lease.remaining();
+        servers[0].freeze();
+        let (finished, ()) = tokio::join!(job.finish(&lease, Some(b"done")), async {
+            tokio::time::sleep(left + ms(10)).await;
+            servers[0].thaw();
+        });
+        finished.unwrap();
+        assert_eq!(job.result().await.unwrap(), Some(Some(b"done".to_vec())));
+        eventually("the lock is free for waiters", || !servers[0].exists("lock:{a}"));
+    });
+}
+
+#[test]
+fn interrupt_cancels_begin_during_its_first_request() {
     let servers = [Server::start()];
     run(async {
-        let (a, b) = (client(&servers, ms(30_000)), client(&servers, ms(30_000)));
+        let (a, b) = (async_client_with_ttl(&servers, ms(30_000)), async_client_with_ttl(&servers, ms(30_000)));
         let lease = ours(a.run_once("report", HOUR, Default::default()).unwrap().begin().await.unwrap());
-        let patient = LockOptions { wait: Some(Wait::For(ms(10_000))), ..Default::default() };
-        let job = b.run_once("report", HOUR, RunOnceOptions { lock: patient, ..Default::default() }).unwrap();
+        let lock_options = LockOptions { wait: Some(Wait::For(ms(10_000))), ..Default::default() };
+        let job = b.run_once("report", HOUR, RunOnceOptions { lock: lock_options, ..Default::default() }).unwrap();
         let begin = job.begin();
         tokio::pin!(begin);
         tokio::select! {
@@ -178,7 +231,8 @@ fn many_callers_never_run_a_job_twice() {
             let successes = Arc::new(Mutex::new(HashMap::<usize, usize>::new()));
             let runs = Arc::new(AtomicUsize::new(0));
             let tasks = (0..20).map(|task| {
-                let (client, successes, runs) = (client(&servers, ms(1000)), successes.clone(), runs.clone());
+                let (client, successes, runs) =
+                    (async_client_with_ttl(&servers, ms(1000)), successes.clone(), runs.clone());
                 tokio::spawn(async move {
                     for call in 0..100 {
                         let number = (call * 7 + task * 3) % 50;
@@ -219,13 +273,13 @@ fn many_callers_never_run_a_job_twice() {
 }
 
 #[test]
-fn who_is_not_to_run_it_has_given_its_lock_back_when_told_so() {
+fn begin_releases_the_lock_before_it_reports_done_or_refused() {
     let server = Server::start();
     let far = server.proxy();
     far.delay(ms(50));
     run(async {
         let job = |url: String| {
-            let client = Client::with_options(url, patient(HOUR)).unwrap();
+            let client = Client::with_options(url, options_for_ttl(HOUR)).unwrap();
             client.run_once("import", HOUR, Default::default()).unwrap().max_attempts(1).unwrap()
         };
         let (near, far) = (job(server.url()), job(far.url()));
@@ -237,20 +291,11 @@ fn who_is_not_to_run_it_has_given_its_lock_back_when_told_so() {
         let lease = ours(near.begin().await.unwrap());
         let waits = far.clone();
         let waits = tokio::spawn(async move { waits.begin().await });
-        eventually("it waits", || waiting(&server, "import") == 1);
+        eventually("it waits", || queue_length(&server, "import") == 1);
         near.finish(&lease, None).await.unwrap();
         assert!(matches!(waits.await.unwrap(), Ok(Begun::Done(None))));
         assert!(!server.exists("lock:{import}"), "done by another");
     });
-}
-
-const RESULT: &str = "lock:{report}:result";
-
-/// A new client for each step, as with jobs that cron starts.
-fn report(servers: &[Server]) -> RunOnce {
-    let options = quorlock::ClientOptions { restart_guard: Some(false), ..patient(ms(30_000)) };
-    let client = Client::with_options(servers.iter().map(Server::url).collect::<Vec<_>>(), options).unwrap();
-    client.run_once("report", HOUR, Default::default()).unwrap()
 }
 
 #[test]
@@ -293,27 +338,13 @@ fn a_forgotten_result_does_not_return_from_a_server_that_missed_the_forget() {
 }
 
 #[test]
-fn an_attempt_counts_however_long_it_runs() {
-    let servers = Server::several::<1>();
-    run(async {
-        let job =
-            client(&servers, ms(1000)).run_once("a", ms(100), Default::default()).unwrap().max_attempts(1).unwrap();
-        let lease = ours(job.begin().await.unwrap());
-        let (began, first_ttl) = (Instant::now(), servers[0].pttl("lock:{a}:result:fence"));
-        eventually("the count would have expired", || began.elapsed() > ms(first_ttl as u64));
-        lease.release().await.unwrap();
-        assert_eq!(job.begin().await.unwrap_err().kind(), ErrorKind::Refused);
-    });
-}
-
-#[test]
 fn attempts_add_up_when_a_different_server_misses_each() {
     let servers = Server::several::<3>();
     run(async {
         for attempt in 0..5 {
             // Two of the three, so that both have to answer.
             let urls = [attempt % 3, (attempt + 1) % 3].map(|i| servers[i].url()).to_vec();
-            let options = quorlock::ClientOptions { restart_guard: Some(false), ..patient(ms(30_000)) };
+            let options = quorlock::ClientOptions { restart_guard: Some(false), ..options_for_ttl(ms(30_000)) };
             let job = Client::with_options(urls, options).unwrap().run_once("report", HOUR, Default::default());
             let begun = job.unwrap().max_attempts(4).unwrap().begin().await;
             if attempt < 4 {
@@ -325,4 +356,25 @@ fn attempts_add_up_when_a_different_server_misses_each() {
             }
         }
     });
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn an_attempt_counts_however_long_it_runs() {
+        let servers = Server::several::<1>();
+        run(async {
+            let job = async_client_with_ttl(&servers, ms(1000))
+                .run_once("a", ms(100), Default::default())
+                .unwrap()
+                .max_attempts(1)
+                .unwrap();
+            let lease = ours(job.begin().await.unwrap());
+            let (began, first_ttl) = (Instant::now(), servers[0].pttl("lock:{a}:result:fence"));
+            eventually("the count would have expired", || began.elapsed() > ms(first_ttl as u64));
+            lease.release().await.unwrap();
+            assert_eq!(job.begin().await.unwrap_err().kind(), ErrorKind::Refused);
+        });
+    }
 }

@@ -1,154 +1,75 @@
-//! Field cases: scripts, databases, handshakes, keys and the last fence.
+//! A failover that the client has to notice by itself, behind a stable address or in a cluster.
 
-use quorlock::ErrorKind;
+use quorlock::ClientOptions;
 use quorlock::blocking::Client;
-use quorlock_tests::{Server, eventually, ms, patient};
-use std::net::TcpListener;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread::sleep;
+use quorlock_tests::{Cluster, Server, eventually, ms, options_for_ttl, queue_length};
+use std::sync::Mutex;
 use std::time::Instant;
 
-#[test]
-fn o32_a_server_may_forget_its_scripts_at_any_time() {
-    let server = Server::start();
-    let client = Client::with_options(server.url(), patient(ms(2000))).unwrap();
-    client.lock("a").acquire().unwrap().release().unwrap();
-    let mut monitor = server.monitor();
-    for _ in 0..100 {
-        let flush = || server.cmd(&["SCRIPT", "FLUSH"]);
-        flush();
-        let lease = client.lock("a").acquire().unwrap();
-        flush();
-        lease.extend(None).unwrap();
-        flush();
-        lease.confirm().unwrap();
-        flush();
-        assert!(lease.release().unwrap());
-        assert!(!server.exists("lock:{a}"));
-    }
-    assert!(monitor.count() <= 100 * 4 * 3, "at most two commands more for each call: {}", monitor.count());
+/// Long enough that no renewal and no waiter's own check happens during a test.
+const TTL: std::time::Duration = ms(600_000);
+
+fn long_ttl_client(url: &str) -> Client {
+    Client::with_options(url, ClientOptions { ttl: Some(TTL), ..options_for_ttl(TTL) }).unwrap()
 }
 
-#[test]
-fn o34_the_database_is_kept_on_every_connection() {
-    let tcp = Server::start();
-    let unix = Server::on_unix_socket(&[]);
-    for (server, url) in [(&tcp, format!("{}/5", tcp.url())), (&unix, format!("{}?db=5", unix.url()))] {
-        let client = Client::with_options(&url, patient(ms(2000))).unwrap();
-        let first = client.lock("a").acquire().unwrap();
-        assert!(server.kill_clients() >= 1);
-        let second = client.lock("b").wait(ms(5000)).acquire().unwrap();
-        assert_eq!(server.cmd(&["DBSIZE"]), 0, "{url}");
-        let in_five = "redis.call('SELECT', 5) return redis.call('EXISTS', 'lock:{a}', 'lock:{b}')";
-        assert_eq!(server.cmd(&["EVAL", in_five, "0"]), 2, "{url}");
-        assert!(first.release().unwrap() && second.release().unwrap());
-    }
+/// The replica lacks the lock, and the holder has made one call only.
+fn assert_idle_holder_restores_its_lock(fail: impl FnOnce(&Server)) {
+    let cluster = Cluster::start(2, 1, &[]);
+    let (primary, replica) = (cluster.owner("{x}"), cluster.replica("{x}"));
+    cluster.cut_replica("{x}");
+    let mut other = cluster.0[..2].iter().find(|node| node.address() != primary.address()).unwrap().monitor();
+    let holder = long_ttl_client(&primary.url());
+    let lease = holder.lock("{x}").wait(ms(10_000)).acquire().unwrap();
+    eventually("it has read the table, and asks the other primary too", || {
+        other.commands().iter().any(|seen| seen.args[0] == "CLUSTER")
+    });
+    assert!(replica.keys("lock:{x}").is_empty());
+    fail(primary);
+    replica.cmd(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
+    eventually("the lock is restored", || !replica.keys("lock:{x}").is_empty());
+    assert!(lease.held());
 }
 
-#[test]
-fn o35_servers_without_hello_and_client_are_good_enough() {
-    let server = Server::start();
-    let fronts = [
-        server.front_without(&["HELLO", "CLIENT"]),
-        server.front_without(&["HELLO"]),
-        server.front_without(&["CLIENT"]),
-    ];
-    for front in fronts {
-        let client = Client::with_options(front.url(), patient(ms(2000))).unwrap();
-        let lease = client.lock("a").wait(ms(2000)).acquire().unwrap();
-        lease.extend(None).unwrap();
-        lease.confirm().unwrap();
-        assert!(lease.release().unwrap());
-        assert!(client.ping(ms(1000)).unwrap()[0].answer.is_ok());
-    }
-}
-
-#[test]
-fn o56_a_name_may_equal_a_data_key() {
-    let server = Server::start();
-    let client = Client::with_options(server.url(), patient(ms(2000))).unwrap();
-    server.cmd(&["HSET", "account:42", "field", "value"]);
-    let lease = client.lock("account:42").acquire().unwrap();
-    assert!(lease.release().unwrap());
-    server.cmd(&["HSET", "lock:{account:43}", "field", "value"]);
-    let begin = Instant::now();
-    let error = client.lock("account:43").wait(ms(5000)).acquire().err().unwrap();
-    assert!(begin.elapsed() < ms(50 + 250), "{:?}", begin.elapsed());
-    assert_eq!(error.kind(), ErrorKind::Refused, "{error}");
-    assert!(error.to_string().contains("lock:{account:43}") && error.to_string().contains("hash"), "{error}");
-    for key in ["account:42", "lock:{account:43}"] {
-        assert_eq!(server.cmd(&["HGET", key, "field"]), "value");
-    }
-}
-
-#[test]
-fn o57_the_key_of_a_name_is_the_same_everywhere() {
-    let server = Server::start();
-    // Every key; of a client's registration only what is the same in each run.
-    let keys = |server: &Server| -> Vec<String> {
-        let shown = |key: String| key.find("client:").map_or(key.clone(), |at| format!("{}client:…", &key[..at]));
-        server.keys("*").into_iter().map(shown).collect()
-    };
-    let [a, b] = std::array::from_fn(|_| Client::with_options(server.url(), patient(ms(2000))).unwrap());
-    let lease = a.lock("orders/42 ü").acquire().unwrap();
-    assert_eq!(keys(&server), ["lock:client:…", "lock:{orders/42 ü}", "lock:{orders/42 ü}:fence"]);
-    assert_eq!(b.lock("orders/42 ü").wait(ms(0)).acquire().err().unwrap().kind(), ErrorKind::Busy);
-    assert!(lease.release().unwrap());
-    server.cmd(&["FLUSHALL"]);
-    let options = || quorlock::ClientOptions { prefix: Some("shop/".to_owned()), ..patient(ms(2000)) };
-    let [a, b] = std::array::from_fn(|_| Client::with_options(server.url(), options()).unwrap());
-    let lease = a.lock("orders/42 ü").acquire().unwrap();
-    assert_eq!(keys(&server), ["shop/client:…", "shop/{orders/42 ü}", "shop/{orders/42 ü}:fence"]);
-    assert!(b.lock("orders/42 ü").try_acquire().unwrap().is_none());
-    assert!(lease.release().unwrap());
-}
-
-#[test]
-fn o73_the_last_fence_is_exact_and_then_the_lock_is_refused() {
-    for count in [1, 3] {
-        let servers: Vec<Server> = (0..count).map(|_| Server::start()).collect();
-        for server in &servers {
-            server.cmd(&["SET", "lock:{a}:fence", &((1u64 << 53) - 2).to_string()]);
+/// Six clients wait behind one address. `fail` ends the old primary's role, and the holder releases the lock right
+/// away.
+fn assert_waiters_keep_their_order(fail: impl FnOnce(&Server, &Server)) {
+    let [old, new] = Server::several::<2>();
+    let name = old.proxy();
+    let holder = long_ttl_client(&name.url());
+    let lease = holder.lock("a").acquire().unwrap();
+    let (waiters, served) = ([(); 6].map(|()| long_ttl_client(&name.url())), Mutex::new(Vec::new()));
+    std::thread::scope(|threads| {
+        for (place, waiter) in waiters.iter().enumerate() {
+            let served = &served;
+            threads.spawn(move || {
+                let lease = waiter.lock("a").wait(ms(30_000)).acquire().unwrap();
+                served.lock().unwrap().push(place);
+                lease.release().unwrap();
+            });
+            eventually("it waits", || queue_length(&old, "a") == place as i64 + 1);
         }
-        let client =
-            Client::with_options(servers.iter().map(Server::url).collect::<Vec<_>>(), patient(ms(2000))).unwrap();
-        let lease = client.lock("a").acquire().unwrap();
-        assert_eq!(lease.as_async().fence(), (1 << 53) - 1);
-        lease.extend(None).unwrap();
-        assert!(lease.release().unwrap());
-        let error = client.lock("a").wait(ms(5000)).acquire().err().unwrap();
-        assert_eq!(error.kind(), ErrorKind::Refused, "{error}");
-        assert!(error.to_string().contains("fence exhausted") && error.to_string().contains("lock:{a}"), "{error}");
-        // On a quorum the release of the slowest server may still be under way.
-        eventually("no lock is left", || servers.iter().all(|server| !server.exists("lock:{a}")));
-    }
-}
-
-#[test]
-fn pings_alone_replace_a_connection_that_never_answers() {
-    let server = Server::start();
-    let proxy = server.proxy();
-    let client = Client::with_options(proxy.url(), patient(ms(2000))).unwrap();
-    assert!(client.ping(ms(5000)).unwrap()[0].answer.is_ok());
-    // Connections that come later pass.
-    proxy.mute();
-    eventually("the server is reached again", || client.ping(ms(2000)).unwrap()[0].answer.is_ok());
+        name.route_to(&new);
+        fail(&old, &new);
+        // It may fail as READONLY, and is then completed in the background.
+        let _ = lease.release();
+    });
+    assert_eq!(served.into_inner().unwrap(), [0, 1, 2, 3, 4, 5]);
 }
 
 #[test]
 fn a_failover_behind_a_stable_address_is_followed() {
     let [old, new] = Server::several::<2>();
     let address = old.proxy();
-    let client = Client::with_options(address.url(), patient(ms(2000))).unwrap();
+    let client = Client::with_options(address.url(), options_for_ttl(ms(2000))).unwrap();
     client.lock("a").acquire().unwrap().release().unwrap();
-    // Open connections stay where they are, at what is a replica now.
-    address.lead_to(&new);
+    // Open connections stay on the old primary, which becomes a replica.
+    address.route_to(&new);
     let port = new.address().port().to_string();
     old.cmd(&["REPLICAOF", "127.0.0.1", &port]);
     let begin = Instant::now();
     let lease = client.lock("a").wait(ms(20_000)).acquire().unwrap();
-    // For 2 s those come first who held its locks.
+    // Previous holders have a grace period of 2 s.
     assert!(begin.elapsed() < ms(1000 + 2000 + 1500), "{:?}", begin.elapsed());
     assert!(new.exists("lock:{a}"));
     assert!(lease.release().unwrap());
@@ -156,28 +77,33 @@ fn a_failover_behind_a_stable_address_is_followed() {
     assert!(atomic.compare_and_set("k", None, Some(b"1"), None).unwrap());
 }
 
-/// Hundreds of clients that dial a server ten times a second keep it from coming back, and their network busy.
-#[test]
-fn a_server_that_is_away_for_long_is_dialled_once_a_second() {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let client = Client::new(format!("redis://{}", listener.local_addr().unwrap())).unwrap();
-    let dialled = Arc::new(AtomicUsize::new(0));
-    let count = dialled.clone();
-    std::thread::spawn(move || {
-        for connection in listener.incoming() {
-            drop(connection);
-            count.fetch_add(1, Ordering::Relaxed);
-        }
-    });
-    assert!(client.ping(ms(100)).unwrap()[0].answer.is_err());
-    let in_a_second = || {
-        let before = dialled.load(Ordering::Relaxed);
-        sleep(ms(1_000));
-        dialled.load(Ordering::Relaxed) - before
-    };
-    let at_first = in_a_second();
-    sleep(ms(10_000));
-    // Each time it is tried with an older protocol, too, and with TLS.
-    let later = in_a_second();
-    assert!(at_first > 8 && later <= 8, "{at_first}, then {later}");
+mod slow {
+    use super::*;
+
+    #[test]
+    fn an_idle_holder_notices_that_its_cluster_node_was_killed_and_replaced() {
+        assert_idle_holder_restores_its_lock(Server::kill);
+    }
+
+    #[test]
+    fn an_idle_holder_notices_that_its_cluster_node_was_frozen_and_replaced() {
+        assert_idle_holder_restores_its_lock(Server::freeze);
+    }
+
+    #[test]
+    fn an_idle_holder_notices_a_cluster_failover_although_its_connection_stays_open() {
+        assert_idle_holder_restores_its_lock(|_| ());
+    }
+
+    #[test]
+    fn waiters_keep_their_order_when_the_old_primary_becomes_a_replica() {
+        assert_waiters_keep_their_order(|old, new| {
+            _ = old.cmd(&["REPLICAOF", "127.0.0.1", &new.address().port().to_string()])
+        });
+    }
+
+    #[test]
+    fn waiters_keep_their_order_when_the_old_primary_dies() {
+        assert_waiters_keep_their_order(|old, _| old.kill());
+    }
 }

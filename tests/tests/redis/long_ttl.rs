@@ -1,18 +1,19 @@
-//! A TTL above `max_ttl` on a quorum: the keys get all of it, and the holder relies on them only while a majority confirms them.
+//! A TTL above `max_ttl` on a quorum. The keys get the full TTL, but the holder relies on them only while a majority
+//! confirms them.
 
 use quorlock::blocking::{Client, Lease};
 use quorlock::{ClientOptions, ElectionOptions, ErrorKind, LostReason};
-use quorlock_tests::{Server, all_have, eventually, ms, patient};
+use quorlock_tests::{Server, eventually, ms, options_for_ttl, wait_until_held_on_all};
 use std::time::{Duration, Instant};
 
 const MAX_TTL: Duration = Duration::from_secs(3);
 const LONG: Duration = Duration::from_secs(600);
 
 fn client(urls: [String; 3]) -> Client {
-    Client::with_options(urls, ClientOptions { max_ttl: Some(MAX_TTL), ..patient(MAX_TTL) }).unwrap()
+    Client::with_options(urls, ClientOptions { max_ttl: Some(MAX_TTL), ..options_for_ttl(MAX_TTL) }).unwrap()
 }
 
-/// Returns a lease with a long TTL from each source. The lock of each has the source's name.
+/// Returns one lease for each way to get a long TTL. Each lock is named after its way.
 fn long_leases(client: &Client) -> [Lease; 4] {
     let acquire = |name, ttl, renew| client.lock(name).ttl(ttl).renew(renew).acquire().unwrap();
     let extended = acquire("extended", MAX_TTL, false);
@@ -53,7 +54,7 @@ fn a_holder_that_is_cut_off_stops_before_a_restarted_server_votes_again() {
     two.start_empty();
     for lease in &leases {
         let _second = rival.lock(lease.name()).wait(ms(20_000)).acquire().unwrap();
-        let error = lease.ensure_held().expect_err("two hold the lock");
+        let error = lease.ensure_held().expect_err("two clients hold the lock");
         assert!(error.kind() == ErrorKind::Lost && error.to_string().contains("max_ttl"), "{error}");
     }
 }
@@ -65,7 +66,7 @@ fn a_lease_that_is_lost_early_keeps_its_lock_until_the_program_releases_it() {
     let client = client(proxies.each_ref().map(|proxy| proxy.url()));
     let [released, dropped, abandoned] = ["released", "dropped", "abandoned"].map(|name| {
         let lease = client.lock(name).ttl(LONG).acquire().unwrap();
-        all_have(&servers, name);
+        wait_until_held_on_all(&servers, name);
         lease
     });
     proxies.iter().for_each(|proxy| proxy.refuse());
@@ -85,7 +86,7 @@ fn a_lease_that_is_lost_early_keeps_its_lock_until_the_program_releases_it() {
 fn a_server_that_missed_an_extension_gets_the_full_ttl_with_the_next_confirmation() {
     let servers = Server::several::<3>();
     let lease = client(servers.each_ref().map(Server::url)).lock("a").ttl(LONG).renew(false).acquire().unwrap();
-    all_have(&servers, "a");
+    wait_until_held_on_all(&servers, "a");
     servers[2].cmd(&["PEXPIRE", "lock:{a}", "60000"]);
     eventually("it has the full TTL", || pttl(&servers[2], &lease) > LONG / 2);
 }

@@ -1,22 +1,22 @@
-//! `memory://NAME`, and the faults that can be ordered for it.
+//! The in-process backend `memory://NAME`, and its fault injection.
 
 use quorlock::atomic::Kind;
 use quorlock::blocking::Client;
 use quorlock::{ClientOptions, ErrorKind, MemoryServer, Outcome, Rate, Value};
-use quorlock_tests::{eventually, ms, patient, run};
+use quorlock_tests::{eventually, ms, options_for_ttl, run};
 
-fn both(name: &str) -> (MemoryServer, Client) {
+fn server_and_client(name: &str) -> (MemoryServer, Client) {
     let server = MemoryServer::new(name).unwrap();
-    let client = Client::with_options(server.url(), patient(ms(2000))).unwrap();
+    let client = Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap();
     (server, client)
 }
 
 #[test]
-fn clients_of_one_name_share_their_locks_and_hand_them_over() {
-    let ((_, client), (_, apart)) = (both("shared"), both("apart"));
-    let other = Client::with_options(" MEMORY://Shared/\n", patient(ms(2000))).unwrap();
+fn clients_with_the_same_url_share_their_locks() {
+    let ((_, client), (_, separate)) = (server_and_client("shared"), server_and_client("apart"));
+    let other = Client::with_options(" MEMORY://Shared/\n", options_for_ttl(ms(2000))).unwrap();
     let lease = client.lock("a").label("me").acquire().unwrap();
-    assert!(apart.lock("a").try_acquire().unwrap().is_some());
+    assert!(separate.lock("a").try_acquire().unwrap().is_some());
     assert!(other.lock("a").try_acquire().unwrap().is_none());
     let waiter = std::thread::spawn(move || other.lock("a").wait(ms(20_000)).acquire().unwrap().fence());
     eventually("it waits", || client.inspect("a").unwrap().waiters == 1);
@@ -25,12 +25,13 @@ fn clients_of_one_name_share_their_locks_and_hand_them_over() {
 }
 
 #[test]
-fn what_expires_is_lost_and_free_at_once_whatever_the_options() {
+fn expire_ends_the_lease_and_frees_the_lock_immediately() {
     let server = MemoryServer::new("memory://expire").unwrap();
     let (prefix, restart_guard, confirm_replicas) = (Some("shop:".to_owned()), Some(true), Some(2));
-    let options = ClientOptions { prefix, restart_guard, confirm_replicas, ..patient(ms(2000)) };
+    let options = ClientOptions { prefix, restart_guard, confirm_replicas, ..options_for_ttl(ms(2000)) };
     let client = Client::with_options(server.url(), options).unwrap();
-    let (spared, elsewhere) = (client.lock("b").acquire().unwrap(), both("elsewhere").1.lock("a").acquire().unwrap());
+    let (spared, elsewhere) =
+        (client.lock("b").acquire().unwrap(), server_and_client("elsewhere").1.lock("a").acquire().unwrap());
     for lock in [client.lock("a"), client.semaphore("a", 1).unwrap().permit(), client.rw_lock("a").unwrap().write()] {
         let lease = lock.acquire().unwrap();
         server.expire("a").unwrap();
@@ -43,9 +44,9 @@ fn what_expires_is_lost_and_free_at_once_whatever_the_options() {
 }
 
 #[test]
-fn a_quorum_outlives_one_that_is_frozen_and_not_two() {
+fn a_quorum_tolerates_one_frozen_server_but_not_two() {
     let servers = ["q1", "q2", "q3"].map(|name| MemoryServer::new(name).unwrap());
-    let client = Client::with_options(servers.each_ref().map(MemoryServer::url), patient(ms(1000))).unwrap();
+    let client = Client::with_options(servers.each_ref().map(MemoryServer::url), options_for_ttl(ms(1000))).unwrap();
     servers[0].freeze().unwrap();
     let lease = client.lock("a").ttl(ms(60_000)).acquire().unwrap();
     servers[1].freeze().unwrap();
@@ -54,7 +55,7 @@ fn a_quorum_outlives_one_that_is_frozen_and_not_two() {
     assert!(client.lock("b").wait(ms(20_000)).acquire().is_ok());
     servers[0].expire("a").unwrap();
     lease.confirm().unwrap();
-    // The client restores the lock on a server that lacks it, so two must lose it at once.
+    // The client restores the lock on a server that lacks it, so two must lose it simultaneously.
     for step in [MemoryServer::freeze, |server: &MemoryServer| server.expire("a"), MemoryServer::thaw] {
         servers[1..].iter().for_each(|server| step(server).unwrap());
     }
@@ -62,8 +63,8 @@ fn a_quorum_outlives_one_that_is_frozen_and_not_two() {
 }
 
 #[test]
-fn its_clock_ends_locks_behind_their_holders_backs_and_fills_rate_limits() {
-    let (server, client) = both("clock");
+fn moving_the_clock_expires_locks_and_refills_rate_limits() {
+    let (server, client) = server_and_client("clock");
     let limit = client.rate_limit("a", Rate { limit: 1, per: ms(3_600_000), burst: None, batch: None }).unwrap();
     let lease = client.lock("a").ttl(ms(600_000)).acquire().unwrap();
     assert!(limit.take(1).unwrap().allowed && !limit.take(1).unwrap().allowed);
@@ -75,21 +76,21 @@ fn its_clock_ends_locks_behind_their_holders_backs_and_fills_rate_limits() {
 }
 
 #[test]
-fn a_call_without_its_answer_has_happened() {
-    let (server, client) = both("answers");
-    let atomic = quorlock::Client::with_options(server.url(), patient(ms(2000))).unwrap().atomic();
+fn a_call_whose_reply_is_dropped_is_applied() {
+    let (server, client) = server_and_client("answers");
+    let atomic = quorlock::Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap().atomic();
     server.drop_answers(2).unwrap();
     let set = run(atomic.compare_and_set("n", None, Some(b"1"), None));
     assert_eq!(set.unwrap_err().outcome(), Some(Outcome::Unknown));
     assert_eq!(run(atomic.increment_if_at_most("n", 1, 9)).unwrap_err().outcome(), Some(Outcome::Unknown));
     assert_eq!(run(atomic.increment_if_at_most("n", 1, 9)).unwrap(), Some(3));
     server.drop_answers(1).unwrap();
-    assert!(client.lock("a").try_acquire().unwrap().is_some(), "a lock is asked for again");
+    assert!(client.lock("a").try_acquire().unwrap().is_some(), "the acquire is resent");
 }
 
 #[test]
-fn values_change_as_a_whole() {
-    let atomic = quorlock::Client::with_options("memory://values", patient(ms(2000))).unwrap().atomic();
+fn atomic_updates_work() {
+    let atomic = quorlock::Client::with_options("memory://values", options_for_ttl(ms(2000))).unwrap().atomic();
     run(async {
         let transaction = atomic.begin(["n"], Default::default())?;
         for disturbed in [true, false] {
@@ -120,7 +121,7 @@ fn values_change_as_a_whole() {
 }
 
 #[test]
-fn what_is_wrong_is_told() {
+fn invalid_names_and_arguments_are_rejected() {
     for name in ["a b", "redis://:hunter2@host", "a?db=1", &"a".repeat(1025)] {
         for error in [MemoryServer::new(name).unwrap_err(), Client::new(format!("memory://{name}")).unwrap_err()] {
             assert!(error.kind() == ErrorKind::Invalid && !error.to_string().contains("hunter2"), "{error}");

@@ -1,29 +1,26 @@
-//! Proxies and Redis-compatible servers whose replies differ from those of Redis. A real server stands behind a proxy that rewrites
-//! its replies to what Kvrocks or Envoy would send.
+//! Proxies and Redis-compatible servers whose replies differ from those of Redis. A real server stands behind a proxy
+//! that rewrites its replies to what Kvrocks or Envoy would send.
 
+use crate::support::client;
 use quorlock::blocking::Client;
 use quorlock::{ClientOptions, ErrorKind, Outcome};
-use quorlock_tests::{Proxy, Server, eventually, ms, patient};
+use quorlock_tests::{Proxy, Server, eventually, ms, options_for_ttl};
 
 /// How the reply to a successful try begins. The fence follows.
 const GRANTED: &str = "*2\r\n:1\r\n:";
 
-fn client(url: &str) -> Client {
-    Client::with_options(url, patient(ms(2000))).unwrap()
-}
-
-/// Hands a lock to a waiter behind this proxy, which must not rely on messages and so must not stand in the queue.
+/// Hands a lock to a waiter behind this proxy. The waiter cannot rely on messages, so it must not enter the queue.
 fn assert_waiter_polls(server: &Server, proxy: &Proxy) {
-    let (holder, waiter) = (client(&server.url()), client(&proxy.url()));
+    let (holder, waiter) = (client(server.url()), client(proxy.url()));
     let lease = holder.lock("a").acquire().unwrap();
     let mut monitor = server.monitor();
     std::thread::scope(|threads| {
         let waiting = threads.spawn(|| waiter.lock("a").wait(ms(30_000)).acquire().unwrap());
         // The fifth argument after the four keys is 2 when a client polls.
         eventually("the waiter polls", || {
-            monitor.seen().iter().any(|seen| seen.args.get(11).is_some_and(|arg| arg == "2"))
+            monitor.commands().iter().any(|seen| seen.args.get(11).is_some_and(|arg| arg == "2"))
         });
-        assert!(!monitor.seen().iter().any(|seen| seen.args[0] == "ZADD"), "it has entered the queue");
+        assert!(!monitor.commands().iter().any(|seen| seen.args[0] == "ZADD"), "it has entered the queue");
         assert!(lease.release().unwrap());
         assert!(waiting.join().unwrap().release().unwrap());
     });
@@ -46,14 +43,14 @@ fn a_proxy_that_delivers_no_messages_is_polled() {
 }
 
 #[test]
-fn a_reply_of_the_wrong_shape_ends_the_connection_and_the_call_is_undone() {
+fn a_malformed_reply_closes_the_connection_and_the_grant_is_undone() {
     let server = Server::start();
     let proxy = server.proxy();
-    let client = client(&proxy.url());
+    let client = client(proxy.url());
     client.lock("warm").wait(ms(10_000)).acquire().unwrap().release().unwrap();
     let connections = || server.cmd(&["INFO", "stats"]).as_str().unwrap().lines().nth(1).unwrap().to_owned();
     let before = connections();
-    // One reply too many: from here on, each would go to the next request.
+    // After an extra reply, each later reply would be matched with the wrong request.
     proxy.rewrite_replies(GRANTED, "+secret\r\n*2\r\n:1\r\n:");
     let error = client.lock("a").try_acquire().unwrap_err();
     assert_eq!((error.kind(), error.outcome()), (ErrorKind::Unavailable, Some(Outcome::Unknown)), "{error}");
@@ -63,20 +60,20 @@ fn a_reply_of_the_wrong_shape_ends_the_connection_and_the_call_is_undone() {
 }
 
 #[test]
-fn after_an_error_of_a_proxy_the_outcome_is_unknown_and_a_grant_is_undone() {
+fn after_a_proxy_error_the_outcome_is_unknown_and_the_grant_is_undone() {
     // Envoy, twemproxy, and one whose wording is not known.
-    for says in ["-upstream failure ", "-ERR Connection timed out ", "-ERR request failed "] {
+    for error_reply in ["-upstream failure ", "-ERR Connection timed out ", "-ERR request failed "] {
         let server = Server::start();
         let proxy = server.proxy();
-        let client = client(&proxy.url());
-        proxy.rewrite_replies(GRANTED, says);
+        let client = client(proxy.url());
+        proxy.rewrite_replies(GRANTED, error_reply);
         let error = client.lock("a").try_acquire().unwrap_err();
         assert_eq!((error.kind(), error.outcome()), (ErrorKind::Unavailable, Some(Outcome::Unknown)), "{error}");
         assert!(server.exists("lock:{a}:fence"), "the server had granted it");
         eventually("the grant is undone", || !server.exists("lock:{a}"));
 
         server.cmd(&["SET", "stock", "100"]);
-        proxy.rewrite_replies("*2\r\n:1\r\n$2\r\n99", says);
+        proxy.rewrite_replies("*2\r\n:1\r\n$2\r\n99", error_reply);
         let error = client.atomic().decrement_if_at_least("stock", 1, 0).unwrap_err();
         assert_eq!((error.outcome(), server.get("stock").as_deref()), (Some(Outcome::Unknown), Some("99")), "{error}");
     }
@@ -85,11 +82,12 @@ fn after_an_error_of_a_proxy_the_outcome_is_unknown_and_a_grant_is_undone() {
 #[test]
 fn proxies_that_report_cluster_mode_form_a_quorum_and_no_cluster() {
     let servers = Server::several::<3>();
-    let envoys = servers.each_ref().map(|server| server.front_without(&["HELLO", "SUBSCRIBE"]));
+    let envoys = servers.each_ref().map(|server| server.proxy_without(&["HELLO", "SUBSCRIBE"]));
     envoys.iter().for_each(|envoy| envoy.rewrite_replies("_mode:standalone", "_mode:cluster   "));
     let urls = envoys.each_ref().map(Proxy::url);
     let quorum =
-        Client::with_options(urls.clone(), ClientOptions { restart_guard: Some(false), ..patient(ms(2000)) }).unwrap();
+        Client::with_options(urls.clone(), ClientOptions { restart_guard: Some(false), ..options_for_ttl(ms(2000)) })
+            .unwrap();
     assert!(quorum.lock("a").wait(ms(10_000)).acquire().unwrap().release().unwrap());
     assert!(client(&urls[0]).lock("b").wait(ms(10_000)).acquire().unwrap().release().unwrap());
 
@@ -104,9 +102,9 @@ fn a_proxy_that_closes_the_connection_at_the_handshake_is_refused_with_the_reaso
     let server = Server::start();
     let twemproxy = server.proxy();
     for command in ["HELLO", "CLIENT", "INFO"] {
-        twemproxy.hang_up_at(command, u32::MAX);
+        twemproxy.close_at(command, u32::MAX);
     }
-    let error = client(&twemproxy.url()).lock("a").wait(ms(20_000)).acquire().unwrap_err();
+    let error = client(twemproxy.url()).lock("a").wait(ms(20_000)).acquire().unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Refused, "{error}");
     assert!(error.to_string().contains("twemproxy"), "{error}");
 }

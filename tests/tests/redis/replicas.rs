@@ -1,16 +1,16 @@
-//! Locks that count when replicas have them: `confirm_replicas`.
+//! `confirm_replicas`: a lock is granted only when replicas have it.
 
 use futures_util::future::join_all;
 use quorlock::blocking::{Begun, Client, Lock};
 use quorlock::{
     ClientOptions, ElectionOptions, Error, ErrorKind, LockOptions, LostReason, Outcome, Rate, RunOnceOptions, Wait,
 };
-use quorlock_tests::{Server, eventually, left, ms, patient};
+use quorlock_tests::{Server, eventually, leftover_keys, ms, options_for_ttl};
 use std::time::{Duration, Instant};
 
-const NOT_THERE: &str = "granted, but only 0 of 1 replicas have it";
+const NOT_REPLICATED: &str = "granted, but only 0 of 1 replicas have it";
 
-/// A primary, its replica, and a client whose locks count when that has them.
+/// Starts a primary and a replica, and returns them with a client that needs the replica's confirmation.
 fn confirmed(server_timeout: Duration) -> (Server, Server, Client) {
     let primary = Server::start();
     let replica = primary.replica();
@@ -28,54 +28,37 @@ fn client(url: &str, server_timeout: Duration) -> Client {
     Client::with_options(url, options).unwrap()
 }
 
-/// It never succeeds, and says why. On a loaded machine even the primary may be silent now and then, and the next attempt meet what that left.
-fn assert_not_there<T>(what: &str, mut attempt: impl FnMut() -> Result<T, Error>) {
+/// Asserts that the attempt never succeeds, and that it reports the missing replica. Under load, the primary may time
+/// out first, and the next attempt may find the lock that this left behind.
+fn assert_not_replicated<T>(what: &str, mut attempt: impl FnMut() -> Result<T, Error>) {
     eventually(what, || {
         let error = attempt().err().unwrap_or_else(|| panic!("{what}: the replica cannot have it"));
         assert!(matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Busy), "{what}: {error}");
-        let told = error.servers().first().is_some_and(|server| server.cause == NOT_THERE);
-        told && error.outcome() == Some(Outcome::Unknown)
+        let reported = error.servers().first().is_some_and(|server| server.cause == NOT_REPLICATED);
+        reported && error.outcome() == Some(Outcome::Unknown)
     });
 }
 
-/// On some servers WAIT counts a replica that has nothing, unless its connection has written before.
-#[test]
-fn o29_a_lock_that_no_replica_has_is_not_granted() {
-    let (primary, replica, client) = confirmed(ms(1000));
-    let lease = client.lock("a").acquire().unwrap();
-    assert!(replica.exists("lock:{a}"));
-    assert!(lease.release().unwrap());
-    replica.freeze();
-    for _ in 0..3 {
-        let began = Instant::now();
-        assert_not_there("a lock", || client.lock("a").wait(ms(0)).acquire());
-        assert!(began.elapsed() < ms(1000 + 5000), "{:?}", began.elapsed());
-        eventually("nothing is left of it", || left(&primary).is_empty());
-    }
-    replica.thaw();
-    assert!(client.lock("a").acquire().unwrap().release().unwrap());
-}
-
-/// The shared connection still leads to the old primary, and the one for the confirmation to the new.
+/// The shared connection still leads to the old primary, while the one for the confirmation leads to the new one.
 #[test]
 fn the_replicas_of_a_new_primary_confirm_nothing_that_the_old_one_grants() {
     let (old, (new, _replica, rival)) = (Server::start(), confirmed(ms(2000)));
     let address = old.proxy();
     let client = client(&address.url(), ms(2000));
     assert!(client.ping(ms(5000)).unwrap()[0].answer.is_ok());
-    address.lead_to(&new);
+    address.route_to(&new);
     let _held = rival.lock("a").acquire().unwrap();
     let error = client.lock("a").wait(ms(0)).acquire().unwrap_err();
     assert_eq!(error.servers()[0].cause, "granted, but the primary changed");
 }
 
 #[test]
-fn whatever_stands_on_a_lock_is_confirmed() {
-    let (primary, replica, patient) = confirmed(ms(5000));
+fn every_kind_of_lock_waits_for_the_replicas() {
+    let (primary, replica, long_timeout) = confirmed(ms(5000));
     let client = client(&primary.url(), ms(500));
-    let given = patient.lock("given").acquire().unwrap().export().unwrap();
-    let held = patient.lock("held").acquire().unwrap();
-    let job = patient.run_once("job", ms(60_000), RunOnceOptions::default()).unwrap();
+    let given = long_timeout.lock("given").acquire().unwrap().export().unwrap();
+    let held = long_timeout.lock("held").acquire().unwrap();
+    let job = long_timeout.run_once("job", ms(60_000), RunOnceOptions::default()).unwrap();
     let Begun::Ours(begun) = job.begin().unwrap() else { panic!("it has not run") };
     replica.freeze();
     let book = client.rw_lock("book").unwrap();
@@ -87,20 +70,20 @@ fn whatever_stands_on_a_lock_is_confirmed() {
         ("a label", client.lock("b").label("me")),
     ];
     for (what, lock) in &locks {
-        assert_not_there(what, || lock.clone().wait(ms(0)).acquire());
+        assert_not_replicated(what, || lock.clone().wait(ms(0)).acquire());
     }
     let once = LockOptions { wait: Some(Wait::For(Duration::ZERO)), ..Default::default() };
     let election = client.election("chief", ElectionOptions { lock: once, ..Default::default() }).unwrap();
-    assert_not_there("a leader", || election.campaign());
-    assert_not_there("an extension", || held.extend(None));
-    assert_not_there("a break", || client.break_lock("broken"));
+    assert_not_replicated("a leader", || election.campaign());
+    assert_not_replicated("an extension", || held.extend(None));
+    assert_not_replicated("a break", || client.break_lock("broken"));
     assert_eq!(client.adopt(&given).unwrap_err().kind(), ErrorKind::Unavailable);
 
-    // What needs no replica goes on.
+    // Operations that need no replica still work.
     held.confirm().unwrap();
     let rate = Rate { limit: 1, per: ms(3_600_000), ..Default::default() };
-    assert!(patient.rate_limit("calls", rate).unwrap().take(1).unwrap().allowed);
-    assert!(patient.atomic().compare_and_set("k", None, Some(b"1"), None).unwrap());
+    assert!(long_timeout.rate_limit("calls", rate).unwrap().take(1).unwrap().allowed);
+    assert!(long_timeout.atomic().compare_and_set("k", None, Some(b"1"), None).unwrap());
     assert!(held.release().unwrap());
 
     let finishing = std::thread::spawn(move || job.finish(&begun, Some(b"done")).map(|()| job.result().unwrap()));
@@ -109,26 +92,28 @@ fn whatever_stands_on_a_lock_is_confirmed() {
     replica.thaw();
     assert_eq!(finishing.join().unwrap().unwrap(), Some(Some(b"done".to_vec())));
     eventually("nothing else is left", || {
-        left(&primary) == ["lock:{calls}:rate", "lock:{calls}:rate:label", "lock:{job}:result"]
+        leftover_keys(&primary) == ["lock:{calls}:rate", "lock:{calls}:rate:label", "lock:{job}:result"]
     });
 }
 
-/// It may begin at its hand-over otherwise, before anything is asked.
+/// Without `confirm_replicas`, the lease could start at the handoff, before any request.
 #[test]
-fn a_lock_that_is_handed_over_is_confirmed_first() {
+fn a_handoff_waits_for_the_replicas() {
     let (primary, replica, client) = confirmed(ms(1000));
     let held = client.lock("a").acquire().unwrap();
     let waiting = std::thread::spawn({
         let client = client.clone();
         move || client.lock("a").acquire().unwrap().fence()
     });
-    eventually("it waits", || quorlock_tests::waiting(&primary, "a") == 1);
+    eventually("it waits", || quorlock_tests::queue_length(&primary, "a") == 1);
     let owner = primary.get("lock:{a}");
     replica.freeze();
     assert!(held.release().unwrap());
-    eventually("it is given the lock", || primary.exists("lock:{a}") && primary.get("lock:{a}") != owner);
+    eventually("the lock is handed off", || primary.exists("lock:{a}") && primary.get("lock:{a}") != owner);
     let mut monitor = primary.monitor();
-    eventually("it asks again", || monitor.seen().iter().filter(|seen| seen.args[0] == "WAIT").count() > 1);
+    eventually("it retries the confirmation", || {
+        monitor.commands().iter().filter(|seen| seen.args[0] == "WAIT").count() > 1
+    });
     assert!(!waiting.is_finished());
     replica.thaw();
     assert!(waiting.join().unwrap() > held.fence());
@@ -147,10 +132,10 @@ fn a_replica_that_takes_over_has_all_locks() {
 }
 
 #[test]
-fn a_primary_that_its_replica_has_left_gives_no_locks() {
+fn a_primary_that_has_lost_its_replica_grants_no_lock() {
     let (_primary, replica, client) = confirmed(ms(1000));
     replica.cmd(&["REPLICAOF", "NO", "ONE"]);
-    assert_not_there("a lock", || client.lock("a").wait(ms(0)).acquire());
+    assert_not_replicated("a lock", || client.lock("a").wait(ms(0)).acquire());
 }
 
 #[test]
@@ -172,27 +157,27 @@ fn other_calls_do_not_wait_for_a_replica() {
 }
 
 #[test]
-fn a_lease_goes_on_while_its_replica_comes_back() {
+fn a_lease_survives_a_short_outage_of_the_replica() {
     let (primary, replica, client) = confirmed(ms(500));
     let lease = client.lock("a").ttl(ms(9000)).acquire().unwrap();
     replica.freeze();
     let mut monitor = primary.monitor();
-    eventually("it is renewed again and again", || {
-        monitor.seen().iter().filter(|seen| seen.args[0] == "WAIT").count() > 2
+    eventually("the renewal is retried", || {
+        monitor.commands().iter().filter(|seen| seen.args[0] == "WAIT").count() > 2
     });
-    // The primary has prolonged it, and the holder does not count on that.
+    // The primary has extended the lock, but the holder does not rely on that.
     assert!(lease.remaining() < ms(6000), "{:?}", lease.remaining());
     replica.thaw();
     eventually("it is renewed", || lease.remaining() > ms(6000));
     replica.freeze();
     assert_eq!(lease.wait_lost(Some(ms(20_000))).unwrap(), Some(LostReason::Expired));
-    eventually("nothing is left of it", || left(&primary).is_empty());
+    eventually("nothing is left", || leftover_keys(&primary).is_empty());
 }
 
 #[test]
-fn many_at_once() {
+fn a_thousand_concurrent_acquires_are_all_replicated() {
     let (primary, replica, _) = confirmed(ms(1000));
-    let options = ClientOptions { confirm_replicas: Some(1), ..patient(ms(10_000)) };
+    let options = ClientOptions { confirm_replicas: Some(1), ..options_for_ttl(ms(10_000)) };
     let client = quorlock::Client::with_options(primary.url(), options).unwrap();
     quorlock_tests::run(async {
         let locks = (0..1000).map(|n| client.lock(format!("a{n}")));
@@ -203,25 +188,71 @@ fn many_at_once() {
 }
 
 #[test]
-fn rights_to_wait() {
+fn confirming_needs_the_permission_for_wait() {
     let (primary, replica, _) = confirmed(ms(1000));
     let page = include_str!("../../../docs/redis-keys.md");
-    let rights = page.lines().find_map(|line| line.strip_prefix("ACL SETUSER locks ")).unwrap();
-    let rights: Vec<_> = rights.split(' ').collect();
-    primary.cmd(&[&["ACL", "SETUSER", "locks"], &rights[..]].concat());
+    let permissions = page.lines().find_map(|line| line.strip_prefix("ACL SETUSER locks ")).unwrap();
+    let permissions: Vec<_> = permissions.split(' ').collect();
+    primary.cmd(&[&["ACL", "SETUSER", "locks"], &permissions[..]].concat());
     let url = primary.url().replace("//", "//locks:secret@");
     let error = client(&url, ms(1000)).lock("a").acquire().err().unwrap();
     assert_eq!(error.kind(), ErrorKind::Refused);
     assert!(error.to_string().contains("replication was not confirmed: NOPERM"), "{error}");
-    eventually("nothing is left of it", || left(&primary).is_empty());
+    eventually("nothing is left", || leftover_keys(&primary).is_empty());
     primary.cmd(&["ACL", "SETUSER", "locks", "+wait", "+multi", "+discard"]);
     assert!(client(&url, ms(1000)).lock("a").acquire().unwrap().release().unwrap());
     drop(replica);
 }
 
 #[test]
-fn a_quorum_has_no_replicas() {
+fn confirm_replicas_is_rejected_on_a_quorum() {
     let options = ClientOptions { confirm_replicas: Some(1), ..Default::default() };
     let error = Client::with_options(["redis://a", "redis://b", "redis://c"], options).err().unwrap();
     assert_eq!(error.to_string(), "confirm_replicas = 1: cannot be used with a quorum, whose servers have no replicas");
+}
+
+#[test]
+fn a_replica_that_is_70_ms_away_confirms_a_lock() {
+    let (primary, replica) = (Server::start(), Server::start());
+    primary.cmd(&["CONFIG", "SET", "repl-diskless-sync-delay", "0"]);
+    let far = primary.proxy();
+    far.delay(ms(35));
+    replica.cmd(&["REPLICAOF", "127.0.0.1", &far.address().port().to_string()]);
+    eventually("the replica acknowledges writes", || {
+        primary.cmd(&["SET", "copied", ""]);
+        primary.cmd(&["WAIT", "1", "200"]) == 1 && replica.exists("copied")
+    });
+    let client = |server_timeout| {
+        let options = ClientOptions { confirm_replicas: Some(1), server_timeout, ..Default::default() };
+        Client::with_options(primary.url(), options).unwrap()
+    };
+    let lease = client(None).lock("a").wait(ms(10_000)).acquire().unwrap();
+    assert!(replica.exists("lock:{a}") && lease.held());
+
+    assert!(client(Some(ms(50))).lock("b").try_acquire().is_err(), "an explicit timeout is a hard limit");
+    replica.freeze();
+    let error = client(None).lock("c").try_acquire().unwrap_err();
+    assert!(error.to_string().contains("raise server_timeout"), "{error}");
+}
+
+mod every_version {
+    use super::*;
+
+    /// On some servers, WAIT counts a replica that has nothing, unless its connection has written before.
+    #[test]
+    fn a_lock_that_no_replica_has_is_not_granted() {
+        let (primary, replica, client) = confirmed(ms(1000));
+        let lease = client.lock("a").acquire().unwrap();
+        assert!(replica.exists("lock:{a}"));
+        assert!(lease.release().unwrap());
+        replica.freeze();
+        for _ in 0..3 {
+            let began = Instant::now();
+            assert_not_replicated("a lock", || client.lock("a").wait(ms(0)).acquire());
+            assert!(began.elapsed() < ms(1000 + 5000), "{:?}", began.elapsed());
+            eventually("nothing is left", || leftover_keys(&primary).is_empty());
+        }
+        replica.thaw();
+        assert!(client.lock("a").acquire().unwrap().release().unwrap());
+    }
 }

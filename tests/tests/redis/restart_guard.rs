@@ -1,13 +1,15 @@
-//! The restart guard of a quorum: one holder while a minority restarts or is replaced, and locks from the start of a new deployment.
+//! The restart guard of a quorum. There is only one holder while a minority restarts or is replaced, and a new
+//! deployment grants locks from the start.
 
+use crate::support::urls;
 use quorlock::blocking::{Client, Lease};
 use quorlock::{ClientOptions, ErrorKind};
-use quorlock_tests::{Server, all_have, events, eventually, ms, patient};
+use quorlock_tests::{Server, events, eventually, ms, options_for_ttl, wait_until_held_on_all};
 
 const ROSTER: &str = "lock:client:servers:3";
 
 fn client(urls: [String; 3], max_ttl_ms: u64) -> Client {
-    let options = ClientOptions { max_ttl: Some(ms(max_ttl_ms)), ..patient(ms(max_ttl_ms)) };
+    let options = ClientOptions { max_ttl: Some(ms(max_ttl_ms)), ..options_for_ttl(ms(max_ttl_ms)) };
     Client::with_options(urls, options).unwrap()
 }
 
@@ -44,7 +46,7 @@ fn hold_and_lose_contact(servers: [&Server; 2]) -> Lease {
 
 fn assert_unavailable(client: &Client, holder: &Lease) {
     for wait in [0, 300] {
-        let error = client.lock("a").wait(ms(wait)).acquire().expect_err("two hold the lock");
+        let error = client.lock("a").wait(ms(wait)).acquire().expect_err("two clients hold the lock");
         assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
     }
     assert!(holder.held());
@@ -56,14 +58,14 @@ fn a_restart_in_the_first_minute_gives_a_new_client_no_second_majority() {
     let holder = hold_and_lose_contact([&one, &two]);
     two.kill();
     two.start_empty();
-    // The only server that knows better answers last.
+    // The only server that knows of the restart answers last.
     let slow = one.proxy();
     slow.delay(ms(30));
     assert_unavailable(&client([slow.url(), two.url(), three.url()], 60_000), &holder);
 }
 
 #[test]
-fn the_roster_tells_a_new_client_of_a_restart_while_another_server_is_unreachable() {
+fn the_roster_reveals_a_restart_to_a_new_client_while_another_server_is_unreachable() {
     let [one, two, three] = Server::several::<3>();
     let earlier = client([one.url(), two.url(), three.url()], 60_000);
     earlier.ping(ms(5000)).unwrap();
@@ -77,17 +79,17 @@ fn the_roster_tells_a_new_client_of_a_restart_while_another_server_is_unreachabl
 }
 
 #[test]
-fn a_restarted_majority_renews_leases_but_starts_none_while_a_server_is_away() {
+fn a_restarted_majority_renews_leases_but_grants_none_while_a_server_is_down() {
     let servers = Server::several::<3>();
     let client = client(servers.each_ref().map(Server::url), 60_000);
     let hold = |name| client.lock(name).ttl(ms(60_000)).acquire().unwrap();
     let (kept, moved) = (hold("kept"), hold("moved"));
     for server in &servers[..2] {
-        ["kept", "moved"].into_iter().for_each(|name| all_have(&servers, name));
+        ["kept", "moved"].into_iter().for_each(|name| wait_until_held_on_all(&servers, name));
         server.kill();
         server.start_empty();
     }
-    ["kept", "moved"].into_iter().for_each(|name| all_have(&servers, name));
+    ["kept", "moved"].into_iter().for_each(|name| wait_until_held_on_all(&servers, name));
     servers[2].kill();
     kept.extend(None).unwrap();
     assert_eq!(client.adopt(&moved.export().unwrap()).unwrap_err().kind(), ErrorKind::Unavailable);
@@ -114,7 +116,7 @@ fn a_rolling_restart_does_not_look_like_a_new_deployment_while_a_server_is_silen
 }
 
 #[test]
-fn a_standby_that_takes_over_an_address_is_young_for_old_and_new_clients() {
+fn a_standby_that_takes_over_an_address_is_guarded_by_old_and_new_clients() {
     let [one, two, three, standby] = Server::several::<4>();
     wait_for_uptime(&standby, 4);
     let name = two.proxy();
@@ -125,11 +127,11 @@ fn a_standby_that_takes_over_an_address_is_young_for_old_and_new_clients() {
     // A client that arrives first, and has only the rosters.
     let new = client([one.url(), standby.url(), three.url()], 1000);
     assert!(new.ping(ms(5000)).is_ok() && new.ping(ms(5000)).unwrap()[1].guarded.is_some());
-    name.lead_to(&standby);
+    name.route_to(&standby);
     name.cut();
     eventually("the old client guards it", || old.ping(ms(5000)).unwrap()[1].guarded.is_some());
     one.kill();
-    // Not for ever.
+    // The guard ends eventually.
     new.lock("a").ttl(ms(1000)).wait(ms(20_000)).acquire().unwrap().release().unwrap();
 }
 
@@ -141,7 +143,7 @@ fn a_client_leaves_a_replaced_server_that_keeps_running() {
     let old = client(urls(), 1000);
     old.ping(ms(5000)).unwrap();
     wait_for_roster(&one, &three);
-    name.lead_to(&successor);
+    name.route_to(&successor);
     let new = client(urls(), 1000);
     new.ping(ms(5000)).unwrap();
     eventually("both are connected to the successor", || successor.keys("lock:client:[0-9a-f]*").len() == 2);
@@ -151,7 +153,7 @@ fn a_client_leaves_a_replaced_server_that_keeps_running() {
 fn a_handoff_does_not_bypass_the_strict_guard() {
     let server = Server::start();
     let proxy = server.proxy();
-    let options = ClientOptions { restart_guard: Some(true), max_ttl: Some(ms(3000)), ..patient(ms(3000)) };
+    let options = ClientOptions { restart_guard: Some(true), max_ttl: Some(ms(3000)), ..options_for_ttl(ms(3000)) };
     let book = |url| Client::with_options(url, options.clone()).unwrap().rw_lock("book").unwrap();
     let read = |url| book(url).read().ttl(ms(3000)).wait(ms(20_000)).acquire().unwrap();
     let (near, cut_off) = (read(server.url()), read(proxy.url()));
@@ -171,14 +173,14 @@ fn a_handoff_does_not_bypass_the_strict_guard() {
 }
 
 #[test]
-fn servers_that_start_apart_go_on_working_when_the_first_is_no_longer_young() {
+fn servers_started_at_different_times_keep_working_when_the_first_guard_ends() {
     let (first, third) = (Server::start(), unreachable());
     wait_for_uptime(&first, 2);
     let second = Server::start();
     let connect = || client([first.url(), second.url(), third.url()], 5000);
     let running = connect();
     let lease = running.lock("long").ttl(ms(5000)).wait(ms(5000)).acquire().unwrap();
-    eventually("only the second is young", || running.ping(ms(5000)).unwrap()[0].guarded.is_none());
+    eventually("only the second is guarded", || running.ping(ms(5000)).unwrap()[0].guarded.is_none());
     lease.extend(None).unwrap();
     for client in [&running, &connect()] {
         client.lock("short").ttl(ms(5000)).try_acquire().unwrap().unwrap().release().unwrap();
@@ -187,9 +189,9 @@ fn servers_that_start_apart_go_on_working_when_the_first_is_no_longer_young() {
 
 #[test]
 fn a_restart_from_a_snapshot_is_guarded_with_the_permissions_of_the_manual() {
-    let rights = "+eval +evalsha +get +set +del +exists +type +pttl +pexpire +time +ping +zadd +zrem +zrange +zscore +zrank +zcard \
+    let permissions = "+eval +evalsha +get +set +del +exists +type +pttl +pexpire +time +ping +zadd +zrem +zrange +zscore +zrank +zcard \
                   +publish +subscribe +unsubscribe +pubsub|numsub +info";
-    let user = format!("--user locks on >secret ~lock:* resetchannels &lock:* -@all {rights}");
+    let user = format!("--user locks on >secret ~lock:* resetchannels &lock:* -@all {permissions}");
     let server = Server::with_args(&user.split_whitespace().collect::<Vec<_>>());
     // The snapshot of a server that has had a replica makes it look promoted.
     let _replica = server.replica();
@@ -204,7 +206,7 @@ fn a_restart_from_a_snapshot_is_guarded_with_the_permissions_of_the_manual() {
 #[test]
 fn each_server_that_cannot_be_guarded_is_reported() {
     let servers = Server::several::<3>();
-    let fronts = servers.each_ref().map(|server| server.front_without(&["INFO"]));
+    let fronts = servers.each_ref().map(|server| server.proxy_without(&["INFO"]));
     let warned = |url: String| {
         events("server", url.trim_start_matches("redis://"))
             .iter()
@@ -216,12 +218,12 @@ fn each_server_that_cannot_be_guarded_is_reported() {
 }
 
 #[test]
-fn a_strict_guard_waits_for_a_primary_that_is_a_replica_for_now() {
+fn a_strict_guard_waits_for_a_primary_that_is_temporarily_a_replica() {
     let [primary, other] = Server::several::<2>();
     let promoted = primary.replica();
     promoted.cmd(&["REPLICAOF", "NO", "ONE"]);
     promoted.cmd(&["REPLICAOF", "127.0.0.1", &other.address().port().to_string()]);
-    let options = ClientOptions { restart_guard: Some(true), max_ttl: Some(ms(1000)), ..patient(ms(1000)) };
+    let options = ClientOptions { restart_guard: Some(true), max_ttl: Some(ms(1000)), ..options_for_ttl(ms(1000)) };
     let lock = Client::with_options(promoted.url(), options).unwrap().lock("a").ttl(ms(1000));
     assert_eq!(lock.try_acquire().unwrap_err().kind(), ErrorKind::Unavailable);
     promoted.cmd(&["REPLICAOF", "NO", "ONE"]);

@@ -1,16 +1,11 @@
-//! Holders restore their locks on servers that have lost them, whatever rivals and snapshots have left there.
+//! Holders restore their locks on servers that have lost them, whatever other clients and snapshots have left there.
 
+use crate::support::locks::connected_client;
 use quorlock::blocking::Client;
 use quorlock::{ClientOptions, ErrorKind, LostReason};
-use quorlock_tests::{Cluster, Server, all_have, eventually, ms, patient, waiting};
+use quorlock_tests::{Cluster, Server, eventually, ms, options_for_ttl, queue_length, wait_until_held_on_all};
 
 const KEY: &str = "lock:{a}";
-
-fn client(urls: &[String]) -> Client {
-    let client = Client::with_options(urls, patient(ms(30_000))).unwrap();
-    client.ping(ms(5000)).unwrap();
-    client
-}
 
 fn restart_empty(server: &Server) {
     server.kill();
@@ -22,14 +17,14 @@ fn a_rolling_restart_loses_no_lock_although_a_rival_reaches_each_server_first() 
     for renew in [true, false] {
         let servers = Server::several::<3>();
         let proxies = servers.each_ref().map(Server::proxy);
-        let holder = client(&proxies.each_ref().map(|proxy| proxy.url()));
+        let holder = connected_client(&proxies.each_ref().map(|proxy| proxy.url()));
         let lease = holder.lock("a").ttl(ms(60_000)).renew(renew).acquire().unwrap();
-        all_have(&servers, "a");
+        wait_until_held_on_all(&servers, "a");
         let owner = servers[0].get(KEY);
         for (server, proxy) in servers.iter().zip(&proxies) {
             proxy.refuse();
             restart_empty(server);
-            // What a failed attempt leaves.
+            // A rival's failed attempt leaves this behind.
             server.cmd(&["SET", "lock:{a}:fence", &(lease.fence() + 1000).to_string(), "EX", "3600"]);
             proxy.pass();
             eventually("it is restored", || server.get(KEY) == owner);
@@ -48,11 +43,11 @@ fn a_server_that_missed_the_grant_gets_the_lock_long_before_the_first_renewal() 
     let servers = Server::several::<3>();
     let late = servers[2].proxy();
     late.refuse();
-    let client = client(&[servers[0].url(), servers[1].url(), late.url()]);
+    let client = connected_client(&[servers[0].url(), servers[1].url(), late.url()]);
     let _leases = [("a", true), ("b", false)]
         .map(|(name, renew)| client.lock(name).ttl(ms(60_000)).renew(renew).acquire().unwrap());
     late.pass();
-    ["a", "b"].iter().for_each(|name| all_have(&servers, name));
+    ["a", "b"].iter().for_each(|name| wait_until_held_on_all(&servers, name));
 }
 
 #[test]
@@ -60,10 +55,10 @@ fn a_holder_takes_a_server_back_from_a_waiter() {
     let servers = Server::several::<3>();
     let late = servers[2].proxy();
     late.refuse();
-    let lease = client(&[servers[0].url(), servers[1].url(), late.url()]).lock("a").acquire().unwrap();
-    let rival = client(&servers.each_ref().map(Server::url));
+    let lease = connected_client(&[servers[0].url(), servers[1].url(), late.url()]).lock("a").acquire().unwrap();
+    let rival = connected_client(&servers.each_ref().map(Server::url));
     let next = std::thread::spawn(move || rival.lock("a").acquire().unwrap().fence());
-    eventually("the waiter has the third server", || waiting(&servers[0], "a") == 1 && servers[2].exists(KEY));
+    eventually("the waiter has the third server", || queue_length(&servers[0], "a") == 1 && servers[2].exists(KEY));
     late.pass();
     eventually("the holder has it", || lease.extend(None).is_ok() && servers[2].get(KEY) == servers[0].get(KEY));
     eventually("it keeps it", || lease.extend(None).is_ok() && servers[2].pttl(KEY) > 10_000);
@@ -76,23 +71,23 @@ fn a_holder_takes_a_server_back_from_a_waiter() {
 #[test]
 fn a_release_does_not_hand_the_lock_back_to_its_own_queue_entry() {
     let server = Server::start();
-    let client = client(&[server.url()]);
+    let client = connected_client(&[server.url()]);
     let lease = client.lock("a").acquire().unwrap();
     let token = server.get("lock:{a}").unwrap();
     let waiter = std::thread::spawn(move || client.lock("a").acquire().unwrap());
-    eventually("it waits", || quorlock_tests::waiting(&server, "a") == 1);
+    eventually("it waits", || quorlock_tests::queue_length(&server, "a") == 1);
     // A restore leaves this entry on a server of a quorum that had not granted the lock.
     server.cmd(&["ZADD", "lock:{a}:queue", "1", &token]);
     let mut monitor = server.monitor();
     lease.release().unwrap();
     waiter.join().unwrap().release().unwrap();
-    assert!(!format!("{:?}", monitor.seen()).contains(&format!("granted {token}")));
+    assert!(!format!("{:?}", monitor.commands()).contains(&format!("granted {token}")));
 }
 
 #[test]
-fn a_holder_from_an_older_snapshot_gives_way() {
+fn the_current_holder_replaces_one_from_an_older_snapshot() {
     let server = Server::start();
-    let client = client(&[server.url()]);
+    let client = connected_client(&[server.url()]);
     let (book, pool) = (client.rw_lock("book").unwrap(), client.semaphore("pool", 1).unwrap());
     let diary = client.rw_lock("diary").unwrap();
     let before =
@@ -114,7 +109,8 @@ fn a_lock_of_another_library_is_never_replaced() {
     let server = Server::start();
     let proxy = server.proxy();
     let client =
-        Client::with_options(proxy.url(), ClientOptions { exact_keys: Some(true), ..patient(ms(30_000)) }).unwrap();
+        Client::with_options(proxy.url(), ClientOptions { exact_keys: Some(true), ..options_for_ttl(ms(30_000)) })
+            .unwrap();
     client.lock("a").acquire().unwrap().release().unwrap();
     server.cmd(&["SAVE"]);
     let lease = client.lock("a").acquire().unwrap();
@@ -128,10 +124,10 @@ fn a_lock_of_another_library_is_never_replaced() {
 }
 
 #[test]
-fn permits_return_in_any_order_and_beside_a_new_holder() {
+fn permits_are_restored_in_any_order_and_beside_a_new_holder() {
     let server = Server::start();
     let proxies = [0; 3].map(|_| server.proxy());
-    let permit = |url| client(&[url]).semaphore("pool", 4).unwrap().permit().acquire().unwrap();
+    let permit = |url| connected_client(&[url]).semaphore("pool", 4).unwrap().permit().acquire().unwrap();
     let permits = proxies.each_ref().map(|proxy| permit(proxy.url()));
     proxies.iter().for_each(|proxy| proxy.refuse());
     restart_empty(&server);
@@ -150,31 +146,20 @@ fn permits_return_in_any_order_and_beside_a_new_holder() {
 fn a_permit_that_was_broken_is_not_restored() {
     let server = Server::start();
     let proxy = server.proxy();
-    let permit = client(&[proxy.url()]).semaphore("pool", 4).unwrap().permit().ttl(ms(60_000)).acquire().unwrap();
-    client(&[server.url()]).break_lock("pool").unwrap();
+    let permit =
+        connected_client(&[proxy.url()]).semaphore("pool", 4).unwrap().permit().ttl(ms(60_000)).acquire().unwrap();
+    connected_client(&[server.url()]).break_lock("pool").unwrap();
     server.cmd(&["SAVE"]);
     server.kill();
     server.start_with_data();
     assert_eq!(permit.wait_lost(Some(ms(15_000))).unwrap(), Some(LostReason::Taken));
 }
 
-#[test]
-fn a_reader_keeps_the_fence_alive() {
-    let servers = Server::several::<3>();
-    let book = client(&servers.each_ref().map(Server::url)).rw_lock("book").unwrap();
-    // What a writer left almost a day ago.
-    for server in &servers {
-        server.cmd(&["SET", "lock:{book}:rw:fence", "1700000000000000", "PX", "25000"]);
-    }
-    let _reader = book.read().acquire().unwrap();
-    assert!(servers.iter().filter(|server| server.pttl("lock:{book}:rw:fence") > 30_000).count() >= 2);
-}
-
 /// A primary of a cluster rejects commands for 2 s after its start, which is as long as the grace period.
 #[test]
 fn the_grace_period_begins_when_the_server_accepts_writes() {
     let cluster = Cluster::start(1, 0, &[]);
-    let (holder, rival) = (client(&[cluster.url()]), client(&[cluster.url()]));
+    let (holder, rival) = (connected_client(&[cluster.url()]), connected_client(&[cluster.url()]));
     let lease = holder.lock("a").ttl(ms(60_000)).renew(false).acquire().unwrap();
     let owner = cluster.owner("a").get(KEY);
     let node = cluster.owner("a");

@@ -1,17 +1,13 @@
-//! A primary that sentinels name: where its clients go, and whom they leave.
+//! Redis Sentinel: finding the primary, and leaving the old one after a failover.
 
+use crate::support::client;
 use quorlock::atomic::TransactionOptions;
 use quorlock::blocking::Client;
 use quorlock::{Error, ErrorKind, Outcome};
-use quorlock_tests::{Sentinels, Server, eventually, ms, patient};
+use quorlock_tests::{Sentinels, Server, eventually, ms};
 use std::time::Instant;
 
-/// A client of what this URL leads to.
-fn client(url: &str) -> Client {
-    Client::with_options(url, patient(ms(2000))).unwrap()
-}
-
-/// A primary, its replica, and three sentinels.
+/// Starts a primary, its replica, and three sentinels.
 fn watched() -> (Server, Server, Sentinels) {
     let primary = Server::start();
     let replica = primary.replica();
@@ -19,8 +15,8 @@ fn watched() -> (Server, Server, Sentinels) {
     (primary, replica, sentinels)
 }
 
-/// The error of a try, which comes at once, and is for good.
-fn refused(url: &str) -> String {
+/// Asserts that the acquire is refused long before its timeout, and returns the message.
+fn refusal_message(url: &str) -> String {
     let began = Instant::now();
     let error = client(url).lock("a").wait(ms(20_000)).acquire().err().unwrap();
     assert_eq!(error.kind(), ErrorKind::Refused, "{error}");
@@ -29,56 +25,57 @@ fn refused(url: &str) -> String {
     error.to_string()
 }
 
-/// The sentinels have just named `new`: within 2 s the client is there, and leaves `old` alone, which would still take its writes.
-fn moves(client: &Client, old: &Server, new: &Server) {
-    let told = Instant::now();
+/// Asserts that the client moves to `new` within 2 s of a failover, and then sends nothing to `old`, which would still
+/// accept writes.
+fn assert_client_moves(client: &Client, old: &Server, new: &Server) {
+    let message = Instant::now();
     eventually("it writes to the new primary", || {
-        // What is under way when it leaves may fail.
+        // A request that is in flight during the move may fail.
         let _ = client.atomic().compare_and_set("moved", None, Some(b"yes"), None);
         new.exists("moved")
     });
-    assert!(told.elapsed() < ms(2000 + 1000), "{:?}", told.elapsed());
+    assert!(message.elapsed() < ms(2000 + 1000), "{:?}", message.elapsed());
     let mut monitor = old.monitor();
     for _ in 0..20 {
         client.lock("work").wait(ms(10_000)).acquire().unwrap().release().unwrap();
     }
     let ours = |command: &String| ["EVAL", "EVALSHA", "SET", "DEL"].contains(&&*command.to_uppercase());
-    let written: Vec<_> = monitor.seen().iter().filter(|seen| ours(&seen.args[0])).collect();
+    let written: Vec<_> = monitor.commands().iter().filter(|seen| ours(&seen.args[0])).collect();
     assert!(written.is_empty(), "{written:?}");
 }
 
 #[test]
 fn after_a_failover_nobody_writes_to_the_old_primary() {
     let (old, new, sentinels) = watched();
-    let client = client(&sentinels.url());
+    let client = client(sentinels.url());
     let lease = client.lock("held").acquire().unwrap();
     sentinels.failover();
-    moves(&client, &old, &new);
+    assert_client_moves(&client, &old, &new);
     lease.confirm().unwrap();
     assert!(lease.release().unwrap());
 }
 
 #[test]
-fn a_primary_that_was_frozen_is_left_when_it_wakes() {
+fn a_client_leaves_a_replaced_primary_that_thaws() {
     let (old, new, sentinels) = watched();
-    let [busy, idle] = [client(&sentinels.url()), client(&sentinels.url())];
+    let [busy, idle] = [client(sentinels.url()), client(sentinels.url())];
     for client in [&busy, &idle] {
         client.lock("a").wait(ms(2000)).acquire().unwrap().release().unwrap();
     }
     old.freeze();
-    sentinels.all_name(&new);
+    sentinels.wait_for_primary(&new);
     old.thaw();
-    moves(&busy, &old, &new);
+    assert_client_moves(&busy, &old, &new);
     let lease = idle.lock("b").acquire().unwrap();
     assert!(new.exists("lock:{b}") && !old.exists("lock:{b}"));
     assert!(lease.release().unwrap());
 }
 
-/// It has a connection of its own, on which the old primary would take it.
+/// A transaction has its own connection, on which the old primary would accept the commit.
 #[test]
-fn a_transaction_does_not_end_on_the_old_primary() {
+fn a_transaction_does_not_commit_on_the_old_primary() {
     let (old, new, sentinels) = watched();
-    let client = client(&sentinels.url());
+    let client = client(sentinels.url());
     let increment = |meanwhile: &dyn Fn()| -> Result<(), Error> {
         client.atomic().transaction(["k"], TransactionOptions::default(), |tx| {
             tx.get("k")?;
@@ -88,45 +85,11 @@ fn a_transaction_does_not_end_on_the_old_primary() {
     };
     let failed = increment(&|| {
         sentinels.failover();
-        moves(&client, &old, &new);
+        assert_client_moves(&client, &old, &new);
     });
     assert_eq!(failed.unwrap_err().outcome(), Some(Outcome::NotApplied));
     increment(&|| ()).unwrap();
     assert_eq!((new.get("k").as_deref(), old.get("k")), (Some("1"), None));
-}
-
-/// It was cut off when the others chose another primary.
-#[test]
-fn one_sentinel_of_three_is_not_followed() {
-    let [old, new] = Server::several::<2>();
-    let sentinels = [&old, &new, &new].map(|server| Sentinels::watch(server, 1, &[]));
-    let hosts = sentinels.each_ref().map(Sentinels::hosts).join(",");
-    for _ in 0..10 {
-        let client = client(&format!("redis+sentinel://{hosts}/mymaster"));
-        client.lock("a").wait(ms(5000)).acquire().unwrap().release().unwrap();
-    }
-    assert!(new.exists("lock:{a}:fence") && !old.exists("lock:{a}:fence"));
-    // One is enough, if the others are down or silent.
-    sentinels[0].0[0].kill();
-    sentinels[1].0[0].freeze();
-    let client = client(&format!("redis+sentinel://{hosts}/mymaster"));
-    assert!(client.lock("b").wait(ms(5000)).acquire().unwrap().release().unwrap());
-    assert!(new.exists("lock:{b}:fence"));
-}
-
-#[test]
-fn a_stale_sentinel_does_not_win_while_the_others_are_slow() {
-    let [old, new] = Server::several::<2>();
-    let sentinels = [&old, &new, &new].map(|server| Sentinels::watch(server, 1, &[]));
-    let hosts = sentinels.each_ref().map(Sentinels::hosts).join(",");
-    let client = client(&format!("redis+sentinel://{hosts}/mymaster"));
-    sentinels[1..].iter().for_each(|slow| slow.0[0].freeze());
-    eventually("the slow ones have timed out", || {
-        client.lock("a").wait(ms(100)).acquire().unwrap_err().to_string().contains("the sentinels report no primary")
-    });
-    sentinels[1..].iter().for_each(|slow| slow.0[0].thaw());
-    let _lease = client.lock("a").wait(ms(20_000)).acquire().unwrap();
-    assert!(new.exists("lock:{a}") && old.keys("*").is_empty());
 }
 
 #[test]
@@ -143,23 +106,10 @@ fn a_sentinel_that_does_not_know_the_primary_has_no_vote() {
 }
 
 #[test]
-fn a_connection_to_a_sentinel_that_hangs_is_replaced() {
-    let [old, new] = Server::several::<2>();
-    let sentinels = Sentinels::watch(&old, 1, &[]);
-    let (sentinel, proxy) = (&sentinels.0[0], sentinels.0[0].proxy());
-    let client = client(&format!("redis+sentinel://{}/mymaster", proxy.address()));
-    client.lock("a").wait(ms(10_000)).acquire().unwrap().release().unwrap();
-    proxy.swallow();
-    sentinel.cmd(&["SENTINEL", "REMOVE", "mymaster"]);
-    sentinel.cmd(&["SENTINEL", "MONITOR", "mymaster", "127.0.0.1", &new.address().port().to_string(), "1"]);
-    eventually("the client has moved", || !new.keys("lock:client:*").is_empty());
-}
-
-#[test]
 fn sentinels_are_learned_from_the_one_in_the_url() {
     let server = Server::start();
     let sentinels = Sentinels::watch(&server, 3, &[]);
-    let client = client(&format!("redis+sentinel://{}/mymaster", sentinels.0[0].address()));
+    let client = client(format!("redis+sentinel://{}/mymaster", sentinels.0[0].address()));
     let lease = client.lock("a").wait(ms(10_000)).acquire().unwrap();
     sentinels.0[0].kill();
     server.kill_clients();
@@ -168,53 +118,115 @@ fn sentinels_are_learned_from_the_one_in_the_url() {
 }
 
 #[test]
-fn users_and_passwords_of_servers_and_of_sentinels() {
-    let server = Server::with_args(&["--requirepass", "geheim"]);
-    server.cmd(&["ACL", "SETUSER", "me", "on", ">geheim1", "~*", "&*", "+@all"]);
-    let open = Sentinels::watch(&server, 1, &[]);
-    let closed = Sentinels::watch(&server, 1, &["--requirepass", "geheim2"]);
-    let takes = |url: &str| {
-        let lease = client(url).lock("a").wait(ms(5000)).acquire().unwrap_or_else(|e| panic!("{url}: {e}"));
-        assert!(lease.release().unwrap());
-    };
-    let (open, closed) = (open.hosts(), closed.hosts());
-    takes(&format!("redis+sentinel://:geheim@{open}/mymaster"));
-    takes(&format!("redis+sentinel://me:geheim1@{open}/mymaster/1"));
-    takes(&format!("redis+sentinel://me:geheim1@{open}/mymaster?sentinel_pass=geheim3"));
-    takes(&format!("redis+sentinel://me:geheim1@{closed}/mymaster?sentinel_pass=geheim2"));
-    takes(&format!("redis://:geheim2@{closed}?master_name=mymaster&username=me&password=geheim1"));
-    for url in [format!("redis+sentinel://me:geheim1@{closed}/mymaster"), format!("redis+sentinel://{closed}/mymaster")]
-    {
-        let told = refused(&url);
-        assert!(told.contains("sentinel_user") && told.contains(&closed), "{told}");
-    }
-    let told = refused(&format!("redis+sentinel://:geheim4@{open}/mymaster"));
-    assert!(told.contains(&format!("{}: wrong user or password", server.address())), "{told}");
-}
-
-#[test]
-fn what_is_wrong_is_told() {
+fn misconfigured_sentinel_urls_are_explained() {
     let server = Server::start();
     let sentinels = Sentinels::watch(&server, 1, &[]);
     let sentinel = sentinels.hosts();
-    let told = refused(&format!("redis+sentinel://{sentinel}/other"));
-    assert!(told.contains("the sentinels know no primary called \"other\""), "{told}");
-    let told = refused(&format!("redis+sentinel://{}/mymaster", server.address()));
-    assert!(told.contains("is not a sentinel"), "{told}");
-    let told = refused(&format!("redis://{sentinel}"));
-    assert!(told.contains("the server is a sentinel: write redis+sentinel://…/NAME"), "{told}");
+    let message = refusal_message(&format!("redis+sentinel://{sentinel}/other"));
+    assert!(message.contains("the sentinels know no primary called \"other\""), "{message}");
+    let message = refusal_message(&format!("redis+sentinel://{}/mymaster", server.address()));
+    assert!(message.contains("is not a sentinel"), "{message}");
+    let message = refusal_message(&format!("redis://{sentinel}"));
+    assert!(message.contains("the server is a sentinel: write redis+sentinel://…/NAME"), "{message}");
     let status = Client::new(format!("redis://{sentinel}")).unwrap().ping(ms(5000)).unwrap().remove(0);
     assert_eq!(status.answer.unwrap_err(), "the server is a sentinel: write redis+sentinel://…/NAME");
 
-    let client = client(&sentinels.url());
+    let client = client(sentinels.url());
     sentinels.0[0].kill();
     let error = client.lock("a").wait(ms(500)).acquire().err().unwrap();
     assert_eq!(error.kind(), ErrorKind::Unavailable);
-    let told = error.to_string();
-    assert!(told.contains(&format!("mymaster ({sentinel})")), "{told}");
-    assert!(told.contains(&format!("{sentinel}: connection refused")), "{told}");
+    let message = error.to_string();
+    assert!(message.contains(&format!("mymaster ({sentinel})")), "{message}");
+    assert!(message.contains(&format!("{sentinel}: connection refused")), "{message}");
     assert_eq!(
         client.stats().servers.iter().map(|server| &*server.address).collect::<Vec<_>>(),
         [format!("mymaster ({sentinel})")]
     );
+}
+
+mod every_version {
+    use super::*;
+
+    #[test]
+    fn servers_and_sentinels_can_have_separate_passwords() {
+        let server = Server::with_args(&["--requirepass", "geheim"]);
+        server.cmd(&["ACL", "SETUSER", "me", "on", ">geheim1", "~*", "&*", "+@all"]);
+        let open = Sentinels::watch(&server, 1, &[]);
+        let closed = Sentinels::watch(&server, 1, &["--requirepass", "geheim2"]);
+        let takes = |url: &str| {
+            let lease = client(url).lock("a").wait(ms(5000)).acquire().unwrap_or_else(|e| panic!("{url}: {e}"));
+            assert!(lease.release().unwrap());
+        };
+        let (open, closed) = (open.hosts(), closed.hosts());
+        takes(&format!("redis+sentinel://:geheim@{open}/mymaster"));
+        takes(&format!("redis+sentinel://me:geheim1@{open}/mymaster/1"));
+        takes(&format!("redis+sentinel://me:geheim1@{open}/mymaster?sentinel_pass=geheim3"));
+        takes(&format!("redis+sentinel://me:geheim1@{closed}/mymaster?sentinel_pass=geheim2"));
+        takes(&format!("redis://:geheim2@{closed}?master_name=mymaster&username=me&password=geheim1"));
+        for url in
+            [format!("redis+sentinel://me:geheim1@{closed}/mymaster"), format!("redis+sentinel://{closed}/mymaster")]
+        {
+            let message = refusal_message(&url);
+            assert!(message.contains("sentinel_user") && message.contains(&closed), "{message}");
+        }
+        let message = refusal_message(&format!("redis+sentinel://:geheim4@{open}/mymaster"));
+        assert!(message.contains(&format!("{}: wrong user or password", server.address())), "{message}");
+    }
+}
+
+mod slow {
+    use super::*;
+
+    /// The first sentinel was partitioned while the others chose a new primary.
+    #[test]
+    fn a_minority_of_sentinels_is_not_followed() {
+        let [old, new] = Server::several::<2>();
+        let sentinels = [&old, &new, &new].map(|server| Sentinels::watch(server, 1, &[]));
+        let hosts = sentinels.each_ref().map(Sentinels::hosts).join(",");
+        for _ in 0..10 {
+            let client = client(format!("redis+sentinel://{hosts}/mymaster"));
+            client.lock("a").wait(ms(5000)).acquire().unwrap().release().unwrap();
+        }
+        assert!(new.exists("lock:{a}:fence") && !old.exists("lock:{a}:fence"));
+        // One sentinel is enough if the others are down or frozen.
+        sentinels[0].0[0].kill();
+        sentinels[1].0[0].freeze();
+        let client = client(format!("redis+sentinel://{hosts}/mymaster"));
+        assert!(client.lock("b").wait(ms(5000)).acquire().unwrap().release().unwrap());
+        assert!(new.exists("lock:{b}:fence"));
+    }
+
+    #[test]
+    fn a_stale_sentinel_does_not_win_while_the_others_are_slow() {
+        let [old, new] = Server::several::<2>();
+        let sentinels = [&old, &new, &new].map(|server| Sentinels::watch(server, 1, &[]));
+        let hosts = sentinels.each_ref().map(Sentinels::hosts).join(",");
+        let client = client(format!("redis+sentinel://{hosts}/mymaster"));
+        sentinels[1..].iter().for_each(|slow| slow.0[0].freeze());
+        eventually("the slow ones have timed out", || {
+            client
+                .lock("a")
+                .wait(ms(100))
+                .acquire()
+                .unwrap_err()
+                .to_string()
+                .contains("the sentinels report no primary")
+        });
+        sentinels[1..].iter().for_each(|slow| slow.0[0].thaw());
+        let _lease = client.lock("a").wait(ms(20_000)).acquire().unwrap();
+        assert!(new.exists("lock:{a}") && old.keys("*").is_empty());
+    }
+
+    #[test]
+    fn a_connection_to_a_sentinel_that_hangs_is_replaced() {
+        let [old, new] = Server::several::<2>();
+        let sentinels = Sentinels::watch(&old, 1, &[]);
+        let (sentinel, proxy) = (&sentinels.0[0], sentinels.0[0].proxy());
+        let client = client(format!("redis+sentinel://{}/mymaster", proxy.address()));
+        client.lock("a").wait(ms(10_000)).acquire().unwrap().release().unwrap();
+        proxy.swallow();
+        sentinel.cmd(&["SENTINEL", "REMOVE", "mymaster"]);
+        sentinel.cmd(&["SENTINEL", "MONITOR", "mymaster", "127.0.0.1", &new.address().port().to_string(), "1"]);
+        eventually("the client has moved", || !new.keys("lock:client:*").is_empty());
+    }
 }

@@ -2,7 +2,9 @@
 
 use quorlock::ClientOptions;
 use quorlock::blocking::Client;
-use quorlock_tests::{Cluster, Sentinels, Server, all_have, as_lock_user, eventually, left, ms, waiting};
+use quorlock_tests::{
+    Cluster, Sentinels, Server, as_lock_user, eventually, leftover_keys, ms, queue_length, wait_until_held_on_all,
+};
 
 /// No lock expires during a test, and no renewal reveals a failover.
 fn client(urls: &[String]) -> Client {
@@ -13,37 +15,6 @@ fn client(urls: &[String]) -> Client {
 fn restart_from_snapshot(server: &Server) {
     server.kill();
     server.start_with_data();
-}
-
-#[test]
-fn a_failover_by_sentinels_leaves_no_released_lock() {
-    let old = Server::start();
-    let new = old.replica();
-    let sentinels = Sentinels::watch(&old, 3, &[]);
-    let holder = client(&[sentinels.url()]);
-    let lease = holder.lock("a").acquire().unwrap();
-    eventually("the replica has the lock", || new.exists("lock:{a}"));
-    // The replica misses the release, as it does between its promotion and the sentinels' announcement.
-    new.cmd(&["CONFIG", "SET", "masterauth", "wrong"]);
-    old.cmd(&["CLIENT", "KILL", "TYPE", "replica"]);
-    assert!(lease.release().unwrap());
-    assert!(new.exists("lock:{a}"));
-    sentinels.failover();
-    assert!(client(&[sentinels.url()]).lock("a").acquire().unwrap().held());
-}
-
-#[test]
-fn a_failover_in_a_cluster_leaves_no_released_lock() {
-    let cluster = Cluster::start(2, 1, &[]);
-    let (holder, new) = (client(&[cluster.url()]), cluster.replica("{x}"));
-    let lease = holder.lock("{x}").acquire().unwrap();
-    eventually("the replica has the lock", || !new.keys("lock:{x}").is_empty());
-    cluster.cut_replica("{x}");
-    assert!(lease.release().unwrap());
-    assert!(!new.keys("lock:{x}").is_empty());
-    new.cmd(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
-    eventually("it is the primary", || cluster.owner("{x}").address() == new.address());
-    assert!(client(&[new.url()]).lock("{x}").acquire().unwrap().held());
 }
 
 #[test]
@@ -78,13 +49,13 @@ fn a_snapshot_on_one_server_of_a_quorum_brings_back_no_released_lock() {
     let servers = Server::several::<3>();
     let holder = client(&servers.each_ref().map(Server::url));
     let lease = holder.lock("a").acquire().unwrap();
-    all_have(&servers, "a");
+    wait_until_held_on_all(&servers, "a");
     servers[0].cmd(&["SAVE"]);
     // On a loaded machine this may time out, and is then completed in the background.
     let _ = lease.release();
-    eventually("it is released", || left(&servers[0]).is_empty());
+    eventually("it is released", || leftover_keys(&servers[0]).is_empty());
     restart_from_snapshot(&servers[0]);
-    eventually("it is released again", || left(&servers[0]).is_empty());
+    eventually("it is released again", || leftover_keys(&servers[0]).is_empty());
 }
 
 #[test]
@@ -95,9 +66,9 @@ fn a_later_holder_restores_its_lock_before_a_repeated_release_wakes_a_waiter() {
     let released = first.lock("a").acquire().unwrap();
     std::thread::scope(|threads| {
         let held = threads.spawn(|| second.lock("a").acquire().unwrap());
-        eventually("the second client waits", || waiting(&server, "a") == 1);
+        eventually("the second client waits", || queue_length(&server, "a") == 1);
         let waited = threads.spawn(|| waiter.lock("a").acquire().unwrap());
-        eventually("the third client waits", || waiting(&server, "a") == 2);
+        eventually("the third client waits", || queue_length(&server, "a") == 2);
         server.cmd(&["SAVE"]);
         assert!(released.release().unwrap());
         let held = held.join().unwrap();
@@ -109,7 +80,7 @@ fn a_later_holder_restores_its_lock_before_a_repeated_release_wakes_a_waiter() {
         let mut monitor = server.monitor();
         eventually("the lock is restored", || server.get("lock:{a}") == owner);
         let is_release = |args: &[String]| args.len() == 11 && args[0].starts_with("EVAL") && args[10] == "0";
-        eventually("the release is repeated", || monitor.seen().iter().any(|seen| is_release(&seen.args)));
+        eventually("the release is repeated", || monitor.commands().iter().any(|seen| is_release(&seen.args)));
         held.confirm().unwrap();
         assert!(!waited.is_finished());
         held.release().unwrap();
@@ -127,5 +98,40 @@ fn a_snapshot_from_before_an_adoption_leaves_no_lock() {
     restart_from_snapshot(&server);
     eventually("the adopter is notified", || !held.held());
     assert!(held.release().is_err());
-    eventually("both are free", || left(&server).is_empty());
+    eventually("both are free", || leftover_keys(&server).is_empty());
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_failover_by_sentinels_leaves_no_released_lock() {
+        let old = Server::start();
+        let new = old.replica();
+        let sentinels = Sentinels::watch(&old, 3, &[]);
+        let holder = client(&[sentinels.url()]);
+        let lease = holder.lock("a").acquire().unwrap();
+        eventually("the replica has the lock", || new.exists("lock:{a}"));
+        // The replica misses the release, as it does between its promotion and the sentinels' announcement.
+        new.cmd(&["CONFIG", "SET", "masterauth", "wrong"]);
+        old.cmd(&["CLIENT", "KILL", "TYPE", "replica"]);
+        assert!(lease.release().unwrap());
+        assert!(new.exists("lock:{a}"));
+        sentinels.failover();
+        assert!(client(&[sentinels.url()]).lock("a").acquire().unwrap().held());
+    }
+
+    #[test]
+    fn a_failover_in_a_cluster_leaves_no_released_lock() {
+        let cluster = Cluster::start(2, 1, &[]);
+        let (holder, new) = (client(&[cluster.url()]), cluster.replica("{x}"));
+        let lease = holder.lock("{x}").acquire().unwrap();
+        eventually("the replica has the lock", || !new.keys("lock:{x}").is_empty());
+        cluster.cut_replica("{x}");
+        assert!(lease.release().unwrap());
+        assert!(!new.keys("lock:{x}").is_empty());
+        new.cmd(&["CLUSTER", "FAILOVER", "TAKEOVER"]);
+        eventually("it is the primary", || cluster.owner("{x}").address() == new.address());
+        assert!(client(&[new.url()]).lock("{x}").acquire().unwrap().held());
+    }
 }

@@ -19,7 +19,8 @@ fn assert_calls_time_out(url: &str, server: &Server) {
         assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
         assert!(began.elapsed() < ms(1900), "{:?}: {error}", began.elapsed());
     }
-    let connections = monitor.seen().iter().filter(|seen| seen.args[0].eq_ignore_ascii_case("HELLO")).count() as u64;
+    let connections =
+        monitor.commands().iter().filter(|seen| seen.args[0].eq_ignore_ascii_case("HELLO")).count() as u64;
     assert!(connections <= 1 + paused.elapsed().as_secs() / 3, "{connections} in {:?}", paused.elapsed());
 
     server.cmd(&["CLIENT", "UNPAUSE"]);
@@ -58,7 +59,7 @@ fn an_atomic_update_waits_out_a_short_pause() {
         server.cmd(&["CLIENT", "PAUSE", "60000", "WRITE"]);
         let result = std::thread::scope(|threads| {
             let update = threads.spawn(|| client.atomic().decrement_if_at_least("stock", 1, 0));
-            eventually("it tries another connection", || monitor.seen().iter().any(|seen| seen.args[0] == "HELLO"));
+            eventually("it tries another connection", || monitor.commands().iter().any(|seen| seen.args[0] == "HELLO"));
             std::thread::sleep(ms(50));
             server.cmd(&["CLIENT", "UNPAUSE"]);
             update.join().unwrap()

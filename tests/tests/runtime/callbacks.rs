@@ -3,7 +3,7 @@
 use quorlock::LostReason;
 use quorlock::blocking::Client;
 use quorlock::log::{Level, set_hook};
-use quorlock_tests::{Server, apart, eventually, ms, patient};
+use quorlock_tests::{Server, eventually, in_subprocess, ms, options_for_ttl};
 use std::sync::{Arc, Mutex, RwLock, mpsc};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
@@ -30,16 +30,16 @@ impl Subscriber for Gated {
 
 #[test]
 fn a_blocked_subscriber_stops_neither_renewals_nor_the_lost_signal() {
-    apart(|url| {
+    in_subprocess(|url| {
         let (gate, (log, logged)) = (Arc::new(RwLock::new(())), mpsc::channel());
         let blocked = gate.write().unwrap();
         tracing::subscriber::set_global_default(Gated(gate.clone(), log)).unwrap();
-        let client = Client::with_options(url, patient(ms(1500))).unwrap();
+        let client = Client::with_options(url, options_for_ttl(ms(1500))).unwrap();
         let renewed = client.lock("renewed").ttl(ms(1500)).acquire().unwrap();
         let expiring = client.lock("expiring").ttl(ms(2000)).renew(false).acquire().unwrap();
-        let (tell, told) = mpsc::channel();
-        expiring.as_async().on_lost(Some(Box::new(move |reason| tell.send(reason).unwrap())));
-        assert_eq!(told.recv_timeout(ms(10_000)), Ok(LostReason::Expired));
+        let (sender, receiver) = mpsc::channel();
+        expiring.as_async().on_lost(Some(Box::new(move |reason| sender.send(reason).unwrap())));
+        assert_eq!(receiver.recv_timeout(ms(10_000)), Ok(LostReason::Expired));
         renewed.confirm().unwrap();
 
         drop(blocked);
@@ -51,7 +51,7 @@ fn a_blocked_subscriber_stops_neither_renewals_nor_the_lost_signal() {
 
 #[test]
 fn a_full_log_queue_drops_debug_events_and_counts_them() {
-    apart(|_| {
+    in_subprocess(|_| {
         static GATE: RwLock<()> = RwLock::new(());
         static LOGGED: Mutex<Vec<String>> = Mutex::new(Vec::new());
         let blocked = GATE.write().unwrap();
@@ -60,7 +60,7 @@ fn a_full_log_queue_drops_debug_events_and_counts_them() {
             LOGGED.lock().unwrap().push(event.to_string());
         };
         set_hook(Level::Debug, Some(Box::new(hook)));
-        let client = Client::with_options("memory://log", patient(ms(2000))).unwrap();
+        let client = Client::with_options("memory://log", options_for_ttl(ms(2000))).unwrap();
         // Three events each.
         for _ in 0..3000 {
             client.lock("a").acquire().unwrap().release().unwrap();
@@ -77,9 +77,9 @@ fn a_full_log_queue_drops_debug_events_and_counts_them() {
 #[test]
 fn blocked_loss_callbacks_delay_neither_renewals_nor_each_other() {
     let server = Server::start();
-    let client = Client::with_options(server.url(), patient(ms(1500))).unwrap();
+    let client = Client::with_options(server.url(), options_for_ttl(ms(1500))).unwrap();
     let renewed = client.lock("renewed").ttl(ms(1500)).acquire().unwrap();
-    let (gate, (tell, told)) = (Arc::new(RwLock::new(())), mpsc::channel());
+    let (gate, (sender, receiver)) = (Arc::new(RwLock::new(())), mpsc::channel());
     let expiring: Vec<_> = [1500, 1500, 1500, 3000]
         .into_iter()
         .enumerate()
@@ -88,14 +88,14 @@ fn blocked_loss_callbacks_delay_neither_renewals_nor_each_other() {
     // Declared after the leases, whose drop waits for their callbacks.
     let _blocked = gate.write().unwrap();
     for lease in &expiring {
-        let (gate, tell) = (gate.clone(), tell.clone());
+        let (gate, sender) = (gate.clone(), sender.clone());
         lease.as_async().on_lost(Some(Box::new(move |reason| {
-            tell.send(reason).unwrap();
+            sender.send(reason).unwrap();
             drop(gate.read());
         })));
     }
     for _ in &expiring {
-        assert_eq!(told.recv_timeout(ms(10_000)), Ok(LostReason::Expired));
+        assert_eq!(receiver.recv_timeout(ms(10_000)), Ok(LostReason::Expired));
     }
     renewed.confirm().unwrap();
 }

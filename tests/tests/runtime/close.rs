@@ -1,20 +1,65 @@
-//! Closing a client that is at work.
+//! Graceful shutdown: closing a client that has leases and waiters.
 
+use crate::support::async_client;
+use futures_util::future::try_join_all;
 use quorlock::blocking::Client;
 use quorlock::{ErrorKind, LostReason, Rate, RunOnceOptions, Wait};
-use quorlock_tests::{Proxy, Server, eventually, left, ms, patient, run, waiting};
+use quorlock_tests::{
+    Proxy, Server, events, eventually, in_subprocess, leftover_keys, ms, options_for_ttl, queue_length, run,
+    wait_until_held_on_all,
+};
 use std::sync::mpsc;
 use std::thread;
+use std::time::Instant;
 
-fn elsewhere<T: Send>(work: impl FnOnce() -> T + Send) -> T {
+fn on_another_thread<T: Send>(work: impl FnOnce() -> T + Send) -> T {
     thread::scope(|scope| scope.spawn(work).join().unwrap())
 }
 
 #[test]
-fn who_holds_a_lock_works_on_until_its_end() {
+fn close_releases_leases_and_ends_waits_although_a_server_is_frozen() {
+    let servers = Server::several::<3>();
+    let urls = servers.each_ref().map(Server::url);
+    let [client, other] = std::array::from_fn(|_| Client::with_options(&urls[..], options_for_ttl(ms(2000))).unwrap());
+    // A thread that is still running would keep its locks.
+    let locks: Vec<_> = (0..20).map(|number| client.lock(format!("a{number}")).ttl(ms(60_000))).collect();
+    let acquiring = std::thread::spawn(move || locks.iter().map(|lock| lock.acquire().unwrap()).collect::<Vec<_>>());
+    let leases = acquiring.join().unwrap();
+    (0..20).for_each(|number| wait_until_held_on_all(&servers, &format!("a{number}")));
+    let _others = other.lock("b").acquire().unwrap();
+    wait_until_held_on_all(&servers, "b");
+    let waits: Vec<_> = (0..5)
+        .map(|_| {
+            let lock = client.lock("b").wait(Wait::Forever);
+            std::thread::spawn(move || (lock.acquire().err().unwrap().kind(), Instant::now()))
+        })
+        .collect();
+    let [good @ .., hung] = &servers;
+    eventually("they wait", || good.iter().all(|server| server.cmd(&["PUBSUB", "CHANNELS"]) != serde_json::json!([])));
+    hung.freeze();
+    let closing = {
+        let client = client.clone();
+        std::thread::spawn(move || client.close(ms(0)))
+    };
+    let begin = Instant::now();
+    let held = || good.iter().flat_map(|server| server.keys("lock:{a*}")).count();
+    eventually("the locks are free", || held() == 0);
+    assert!(begin.elapsed() < ms(300 + 400), "{:?}", begin.elapsed());
+    for wait in waits {
+        let (kind, at) = wait.join().unwrap();
+        assert_eq!(kind, ErrorKind::Closed);
+        assert!(at < begin + ms(200 + 400), "{:?}", at - begin);
+    }
+    closing.join().unwrap().unwrap();
+    assert!(begin.elapsed() < ms(1000 + 1000), "{:?}", begin.elapsed());
+    assert!(leases.iter().all(|lease| lease.as_async().lost_reason() == Some(quorlock::LostReason::Closed)));
+}
+
+#[test]
+fn a_drain_lets_holders_finish_and_refuses_new_work() {
     let server = Server::start();
-    let client = Client::with_options(server.url(), patient(ms(2000))).unwrap();
-    let other = Client::with_options(server.url(), patient(ms(2000))).unwrap();
+    let client = Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap();
+    let other = Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap();
     let (job, idle) = (client.for_request(), client.for_request());
     let limit = client.rate_limit("mail", Rate { limit: 9, per: ms(1000), ..Rate::default() }).unwrap();
     let order = job.lock("order").acquire().unwrap();
@@ -23,11 +68,11 @@ fn who_holds_a_lock_works_on_until_its_end() {
         let closed = |client: &Client| client.lock("new").acquire().unwrap_err().kind() == ErrorKind::Closed;
         let turned_away = scope.spawn(|| idle.lock("stock").wait(Wait::Forever).acquire().unwrap_err().kind());
         let waits = scope.spawn(|| job.lock("stock").wait(Wait::Forever).acquire().unwrap());
-        eventually("both wait", || waiting(&server, "stock") == 2);
+        eventually("both wait", || queue_length(&server, "stock") == 2);
         let closing = scope.spawn(|| client.close(ms(20_000)).unwrap());
 
         assert_eq!(turned_away.join().unwrap(), ErrorKind::Closed, "it holds nothing");
-        assert!(client.closed() && elsewhere(|| closed(&client) && closed(&idle)));
+        assert!(client.closed() && on_another_thread(|| closed(&client) && closed(&idle)));
         stock.release().unwrap();
         let stock = waits.join().unwrap();
         order.confirm().unwrap();
@@ -47,7 +92,7 @@ fn who_holds_a_lock_works_on_until_its_end() {
 #[test]
 fn closing_again_does_not_wait_for_holders() {
     let server = Server::start();
-    let client = Client::with_options(server.url(), patient(ms(2000))).unwrap();
+    let client = Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap();
     let lease = client.lock("order").acquire().unwrap();
     std::thread::scope(|scope| {
         let closing = scope.spawn(|| client.close(ms(60_000)).unwrap());
@@ -72,7 +117,7 @@ fn close_leaves_another_threads_lock_until_that_thread_ends_its_lease() {
             move || client.lock("stock").acquire().unwrap()
         });
         let _stock = of_ended_thread.join().unwrap();
-        elsewhere(|| client.close(ms(50)).and_then(|()| client.close(ms(0)))).unwrap();
+        on_another_thread(|| client.close(ms(50)).and_then(|()| client.close(ms(0)))).unwrap();
         assert_eq!(lease.as_async().lost_reason(), Some(LostReason::Closed));
         assert!(server.exists("lock:{order}") && !server.exists("lock:{stock}"));
         end(lease);
@@ -87,7 +132,7 @@ fn a_lock_that_close_has_left_is_not_renewed() {
     let server = Server::start();
     let client = Client::new(server.url()).unwrap();
     let _lease = client.lock("order").ttl(ms(2000)).acquire().unwrap();
-    elsewhere(|| client.close(ms(0))).unwrap();
+    on_another_thread(|| client.close(ms(0))).unwrap();
     eventually("it expires and the client is gone", || !server.exists("lock:{order}") && server.clients().is_empty());
 }
 
@@ -124,7 +169,7 @@ fn close_leaves_a_lock_that_another_thread_has_entered() {
     let server = Server::start();
     let client = Client::new(server.url()).unwrap();
     let outer = client.lock("order").acquire().unwrap();
-    let inner = elsewhere(|| client.lock("order").within(&outer).acquire().unwrap());
+    let inner = on_another_thread(|| client.lock("order").within(&outer).acquire().unwrap());
     client.close(ms(0)).unwrap();
     assert_eq!(outer.release().unwrap_err().kind(), ErrorKind::Lost);
     assert!(server.exists("lock:{order}"));
@@ -139,7 +184,7 @@ fn a_drain_admits_the_thread_that_holds_a_lease() {
     let order = client.lock("order").acquire().unwrap();
     thread::scope(|scope| {
         scope.spawn(|| client.close(ms(60_000)).unwrap());
-        let refusal = || elsewhere(|| client.lock("new").acquire().err());
+        let refusal = || on_another_thread(|| client.lock("new").acquire().err());
         eventually("it drains", || refusal().is_some_and(|error| error.message().contains("`within`")));
         assert!(client.lock("ledger").acquire().unwrap().release().unwrap());
         assert!(order.release().unwrap());
@@ -173,7 +218,7 @@ fn a_drain_cancels_a_multi_lock_that_has_only_some_of_its_locks() {
     let (sender, result) = mpsc::channel();
     thread::scope(|scope| {
         scope.spawn(|| sender.send(client.lock_all(["a", "b"], Default::default()).unwrap().acquire().map(drop)));
-        eventually("it waits", || waiting(&server, "b") == 1);
+        eventually("it waits", || queue_length(&server, "b") == 1);
         scope.spawn(|| client.close(ms(60_000)));
         assert_eq!(result.recv_timeout(ms(30_000)).unwrap().unwrap_err().kind(), ErrorKind::Closed);
     });
@@ -198,7 +243,7 @@ fn a_release_after_close_is_retried_through_an_outage() {
     let proxy = Proxy::start(server.address(), &[]);
     let client = Client::new(proxy.url()).unwrap();
     let lease = client.lock("order").ttl(ms(600_000)).acquire().unwrap();
-    elsewhere(|| client.close(ms(0))).unwrap();
+    on_another_thread(|| client.close(ms(0))).unwrap();
     proxy.refuse();
     proxy.cut();
     assert_eq!(lease.release().unwrap_err().kind(), ErrorKind::Lost);
@@ -206,5 +251,30 @@ fn a_release_after_close_is_retried_through_an_outage() {
     thread::sleep(ms(2500));
     assert!(server.exists("lock:{order}"));
     proxy.pass();
-    eventually("the lock is free and the client is gone", || left(&server).is_empty() && server.clients().is_empty());
+    eventually("the lock is free and the client is gone", || {
+        leftover_keys(&server).is_empty() && server.clients().is_empty()
+    });
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn closing_with_many_leases_is_one_command_each_and_a_few_warnings() {
+        in_subprocess(|_| {
+            let server = Server::start();
+            let client = async_client(server.url());
+            run(async {
+                let takes = (0..2000).map(|i| client.lock(i.to_string()).ttl(ms(600_000)).acquire());
+                let leases = try_join_all(takes).await.unwrap();
+                assert!(events("reason", "closed").is_empty());
+                let before = client.stats().servers[0].calls;
+                client.close(ms(0)).await.unwrap();
+                assert_eq!(client.stats().servers[0].calls - before, 2000);
+                assert!(leases.iter().all(|lease| lease.lost_reason().is_some()));
+            });
+            assert_eq!((events("reason", "closed").len(), events("count", "1990").len()), (10, 1));
+            assert_eq!(leftover_keys(&server), [""; 0]);
+        });
+    }
 }

@@ -1,15 +1,13 @@
-//! Callers on tokio runtimes of their own, which hear their answers themselves: nothing may depend on such a runtime going on.
+//! Callers on their own tokio runtimes, which read replies on their own threads. Nothing may depend on such a runtime
+//! making progress.
 
+use crate::support::async_client;
 use quorlock::Client;
-use quorlock_tests::{Server, apart, eventually, left, ms, patient, waiting};
+use quorlock_tests::{Server, eventually, in_subprocess, leftover_keys, ms, options_for_ttl, queue_length};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinSet;
-
-fn client(url: &str) -> Client {
-    Client::with_options(url, patient(ms(2000))).unwrap()
-}
 
 fn runtime() -> Runtime {
     attached(Builder::new_current_thread().enable_all().build().unwrap())
@@ -26,26 +24,29 @@ async fn busy(client: &Client) {
     }
 }
 
-/// Whatever `work` does with a client leaves no key, no thread and no descriptor behind.
-fn leaves_nothing(work: impl FnOnce(&Server, &Client)) {
-    apart(|_| {
+/// Asserts that `work` leaks no key, thread or file descriptor.
+fn assert_no_leaks(work: impl FnOnce(&Server, &Client)) {
+    in_subprocess(|_| {
         let server = Server::start();
-        let client = client(&server.url());
+        let client = async_client(server.url());
         runtime().block_on(busy(&client));
         // That runtime's descriptors stay open while quorlock's thread is still waking it. This one has none.
         Builder::new_current_thread().build().unwrap().block_on(busy(&client));
         let now = || {
-            (left(&server), ["task", "fd"].map(|what| std::fs::read_dir(format!("/proc/self/{what}")).unwrap().count()))
+            (
+                leftover_keys(&server),
+                ["task", "fd"].map(|what| std::fs::read_dir(format!("/proc/self/{what}")).unwrap().count()),
+            )
         };
         let before = now();
         work(&server, &client);
-        eventually("all is as before", || now() == before);
+        eventually("nothing has leaked", || now() == before);
     });
 }
 
 #[test]
-fn a_thousand_tasks_on_several_threads() {
-    leaves_nothing(|_, client| {
+fn a_thousand_tasks_on_several_threads_leak_nothing() {
+    assert_no_leaks(|_, client| {
         let inside: Arc<[AtomicUsize; 20]> = Arc::default();
         let task = |i: usize| {
             let (lock, inside) = (client.lock(format!("n{}", i % 20)).wait(ms(60_000)), inside.clone());
@@ -63,8 +64,8 @@ fn a_thousand_tasks_on_several_threads() {
 }
 
 #[test]
-fn a_runtime_is_dropped_with_calls_under_way() {
-    leaves_nothing(|server, client| {
+fn dropping_a_runtime_with_requests_in_flight_leaks_nothing() {
+    assert_no_leaks(|server, client| {
         runtime().block_on(async {
             busy(client).await;
             server.freeze();
@@ -82,26 +83,26 @@ fn a_runtime_is_dropped_with_calls_under_way() {
 }
 
 #[test]
-fn a_hundred_runtimes_one_after_the_other() {
-    leaves_nothing(|_, client| {
+fn a_hundred_consecutive_runtimes_leak_nothing() {
+    assert_no_leaks(|_, client| {
         (0..100).for_each(|_| runtime().block_on(busy(client)));
     });
 }
 
 #[test]
-fn more_runtimes_at_once_than_can_listen() {
-    leaves_nothing(|server, first| {
+fn more_runtimes_than_can_be_attached_leak_nothing() {
+    assert_no_leaks(|server, first| {
         let all: Vec<_> = (0..110).map(|_| runtime()).inspect(|runtime| runtime.block_on(busy(first))).collect();
-        all[0].block_on(busy(&client(&server.url())));
+        all[0].block_on(busy(&async_client(server.url())));
     });
 }
 
 #[test]
-fn a_runtime_without_io_is_served_and_no_hook_hears_of_it() {
-    apart(|url| {
+fn a_runtime_without_io_works_and_triggers_no_panic_hook() {
+    in_subprocess(|url| {
         static PANICS: AtomicUsize = AtomicUsize::new(0);
         std::panic::set_hook(Box::new(|_| _ = PANICS.fetch_add(1, Ordering::SeqCst)));
-        Builder::new_current_thread().build().unwrap().block_on(busy(&client(url)));
+        Builder::new_current_thread().build().unwrap().block_on(busy(&async_client(url)));
         assert_eq!(PANICS.load(Ordering::SeqCst), 0);
         assert!(std::panic::catch_unwind(|| panic!("the program's own")).is_err());
         assert_eq!(PANICS.load(Ordering::SeqCst), 1, "the hook is still there");
@@ -110,10 +111,10 @@ fn a_runtime_without_io_is_served_and_no_hook_hears_of_it() {
 
 #[test]
 fn only_an_attached_runtime_gets_a_task() {
-    apart(|url| {
+    in_subprocess(|url| {
         assert!(!quorlock::attach_runtime(), "there is no runtime");
         let runtime = Builder::new_current_thread().enable_all().build().unwrap();
-        runtime.block_on(busy(&client(url)));
+        runtime.block_on(busy(&async_client(url)));
         assert_eq!(runtime.metrics().num_alive_tasks(), 0);
         let attached = runtime.block_on(async { quorlock::attach_runtime() && quorlock::attach_runtime() });
         assert_eq!(attached, cfg!(not(quorlock_portable)));
@@ -122,20 +123,20 @@ fn only_an_attached_runtime_gets_a_task() {
 }
 
 #[test]
-fn all_goes_on_while_a_runtime_that_listens_is_blocked() {
-    apart(|_| {
+fn handoffs_continue_while_an_attached_runtime_is_blocked() {
+    in_subprocess(|_| {
         let server = Server::start();
-        let client = client(&server.url());
+        let client = async_client(server.url());
         runtime().block_on(async {
             let first = client.lock("a").acquire().await.unwrap();
             let next = tokio::spawn(client.lock("a").ttl(ms(60_000)).acquire());
             busy(&client).await;
-            eventually("it waits", || waiting(&server, "a") == 1);
+            eventually("it waits", || queue_length(&server, "a") == 1);
             busy(&client).await;
-            // The second call of a turn is left to the next one, which does not come.
+            // The second call in one poll is deferred to the runtime's next turn, which never comes.
             let (mut one, mut two) = (Box::pin(client.inspect("a")), Box::pin(first.release()));
             let _ = (futures_util::poll!(&mut one), futures_util::poll!(&mut two));
-            eventually("it is handed over and claimed", || {
+            eventually("the lock is handed off and claimed", || {
                 client.stats().waiting == 0 && server.pttl("lock:{a}") > 30_000
             });
             assert!(next.await.unwrap().unwrap().held());
@@ -144,15 +145,15 @@ fn all_goes_on_while_a_runtime_that_listens_is_blocked() {
 }
 
 #[test]
-fn a_loss_is_told_on_the_librarys_thread_whoever_hears_of_it() {
-    apart(|url| {
-        let (client, (tell, told)) = (client(url), mpsc::channel());
+fn a_loss_callback_always_runs_on_a_library_thread() {
+    in_subprocess(|url| {
+        let (client, (sender, receiver)) = (async_client(url), mpsc::channel());
         runtime().block_on(async {
             busy(&client).await;
             let lease = client.lock("a").acquire().await.unwrap();
-            lease.on_lost(Some(Box::new(move |_| tell.send(std::thread::current()).unwrap())));
+            lease.on_lost(Some(Box::new(move |_| sender.send(std::thread::current()).unwrap())));
             client.close(ms(0)).await.unwrap();
-            assert_eq!(told.recv_timeout(ms(20_000)).unwrap().name(), Some("quorlock"));
+            assert_eq!(receiver.recv_timeout(ms(20_000)).unwrap().name(), Some("quorlock"));
         });
     });
 }
@@ -161,7 +162,7 @@ fn a_loss_is_told_on_the_librarys_thread_whoever_hears_of_it() {
 #[test]
 fn a_blocking_call_does_not_park_the_callers_thread() {
     let server = Server::start();
-    let client = quorlock::blocking::Client::with_options(server.url(), patient(ms(2000))).unwrap();
+    let client = quorlock::blocking::Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap();
     let _held = client.lock("a").acquire().unwrap();
     std::thread::current().unpark();
     assert_eq!(client.lock("a").wait(ms(200)).acquire().unwrap_err().kind(), quorlock::ErrorKind::Busy);

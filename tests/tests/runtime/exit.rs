@@ -1,7 +1,7 @@
-//! The end of a process: a normal exit releases its leases, and a signal does so only after an opt-in.
+//! The end of a process. A normal exit releases its leases, and a signal does so only after an opt-in.
 
 use quorlock::blocking::Client;
-use quorlock_tests::{Server, apart, eventually, ms, patient, waiting};
+use quorlock_tests::{Server, eventually, in_subprocess, ms, options_for_ttl, queue_length};
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead, BufReader};
 use std::os::unix::process::ExitStatusExt;
@@ -10,9 +10,9 @@ use std::time::Instant;
 
 const OPT_IN: &str = "QUORLOCK_RELEASE_ON_SIGNAL";
 
-/// A process that holds the lock `name` with a TTL of 30 s, and is busy with something until it is ended.
+/// Starts a process that holds the lock `name` with a TTL of 30 s, and is busy with something until it is killed.
 fn holder(server: &Server, name: &str, busy_with: &str, opt_in: &str) -> Child {
-    // What a script starts in its background ignores SIGINT.
+    // A process that a script starts in the background would ignore SIGINT.
     let mut holder = Command::new("env")
         .args(["--default-signal", env!("CARGO_BIN_EXE_quorlock-worker")])
         .args([&server.url(), "end", name, "by signal", busy_with])
@@ -25,13 +25,13 @@ fn holder(server: &Server, name: &str, busy_with: &str, opt_in: &str) -> Child {
 }
 
 fn acquired(holder: &mut Child) {
-    let mut said = String::new();
-    BufReader::new(holder.stdout.take().unwrap()).read_line(&mut said).unwrap();
-    assert!(said.starts_with("acquired"), "{said}");
+    let mut output = String::new();
+    BufReader::new(holder.stdout.take().unwrap()).read_line(&mut output).unwrap();
+    assert!(output.starts_with("acquired"), "{output}");
 }
 
 #[test]
-fn what_a_process_held_is_free_when_it_has_ended() {
+fn a_normal_exit_releases_all_leases() {
     let server = Server::start();
     for how in ["drop", "exit", "forget"] {
         for _ in 0..10 {
@@ -62,21 +62,25 @@ fn with_the_opt_in_a_signal_frees_the_lock() {
         for busy_with in ["a wait", "short calls", "work", "nothing"] {
             let name = format!("{signal:?} {busy_with}");
             let mut holder = holder(&server, &name, busy_with, on);
-            eventually("it waits", || busy_with != "a wait" || waiting(&server, &name) == 1);
+            eventually("it waits", || busy_with != "a wait" || queue_length(&server, &name) == 1);
             kill_process(Pid::from_child(&holder), signal).unwrap();
-            assert_eq!(holder.wait().unwrap().signal(), Some(signal.as_raw()), "{name}: it does what it always did");
-            assert!(server.pttl(&format!("lock:{{{name}}}")) <= 600 && waiting(&server, &name) == 0, "{name}");
+            assert_eq!(
+                holder.wait().unwrap().signal(),
+                Some(signal.as_raw()),
+                "{name}: the signal still kills the process"
+            );
+            assert!(server.pttl(&format!("lock:{{{name}}}")) <= 600 && queue_length(&server, &name) == 0, "{name}");
         }
     }
-    eventually("all are free", || quorlock_tests::left(&server).is_empty());
+    eventually("all are free", || quorlock_tests::leftover_keys(&server).is_empty());
 }
 
 #[test]
 fn a_bad_value_of_the_opt_in_is_refused_by_name() {
     let worker = env!("CARGO_BIN_EXE_quorlock-worker");
     let ended = Command::new(worker).args(["memory://a", "end", "a", "drop"]).env(OPT_IN, "always").output().unwrap();
-    let said = String::from_utf8_lossy(&ended.stderr);
-    assert!(said.contains("Invalid") && said.contains(OPT_IN) && said.contains("always"), "{said}");
+    let output = String::from_utf8_lossy(&ended.stderr);
+    assert!(output.contains("Invalid") && output.contains(OPT_IN) && output.contains("always"), "{output}");
 }
 
 #[test]
@@ -86,9 +90,9 @@ fn signal_dispositions_stay_as_they_are_and_our_threads_block_all_signals() {
         u64::from_str_radix(status.lines().find_map(|line| line.strip_prefix(kind)).unwrap().trim(), 16).unwrap()
     }
     let dispositions = || ["SigCgt:", "SigIgn:"].map(|kind| mask("/proc/self".as_ref(), kind));
-    apart(|url| {
+    in_subprocess(|url| {
         let before = dispositions();
-        let client = Client::with_options(url, patient(ms(2000))).unwrap();
+        let client = Client::with_options(url, options_for_ttl(ms(2000))).unwrap();
         let lease = client.lock("a").acquire().unwrap();
         lease.as_async().on_lost(Some(Box::new(drop)));
         client.lock("b").acquire().unwrap().as_async().abandon();
@@ -113,7 +117,7 @@ fn signal_dispositions_stay_as_they_are_and_our_threads_block_all_signals() {
 fn a_dropped_client_disconnects_although_a_lease_was_abandoned() {
     let server = Server::start();
     let before = server.clients().len();
-    let client = Client::with_options(server.url(), patient(ms(2000))).unwrap();
+    let client = Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap();
     client.lock("a").ttl(ms(60_000)).acquire().unwrap().as_async().abandon();
     drop(client);
     eventually("its connection is closed", || server.clients().len() == before);
@@ -121,7 +125,7 @@ fn a_dropped_client_disconnects_although_a_lease_was_abandoned() {
 }
 
 #[test]
-fn a_server_that_hangs_does_not_keep_a_process_from_ending() {
+fn a_frozen_server_does_not_delay_the_exit() {
     let server = Server::start();
     let mut holder = holder(&server, "a", "work", "1");
     server.freeze();
@@ -133,7 +137,7 @@ fn a_server_that_hangs_does_not_keep_a_process_from_ending() {
 }
 
 #[test]
-fn a_signal_that_the_program_ignores_ends_nothing() {
+fn an_ignored_signal_stays_ignored() {
     let server = Server::start();
     let mut holder = Command::new("sh")
         .args(["-c", "trap '' HUP; exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_quorlock-worker")])

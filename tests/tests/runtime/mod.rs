@@ -4,5 +4,6 @@ mod callbacks;
 mod close;
 mod event_loops;
 mod exit;
+mod fork;
 mod memory_leaks;
 mod resource_limits;

@@ -1,18 +1,18 @@
-//! A system that gives no thread or no descriptor, for a while.
+//! A process that temporarily runs out of file descriptors or threads.
 
 use quorlock::ErrorKind;
 use quorlock::blocking::Client;
-use quorlock_tests::{apart, ms, patient};
+use quorlock_tests::{in_subprocess, ms, options_for_ttl};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 #[test]
-fn without_descriptors_it_is_told_and_with_them_it_works() {
-    apart(|url| {
+fn running_out_of_descriptors_is_reported_and_recoverable() {
+    in_subprocess(|url| {
         let all = getrlimit(Resource::Nofile);
-        let client = Client::with_options(url, patient(ms(2000))).unwrap();
+        let client = Client::with_options(url, options_for_ttl(ms(2000))).unwrap();
         let open = std::fs::read_dir("/proc/self/fd").unwrap().count() as u64 - 1;
         for more in 0..12 {
-            // So many are there: for a part of what is needed, or all.
+            // The limit allows some or all of the descriptors that the client needs.
             setrlimit(Resource::Nofile, Rlimit { current: Some(open + more), ..all }).unwrap();
             let tried = client.lock("a").wait(ms(0)).acquire();
             setrlimit(Resource::Nofile, all).unwrap();
@@ -29,17 +29,17 @@ fn without_descriptors_it_is_told_and_with_them_it_works() {
 }
 
 #[test]
-fn without_threads_it_is_told_and_with_them_it_works() {
-    apart(|url| {
+fn running_out_of_threads_is_reported_and_recoverable() {
+    in_subprocess(|url| {
         #[allow(unsafe_code)]
-        // SAFETY: changes who this process is; root has no limit.
+        // SAFETY: the calls only change this process's user, because root is exempt from the limit.
         unsafe {
             assert!(libc::geteuid() != 0 || libc::setgid(65534) == 0 && libc::setuid(65534) == 0);
         }
         let all = getrlimit(Resource::Nproc);
         let port = url.rsplit(':').next().unwrap();
         for url in [url.to_owned(), format!("redis://localhost:{port}")] {
-            let client = Client::with_options(url, patient(ms(1000))).unwrap();
+            let client = Client::with_options(url, options_for_ttl(ms(1000))).unwrap();
             setrlimit(Resource::Nproc, Rlimit { current: Some(0), ..all }).unwrap();
             for _ in 0..2 {
                 let error = client.lock("a").wait(ms(0)).acquire().unwrap_err();

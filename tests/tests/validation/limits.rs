@@ -1,11 +1,12 @@
 //! Oversized inputs are refused immediately, with a short message.
 
+use crate::support::urls;
 use quorlock::atomic::TransactionOptions;
 use quorlock::limits::{
     MAX_ARGUMENTS, MAX_KEY_BYTES, MAX_KEYS, MAX_QUEUED_COMMANDS, MAX_URL_BYTES, MAX_URLS, MAX_WATCHED_KEYS,
 };
 use quorlock::{Client, ClientOptions, Error, ErrorKind, LockOptions};
-use quorlock_tests::{Server, ms, patient, run};
+use quorlock_tests::{Server, ms, options_for_ttl, run};
 
 #[track_caller]
 fn assert_refused(error: Error, start: &str) {
@@ -19,13 +20,13 @@ fn names() -> impl Iterator<Item = String> {
 }
 
 #[test]
-fn names_keys_and_urls_are_counted() {
+fn too_many_names_keys_or_urls_are_refused() {
     let client = Client::new("memory://input-limits").unwrap();
     assert_refused(client.lock_all(names(), LockOptions::default()).unwrap_err(), "names = more than 1000 ");
     let options = TransactionOptions::default();
     assert_refused(client.atomic().begin(names(), options).unwrap_err(), "keys = more than 2500 ");
     client.atomic().begin(names().take(MAX_WATCHED_KEYS), options).unwrap();
-    // Comparing each with each would take minutes.
+    // A quadratic duplicate check would take minutes.
     for (count, start) in [(MAX_KEYS - 1, "keys = \"0\": is given twice"), (MAX_KEYS, "keys = more than 100000 ")] {
         let keys: Vec<_> = names().take(count).chain(names().take(1)).collect();
         let keys: Vec<_> = keys.iter().map(String::as_str).collect();
@@ -37,25 +38,6 @@ fn names_keys_and_urls_are_counted() {
     assert_refused(Client::new(urls(MAX_URLS + 1)).unwrap_err(), "urls = more than 1000 ");
     let long = format!("redis://:{}@127.0.0.1", "s".repeat(MAX_URL_BYTES));
     assert_refused(Client::new(long).unwrap_err(), "urls[0] = (not shown)");
-}
-
-#[test]
-fn keys_and_commands_have_a_size_limit() {
-    let server = Server::start();
-    run(async {
-        let atomic = Client::with_options(server.url(), patient(ms(2000))).unwrap().atomic();
-        let key = "k".repeat(MAX_KEY_BYTES);
-        assert!(atomic.compare_and_set(&key, None, Some(b"text"), None).await.unwrap());
-        assert_refused(atomic.compare_and_set(&format!("{key}k"), None, None, None).await.unwrap_err(), "key = \"kkk");
-
-        let words = vec![&b"x"[..]; MAX_ARGUMENTS + 1];
-        assert_refused(atomic.fenced_update(&["a"], 1, "return 1", &words).await.unwrap_err(), "args = more than");
-        let tx = atomic.begin(["a"], TransactionOptions::default()).unwrap();
-        tx.attempt().await.unwrap();
-        assert_refused(tx.queue(&words).unwrap_err(), "command = more than");
-        (0..MAX_QUEUED_COMMANDS).for_each(|_| tx.queue(&[b"PING"]).unwrap());
-        assert_refused(tx.queue(&[b"PING"]).unwrap_err(), "queued commands = more than");
-    });
 }
 
 #[test]
@@ -76,7 +58,7 @@ fn an_error_quotes_one_line_at_most() {
 fn keys_that_a_transaction_reads_obey_its_limits() {
     let server = Server::start();
     run(async {
-        let atomic = Client::with_options(server.url(), patient(ms(30_000))).unwrap().atomic();
+        let atomic = Client::with_options(server.url(), options_for_ttl(ms(30_000))).unwrap().atomic();
         let tx = atomic.begin(names().take(MAX_WATCHED_KEYS - 1), TransactionOptions::default()).unwrap();
         tx.attempt().await.unwrap();
         assert_refused(tx.get(&"k".repeat(MAX_KEY_BYTES + 1)).await.unwrap_err(), "key = \"kkk");
@@ -88,10 +70,10 @@ fn keys_that_a_transaction_reads_obey_its_limits() {
 }
 
 #[test]
-fn a_long_message_of_the_server_is_abridged() {
+fn a_long_server_message_is_truncated() {
     let server = Server::start();
     run(async {
-        let atomic = Client::with_options(server.url(), patient(ms(2000))).unwrap().atomic();
+        let atomic = Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap().atomic();
         let long = "k".repeat(60_000);
         server.cmd(&["SET", &long, "text"]);
         let mut errors = vec![atomic.decrement_if_at_least(&long, 1, 0).await.unwrap_err()];
@@ -102,4 +84,30 @@ fn a_long_message_of_the_server_is_abridged() {
             assert!(text.len() < 1500 && text.contains("kkk…"), "{} bytes", text.len());
         }
     });
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn keys_and_commands_have_a_size_limit() {
+        let server = Server::start();
+        run(async {
+            let atomic = Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap().atomic();
+            let key = "k".repeat(MAX_KEY_BYTES);
+            assert!(atomic.compare_and_set(&key, None, Some(b"text"), None).await.unwrap());
+            assert_refused(
+                atomic.compare_and_set(&format!("{key}k"), None, None, None).await.unwrap_err(),
+                "key = \"kkk",
+            );
+
+            let words = vec![&b"x"[..]; MAX_ARGUMENTS + 1];
+            assert_refused(atomic.fenced_update(&["a"], 1, "return 1", &words).await.unwrap_err(), "args = more than");
+            let tx = atomic.begin(["a"], TransactionOptions::default()).unwrap();
+            tx.attempt().await.unwrap();
+            assert_refused(tx.queue(&words).unwrap_err(), "command = more than");
+            (0..MAX_QUEUED_COMMANDS).for_each(|_| tx.queue(&[b"PING"]).unwrap());
+            assert_refused(tx.queue(&[b"PING"]).unwrap_err(), "queued commands = more than");
+        });
+    }
 }

@@ -1,4 +1,4 @@
 //! Invalid and oversized input.
 
-pub mod fuzz;
+mod fuzz;
 mod limits;

@@ -1,11 +1,11 @@
-//! What a run has shown, by what its processes were told and when. Of the library it believes only that a lease is held when it
-//! says so: that is what is judged.
+//! Checks the record of a run. Each worker logs when its lease claimed to be held, and those claims are what is
+//! checked.
 
 use crate::{KEEP, PERMITS, TTL};
 use quorlock_tests::ms;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-/// A line of a worker.
+/// One line of a worker's log.
 #[derive(Debug, Clone)]
 pub struct Event {
     pub worker: usize,
@@ -17,7 +17,7 @@ pub struct Event {
 }
 
 impl Event {
-    /// None if its writer was killed in the middle of it.
+    /// Returns `None` if the worker was killed while it wrote the line.
     pub fn read(worker: usize, line: &str) -> Option<Event> {
         let mut words = line.strip_suffix('\n')?.splitn(5, ' ');
         let mut word = || words.next().map(str::to_owned);
@@ -26,14 +26,14 @@ impl Event {
     }
 }
 
-/// When a process was stopped, or from when on it was dead.
+/// The time during which a process was frozen or dead.
 pub struct Fault {
     pub worker: usize,
     pub from: u64,
     pub to: u64,
 }
 
-/// Somebody was inside, at least from the one moment to the other.
+/// A time span throughout which a lease was held.
 #[derive(Debug)]
 struct Span {
     thing: String,
@@ -42,7 +42,7 @@ struct Span {
     fence: u64,
 }
 
-/// What all have told, in order, and what was done to them.
+/// The events of all workers, in order, and the injected faults.
 pub struct Record {
     pub events: Vec<Event>,
     pub faults: Vec<Fault>,
@@ -50,7 +50,7 @@ pub struct Record {
     pub left: Vec<String>,
 }
 
-/// What writers and readers share.
+/// Maps readers and writers to the lock that they share.
 fn shared(thing: &str) -> &str {
     if matches!(thing, "reader" | "writer") { "data" } else { thing }
 }
@@ -79,16 +79,16 @@ impl Record {
         self.spans().iter().filter(|span| span.thing.starts_with(thing)).count()
     }
 
-    /// The promises, and what has happened against each.
+    /// Returns each invariant with its violations.
     pub fn problems(&self) -> Vec<(&'static str, Vec<String>)> {
         let spans = self.spans();
         vec![
-            ("never more inside than may be", too_many(&spans)),
+            ("no more holders than allowed", too_many(&spans)),
             ("fences rise", fences(&spans)),
             ("a job does not run while its result is kept", self.twice()),
-            ("only what a job gave is found", self.invented()),
-            ("nobody is passed over for long", self.passed_over()),
-            ("nobody waits long for the dead", self.stuck()),
+            ("every result comes from a job", self.invented()),
+            ("no waiter is overtaken for long", self.overtaken()),
+            ("no waiter is blocked for long by a dead holder", self.stuck()),
             ("nothing is left", self.left.clone()),
         ]
     }
@@ -100,7 +100,7 @@ impl Record {
         }
         let begun = self.events.iter().filter(|event| event.word == "ours");
         let again = |event: &&Event| {
-            // It began to ask after the result was kept, and was let in before that ended.
+            // The call started after the result was stored, and ran the job before the result expired.
             kept.get(&event.thing)
                 .is_some_and(|kept| kept.iter().any(|(from, to)| event.from > *from && event.at < *to))
         };
@@ -121,7 +121,7 @@ impl Record {
             .collect()
     }
 
-    /// Calls with their ends, of processes that ran all the while.
+    /// Returns each call with its end time, if its process was running throughout.
     fn waits(&self) -> Vec<(&Event, u64)> {
         let mut open = HashMap::new();
         let mut waits = Vec::new();
@@ -140,8 +140,8 @@ impl Record {
         waits.into_iter().filter(|(wait, end, _)| ran(wait, *end)).map(|(wait, end, _)| (wait, end)).collect()
     }
 
-    /// Those that many came in before who had asked later, and whom they could not be beside.
-    fn passed_over(&self) -> Vec<String> {
+    /// Finds calls that were overtaken by many later calls with which they conflict.
+    fn overtaken(&self) -> Vec<String> {
         let waits = self.waits();
         let of = |wait: &&(&Event, u64)| !wait.0.thing.starts_with("job");
         let passed = waits.iter().filter(of).filter_map(|(wait, end)| {
@@ -152,30 +152,30 @@ impl Record {
                     && other_end < end
             });
             let by = by.count();
-            (by > MOST_PASSED).then(|| format!("by {by}: {wait:?}"))
+            (by > MAX_OVERTAKES).then(|| format!("by {by}: {wait:?}"))
         });
         passed.collect()
     }
 
-    /// Calls that took longer than those that died or stood still meanwhile explain.
+    /// Finds calls that took longer than the killed and frozen processes can explain.
     fn stuck(&self) -> Vec<String> {
         let stuck = self.waits().into_iter().filter_map(|(wait, end)| {
             let took = end - wait.at;
             let since = wait.at.saturating_sub(TTL.as_micros() as u64);
             let faults = self.faults.iter().filter(|fault| fault.from < end && fault.to > since && fault.from > since);
-            let bearable = TTL * (faults.count() as u32 + 1) + ms(2000);
-            (u128::from(took) > bearable.as_micros()).then(|| format!("{} ms: {wait:?}", took / 1000))
+            let allowed = TTL * (faults.count() as u32 + 1) + ms(2000);
+            (u128::from(took) > allowed.as_micros()).then(|| format!("{} ms: {wait:?}", took / 1000))
         });
         stuck.collect()
     }
 }
 
-/// So many may come in before somebody who has asked earlier: each other process once, and some whose place was lost with a
+/// How many later calls may overtake a waiter: each other process once, plus some that lost their place with a
 /// connection.
-const MOST_PASSED: usize = 40;
+const MAX_OVERTAKES: usize = 40;
 
 fn too_many(spans: &[Span]) -> Vec<String> {
-    // Beginnings come first: where they touch, they overlap.
+    // Starts sort before ends, so spans that touch count as overlapping.
     let mut steps: Vec<_> = spans.iter().flat_map(|span| [(span.from, false, span), (span.to, true, span)]).collect();
     steps.sort_by_key(|(at, ends, _)| (*at, *ends));
     let mut inside = HashMap::<&str, usize>::new();

@@ -1,21 +1,20 @@
-//! One process of the run: takes things in turn, and tells on its output what it was granted, and until when it was told to
-//! have it.
+//! One worker process. It acquires leases in a loop, and prints when each was held.
 //!
-//! Lines are `EVENT T THING FROM DETAIL`, with times in µs since boot, the same clock for all processes. FROM is when the call
-//! began. `wait`; `ended` without a grant; `in T THING FROM FENCE` (since when, in the place of FROM) at each moment at which
-//! the lease said that it is held; `out`; and of jobs `keeping`, `kept`, `found`, each with the result.
+//! Each line is `EVENT T THING FROM DETAIL`. Times are microseconds since boot, and FROM is when the call started. The
+//! events are `wait`, `ended` (without a grant), `in` (the lease is held; FROM is since when, and DETAIL is the fence)
+//! and `out`. Jobs add `ours`, and `keeping`, `kept` and `found` with the result.
 
-use crate::{Dice, KEEP, PERMITS, TTL, now};
+use crate::{KEEP, PERMITS, Rng, TTL, now};
 use quorlock::{Begun, Client, Error, ErrorKind, Lease, Lock, LockOptions, RunOnceOptions, Wait};
-use quorlock_tests::{ms, patient, terminated};
+use quorlock_tests::{ms, options_for_ttl, sigterm_receiver};
 use std::time::Duration;
 
 #[tokio::main(flavor = "current_thread")]
 pub async fn run(urls: &str, what: &str, me: &str, seed: u64) {
-    let options = quorlock::ClientOptions { ttl: Some(TTL), ..patient(TTL) };
+    let options = quorlock::ClientOptions { ttl: Some(TTL), ..options_for_ttl(TTL) };
     let client = Client::with_options(urls.split(',').collect::<Vec<_>>(), options).expect("make the client");
-    let mut worker = Worker { client: &client, me, dice: Dice(seed), bodies: 0 };
-    let mut stop = terminated();
+    let mut worker = Worker { client: &client, me, rng: Rng(seed), bodies: 0 };
+    let mut stop = sigterm_receiver();
     tokio::select! {
         () = worker.work(what) => {}
         _ = stop.recv() => {}
@@ -26,11 +25,11 @@ pub async fn run(urls: &str, what: &str, me: &str, seed: u64) {
 struct Worker<'a> {
     client: &'a Client,
     me: &'a str,
-    dice: Dice,
+    rng: Rng,
     bodies: u32,
 }
 
-fn tell(event: &str, thing: &str, from: u64, detail: impl std::fmt::Display) {
+fn report(event: &str, thing: &str, from: u64, detail: impl std::fmt::Display) {
     println!("{event} {} {thing} {from} {detail}", now());
 }
 
@@ -41,8 +40,8 @@ impl Worker<'_> {
             match what {
                 "jobs" => self.job().await,
                 "cheat" => self.cheat().await,
-                // Permits are for one server.
-                _ => match self.dice.roll(if what == "all" { 9 } else { 6 }) {
+                // A semaphore needs a single server.
+                _ => match self.rng.below(if what == "all" { 9 } else { 6 }) {
                     0 | 1 => self.share("writer", shared.write()).await,
                     2..6 => self.share("reader", shared.read()).await,
                     _ => {
@@ -55,28 +54,28 @@ impl Worker<'_> {
     }
 
     async fn share(&mut self, thing: &str, lock: Lock) {
-        let patience = if self.dice.roll(5) == 0 { ms(self.dice.roll(100)) } else { ms(600_000) };
+        let timeout = if self.rng.below(5) == 0 { ms(self.rng.below(100)) } else { ms(600_000) };
         let began = now();
-        tell("wait", thing, began, "");
-        // From its end on the future of the acquire is dropped.
-        match tokio::time::timeout(patience, lock.acquire()).await {
+        report("wait", thing, began, "");
+        // The timeout drops the acquire's future.
+        match tokio::time::timeout(timeout, lock.acquire()).await {
             Ok(Ok(lease)) => {
                 self.body(thing, &lease).await;
                 self.release(&lease).await;
             }
             Ok(Err(error)) if error.kind() != ErrorKind::Unavailable => panic!("{error}"),
-            _ => tell("ended", thing, began, ""),
+            _ => report("ended", thing, began, ""),
         }
     }
 
-    /// Tells again and again that it is inside, while its lease says so.
+    /// Reports repeatedly that the lease is held, for as long as it is.
     async fn body(&mut self, thing: &str, lease: &Lease) {
-        let (from, end) = (now(), now() + self.dice.roll(20_000));
+        let (from, end) = (now(), now() + self.rng.below(20_000));
         loop {
-            // Read before the lease is asked: so long at least it was held, however late this process goes on.
+            // The clock is read first, so the lease was held at that time even if this process is then frozen.
             let at = now();
             if !lease.held() {
-                return tell("out", thing, from, "lost");
+                return report("out", thing, from, "lost");
             }
             println!("in {at} {thing} {from} {}", lease.fence());
             if at >= end {
@@ -94,49 +93,49 @@ impl Worker<'_> {
     }
 
     async fn job(&mut self) {
-        let name = format!("job-{}", self.dice.roll(100));
+        let name = format!("job-{}", self.rng.below(100));
         let lock = LockOptions { wait: Some(Wait::Forever), ..LockOptions::default() };
         let job =
             self.client.run_once(&name, KEEP, RunOnceOptions { lock, ..RunOnceOptions::default() }).expect("options");
         let began = now();
-        tell("wait", &name, began, "");
+        report("wait", &name, began, "");
         match job.begin().await {
             Ok(Begun::Done(result)) => {
-                let result = String::from_utf8(result.expect("each gives something")).expect("a text");
-                tell("found", &name, began, result);
+                let result = String::from_utf8(result.expect("every job has a result")).expect("a text");
+                report("found", &name, began, result);
             }
             Ok(Begun::Ours(lease)) => {
-                tell("ours", &name, began, "");
+                report("ours", &name, began, "");
                 self.body(&name, &lease).await;
                 // One in ten fails.
-                if self.dice.roll(10) == 0 {
+                if self.rng.below(10) == 0 {
                     return self.release(&lease).await;
                 }
                 self.bodies += 1;
                 let result = format!("{}.{}", self.me, self.bodies);
                 let keeping = now();
-                tell("keeping", &name, keeping, &result);
+                report("keeping", &name, keeping, &result);
                 match job.finish(&lease, Some(result.as_bytes())).await {
-                    Ok(()) => tell("kept", &name, keeping, &result),
+                    Ok(()) => report("kept", &name, keeping, &result),
                     Err(error) => self.must_be_temporary(&error),
                 }
             }
             Err(error) => {
                 self.must_be_temporary(&error);
-                tell("ended", &name, began, "");
+                report("ended", &name, began, "");
             }
         }
-        tokio::time::sleep(ms(self.dice.roll(25))).await;
+        tokio::time::sleep(ms(self.rng.below(25))).await;
     }
 
     fn must_be_temporary(&self, error: &Error) {
         assert!(matches!(error.kind(), ErrorKind::Lost | ErrorKind::Unavailable), "{error}");
     }
 
-    /// Breaks every promise: the judge must see it.
+    /// Violates every invariant, to test the checks.
     async fn cheat(&mut self) {
         let from = now();
-        tell("wait", "permit", 0, "");
+        report("wait", "permit", 0, "");
         for thing in ["writer", "reader", "permit", "permit", "permit", "job-1"] {
             println!("in {from} {thing} {from} 1");
             println!("in {} {thing} {from} 1", from + 1_000_000);

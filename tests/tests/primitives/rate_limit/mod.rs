@@ -1,5 +1,8 @@
 //! Rate limits.
 
+mod batches;
+mod changed_limits;
 mod strict;
+mod support;
 mod tokens;
 mod waiting;

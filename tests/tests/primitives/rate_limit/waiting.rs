@@ -1,66 +1,206 @@
-//! What must not grow faster than the work does.
+//! Waiting for tokens: reservations, their order, and cancellation.
 
-use futures_util::future::try_join_all;
-use quorlock::{Client, Rate};
-use quorlock_tests::{Server, apart, events, left, ms, patient, run};
-use std::time::Instant;
+use crate::primitives::rate_limit::support::{
+    MINUTE, limiter, per_hour, rate, reserve, retry_after, run_on_one_thread, state,
+};
+use crate::support::async_client_of;
+use futures_util::future::join_all;
+use quorlock::{ErrorKind, Rate, RateLimit, Wait};
+use quorlock_tests::{Server, eventually, in_subprocess, ms, options_for_ttl, run};
+use std::time::{Duration, Instant};
+use tokio::task::JoinHandle;
 
-fn client(url: &str) -> Client {
-    Client::with_options(url, patient(ms(2000))).unwrap()
+/// Runs the futures concurrently, and polls them in order.
+fn futures<F: Future<Output = ()>>(
+    mut all: Vec<std::pin::Pin<Box<F>>>,
+) -> std::pin::Pin<Box<impl Future<Output = ()>>> {
+    Box::pin(std::future::poll_fn(move |cx| {
+        all.retain_mut(|future| future.as_mut().poll(cx).is_pending());
+        if all.is_empty() { std::task::Poll::Ready(()) } else { std::task::Poll::Pending }
+    }))
+}
+
+/// Cancels the wait, and returns when a majority knows. The slowest server may never have reported the reservation to
+/// the client.
+fn cancel(servers: &[Server], wait: JoinHandle<()>, strict: bool) {
+    let before: Vec<_> = servers.iter().map(|server| state(server, strict)).collect();
+    wait.abort();
+    let changed = || servers.iter().zip(&before).filter(|(server, old)| state(server, strict) != **old).count();
+    eventually("it is cancelled", || 2 * changed() > servers.len());
 }
 
 #[test]
-fn closing_with_many_leases_is_one_command_each_and_a_few_warnings() {
-    apart(|_| {
-        let server = Server::start();
-        let client = client(&server.url());
-        run(async {
-            let takes = (0..2000).map(|i| client.lock(i.to_string()).ttl(ms(600_000)).acquire());
-            let leases = try_join_all(takes).await.unwrap();
-            assert!(events("reason", "closed").is_empty());
-            let before = client.stats().servers[0].calls;
-            client.close(ms(0)).await.unwrap();
-            assert_eq!(client.stats().servers[0].calls - before, 2000);
-            assert!(leases.iter().all(|lease| lease.lost_reason().is_some()));
-        });
-        assert_eq!((events("reason", "closed").len(), events("count", "1990").len()), (10, 1));
-        assert_eq!(left(&server), [""; 0]);
-    });
-}
-
-#[test]
-fn holders_asks_once_for_each_client() {
+fn waiters_of_a_client_are_served_in_order_and_can_be_cancelled() {
     let server = Server::start();
-    let clients = [client(&server.url()), client(&server.url())];
-    let pools = clients.each_ref().map(|client| client.semaphore("pool", 50).unwrap());
-    run(async {
-        let takes = (0..50).map(|i| pools[i % 2].permit().ttl(ms(600_000)).label(i.to_string()).acquire());
-        let _permits = try_join_all(takes).await.unwrap();
-        let before = clients[0].stats().servers[0].calls;
-        let holders = pools[0].holders().await.unwrap();
-        assert_eq!(clients[0].stats().servers[0].calls - before, 3);
-        assert!(holders.iter().all(|holder| holder.pid == Some(std::process::id())));
-        assert!((0..50).all(|i| holders.iter().any(|holder| holder.label == Some(i.to_string()))));
+    let client = async_client_of(std::slice::from_ref(&server));
+    let rate = Rate { limit: 4, per: ms(1000), burst: Some(1), ..Rate::default() };
+    run_on_one_thread(async {
+        let limiter = client.rate_limit("api", rate).unwrap();
+        assert!(limiter.take(1).await.unwrap().allowed);
+        let order = std::sync::Mutex::new(vec![]);
+        let waits = (0..5).map(|i| {
+            let (limiter, order) = (limiter.clone(), &order);
+            async move {
+                assert!(limiter.acquire(1, Wait::Forever).await.unwrap().allowed);
+                order.lock().unwrap().push(i);
+            }
+        });
+        let waits: Vec<_> = waits.map(Box::pin).collect();
+        let mut all = futures(waits);
+        all.as_mut().await;
+        assert_eq!(*order.lock().unwrap(), [0, 1, 2, 3, 4]);
+
+        // A wait that cannot succeed in time fails immediately, and takes no token.
+        let slow = client.rate_limit("slow", per_hour(1)).unwrap();
+        assert!(slow.take(1).await.unwrap().allowed);
+        let began = Instant::now();
+        let busy = slow.acquire(1, ms(60_000)).await.unwrap_err();
+        assert_eq!((busy.kind(), busy.name(), busy.attempts()), (ErrorKind::Busy, Some("slow"), 1), "{busy}");
+        assert!(began.elapsed() < ms(20_000));
+        assert_eq!(slow.acquire(1, ms(0)).await.unwrap_err().kind(), ErrorKind::Busy);
+        // The same holds behind a waiter with a long sleep.
+        let sleeping = slow.acquire(1, Wait::Forever);
+        let behind = async {
+            let busy = slow.acquire(1, ms(50)).await.unwrap_err();
+            assert_eq!(busy.kind(), ErrorKind::Busy, "{busy}");
+            client.interrupt();
+        };
+        let (slept, ()) = tokio::join!(sleeping, behind);
+        assert_eq!(slept.unwrap_err().kind(), ErrorKind::Cancelled);
+        let (slept, ()) = tokio::join!(slow.acquire(1, Wait::Forever), async { client.close(ms(0)).await.unwrap() });
+        assert_eq!(slept.unwrap_err().kind(), ErrorKind::Closed);
+        assert_eq!(slow.take(1).await.unwrap_err().kind(), ErrorKind::Closed);
     });
 }
 
 #[test]
-fn who_waits_for_a_quick_limit_does_not_oversleep() {
-    apart(|url| {
-        let client = quorlock::blocking::Client::with_options(url, patient(ms(2000))).unwrap();
-        let limit = client.rate_limit("api", Rate { limit: 1000, per: ms(1000), burst: Some(1), batch: None }).unwrap();
-        let ten = |_| {
-            let began = Instant::now();
-            (0..10).for_each(|_| assert!(limit.acquire(1, ms(10_000)).unwrap().allowed));
-            began.elapsed()
-        };
-        // A busy machine has quiet moments, too. In one of them most of 15 rounds in a row have to be on time.
-        let median = |_| {
-            let mut rounds: Vec<_> = (0..15).map(ten).collect();
-            rounds.sort();
-            rounds[7]
-        };
-        let quick = (0..130).map(median).find(|took| *took < ms(12));
-        assert!(quick.is_some_and(|took| took > ms(8)), "{quick:?}");
+fn waiters_move_up_when_an_earlier_one_is_cancelled() {
+    let server = Server::start();
+    quorlock_tests::run(async {
+        let rate = Rate { limit: 2, per: Duration::from_secs(3600), ..Rate::default() };
+        let limiter = async_client_of(std::slice::from_ref(&server)).rate_limit("api", rate).unwrap();
+        assert!(limiter.take(1).await.unwrap().allowed);
+        let mut waits = vec![];
+        for (n, line) in [(2, 90), (1, 120), (2, 180)] {
+            let waiting = limiter.clone();
+            waits.push(tokio::spawn(async move { waiting.acquire(n, Wait::Forever).await }));
+            eventually("it waits", || server.pttl("lock:{api}:rate") > (line - 1) * 60_000);
+        }
+        // This reply comes after those to the waiters.
+        assert!(!limiter.peek().await.unwrap().allowed);
+        waits.remove(0).abort();
+        assert!(waits.remove(0).await.unwrap().unwrap().allowed, "one is there");
+        waits.remove(0).abort();
+        eventually("the cancelled reservations are returned", || server.pttl("lock:{api}:rate") <= 60 * 60_000);
     });
+}
+
+#[test]
+fn a_reservation_cancelled_in_the_middle_of_the_queue_is_not_granted_twice() {
+    let server = Server::start();
+    quorlock_tests::run(async {
+        let rate = Rate { limit: 1, per: ms(1000), ..Rate::default() };
+        let [a, b] =
+            std::array::from_fn(|_| async_client_of(std::slice::from_ref(&server)).rate_limit("api", rate).unwrap());
+        assert!(a.take(1).await.unwrap().allowed);
+        let wait = |limiter: &RateLimit, line: i64| {
+            let waiting = limiter.clone();
+            let wait = tokio::spawn(async move {
+                assert!(waiting.acquire(1, Wait::Forever).await.unwrap().allowed);
+                Instant::now()
+            });
+            eventually("it waits", || server.pttl("lock:{api}:rate") > line * 1000 - 900);
+            wait
+        };
+        let (gone, other) = (wait(&a, 2), wait(&b, 3));
+        gone.abort();
+        let _ = gone.await;
+        let next = wait(&a, 3);
+        let (other, next) = (other.await.unwrap(), next.await.unwrap());
+        // The waiter may wake late, but not early.
+        assert!(next + ms(5) > other + ms(700), "{:?}", next - other);
+    });
+}
+
+#[test]
+fn refilled_gaps_never_exceed_the_limit() {
+    for strict in [false, true] {
+        let servers = Server::several::<1>();
+        run(async {
+            let (limit, per) = (4, ms(100));
+            let both = [0, 1].map(|_| limiter(&servers, rate(limit, per), strict));
+            let began = Instant::now();
+            let callers = (0..24_u64).map(|caller| {
+                let limiter = &both[caller as usize % 2];
+                async move {
+                    let mut taken = 0;
+                    while began.elapsed() < ms(600) {
+                        let n = 1 + caller % 3;
+                        let granted =
+                            tokio::time::timeout(ms(20 + 5 * caller), limiter.acquire(n, Wait::Forever)).await;
+                        taken += granted.map_or(0, |decision| n * u64::from(decision.unwrap().allowed));
+                    }
+                    taken
+                }
+            });
+            let taken: u64 = join_all(callers).await.into_iter().sum();
+            let periods = began.elapsed().as_secs_f64() / per.as_secs_f64();
+            let most = limit as f64 * (1.0 + if strict { periods.floor() } else { periods });
+            assert!(taken as f64 <= most, "strict={strict}: {taken} of {most}");
+        });
+    }
+}
+
+mod slow {
+    use super::*;
+
+    /// This simulates overload: the oldest wait is cancelled whenever a new one starts, so it is never the last in the
+    /// queue.
+    #[test]
+    fn cancelled_waits_do_not_lengthen_the_queue() {
+        for (count, strict) in [(1, false), (1, true), (3, false), (3, true)] {
+            let servers: Vec<_> = (0..count).map(|_| Server::start()).collect();
+            run(async {
+                let both = [0, 1].map(|_| limiter(&servers, rate(1, MINUTE), strict));
+                assert!(both[0].take(1).await.unwrap().allowed);
+                eventually("all servers have counted it", || {
+                    servers.iter().all(|server| state(server, strict).is_some())
+                });
+                let mut waits = std::collections::VecDeque::new();
+                for i in 0..20 {
+                    waits.push_back(reserve(&servers, &both[i % 2], 1, strict).await);
+                    if waits.len() > 3 {
+                        cancel(&servers, waits.pop_front().unwrap(), strict);
+                    }
+                }
+                let wait = retry_after(&both[0]).await;
+                assert!(wait < MINUTE * 7, "{count} servers, strict={strict}: three wait, and the next has {wait:?}");
+                waits.into_iter().for_each(|wait| cancel(&servers, wait, strict));
+                let wait = retry_after(&both[0]).await;
+                assert!(wait > ms(20_000) && wait < MINUTE * 2, "{count} servers, strict={strict}: {wait:?}");
+            });
+        }
+    }
+
+    #[test]
+    fn a_waiter_for_a_fast_limit_does_not_oversleep() {
+        in_subprocess(|url| {
+            let client = quorlock::blocking::Client::with_options(url, options_for_ttl(ms(2000))).unwrap();
+            let limit =
+                client.rate_limit("api", Rate { limit: 1000, per: ms(1000), burst: Some(1), batch: None }).unwrap();
+            let ten = |_| {
+                let began = Instant::now();
+                (0..10).for_each(|_| assert!(limit.acquire(1, ms(10_000)).unwrap().allowed));
+                began.elapsed()
+            };
+            // A busy machine has quiet moments, too. In one of them most of 15 rounds in a row have to be on time.
+            let median = |_| {
+                let mut rounds: Vec<_> = (0..15).map(ten).collect();
+                rounds.sort();
+                rounds[7]
+            };
+            let quick = (0..130).map(median).find(|took| *took < ms(12));
+            assert!(quick.is_some_and(|took| took > ms(8)), "{quick:?}");
+        });
+    }
 }

@@ -1,13 +1,10 @@
-//! Clusters whose nodes are not reached at the addresses that they announce, and URLs with several hosts.
+//! Clusters whose nodes are not reachable at the addresses that they announce, and URLs with several hosts.
 
+use crate::support::client;
 use quorlock::blocking::Client;
-use quorlock_tests::{Cluster, Port, Server, eventually, ms, patient};
+use quorlock_tests::{Cluster, Port, Server, eventually, ms};
 
-fn client(url: &str) -> Client {
-    Client::with_options(url, patient(ms(2000))).unwrap()
-}
-
-/// Has the slot table read, and then takes and releases locks in many slots.
+/// Waits until the slot table is read, and then acquires and releases locks in many slots.
 fn assert_locks_work(client: &Client) {
     eventually("the table is read", || client.ping(ms(5000)).unwrap()[0].answer.is_ok());
     for i in 0..12 {
@@ -25,11 +22,11 @@ fn one_shard_behind_a_port_forward_is_reached_through_it() {
     let (cluster, nowhere) = (Cluster::start(1, 0, &[]), Port::reserve());
     let (node, tunnel) = (&cluster.0[0], cluster.0[0].proxy());
     announce_port(node, nowhere.address.port());
-    assert_locks_work(&client(&tunnel.url()));
-    assert_locks_work(&client(&format!("redis://{},{}", nowhere.address, tunnel.address())));
+    assert_locks_work(&client(tunnel.url()));
+    assert_locks_work(&client(format!("redis://{},{}", nowhere.address, tunnel.address())));
 
     node.cmd(&["ACL", "SETUSER", "me", "on", ">secret", "~*", "&*", "+@all", "-cluster", "+cluster|slots"]);
-    assert_locks_work(&client(&format!("redis://me:secret@{}", tunnel.address())));
+    assert_locks_work(&client(format!("redis://me:secret@{}", tunnel.address())));
 }
 
 #[test]
@@ -38,9 +35,11 @@ fn locks_stay_in_the_cluster_of_the_url_when_its_announced_address_leads_to_anot
     let tunnel = ours.0[0].proxy();
     announce_port(&ours.0[0], other.0[0].address().port());
     let mut monitor = other.0[0].monitor();
-    let client = client(&tunnel.url());
+    let client = client(tunnel.url());
     assert_locks_work(&client);
-    eventually("it has examined the announced address", || monitor.seen().iter().any(|seen| seen.args[0] == "CLUSTER"));
+    eventually("it has examined the announced address", || {
+        monitor.commands().iter().any(|seen| seen.args[0] == "CLUSTER")
+    });
     assert_locks_work(&client);
     assert_eq!(other.0[0].keys("*"), Vec::<String>::new());
 }
@@ -50,7 +49,7 @@ fn locks_stay_in_the_cluster_of_the_url_when_its_announced_address_leads_to_anot
 fn an_announced_address_that_works_is_preferred() {
     let cluster = Cluster::start(1, 0, &[]);
     let balancer = cluster.0[0].proxy();
-    let client = client(&balancer.url());
+    let client = client(balancer.url());
     assert_locks_work(&client);
     balancer.swallow();
     balancer.refuse();
@@ -58,12 +57,12 @@ fn an_announced_address_that_works_is_preferred() {
 }
 
 #[test]
-fn an_announced_address_is_proven_and_used_after_the_url_has_stopped_working() {
+fn an_announced_address_is_verified_and_used_after_the_url_has_stopped_working() {
     let cluster = Cluster::start(1, 0, &[]);
     let [balancer, announced] = [(); 2].map(|()| cluster.0[0].proxy());
     announced.refuse();
     announce_port(&cluster.0[0], announced.address().port());
-    let client = client(&balancer.url());
+    let client = client(balancer.url());
     assert_locks_work(&client);
     balancer.refuse();
     announced.pass();
@@ -73,20 +72,20 @@ fn an_announced_address_is_proven_and_used_after_the_url_has_stopped_working() {
 #[test]
 fn a_first_host_that_was_reset_is_skipped() {
     let (cluster, reset) = (Cluster::start(2, 0, &[]), Server::with_args(&["--cluster-enabled", "yes"]));
-    assert_locks_work(&client(&format!("redis://{},{}", reset.address(), cluster.0[0].address())));
+    assert_locks_work(&client(format!("redis://{},{}", reset.address(), cluster.0[0].address())));
 }
 
 #[test]
 fn an_empty_endpoint_means_the_host_that_was_reached() {
     let cluster = Cluster::start(3, 0, &[]);
     // Redis 6 has no such setting, and always names a host.
-    if !Server::is_old() {
+    if !Server::is_redis_6() {
         cluster.cmd(&["CONFIG", "SET", "cluster-preferred-endpoint-type", "unknown-endpoint"]);
     }
     let down = Port::reserve();
     let url = format!("redis://127.0.0.9:{},{}", down.address.port(), cluster.0[1].address());
     assert_locks_work(&client(&url));
-    // By a redirect, before the table is read.
+    // A new client gets there by a redirect, before it has read the table.
     for i in 0..6 {
         assert!(client(&url).lock(format!("job {i}")).try_acquire().unwrap().unwrap().release().unwrap());
     }

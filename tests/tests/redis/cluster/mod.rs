@@ -1,4 +1,7 @@
 //! Redis Cluster.
 
 mod addresses;
+mod failover;
+mod resharding;
 mod routing;
+mod support;

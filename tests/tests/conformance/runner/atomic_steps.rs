@@ -1,22 +1,22 @@
-//! The steps of an actor that are atomic updates, and its gate for fences.
+//! The scenario steps for atomic updates and the fence gate.
 
 use super::{Outcome, ask, ms, number};
 use quorlock::atomic::{Atomic, Kind, Replacement, Transaction, TransactionOptions};
 use quorlock::{Error, FenceGate, Result, Value};
-use quorlock_tests::Dialogue;
+use quorlock_tests::PipedProcess;
 use std::sync::{Arc, Mutex, OnceLock};
 
 #[derive(Clone)]
 pub struct AtomicSteps {
     pub atomic: Atomic,
     pub gate: Arc<OnceLock<FenceGate>>,
-    pub bed: Arc<Mutex<Dialogue>>,
+    pub bed: Arc<Mutex<PipedProcess>>,
 }
 
-/// How a transaction's body ends early.
+/// Why a transaction's body ended early.
 enum Ended {
     ByError(Error),
-    /// By its own decision.
+    /// The body has a `fail` part.
     Failed,
 }
 
@@ -28,10 +28,10 @@ impl From<Error> for Ended {
 
 impl AtomicSteps {
     /// Runs the step if it is one of these.
-    pub async fn call(&self, verb: &str, args: &[String]) -> Option<Result<Outcome>> {
-        Some(match verb {
+    pub async fn call(&self, operation: &str, args: &[String]) -> Option<Result<Outcome>> {
+        Some(match operation {
             "cas" => self.compare_and_set(args).await,
-            "decrement" | "increment" => self.count(verb, args).await,
+            "decrement" | "increment" => self.count(operation, args).await,
             "transfer" => self.transfer(args).await,
             "transaction" => self.transaction(args).await,
             "replace" => self.replace(args).await,
@@ -50,10 +50,10 @@ impl AtomicSteps {
         word(if done { "true" } else { "false" })
     }
 
-    async fn count(&self, verb: &str, args: &[String]) -> Result<Outcome> {
+    async fn count(&self, operation: &str, args: &[String]) -> Result<Outcome> {
         let (key, n) = (&args[0], integer(&args[1]));
         let (start, ttl) = (option(&args[2..], "start").map(integer), option(&args[2..], "ttl").map(time));
-        let now = match verb {
+        let now = match operation {
             "decrement" => {
                 let floor = option(&args[2..], "floor").map_or(0, integer);
                 match start {
@@ -155,7 +155,7 @@ impl AtomicSteps {
         word("ok")
     }
 
-    /// A step of the testbed in the midst of ours.
+    /// Runs a testbed step in the middle of an actor's step.
     fn testbed(&self, step: &str) {
         let answer = ask(&self.bed, step).unwrap();
         assert!(answer.starts_with("ok"), "{step}: {answer}");
@@ -194,7 +194,7 @@ fn value(word: &str) -> Option<Vec<u8>> {
     (word != "none").then(|| bytes(word))
 }
 
-/// The bytes of a word, in which `\xHH` is one.
+/// Converts a word to bytes. `\xHH` stands for one byte.
 fn bytes(word: &str) -> Vec<u8> {
     let mut parts = word.split("\\x");
     let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
@@ -209,7 +209,7 @@ fn command(text: &str) -> Vec<Vec<u8>> {
     text.split(' ').filter(|word| !word.is_empty()).map(bytes).collect()
 }
 
-/// A reply as the expectations write it.
+/// Formats a reply as the expectations write it.
 fn shown(value: &Value) -> String {
     match value {
         Value::Nil => "none".to_owned(),

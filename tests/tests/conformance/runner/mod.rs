@@ -1,191 +1,22 @@
-//! Runs the scenarios of `conformance/`, as its README says, on the asynchronous API.
+//! Runs a scenario on the async API. `tests/conformance/README.md` defines the format.
 
 mod atomic_steps;
-mod uses_steps;
+mod primitive_steps;
 
 use atomic_steps::AtomicSteps;
-use quorlock::Outcome as Applied;
+use primitive_steps::{Kept, PrimitiveSteps};
 use quorlock::{
     Client, ClientOptions, Credentials, CredentialsProvider, Error, ErrorKind, FenceGate, Lease, LockOptions,
-    LostReason, Rate, Result, Wait,
+    LostReason, Outcome as Applied, Rate, Result, Wait,
 };
-use quorlock_tests::{Dialogue, SCENARIOS as FOLDER, words};
+use quorlock_tests::{PipedProcess, SCENARIOS as FOLDER, words};
 use std::collections::HashMap;
 use std::str::FromStr;
 use std::sync::{Arc, LazyLock, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
-use uses_steps::{Kept, UsesSteps};
 
-macro_rules! scenarios {
-    ($($name:ident)*) => {
-        const NAMES: &[&str] = &[$(stringify!($name)),*];
-
-        $(#[test] fn $name() { run(stringify!($name), &[]); })*
-
-        /// Those with one server, with a cluster in its place.
-        mod on_a_cluster {
-            $(#[test] fn $name() { super::run_on_a_cluster(stringify!($name)); })*
-        }
-
-        #[test]
-        fn no_file_is_missed() {
-            let mut files: Vec<String> = std::fs::read_dir(FOLDER).unwrap()
-                .filter_map(|entry| Some(entry.unwrap().file_name().to_str()?.strip_suffix(".scenario")?.to_owned()))
-                .collect();
-            files.sort();
-            assert_eq!(files, NAMES);
-        }
-    };
-}
-
-scenarios! {
-    atomic_binary_values
-    atomic_closed
-    atomic_cluster
-    atomic_compare_and_set
-    atomic_counters
-    atomic_counters_start
-    atomic_invalid
-    atomic_no_rights
-    atomic_out_of_memory
-    atomic_read_only
-    atomic_replace
-    atomic_replace_large
-    atomic_reply_lost
-    atomic_scripts_flushed
-    atomic_server_frozen
-    atomic_server_gone
-    atomic_transaction
-    atomic_transaction_commands
-    atomic_transaction_conflict
-    atomic_transfer
-    atomic_ttl
-    atomic_wrong_type_is_refused
-    break_a_lock
-    break_on_a_quorum
-    break_readers_on_a_quorum
-    break_what_several_hold
-    causes_are_told
-    claim_window_invalid
-    close_admits_holders
-    close_drains
-    close_ends_leases
-    close_ends_waits
-    confirm
-    connection_cut
-    connection_lost_and_found
-    credentials_on_a_quorum
-    credentials_options
-    credentials_rotate
-    database
-    deleted_lock_is_lost
-    election
-    election_break_delay
-    election_break_delay_ends
-    election_lock_delay
-    election_on_a_quorum
-    election_run
-    exact_keys
-    expiry_without_renewal
-    export_and_adopt
-    export_needs_a_majority
-    export_on_a_quorum
-    export_that_is_too_late
-    extend_after_expiry_is_lost
-    extend_sets_and_never_adds
-    extend_shorter
-    fence_exhausted
-    fence_gate
-    fence_reaches_the_data
-    fence_rises
-    fence_rises_on_a_quorum
-    fenced_values
-    inspect
-    inspect_on_a_quorum
-    inspect_what_is_not_ours
-    label
-    late_release_is_lost
-    late_write_is_undone
-    lock_all
-    lock_all_on_a_quorum
-    locks_come_back
-    majority_frozen
-    majority_killed
-    max_hold
-    minority_frozen
-    minority_killed
-    mutual_exclusion
-    mutual_exclusion_one_server
-    names
-    names_invalid
-    not_reentrant
-    options_invalid
-    options_invalid_on_a_quorum
-    out_of_memory
-    password
-    ping
-    plain_keys
-    planned_failover
-    prefix
-    prefix_of_the_fence
-    rate_limit
-    rate_limit_batch
-    rate_limit_in_order
-    rate_limit_invalid
-    rate_limit_on_a_quorum
-    rate_limit_outlasts_an_outage
-    rate_limit_strict
-    rate_limit_together
-    rate_limit_zero
-    read_only
-    reentrant
-    reentrant_kinds
-    reentrant_loss
-    release_twice
-    renewal_keeps
-    replicas
-    restart_guard
-    restarted_servers_are_healed
-    run_once
-    run_once_after_a_failure
-    run_once_attempts
-    run_once_attempts_outlast
-    run_once_end_is_told
-    run_once_hangs
-    run_once_on_a_quorum
-    rw_lock
-    rw_lock_invalid
-    rw_lock_on_a_quorum
-    scripts_flushed
-    semaphore
-    semaphore_invalid
-    semaphore_invalid_on_a_quorum
-    semaphore_more_permits
-    semaphore_several
-    sentinel
-    server_frozen
-    server_killed
-    slot_moves
-    taken_lock_is_lost
-    ttl_is_milliseconds
-    two_servers
-    uses_invalid
-    wait_ends_with_deletion
-    wait_ends_with_expiry
-    wait_ends_with_release
-    wait_in_order
-    wait_in_order_on_a_quorum
-    wait_is_bounded
-    wait_that_ends_leaves_nothing
-    wait_without_messages
-    wait_zero_is_busy
-    within
-    within_shared
-    wrong_type_is_refused
-}
-
-/// What an actor's step gave.
+/// The result of an actor's step.
 enum Outcome {
     Granted(Lease),
     Word(String),
@@ -199,7 +30,7 @@ enum Outcome {
 type Done = (Outcome, Duration);
 
 struct Scenario {
-    bed: Arc<Mutex<Dialogue>>,
+    bed: Arc<Mutex<PipedProcess>>,
     urls: Vec<String>,
     proxies: Vec<String>,
     clients: HashMap<String, Client>,
@@ -207,81 +38,20 @@ struct Scenario {
     kept: HashMap<String, Arc<Mutex<Kept>>>,
     slots: HashMap<String, Arc<Lease>>,
     replaced: Vec<Arc<Lease>>,
-    /// By name: the slot, and the task.
+    /// The slot and the task of each background job, by name.
     jobs: HashMap<String, (String, JoinHandle<Done>)>,
     variables: HashMap<String, String>,
 }
 
-/// Runs a scenario with one server on a cluster, if it can be there.
-fn run_on_a_cluster(name: &str) {
-    let scenario = std::fs::read_to_string(format!("{FOLDER}/{name}.scenario")).expect("read the scenario");
-    let not_there = include_str!("../conformance/not_on_a_cluster.txt");
-    if scenario.lines().any(|line| line == "servers 1")
-        && !not_there.lines().any(|line| line.split(' ').next() == Some(name))
-    {
-        run(name, &["cluster"]);
-    }
-}
-
-/// The lines of not_on_stores.txt, as words: a scenario, the backends that do not run it, and the reason.
-fn exclusions() -> impl Iterator<Item = Vec<&'static str>> {
-    static LIST: LazyLock<String> =
-        LazyLock::new(|| std::fs::read_to_string(format!("{FOLDER}/not_on_stores.txt")).expect("read the list"));
-    LIST.lines().filter(|line| !line.starts_with('#')).map(|line| line.split_whitespace().collect())
-}
-
-fn run_on_a_store(store: &str) {
-    let runs = |name: &&str| !exclusions().any(|it| it[0] == *name && (it[1] == "all" || it[1].contains(store)));
-    // The scenarios mostly wait, so two databases share them.
-    let queue = Mutex::new(NAMES.iter().copied().filter(runs));
-    std::thread::scope(|scope| {
-        for _ in 0..2 {
-            scope.spawn(|| run_all(std::iter::from_fn(|| queue.lock().unwrap().next()), &[store]));
-        }
-    });
-}
-
-#[test]
-fn each_exclusion_names_a_scenario_its_backends_and_a_reason() {
-    for words in exclusions() {
-        let is_backend = |name| ["all", "postgresql", "etcd", "mysql", "zookeeper"].contains(&name);
-        assert!(words.len() > 2 && NAMES.contains(&words[0]) && words[1].split(',').all(is_backend), "{words:?}");
-    }
-}
-
-#[test]
-fn stored_in_postgresql() {
-    run_on_a_store("postgresql");
-}
-
-#[test]
-fn stored_in_etcd() {
-    run_on_a_store("etcd");
-}
-
-#[test]
-fn stored_in_mysql() {
-    run_on_a_store("mysql");
-}
-
-#[test]
-fn stored_in_zookeeper() {
-    run_on_a_store("zookeeper");
-}
-
-fn run(name: &str, testbed: &[&str]) {
-    run_all([name], testbed);
-}
-
-/// `testbed`: its arguments.
-fn run_all<'a>(names: impl IntoIterator<Item = &'a str>, testbed: &[&str]) {
-    let bed = Arc::new(Mutex::new(Dialogue::start(super::TESTBED, testbed)));
+/// Runs these scenarios on one testbed, which is started with the arguments `testbed`.
+pub fn run_all<'a>(names: impl IntoIterator<Item = &'a str>, testbed: &[&str]) {
+    let bed = Arc::new(Mutex::new(PipedProcess::start(super::TESTBED, testbed)));
     names.into_iter().for_each(|name| run_in(name, bed.clone()));
     let bed = Arc::into_inner(bed).expect("no step is under way");
-    assert!(bed.into_inner().unwrap().finish(), "the testbed ends well");
+    assert!(bed.into_inner().unwrap().finish(), "the testbed exits successfully");
 }
 
-fn run_in(name: &str, bed: Arc<Mutex<Dialogue>>) {
+fn run_in(name: &str, bed: Arc<Mutex<PipedProcess>>) {
     let file = format!("{FOLDER}/{name}.scenario");
     let text = std::fs::read_to_string(&file).expect("read the scenario");
     let mut scenario = Scenario {
@@ -455,10 +225,12 @@ impl Scenario {
         self.check(&actor, (outcome, begin.elapsed()), expectation)
     }
 
-    /// The slot of an actor's step, and the step itself.
+    /// Returns the slot of an actor's step, and a future that runs the step.
     fn act(&mut self, step: &str) -> Result<(String, impl Future<Output = Done> + Send + 'static), String> {
         let words = words::split(&self.substitute(step))?;
-        let [slot, verb, args @ ..] = &words[..] else { return Err("an actor and a verb".to_owned()) };
+        let [slot, operation, args @ ..] = &words[..] else {
+            return Err("a step has an actor and an operation".to_owned());
+        };
         let actor = slot.split('.').next().unwrap_or_default().to_owned();
         if !self.clients.contains_key(&actor) {
             let client = Client::new(self.urls.clone()).map_err(|error| error.to_string())?;
@@ -467,16 +239,16 @@ impl Scenario {
         let client = &self.clients[&actor];
         let client = option(args, "within").map_or_else(|| client.clone(), |outer| client.within(&self.slots[outer]));
         let lease = self.slots.get(slot).cloned();
-        let (verb, args) = (verb.clone(), args.to_vec());
+        let (operation, args) = (operation.clone(), args.to_vec());
         let kept = self.kept.entry(actor.clone()).or_default().clone();
-        let uses = UsesSteps { client: client.clone(), kept, lease: lease.clone() };
+        let primitives = PrimitiveSteps { client: client.clone(), kept, lease: lease.clone() };
         let gate = self.gates.entry(actor).or_default().clone();
         let steps = AtomicSteps { atomic: client.atomic(), gate, bed: self.bed.clone() };
         let future = async move {
             let begin = Instant::now();
-            let outcome = match (steps.call(&verb, &args).await, uses.call(&verb, &args).await) {
+            let outcome = match (steps.call(&operation, &args).await, primitives.call(&operation, &args).await) {
                 (Some(done), _) | (_, Some(done)) => done,
-                (None, None) => call(client, lease, &verb, &args).await,
+                (None, None) => call(client, lease, &operation, &args).await,
             };
             let outcome = outcome.unwrap_or_else(Outcome::Failed);
             (outcome, begin.elapsed())
@@ -484,7 +256,7 @@ impl Scenario {
         Ok((slot.clone(), future))
     }
 
-    /// Keeps a granted lease, and compares.
+    /// Stores a granted lease in its slot, and checks the expectation.
     fn check(&mut self, slot: &str, (outcome, took): Done, expectation: Option<&str>) -> Result<(), String> {
         let mut attempts = None;
         let (word, fence, error) = match outcome {
@@ -547,16 +319,16 @@ impl Scenario {
     }
 }
 
-async fn call(client: Client, lease: Option<Arc<Lease>>, verb: &str, args: &[String]) -> Result<Outcome> {
+async fn call(client: Client, lease: Option<Arc<Lease>>, operation: &str, args: &[String]) -> Result<Outcome> {
     let word = |word: &str| Ok(Outcome::Word(word.to_owned()));
     let lease = || lease.clone().expect("the actor was granted a lease");
     let option = |name: &str| option(args, name);
     let time = |name: &str| option(name).map(|value| ms(value).expect("a time"));
-    match verb {
+    match operation {
         "acquire" | "try" | "acquire-all" | "try-all" => {
             let (name, options) = (&args[0], lock_options(args));
             let lock = match (option("permits"), option("rw")) {
-                _ if verb.ends_with("-all") => client.lock_all(name.split(','), options)?,
+                _ if operation.ends_with("-all") => client.lock_all(name.split(','), options)?,
                 (Some(permits), _) => {
                     let n = option("n").map_or(1, |n| number(n).expect("a number"));
                     client.semaphore(name, number(permits).expect("a number"))?.taking(n)?.permit_with(options)?
@@ -568,7 +340,8 @@ async fn call(client: Client, lease: Option<Arc<Lease>>, verb: &str, args: &[Str
             if option("reentrant") == Some("on") {
                 return acquire_reentrant(lock).await.map(Outcome::Granted);
             }
-            let lease = if verb.starts_with("try") { lock.try_acquire().await? } else { Some(lock.acquire().await?) };
+            let lease =
+                if operation.starts_with("try") { lock.try_acquire().await? } else { Some(lock.acquire().await?) };
             lease.map_or_else(|| word("none"), |lease| Ok(Outcome::Granted(lease)))
         }
         "release" => word(if lease().release().await? { "true" } else { "false" }),
@@ -617,7 +390,7 @@ async fn call(client: Client, lease: Option<Arc<Lease>>, verb: &str, args: &[Str
                 let rate = Rate { limit: number(most).expect("a number"), burst: None, batch: None, ..rate };
                 limit = limit.plus(&client.rate_limit(name, rate)?, whole("each").unwrap_or(1))?;
             }
-            let said = match args[0].as_str() {
+            let decision = match args[0].as_str() {
                 "take" => limit.take(n).await?,
                 "acquire" => {
                     let wait = option("wait").map_or(Wait::Forever, |value| wait(value).expect("a wait"));
@@ -627,14 +400,14 @@ async fn call(client: Client, lease: Option<Arc<Lease>>, verb: &str, args: &[Str
                 "give-back" => return limit.give_back(n).await.and_then(|()| word("ok")),
                 _ => return limit.reset().await.and_then(|()| word("ok")),
             };
-            word(&format!("{},{}", if said.allowed { "allowed" } else { "refused" }, said.remaining))
+            word(&format!("{},{}", if decision.allowed { "allowed" } else { "refused" }, decision.remaining))
         }
         "ping" => {
             let states = client.ping(time("timeout").unwrap_or(Duration::from_secs(1))).await?;
             word(&format!("up={}", states.iter().filter(|state| state.answer.is_ok()).count()))
         }
         "close" => client.close(time("drain").unwrap_or_default()).await.and_then(|()| word("ok")),
-        _ => Err(Error::new(ErrorKind::Internal, format!("the runner knows no step {verb}"))),
+        _ => Err(Error::new(ErrorKind::Internal, format!("the runner knows no step {operation}"))),
     }
 }
 
@@ -656,10 +429,10 @@ async fn acquire_reentrant(lock: quorlock::Lock) -> Result<Lease> {
 }
 
 /// The testbed's answer to a command: `ok …` or `error …`.
-fn ask(bed: &Mutex<Dialogue>, command: &str) -> Result<String, String> {
+fn ask(bed: &Mutex<PipedProcess>, command: &str) -> Result<String, String> {
     let mut bed = bed.lock().unwrap();
-    bed.say(command);
-    bed.hear().ok_or_else(|| "the testbed has ended".to_owned())
+    bed.send_line(command);
+    bed.read_line().ok_or_else(|| "the testbed has ended".to_owned())
 }
 
 /// The value of `NAME=VALUE` among the words of a step.

@@ -1,4 +1,4 @@
-//! The steps of an actor that are about what locks are used for: elections, jobs that run once, holders of a semaphore.
+//! The scenario steps for elections, run-once jobs and the holders of a semaphore.
 
 use super::{Outcome, lock_options, ms, number, option};
 use quorlock::{
@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-/// What an actor keeps from one step to another, by name.
+/// The objects that an actor keeps between steps, by name.
 #[derive(Default)]
 pub struct Kept {
     jobs: HashMap<String, RunOnce>,
@@ -17,16 +17,16 @@ pub struct Kept {
 }
 
 #[derive(Clone)]
-pub struct UsesSteps {
+pub struct PrimitiveSteps {
     pub client: Client,
     pub kept: Arc<Mutex<Kept>>,
     pub lease: Option<Arc<Lease>>,
 }
 
-impl UsesSteps {
+impl PrimitiveSteps {
     /// Runs the step if it is one of these.
-    pub async fn call(&self, verb: &str, args: &[String]) -> Option<Result<Outcome>> {
-        Some(match verb {
+    pub async fn call(&self, operation: &str, args: &[String]) -> Option<Result<Outcome>> {
+        Some(match operation {
             "campaign" => self.campaign(args).await,
             "run" => self.run(args).await,
             "leader" => self.leader(args).await,
@@ -136,16 +136,16 @@ impl UsesSteps {
     }
 }
 
-/// Panics when it is dropped, if it is to.
+/// Panics when it is dropped, if its flag is set.
 struct Fault(bool);
 
 impl Drop for Fault {
     fn drop(&mut self) {
-        assert!(!self.0 || std::thread::panicking(), "a fault of the body's own");
+        assert!(!self.0 || std::thread::panicking(), "the body fails");
     }
 }
 
-/// The body of an election's `run`, which ends its term so.
+/// The body of an election's `run`. `end` selects how it ends its term.
 async fn lead(client: Client, name: String, end: String, lease: Arc<Lease>) -> Result<String> {
     let _fault = Fault(end.starts_with("fails"));
     if end == "done" || end == "fails" {
@@ -176,7 +176,7 @@ fn time(text: &str) -> Duration {
     ms(text).expect("a time")
 }
 
-/// A leader's label.
+/// Returns the leader's label.
 fn shown(leader: Option<LockInfo>) -> String {
     let Some(leader) = leader else { return "nobody".to_owned() };
     leader.holder.and_then(|holder| holder.label).unwrap_or("none".to_owned())

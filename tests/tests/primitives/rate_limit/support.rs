@@ -1,0 +1,55 @@
+//! Helpers for the tests of rate limits.
+
+use quorlock::{Client, Rate, RateLimit, Wait};
+use quorlock_tests::{Server, eventually, ms, options_for_ttl};
+use std::time::Duration;
+use tokio::task::JoinHandle;
+
+/// How much slower than ours a server's clock may run while a test sleeps.
+pub const CLOCKS: Duration = ms(5);
+pub const MINUTE: Duration = Duration::from_secs(60);
+
+pub fn per_hour(limit: u64) -> Rate {
+    Rate { limit, per: Duration::from_secs(3600), ..Rate::default() }
+}
+
+pub fn run_on_one_thread<T>(future: impl Future<Output = T>) -> T {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(future)
+}
+
+/// Returns the limit `api` on a new client.
+pub fn limiter(servers: &[Server], rate: Rate, strict: bool) -> RateLimit {
+    let urls: Vec<_> = servers.iter().map(Server::url).collect();
+    let limiter = Client::with_options(urls, options_for_ttl(ms(2000))).unwrap().rate_limit("api", rate).unwrap();
+    if strict { limiter.strict().unwrap() } else { limiter }
+}
+
+pub fn rate(limit: u64, per: Duration) -> Rate {
+    Rate { limit, per, ..Rate::default() }
+}
+
+pub fn state(server: &Server, strict: bool) -> Option<String> {
+    server.get(if strict { "lock:{api}:rate:queue" } else { "lock:{api}:rate" })
+}
+
+/// Waits until `change` has had an effect on every server.
+pub fn observe<T>(servers: &[Server], strict: bool, change: impl FnOnce() -> T) -> T {
+    let before: Vec<_> = servers.iter().map(|server| state(server, strict)).collect();
+    let result = change();
+    eventually("the state changes", || servers.iter().zip(&before).all(|(server, old)| state(server, strict) != *old));
+    result
+}
+
+/// Starts a wait for `n` tokens, and returns when its client knows of the reservation.
+pub async fn reserve(servers: &[Server], limiter: &RateLimit, n: u64, strict: bool) -> JoinHandle<()> {
+    let waiting = limiter.clone();
+    let wait = async move { assert!(waiting.acquire(n, Wait::Forever).await.unwrap().allowed) };
+    let task = observe(servers, strict, || tokio::spawn(wait));
+    // Replies come in order.
+    let _ = limiter.peek().await.unwrap();
+    task
+}
+
+pub async fn retry_after(limiter: &RateLimit) -> Duration {
+    limiter.peek().await.unwrap().retry_after
+}

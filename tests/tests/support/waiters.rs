@@ -1,0 +1,92 @@
+//! Helpers that build a queue of waiters, on one server or on a quorum.
+
+use crate::support::{LONG, WORKER, urls};
+use quorlock::ClientOptions;
+use quorlock::blocking::{Client, Lease};
+use quorlock_tests::{
+    PipedProcess, Proxy, Server, eventually, ms, options_for_ttl, queue_length, wait_until_held_on_all,
+};
+use std::thread::JoinHandle;
+use std::time::Instant;
+
+/// Runs a test concurrently on one server and on a quorum of three.
+pub fn on_one_and_on_three(test: impl Fn(&[Server]) + Sync) {
+    std::thread::scope(|scope| {
+        scope.spawn(|| test(&Server::several::<1>()));
+        scope.spawn(|| test(&Server::several::<3>()));
+    });
+}
+
+/// Returns a client whose claim window outlasts any test, so a handoff to a dead waiter makes the test fail.
+pub fn client_with_long_window(urls: Vec<String>) -> Client {
+    Client::with_options(urls, ClientOptions { claim_window: Some(LONG), ..options_for_ttl(ms(2000)) }).unwrap()
+}
+
+/// Waits until the queue of the lock `name` has `count` entries on every server.
+pub fn eventually_waiting(servers: &[Server], name: &str, count: i64) {
+    eventually(&format!("{count} are queued"), || servers.iter().all(|server| queue_length(server, name) == count));
+}
+
+/// Acquires the lock, and waits until every server has it.
+pub fn hold_on_all(servers: &[Server], client: &Client, name: &str) -> Lease {
+    let lease = client.lock(name).ttl(LONG).acquire().unwrap();
+    wait_until_held_on_all(servers, name);
+    lease
+}
+
+/// Starts a waiter on a new thread, and waits until the queue has `place` entries. The thread returns the lease and
+/// when it was granted.
+pub fn queue_up(servers: &[Server], client: &Client, name: &str, place: i64) -> JoinHandle<(Lease, Instant)> {
+    let lock = client.lock(name).ttl(LONG).wait(ms(20_000));
+    let waiter = std::thread::spawn(move || {
+        let lease = lock.acquire().unwrap();
+        (lease, Instant::now())
+    });
+    eventually_waiting(servers, name, place);
+    waiter
+}
+
+/// Starts a waiter for the lock `a` in a new process, and waits until the queue has `place` entries.
+pub fn queue_up_process(servers: &[Server], urls: Vec<String>, place: i64) -> PipedProcess {
+    let worker = PipedProcess::start(WORKER, &[&urls.join(","), "hold", "a", "ttl=1000", "wait=20000"]);
+    eventually_waiting(servers, "a", place);
+    worker
+}
+
+/// Starts a process that holds the lock `a` with a TTL of one second.
+pub fn holder_process(servers: &[Server]) -> PipedProcess {
+    let mut holder = PipedProcess::start(WORKER, &[&urls(servers).join(","), "hold", "a", "ttl=1000"]);
+    assert!(holder.read_line().unwrap().starts_with("acquired "));
+    wait_until_held_on_all(servers, "a");
+    holder
+}
+
+/// Reads a worker's line `acquired T FENCE`, and returns the fence.
+pub fn fence_of(worker: &mut PipedProcess) -> u64 {
+    let line = worker.read_line().expect("it acquires");
+    line.strip_prefix("acquired ").and_then(|rest| rest.split(' ').nth(1)?.parse().ok()).expect("a fence")
+}
+
+/// Waits until the client of the waiter at index `place` in the queue of `a` has `count` subscriptions on each server.
+pub fn eventually_listening(servers: &[Server], place: usize, count: i64) {
+    eventually("the servers have the subscriptions", || {
+        servers.iter().all(|server| {
+            let place = place.to_string();
+            let token = server.cmd(&["ZRANGE", "lock:{a}:queue", &place, &place]);
+            let channel = format!("lock:wake:{}", &token[0].as_str().expect("somebody waits")[..32]);
+            server.cmd(&["PUBSUB", "NUMSUB", &channel])[1] == count
+        })
+    });
+}
+
+/// Deletes the lock on every server, as an administrator might.
+pub fn delete_lock(servers: &[Server], name: &str) {
+    servers.iter().for_each(|server| drop(server.cmd(&["DEL", &format!("lock:{{{name}}}")])));
+}
+
+/// Starts a proxy for each server, and returns them with their URLs.
+pub fn start_proxies(servers: &[Server]) -> (Vec<Proxy>, Vec<String>) {
+    let proxies: Vec<_> = servers.iter().map(Server::proxy).collect();
+    let urls = proxies.iter().map(Proxy::url).collect();
+    (proxies, urls)
+}
