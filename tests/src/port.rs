@@ -3,6 +3,7 @@
 use crate::server::{BUS, TIMEOUT};
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 /// A loopback port that no other test can take, whether or not a server listens on it. Without a server it refuses connections.
@@ -10,6 +11,12 @@ pub struct Port {
     /// The loopback address with this port.
     pub address: SocketAddr,
     _holder: Holder,
+}
+
+/// Returns a reserved address that refuses connections for as long as this process runs.
+pub fn closed_address() -> SocketAddr {
+    static CLOSED: LazyLock<Port> = LazyLock::new(Port::reserve);
+    CLOSED.address
 }
 
 impl Port {

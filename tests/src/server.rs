@@ -2,7 +2,7 @@
 
 use crate::process::{self, Process, eventually};
 use crate::resp::{Connection, Reply};
-use crate::{Monitor, Port, Proxy};
+use crate::{Monitor, Port, Proxy, closed_address};
 use serde_json::Value;
 use std::collections::HashSet;
 use std::io::ErrorKind;
@@ -77,6 +77,11 @@ impl Server {
         self.cmd(&["DEL", "copied"]);
         eventually("the replica receives writes", || !replica.exists("copied"));
         replica
+    }
+
+    /// Makes it a read-only replica of a primary that is down. `REPLICAOF NO ONE` reverts that.
+    pub fn make_read_only(&self) {
+        self.cmd(&["REPLICAOF", "127.0.0.1", &closed_address().port().to_string()]);
     }
 
     /// Starts a sentinel with this configuration.

@@ -56,7 +56,7 @@ fn nothing_changes_on_a_replica() {
         server.cmd(&["REPLICAOF", "NO", "ONE"]);
         reset_data(&server);
         let before = data(&server);
-        server.cmd(&["REPLICAOF", "127.0.0.1", "1"]);
+        server.make_read_only();
         let error = block_on(call(client.atomic())).unwrap_err();
         assert_error(operation, &error, ErrorKind::Unavailable, Outcome::NotApplied, "READONLY");
         assert_eq!(data(&server), before, "{operation}");

@@ -4,8 +4,8 @@ use crate::support::locks::try_once;
 use quorlock::atomic::TransactionOptions;
 use quorlock::blocking::Client;
 use quorlock::{ErrorKind, Rate, RunOnceOptions};
-use quorlock_tests::{Server, eventually, ms, options_for_ttl, run};
-use std::net::TcpListener;
+use quorlock_tests::{Server, eventually, fake_server, ms, options_for_ttl, run};
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::sleep;
@@ -130,16 +130,9 @@ fn no_request_is_buffered_for_a_server_that_is_down() {
 /// Hundreds of clients that reconnect ten times a second would overload a server that is recovering.
 #[test]
 fn reconnects_back_off_to_once_a_second() {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let client = Client::new(format!("redis://{}", listener.local_addr().unwrap())).unwrap();
     let dialled = Arc::new(AtomicUsize::new(0));
     let count = dialled.clone();
-    std::thread::spawn(move || {
-        for connection in listener.incoming() {
-            drop(connection);
-            count.fetch_add(1, Ordering::Relaxed);
-        }
-    });
+    let client = Client::new(fake_server(move |_| _ = count.fetch_add(1, Ordering::Relaxed))).unwrap();
     assert!(client.ping(ms(100)).unwrap()[0].answer.is_err());
     let in_a_second = || {
         let before = dialled.load(Ordering::Relaxed);

@@ -1,28 +1,21 @@
 //! Connecting to Redis: rejections, database numbers, passwords, and the fallback from RESP3 to RESP2.
 
 use crate::redis::support::{acquire_error, assert_refused_immediately, spawn_waiter, warnings};
+use crate::support::certificates::Certificates;
 use crate::support::{SLACK, client};
 use quorlock::atomic::TransactionOptions;
 use quorlock::blocking::Client;
 use quorlock::{ClientOptions, ErrorKind, Wait};
 use quorlock_tests::{
-    Server, eventually, leftover_keys, ms, options_for_ttl, queue_length, run, wait_until_held_on_all,
+    Server, eventually, fake_server, leftover_keys, ms, options_for_ttl, queue_length, run, wait_until_held_on_all,
 };
 use std::io::Write;
-use std::net::TcpListener;
-use std::process::Command;
+
 use std::time::Instant;
 
 /// Starts a server that sends this to each client and disconnects. Returns its URL.
 fn rejecting_server(text: &'static str) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("redis://{}", listener.local_addr().unwrap());
-    std::thread::spawn(move || {
-        for client in listener.incoming() {
-            let _ = client.and_then(|mut client| client.write_all(text.as_bytes()));
-        }
-    });
-    url
+    fake_server(|mut client| _ = client.write_all(text.as_bytes()))
 }
 
 /// Whether the only connection uses this RESP version. Before Redis 7 the server does not report it, and this is always
@@ -87,22 +80,10 @@ fn the_database_is_selected_on_every_connection() {
 
 #[test]
 fn a_scheme_that_does_not_match_the_servers_tls_is_explained() {
-    let folder = std::env::temp_dir().join(format!("quorlock-entry-{}", std::process::id()));
-    std::fs::create_dir_all(&folder).unwrap();
-    let [key, cert] = ["key", "cert"].map(|name| folder.join(name).to_str().unwrap().to_owned());
-    let made = Command::new("openssl")
-        .args(["req", "-x509", "-newkey", "rsa:2048", "-nodes", "-keyout", &key, "-out", &cert])
-        .args(["-subj", "/CN=localhost", "-addext", "subjectAltName=DNS:localhost"])
-        .args(["-addext", "basicConstraints=critical,CA:FALSE"])
-        .output();
-    assert!(made.expect("openssl is installed").status.success());
-    let reserved = quorlock_tests::Port::reserve();
-    let port = reserved.address.port().to_string();
-    let tls = ["--tls-port", &port, "--tls-cert-file", &cert, "--tls-key-file", &key, "--tls-ca-cert-file", &cert];
-    let server = Server::with_args(&tls);
-    let options = ClientOptions { ca_file: Some(cert), ..options_for_ttl(ms(2000)) };
+    let certificates = Certificates::make("scheme");
+    let (server, port) = certificates.server("yes");
+    let options = ClientOptions { ca_file: Some(certificates.file("ca.pem")), ..options_for_ttl(ms(2000)) };
     let without_certificate = Client::with_options(format!("rediss://localhost:{port}"), options).unwrap();
-    std::fs::remove_dir_all(&folder).unwrap();
 
     assert_refused_immediately(format!("redis://127.0.0.1:{port}"), "write rediss:// instead of redis://");
     assert_refused_immediately(server.url().replace("redis://", "rediss://"), "write redis:// instead of rediss://");

@@ -39,7 +39,7 @@ fn exactly_a_majority_is_needed_for_every_number_of_servers() {
 fn one_bad_server_is_one_missing_vote() {
     let [one, two, refusing, read_only] = Server::several::<4>();
     refusing.kill();
-    read_only.cmd(&["REPLICAOF", "127.0.0.1", "1"]);
+    read_only.make_read_only();
     let locked = Server::with_args(&["--requirepass", "right"]);
     let wrong_password = locked.url().replace("redis://", "redis://:wrong@");
     let bad = [refusing.url(), "redis://no-such-host.invalid:6379".to_owned(), wrong_password, read_only.url()];

@@ -81,10 +81,7 @@ fn loaded(server: &Server) -> Instant {
 #[test]
 fn waiters_back_off_while_the_server_is_read_only_or_out_of_memory() {
     type Set = fn(&Server);
-    let read_only: [Set; 2] = [
-        |server| drop(server.cmd(&["REPLICAOF", "127.0.0.1", "1"])),
-        |server| drop(server.cmd(&["REPLICAOF", "NO", "ONE"])),
-    ];
+    let read_only: [Set; 2] = [Server::make_read_only, |server| drop(server.cmd(&["REPLICAOF", "NO", "ONE"]))];
     let out_of_memory: [Set; 2] = [
         |server| drop(server.cmd(&["CONFIG", "SET", "maxmemory", "1"])),
         |server| drop(server.cmd(&["CONFIG", "SET", "maxmemory", "0"])),

@@ -1,5 +1,6 @@
 //! Helpers that tests in several folders use. Servers and proxies are in the library `quorlock_tests`.
 
+pub mod certificates;
 pub mod crowd;
 pub mod locks;
 pub mod random;

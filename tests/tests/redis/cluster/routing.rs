@@ -5,10 +5,10 @@ use crate::support::client;
 use quorlock::atomic::TransactionOptions;
 use quorlock::blocking::Client;
 use quorlock::{ClientOptions, ErrorKind, LockOptions};
-use quorlock_tests::{Cluster, Server, eventually, ms, options_for_ttl};
+use quorlock_tests::{Cluster, Server, closed_address, eventually, fake_server, ms, options_for_ttl};
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
-use std::net::TcpListener;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
@@ -25,32 +25,26 @@ fn joined_url(urls: &[String]) -> String {
 
 /// Starts a server that redirects every command to a closed port. Returns its URL, and a count of the commands.
 fn redirecting_server() -> (String, Arc<AtomicUsize>) {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (url, count) = (format!("redis://{}", listener.local_addr().unwrap()), Arc::new(AtomicUsize::new(0)));
-    let counted = count.clone();
-    std::thread::spawn(move || {
-        for mut stream in listener.incoming().map_while(Result::ok) {
-            let counted = counted.clone();
-            std::thread::spawn(move || {
-                let mut bytes = [0; 1 << 14];
-                while let Ok(length @ 1..) = stream.read(&mut bytes) {
-                    let request = String::from_utf8_lossy(&bytes[..length]).into_owned();
-                    for command in request.split("\r\n*").map(|command| command.trim_start_matches('*')) {
-                        let name = command.split("\r\n").nth(2).unwrap_or_default().to_ascii_uppercase();
-                        let answer = match &*name {
-                            "HELLO" | "INFO" => "-ERR unknown command\r\n",
-                            "CLIENT" => "+OK\r\n",
-                            _ => {
-                                counted.fetch_add(1, Ordering::Relaxed);
-                                "-MOVED 1 127.0.0.1:1\r\n"
-                            }
-                        };
-                        if stream.write_all(answer.as_bytes()).is_err() {
-                            return;
-                        }
+    let count = Arc::new(AtomicUsize::new(0));
+    let (counted, moved) = (count.clone(), format!("-MOVED 1 {}\r\n", closed_address()));
+    let url = fake_server(move |mut stream| {
+        let mut bytes = [0; 1 << 14];
+        while let Ok(length @ 1..) = stream.read(&mut bytes) {
+            let request = String::from_utf8_lossy(&bytes[..length]).into_owned();
+            for command in request.split("\r\n*").map(|command| command.trim_start_matches('*')) {
+                let name = command.split("\r\n").nth(2).unwrap_or_default().to_ascii_uppercase();
+                let answer = match &*name {
+                    "HELLO" | "INFO" => "-ERR unknown command\r\n",
+                    "CLIENT" => "+OK\r\n",
+                    _ => {
+                        counted.fetch_add(1, Ordering::Relaxed);
+                        &moved
                     }
+                };
+                if stream.write_all(answer.as_bytes()).is_err() {
+                    return;
                 }
-            });
+            }
         }
     });
     (url, count)
@@ -111,8 +105,7 @@ fn several_urls_of_one_cluster_are_not_a_quorum() {
 fn one_url_may_name_several_nodes() {
     let cluster = Cluster::start(3, 0, &[]);
     let mut urls = cluster.urls();
-    // Nothing listens on this port.
-    urls.insert(0, "redis://127.0.0.1:1".to_owned());
+    urls.insert(0, format!("redis://{}", closed_address()));
     for url in [joined_url(&urls), joined_url(&urls).replace("redis://", "redis+cluster://")] {
         let client = client(&url);
         for name in ["a", "b", "c", "d"] {
@@ -252,6 +245,6 @@ fn a_redirect_to_an_unreachable_node_causes_no_retry_storm() {
     let client = Client::with_options(url, ClientOptions::default()).unwrap();
     let error = client.lock("a").wait(ms(2000)).acquire().unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
-    assert!(error.to_string().contains("127.0.0.1:1: "), "{error}");
+    assert!(error.to_string().contains(&format!("{}: ", closed_address())), "{error}");
     assert!(count.load(Ordering::Relaxed) <= 40, "{count:?} commands");
 }
