@@ -1,11 +1,10 @@
 //! Request timeouts: distant servers, servers that stall, and stalls of the client's own process.
 
-use crate::support::timed;
+use crate::support::{WORKER, timed};
 use quorlock::blocking::Client;
 use quorlock::{ClientOptions, ErrorKind, Rate};
-use quorlock_tests::{Server, eventually, in_subprocess, ms, run};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use quorlock_tests::{PipedProcess, Server, eventually, ms};
+
 use std::time::{Duration, Instant};
 
 /// Runs `call` while the server is frozen for 200 ms.
@@ -161,36 +160,29 @@ fn the_ttl_and_the_wait_bound_the_timeout() {
 
 #[test]
 fn a_stall_of_the_client_does_not_count_against_the_server() {
-    // Or the tests beside it would stand still, too.
-    in_subprocess(|_| {
-        let server = Server::start();
-        // With the default limit: 50 ms.
-        let client = quorlock::Client::new(server.url()).unwrap();
-        run(async {
-            let limiter =
-                client.rate_limit("api", Rate { limit: 1_000_000, per: ms(60_000), ..Rate::default() }).unwrap();
-            assert!(limiter.take(1).await.unwrap().allowed);
-            for round in 0..5 {
-                let lease = client.lock(format!("{round}")).acquire().await.unwrap();
-                let stood = Arc::new(AtomicBool::new(false));
-                let told = stood.clone();
-                // It runs where the connections are read.
-                lease.on_lost(Some(Box::new(move |_| {
-                    std::thread::sleep(ms(200));
-                    told.store(true, Ordering::SeqCst);
-                })));
-                server.cmd(&["DEL", &format!("lock:{{{round}}}")]);
-                let asking = (0..300).map(|_| {
-                    let limiter = limiter.clone();
-                    tokio::spawn(async move { limiter.take(1).await })
-                });
-                let (lost, asked) = tokio::join!(lease.confirm(), futures_util::future::join_all(asking));
-                assert!(lost.is_err());
-                eventually("it has stood still", || stood.load(Ordering::SeqCst));
-                for taken in asked {
-                    assert!(taken.unwrap().unwrap().allowed);
-                }
-            }
-        });
-    });
+    let server = Server::start();
+    let proxy = server.proxy();
+    // Its server timeout is one second.
+    let mut worker = PipedProcess::start(WORKER, &[&proxy.url(), "hold", "a", "ttl=60000"]);
+    assert!(worker.read_line().unwrap().starts_with("acquired "));
+    for replies_during_the_stall in [true, false] {
+        server.freeze();
+        let before = proxy.requests();
+        worker.send_line("extend 60000");
+        eventually("the request is in flight", || proxy.requests() > before);
+        worker.process.freeze();
+        if replies_during_the_stall {
+            server.thaw();
+        }
+        std::thread::sleep(ms(1500));
+        worker.process.thaw();
+        if !replies_during_the_stall {
+            // A timeout by the wall clock would fire now.
+            std::thread::sleep(ms(100));
+            server.thaw();
+        }
+        let line = worker.read_line().unwrap();
+        let remaining = line.strip_prefix("extended ").and_then(|rest| rest.split(' ').nth(1)?.parse::<u64>().ok());
+        assert!(remaining.is_some(), "reply during the stall: {replies_during_the_stall}: {line}");
+    }
 }

@@ -50,10 +50,8 @@ fn a_holder_restores_its_lock_after_an_empty_restart() {
     server.start_empty();
     // The rival notices the restart, and gives holders a grace period.
     let began = Instant::now();
-    let mut refused = None;
     eventually("the lock is restored", || {
-        let error = rival.lock("a").try_acquire().map(|lease| lease.is_none()).err();
-        refused = error.map(|error| error.to_string()).or(refused.take());
+        assert!(!matches!(rival.lock("a").try_acquire(), Ok(Some(_))), "the rival came first");
         server.get(KEY) == owner
     });
     assert!(rival.lock("a").wait(ms(100)).acquire().is_err());
@@ -125,7 +123,9 @@ fn a_wait_continues_across_a_restart() {
     let server = Server::start();
     let client = connected_client(&server);
     server.kill();
-    let waiting = std::thread::spawn(move || client.lock("a").ttl(ms(1000)).wait(ms(30_000)).acquire().map(drop));
+    let (failures, lock) = (client.stats().servers[0].failures, client.lock("a").ttl(ms(1000)).wait(ms(30_000)));
+    let waiting = std::thread::spawn(move || lock.acquire().map(drop));
+    eventually("an attempt has failed", || client.stats().servers[0].failures > failures);
     server.start_empty();
     waiting.join().unwrap().unwrap();
 }

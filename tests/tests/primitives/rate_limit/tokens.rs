@@ -7,21 +7,21 @@ use quorlock_tests::{Server, eventually, ms, run};
 use std::time::{Duration, Instant};
 
 /// Rewrites the state at `key` as if the server's clock had been set back by an hour since it was written.
-fn set_back(server: &Server, key: &str, times: usize) {
-    let kept = server.get(key).unwrap();
-    // The times are the first numbers with 16 digits before the point.
-    let (mut moved, mut left, mut rest) = (String::new(), times, &*kept);
-    while left > 0 {
-        let start = rest.find(|c: char| c.is_ascii_digit()).unwrap();
-        let (before, time) = rest.split_at(start);
-        let (time, after) = time.split_at(16);
-        moved += &format!("{before}{}", time.parse::<u64>().unwrap() + 3_600_000_000);
-        (rest, left) = (after.strip_prefix(".00").unwrap_or(after), left - 1);
-        if rest.len() != after.len() {
-            moved += ".00";
-        }
-    }
-    server.cmd(&["SET", key, &(moved + rest), "PX", "10000000"]);
+fn set_back(server: &Server, key: &str) {
+    // Times are in microseconds, and are the only numbers that start with 16 digits.
+    let shift = |digits: &str| match digits.get(..16).and_then(|time| time.parse::<u64>().ok()) {
+        Some(time) => format!("{}{}", time + 3_600_000_000, &digits[16..]),
+        None => digits.to_owned(),
+    };
+    // A bucket has two digits of a fraction between its two times.
+    let field = |field: &str| match field.split_once('.') {
+        Some((time, rest)) => format!("{}.{}{}", shift(time), &rest[..2], shift(&rest[2..])),
+        None => shift(field),
+    };
+    let state = server.get(key).unwrap();
+    let shifted = state.split(' ').map(field).collect::<Vec<_>>().join(" ");
+    assert_ne!(shifted, state);
+    server.cmd(&["SET", key, &shifted, "PX", "10000000"]);
 }
 
 #[test]
@@ -173,7 +173,7 @@ fn a_server_clock_that_was_set_back_does_not_lengthen_the_wait() {
         let client = async_client_of(std::slice::from_ref(&server));
         let limiter = client.rate_limit("api", Rate { limit: 10, per: ms(1000), ..Rate::default() }).unwrap();
         assert!(limiter.take(10).await.unwrap().allowed);
-        set_back(&server, "lock:{api}:rate", 2);
+        set_back(&server, "lock:{api}:rate");
         let refused = limiter.take(10).await.unwrap();
         assert!(!refused.allowed && refused.retry_after <= ms(1000), "{refused:?}");
         tokio::time::sleep(refused.retry_after + CLOCKS).await;
@@ -188,10 +188,12 @@ fn a_server_clock_that_was_set_back_does_not_lengthen_the_wait() {
 
         let strict = limiter.strict().unwrap();
         assert!(strict.take(10).await.unwrap().allowed);
-        set_back(&server, "lock:{api}:rate:queue", 1);
-        let kept = server.get("lock:{api}:rate:queue").unwrap();
-        let moved: Vec<_> = kept.split(' ').map(str::to_owned).collect();
-        assert_eq!(moved.len(), 5, "{kept}");
+        set_back(&server, "lock:{api}:rate:queue");
+        let refused = strict.take(10).await.unwrap();
+        // A strict limit rounds up to a 64th of its period.
+        assert!(!refused.allowed && refused.retry_after <= ms(1000 + 16), "{refused:?}");
+        tokio::time::sleep(refused.retry_after + CLOCKS).await;
+        assert!(strict.take(10).await.unwrap().allowed, "retry_after was accurate");
     });
 }
 
