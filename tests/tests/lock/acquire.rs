@@ -27,11 +27,10 @@ fn a_too_short_ttl_is_rejected_before_anything_is_sent() {
     let mut monitors = servers.each_ref().map(Server::monitor);
     let client = Client::new(servers.each_ref().map(Server::url)).unwrap();
     for ttl in [0, 1, 2] {
-        let begin = Instant::now();
         let error = client.lock("a").ttl(ms(ttl)).wait(ms(5000)).acquire().err().unwrap();
         assert_eq!(error.kind(), ErrorKind::Invalid, "{error}");
         assert!(error.to_string().contains("ttl") && error.to_string().contains("at least 100 ms"), "{error}");
-        assert!(begin.elapsed() < ms(500));
+        assert_eq!(error.attempts(), 0);
     }
     assert_eq!(monitors.each_mut().map(Monitor::count), [0, 0, 0]);
 }

@@ -1,7 +1,7 @@
 //! Leases that expire: when the holder notices, and which cause its error and its one warning report.
 
-use crate::support::WORKER;
 use crate::support::crowd::crowd;
+use crate::support::{SLACK, WORKER};
 use quorlock::blocking::{Client, Lease};
 use quorlock::log::Level;
 use quorlock::{ErrorKind, LostReason, MemoryServer};
@@ -66,6 +66,8 @@ fn the_lost_signal_fires_at_the_local_deadline() {
     std::thread::sleep(ms(500));
     assert!(lease.as_async().held());
     server.freeze();
+    // The last renewal was sent before the freeze, so the TTL minus the drift is the most that can remain.
+    assert!(lease.remaining() <= ms(988), "{:?}", lease.remaining());
     let frozen = Instant::now();
     std::thread::scope(|scope| {
         let zero = scope.spawn(|| {
@@ -77,9 +79,8 @@ fn the_lost_signal_fires_at_the_local_deadline() {
         assert_eq!(lease.wait_lost(Some(ms(10_000))).unwrap(), Some(LostReason::Expired));
         let lost = Instant::now();
         let zero = zero.join().unwrap();
-        // The last renewal was sent before the freeze, so the deadline is at most the TTL minus the drift from there.
-        assert!(zero <= frozen + ms(989 + 150), "{:?}", zero - frozen);
-        assert!(lost <= zero + ms(150) && zero <= lost + ms(150), "{lost:?} {zero:?}");
+        assert!(zero <= frozen + ms(989) + SLACK, "{:?}", zero - frozen);
+        assert!(lost <= zero + SLACK && zero <= lost + SLACK, "{lost:?} {zero:?}");
         assert!(!lease.as_async().held());
     });
 }
@@ -100,7 +101,7 @@ fn a_process_suspended_past_its_ttl_reports_the_loss_on_resume() {
     let [lost, remaining] = lines.each_ref().map(|line| line.split(' ').collect::<Vec<_>>());
     assert_eq!((lost[0], lost[2]), ("lost", "expired"));
     let reported = Duration::from_millis(lost[1].parse().unwrap());
-    assert!(reported < woken + ms(50 + 100), "told after {:?}", reported - woken);
+    assert!(reported < woken + SLACK, "reported after {:?}", reported - woken);
     assert_eq!((remaining[0], remaining[2]), ("remaining", "0"));
     assert_eq!(commands_for(&mut monitor, "lock:{a}"), Vec::<&RecordedCommand>::new(), "nothing is sent for it");
     worker.send_line("release");
@@ -118,7 +119,7 @@ fn the_locks_of_a_killed_process_are_free_after_their_ttl() {
     worker.process.kill();
     let killed = Instant::now();
     eventually("all are free", || held() == 0);
-    assert!(killed.elapsed() < ms(1000 + 200), "{:?}", killed.elapsed());
+    assert!(killed.elapsed() < ms(1000) + SLACK, "{:?}", killed.elapsed());
 }
 
 #[test]

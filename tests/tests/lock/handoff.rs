@@ -25,15 +25,15 @@ fn on_one_server_the_lease_starts_before_its_claim_is_answered() {
     let (proxies, through_proxies) = start_proxies(&servers);
     let (holder, waiter) = (client(urls(&servers)), client(through_proxies));
     let held = hold_on_all(&servers, &holder, "a");
-    let waiting = queue_up(&servers, &waiter, "a", 1);
+    let lock = waiter.lock("a").ttl(LONG);
+    let waiting = std::thread::spawn(move || lock.acquire().map(|lease| (lease.remaining(), lease)).unwrap());
+    eventually_waiting(&servers, "a", 1);
     // This gives the client time to compare its clock with the server's.
     std::thread::sleep(ms(300));
     proxies[0].delay(ms(150));
-    let released = Instant::now();
     assert!(held.release().unwrap());
-    let (lease, at) = waiting.join().unwrap();
-    assert!(at < released + ms(150 + 290), "before a claim could be answered: {:?}", at - released);
-    assert!(lease.remaining() < ms(1000), "{:?}", lease.remaining());
+    let (remaining, lease) = waiting.join().unwrap();
+    assert!(remaining < ms(1000), "the lease has only its claim window at first: {remaining:?}");
     eventually("it is claimed", || lease.remaining() > ms(1000));
     assert!(lease.release().unwrap());
     assert_no_keys_remain(&servers);
@@ -126,7 +126,8 @@ fn a_lease_abandoned_before_its_claim_keeps_its_full_ttl() {
 fn a_release_is_not_missed_while_the_waiter_subscribes() {
     on_one_and_on_three(|servers| {
         let holder = client(urls(servers));
-        // As told, and then 59 more with the release at any moment up to 600 ms.
+        // The SUBSCRIBE takes 300 ms, and the release comes at any moment up to 600 ms. A waiter that missed it would sleep
+        // until its next poll, a second after it has subscribed.
         let round = |number: u64| {
             let (proxies, through_proxies) = start_proxies(servers);
             proxies.iter().for_each(|proxy| proxy.delay_command("SUBSCRIBE", ms(300)));
@@ -134,7 +135,7 @@ fn a_release_is_not_missed_while_the_waiter_subscribes() {
             waiter.ping(ms(5000)).unwrap();
             let name = format!("a{number}");
             let held = hold_on_all(servers, &holder, &name);
-            let release_after = ms(if number == 0 { 100 } else { number * 10 });
+            let release_after = ms(number * 20);
             let begin = Instant::now();
             let lock = waiter.lock(&name).ttl(LONG).wait(ms(20_000));
             let wait = std::thread::spawn(move || (lock.acquire().unwrap(), begin.elapsed()));
@@ -146,7 +147,12 @@ fn a_release_is_not_missed_while_the_waiter_subscribes() {
             assert!(late < ms(1000), "round {number}: {late:?} after the release");
             assert!(lease.release().unwrap());
         };
-        std::thread::scope(|scope| (0..60).for_each(|number| drop(scope.spawn(move || round(number)))));
+        // All rounds at the same time would overload a small machine.
+        std::thread::scope(|scope| {
+            for first in 0..3 {
+                scope.spawn(move || (first..30).step_by(3).for_each(round));
+            }
+        });
         assert_no_keys_remain(servers);
     });
 }

@@ -43,9 +43,8 @@ fn a_lock_name_may_equal_a_data_key() {
     let lease = client.lock("account:42").acquire().unwrap();
     assert!(lease.release().unwrap());
     server.cmd(&["HSET", "lock:{account:43}", "field", "value"]);
-    let begin = Instant::now();
     let error = client.lock("account:43").wait(ms(5000)).acquire().err().unwrap();
-    assert!(begin.elapsed() < ms(50 + 250), "{:?}", begin.elapsed());
+    assert_eq!(error.attempts(), 1, "it is not retried");
     assert_eq!(error.kind(), ErrorKind::Refused, "{error}");
     assert!(error.to_string().contains("lock:{account:43}") && error.to_string().contains("hash"), "{error}");
     for key in ["account:42", "lock:{account:43}"] {

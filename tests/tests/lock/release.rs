@@ -25,14 +25,14 @@ fn a_late_release_does_not_free_the_lock_of_the_next_holder() {
 #[test]
 fn releasing_an_expired_lease_fails_without_a_request() {
     let server = Server::start();
-    let client = Client::with_options(server.url(), options_for_ttl(ms(200))).unwrap();
-    let lease = client.lock("a").ttl(ms(200)).renew(false).acquire().unwrap();
+    let client = Client::with_options(server.url(), options_for_ttl(ms(1000))).unwrap();
+    let lease = client.lock("a").ttl(ms(1000)).renew(false).acquire().unwrap();
     server.freeze();
     assert_eq!(lease.wait_lost(Some(ms(5000))).unwrap(), Some(LostReason::Expired));
-    let begin = Instant::now();
+    let before = client.stats().servers[0].calls;
     let error = lease.release().unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Lost, "{error}");
-    assert!(begin.elapsed() < ms(40), "no server was asked: {:?}", begin.elapsed());
+    assert_eq!(client.stats().servers[0].calls, before, "no request was sent");
 }
 
 #[test]

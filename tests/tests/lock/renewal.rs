@@ -1,6 +1,6 @@
 //! The watchdog, `extend` and `max_hold`.
 
-use crate::support::WORKER;
+use crate::support::{SLACK, WORKER};
 use quorlock::LostReason;
 use quorlock::blocking::Client;
 use quorlock_tests::{PipedProcess, Server, boot_time, leftover_keys, ms, options_for_ttl};
@@ -72,7 +72,7 @@ fn a_renewal_does_not_revive_a_lost_lease() {
     let lost: Vec<_> = lost.split(' ').collect();
     assert_eq!((lost[0], lost[2]), ("lost", "expired"));
     let reported = Duration::from_millis(lost[1].parse().unwrap());
-    assert!(reported < woken + ms(50 + 100), "told after {:?}", reported - woken);
+    assert!(reported < woken + SLACK, "reported after {:?}", reported - woken);
     worker.send_line("extend 5000");
     assert!(worker.read_line().unwrap().ends_with(" lost"));
     assert!(!server.exists("lock:{a}"));
@@ -138,7 +138,7 @@ fn max_hold_ends_the_lease_of_a_stuck_holder() {
         }
     });
     assert_eq!(lease.wait_lost(Some(ms(5000))).unwrap(), Some(LostReason::MaxHold));
-    assert!(begin.elapsed() >= ms(950) && begin.elapsed() < ms(1300 + 200), "{:?}", begin.elapsed());
+    assert!(begin.elapsed() >= ms(950) && begin.elapsed() < ms(1000) + SLACK, "{:?}", begin.elapsed());
     assert!(!lease.as_async().held());
     let (fence, at) = second.join().unwrap();
     assert!(fence > lease.as_async().fence());

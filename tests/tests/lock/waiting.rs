@@ -28,12 +28,12 @@ fn a_wait_ends_at_its_timeout_or_at_the_release() {
             });
             let (took, error) = short_wait.join().unwrap();
             assert_eq!(error.kind(), ErrorKind::Busy, "{error}");
-            assert!(took >= ms(1000) && took < ms(1000 + 300), "{took:?}");
+            assert!(took >= ms(1000) && took < ms(1000) + SLACK, "{took:?}");
             assert!(error.attempts() >= 1 && error.elapsed() >= ms(995), "{error}");
             std::thread::sleep(ms(1500).saturating_sub(begin.elapsed()));
             held.release().unwrap();
             let (took, released) = long_wait.join().unwrap();
-            assert!(took >= ms(1500) && took < ms(1620 + 300), "{} servers: {took:?}", servers.len());
+            assert!(took >= ms(1500) && took < ms(1500) + SLACK, "{} servers: {took:?}", servers.len());
             assert!(released);
         });
     }
@@ -156,7 +156,7 @@ async fn waiters_share_the_connections_of_their_client() {
     server.cmd(&["CONFIG", "SET", "maxclients", &full]);
     let begin = Instant::now();
     assert!(held.release().await.unwrap());
-    assert!(begin.elapsed() < ms(50 + 200), "{:?}", begin.elapsed());
+    assert!(begin.elapsed() < SLACK, "{:?}", begin.elapsed());
     for lease in blocking {
         assert!(lease.release().await.unwrap());
     }

@@ -1,6 +1,6 @@
 //! Request timeouts: distant servers, servers that stall, and stalls of the client's own process.
 
-use crate::support::{WORKER, timed};
+use crate::support::{SLACK, WORKER, timed};
 use quorlock::blocking::Client;
 use quorlock::{ClientOptions, ErrorKind, Rate};
 use quorlock_tests::{PipedProcess, Server, eventually, ms};
@@ -78,7 +78,7 @@ fn frozen_local_servers_time_out_after_the_default_timeout() {
         let (error, taken) = timed(|| client.lock("a").try_acquire().unwrap_err());
         assert_eq!(error.kind(), ErrorKind::Unavailable);
         assert!(error.to_string().contains(&format!("no answer within {timeout} ms")), "{error}");
-        assert!(taken >= ms(timeout) && taken < ms(timeout + 250), "{taken:?}");
+        assert!(taken >= ms(timeout) && taken < ms(timeout) + SLACK, "{taken:?}");
     }
 }
 
@@ -91,7 +91,7 @@ fn an_explicit_timeout_is_enforced_and_named() {
     let client = Client::with_options(far.url(), options).unwrap();
     let (error, taken) = timed(|| client.lock("a").try_acquire().unwrap_err());
     assert!(error.to_string().contains("server_timeout"), "{error}");
-    assert!(taken >= ms(50) && taken < ms(50 + 250), "{taken:?}");
+    assert!(taken >= ms(50) && taken < ms(50) + SLACK, "{taken:?}");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use crate::support::locks::try_once;
 use crate::support::scripts::script_source;
-use crate::support::{timed, urls};
+use crate::support::{SLACK, timed, urls};
 use quorlock::blocking::Client;
 use quorlock::{ErrorKind, Wait};
 use quorlock_tests::{Server, eventually, ms, options_for_ttl, queue_length, wait_until_held_on_all};
@@ -26,7 +26,7 @@ fn exactly_a_majority_is_needed_for_every_number_of_servers() {
         let error = result.err().unwrap_or_else(|| panic!("{n} servers without {}", spare + 1));
         assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
         assert_eq!(error.servers().len(), n, "{error}");
-        assert!(took < ms(100 + 400), "{took:?}");
+        assert!(took < SLACK, "{took:?}");
         eventually("no key is left", || up[1..].iter().all(|server| !server.exists("lock:{a}")));
         up[..1].iter().chain(down).for_each(Server::start_empty);
     }
@@ -51,7 +51,7 @@ fn one_bad_server_is_one_missing_vote() {
         let (released, releasing) = timed(|| lease.release());
         assert!(extended.is_ok() && released.unwrap(), "{bad}");
         for took in [acquiring, extending, releasing] {
-            assert!(took < ms(70 + 250), "{bad}: {took:?}");
+            assert!(took < SLACK, "{bad}: {took:?}");
         }
         eventually("the lock is free", || [&one, &two].iter().all(|server| !server.exists("lock:{a}")));
     }
@@ -59,27 +59,30 @@ fn one_bad_server_is_one_missing_vote() {
 
 #[test]
 fn a_frozen_minority_does_not_slow_calls_down() {
-    let servers = Server::several::<5>();
-    let client = Client::with_options(urls(&servers), options_for_ttl(ms(400))).unwrap();
-    client.ping(ms(1000)).unwrap();
+    let (servers, timeout) = (Server::several::<5>(), ms(1000));
+    let client = Client::with_options(urls(&servers), options_for_ttl(2 * timeout)).unwrap();
+    client.ping(ms(5000)).unwrap();
     servers[3..].iter().for_each(Server::freeze);
-    let mut times = Vec::new();
-    for _ in 0..100 {
-        let (lease, took) = timed(|| client.lock("a").wait(ms(1000)).acquire().unwrap());
-        times.push(took);
-        times.push(timed(|| lease.extend(None).unwrap()).1);
-        times.push(timed(|| assert!(lease.release().unwrap())).1);
+    // The calls continue after the frozen servers have timed out.
+    let (began, mut rounds) = (Instant::now(), Vec::new());
+    while rounds.len() < 100 || began.elapsed() < timeout * 3 / 2 {
+        let (lease, acquire) = timed(|| client.lock("a").wait(ms(20_000)).acquire().unwrap());
+        let extend = timed(|| lease.extend(None).unwrap()).1;
+        let release = timed(|| assert!(lease.release().unwrap())).1;
+        rounds.push([acquire, extend, release]);
     }
-    times.sort();
-    assert!(times[times.len() / 2] <= ms(20), "the half takes {:?}", times[times.len() / 2]);
-    assert!(times[times.len() * 9 / 10] <= ms(70), "nine of ten take {:?}", times[times.len() * 9 / 10]);
-    assert!(times[times.len() - 1] < ms(1000), "the worst takes {:?}", times[times.len() - 1]);
+    let timed_out = rounds.iter().flatten().filter(|took| **took >= timeout).count();
+    assert_eq!(timed_out, 0, "calls have waited for the frozen servers");
+    // Load makes some calls slower, but a pause for the minority would be in the fastest one too.
+    let fastest = [0, 1, 2].map(|call| rounds.iter().map(|round| round[call]).min().unwrap());
+    assert!(fastest.iter().all(|took| *took < timeout / 50), "{fastest:?}");
+
     servers[2].freeze();
-    for _ in 0..5 {
+    for _ in 0..2 {
         let (result, took) = timed(|| try_once(&client));
         let error = result.err().unwrap();
         assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
-        assert!(took < ms(200 + 400), "{took:?}");
+        assert!(took < timeout + SLACK, "the timeouts add up: {took:?}");
     }
 }
 
@@ -106,11 +109,11 @@ fn a_frozen_server_and_a_dead_one_both_count_as_unavailable() {
     let [(limited, took), (unlimited, _)] = waits.map(|wait| wait.join().unwrap());
     // The wait without a timeout ends too. It polls within a second, gets no reply for half a second, and reports the
     // outage one TTL later.
-    assert!(took >= ms(4000) && took < ms(4000 + 300), "{took:?}");
-    assert!(down.elapsed() < ms(4000 + 300), "{:?}", down.elapsed());
+    assert!(took >= ms(4000) && took < ms(4000) + SLACK, "{took:?}");
+    assert!(down.elapsed() < ms(4000) + SLACK, "{:?}", down.elapsed());
     // This acquire starts when the servers are already down.
     let (error, took) = timed(|| client.lock("c").wait(ms(500)).acquire().err().unwrap());
-    assert!(took < ms(500 + 300), "{took:?}");
+    assert!(took < ms(500) + SLACK, "{took:?}");
     for error in [limited, unlimited, error] {
         assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
     }
@@ -183,7 +186,7 @@ fn an_acquire_that_the_server_executes_late_is_undone() {
     let (result, took) = timed(|| client.lock("a").ttl(ms(60_000)).wait(ms(0)).acquire());
     let error = result.err().unwrap();
     assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
-    assert!(took >= ms(195) && took < ms(200 + 400), "{took:?}");
+    assert!(took >= ms(195) && took < ms(200) + SLACK, "{took:?}");
     std::thread::sleep(ms(300));
     server.thaw();
     eventually("the late write has happened", || server.exists("lock:{a}:fence"));

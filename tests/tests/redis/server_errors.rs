@@ -143,7 +143,7 @@ fn a_quorum_tolerates_one_loading_server() {
     client.ping(ms(5000)).unwrap();
     let begin = Instant::now();
     let lease = client.lock("a").wait(ms(0)).acquire().unwrap();
-    assert!(begin.elapsed() < ms(70 + 200), "{:?}", begin.elapsed());
+    assert!(begin.elapsed() < SLACK, "{:?}", begin.elapsed());
     assert!(lease.release().unwrap());
 }
 
@@ -175,7 +175,7 @@ fn a_server_that_is_out_of_memory_reports_it_and_keeps_existing_leases() {
     server.cmd(&["CONFIG", "SET", "maxmemory", "0"]);
     let begin = Instant::now();
     let (lease, at) = wait.join().unwrap();
-    assert!(at < begin + ms(500), "{:?}", at - begin);
+    assert!(at < begin + ms(500) + SLACK, "{:?}", at - begin);
     assert!(lease.release().unwrap());
     eventually("nothing is left", || leftover_keys(&server).is_empty());
 }

@@ -1,6 +1,6 @@
 //! Graceful shutdown: closing a client that has leases and waiters.
 
-use crate::support::async_client;
+use crate::support::{SLACK, async_client};
 use futures_util::future::try_join_all;
 use quorlock::blocking::Client;
 use quorlock::{ErrorKind, LostReason, Rate, RunOnceOptions, Wait};
@@ -44,11 +44,11 @@ fn close_releases_leases_and_ends_waits_although_a_server_is_frozen() {
     let begin = Instant::now();
     let held = || good.iter().flat_map(|server| server.keys("lock:{a*}")).count();
     eventually("the locks are free", || held() == 0);
-    assert!(begin.elapsed() < ms(300 + 400), "{:?}", begin.elapsed());
+    assert!(begin.elapsed() < SLACK, "{:?}", begin.elapsed());
     for wait in waits {
         let (kind, at) = wait.join().unwrap();
         assert_eq!(kind, ErrorKind::Closed);
-        assert!(at < begin + ms(200 + 400), "{:?}", at - begin);
+        assert!(at < begin + SLACK, "{:?}", at - begin);
     }
     closing.join().unwrap().unwrap();
     assert!(begin.elapsed() < ms(1000 + 1000), "{:?}", begin.elapsed());
