@@ -6,7 +6,7 @@ use crate::primitives::rate_limit::support::{
 use crate::support::{async_client_of, client};
 use futures_util::future::join_all;
 use quorlock::{ErrorKind, Rate, RateLimit, Wait};
-use quorlock_tests::{Server, eventually, in_subprocess, ms, options_for_ttl, run};
+use quorlock_tests::{Server, eventually, in_subprocess, ms, run};
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
