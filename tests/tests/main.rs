@@ -1,79 +1,52 @@
-//! One program, since each would compile and link the library anew.
+//! The Rust integration tests. They are one program, because each further one would compile and link the library again.
+//!
+//! Two module names are markers, which `make/test-rust.mk` selects wherever they occur:
+//!
+//! - Tests in a `mod slow` run in `make test-all`, but not in `make test`.
+//! - Tests in a `mod every_version` also run on each supported version of Redis and Valkey in `make test-all`.
 
 mod atomic;
-mod atomic_chaos;
-mod atomic_faults;
-mod busy_process;
-mod cases_clock;
-mod cases_crowds;
-mod cases_entry;
-mod cases_growth;
-mod cases_handover;
-mod cases_ownership;
-mod cases_quorum;
-mod cases_rights;
-mod cases_server;
-mod cases_time;
-mod cases_tls;
-mod cases_urls;
-mod cases_waiting;
-mod clock_ahead;
-mod closing;
-mod cluster;
-mod cluster_addresses;
 mod conformance;
-mod credentials;
-mod earlier_versions;
-mod election;
-mod ending;
-mod event_loops;
-mod exact_keys;
-mod expiry_causes;
-mod export;
-mod failovers;
-mod far_servers;
-mod fences;
-mod fuzz;
-mod input_limits;
-mod inspect;
-mod lock_all;
-mod long_ttl;
-mod memory;
-mod messages;
-mod moved_addresses;
-mod nesting;
-mod proxies;
-mod rate_limit;
-mod rate_limit_shared;
-mod reentrant;
-mod replicas;
-mod restart_guard;
-mod restarts;
-mod restores;
-mod run_once;
-mod scale;
-mod scarce;
-mod semaphore;
-mod sentinel;
-mod spans;
-mod split_votes;
-mod stalls;
+mod lock;
+mod net;
+mod observability;
+mod primitives;
+mod redis;
+mod runtime;
+mod support;
 mod testbed;
-mod transactions;
-mod two_engines;
-mod undone_releases;
-mod user_code;
-mod uses_faults;
-mod write_pauses;
+mod upgrade;
+mod validation;
+
+use std::path::Path;
+use std::process::Command;
 
 const TESTBED: &str = env!("CARGO_BIN_EXE_quorlock-testbed");
 
 #[test]
-fn no_file_is_missed() {
-    let named = include_str!("main.rs");
-    for entry in std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests")).unwrap() {
-        let file = entry.unwrap().file_name().into_string().unwrap();
-        let name = file.strip_suffix(".rs").filter(|name| *name != "main");
-        assert!(name.is_none_or(|name| named.contains(&format!("mod {name};\n"))), "main.rs does not name {file}");
+fn every_file_is_declared_as_a_module() {
+    fn check(folder: &Path, root: &str) {
+        let declarations = std::fs::read_to_string(folder.join(root)).unwrap();
+        for path in std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+            let name = path.file_stem().unwrap().to_str().unwrap();
+            assert!(path.ends_with(root) || declarations.contains(&format!("mod {name};")), "{root} lacks {path:?}");
+            if path.is_dir() {
+                check(&path, "mod.rs");
+            }
+        }
+    }
+    check(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests"), "main.rs");
+}
+
+/// The test harness accepts a filter that matches nothing, so a renamed module would silently drop out of a make target.
+#[test]
+fn every_module_that_the_makefile_selects_has_tests() {
+    let list = Command::new(std::env::current_exe().unwrap()).arg("--list").output().unwrap().stdout;
+    let list = String::from_utf8(list).unwrap();
+    let words = include_str!("../../make/test-rust.mk").split_whitespace();
+    let filters: Vec<_> = words.filter(|word| word.ends_with("::")).collect();
+    assert!(!filters.is_empty());
+    for filter in filters {
+        assert!(list.contains(filter), "no test matches {filter}");
     }
 }

@@ -1,0 +1,147 @@
+//! Detecting dead connections, and reconnecting with backoff.
+
+use crate::support::locks::try_once;
+use quorlock::atomic::TransactionOptions;
+use quorlock::blocking::Client;
+use quorlock::{ErrorKind, Rate, RunOnceOptions};
+use quorlock_tests::{Server, eventually, fake_server, ms, options_for_ttl, run};
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread::sleep;
+use std::time::Instant;
+
+/// While the client was idle, a gateway silently dropped its connections, or the server closed them.
+#[test]
+fn the_first_call_after_an_idle_period_replaces_a_dead_connection() {
+    let server = Server::start();
+    let proxy = server.proxy();
+    run(async {
+        for ended in [quorlock_tests::Proxy::swallow, quorlock_tests::Proxy::cut] {
+            for operation in ["lock", "limit", "set", "transaction", "job", "inspect", "ping"] {
+                let client = quorlock::Client::with_options(proxy.url(), options_for_ttl(ms(4000))).unwrap();
+                let limiter = client.rate_limit("api", Rate { limit: 9, per: ms(1), ..Rate::default() }).unwrap();
+                let transaction = async || {
+                    let transaction = client.atomic().begin(["k"], TransactionOptions::default()).unwrap();
+                    transaction.attempt().await?;
+                    transaction.commit().await
+                };
+                assert!(transaction().await.unwrap() && limiter.take(1).await.unwrap().allowed);
+                let began = Instant::now();
+                client.ping(ms(5000)).await.unwrap();
+                let rest = began.elapsed() * 20;
+                // On a recently used connection, the outcome would be unknown. A loaded machine reads the last replies
+                // late.
+                tokio::time::sleep(ms(350) + rest).await;
+                ended(&proxy);
+                let failed = match operation {
+                    "lock" => client.lock("a").acquire().await.err(),
+                    "limit" => limiter.take(1).await.err(),
+                    "set" => client.atomic().compare_and_set("k", None, Some(b"v"), None).await.err(),
+                    "transaction" => transaction().await.err(),
+                    "job" => client.run_once("j", ms(1), RunOnceOptions::default()).unwrap().begin().await.err(),
+                    "inspect" => client.inspect("a").await.err(),
+                    _ => client.ping(ms(2000)).await.unwrap().remove(0).answer.err().map(|why| panic!("{why}")),
+                };
+                assert!(failed.is_none(), "{operation}: {failed:?}");
+            }
+        }
+    });
+}
+
+#[test]
+fn a_slow_reply_after_an_idle_period_keeps_the_connection() {
+    let server = Server::start();
+    let proxy = server.proxy();
+    let client = quorlock::blocking::Client::with_options(proxy.url(), options_for_ttl(ms(4000))).unwrap();
+    assert!(client.lock("a").acquire().unwrap().release().unwrap());
+    let before = server.clients();
+    for _ in 0..3 {
+        std::thread::sleep(ms(150));
+        // This is longer than a call waits before it opens a second connection.
+        proxy.delay(ms(150));
+        assert!(client.lock("a").acquire().unwrap().release().unwrap());
+        proxy.pass();
+    }
+    eventually("the extra connections are closed", || server.clients() == before);
+}
+
+/// The check is due after 20 round trips, measured by the fastest reply and not by the first.
+#[test]
+fn a_slow_first_reply_does_not_delay_the_liveness_check() {
+    let server = Server::start();
+    let proxy = server.proxy();
+    for by_ping in [false, true] {
+        let client = quorlock::blocking::Client::with_options(proxy.url(), options_for_ttl(ms(4000))).unwrap();
+        let limiter = client.rate_limit("api", Rate { limit: 1000, per: ms(1), ..Rate::default() }).unwrap();
+        let ping = || client.ping(ms(5000)).unwrap()[0].answer.is_ok();
+        proxy.delay(ms(150));
+        assert!(ping());
+        proxy.pass();
+        eventually("a reply is fast", || {
+            let began = Instant::now();
+            let answered = if by_ping { ping() } else { limiter.take(1).unwrap().allowed };
+            answered && began.elapsed() < ms(15)
+        });
+        std::thread::sleep(ms(500));
+        proxy.swallow();
+        assert!(limiter.take(1).unwrap().allowed);
+    }
+}
+
+#[test]
+fn a_connection_that_goes_silent_while_in_use_is_replaced_within_the_call() {
+    let server = Server::start();
+    let proxy = server.proxy();
+    let client = Client::new(proxy.url()).unwrap();
+    let lease = client.lock("a").wait(ms(10_000)).acquire().unwrap();
+    lease.confirm().unwrap();
+    proxy.swallow();
+    lease.confirm().unwrap();
+}
+
+#[test]
+fn ping_replaces_a_connection_that_never_answers() {
+    let server = Server::start();
+    let proxy = server.proxy();
+    let client = Client::with_options(proxy.url(), options_for_ttl(ms(2000))).unwrap();
+    assert!(client.ping(ms(5000)).unwrap()[0].answer.is_ok());
+    // New connections are not muted.
+    proxy.mute();
+    eventually("the client reconnects", || client.ping(ms(2000)).unwrap()[0].answer.is_ok());
+}
+
+#[test]
+fn no_request_is_buffered_for_a_server_that_is_down() {
+    let server = Server::start();
+    let client = Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap();
+    client.ping(ms(1000)).unwrap();
+    server.kill();
+    assert_eq!(try_once(&client).err().unwrap().kind(), ErrorKind::Unavailable);
+    server.start_empty();
+    let mut monitor = server.monitor();
+    eventually("the client is connected again", || client.ping(ms(200)).unwrap()[0].answer.is_ok());
+    // The only write is the client's registration, which every new connection sends.
+    let set = monitor.commands().iter().filter(|seen| seen.args[0].eq_ignore_ascii_case("SET"));
+    assert!(set.into_iter().all(|seen| seen.args[1].starts_with("lock:client:")));
+    assert_eq!(server.keys("*{a}*"), [""; 0]);
+}
+
+/// Hundreds of clients that reconnect ten times a second would overload a server that is recovering.
+#[test]
+fn reconnects_back_off_to_once_a_second() {
+    let dialled = Arc::new(AtomicUsize::new(0));
+    let count = dialled.clone();
+    let client = Client::new(fake_server(move |_| _ = count.fetch_add(1, Ordering::Relaxed))).unwrap();
+    assert!(client.ping(ms(100)).unwrap()[0].answer.is_err());
+    let in_a_second = || {
+        let before = dialled.load(Ordering::Relaxed);
+        sleep(ms(1_000));
+        dialled.load(Ordering::Relaxed) - before
+    };
+    let at_first = in_a_second();
+    sleep(ms(10_000));
+    // Each attempt also tries an older protocol version and TLS.
+    let later = in_a_second();
+    assert!(at_first > 8 && later <= 8, "{at_first}, then {later}");
+}

@@ -1,0 +1,4 @@
+//! Invalid and oversized input.
+
+mod fuzz;
+mod limits;
