@@ -2,6 +2,7 @@
 
 use quorlock_tests::{Cluster, Connection, PipedProcess, Process, Server, Source, eventually};
 use serde_json::Value;
+use serde_json::json;
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;

@@ -6,6 +6,7 @@ use crate::support::{SLACK, assert_no_keys_remain, client, urls};
 use quorlock::blocking::Client;
 use quorlock::{ErrorKind, Wait};
 use quorlock_tests::{PipedProcess, Server, Source, eventually, leftover_keys, ms, options_for_ttl, queue_length};
+use serde_json::json;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
 

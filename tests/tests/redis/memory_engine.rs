@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use quorlock::memory_parts::{Engine, Interpreter, Reply};
 use quorlock_tests::{Connection, Reply as JsonReply, Server, ms};
 use serde_json::Value;
+use serde_json::json;
 use std::cell::RefCell;
 
 /// A script prefix that freezes a real server's time. TIME returns the last argument, and each millisecond of a TTL

@@ -1,7 +1,6 @@
 //! The restart guard of a quorum. There is only one holder while a minority restarts or is replaced, and a new
 //! deployment grants locks from the start.
 
-use crate::support::urls;
 use quorlock::blocking::{Client, Lease};
 use quorlock::{ClientOptions, ErrorKind};
 use quorlock_tests::{Server, events, eventually, ms, options_for_ttl, wait_until_held_on_all};

@@ -1,6 +1,5 @@
 //! Oversized inputs are refused immediately, with a short message.
 
-use crate::support::urls;
 use quorlock::atomic::TransactionOptions;
 use quorlock::limits::{
     MAX_ARGUMENTS, MAX_KEY_BYTES, MAX_KEYS, MAX_QUEUED_COMMANDS, MAX_URL_BYTES, MAX_URLS, MAX_WATCHED_KEYS,
