@@ -3,7 +3,8 @@
 # tools/parts.sh runs the lanes concurrently, and the parts of a lane in order. The BEHIND lanes have idle priority, for parts without
 # deadlines. c, examples, demo, faults and bench must share a lane, because they replace or install the C library in target/ci.
 # free-threaded belongs there too, because it replaces the Python module that the demo builds.
-LANES := "rust-fast outside-fast" "c-fast node-fast python-fast"
+# node-fast comes first, because abort.test.js has a 300 ms bound that is missed while rust-fast starts the database servers.
+LANES := "rust-fast outside-fast" "node-fast c-fast python-fast"
 BEHIND := "lint header"
 SLOW_LANES := "python-slow node-slow outside-slow rust-slow model runtimes" "faults c-slow demo examples bench free-threaded"
 SLOW_BEHIND := "sim mutants" "platforms docs git-url packages workflows windows-build"
