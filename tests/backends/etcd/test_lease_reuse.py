@@ -239,14 +239,25 @@ def test_a_break_keeps_the_lock_delay_when_the_holder_changes_its_lease(server: 
     assert connect().try_acquire("job") is None
 
 
-@pytest.mark.parametrize("change", ["raised", "longer", "deleted"])
+@pytest.mark.parametrize("change", ["raised", "deleted"])
 def test_fences_follow_an_epoch_that_the_client_has_not_read(server: Etcd, connect: Connect, change: str) -> None:
     client = connect()
     with client.lock("job") as lease:
-        floor = {"raised": lease.fence + 3600 * 10**6, "longer": 10**16, "deleted": lease.fence - 10**6}[change]
+        floor = {"raised": lease.fence + 3600 * 10**6, "deleted": lease.fence - 10**6}[change]
     server.ctl(*(["del", "lock:epoch"] if change == "deleted" else ["put", "lock:epoch", str(floor)]))
     with client.lock("job") as lease:
         assert lease.fence > floor
+
+
+def test_an_unread_epoch_with_more_digits_than_any_fence_refuses_the_lock(server: Etcd, connect: Connect) -> None:
+    client = connect()
+    client.acquire("job").release()
+    server.ctl("put", "lock:epoch", str(10**16))
+    try:
+        with pytest.raises(quorlock.ServerRefusedError, match="fence exhausted"):
+            client.acquire("job")
+    finally:
+        server.ctl("del", "lock:epoch")
 
 
 def test_fences_rise_and_follow_the_clock(connect: Connect) -> None:

@@ -24,7 +24,7 @@ def test_a_wrong_password_and_missing_permissions_are_refused_with_advice(connec
 
 def test_a_server_that_requires_a_login_refuses_a_client_without_one(connect_with_defaults, start_server):
     server = start_server("enforce.auth.enabled=true", "enforce.auth.schemes=digest")
-    with pytest.raises(quorlock.ServerRefusedError, match="password is needed"):
+    with pytest.raises(quorlock.ServerRefusedError, match="requires a login: write zookeeper://USER:PASSWORD@host"):
         connect_with_defaults(f"zookeeper://{server.hosts[0]}{server.CHROOT}").acquire("job", wait=10)
 
 
