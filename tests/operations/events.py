@@ -44,7 +44,7 @@ def frozen(run, member):
 def stopped(run, member, cleanly):
     if cleanly:
         os.kill(pid := run.deployment.pids(member)[0], run.deployment.SHUTDOWN)
-        until(lambda: not stores.runs(Path(f"/proc/{pid}")), "the server has shut down")
+        until(lambda: not stores.is_running(Path(f"/proc/{pid}")), "the server has shut down")
     run.deployment.kill(member)
     run.network.set("refuse", member)
     yield
