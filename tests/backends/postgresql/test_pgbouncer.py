@@ -1,4 +1,4 @@
-"""Waiting behind PgBouncer. test_isolation.py has its effect on isolation levels."""
+"""Locks behind PgBouncer. test_isolation.py has its effect on isolation levels."""
 
 from programs import eventually
 from shared_fixtures import on_backends
@@ -16,3 +16,9 @@ def test_waiters_poll_behind_a_transaction_pooler(server, connect, pgbouncer, po
         eventually(lambda: "pooler" in caplog.text)
     assert waiter.result().release()
     eventually(lambda: not server.sql("SELECT 1 FROM pg_locks WHERE locktype = 'advisory'"))
+
+
+def test_locks_work_behind_a_statement_pooler(drop_schema, connect, pgbouncer):
+    client = connect(pgbouncer("statement", 2))
+    lease = client.acquire("job")
+    assert lease.extend() and client.inspect("job").fence == lease.fence and lease.release()

@@ -39,9 +39,8 @@ const POOLER_REFUSALS: [&str; 7] = [
 /// A serialization failure, a deadlock, or the `lock_timeout` of the user or database. The transaction was rolled back.
 const CONFLICTS: [&str; 3] = ["40001", "40P01", "55P03"];
 const MAX_RETRIES: usize = 5;
-/// The error of the schema's functions in a transaction with another isolation level. They raise it before they write.
-/// Installed schemas have this text, so it must not change.
-const WRONG_ISOLATION: &str = "quorlock needs the isolation READ COMMITTED";
+/// Raised before any write: by the schema's functions at another isolation level, and by a standby at SERIALIZABLE.
+const FEATURE_NOT_SUPPORTED: &str = "0A000";
 
 pub(super) struct Connection {
     client: Client,
@@ -50,7 +49,7 @@ pub(super) struct Connection {
     tag: String,
     /// The statements that begin an explicit transaction.
     begin: String,
-    /// Whether queries need no explicit transaction, because the default isolation level is known to be READ COMMITTED.
+    /// Whether queries run without an explicit transaction, which PgBouncer forbids in statement mode.
     uses_default_isolation: AtomicBool,
     /// Held while a request queues its statements, so that no other statement gets into its transaction.
     sending: Mutex<()>,
@@ -162,7 +161,7 @@ impl Connection {
             encrypted,
             tag,
             begin,
-            uses_default_isolation: AtomicBool::new(false),
+            uses_default_isolation: AtomicBool::new(true),
             sending: Mutex::default(),
             unanswered: AtomicUsize::new(0),
             cancelled: Arc::default(),
@@ -187,9 +186,9 @@ impl Connection {
         Ok((opened, Box::pin(async { _ = driver.await })))
     }
 
-    /// Saves the explicit transaction around each query. Call it if the default isolation level is READ COMMITTED.
-    pub(super) fn use_default_isolation(&self) {
-        self.uses_default_isolation.store(true, Ordering::Relaxed);
+    /// Wraps each later query in an explicit transaction. Call it if the default isolation level is not READ COMMITTED.
+    pub(super) fn override_isolation(&self) {
+        self.uses_default_isolation.store(false, Ordering::Relaxed);
     }
 
     /// Runs a statement in a READ COMMITTED transaction of its own, and retries it after a conflict.
@@ -199,9 +198,7 @@ impl Connection {
             match self.run(self.transaction(&statement, arguments)).await {
                 Err(error) if retries == MAX_RETRIES => return Err(error),
                 // Behind a pooler, each transaction may get a session with another default.
-                Err(error) if error.cause == WRONG_ISOLATION => {
-                    self.uses_default_isolation.store(false, Ordering::Relaxed)
-                }
+                Err(error) if error.code == FEATURE_NOT_SUPPORTED => self.override_isolation(),
                 Err(error) if CONFLICTS.contains(&&*error.code) => {}
                 outcome => return outcome,
             }

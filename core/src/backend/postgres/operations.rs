@@ -21,7 +21,7 @@ use tokio_postgres::types::{FromSqlOwned, ToSql, Type};
 /// How long a test notification may take from one of the client's connections to the other.
 const ECHO_TIMEOUT: Duration = Duration::from_secs(2);
 const SETTINGS: &str = "SELECT current_setting('transaction_read_only') = 'on', \
-    current_setting('default_transaction_isolation') = 'read committed', pg_backend_pid(), \
+    current_setting('default_transaction_isolation') <> 'read committed', pg_backend_pid(), \
     current_setting('server_version_num')::int8";
 /// The schema needs `hashtextextended`.
 const OLDEST_VERSION: u64 = 110_000;
@@ -85,7 +85,7 @@ impl DatabaseSession for PostgreSql {
         }
         stopped?;
         if column(settings.first(), 1)? {
-            connection.use_default_isolation();
+            connection.override_isolation();
         }
         let backend_pid = column(settings.first(), 2)?;
         schema::prepare(&connection, version?, database).await?;
