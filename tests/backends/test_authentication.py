@@ -1,10 +1,13 @@
 """Permissions, wrong passwords and rotating users on the SQL backends. The conformance scenarios cover plain rotation."""
 
+import contextlib
+import socket
 import time
 
 import pytest
 import quorlock
-from databases import free_port
+from databases import HOST, PASSWORD, free_port
+from programs import eventually
 from shared_fixtures import on_backends
 
 from .helpers import assert_basic_operations_work, assert_refused
@@ -45,6 +48,53 @@ def test_a_wrong_password_is_retried_with_backoff(server, connect, backend):
     while time.monotonic() - began < 1.5:
         assert_refused(client, "password.*connection refused")
     assert 1 <= attempts() - before <= (1 if time.monotonic() - began < 2 else 3)
+
+
+@pytest.fixture(params=["down", "frozen"])
+def with_bad_standby(request, server, backend, stack):
+    """A URL without a password, whose second host refuses connections or never answers."""
+    port = free_port() if request.param == "down" else stack.enter_context(socket.create_server((HOST, 0))).getsockname()[1]
+    return f"{backend}://app@{HOST}:{server.port},{HOST}:{port}/shop"
+
+
+@pytest.mark.slow
+@on_backends("postgresql")
+def test_a_corrected_password_file_ends_the_backoff_beside_a_bad_standby(server, with_bad_standby, connect_with_defaults, tmp_path):
+    (file := tmp_path / "password").write_text("s3cret\n")
+    client, log_start = connect_with_defaults(with_bad_standby, password_file=file), len(server.log())
+
+    def acquire():
+        with contextlib.suppress(quorlock.ServerRefusedError, quorlock.UnavailableError):
+            return client.acquire("job", wait=0.5)
+
+    # The third refusal starts a backoff of 18 s.
+    eventually(lambda: not acquire() and server.log()[log_start:].count("password authentication failed") == 3)
+    file.write_text(f"{PASSWORD}\n")
+    corrected = time.monotonic()
+    assert eventually(acquire).release() and time.monotonic() - corrected < 9
+
+
+@pytest.mark.slow
+@on_backends("postgresql")
+def test_a_lease_survives_a_brief_refusal_beside_a_bad_standby(server, with_bad_standby, connect_with_defaults, stack):
+    lease = connect_with_defaults(with_bad_standby, password=PASSWORD).acquire("job", ttl=12)
+    stack.callback(server.sql, "ALTER USER app LOGIN")
+    server.sql("ALTER USER app NOLOGIN")
+    log_start = len(server.log())
+    server.cut()
+    eventually(lambda: "not permitted to log in" in server.log()[log_start:])
+    server.sql("ALTER USER app LOGIN")
+    deadline = time.monotonic() + lease.remaining
+    eventually(lambda: not lease.held or time.monotonic() + lease.remaining > deadline + 1)
+    assert lease.held and lease.release()
+
+
+@pytest.mark.slow
+@on_backends("mysql")
+def test_a_bad_standby_does_not_hide_a_wrong_password(with_bad_standby, connect_with_defaults):
+    client = connect_with_defaults(with_bad_standby, password="s3cret")
+    with pytest.raises(quorlock.QuorlockError, match="Access denied"):
+        client.try_acquire("job")
 
 
 @pytest.mark.slow

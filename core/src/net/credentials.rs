@@ -53,6 +53,8 @@ struct State {
     failed: Option<Failed>,
     /// A rejection has already caused an immediate call, and no login has succeeded since.
     has_retried: bool,
+    /// A rejected password has been replaced, and no login has succeeded or been hastened since.
+    is_replaced: bool,
 }
 
 struct Latest {
@@ -60,7 +62,6 @@ struct Latest {
     reuse_until: Instant,
     is_rejected: bool,
     /// The previous call returned the same credentials, so the provider does not sign a new token each time.
-    #[cfg_attr(not(feature = "_stores"), expect(dead_code))]
     is_stable: bool,
 }
 
@@ -77,6 +78,11 @@ impl State {
 
     fn fallback(&self) -> Option<&Latest> {
         self.latest.as_ref().filter(|latest| !latest.is_rejected)
+    }
+
+    /// Whether the provider keeps returning credentials that a server has rejected.
+    fn is_stale(&self) -> bool {
+        self.latest.as_ref().is_some_and(|latest| latest.is_rejected && latest.is_stable)
     }
 
     /// When a connection stops waiting for the current call.
@@ -166,7 +172,9 @@ impl CredentialCache {
             match result {
                 // A hung call's result may be older than the one in use.
                 Ok(credentials) if is_last || state.fallback().is_none() => {
+                    let was_stale = state.is_stale();
                     let same = state.latest.take().filter(|latest| latest.credentials == credentials);
+                    state.is_replaced |= was_stale && same.is_none();
                     let (is_stable, is_rejected) = (same.is_some(), same.is_some_and(|latest| latest.is_rejected));
                     state.latest = Some(Latest { credentials, reuse_until: now + REUSE_FOR, is_rejected, is_stable });
                     (state.failed, state.is_calling) = (None, false);
@@ -190,6 +198,7 @@ impl CredentialCache {
     pub(crate) fn record_login(&self, used: &Credentials, is_accepted: bool) {
         self.state.send_modify(|state| {
             state.has_retried &= !is_accepted;
+            state.is_replaced &= !is_accepted;
             if let Some(latest) = state.latest.as_mut().filter(|latest| latest.credentials == *used) {
                 latest.is_rejected = !is_accepted;
             }
@@ -229,18 +238,18 @@ impl CredentialCache {
         self.latest()
     }
 
-    /// Returns when a rejected password has been replaced. Never returns for tokens that differ on every call.
+    /// Returns once for each rejected password that has been replaced. Never returns for tokens that differ on every call. Cancel safe.
     #[cfg(feature = "_stores")]
     pub(crate) async fn replaced(self: &Arc<Self>) {
-        let stale = |latest: &&Latest| latest.is_rejected && latest.is_stable;
-        let rejected = self.state.borrow().latest.as_ref().filter(stale).map(|latest| latest.credentials.clone());
-        let Some(rejected) = rejected else { return std::future::pending().await };
         let started = Instant::now();
         loop {
-            tokio::time::sleep(REUSE_FOR.max(started.elapsed() / 10)).await;
-            if self.get().await.is_ok_and(|credentials| credentials != rejected) {
+            if self.state.borrow().is_stale() {
+                let _ = self.get().await;
+            }
+            if self.state.send_if_modified(|state| std::mem::take(&mut state.is_replaced)) {
                 return;
             }
+            tokio::time::sleep(REUSE_FOR.max(started.elapsed() / 10)).await;
         }
     }
 }

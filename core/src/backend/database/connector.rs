@@ -104,17 +104,16 @@ impl<S: DatabaseSession> Connector<S> {
     /// Shortens the login backoff so that a lease with this TTL survives a brief refusal. After four logins at most, it has expired.
     pub(super) fn shorten_backoff(&self, ttl: Duration) {
         let max = (ttl / 5).max(AFTER_FAILURE.1);
-        if self.is_down() && self.database.nodes.end_backoffs_after(max) {
+        if self.current().is_none() && self.database.nodes.end_backoffs_after(max) {
             self.backoff_ended.notify_one();
         }
     }
 
     /// Returns when a lease needs a login sooner, or a rejected password has been replaced.
     async fn backoff_cut_short(&self) {
-        let Some(cache) = &self.database.endpoint.credentials else { return self.backoff_ended.notified().await };
         tokio::select! {
             () = self.backoff_ended.notified() => {}
-            () = cache.replaced() => { self.database.nodes.end_backoffs_after(Duration::ZERO); }
+            () = login_race::password_replaced(&self.database) => {}
         }
     }
 
@@ -153,8 +152,15 @@ impl<S: DatabaseSession> Connector<S> {
                 State::Closed => return Err(BackendError::not_sent("the client is closed")),
             };
             let changed = self.database.endpoint.process.timeout_at(began + wait, changes.changed()).await;
-            changed.map(drop).ok_or_else(|| not_connected(wait))?;
+            changed.map(drop).ok_or_else(|| self.timeout_error(wait))?;
         }
+    }
+
+    /// The error for a call that got no connection in time. A node that does not answer must not hide why another one has refused.
+    fn timeout_error(&self, wait: Duration) -> BackendError {
+        let mut error = not_connected(wait);
+        error.cause.extend(self.database.nodes.refusal().map(|cause| format!("; a login was refused: {cause}")));
+        error
     }
 
     /// Connects and reconnects as needed, forever. `register` runs on each connection.

@@ -10,7 +10,7 @@ use futures_util::FutureExt;
 use std::panic::AssertUnwindSafe;
 use std::sync::Mutex;
 use std::time::Duration;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
 /// Timeout for DNS, TCP, TLS, authentication and the schema together.
 pub(crate) const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -55,6 +55,18 @@ impl LoginBackoff {
     /// When the next login may begin.
     pub(super) fn retry_at(&self) -> Instant {
         self.last.locked().as_ref().map_or_else(Instant::now, |last| last.retry_at)
+    }
+
+    /// Waits for the end of the backoff, which may be brought forward meanwhile.
+    pub(super) async fn ended(&self) {
+        while self.retry_at() > Instant::now() {
+            sleep_until(self.retry_at().min(Instant::now() + AFTER_FAILURE.1)).await;
+        }
+    }
+
+    /// The cause of the last failure, if that was a refusal.
+    pub(super) fn refusal(&self) -> Option<String> {
+        self.last.locked().as_ref().filter(|last| last.error.permanent).map(|last| last.error.cause.clone())
     }
 
     /// Whether the last failure still matters for the next backoff.

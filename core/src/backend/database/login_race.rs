@@ -8,8 +8,10 @@ use crate::net::tcp::{self, ATTEMPT_DELAY};
 use crate::runtime::rng::{Rng, SystemRng};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use tokio::time::{Instant, sleep, sleep_until};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
 
 /// The node of the previous connection.
 #[derive(Clone, Copy)]
@@ -30,55 +32,65 @@ pub(super) async fn log_in<S: DatabaseSession>(
     database: &Arc<Database>,
     previous: Option<Previous>,
 ) -> Result<(Node, S, Driver), AllFailed> {
-    let candidates = database.nodes.resolve(&database.url).await;
-    let order = order(&candidates, previous, S::HAS_EQUAL_NODES);
-    let attempt = |index: usize, is_retry: bool| {
-        let (node, lookup) = candidates[index].clone();
-        async move {
-            let backoff = database.backoff(node);
-            if is_retry {
-                sleep_until(backoff.retry_at().max(Instant::now() + AFTER_FAILURE.0)).await;
-            }
-            let login = async move {
-                lookup?;
-                S::connect(database, node).await
-            };
-            (index, backoff.attempt(login).await)
+    let hosts = 0..database.url.nodes.len();
+    let mut lookups: FuturesUnordered<_> = hosts.map(|host| database.nodes.resolve(&database.url, host)).collect();
+    // A host whose lookup is slow joins the race later.
+    let resolved = lookups.by_ref().take_until(sleep(ATTEMPT_DELAY)).concat().await;
+    let mut untried = VecDeque::from(order(resolved, previous, S::HAS_EQUAL_NODES));
+    let attempt = |(node, lookup): Candidate, is_retry: bool| async move {
+        let backoff = database.backoff(node);
+        if is_retry {
+            tokio::join!(sleep(AFTER_FAILURE.0), backoff.ended());
         }
+        let login = async {
+            lookup.clone()?;
+            S::connect(database, node).await
+        };
+        (backoff.attempt(login).await, (node, lookup), is_retry)
     };
-    let (mut untried, mut in_flight) = (order.into_iter(), FuturesUnordered::new());
-    let mut errors = vec![None; candidates.len()];
-    while errors.iter().any(Option::is_none) {
-        in_flight.extend(untried.next().map(|index| attempt(index, false)));
+    let (mut in_flight, mut failures, mut unfailed) = (FuturesUnordered::new(), BTreeMap::new(), untried.len());
+    while unfailed > 0 || !lookups.is_empty() {
+        in_flight.extend(untried.pop_front().map(|candidate| attempt(candidate, false)));
         tokio::select! {
-            Some((index, result)) = in_flight.next() => match result {
-                Ok((session, driver)) => return Ok((candidates[index].0, session, driver)),
+            Some((result, candidate, is_retry)) = in_flight.next() => match result {
+                Ok((session, driver)) => return Ok((candidate.0, session, driver)),
                 Err(error) => {
-                    // A frozen node takes long to fail, and this one may recover meanwhile. A refusal could lock the account.
-                    in_flight.extend((!error.permanent).then(|| attempt(index, true)));
-                    errors[index] = Some(error);
+                    unfailed -= usize::from(!is_retry);
+                    failures.insert(candidate.0, error);
+                    // A frozen node takes long to fail, and this one may recover meanwhile.
+                    in_flight.push(attempt(candidate, true));
                 }
             },
-            () = sleep(ATTEMPT_DELAY), if untried.len() > 0 => {}
+            Some(resolved) = lookups.next() => {
+                unfailed += resolved.len();
+                untried.extend(resolved);
+            }
+            () = sleep(ATTEMPT_DELAY), if !untried.is_empty() => {}
+            () = password_replaced(database) => {}
         }
     }
-    let failures: Vec<_> = candidates.iter().map(|(node, _)| *node).zip(errors.into_iter().flatten()).collect();
+    let failures: Vec<_> = failures.into_iter().collect();
     let retry_at = failures.iter().map(|(node, _)| database.backoff(*node).retry_at()).min();
     Err(AllFailed { error: combine(database, &failures, previous), retry_at: retry_at.unwrap_or_else(Instant::now) })
 }
 
-/// Returns the candidates' indices in the order in which to try them. Equal nodes are shuffled, so that clients spread over them.
-fn order(candidates: &[Candidate], previous: Option<Previous>, are_equal: bool) -> Vec<usize> {
-    let mut order: Vec<_> = (0..candidates.len()).collect();
-    if are_equal {
-        order.sort_by_cached_key(|_| SystemRng.fraction().to_bits());
-    }
+/// Waits until a rejected password has been replaced, and then ends all backoffs. Cancel safe.
+pub(super) async fn password_replaced(database: &Database) {
+    let Some(cache) = &database.endpoint.credentials else { return std::future::pending().await };
+    cache.replaced().await;
+    database.nodes.end_backoffs_after(Duration::ZERO);
+}
+
+/// Sorts the candidates into the order in which to try them. Equal nodes are shuffled, so that clients spread over them.
+fn order(mut candidates: Vec<Candidate>, previous: Option<Previous>, are_equal: bool) -> Vec<Candidate> {
+    candidates
+        .sort_by_cached_key(|(node, _)| if are_equal { SystemRng.fraction().to_bits() } else { node.host as u64 });
     if let Some(Previous { node, is_suspect }) = previous
-        && let Some(position) = order.iter().position(|index| candidates[*index].0 == node)
+        && let Some(position) = candidates.iter().position(|candidate| candidate.0 == node)
     {
-        order.rotate_left(position + usize::from(is_suspect));
+        candidates.rotate_left(position + usize::from(is_suspect));
     }
-    order
+    candidates
 }
 
 /// Returns the error to report. `failures` has at least one entry.

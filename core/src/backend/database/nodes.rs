@@ -8,14 +8,13 @@ use super::login_backoff::LoginBackoff;
 use crate::net::dns::HostResolver;
 use crate::net::url::{DatabaseUrl, Location};
 use crate::runtime::sync::Locked;
-use futures_util::future::join_all;
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// One server. A client's additional connections use the same node as its first one, whatever the name resolves to by then.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Node {
     /// The position of its host in the URL.
     pub host: usize,
@@ -37,20 +36,23 @@ impl Nodes {
         Nodes { resolvers: url.nodes.iter().map(|_| HostResolver::default()).collect(), backoffs: Mutex::default() }
     }
 
-    /// Looks up all hosts, and returns their nodes in the order of the URL. Each host has at least one.
-    pub(super) async fn resolve(&self, url: &DatabaseUrl) -> Vec<Candidate> {
-        let lookups = url.nodes.iter().zip(&self.resolvers).enumerate().map(|(host, (entry, resolver))| async move {
-            let node = |address| Node { host, address };
-            let Location::Tcp { host: name, port, .. } = &entry.location else { return vec![(node(None), Ok(()))] };
-            match resolver.addresses(name, *port).await {
-                Ok(addresses) => addresses.into_iter().map(|address| (node(Some(address)), Ok(()))).collect(),
-                Err(error) => vec![(node(None), Err(error))],
-            }
-        });
-        let candidates = join_all(lookups).await.concat();
+    /// Looks up the host at this position in the URL, and returns its nodes. There is at least one.
+    pub(super) async fn resolve(&self, url: &DatabaseUrl, host: usize) -> Vec<Candidate> {
         // A name may return only some of its addresses at a time, so a backoff outlasts its address.
         self.backoffs.locked().retain(|_, backoff| Arc::strong_count(backoff) > 1 || backoff.has_failed_recently());
-        candidates
+        let node = |address| Node { host, address };
+        let Location::Tcp { host: name, port, .. } = &url.nodes[host].location else {
+            return vec![(node(None), Ok(()))];
+        };
+        match self.resolvers[host].addresses(name, *port).await {
+            Ok(addresses) => addresses.into_iter().map(|address| (node(Some(address)), Ok(()))).collect(),
+            Err(error) => vec![(node(None), Err(error))],
+        }
+    }
+
+    /// Returns why a node has refused its last login, if any has.
+    pub(super) fn refusal(&self) -> Option<String> {
+        self.backoffs.locked().values().find_map(|backoff| backoff.refusal())
     }
 
     pub(super) fn backoff(&self, node: Node) -> Arc<LoginBackoff> {
