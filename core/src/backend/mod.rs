@@ -1,5 +1,6 @@
 //! The servers that store locks, behind one typed interface.
 
+mod address_check;
 pub(crate) mod atomic;
 pub(crate) mod binary_key;
 pub(crate) mod connect;

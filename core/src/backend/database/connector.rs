@@ -2,6 +2,7 @@
 
 use super::login_backoff::{AFTER_FAILURE, LOGIN_TIMEOUT, not_connected};
 use super::login_race::{self, AllFailed, Previous};
+use super::move_watch::MoveWatch;
 use super::{CALL_TIMEOUT, Database, DatabaseSession, DbResult};
 use crate::backend::subscriptions::{SubscriptionState, Subscriptions, next_generation};
 use crate::error::backend::BackendError;
@@ -36,6 +37,7 @@ pub(super) struct Connected<S> {
     /// Set when the connection is given up: whether a call timed out on it.
     timed_out: OnceLock<bool>,
     given_up: Notify,
+    move_watch: MoveWatch,
 }
 
 impl<S> std::ops::Deref for Connected<S> {
@@ -147,7 +149,8 @@ impl<S: DatabaseSession> Connector<S> {
             let wait = match &*changes.borrow_and_update() {
                 State::Idle(_) => continue,
                 State::Connecting(wait) => *wait,
-                State::Connected(session) => return Ok(session.clone()),
+                State::Connected(session) if session.move_watch.admit_call() => return Ok(session.clone()),
+                State::Connected(_) => LOGIN_TIMEOUT,
                 State::Down(error) => return Err(error.clone()),
                 State::Closed => return Err(BackendError::not_sent("the client is closed")),
             };
@@ -183,14 +186,16 @@ impl<S: DatabaseSession> Connector<S> {
                     continue;
                 }
             };
-            let (login, since) = (self.database.login(), Instant::now());
-            let session = Arc::new(Connected { session, login, timed_out: OnceLock::new(), given_up: Notify::new() });
+            let (login, move_watch, since) = (self.database.login(), MoveWatch::new(node), Instant::now());
+            let session =
+                Arc::new(Connected { session, login, timed_out: OnceLock::new(), given_up: Notify::new(), move_watch });
             self.set(State::Connected(session.clone()));
             tokio::select! {
                 () = &mut driver => {}
                 () = session.given_up.notified() => {}
                 () = register() => {}
                 () = self.wake_waiters(&session) => {}
+                () = self.leave_after_move(&session) => {}
             }
             self.give_up(&session, false);
             self.subscriptions.connection_lost();
@@ -223,6 +228,13 @@ impl<S: DatabaseSession> Connector<S> {
             () = called => {}
             () = self.subscriptions.subscription_needed() => {}
         }
+    }
+
+    async fn leave_after_move(&self, session: &Arc<Connected<S>>) {
+        session.move_watch.run(&self.database, &session.session, || self.state.send_modify(|_| ())).await;
+        self.give_up(session, false);
+        // The new server may lack this client's locks.
+        self.database.setup.observer.server_changed();
     }
 
     async fn wake_waiters(&self, session: &S) {

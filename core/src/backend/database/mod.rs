@@ -11,6 +11,7 @@ mod connector;
 mod executor;
 mod login_backoff;
 mod login_race;
+mod move_watch;
 mod nodes;
 mod session;
 mod streams;

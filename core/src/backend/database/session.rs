@@ -102,6 +102,14 @@ pub(crate) trait DatabaseSession: Sized + Send + Sync + 'static {
     fn listen(&self) -> impl DbFuture<Driver> {
         async { Ok(Box::pin(std::future::pending()) as Driver) }
     }
+    /// Returns what distinguishes this connection's server from any other, including its copies. `None` if all nodes are equal.
+    fn server_id(&self) -> impl DbFuture<Option<String>> {
+        async { Ok(None) }
+    }
+    /// The same for a new, optional connection to `node`. Fails if that server is read-only.
+    fn server_id_at(&self, _node: Node) -> impl DbFuture<Option<String>> {
+        async { Ok(None) }
+    }
     /// Cancels what is still running, before the connection is dropped.
     fn close(&self) -> impl Future<Output = ()> + Send {
         async {}

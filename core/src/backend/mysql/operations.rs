@@ -22,6 +22,8 @@ const GRANTED: u64 = 1 << 62;
 /// The insert ID of a busy lock is this number plus the µs until the next attempt. Up to this number, the row must be read to decide.
 /// It is large because the server reports the value of an AUTO_INCREMENT column instead, if an administrator has added one.
 const UNDECIDED: u64 = 1 << 61;
+/// MariaDB has no `server_uuid`, and a copied data directory keeps it.
+const SERVER_ID: &str = "SELECT HEX(CONCAT_WS(' ', @@hostname, @@port, @@server_id /*!50700 , @@server_uuid */))";
 
 pub(crate) struct MySql {
     database: Arc<Database>,
@@ -165,6 +167,15 @@ impl DatabaseSession for MySql {
         let pool = Pool::new(database.clone(), node, connection, deferred);
         let queue = Queue::new(database.clone(), node, pool.clone());
         Ok((MySql { database: database.clone(), pool, queue }, Box::pin(std::future::pending())))
+    }
+
+    async fn server_id(&self) -> DbResult<Option<String>> {
+        self.pool.rows(SERVER_ID).await?.first().map(|row| row.get(0)).transpose()
+    }
+
+    async fn server_id_at(&self, node: Node) -> DbResult<Option<String>> {
+        let mut connection = Connection::open_optional(&self.database, node, "").await?;
+        connection.query(SERVER_ID).await?.rows.first().map(|row| row.get(0)).transpose()
     }
 
     async fn close(&self) {

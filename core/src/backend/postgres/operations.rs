@@ -23,6 +23,8 @@ const ECHO_TIMEOUT: Duration = Duration::from_secs(2);
 const SETTINGS: &str = "SELECT current_setting('transaction_read_only') = 'on', \
     current_setting('default_transaction_isolation') <> 'read committed', pg_backend_pid(), \
     current_setting('server_version_num')::int8";
+/// A promoted standby has the system identifier of its primary, so the start time identifies a server.
+const SERVER_ID: &str = "SELECT current_setting('transaction_read_only') = 'on', (date_part('epoch', pg_postmaster_start_time()) * 1e6)::int8::text";
 /// The schema needs `hashtextextended`.
 const OLDEST_VERSION: u64 = 110_000;
 
@@ -50,6 +52,20 @@ fn number<'a>(number: impl Into<Option<u64>>) -> Argument<'a> {
 
 fn time<'a>(time: Duration) -> Argument<'a> {
     number(time.as_micros() as u64)
+}
+
+/// Fails if the first column says that the server is read-only.
+fn check_writable(rows: &[Row]) -> DbResult<()> {
+    if column(rows.first(), 0)? {
+        return Err(BackendError::not_sent("the server is read-only: connect to the primary"));
+    }
+    Ok(())
+}
+
+async fn server_id(connection: &Connection) -> DbResult<Option<String>> {
+    let rows = connection.query(SERVER_ID, &[]).await?;
+    check_writable(&rows)?;
+    column(rows.first(), 1)
 }
 
 impl PostgreSql {
@@ -80,9 +96,7 @@ impl DatabaseSession for PostgreSql {
         if unsigned(settings.first(), 3)? < OLDEST_VERSION {
             return Err(BackendError::refused("the server is too old for quorlock: upgrade to PostgreSQL 11 or later"));
         }
-        if column(settings.first(), 0)? {
-            return Err(BackendError::not_sent("the server is read-only: connect to the primary"));
-        }
+        check_writable(&settings)?;
         stopped?;
         if column(settings.first(), 1)? {
             connection.override_isolation();
@@ -90,6 +104,22 @@ impl DatabaseSession for PostgreSql {
         let backend_pid = column(settings.first(), 2)?;
         schema::prepare(&connection, version?, database).await?;
         Ok((PostgreSql { database: database.clone(), node, connection, backend_pid }, driver))
+    }
+
+    async fn server_id(&self) -> DbResult<Option<String>> {
+        server_id(&self.connection).await
+    }
+
+    async fn server_id_at(&self, node: Node) -> DbResult<Option<String>> {
+        let identify = async {
+            let (connection, driver) = Connection::open(&self.database, node).await?;
+            let id = server_id(&connection).await;
+            // The driver ends the session properly, or the server would log a broken connection.
+            drop(connection);
+            driver.await;
+            id
+        };
+        self.database.backoff(node).attempt_optional(identify).await
     }
 
     async fn close(&self) {

@@ -2,7 +2,6 @@
 //!
 //! `operations` turns a request into a script call, a `link` (a `server` or a `cluster`) delivers it, and `decode` types the reply.
 
-mod address_check;
 mod atomic;
 mod cluster;
 mod connection;

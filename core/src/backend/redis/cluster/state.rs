@@ -2,8 +2,8 @@
 
 use super::aliases::Aliases;
 use super::table::{Node, Table};
+use crate::backend::address_check::AddressCheck;
 use crate::backend::hash_tag::hash_slot;
-use crate::backend::redis::address_check::AddressCheck;
 use crate::backend::redis::restart_guard::{Members, RestartGuard};
 use crate::backend::redis::{connection::Connector, server::Server};
 use crate::backend::setup::Setup;

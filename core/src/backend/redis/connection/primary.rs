@@ -21,14 +21,7 @@ pub(crate) enum ServerId {
     Reported(u64),
 }
 
-/// Where a new connection to the host would lead, compared with the server that is in use.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Destination {
-    Current,
-    Other(ServerId),
-    /// One address leads to the current server, and another to a different primary.
-    Several,
-}
+pub(crate) type Destination = crate::backend::address_check::Destination<ServerId>;
 
 impl Connector {
     /// Like [`Connector::connect_shared`], but passes over the addresses of replicas. Connects to a replica if no primary is reachable.

@@ -3,7 +3,7 @@
 //! The sentinels are queried at every dial, and once a second for as long as the connection lasts. After a failover the old primary may
 //! accept writes for many seconds, and a lock granted there is granted twice.
 //!
-//! Open connections and learned addresses stay with one deployment, so an [`address_check`](super::address_check) notices when the URL moves
+//! Open connections and learned addresses stay with one deployment, so an [`address_check`](crate::backend::address_check) notices when the URL moves
 //! to another.
 
 mod discovery;

@@ -1,7 +1,7 @@
 //! The state that a server's callers and its connection task share: the current connection and its health.
 
 use super::demotion::Demotion;
-use crate::backend::redis::address_check::AddressCheck;
+use crate::backend::address_check::AddressCheck;
 use crate::backend::redis::connection::{dedicated::Pool, dial::Route};
 use crate::backend::redis::reply_shape::{self, Shape};
 use crate::backend::redis::{connection::Connector, errors::Outcome, info::RunId, restart_guard::RestartGuard};

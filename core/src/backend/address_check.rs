@@ -4,7 +4,6 @@
 //! therefore checks at intervals where a new connection leads. A load balancer may lead to another server each time, so the client moves
 //! only when several checks in a row have found the same other primary. It then reconnects, and treats the change as a failover.
 
-use super::connection::primary::{Destination, ServerId};
 use crate::error::backend::BackendError;
 use crate::runtime::events;
 use crate::runtime::rng::{Rng, SystemRng};
@@ -25,9 +24,17 @@ const CONFIRMATIONS: u32 = 8;
 /// The same, once the address has led to several primaries. A balancer that picks one of two at random does that once in a million times.
 const CONFIRMATIONS_IF_BALANCED: u32 = 20;
 
+/// Where a new connection to the host would lead, compared with the server that is in use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Destination<Id> {
+    Current,
+    Other(Id),
+    /// One address leads to the current server, and another to a different primary.
+    Several,
+}
+
 /// The consecutive checks that have found the same other primary.
-#[derive(Default)]
-struct Streak(Option<(ServerId, u32)>);
+struct Streak<Id>(Option<(Id, u32)>);
 
 #[derive(Debug, PartialEq, Eq)]
 enum Finding {
@@ -38,8 +45,8 @@ enum Finding {
     Moved,
 }
 
-impl Streak {
-    fn record(&mut self, destination: Destination, is_balanced: bool) -> Finding {
+impl<Id: PartialEq> Streak<Id> {
+    fn record(&mut self, destination: Destination<Id>, is_balanced: bool) -> Finding {
         let (other, count) = match (destination, self.0.take()) {
             (Destination::Current, None) => return Finding::Unchanged,
             (Destination::Other(other), None) => (other, 1),
@@ -66,11 +73,11 @@ pub(super) struct AddressCheck {
 
 impl AddressCheck {
     /// Runs `check` at intervals, and returns when the address has moved.
-    pub(super) async fn until_moved<F>(&self, server: &str, check: impl Fn() -> F)
+    pub(super) async fn until_moved<Id: PartialEq, F>(&self, server: &str, check: impl Fn() -> F)
     where
-        F: Future<Output = Result<Destination, BackendError>>,
+        F: Future<Output = Result<Destination<Id>, BackendError>>,
     {
-        let (mut streak, mut retry_delay, mut has_warned) = (Streak::default(), RETRY_DELAY, false);
+        let (mut streak, mut retry_delay, mut has_warned) = (Streak(None), RETRY_DELAY, false);
         let (mut delay, mut replicas) = (INTERVAL, 0);
         loop {
             sleep(if delay < INTERVAL { delay } else { next_interval() }).await;
@@ -111,27 +118,24 @@ impl AddressCheck {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn other(port: u16) -> Destination {
-        Destination::Other(ServerId::Address(([127, 0, 0, 1], port).into()))
-    }
+    use Destination::Other;
 
     #[test]
     fn a_move_needs_more_confirmations_behind_a_balancer() {
         for (is_balanced, needed) in [(false, CONFIRMATIONS), (true, CONFIRMATIONS_IF_BALANCED)] {
-            let mut streak = Streak::default();
+            let mut streak = Streak(None);
             assert_eq!(streak.record(Destination::Current, is_balanced), Finding::Unchanged);
-            assert!((1..needed).all(|_| streak.record(other(1), is_balanced) == Finding::Unconfirmed));
-            assert_eq!(streak.record(other(1), is_balanced), Finding::Moved);
+            assert!((1..needed).all(|_| streak.record(Other(1), is_balanced) == Finding::Unconfirmed));
+            assert_eq!(streak.record(Other(1), is_balanced), Finding::Moved);
         }
     }
 
     #[test]
     fn any_other_primary_ends_the_streak() {
-        for interruption in [Destination::Current, Destination::Several, other(2)] {
-            let mut streak = Streak::default();
+        for interruption in [Destination::Current, Destination::Several, Other(2)] {
+            let mut streak = Streak(None);
             for _ in 0..3 {
-                assert!((1..CONFIRMATIONS).all(|_| streak.record(other(1), false) == Finding::Unconfirmed));
+                assert!((1..CONFIRMATIONS).all(|_| streak.record(Other(1), false) == Finding::Unconfirmed));
                 assert_eq!(streak.record(interruption, false), Finding::Balanced);
             }
         }

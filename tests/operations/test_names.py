@@ -1,0 +1,98 @@
+"""DNS names and proxies that move to another server while the old one keeps running, and names with an unusable address."""
+
+import contextlib
+import sys
+import time
+
+import pytest
+import quorlock
+from databases import HOST
+from network import NAME
+from programs import Program
+from shared_fixtures import LAUNCHERS
+
+# `routes.c` reads the environment on each call, so the process can change its own network.
+INTERPRETER = """
+import logging, os, sys, time, quorlock
+logging.basicConfig()
+for number, line in enumerate(sys.stdin):
+    exec(line)
+    print(f"done {number}.", flush=True)
+"""
+
+
+class Application(Program):
+    """A process in which the addresses 127.0.0.11, 127.0.0.12, … lead to these ports. `NAME` has the first one."""
+
+    def __init__(self, library, folder, ports):
+        routes = [f"127.0.0.{11 + n}:1={port} {HOST}:{port}={port}" for n, port in enumerate(ports)]
+        environment = {"LD_PRELOAD": str(library), "ROUTES": " ".join(routes), "ADDRESSES": "127.0.0.11"}
+        super().__init__([sys.executable, "-c", INTERPRETER], folder, environment, terminal=False)
+        self.lines = 0
+
+    def run(self, line):
+        self.type(f"{line}\n")
+        assert self.expect(rf"done {self.lines}\.|Traceback.*Error")[0].startswith("done"), self
+        self.lines += 1
+
+
+@pytest.fixture
+def application(routes_library, tmp_path, stack):
+    def application(*ports):
+        started = Application(routes_library, tmp_path, ports)
+        stack.callback(started.kill)
+        return started
+
+    return application
+
+
+@pytest.fixture
+def blue_and_green(backend, stack):
+    return [stack.enter_context(contextlib.closing(LAUNCHERS[backend]())) for _ in range(2)]
+
+
+def by_name(server, hosts=f"{NAME}:1"):
+    return server.url.replace(f"{HOST}:{server.port}", hosts)
+
+
+@pytest.mark.parametrize("backend", LAUNCHERS)
+def test_a_holder_follows_a_moved_name_and_learns_of_its_loss(blue_and_green, application):
+    blue, green = blue_and_green
+    moves = ["ADDRESSES='127.0.0.12'"]
+    if hasattr(blue, "sql"):
+        moves.append(f"ROUTES='127.0.0.11:1={green.port}'")
+    moved, staying = [application(blue.port, green.port) for _ in moves], application(blue.port)
+    for number, each in enumerate([*moved, staying]):
+        each.run(f"client = quorlock.Client({by_name(blue)!r}); lease = client.acquire('job{number}', ttl=600, wait=30)")
+    for each, move in zip(moved, moves, strict=True):
+        each.run(f"os.environ.update({move})")
+    began = time.monotonic()
+    for each in moved:
+        each.run("while lease.held: time.sleep(0.05)")
+    assert time.monotonic() - began < 30
+    for number, each in enumerate(moved):
+        each.run("lease = client.acquire(lease.name, wait=30)")
+        assert green.left(f"lock:{{job{number}}}") and "leads to another primary" in each.err
+    staying.run("assert lease.release()")
+    assert "address" not in staying.err
+
+
+@pytest.mark.parametrize("backend", ["postgresql"])
+def test_an_idle_client_checks_its_name_only_before_its_next_call(blue_and_green, application):
+    blue, green = blue_and_green
+    moved, staying = (application(blue.port, green.port) for _ in range(2))
+    for each in (moved, staying):
+        each.run(f"client = quorlock.Client({by_name(blue)!r}); client.acquire('job', wait=30).release()")
+    # This is the idle time, and nothing on the wire marks its end.
+    time.sleep(80)
+    moved.run("os.environ['ADDRESSES'] = '127.0.0.12'")
+    with quorlock.Client(green.url) as client, client.lock("job", wait=30):
+        moved.run("assert client.try_acquire('job') is None")
+    staying.run("assert client.try_acquire('job').release()")
+
+
+@pytest.mark.parametrize("backend", ["postgresql"])
+def test_a_lookup_that_hangs_does_not_delay_the_other_hosts(server, application):
+    url = by_name(server, f"silent.test:1,{NAME}:1")
+    # A lookup times out after 1 s, so no client could succeed in less if it waited for that.
+    application(server.port).run(f"assert any(not quorlock.Client({url!r}).ping(0.95)[0].error for _ in range(20))")
