@@ -6,6 +6,7 @@ import time
 
 import pytest
 import quorlock
+import redis
 from databases import HOST
 from network import NAME
 from programs import Program
@@ -96,3 +97,13 @@ def test_a_lookup_that_hangs_does_not_delay_the_other_hosts(server, application)
     url = by_name(server, f"silent.test:1,{NAME}:1")
     # A lookup times out after 1 s, so no client could succeed in less if it waited for that.
     application(server.port).run(f"assert any(not quorlock.Client({url!r}).ping(0.95)[0].error for _ in range(20))")
+
+
+def test_a_sentinel_that_knows_no_primary_does_not_hide_the_others_of_its_name(bed, application):
+    hosts, name = bed.ask("sentinels", 3).removeprefix("redis+sentinel://").split("/")
+    ports = [address.rpartition(":")[2] for address in [*hosts.split(","), bed.ask("url", 0)]]
+    with redis.Redis(HOST, ports[0]) as replaced:
+        replaced.execute_command("SENTINEL", "REMOVE", name)
+    each = application(*ports)
+    each.run("os.environ['ADDRESSES'] = '127.0.0.11 127.0.0.12 127.0.0.13'")
+    each.run(f"assert quorlock.Client('redis+sentinel://{NAME}:1/{name}').acquire('job', wait=30).release()")

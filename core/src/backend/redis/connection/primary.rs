@@ -42,8 +42,13 @@ impl Connector {
         }
     }
 
-    /// Records that the server in use is a replica, so that the next dial starts with the host's other addresses.
-    pub(crate) fn note_replica(&self) {
+    /// How many addresses the host's name had at the last dial.
+    pub(crate) fn address_count(&self) -> usize {
+        self.resolver.address_count()
+    }
+
+    /// Makes the next dial start with the host's other addresses, because the server in use is a replica or knows no primary.
+    pub(crate) fn prefer_other_addresses(&self) {
         self.resolver.last_good().into_iter().for_each(|peer| self.resolver.record_replica(peer));
     }
 

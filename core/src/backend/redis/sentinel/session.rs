@@ -58,8 +58,21 @@ impl Session {
         Session { connector, name: name.to_owned(), open: None }
     }
 
-    /// Asks for the primary. A connection that does not answer in time is closed, so the next query opens a new one.
+    /// Asks for the primary. One name may have the addresses of several sentinels, so this passes over those that do not know it.
     pub(super) async fn query(&mut self) -> Result<Report, BackendError> {
+        let mut report = self.query_one().await?;
+        for _ in 1..self.connector.address_count() {
+            if report.primary.is_none() {
+                self.connector.prefer_other_addresses();
+                self.open = None;
+                report = self.query_one().await?;
+            }
+        }
+        Ok(report)
+    }
+
+    /// A connection that does not answer in time is closed, so the next query opens a new one.
+    async fn query_one(&mut self) -> Result<Report, BackendError> {
         if let Some(open) = self.open.take()
             && let Ok(report) = self.query_in_time(open).await?
         {

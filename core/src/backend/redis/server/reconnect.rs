@@ -169,7 +169,7 @@ impl Inner {
         loop {
             let new_primary = async {
                 self.demotion.noticed.notified().await;
-                self.route.note_replica();
+                self.route.prefer_other_addresses();
                 if !self.guard.is_cluster() {
                     self.demotion.notify_others(&session.connection).await;
                 }
