@@ -1,13 +1,16 @@
 """Runs every event on every backend, and compares the result with the table in docs/backends.md."""
 
+import contextlib
 import json
 
 import consensus_deployments
 import pytest
+import quorlock
 import redis_deployments
 import sql_deployments
 from bed import ROOT
-from events import EVENTS
+from databases import PASSWORD
+from events import EVENTS, SYNC_LATENCY
 from judge import judge
 from run import Run
 from table import read_table
@@ -69,3 +72,15 @@ def test_event(event, backend, disk, routes_library, idle_deployments, tmp_path,
     (RECORDS / f"{slug(event, backend)}.txt").write_text("\n  ".join(details) + "\n")
     unexpected = {fault: instance for fault, instance in verdict.faults.items() if fault not in expected.faults}
     assert not unexpected, f"the records are in {RECORDS}"
+
+
+@pytest.mark.parametrize("backend", ["MySQL 9", "etcd"])
+def test_the_only_attempt_of_a_new_client_succeeds_on_a_slow_disk(backend, disk, stack):
+    """These two backends sync most often for a first lock."""
+    deployment = stack.enter_context(contextlib.closing(BACKENDS[backend]()))
+    url = deployment.url(deployment.hosts(deployment.seeds()))
+    first, second = (stack.enter_context(quorlock.Client(url, password=PASSWORD)) for _ in range(2))
+    first.acquire("job", wait=30).release()
+    stack.callback(setattr, disk, "latency", 0)
+    disk.latency = SYNC_LATENCY
+    assert second.try_acquire("job")

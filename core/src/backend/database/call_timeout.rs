@@ -5,6 +5,7 @@
 use crate::options::ClientSettings;
 use crate::runtime::sync::Locked;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -18,6 +19,8 @@ const REMEMBER_FOR: Duration = Duration::from_secs(30);
 pub(super) struct CallTimeout {
     pub configured: Duration,
     is_fixed: bool,
+    /// No acquire has shown yet how fast the database writes.
+    is_unmeasured: AtomicBool,
     /// A longer timeout, and until when it applies.
     lengthened: Mutex<Option<(Duration, Instant)>>,
 }
@@ -28,12 +31,23 @@ impl CallTimeout {
         CallTimeout {
             configured: if is_fixed { settings.server_timeout } else { CALL_TIMEOUT },
             is_fixed,
+            is_unmeasured: AtomicBool::new(!is_fixed),
             lengthened: Mutex::default(),
         }
     }
 
     pub(super) fn at(&self, now: Instant) -> Duration {
         self.lengthened.locked().filter(|(_, until)| now < *until).map_or(self.configured, |(timeout, _)| timeout)
+    }
+
+    /// The timeout of a call that starts now. It is the longest at first, because a cron job makes one attempt and cannot adapt.
+    pub(super) fn for_call(&self, now: Instant) -> Duration {
+        if self.is_unmeasured.load(Ordering::Relaxed) { MAX_TIMEOUT } else { self.at(now) }
+    }
+
+    /// Call it when an acquire has been recorded.
+    pub(super) fn mark_measured(&self) {
+        self.is_unmeasured.store(false, Ordering::Relaxed);
     }
 
     /// Records a call that has ended or was abandoned. Later calls may take twice as long.

@@ -5,7 +5,7 @@
 
 use super::connector::{Connected, Connector};
 use super::login_backoff::AFTER_FAILURE;
-use super::{Contender, Database, DatabaseSession, DbFuture, DbResult};
+use super::{CALL_TIMEOUT, Contender, Database, DatabaseSession, DbFuture, DbResult};
 use crate::backend::registration;
 use crate::backend::reply::{Pong, Response};
 use crate::backend::request::MAX_BACKGROUND_REQUESTS;
@@ -250,12 +250,16 @@ impl<S: DatabaseSession> Executor<S> {
             return Ok(Err(BackendError::not_sent("connection lost")));
         }
         let (this, process, began) = (self.clone(), self.database.endpoint.process, Instant::now());
-        let ((sender, receiver), call_timeout) = (oneshot::channel(), self.database.timeout.at(began));
+        let ((sender, receiver), call_timeout) = (oneshot::channel(), self.database.timeout.for_call(began));
+        let is_lock_write = !operation.token.is_empty();
         let (running, used) = (body(session.clone(), Operation { resent, ..operation.clone() }), session.clone());
         process.spawn(async move {
-            let result = process.timeout_at(began + this.database.abandon_after(), running).await;
+            let result = process.timeout_at(began + call_timeout + CALL_TIMEOUT, running).await;
             let timed_out = result.is_none();
             this.database.timeout.record(began, Instant::now());
+            if is_lock_write {
+                this.database.timeout.mark_measured();
+            }
             let result = result.unwrap_or_else(|| Err(BackendError::timed_out(call_timeout)));
             if result.as_ref().is_err_and(|error| error.code.is_empty()) {
                 this.connector.give_up(&session, timed_out);
