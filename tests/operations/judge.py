@@ -10,6 +10,8 @@ CLIENTS = 5
 """In each application, without the one that crashes."""
 MAX_OPEN_PER_SERVER, MAX_ATTEMPTS_PER_SERVER_AND_SECOND, MAX_REQUESTS_PER_SECOND = 3, 2, 30
 """For each client."""
+MAX_UNUSED = 10
+"""How long a lock that has waiters may go without a grant after it is due, whatever the table allows for one client's turn."""
 
 
 @dataclass
@@ -27,7 +29,8 @@ def judge(run, allowed_delay):
     verdict.delay, slowest = max(delays)
     if verdict.delay > allowed_delay:
         verdict.faults["slow"] = f"{slowest} waited {verdict.delay:.1f} s"
-    checks = (exclusion(run), survival(run), expiry(run, allowed_delay), load(run, verdict.figures), refusals(run), cleanup(run))
+    expired = expiry(run, min(allowed_delay, MAX_UNUSED))
+    checks = (exclusion(run), survival(run), progress(run), expired, load(run, verdict.figures), refusals(run), cleanup(run))
     for fault, instance in itertools.chain(*checks):
         verdict.faults.setdefault(fault, instance)
     return verdict
@@ -53,6 +56,13 @@ def grant_delays(run):
             for earlier, later in itertools.pairwise([since, *times, run.stopped]):
                 yield delay(run, earlier, later), f"the {distance} {role}, from {earlier - run.began:.1f} s,"
         yield first_grant(run, run.name("leader", distance)) - run.released, f"the standby of the {distance} leader"
+
+
+def progress(run):
+    times = sorted(grant["time"] for grant in run.find("granted", run.began, name=run.orders) if grant["time"] < run.stopped)
+    for earlier, later in itertools.pairwise([run.began, *times, run.stopped]):
+        if delay(run, earlier, later) > MAX_UNUSED:
+            yield "stalled", f"nobody got the lock from {earlier - run.began:.1f} s to {later - run.began:.1f} s"
 
 
 def exclusion(run):
