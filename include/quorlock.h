@@ -525,7 +525,8 @@ typedef struct quorlock_client_options {
      */
     uint32_t confirm_replicas;
     /**
-     * How long a fencing token is retained beyond the TTL, and so how far a server's clock may be set back. Default: 1 h.
+     * How long a fencing token is retained beyond the TTL, and so how far a server's clock may be set back.
+     * Default: 1 h, or `max_ttl_ms` if that is longer.
      */
     uint32_t keep_fence_ms;
     /**

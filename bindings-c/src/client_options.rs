@@ -45,7 +45,8 @@ pub struct quorlock_client_options {
     pub restart_guard: u32,
     /// How many replicas must confirm an acquire or renewal. Not available on a quorum. Default: 0.
     pub confirm_replicas: u32,
-    /// How long a fencing token is retained beyond the TTL, and so how far a server's clock may be set back. Default: 1 h.
+    /// How long a fencing token is retained beyond the TTL, and so how far a server's clock may be set back.
+    /// Default: 1 h, or `max_ttl_ms` if that is longer.
     pub keep_fence_ms: u32,
     /// The user to log in as, or NULL for the URL's. It needs no escaping.
     pub username: *const c_char,
