@@ -1,4 +1,4 @@
-"""Watches behind the gRPC proxy, and under a limit on streams."""
+"""What waiting costs, and watches behind the gRPC proxy and under a limit on streams."""
 
 import asyncio
 
@@ -35,3 +35,22 @@ def test_waiters_leave_streams_for_renewals(start_server):
                     assert (await waiter).fence > lease.fence
 
     asyncio.run(main())
+
+
+def test_a_waiter_makes_no_raft_proposal_while_the_lock_is_held(start_server, connect_with_defaults, pool):
+    etcd = start_server()
+    holder, client = (connect_with_defaults(etcd.url, wait=60, ttl=120) for _ in range(2))
+
+    def calls():
+        return client.stats().servers[0].calls
+
+    def raft_index_after_checks(count):
+        target = calls() + count
+        eventually(lambda: calls() >= target)
+        return etcd.ctl("endpoint", "status")[0]["Status"]["raftIndex"]
+
+    with holder.lock("job"):
+        waiter = pool.submit(client.acquire, "job")
+        eventually(lambda: etcd.waiting("lock:{job}"))
+        assert raft_index_after_checks(1) == raft_index_after_checks(3)
+    assert waiter.result().release()

@@ -14,6 +14,7 @@ use crate::backend::mode::Mode;
 use crate::backend::reply::AcquireReply;
 use crate::runtime::sync::Locked;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
@@ -203,6 +204,10 @@ impl Etcd {
     async fn join_queue(&self, contender: Contender<'_>) -> DbResult<Option<LockEntries>> {
         let key = self.waiter_key(contender);
         let (lease, _) = self.lease_for(&key, WAITER_TTL).await?;
+        // A reused lease could otherwise expire during a slow write, and the waiter would lose its position.
+        if lease.age() > WAITER_TTL / 4 {
+            self.start_keep_alive(lease.id);
+        }
         let txn = self.state_ranges(contender.key).iter().fold(Txn::default().put(&key, "", lease.id), Txn::read);
         match self.write_with(lease, &key, txn).await? {
             Some(response) => self.state_from(contender.key, response).await,
@@ -218,6 +223,9 @@ impl Etcd {
         };
         let (database, grpc, leases) = (self.database.clone(), self.grpc.clone(), self.leases.clone());
         let (token, key, lease, revision) = (contender.token.to_owned(), own.key.clone(), own.lease, state.revision);
+        let is_next = state.holders.len() == 1 && state.waiters.first().is_some_and(|first| first.key == own.key);
+        let next_in_line = Arc::new(OnceLock::new());
+        let on_deletion = is_next.then(|| (next_in_line.clone(), own.clone()));
         let watch = self.database.start(async move {
             let deleted = async {
                 let (from, mut deletions) = grpc.watch(&keys).await?;
@@ -237,9 +245,11 @@ impl Etcd {
                 }
             };
             let was_deleted = tokio::select! { deleted = deleted => deleted.is_ok(), () = keep_alive => false };
+            if let Some((next_in_line, own)) = on_deletion.filter(|_| was_deleted) {
+                next_in_line.get_or_init(|| own);
+            }
             database.wake(&token, if was_deleted { 0 } else { 100 });
         });
-        let is_next = state.holders.len() == 1 && state.waiters.first().is_some_and(|first| first.key == own.key);
-        self.contention.locked().start_waiting(contender.token, watch, is_next.then(|| own.clone()));
+        self.contention.locked().start_waiting(contender.token, watch, next_in_line);
     }
 }

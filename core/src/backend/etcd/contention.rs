@@ -4,6 +4,7 @@ use super::grpc::Entry;
 use crate::backend::database::Contender;
 use crate::runtime::executor::Task;
 use std::collections::{HashMap, HashSet};
+use std::sync::{Arc, OnceLock};
 
 const MAX_BUSY_KEYS: usize = 1024;
 
@@ -16,8 +17,8 @@ pub(super) struct Contention {
 
 struct Waiter {
     _watch: Task<()>,
-    /// The waiter's entry, if only one holder was ahead of it.
-    next_in_line: Option<Entry>,
+    /// The waiter's entry, once the only holder that was ahead of it has gone.
+    next_in_line: Arc<OnceLock<Entry>>,
 }
 
 impl Contention {
@@ -35,12 +36,12 @@ impl Contention {
     /// Returns whether a write without a read is likely to acquire the lock, and the contender's queue entry if it is.
     pub(super) fn is_likely_free(&self, Contender { key, token }: Contender) -> (bool, Option<Entry>) {
         match self.waiters.get(token) {
-            Some(waiter) => (waiter.next_in_line.is_some(), waiter.next_in_line.clone()),
+            Some(waiter) => waiter.next_in_line.get().map_or((false, None), |own| (true, Some(own.clone()))),
             None => (!self.busy_keys.contains(key), None),
         }
     }
 
-    pub(super) fn start_waiting(&mut self, token: &str, watch: Task<()>, next_in_line: Option<Entry>) {
+    pub(super) fn start_waiting(&mut self, token: &str, watch: Task<()>, next_in_line: Arc<OnceLock<Entry>>) {
         self.waiters.insert(token.to_owned(), Waiter { _watch: watch, next_in_line });
     }
 

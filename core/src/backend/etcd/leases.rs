@@ -30,8 +30,13 @@ impl Lease {
         Lease { id, ttl: whole_seconds(ttl), renewed: Instant::now(), unanswered_writes: 0 }
     }
 
+    /// The time since its last renewal.
+    pub(super) fn age(&self) -> Duration {
+        self.renewed.elapsed()
+    }
+
     fn is_usable(&self) -> bool {
-        self.renewed.elapsed() + MIN_REMAINING < self.ttl
+        self.age() + MIN_REMAINING < self.ttl
     }
 }
 
