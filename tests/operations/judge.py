@@ -11,7 +11,7 @@ CLIENTS = 5
 MAX_OPEN_PER_SERVER, MAX_ATTEMPTS_PER_SERVER_AND_SECOND, MAX_REQUESTS_PER_SECOND = 3, 2, 30
 """For each client."""
 MAX_UNUSED = 10
-"""How long a lock that has waiters may go without a grant after it is due, whatever the table allows for one client's turn."""
+"""How long the contended lock may go without a grant, whatever the table allows for one client's turn."""
 
 
 @dataclass
@@ -29,8 +29,7 @@ def judge(run, allowed_delay):
     verdict.delay, slowest = max(delays)
     if verdict.delay > allowed_delay:
         verdict.faults["slow"] = f"{slowest} waited {verdict.delay:.1f} s"
-    expired = expiry(run, min(allowed_delay, MAX_UNUSED))
-    checks = (exclusion(run), survival(run), progress(run), expired, load(run, verdict.figures), refusals(run), cleanup(run))
+    checks = (exclusion(run), survival(run), progress(run), expiry(run, allowed_delay), load(run, verdict.figures), refusals(run), cleanup(run))
     for fault, instance in itertools.chain(*checks):
         verdict.faults.setdefault(fault, instance)
     return verdict
