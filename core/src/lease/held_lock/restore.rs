@@ -12,6 +12,7 @@ use crate::backend::interface::{Backend, using};
 use crate::backend::reply::{AcquireReply, Ownership, Response};
 use crate::backend::request::{Acquire, Grant, IfBusy};
 use crate::backend::{subscriptions::SubscriptionState, vote::Vote};
+use crate::error::Result;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::{self, Verdict};
 use crate::runtime::{events, sync::Locked};
@@ -27,8 +28,7 @@ impl HeldLock {
     pub(super) async fn vote(&self, send: &impl Fn(&dyn Backend, Grant) -> Response<Ownership>) -> Ballot<Ownership> {
         let mut ballot = self.vote_once(send).await;
         let restorable = match &self.client.backends[..] {
-            // Without a restart, a missing lock was taken away, and must not be restored.
-            [single] => single.restarted_at().0 > self.confirmed_at.load(Ordering::Acquire),
+            [_] => self.only_server_restarted(),
             // A majority has the lock, but some of it restarted too recently to count unless the other servers agree.
             quorum => ballot.yes_voters().count() >= votes::majority(quorum.len()),
         };
@@ -39,6 +39,25 @@ impl HeldLock {
             }
         }
         ballot
+    }
+
+    /// Whether a client's only server has restarted since it last confirmed the lock. Otherwise a missing lock was taken away, and must
+    /// not be restored.
+    fn only_server_restarted(&self) -> bool {
+        matches!(&self.client.backends[..], [only] if only.restarted_at().0 > self.confirmed_at.load(Ordering::Acquire))
+    }
+
+    /// Restores the lock after a restart, for a last write when the watchdog has stopped. The release must not have been sent yet.
+    pub(crate) async fn restore_before_release(&self) -> Result<()> {
+        let _sending = self.sending.lock().await;
+        let (client, started) = (&self.client, self.client.clock.now());
+        if !self.only_server_restarted() || self.lost_reason().is_some() || started >= self.deadline() {
+            return Ok(());
+        }
+        let ttl = self.server_ttl_until_deadline();
+        let restore = |backend: &dyn Backend| using(backend.reconciliation(), |it| it.restore(self.grant(), ttl, true));
+        let mut ballot = Ballot::send(client, restore, |_| true);
+        if ballot.decide().await == Verdict::Yes { Ok(()) } else { Err(ballot.unavailable(client, "restore", started)) }
     }
 
     async fn vote_once(&self, send: &impl Fn(&dyn Backend, Grant) -> Response<Ownership>) -> Ballot<Ownership> {

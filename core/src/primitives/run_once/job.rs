@@ -242,7 +242,12 @@ impl RunOnce {
     async fn store_result(&self, held: &Arc<HeldLock>, value: &[u8]) -> Result<()> {
         let (client, started) = (&held.client, held.client.clock.now());
         let request = StoreResult { grant: held.grant(), job: &self.keys, value, ttl: self.keep };
-        let mut ballot = Ballot::send(client, |backend| backend.store_result(&request), |stored| *stored);
+        let send = || Ballot::send(client, |backend| backend.store_result(&request), |stored| *stored);
+        let mut ballot = send();
+        if ballot.decide().await == Verdict::No {
+            held.restore_before_release().await?;
+            ballot = send();
+        }
         match ballot.decide().await {
             Verdict::Yes => {
                 self.keys.replicate(client, ballot);
