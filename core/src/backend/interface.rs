@@ -49,7 +49,7 @@ pub(crate) trait Backend: Send + Sync {
     fn next_fence(&self, keys: &Keys, proposal_us: u64) -> Response<NewFence>;
     /// Removes the holders whose fence is below the request's, and hands the lock off.
     fn force_release(&self, request: &ForceRelease<'_>) -> Response<bool>;
-    /// Records a holder's lock delay for [`Backend::force_release`]. Replies whether the token holds the lock.
+    /// Records a holder's lock delay as `TOKEN MS`, for [`Backend::force_release`] or `forget`. Replies whether the token holds the lock.
     fn record_lock_delay(&self, request: &LockDelay<'_>) -> Response<bool>;
     /// Reads the state of an exclusive lock.
     fn inspect(&self, keys: &Keys) -> Response<LockState>;
@@ -59,8 +59,8 @@ pub(crate) trait Backend: Send + Sync {
     fn waiters(&self, keys: &Keys, limit: usize) -> Response<Waiters>;
     /// Lists the keys that start with `prefix`.
     fn scan(&self, prefix: String) -> Response<Scanned>;
-    /// Reads a client's registration.
-    fn read_registration(&self, key: &str) -> Response<Option<String>>;
+    /// Reads a client's registration, or a recorded lock delay.
+    fn read_string(&self, key: &str) -> Response<Option<String>>;
 
     /// Counts that a job has started.
     fn count_attempt(&self, request: &CountAttempt<'_>) -> Response<AttemptReply>;

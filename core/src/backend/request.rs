@@ -83,6 +83,8 @@ pub(crate) struct JobKeys {
     pub result: String,
     pub attempts: String,
     pub tombstone: String,
+    /// Has the token of a run that has ended, while a delay keeps its lock taken.
+    pub ended_run: String,
 }
 
 pub(crate) struct CountAttempt<'a> {

@@ -185,6 +185,12 @@ impl Error {
         Error::about(kind, format!("cannot {operation}"), format_args!(": {reason}"))
     }
 
+    /// Replaces a general reason at the end of the message with one that the caller knows to be more exact.
+    pub(crate) fn replace_reason(mut self, general: &str, exact: &str) -> Error {
+        self.0.message = self.0.message.replace(general, exact);
+        self
+    }
+
     pub(crate) fn with_label(mut self, label: Option<&str>) -> Error {
         self.0.label = label.filter(|label| !label.is_empty()).map(str::to_owned);
         self

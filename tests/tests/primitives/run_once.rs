@@ -104,6 +104,29 @@ fn a_failed_or_crashed_job_runs_again_after_retry_after() {
 }
 
 #[test]
+fn forget_ends_retry_after_only_if_the_worker_has_released_its_lease() {
+    for n in [1, 3] {
+        let servers: Vec<_> = (0..n).map(|_| Server::start()).collect();
+        run(async {
+            let client = async_client_with_ttl(&servers, ms(30_000));
+            let options = RunOnceOptions { retry_after: Some(HOUR), ..without_waiting() };
+            let job = client.run_once("report", HOUR, options.clone()).unwrap();
+            job.run(|_| async { Err(Error::new(ErrorKind::Stale, "mine")) }).await.unwrap_err();
+            job.forget().await.unwrap();
+
+            let lock = LockOptions { max_hold: Some(ms(1000)), ..options.lock };
+            let hung = client.run_once("report", HOUR, RunOnceOptions { lock, ..options }).unwrap();
+            let lease = ours(hung.begin().await.unwrap());
+            lease.lost().await;
+            job.forget().await.unwrap();
+            assert_eq!(job.begin().await.unwrap_err().kind(), ErrorKind::Busy, "it may still be working");
+            client.break_lock("report").await.unwrap();
+            assert_eq!(ran(&job, Some("done")).await.as_deref(), Some("done"));
+        });
+    }
+}
+
+#[test]
 fn a_job_counts_as_running_for_at_least_for() {
     for n in [1, 3] {
         let servers: Vec<_> = (0..n).map(|_| Server::start()).collect();

@@ -186,7 +186,7 @@ impl<S: DatabaseSession> Backend for Adapter<S> {
         Box::pin(self.0.started().run_uncounted(job).map_ok(|keys| Scanned { keys, commands: 1 }))
     }
 
-    fn read_registration(&self, key: &str) -> Response<Option<String>> {
+    fn read_string(&self, key: &str) -> Response<Option<String>> {
         Box::pin(self.read(key).map_ok(|value| Some(String::from_utf8_lossy(&value?).into_owned())))
     }
 

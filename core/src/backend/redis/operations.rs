@@ -173,7 +173,7 @@ impl Backend for Redis {
         self.link.scan(prefix)
     }
 
-    fn read_registration(&self, key: &str) -> Response<Option<String>> {
+    fn read_string(&self, key: &str) -> Response<Option<String>> {
         self.send(Call::new(&lua::WHO, [key]), |reply| Ok(reply.text(0)))
     }
 

@@ -4,7 +4,7 @@
 //! confirms it before the current deadline.
 
 use super::state::{EXPORTED, HeldLock, earlier};
-use crate::backend::request::{Grant, Release};
+use crate::backend::request::{Grant, LockDelay, Release};
 use crate::backend::{interface::Backend, reply::Ownership};
 use crate::error::{ErrorKind, LostReason, Result};
 use crate::lease::export::Export;
@@ -169,6 +169,7 @@ impl HeldLock {
         let (client, started) = (&self.client, self.client.clock.now());
         self.on_end.notify_waiters();
         let _exclusive = self.send_exclusively().await;
+        self.record_delayed_release().await;
         self.remember_release();
         let majority = votes::majority(client.backends.len());
         let retry_for = |server| self.may_hold(server).then(|| self.server_ttl(self.ttl()));
@@ -205,6 +206,7 @@ impl HeldLock {
             let _pending = pending;
             lock.on_end.notify_waiters();
             let _exclusive = lock.send_exclusively().await;
+            lock.record_delayed_release().await;
             lock.remember_release();
             release_in_background(&lock.client, lock.release_request(), lock.server_ttl(lock.ttl()), |server| {
                 lock.may_hold(server)
@@ -248,6 +250,26 @@ impl HeldLock {
     /// on its connection.
     async fn send_exclusively(&self) -> (MutexGuard<'_, ()>, MutexGuard<'_, ()>) {
         (self.sending.lock().await, self.pending_acquire.lock().await)
+    }
+
+    /// Waits for the requests that are being sent for this lock.
+    pub(crate) async fn wait_until_sent(&self) {
+        drop(self.sending.lock().await);
+    }
+
+    /// Stores the token at `release_record_key`, unless the lease was lost: its work may then still be running. If this fails, the delay
+    /// just cannot be ended early.
+    async fn record_delayed_release(&self) {
+        let (client, delay) = (&self.client, self.release_delay());
+        let Some(key) = self.release_record_key.get().filter(|_| self.released() && !delay.is_zero()) else { return };
+        // Boxing keeps the future of every other release small.
+        Box::pin(async {
+            let record = LockDelay { grant: self.grant(), key, ttl: delay, delay };
+            let mut ballot = Ballot::send(client, |backend| backend.record_lock_delay(&record), |held| *held);
+            ballot.decide().await;
+            ballot.detach(client);
+        })
+        .await;
     }
 
     fn remember_release(&self) {

@@ -48,6 +48,8 @@ pub(crate) struct HeldLock {
     pub(super) lock_delay: Duration,
     /// How long the lock stays taken after its release.
     release_delay_ms: AtomicU64,
+    /// Where a delayed release stores its token, so that others can end the delay.
+    pub release_record_key: OnceLock<String>,
     /// A [`Moment`].
     pub(super) deadline: AtomicU64,
     /// The [`Moment`] at which the TTL ends. It is later than `deadline` only if the TTL outlasts a quorum's restart guard.
@@ -111,6 +113,7 @@ impl HeldLock {
             ttl_ms: AtomicU64::new(settings.ttl.as_millis() as u64),
             lock_delay: settings.lock_delay,
             release_delay_ms: AtomicU64::new(0),
+            release_record_key: OnceLock::new(),
             deadline: AtomicU64::new(expiry.min(granted.started + settings.validity(&client.settings)).0),
             expiry: AtomicU64::new(expiry.0),
             given_up: AtomicBool::new(false),

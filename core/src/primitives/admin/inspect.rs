@@ -64,7 +64,7 @@ pub(crate) async fn describe_clients(client: &ClientState, labelled: Vec<(String
 /// Reads a client's registration from the first server that has it.
 async fn read_holder(client: &ClientState, client_id: &str) -> Holder {
     let key = registration::key(&client.settings, client_id);
-    let mut ballot = Ballot::send(client, |backend| backend.read_registration(&key), Option::is_some);
+    let mut ballot = Ballot::send(client, |backend| backend.read_string(&key), Option::is_some);
     while ballot.tally.yes == 0 && ballot.next().await {}
     registration::parse(ballot.replies().flatten().next().map_or("", String::as_str))
 }

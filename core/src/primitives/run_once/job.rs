@@ -1,11 +1,12 @@
 //! [`RunOnce`]: starts a job under its lock, and records its completion.
 
-use super::attempts;
 use super::encoding::{self, Given, JobResult};
 use super::results::ReadFrom;
+use super::{attempts, delay};
 use crate::backend::keys;
 use crate::backend::request::{JobKeys, StoreResult};
 use crate::error::{Error, ErrorKind, Result};
+use crate::lease::acquire_errors::HELD_BY_OTHER;
 use crate::lease::client_handle::ClientHandle;
 use crate::lease::client_state::ClientState;
 use crate::lease::handle::Lease;
@@ -139,7 +140,7 @@ impl RunOnce {
         let lock = self.lock.clone().wait(retry.remaining_wait());
         let lease = tokio::select! {
             biased;
-            lease = lock.acquire_since(since) => lease?,
+            lease = lock.acquire_since(since) => lease.map_err(|error| self.explain_busy(error))?,
             result = self.poll_result(client) => return Ok(Begun::Done(result)),
         };
         // The previous holder may have completed the job.
@@ -157,7 +158,20 @@ impl RunOnce {
             counted?;
         }
         lease.first_lock().set_release_delay(self.lock.release_delay);
+        lease.first_lock().release_record_key.get_or_init(|| self.keys.ended_run.clone());
         Ok(Begun::Ours(lease))
+    }
+
+    /// A delay keeps the lock taken although no client holds it.
+    fn explain_busy(&self, error: Error) -> Error {
+        let reason = if !self.lock.release_delay.is_zero() {
+            "the job is running, or its last run delays it (retry_after): forget ends the delay, or break_lock after a crash"
+        } else if self.at_least_for > self.keep {
+            "the job is running, or its last run delays it (at_least_for): forget ends the delay"
+        } else {
+            return error;
+        };
+        error.replace_reason(HELD_BY_OTHER, reason)
     }
 
     /// Stores the result of the job that was started under `lease`, and then releases the lease.
@@ -325,12 +339,20 @@ impl RunOnce {
         self.keys.read_result(client, read_from).await
     }
 
-    /// Deletes the job's result and attempt count, so that it can run again. A run in progress continues.
+    /// Deletes the job's result and attempt count, and ends `retry_after` and `at_least_for`, so that it can run again.
+    ///
+    /// A run in progress keeps its lock. So does a worker that has crashed or lost its lease, because it may still be
+    /// working: [`Client::break_lock`](crate::Client::break_lock) ends that delay.
     ///
     /// # Errors
     /// Unavailable, Refused or Closed, as for [`Client::inspect`](crate::Client::inspect).
     pub async fn forget(&self) -> Result<()> {
-        self.run_on_executor(|job, client| async move { job.keys.forget(&client, job.keep).await }).await
+        self.run_on_executor(|job, client| async move {
+            // This comes first, because a waiter starts as soon as the lock is free.
+            job.keys.forget(&client, job.keep).await?;
+            delay::end(&client, &keys::for_lock(job.name(), &client.settings)?, &job.keys).await
+        })
+        .await
     }
 
     async fn run_on_executor<T, F>(&self, work: impl FnOnce(RunOnce, Arc<ClientState>) -> F) -> Result<T>

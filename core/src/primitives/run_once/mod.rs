@@ -7,6 +7,7 @@
 //! ends before that, so that nothing else can release the lock early. With `max_attempts`, each start is counted before the job runs.
 
 mod attempts;
+mod delay;
 mod encoding;
 mod job;
 mod results;

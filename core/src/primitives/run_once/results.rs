@@ -36,7 +36,12 @@ type StateBallot = Ballot<Option<JobState>>;
 impl JobKeys {
     pub(super) fn new(result: String) -> JobKeys {
         // These suffixes are reserved, so no lock name can collide with the keys.
-        JobKeys { attempts: format!("{result}:fence"), tombstone: format!("{result}:label"), result }
+        JobKeys {
+            attempts: format!("{result}:fence"),
+            tombstone: format!("{result}:label"),
+            ended_run: format!("{result}:queue"),
+            result,
+        }
     }
 
     /// Returns the latest result, unless it was forgotten.
