@@ -5,7 +5,6 @@ use crate::settings::Settings;
 use crate::show;
 use quorlock::bridge::block_on;
 use quorlock::{Client, ErrorKind, Status};
-use serde_json::Value;
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant, SystemTime};
@@ -62,7 +61,7 @@ impl<'a> Lookup<'a> {
 pub(crate) fn status(settings: &Settings, name: &str, json: bool) -> Outcome {
     let lookup = Lookup::new(settings, name)?;
     let (status, under_other_key) = lookup.find()?;
-    print(if json { show::lock_json(name, &status).to_string() } else { show::lock(name, &status) })?;
+    print(if json { show::lock_json(name, &status) } else { show::lock(name, &status) })?;
     if under_other_key {
         warn(lookup.other_key_hint());
     }
@@ -83,7 +82,8 @@ pub(crate) fn list(settings: &Settings, prefix: &str, json: bool) -> Outcome {
         }
     }
     if json {
-        print(in_use.iter().map(|(name, status)| show::lock_json(name, status)).collect::<Value>())?;
+        let locks: Vec<_> = in_use.iter().map(|(name, status)| show::lock_json(name, status)).collect();
+        print(format_args!("[{}]", locks.join(",")))?;
     } else {
         in_use.iter().try_for_each(|(name, status)| print(show::lock(name, status)))?;
     }

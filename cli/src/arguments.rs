@@ -1,11 +1,14 @@
 //! The subcommands, their flags and their help.
 
+use crate::escape;
 use crate::exit::{self, Failure};
 use crate::settings::{ServerFlags, may_be_secret};
 use crate::time::{time, ttl};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::ffi::OsString;
-use std::io::Write;
+use std::io::{self, Write};
+use std::path::Path;
 use std::time::Duration;
 
 const EXAMPLES: &str = "Examples:
@@ -145,6 +148,33 @@ pub(crate) struct RunArguments {
     pub command: Vec<OsString>,
 }
 
+impl RunArguments {
+    /// What to show in place of the command's name, if that is really a command line or may be a secret.
+    fn redacted_program(&self) -> Option<String> {
+        redact_command(&self.command[0].to_string_lossy()).filter(|_| !Path::new(&self.command[0]).exists())
+    }
+
+    /// The message for a command that could not be started.
+    pub(crate) fn cannot_run(&self, error: &io::Error) -> String {
+        let shell = if cfg!(windows) { "cmd /c" } else { "sh -c" };
+        match self.redacted_program() {
+            None => format!("cannot run {:?}: {error}", self.command[0]),
+            Some(shown) => format!(
+                "cannot run {shown}: {error}. No shell is used: pass the command and its arguments as separate words, or use {shell}"
+            ),
+        }
+    }
+}
+
+/// Hides the arguments and variable assignments of a command line that was passed as one word. Returns `None` if there are none.
+fn redact_command(word: &str) -> Option<String> {
+    let program = word.split_whitespace().next()?;
+    if program.contains('=') || may_be_secret(program) {
+        return Some("(not shown)".to_owned());
+    }
+    (program != word.trim()).then(|| format!("{program:.48} (arguments not shown)"))
+}
+
 /// The whole command line. The server flags are not `global`, because clap would drop a `--url` before the subcommand if another follows it.
 pub(crate) fn definition() -> clap::Command {
     ServerFlags::augment_args(Arguments::command()).mut_subcommands(ServerFlags::augment_args)
@@ -155,20 +185,41 @@ pub(crate) fn parse(arguments: &[OsString]) -> Result<(Command, Vec<ServerFlags>
     let parsed = definition().try_get_matches_from(arguments).and_then(|matches| {
         let levels = [&matches].into_iter().chain(matches.subcommand().map(|(_, matches)| matches));
         let flags = levels.map(ServerFlags::from_arg_matches).collect::<Result<_, _>>()?;
-        Ok((Arguments::from_arg_matches(&matches)?.command, flags))
+        let mut command = Arguments::from_arg_matches(&matches)?.command;
+        if let Command::Run(job) = &mut command {
+            // The default label is the command's name, which every client can read.
+            job.label = job.label.take().or_else(|| job.redacted_program());
+        }
+        Ok((command, flags))
     });
     parsed.map_err(|error| {
         if !error.use_stderr() {
             let _ = error.print();
             return Failure::silent(0);
         }
-        let _ = std::io::stderr().write_all(redact(error.to_string(), arguments).as_bytes());
+        let _ = io::stderr().write_all(usage_error(error, arguments).as_bytes());
         let has = |word| arguments.iter().any(|argument| argument == word);
         if cfg!(windows) && has("run") && !has("--") {
             exit::warn("the command must follow --. PowerShell may remove that: write '--' in quotes there");
         }
         Failure::silent(exit::USAGE)
     })
+}
+
+/// Formats a usage error, with the arguments that it quotes redacted and escaped.
+fn usage_error(mut error: clap::Error, arguments: &[OsString]) -> String {
+    let is_misplaced = matches!(error.kind(), ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand);
+    for kind in [ContextKind::InvalidArg, ContextKind::InvalidValue, ContextKind::InvalidSubcommand] {
+        let Some(ContextValue::String(word)) = error.get(kind) else { continue };
+        let redacted = redact_command(word).filter(|_| is_misplaced).unwrap_or_else(|| word.clone());
+        let shown = if may_be_secret(word) { "(not shown)".to_owned() } else { escape::text(&redacted) };
+        if shown != *word {
+            error.insert(kind, ContextValue::String(shown));
+            // The tip would quote the argument again.
+            error.remove(ContextKind::Suggested);
+        }
+    }
+    redact(error.to_string(), arguments).lines().map(|line| escape::text(line) + "\n").collect()
 }
 
 /// Removes URLs and keys from a usage error, which quotes a misplaced argument.

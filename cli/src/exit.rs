@@ -1,5 +1,6 @@
 //! Exit statuses and error messages. The numbers from 64 to 77 are those of sysexits.h.
 
+use crate::escape;
 use quorlock::ErrorKind;
 use std::fmt::Display;
 use std::io::{self, Write};
@@ -68,5 +69,6 @@ impl From<io::Error> for Failure {
 
 /// Prints a line to stderr in one write, so that the command's output cannot split it. Write errors are ignored.
 pub(crate) fn warn(line: impl Display) {
+    let line = escape::text(&line.to_string());
     let _ = io::stderr().write_all(format!("quorlock: {line}\n").as_bytes());
 }

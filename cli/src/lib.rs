@@ -4,6 +4,7 @@ mod admin;
 mod arguments;
 #[cfg(windows)]
 mod console;
+mod escape;
 mod exit;
 #[cfg(unix)]
 mod inherited;

@@ -4,10 +4,9 @@ use crate::admin::print;
 use crate::arguments::PingArguments;
 use crate::exit::{self, Failure, Outcome, warn};
 use crate::settings::{SERVER_TIMEOUT, Settings};
-use crate::show;
+use crate::{escape, show};
 use quorlock::bridge::{block_on, can_grant};
 use quorlock::{Client, ServerStatus, Wait};
-use serde_json::Value;
 use std::time::{Duration, Instant};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
@@ -32,7 +31,7 @@ pub(crate) fn ping(settings: &Settings, arguments: &PingArguments) -> Outcome {
         std::thread::sleep(RETRY_INTERVAL.min(left));
     };
     let printed = match arguments.json {
-        true => print(servers.iter().map(show::server_json).collect::<Value>()),
+        true => print(escape::json(&servers.iter().map(show::server_json).collect())),
         false => servers.iter().map(show::server).try_for_each(print),
     };
     // This comes first, because a closed stdout counts as a success.

@@ -1,5 +1,6 @@
 //! Formats locks and servers as text and as JSON.
 
+use crate::escape;
 use humantime::{format_duration, format_rfc3339_seconds};
 use quorlock::{Holder, MAX_DURATION, ServerStatus, Status};
 use serde_json::{Value, json};
@@ -19,11 +20,6 @@ fn paint(colour: u8, text: &str) -> String {
     if wanted { format!("\x1b[{colour}m{text}\x1b[0m") } else { text.to_owned() }
 }
 
-/// Escapes control characters, so that text from other clients cannot drive the terminal.
-fn escape(text: &str) -> String {
-    text.chars().map(|c| if c.is_control() { c.escape_debug().to_string() } else { c.to_string() }).collect()
-}
-
 fn seconds(time: Duration) -> String {
     format_duration(Duration::from_secs(time.as_secs())).to_string()
 }
@@ -35,7 +31,7 @@ pub(crate) fn holder(holder: &Holder) -> String {
         }
         _ => "an unknown program".to_owned(),
     };
-    escape(&who) + &holder.label.as_ref().map(|label| format!(" {label:?}")).unwrap_or_default()
+    escape::text(&who) + &holder.label.as_ref().map(|label| format!(" {label:?}")).unwrap_or_default()
 }
 
 pub(crate) fn is_held(status: &Status) -> bool {
@@ -44,7 +40,7 @@ pub(crate) fn is_held(status: &Status) -> bool {
 
 pub(crate) fn lock(name: &str, status: &Status) -> String {
     let state = if is_held(status) { paint(YELLOW, "held") } else { paint(GREEN, "free") };
-    let mut text = format!("{}: {state}", paint(BOLD, &escape(name)));
+    let mut text = format!("{}: {state}", paint(BOLD, &escape::text(name)));
     let mut row = |what: &str, value: String| text += &format!("\n  {what:<7} {value}");
     if let Some(by) = &status.lock.holder {
         row("by", holder(by));
@@ -69,10 +65,10 @@ pub(crate) fn lock(name: &str, status: &Status) -> String {
     text
 }
 
-pub(crate) fn lock_json(name: &str, status: &Status) -> Value {
+pub(crate) fn lock_json(name: &str, status: &Status) -> String {
     let one = |h: &Holder| json!({"host": h.host, "pid": h.pid, "language": h.language, "version": h.version, "label": h.label});
     let all = |holders: &[Holder]| holders.iter().map(one).collect::<Vec<_>>();
-    json!({
+    escape::json(&json!({
         "name": name,
         "held": is_held(status),
         "holder": status.lock.holder.as_ref().map(one),
@@ -83,17 +79,17 @@ pub(crate) fn lock_json(name: &str, status: &Status) -> Value {
         "rw": all(&status.rw),
         "waiters": status.waiters,
         "queue": all(&status.queue),
-    })
+    }))
 }
 
 pub(crate) fn server(status: &ServerStatus) -> String {
     let mut parts = vec![match &status.answer {
         Ok(round_trip) => format!("{}, {:.2} ms", paint(GREEN, "up"), round_trip.as_secs_f64() * 1000.0),
-        Err(cause) => format!("{}, {}", paint(RED, "down"), escape(cause)),
+        Err(cause) => format!("{}, {}", paint(RED, "down"), escape::text(cause)),
     }];
     parts.extend(status.role.map(str::to_owned));
     parts.extend(status.guarded.map(|time| format!("restarted recently: restart guard active for {}", seconds(time))));
-    format!("{}: {}", status.address, parts.join(", "))
+    format!("{}: {}", escape::text(&status.address), parts.join(", "))
 }
 
 pub(crate) fn server_json(status: &ServerStatus) -> Value {

@@ -57,7 +57,7 @@ impl Launcher<'_> {
             let mut shell = self.command("/bin/sh".as_ref(), fence);
             error = shell.args(["-c", r#"exec "$0" "$@""#]).args(&self.arguments.command).exec();
         }
-        warn(format_args!("cannot run {program:?}: {error}"));
+        warn(self.arguments.cannot_run(&error));
         if error.kind() == io::ErrorKind::NotFound { NOT_FOUND } else { NOT_EXECUTABLE }
     }
 

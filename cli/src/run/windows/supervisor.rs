@@ -47,7 +47,7 @@ impl<'a> Supervisor<'a> {
     /// Runs the job to its end.
     pub(in crate::run) fn run(self, grant: &Grant, warnings: &Warnings) -> End {
         let end = self.start_and_watch(grant, warnings).unwrap_or_else(|error| {
-            warnings.warn(format_args!("cannot run {:?}: {error}", self.arguments.command[0]));
+            warnings.warn(self.arguments.cannot_run(&error));
             End::Exited(if error.kind() == io::ErrorKind::NotFound { NOT_FOUND } else { NOT_EXECUTABLE })
         });
         if self.terminate(grant) { end } else { End::Unprotected { survivors: true } }
