@@ -58,6 +58,7 @@ pub(crate) struct Settings {
 impl Settings {
     /// Combines the flags before and after the subcommand. A flag overrides its variable.
     pub(crate) fn resolve(flags: &[ServerFlags]) -> Result<Settings, Failure> {
+        quorlock::bridge::read_pipes_once();
         let single = |flag: &str, name: &str, field: fn(&ServerFlags) -> &Option<String>| {
             let values: Vec<_> = flags.iter().filter_map(|flags| field(flags).as_deref()).map(clean).collect();
             match values[..] {
@@ -83,7 +84,12 @@ impl Settings {
             language: Some("cli"),
             ..ClientOptions::default()
         };
-        Ok(Settings { urls: resolve_urls(flags)?, options })
+        let urls = resolve_urls(flags)?;
+        if let Some(path) = options.password_file.as_ref().filter(|path| !path.is_file()) {
+            // The program that writes to a pipe may take longer than a login waits. The client reports any error.
+            let _ = quorlock::bridge::read_text(path);
+        }
+        Ok(Settings { urls, options })
     }
 
     pub(crate) fn client(&self) -> quorlock::Result<Client> {
@@ -183,10 +189,10 @@ fn resolve_urls(flags: &[ServerFlags]) -> Result<Vec<String>, Failure> {
         let mut new_urls = Vec::new();
         for text in &flags.url {
             // Skipping it would shrink the quorum on this machine only.
-            if clean(text).is_empty() {
-                return Err(usage(format_args!("--url = {text:?}: must not be empty")));
+            if without_comments(text).is_empty() {
+                return Err(usage(format_args!("--url = {}: must not be empty", quoted(text))));
             }
-            new_urls.extend(split_urls(clean(text)));
+            new_urls.extend(split_urls(&without_comments(text)));
         }
         for path in &flags.url_file {
             new_urls.extend(read_urls("--url-file", clean(path))?);
@@ -199,7 +205,7 @@ fn resolve_urls(flags: &[ServerFlags]) -> Result<Vec<String>, Failure> {
         return Ok(urls);
     }
     match (variable("QUORLOCK_URL")?, variable("QUORLOCK_URL_FILE")?) {
-        (Some(text), None) => Ok(split_urls(&text)),
+        (Some(text), None) => Ok(split_urls(&without_comments(&text))),
         (None, Some(path)) => read_urls("QUORLOCK_URL_FILE", &path),
         (Some(_), Some(_)) => Err(usage("both QUORLOCK_URL and QUORLOCK_URL_FILE are set: unset one of them")),
         // There is no default, because cron lacks the login shell's variables and each machine would lock on its own localhost.
@@ -211,13 +217,34 @@ fn read_urls(setting: &str, path: &str) -> Result<Vec<String>, Failure> {
     let invalid = |reason: &dyn Display| usage(format_args!("{setting} = {}: {reason}", quoted(path)));
     let text =
         quorlock::bridge::read_text(path).map_err(|error| invalid(&format_args!("cannot read the file: {error}")))?;
-    let urls: Vec<_> = text.lines().map(clean).filter(|line| !line.starts_with('#')).flat_map(split_urls).collect();
+    let urls: Vec<_> = text.lines().flat_map(|line| split_urls(&without_comments(line))).collect();
     if urls.is_empty() { Err(invalid(&"the file contains no URL")) } else { Ok(urls) }
+}
+
+/// Cleans a list of URLs and removes the comment from each line. A URL in a comment must not join the quorum.
+fn without_comments(text: &str) -> String {
+    let lines = text.lines().map(|line| {
+        let starts_comment = |at: &usize| {
+            let (before, after) = (&line[..*at], &line[at + 1..]);
+            let word = after.split(is_separator).next().unwrap_or_default();
+            // Directly after a URL's text, it may also be part of a password, or a fragment.
+            let is_in_url = word.contains('@')
+                || before.contains("password=")
+                || word.starts_with("insecure")
+                || !after[word.len()..].starts_with(char::is_whitespace);
+            clean(before).is_empty() || before.ends_with(is_separator) || !is_in_url
+        };
+        line.match_indices('#').map(|(at, _)| at).find(starts_comment).map_or(line, |at| &line[..at])
+    });
+    clean(&lines.collect::<Vec<_>>().join("\n")).to_owned()
+}
+
+fn is_separator(c: char) -> bool {
+    c == ',' || c.is_whitespace()
 }
 
 /// Starts a new URL at each scheme, because commas also separate the hosts of one URL.
 fn split_urls(text: &str) -> Vec<String> {
-    let is_separator = |c: char| c == ',' || c.is_whitespace();
     let mut urls: Vec<String> = Vec::new();
     for piece in text.split_inclusive(is_separator) {
         let has_scheme = piece.contains("://") || piece.trim_start_matches(QUOTES).starts_with("unix:/");

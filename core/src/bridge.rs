@@ -14,7 +14,7 @@ use std::mem::ManuallyDrop;
 use std::sync::Mutex;
 use std::time::Duration;
 
-pub use crate::options::{DEFAULT_MAX_TTL, SOME_BLOCK, read_text};
+pub use crate::options::{DEFAULT_MAX_TTL, SOME_BLOCK, read_pipes_once, read_text};
 pub use crate::primitives::plain_lock::{Grant, PlainLock};
 pub use crate::primitives::reentrant::{find_reentrant, make_reentrant, reenter};
 pub use crate::runtime::block_on::{block_on, wait};

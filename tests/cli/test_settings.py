@@ -1,13 +1,15 @@
 """The command reads each flag and environment variable as it was meant, or refuses it."""
 
 import json
+import os
 from pathlib import Path
 
 import pytest
 from bed import Bed, connect
+from databases import free_port
 from quorlock import Client
 
-from .helpers import Start, each_build
+from .helpers import Start, each_build, with_builds
 
 
 def test_quotes_and_whitespace_in_variables_do_not_change_the_key(run: Start, client: Client, url: str) -> None:
@@ -80,3 +82,46 @@ def test_max_ttl_does_not_limit_a_job_on_one_server(run):
 
 def test_an_invalid_max_ttl_is_refused_by_name(cli):
     assert 'QUORLOCK_MAX_TTL = "soon"' in cli("ping", QUORLOCK_MAX_TTL="soon").exits(64).err
+
+
+@with_builds("wheel")
+@pytest.mark.parametrize("line", ["{}  # was {}", "'{}'\t#{}", "{},#{}", "{}# {}", "{}#was {}"])
+def test_a_url_in_a_comment_is_not_a_server(cli: Start, bed: Bed, url: str, tmp_path: Path, line: str) -> None:
+    text = line.format(url, bed.server())
+    (tmp_path / "urls").write_text(f"{text}\r\n")
+    for ping in (cli("ping", "--json", "--url-file=urls"), cli("ping", "--json", QUORLOCK_URL=text)):
+        assert [f"redis://{server['address']}" for server in json.loads(ping.exits().out)] == [url]
+
+
+@with_builds("wheel")
+@pytest.mark.parametrize("words", ["ping", "status", "status job", "break job --yes", "run job -- true"])
+def test_every_file_may_be_a_pipe(cli: Start, start: Start, bed: Bed, tmp_path: Path, words: str) -> None:
+    names = "-subj /CN=localhost -addext subjectAltName=DNS:localhost"
+    start(*f"openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key -out cert {names}".split()).exits()
+    port, cert = free_port(), tmp_path / "cert"
+    bed.server("--requirepass", "pw", "--tls-port", port, "--tls-cert-file", cert, "--tls-ca-cert-file", cert, "--tls-key-file", tmp_path / "key")
+    for name, writer in {"urls": f"echo rediss://localhost:{port}", "password": "echo pw", "ca": "cat cert", "identity": "cat cert key"}.items():
+        os.mkfifo(tmp_path / name)
+        start("sh", "-c", f"{writer} > {name}")
+    flags = "--url-file=urls --password-file=password --ca-file=ca --client-cert=identity --client-key=identity"
+    assert "warning" not in cli(*flags.split(), *words.split()).exits().err
+
+
+@with_builds("wheel")
+def test_a_rejected_password_is_reported_with_its_whitespace(cli: Start, bed: Bed, url: str, tmp_path: Path) -> None:
+    bed.cmd(0, "ACL", "SETUSER", "app", "on", ">s3cret", ">spaced ", "~*", "&*", "+@all")
+    file, flags = tmp_path / "password", ["--password-file=password", "--url", url.replace("//", "//app@")]
+    for text, words in {"s3cret  \n": "ping", "s3cret\n \n": "status", "\ns3cret": "run job -- true"}.items():
+        file.write_text(text)
+        printed = repr(cli(*flags, *words.split()).exits(69 if words == "ping" else 77))
+        assert "password_file has leading or trailing whitespace" in printed and "s3cret" not in printed
+    for text, status in {"s3cret\n\n": 0, "spaced \n": 0, "wrong\n": 77}.items():
+        file.write_text(text)
+        assert "whitespace" not in cli(*flags, "status").exits(status).err
+
+
+@with_builds("wheel")
+def test_one_year_is_accepted(run: Start, url: str) -> None:
+    run("true", "--once=1y").exits()
+    assert 364 < connect(url).ttl("lock:{job}:result") / 86400 <= 365
+    assert "365 days" in run("true", "--once=365d1h").exits(64).err

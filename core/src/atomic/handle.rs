@@ -99,6 +99,7 @@ pub(super) fn to_error(
         UpdateError::Server { kind, cause, outcome } => (kind, cause, outcome),
         UpdateError::Other(error) => return error,
     };
+    let cause = context.settings.explain(cause);
     // The server's message may quote a long key or argument.
     let report = ServerReport { address: context.backends[0].address().to_owned(), cause: truncate_middle(cause) };
     Error::cannot(kind, operation, summary::describe_server(&report))

@@ -111,7 +111,7 @@ impl Client {
             let pings = client.backends.iter().map(|backend| async {
                 let (answer, role, guarded) = match backend.ping(timeout).await {
                     Ok(Pong { round_trip, role, guarded }) => (Ok(round_trip), role, guarded),
-                    Err(BackendError { cause, code, .. }) => (Err(cause), code, None),
+                    Err(BackendError { cause, code, .. }) => (Err(client.settings.explain(cause)), code, None),
                 };
                 let role = match role.as_str() {
                     "master" => Some("primary"),

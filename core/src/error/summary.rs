@@ -25,9 +25,13 @@ fn mentions(cause: &str, fragments: &[&str]) -> bool {
     fragments.iter().any(|fragment| cause.contains(fragment))
 }
 
+pub(crate) fn is_failed_login(cause: &str) -> bool {
+    mentions(cause, &NOT_AUTHENTICATED)
+}
+
 /// Describes a failed connection attempt.
 pub(crate) fn connect_failure(address: &str, cause: &str) -> String {
-    if mentions(cause, &NOT_AUTHENTICATED) {
+    if is_failed_login(cause) {
         format!("authentication failed on {address}: {cause}")
     } else {
         format!("cannot connect to {address}: {cause}")

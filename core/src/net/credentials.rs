@@ -4,10 +4,10 @@
 //! one call. While the provider is slow or fails, they use its previous result, unless a server has rejected that.
 
 use crate::error::backend::BackendError;
-use crate::options::{Credentials, CredentialsProvider, CredentialsRequest, ProviderResult};
+use crate::options::{Credentials, CredentialsProvider, CredentialsRequest, ProviderResult, has_stray_whitespace};
 use crate::runtime::{self, Process, events};
 use std::mem::ManuallyDrop;
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -166,6 +166,9 @@ impl CredentialCache {
             match result {
                 // A hung call's result may be older than the one in use.
                 Ok(credentials) if is_last || state.fallback().is_none() => {
+                    self.provider
+                        .has_stray_whitespace
+                        .store(has_stray_whitespace(&credentials.password), Ordering::Relaxed);
                     let same = state.latest.take().filter(|latest| latest.credentials == credentials);
                     let (is_stable, is_rejected) = (same.is_some(), same.is_some_and(|latest| latest.is_rejected));
                     state.latest = Some(Latest { credentials, reuse_until: now + REUSE_FOR, is_rejected, is_stable });

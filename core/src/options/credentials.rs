@@ -1,11 +1,13 @@
 //! Passwords and tokens, and the providers that return them when they change: a function of the program, or a file.
 
+use super::text_file::read_text;
 use crate::error::{Error, Result};
 use std::fmt;
 use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 
 /// The longest user name or password. Entra ID tokens have a few kilobytes.
 const MAX_SECRET_BYTES: usize = 64 * 1024;
@@ -57,6 +59,11 @@ fn non_empty(text: &str) -> Option<String> {
     Some(text.trim_end_matches(['\r', '\n'])).filter(|text| !text.is_empty()).map(str::to_owned)
 }
 
+/// Whether a password has whitespace that was probably not meant. It is sent as it is, because it may be right.
+pub(crate) fn has_stray_whitespace(password: &str) -> bool {
+    password.trim() != password || password.contains(['\r', '\n'])
+}
+
 /// A function that returns the current [`Credentials`], for passwords that rotate and tokens that expire.
 ///
 /// The client calls it for new connections, after a rejected login, and once a minute while it is connected to Redis. Each call has a
@@ -66,6 +73,8 @@ pub struct CredentialsProvider {
     /// The provider's name in messages.
     pub(crate) name: &'static str,
     pub(crate) call: Arc<dyn Fn(CredentialsRequest) + Send + Sync>,
+    /// See [`has_stray_whitespace`]. It describes the latest password.
+    pub(crate) has_stray_whitespace: Arc<AtomicBool>,
 }
 
 impl CredentialsProvider {
@@ -90,7 +99,11 @@ impl CredentialsProvider {
 
     /// Creates a provider from a function that answers each request later, from any thread.
     pub fn with_request(function: impl Fn(CredentialsRequest) + Send + Sync + 'static) -> CredentialsProvider {
-        CredentialsProvider { name: "the credentials function", call: Arc::new(function) }
+        CredentialsProvider {
+            name: "the credentials function",
+            call: Arc::new(function),
+            has_stray_whitespace: Arc::default(),
+        }
     }
 
     /// The provider behind `password_file`. The path is made absolute, because a daemon changes its directory.
@@ -104,12 +117,22 @@ impl CredentialsProvider {
             _ => {}
         }
         let path = std::path::absolute(path).map_err(invalid)?;
-        let call = move |request: CredentialsRequest| match read_secret(&path).map(Credentials::password) {
-            Ok(credentials) if credentials.password.is_empty() => request.reject(format_args!("{path:?} is empty")),
-            Ok(credentials) => request.resolve(credentials),
+        // A pipe is empty when it is read again.
+        let piped = OnceLock::<Credentials>::new();
+        let call = move |request: CredentialsRequest| match read_text(&path).map(Credentials::password) {
+            Ok(credentials) if credentials.password.is_empty() => match piped.get() {
+                Some(credentials) => request.resolve(credentials.clone()),
+                None => request.reject(format_args!("{path:?} is empty")),
+            },
+            Ok(credentials) => {
+                if !path.is_file() {
+                    piped.get_or_init(|| credentials.clone());
+                }
+                request.resolve(credentials);
+            }
             Err(error) => request.reject(format_args!("{path:?} cannot be read: {error}")),
         };
-        Ok(CredentialsProvider { name: "password_file", call: Arc::new(call) })
+        Ok(CredentialsProvider { name: "password_file", ..CredentialsProvider::with_request(call) })
     }
 }
 
@@ -117,13 +140,6 @@ impl fmt::Debug for CredentialsProvider {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("CredentialsProvider").finish_non_exhaustive()
     }
-}
-
-fn read_secret(path: &Path) -> io::Result<String> {
-    let mut bytes = Vec::new();
-    // A file that is cut off here is still over the limit, also in UTF-16.
-    File::open(path)?.take(4 * MAX_SECRET_BYTES as u64).read_to_end(&mut bytes)?;
-    super::text_file::decode_text(&bytes)
 }
 
 /// Formats `path` only if it is certainly a path, because a password may have been passed by mistake.

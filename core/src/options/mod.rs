@@ -14,12 +14,12 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-pub(crate) use credentials::ProviderResult;
 pub use credentials::{Credentials, CredentialsProvider, CredentialsRequest};
+pub(crate) use credentials::{ProviderResult, has_stray_whitespace};
 pub(crate) use pem::Pem;
 pub(crate) use settings::{Caller, ClientSettings, LockSettings, check_duration};
 pub use settings::{DEFAULT_MAX_TTL, SOME_BLOCK};
-pub use text_file::read_text;
+pub use text_file::{read_pipes_once, read_text};
 
 /// The timeout of an acquire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -1,8 +1,9 @@
 //! Fills in the defaults of client and lock options, and validates them.
 
-use super::credentials::{CredentialsProvider, Secret, parse_secret};
+use super::credentials::{CredentialsProvider, Secret, has_stray_whitespace, parse_secret};
 use super::{ClientOptions, LockOptions, MAX_DURATION, MAX_LABEL_BYTES, MAX_NAME_BYTES, Pem, Wait, pem};
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, summary};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 const DEFAULT_TTL: Duration = Duration::from_secs(30);
@@ -174,6 +175,19 @@ impl ClientOptions {
 }
 
 impl ClientSettings {
+    /// Adds the likely reason to the cause of a server's failure, if that is a rejected password with stray whitespace.
+    pub(crate) fn explain(&self, cause: String) -> String {
+        let source = match (&self.provider, &self.password) {
+            (Some(provider), _) if provider.has_stray_whitespace.load(Ordering::Relaxed) => provider.name,
+            (_, Some(Secret(password))) if has_stray_whitespace(password) => "the password option",
+            _ => return cause,
+        };
+        if !summary::is_failed_login(&cause) {
+            return cause;
+        }
+        format!("{cause}; the password from {source} has leading or trailing whitespace, or a second line")
+    }
+
     /// Returns how much of `ttl` a holder may rely on after each confirmation by the servers.
     ///
     /// A restarted server of a quorum votes again after `max_ttl`, so the lease must end by then, and its `lock_delay` too. The delay

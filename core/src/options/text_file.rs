@@ -1,11 +1,40 @@
 //! Reads the text files that users write, in the encodings that Windows tools produce.
 
-use std::io;
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, OnceLock, PoisonError};
+
+/// Far more than any CA bundle. It ends the read of a device that has no end.
+const MAX_FILE_BYTES: usize = 16 << 20;
+
+/// The content of each pipe that was read after [`read_pipes_once`].
+static PIPES: OnceLock<Mutex<BTreeMap<PathBuf, Vec<u8>>>> = OnceLock::new();
+
+/// Makes all clients of this process share the first content of any file that is not a regular file. A second read of a pipe would find
+/// nothing, or block. This is for the command: a long-lived program may reuse a path such as `/dev/fd/63`.
+pub fn read_pipes_once() {
+    PIPES.get_or_init(Mutex::default);
+}
+
+pub(super) fn read_bytes(path: &Path) -> io::Result<Vec<u8>> {
+    let read = || {
+        let mut bytes = Vec::new();
+        File::open(path)?.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes)?;
+        if bytes.len() > MAX_FILE_BYTES { Err(io::Error::other("it is larger than 16 MiB")) } else { Ok(bytes) }
+    };
+    let Some(pipes) = PIPES.get().filter(|_| path.metadata().is_ok_and(|it| !it.is_file())) else { return read() };
+    let (mut pipes, path) = (pipes.lock().unwrap_or_else(PoisonError::into_inner), std::path::absolute(path)?);
+    if !pipes.contains_key(&path) {
+        pipes.insert(path.clone(), read()?);
+    }
+    Ok(pipes[&path].clone())
+}
 
 /// Reads a file in UTF-8, or in UTF-16 with a byte order mark, as `>` writes it in Windows PowerShell. The mark is removed.
 pub fn read_text(path: impl AsRef<Path>) -> io::Result<String> {
-    decode_text(&std::fs::read(path)?)
+    decode_text(&read_bytes(path.as_ref())?)
 }
 
 /// As [`read_text`], for the content of a file.

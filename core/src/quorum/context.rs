@@ -120,7 +120,7 @@ impl ClientContext {
     pub(crate) fn server_reports(&self, cause: impl Fn(usize) -> Option<String>) -> Vec<ServerReport> {
         let report = |server: usize| ServerReport {
             address: self.backends[server].address().to_owned(),
-            cause: cause(server).unwrap_or_else(|| "not answered yet".to_owned()),
+            cause: cause(server).map_or_else(|| "not answered yet".to_owned(), |cause| self.settings.explain(cause)),
         };
         (0..self.backends.len()).map(report).collect()
     }

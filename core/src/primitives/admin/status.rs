@@ -89,8 +89,10 @@ pub(crate) async fn names(client: &ClientState, prefix: &str) -> Result<Names> {
         let errors = || backends.iter().zip(&scans).filter_map(|(backend, scan)| Some((backend, scan.as_ref().err()?)));
         let refused = errors().all(|(_, error)| error.permanent);
         let kind = if refused { ErrorKind::Refused } else { ErrorKind::Unavailable };
-        let reports = errors()
-            .map(|(backend, error)| ServerReport { address: backend.address().to_owned(), cause: error.cause.clone() });
+        let reports = errors().map(|(backend, error)| ServerReport {
+            address: backend.address().to_owned(),
+            cause: settings.explain(error.cause.clone()),
+        });
         let reports: Vec<_> = reports.collect();
         let reason = match &backends[..] {
             [_] => crate::error::summary::describe_servers(kind, &reports),
