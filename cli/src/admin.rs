@@ -3,7 +3,7 @@
 use crate::exit::{self, Failure, Outcome, warn};
 use crate::settings::Settings;
 use crate::show;
-use quorlock::bridge::block_on;
+use quorlock::bridge::{self, block_on};
 use quorlock::{Client, ErrorKind, Status};
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
@@ -70,25 +70,32 @@ pub(crate) fn status(settings: &Settings, name: &str, json: bool) -> Outcome {
 
 pub(crate) fn list(settings: &Settings, prefix: &str, json: bool) -> Outcome {
     let (client, started) = (settings.client()?, Instant::now());
-    let found = block_on(client.names(prefix))?;
-    let (mut in_use, mut exit_status) = (Vec::new(), 0);
-    for name in &found.names {
-        match block_on(client.status(name)) {
-            Ok(status) if show::is_held(&status) || status.waiters > 0 => in_use.push((name, status)),
-            Ok(_) => {}
-            // One key that is not a lock must not hide the others.
-            Err(error) if error.kind() == ErrorKind::Refused => exit_status = Failure::from(error).report(),
-            Err(error) => return Err(error.into()),
+    let mut listing = block_on(bridge::list(&client, prefix))?;
+    let (mut count, mut exit_status, mut stdout) = (0, 0, io::BufWriter::new(io::stdout()));
+    while let Some(batch) = block_on(listing.next_batch())? {
+        for (name, status) in batch {
+            match status {
+                Ok(status) if show::is_held(&status) || status.waiters > 0 => {
+                    if json {
+                        write!(stdout, "{}{}", if count == 0 { '[' } else { ',' }, show::lock_json(&name, &status))?;
+                    } else {
+                        writeln!(stdout, "{}", show::lock(&name, &status))?;
+                    }
+                    count += 1;
+                }
+                Ok(_) => {}
+                // One key that is not a lock must not hide the others.
+                Err(error) => exit_status = Failure::from(error).report(),
+            }
         }
+        stdout.flush()?;
     }
+    // After an outage the array stays open, so that no parser takes a part of the list for all of it.
     if json {
-        let locks: Vec<_> = in_use.iter().map(|(name, status)| show::lock_json(name, status)).collect();
-        print(format_args!("[{}]", locks.join(",")))?;
-    } else {
-        in_use.iter().try_for_each(|(name, status)| print(show::lock(name, status)))?;
+        print(if count == 0 { "[]" } else { "]" })?;
     }
     let reads: u64 = client.stats().servers.iter().map(|server| server.calls).sum();
-    let (count, scans, ms) = (in_use.len(), found.commands, started.elapsed().as_millis());
+    let (scans, ms) = (listing.commands, started.elapsed().as_millis());
     warn(format_args!(
         "{count} in use. Cost in commands: {scans} to scan all keys, {reads} to read the locks; {ms} ms"
     ));

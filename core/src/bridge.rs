@@ -15,6 +15,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 pub use crate::options::{DEFAULT_MAX_TTL, SOME_BLOCK, read_pipes_once, read_text};
+pub use crate::primitives::admin::listing::Listing;
 pub use crate::primitives::plain_lock::{Grant, PlainLock};
 pub use crate::primitives::reentrant::{find_reentrant, make_reentrant, reenter};
 pub use crate::runtime::block_on::{block_on, wait};
@@ -160,6 +161,11 @@ pub fn mark_in_use(lease: &Lease) {
 /// handle.
 pub fn keep_until_exit(lease: &Lease) {
     lease.keep_until_exit();
+}
+
+/// Scans for the names that start with `prefix`, like [`Client::names`], in order to read the status of each.
+pub async fn list(client: &Client, prefix: &str) -> Result<Listing> {
+    Listing::scan(&client.handle, prefix).await
 }
 
 /// Returns whether the servers that `client` has just pinged can grant a new lease: a majority is usable, and the restart guard counts it.

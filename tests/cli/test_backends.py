@@ -41,3 +41,17 @@ def test_run_closes_its_mysql_connection_cleanly(server, start):
     start("quorlock", "run", "job", "--", "true").exits()
     eventually(lambda: not server.sql("SELECT 1 FROM information_schema.PROCESSLIST WHERE USER = 'app'"))
     assert server.sql(aborted) == before
+
+
+@on_backends()
+def test_the_list_agrees_with_the_status_of_each_name(start, client, stack, backend):
+    fences = {f"n/{number:02}": stack.enter_context(client.lock(f"n/{number:02}")).fence for number in range(70)}
+    if backend != "mysql":
+        stack.enter_context(client.semaphore("n/00", 2))
+        stack.enter_context(client.rw_lock("n/00").read())
+    start("quorlock", "run", "n/00", "--wait=1m", "--", "true")
+    eventually(lambda: client.inspect("n/00").waiters)
+    listed = json.loads(start("quorlock", "status", "--json").exits().out)
+    assert {lock["name"]: lock["fence"] for lock in listed} == fences
+    for lock in (listed[0], json.loads(start("quorlock", "status", "n/00", "--json").exits().out)):
+        assert lock["waiters"] == 1 and len(lock["permits"]) == len(lock["rw"]) == (backend != "mysql")

@@ -9,7 +9,7 @@ import pytest
 import quorlock
 from programs import eventually
 
-from .helpers import each_build
+from .helpers import each_build, with_builds
 
 
 @each_build
@@ -58,3 +58,16 @@ def test_watch_shows_each_change_and_survives_an_outage(cli, client, bed):
     bed.ask("proxy-set", 0, "pass")
     watch.expect(r'true.*"held":false.*}\n')
     assert [json.loads(line)["held"] for line in watch.out.splitlines()] == [False, True, False]
+
+
+@with_builds("wheel")
+def test_status_reads_each_lock_with_one_command_and_many_concurrently(cli, client, bed):
+    assert cli("status", "--json").exits().out == "[]\n"
+    names, far = [f"orders/{number:03}" for number in range(300)], bed.ask("proxy", 0)
+    bed.ask("proxy-set", 0, "delay=100")
+    bed.cmd(0, "HSET", "lock:{orders/100a}", "not", "a lock")
+    with client.lock_all(names):
+        listed = cli("status", "--json", "--url", far).exits(77)
+    assert [lock["name"] for lock in json.loads(listed.out)] == names
+    reads, ms = map(int, listed.expect(r"(\d+) to read the locks; (\d+) ms").groups())
+    assert reads < 310 and ms < 20_000, "one lock at a time would take 60 s"

@@ -53,6 +53,10 @@ pub(crate) trait Backend: Send + Sync {
     fn record_lock_delay(&self, request: &LockDelay<'_>) -> Response<bool>;
     /// Reads the state of an exclusive lock.
     fn inspect(&self, keys: &Keys) -> Response<LockState>;
+    /// Like [`Backend::inspect`] for each lock. A backend may combine the requests.
+    fn inspect_all(&self, locks: &[Keys]) -> Vec<Response<LockState>> {
+        locks.iter().map(|keys| self.inspect(keys)).collect()
+    }
     /// Lists the holders of a semaphore or read-write lock.
     fn holders(&self, keys: &Keys) -> Response<Holders>;
     /// Counts the waiters, and lists the first `limit`.

@@ -101,12 +101,14 @@ pub(crate) struct Owner {
     pub label: Option<String>,
 }
 
+#[derive(Default)]
 pub(crate) struct Holders {
     pub permits_taken: u64,
     /// The client part of each holder's token, with its label.
     pub holders: Vec<(String, Option<String>)>,
 }
 
+#[derive(Default)]
 pub(crate) struct Waiters {
     pub count: u64,
     /// The client parts of the first tokens.

@@ -19,16 +19,34 @@ use crate::error::backend::BackendError;
 use crate::net::endpoint::Endpoint;
 use crate::net::url::DatabaseUrl;
 use crate::stats::ServerStats;
-use futures_util::TryFutureExt;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, try_join_all};
+use futures_util::{FutureExt, TryFutureExt};
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(crate) struct Adapter<S: DatabaseSession>(Arc<Executor<S>>);
+/// How many locks one operation reads. They share its timeout.
+const LOCKS_PER_READ: usize = 64;
+
+/// Returns a snapshot for each key, in order.
+type BulkRead<S> = for<'a> fn(&'a S, &'a [String]) -> BoxFuture<'a, DbResult<Vec<Snapshot>>>;
+
+pub(crate) struct Adapter<S: DatabaseSession>(Arc<Executor<S>>, BulkRead<S>);
 
 impl<S: DatabaseSession> Adapter<S> {
     pub(crate) fn create(url: DatabaseUrl, endpoint: Endpoint, setup: &Setup) -> Arc<dyn Backend> {
-        Arc::new(Adapter::<S>(Executor::new(Database::new(url, endpoint, setup.clone()))))
+        Self::with_bulk_read(url, endpoint, setup, |session, keys| {
+            try_join_all(keys.iter().map(|key| session.inspect(key))).boxed()
+        })
+    }
+
+    /// For a database whose connections cannot pipeline requests.
+    pub(crate) fn with_bulk_read(
+        url: DatabaseUrl,
+        endpoint: Endpoint,
+        setup: &Setup,
+        read: BulkRead<S>,
+    ) -> Arc<dyn Backend> {
+        Arc::new(Adapter::<S>(Executor::new(Database::new(url, endpoint, setup.clone())), read))
     }
 
     fn run<T: Send + 'static, F: DbFuture<T> + 'static>(&self, op: Operation, body: impl Body<S, F>) -> Response<T> {
@@ -153,18 +171,21 @@ impl<S: DatabaseSession> Backend for Adapter<S> {
     }
 
     fn inspect(&self, keys: &Keys) -> Response<LockState> {
-        self.with_snapshot(keys, |mut lock| {
-            let holder = lock.holders.pop();
-            let fence = holder.as_ref().map_or(lock.last_fence, |holder| Some(holder.fence).filter(|fence| *fence > 0));
-            // Without a quorum, any fingerprint will do.
-            let owner = holder.map(|holder| Owner {
-                fingerprint: client(&holder.token),
-                client: Some(client(&holder.token)),
-                remaining: whole_ms(holder.remaining).min(crate::options::MAX_DURATION),
-                label: label(&holder.label),
-            });
-            LockState { owner, fence, waiters: lock.waiters.len() as u64 }
-        })
+        self.with_snapshot(keys, lock_state)
+    }
+
+    fn inspect_all(&self, locks: &[Keys]) -> Vec<Response<LockState>> {
+        let bulk_read = self.1;
+        let read = |locks: &[Keys]| {
+            let keys: Vec<_> = locks.iter().map(|keys| keys.lock.clone()).collect();
+            let states: Response<Arc<[LockState]>> = self
+                .run(Operation::on_key(&keys[0]), move |session, _| async move {
+                    Ok(bulk_read(&session, &keys).await?.into_iter().map(lock_state).collect())
+                });
+            let states = states.shared();
+            (0..locks.len()).map(move |index| states.clone().map_ok(move |states| states[index].clone()).boxed())
+        };
+        locks.chunks(LOCKS_PER_READ).flat_map(read).collect()
     }
 
     fn holders(&self, keys: &Keys) -> Response<Holders> {
@@ -299,6 +320,19 @@ async fn start_delay(
         session.release(placeholder, delay).await?;
     }
     Ok(())
+}
+
+fn lock_state(mut lock: Snapshot) -> LockState {
+    let holder = lock.holders.pop();
+    let fence = holder.as_ref().map_or(lock.last_fence, |holder| Some(holder.fence).filter(|fence| *fence > 0));
+    // Without a quorum, any fingerprint will do.
+    let owner = holder.map(|holder| Owner {
+        fingerprint: client(&holder.token),
+        client: Some(client(&holder.token)),
+        remaining: whole_ms(holder.remaining).min(crate::options::MAX_DURATION),
+        label: label(&holder.label),
+    });
+    LockState { owner, fence, waiters: lock.waiters.len() as u64 }
 }
 
 fn fence_exhausted(key: &str) -> BackendError {

@@ -42,6 +42,32 @@ struct LockRow {
     now: u64,
 }
 
+impl LockRow {
+    /// The index of a column that is selected after [`LockRow::columns`].
+    const NEXT_COLUMN: usize = 9;
+
+    fn columns() -> String {
+        // A waiter that has just been granted the lock may still hold the queue lock.
+        let first = format!("IS_USED_LOCK(COALESCE({QUEUE_LOCK}, 'quorlock'))");
+        let has_waiter = format!("{first} <> COALESCE(IS_USED_LOCK(COALESCE({HANDOFF_LOCK}, 'quorlock')), 0)");
+        format!(
+            "token, fence, IF(token = '', -ABS(ends - {NOW}), ends - {NOW}), value, {QUEUE_LOCK}, {has_waiter}, {NOW}"
+        )
+    }
+
+    fn parse(row: &wire::Row) -> DbResult<LockRow> {
+        Ok(LockRow {
+            token: row.get(2)?,
+            fence: row.get(3)?,
+            remaining_us: row.get(4)?,
+            label: row.bytes(5).to_vec(),
+            queue_lock: row.get(6)?,
+            has_waiter: row.is_true(7),
+            now: row.get(8)?,
+        })
+    }
+}
+
 /// The SQL condition that `contender` holds its lock.
 fn holds(contender: Contender) -> String {
     format!("name = {} AND token = {} AND ends > {NOW}", hex(contender.key), hex(contender.token))
@@ -68,31 +94,50 @@ impl MySql {
 
     /// Reads the row that meets the condition. In the result, `columns` start at index 2.
     async fn select(&self, columns: &str, condition: &str) -> DbResult<Option<wire::Row>> {
+        Ok(self.select_all(columns, condition).await?.pop())
+    }
+
+    async fn select_all(&self, columns: &str, condition: &str) -> DbResult<Vec<wire::Row>> {
         let query = format!(
             "SELECT {WRITABLE}, name IS NOT NULL, {columns} FROM (SELECT 1) one LEFT JOIN quorlock ON {condition}"
         );
-        let row = self.pool.rows(&query).await?.pop();
-        check_writable(row.as_ref(), 0)?;
-        Ok(row.filter(|row| row.is_true(1)))
+        let rows = self.pool.rows(&query).await?;
+        check_writable(rows.last(), 0)?;
+        Ok(rows.into_iter().filter(|row| row.is_true(1)).collect())
     }
 
     async fn row(&self, key: &str) -> DbResult<Option<LockRow>> {
-        // A waiter that has just been granted the lock may still hold the queue lock.
-        let first = format!("IS_USED_LOCK(COALESCE({QUEUE_LOCK}, 'quorlock'))");
-        let has_waiter = format!("{first} <> COALESCE(IS_USED_LOCK(COALESCE({HANDOFF_LOCK}, 'quorlock')), 0)");
-        let columns = format!(
-            "token, fence, IF(token = '', -ABS(ends - {NOW}), ends - {NOW}), value, {QUEUE_LOCK}, {has_waiter}, {NOW}"
-        );
-        let Some(row) = self.select(&columns, &format!("name = {}", hex(key))).await? else { return Ok(None) };
-        Ok(Some(LockRow {
-            token: row.get(2)?,
-            fence: row.get(3)?,
-            remaining_us: row.get(4)?,
-            label: row.bytes(5).to_vec(),
-            queue_lock: row.get(6)?,
-            has_waiter: row.is_true(7),
-            now: row.get(8)?,
-        }))
+        self.select(&LockRow::columns(), &format!("name = {}", hex(key)))
+            .await?
+            .as_ref()
+            .map(LockRow::parse)
+            .transpose()
+    }
+
+    /// Reads several locks with one query.
+    pub(crate) async fn inspect_all(&self, keys: &[String]) -> DbResult<Vec<Snapshot>> {
+        let names = keys.iter().map(hex).collect::<Vec<_>>().join(", ");
+        let rows = self.select_all(&format!("{}, name", LockRow::columns()), &format!("name IN ({names})")).await?;
+        let mut snapshots = Vec::new();
+        for key in keys {
+            snapshots.push(match rows.iter().find(|row| row.bytes(LockRow::NEXT_COLUMN) == key.as_bytes()) {
+                Some(row) => self.snapshot(LockRow::parse(row)?).await?,
+                None => Snapshot::default(),
+            });
+        }
+        Ok(snapshots)
+    }
+
+    async fn snapshot(&self, row: LockRow) -> DbResult<Snapshot> {
+        let LockRow { token, fence, remaining_us, label, queue_lock, has_waiter, .. } = row;
+        let mut waiters = Vec::new();
+        if has_waiter {
+            // The server does not reveal who the first waiter is.
+            waiters.push(String::new());
+            waiters.extend(self.queue.blocked_clients(&queue_lock).await?);
+        }
+        let holder = (remaining_us > 0).then(|| HolderEntry { token, fence, remaining: time(remaining_us), label });
+        Ok(Snapshot { holders: holder.into_iter().collect(), waiters, last_fence: Some(fence) })
     }
 
     /// Deletes some rows that have been unused for a day. It deletes by name, because a range would also lock the next, live row.
@@ -252,15 +297,7 @@ impl DatabaseSession for MySql {
 
     async fn inspect(&self, key: &str) -> DbResult<Snapshot> {
         let Some(row) = self.row(key).await? else { return Ok(Snapshot::default()) };
-        let LockRow { token, fence, remaining_us, label, queue_lock, has_waiter, .. } = row;
-        let mut waiters = Vec::new();
-        if has_waiter {
-            // The server does not reveal who the first waiter is.
-            waiters.push(String::new());
-            waiters.extend(self.queue.blocked_clients(&queue_lock).await?);
-        }
-        let holder = (remaining_us > 0).then(|| HolderEntry { token, fence, remaining: time(remaining_us), label });
-        Ok(Snapshot { holders: holder.into_iter().collect(), waiters, last_fence: Some(fence) })
+        self.snapshot(row).await
     }
 
     async fn write(&self, key: &str, value: &[u8], ttl: Duration, if_held: Option<Contender<'_>>) -> DbResult<bool> {

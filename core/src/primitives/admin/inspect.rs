@@ -10,9 +10,12 @@ use crate::error::Result;
 use crate::lease::client_state::ClientState;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::majority;
+use crate::runtime::sync::Locked;
 use futures_util::future::join_all;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tokio::sync::OnceCell;
 
 /// A snapshot of a lock on the servers, for monitoring and debugging.
 ///
@@ -36,9 +39,18 @@ pub struct LockInfo {
 
 /// Returns the lock's state, and the client ID in its holder's token.
 pub(crate) async fn inspect(client: &ClientState, keys: &Keys) -> Result<(LockInfo, Option<String>)> {
+    read_replies(client, Ballot::send(client, |backend| backend.inspect(keys), |_| true), &Registrations::default())
+        .await
+}
+
+/// Like [`inspect`], for a request that the caller has made.
+pub(super) async fn read_replies(
+    client: &ClientState,
+    mut ballot: Ballot<LockState>,
+    registrations: &Registrations,
+) -> Result<(LockInfo, Option<String>)> {
     let started = client.clock.now();
     let quorum = majority(client.backends.len());
-    let mut ballot = Ballot::send(client, |backend| backend.inspect(keys), |_| true);
     let mut states = Vec::new();
     while !is_decided(&states, quorum) && ballot.next().await {
         states = ballot.replies().cloned().collect();
@@ -48,17 +60,33 @@ pub(crate) async fn inspect(client: &ClientState, keys: &Keys) -> Result<(LockIn
     }
     let (mut info, client_id) = merge(&states, quorum);
     if let (Some(holder), Some(client_id)) = (&mut info.holder, &client_id) {
-        *holder = Holder { label: holder.label.take(), ..read_holder(client, client_id).await };
+        *holder = registrations.describe(client, client_id.clone(), holder.label.take()).await;
     }
     Ok((info, client_id))
 }
 
 /// Turns pairs of a client ID and a label into holders. Each client's registration is read only once.
 pub(crate) async fn describe_clients(client: &ClientState, labelled: Vec<(String, Option<String>)>) -> Vec<Holder> {
-    let client_ids: BTreeSet<_> = labelled.iter().map(|(client_id, _)| client_id).collect();
-    let described = join_all(client_ids.iter().map(|client_id| read_holder(client, client_id))).await;
-    let known: BTreeMap<_, _> = client_ids.into_iter().zip(described).collect();
-    labelled.iter().map(|(client_id, label)| Holder { label: label.clone(), ..known[client_id].clone() }).collect()
+    Registrations::default().describe_all(client, labelled).await
+}
+
+/// Caches the clients' registrations for the duration of one call.
+#[derive(Default)]
+pub(super) struct Registrations(Mutex<BTreeMap<String, Arc<OnceCell<Holder>>>>);
+
+impl Registrations {
+    async fn describe(&self, client: &ClientState, client_id: String, label: Option<String>) -> Holder {
+        let cell = self.0.locked().entry(client_id.clone()).or_default().clone();
+        Holder { label, ..cell.get_or_init(|| read_holder(client, &client_id)).await.clone() }
+    }
+
+    pub(super) async fn describe_all(
+        &self,
+        client: &ClientState,
+        labelled: Vec<(String, Option<String>)>,
+    ) -> Vec<Holder> {
+        join_all(labelled.into_iter().map(|(client_id, label)| self.describe(client, client_id, label))).await
+    }
 }
 
 /// Reads a client's registration from the first server that has it.

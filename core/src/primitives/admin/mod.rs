@@ -2,4 +2,5 @@
 
 pub(crate) mod break_lock;
 pub(crate) mod inspect;
+pub(crate) mod listing;
 pub(crate) mod status;

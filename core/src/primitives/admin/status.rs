@@ -3,13 +3,13 @@
 use crate::backend::interface::Backend;
 use crate::backend::keys::{self, Keys};
 use crate::backend::registration::Holder;
-use crate::backend::reply::Response;
+use crate::backend::reply::{LockState, Response, Waiters};
 use crate::error::{Error, ErrorKind, Result, ServerReport};
 use crate::lease::client_state::ClientState;
-use crate::primitives::admin::inspect::{LockInfo, describe_clients, inspect};
+use crate::primitives::admin::inspect::{LockInfo, Registrations, read_replies};
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::{Verdict, majority};
-use futures_util::future::{join_all, try_join_all, try_join4};
+use futures_util::future::{join_all, try_join, try_join3};
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -47,12 +47,36 @@ pub struct Names {
 
 /// Reads the state of one name. `keys` are those of its lock, read-write lock and semaphore.
 pub(crate) async fn status(client: &ClientState, keys: &[Keys; 3]) -> Result<Status> {
-    let holders = async |keys| largest_reply(client, |backend| backend.holders(keys), |it| it.permits_taken).await;
-    let queue =
-        async |keys| largest_reply(client, |backend| backend.waiters(keys, MAX_LISTED_WAITERS), |it| it.count).await;
-    let queues = try_join_all(keys.each_ref().map(queue));
-    let ((lock, _), rw, permits, queues) =
-        try_join4(inspect(client, &keys[0]), holders(&keys[1]), holders(&keys[2]), queues).await?;
+    let lock = Ballot::send(client, |backend| backend.inspect(&keys[0]), |_| true);
+    read_status(client, keys, lock, |_| true, &Registrations::default()).await
+}
+
+/// Like [`status`], with the request for the `lock` already made. The read-write lock and the semaphore are read only if they `may_exist`.
+pub(super) async fn read_status(
+    client: &ClientState,
+    keys: &[Keys; 3],
+    lock: Ballot<LockState>,
+    may_exist: impl Fn(&Keys) -> bool,
+    registrations: &Registrations,
+) -> Result<Status> {
+    let queue = |kind: usize| {
+        largest_reply(client, move |backend| backend.waiters(&keys[kind], MAX_LISTED_WAITERS), |it| it.count)
+    };
+    let exclusive = async {
+        let (lock, _) = read_replies(client, lock, registrations).await?;
+        let queue = if lock.waiters > 0 { queue(0).await? } else { Waiters::default() };
+        Ok((lock, queue))
+    };
+    let shared = async |kind: usize| {
+        if !may_exist(&keys[kind]) {
+            return Ok(Default::default());
+        }
+        try_join(largest_reply(client, |backend| backend.holders(&keys[kind]), |it| it.permits_taken), queue(kind))
+            .await
+    };
+    let ((lock, lock_queue), (rw, rw_queue), (permits, permit_queue)) =
+        try_join3(exclusive, shared(1), shared(2)).await?;
+    let queues = [lock_queue, rw_queue, permit_queue];
     let waiting: Vec<_> =
         queues.iter().flat_map(|queue| queue.clients.iter().map(|client| (client.clone(), None))).collect();
     // A holder that uses another library has no fence.
@@ -60,10 +84,10 @@ pub(crate) async fn status(client: &ClientState, keys: &[Keys; 3]) -> Result<Sta
     Ok(Status {
         since: lock.fence.filter(|_| fenced).map(|fence| UNIX_EPOCH + Duration::from_micros(fence)),
         lock,
-        permits: describe_clients(client, permits.holders).await,
-        rw: describe_clients(client, rw.holders).await,
+        permits: registrations.describe_all(client, permits.holders).await,
+        rw: registrations.describe_all(client, rw.holders).await,
         waiters: queues.iter().map(|queue| queue.count).fold(0, u64::saturating_add),
-        queue: describe_clients(client, waiting).await,
+        queue: registrations.describe_all(client, waiting).await,
     })
 }
 
@@ -83,6 +107,11 @@ async fn largest_reply<R: Send + 'static>(
 
 /// Scans the servers for the names that start with `prefix`. A majority must reply.
 pub(crate) async fn names(client: &ClientState, prefix: &str) -> Result<Names> {
+    Ok(scan(client, prefix).await?.0)
+}
+
+/// Like [`names`], but also returns the keys that it has found.
+pub(super) async fn scan(client: &ClientState, prefix: &str) -> Result<(Names, BTreeSet<String>)> {
     let (started, backends, settings) = (client.clock.now(), &client.backends, &client.settings);
     let scans = join_all(backends.iter().map(|backend| backend.scan(settings.prefix.clone()))).await;
     if scans.iter().flatten().count() < majority(backends.len()) {
@@ -103,8 +132,9 @@ pub(crate) async fn names(client: &ClientState, prefix: &str) -> Result<Names> {
     }
     let found = scans.iter().flatten().flat_map(|scan| &scan.keys).filter_map(|key| keys::name_from_key(key, settings));
     let names: BTreeSet<_> = found.filter(|name| name.starts_with(prefix)).collect();
-    Ok(Names {
+    let names = Names {
         names: names.into_iter().map(str::to_owned).collect(),
         commands: scans.iter().flatten().map(|scan| scan.commands).sum(),
-    })
+    };
+    Ok((names, scans.into_iter().flatten().flat_map(|scan| scan.keys).collect()))
 }
