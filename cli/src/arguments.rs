@@ -82,7 +82,7 @@ pub(crate) enum Command {
         #[arg(long, short)]
         yes: bool,
     },
-    /// Check each server, and fail unless a majority can grant locks
+    /// Take a test lock on each server, and fail unless a majority can grant locks
     #[command(after_help = PING)]
     Ping(PingArguments),
     /// Print a shell completion script
@@ -99,6 +99,9 @@ pub(crate) struct PingArguments {
     /// Fail unless every server is up and past its restart guard. Use it between the steps of a rolling restart
     #[arg(long)]
     pub unguarded: bool,
+    /// Start the test lock's name with this prefix, for a user that may lock only some names
+    #[arg(long)]
+    pub prefix: Option<String>,
     /// How long to wait for the check to pass: a time such as 90s or 5m, or `forever`
     #[arg(long, short, default_value = "0s", value_parser = wait, value_name = "TIME", allow_hyphen_values = true)]
     pub wait: quorlock::Wait,

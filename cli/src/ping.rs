@@ -2,11 +2,12 @@
 
 use crate::admin::print;
 use crate::arguments::PingArguments;
+use crate::escape;
 use crate::exit::{self, Failure, Outcome, warn};
 use crate::settings::{SERVER_TIMEOUT, Settings};
-use crate::{escape, show};
-use quorlock::bridge::{block_on, can_grant};
-use quorlock::{Client, ServerStatus, Wait};
+use crate::show::{self, ProbedServer};
+use quorlock::bridge::{block_on, can_grant, probe};
+use quorlock::{Client, ErrorKind, ServerStatus, Wait};
 use std::time::{Duration, Instant};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
@@ -14,12 +15,15 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 const GUARD_MARGIN: Duration = Duration::from_secs(2);
 
 pub(crate) fn ping(settings: &Settings, arguments: &PingArguments) -> Outcome {
+    // Bare keys belong to the application, so the test lock uses one only under a prefix that the user has chosen.
+    let settings =
+        if settings.exact_keys() && arguments.prefix.is_none() { &settings.with_other_key_style() } else { settings };
     // The strict guard also covers a single URL, and rejects a server whose restarts it cannot detect.
     let client =
         if arguments.unguarded { settings.with_strict_guard(GUARD_MARGIN).client() } else { settings.client() }?;
     let (started, mut announced) = (Instant::now(), false);
     let (servers, obstacle) = loop {
-        let (servers, obstacle) = check(&client, arguments.unguarded)?;
+        let (servers, obstacle) = check(&client, arguments)?;
         let left = match arguments.wait {
             Wait::For(timeout) => timeout.saturating_sub(started.elapsed()),
             Wait::Forever => Duration::MAX,
@@ -43,25 +47,48 @@ pub(crate) fn ping(settings: &Settings, arguments: &PingArguments) -> Outcome {
 }
 
 /// Pings the servers, and returns why the check fails, if it does.
-fn check(client: &Client, unguarded: bool) -> quorlock::Result<(Vec<ServerStatus>, Option<String>)> {
-    let mut servers = block_on(client.ping(SERVER_TIMEOUT))?;
-    if !unguarded {
-        let reason = "no lock can be granted: too many servers are down, are replicas or restarted recently";
-        let obstacle = (!can_grant(client, &servers)).then(|| reason.to_owned());
-        return Ok((servers, obstacle));
-    }
-    if servers.iter().all(|server| server.answer.is_ok()) {
+fn check(client: &Client, arguments: &PingArguments) -> quorlock::Result<(Vec<ProbedServer>, Option<String>)> {
+    let mut pinged = block_on(client.ping(SERVER_TIMEOUT))?;
+    let grant_errors = block_on(probe(client, &pinged, arguments.prefix.as_deref()))?;
+    if arguments.unguarded && pinged.iter().all(|server| server.answer.is_ok()) {
         // A server that answered later may have shown that an earlier one was replaced.
-        servers = block_on(client.ping(SERVER_TIMEOUT))?;
+        pinged = block_on(client.ping(SERVER_TIMEOUT))?;
     }
-    let obstacle = servers.iter().find_map(|server| {
-        let state = match server {
-            ServerStatus { answer: Err(cause), .. } => &format!("is unusable: {cause}"),
-            ServerStatus { role: Some("replica"), .. } => "is a replica",
-            ServerStatus { guarded: Some(_), .. } => "is still guarded",
-            _ => return None,
-        };
-        Some(format!("no server may be restarted yet: {} {state}", server.address))
-    });
+    let servers: Vec<_> = pinged.into_iter().zip(grant_errors).collect();
+    let obstacle = if arguments.unguarded {
+        servers.iter().find_map(obstacle_to_restart)
+    } else {
+        obstacle_to_grant(client, &servers)
+    };
     Ok((servers, obstacle))
+}
+
+fn obstacle_to_grant(client: &Client, servers: &[ProbedServer]) -> Option<String> {
+    let outcome = |(server, error): &ProbedServer| match error {
+        Some(error) => ServerStatus { answer: Err(error.to_string()), ..server.clone() },
+        None => server.clone(),
+    };
+    if can_grant(client, &servers.iter().map(outcome).collect::<Vec<_>>()) {
+        return None;
+    }
+    let reason: &str = match servers.iter().find_map(|(server, error)| Some((&server.address, error.as_ref()?))) {
+        Some((address, error)) if error.kind() == ErrorKind::Refused => {
+            &format!("{address}: {error}. If this user may lock only some names, pass --prefix")
+        }
+        Some((address, error)) => &format!("{address}: {error}"),
+        None => "too many servers are down, are replicas or restarted recently",
+    };
+    Some(format!("no lock can be granted: {reason}"))
+}
+
+fn obstacle_to_restart((server, grant_error): &ProbedServer) -> Option<String> {
+    let state: &str = match (server, grant_error) {
+        (ServerStatus { answer: Err(cause), .. }, _) => &format!("is unusable: {cause}"),
+        (ServerStatus { role: Some("replica"), .. }, _) => "is a replica",
+        // The user that restarts servers needs no permission to lock.
+        (_, Some(error)) if error.kind() != ErrorKind::Refused => &format!("cannot grant locks: {error}"),
+        (ServerStatus { guarded: Some(_), .. }, _) => "is still guarded",
+        _ => return None,
+    };
+    Some(format!("no server may be restarted yet: {} {state}", server.address))
 }

@@ -2,7 +2,7 @@
 
 use crate::escape;
 use humantime::{format_duration, format_rfc3339_seconds};
-use quorlock::{Holder, MAX_DURATION, ServerStatus, Status};
+use quorlock::{Error, Holder, MAX_DURATION, ServerStatus, Status};
 use serde_json::{Value, json};
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -82,21 +82,28 @@ pub(crate) fn lock_json(name: &str, status: &Status) -> String {
     }))
 }
 
-pub(crate) fn server(status: &ServerStatus) -> String {
+/// A server's answer to a ping, and why it did not grant the test lock.
+pub(crate) type ProbedServer = (ServerStatus, Option<Error>);
+
+pub(crate) fn server((status, grant_error): &ProbedServer) -> String {
     let mut parts = vec![match &status.answer {
         Ok(round_trip) => format!("{}, {:.2} ms", paint(GREEN, "up"), round_trip.as_secs_f64() * 1000.0),
         Err(cause) => format!("{}, {}", paint(RED, "down"), escape::text(cause)),
     }];
     parts.extend(status.role.map(str::to_owned));
     parts.extend(status.guarded.map(|time| format!("restarted recently: restart guard active for {}", seconds(time))));
+    parts.extend(
+        grant_error.iter().map(|it| format!("{}: {}", paint(RED, "cannot grant locks"), escape::text(it.message()))),
+    );
     format!("{}: {}", escape::text(&status.address), parts.join(", "))
 }
 
-pub(crate) fn server_json(status: &ServerStatus) -> Value {
+pub(crate) fn server_json((status, grant_error): &ProbedServer) -> Value {
     json!({
         "address": status.address,
         "round_trip_ms": status.answer.as_ref().ok().map(|time| time.as_micros() as f64 / 1000.0),
         "error": status.answer.as_ref().err(),
+        "grant_error": grant_error.as_ref().map(Error::message),
         "role": status.role,
         "guarded_ms": status.guarded.map(|time| time.as_millis() as u64),
     })

@@ -1,9 +1,10 @@
 //! Support for language bindings: runs a future on quorlock's runtime with a callback, or blocks on it while checking for signals.
 
 use crate::client::{Client, ServerStatus};
-use crate::error::{LostReason, Result};
+use crate::error::{Error, LostReason, Result};
 use crate::lease::handle::Lease;
 use crate::lease::loss_callback::RunOn;
+use crate::primitives::admin::probe;
 use crate::quorum::votes::{self, Others};
 use crate::runtime::block_with_budget;
 use crate::runtime::sync::Locked;
@@ -166,6 +167,12 @@ pub fn keep_until_exit(lease: &Lease) {
 /// Scans for the names that start with `prefix`, like [`Client::names`], in order to read the status of each.
 pub async fn list(client: &Client, prefix: &str) -> Result<Listing> {
     Listing::scan(&client.handle, prefix).await
+}
+
+/// Takes a test lock on each server that has answered a ping, and returns each one's error. The lock's name starts with `prefix`.
+pub async fn probe(client: &Client, pinged: &[ServerStatus], prefix: Option<&str>) -> Result<Vec<Option<Error>>> {
+    let is_usable = |server: &ServerStatus| server.answer.is_ok() && server.role != Some("replica");
+    probe::probe(&client.handle, prefix, pinged.iter().map(is_usable).collect()).await
 }
 
 /// Returns whether the servers that `client` has just pinged can grant a new lease: a majority is usable, and the restart guard counts it.

@@ -1,9 +1,12 @@
 """The command on the backends other than Redis."""
 
+import contextlib
 import json
 import os
 
 import pytest
+import quorlock
+import stores
 from programs import eventually
 from shared_fixtures import on_backends
 
@@ -55,3 +58,30 @@ def test_the_list_agrees_with_the_status_of_each_name(start, client, stack, back
     assert {lock["name"]: lock["fence"] for lock in listed} == fences
     for lock in (listed[0], json.loads(start("quorlock", "status", "n/00", "--json").exits().out)):
         assert lock["waiters"] == 1 and len(lock["permits"]) == len(lock["rw"]) == (backend != "mysql")
+
+
+@on_backends()
+def test_ping_fails_if_the_server_rejects_writes(server, start, stack, backend):
+    start("quorlock", "ping").exits()
+    url = server.url
+    if backend == "postgresql":
+        writers = server.words("SELECT oid::regproc FROM pg_proc WHERE proname = 'extend'")[0]
+        stack.callback(server.sql, f"GRANT EXECUTE ON FUNCTION {writers} TO app")
+        server.sql(f"REVOKE EXECUTE ON FUNCTION {writers} FROM app, PUBLIC")
+    elif backend == "mysql":
+        stack.callback(server.sql, "GRANT INSERT, UPDATE ON shop.* TO app")
+        server.sql("REVOKE INSERT, UPDATE ON shop.* FROM app")
+    elif backend == "etcd":
+        full = stack.enter_context(contextlib.closing(stores.Etcd("--quota-backend-bytes=1")))
+        url = full.url
+    else:
+        stack.callback(server.set_password, stores.PASSWORD)
+        server.set_acl("world:anyone:r")
+    assert "no lock can be granted" in start("quorlock", "ping", "--url", url).exits(69).err
+
+
+@on_backends("postgresql", "mysql", "zookeeper")
+def test_a_rejected_password_is_reported_with_its_whitespace(url, tmp_path):
+    (tmp_path / "password").write_text(f"{stores.PASSWORD} \n")
+    with quorlock.Client(url, password_file=tmp_path / "password") as client, pytest.raises(quorlock.RefusedError, match="trailing whitespace"):
+        client.acquire("job")

@@ -3,7 +3,10 @@
 import json
 import re
 
-from .helpers import each_build
+import pytest
+from bed import ROOT, connect
+
+from .helpers import each_build, with_builds
 
 
 @each_build
@@ -38,3 +41,40 @@ def test_ping_fails_while_the_restart_guard_prevents_grants(cli, run, bed, url):
     bed.ask("kill", 2)
     assert "no lock can be granted" in cli("ping", *quorum).exits(69).err
     run("true", *quorum).exits(69)
+
+
+@with_builds("wheel")
+@pytest.mark.parametrize(("setting", "cause"), [("maxmemory", "OOM"), ("min-replicas-to-write", "NOREPLICAS")])
+def test_ping_fails_if_a_majority_rejects_writes(cli, bed, url, setting, cause):
+    quorum = ["--url", ",".join([url, *bed.servers(2)])]
+    cli("ping", *quorum).exits()
+    bed.cmd(0, "SET", "lock:client:{ping-0}", "a concurrent ping")
+    cli("ping").exits()
+    bed.cmd(0, "CONFIG", "SET", setting, 1)
+    assert cause in cli("ping").exits(69).err
+    assert cause in cli("ping", "--unguarded", *quorum).exits(69).err
+    assert [bool(server["grant_error"]) for server in json.loads(cli("ping", "--json", *quorum).exits().out)] == [True, False, False]
+    bed.cmd(1, "CONFIG", "SET", setting, 1)
+    cli("ping", *quorum).exits(69)
+
+
+@with_builds("wheel")
+@pytest.mark.parametrize(
+    ("rules", "flags", "status"),
+    [
+        ("", "", 0),
+        ("", "--exact-keys", 0),
+        ("resetkeys ~lock:{orders/* ~lock:client:*", "", 0),
+        ("resetkeys ~lock:{orders/*", "--prefix=orders/", 0),
+        ("-eval -evalsha", "--unguarded --max-ttl=1s --wait=30s", 0),
+        ("resetkeys ~other:*", "", 69),
+        ("-set", "", 69),
+        ("-pexpire", "", 69),
+        ("-del", "", 69),
+    ],
+)
+def test_ping_needs_the_permissions_for_locks_and_no_others(cli, bed, url, rules, flags, status):
+    documented = re.search("ACL SETUSER locks .*", (ROOT / "docs/redis-keys.md").read_text())[0]
+    bed.cmd(0, *documented.split(), *rules.split())
+    cli("ping", *flags.split(), "--url", url.replace("//", "//locks:secret@")).exits(status)
+    assert status or not connect(url).keys("*ping-0}")

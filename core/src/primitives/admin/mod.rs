@@ -3,4 +3,5 @@
 pub(crate) mod break_lock;
 pub(crate) mod inspect;
 pub(crate) mod listing;
+pub(crate) mod probe;
 pub(crate) mod status;
