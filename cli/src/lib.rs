@@ -8,6 +8,7 @@ mod escape;
 mod exit;
 #[cfg(unix)]
 mod inherited;
+mod log;
 mod ping;
 mod run;
 mod settings;
@@ -59,7 +60,7 @@ fn main_on_unix(arguments: Vec<OsString>, inherited: &Inherited) -> u8 {
 fn execute(arguments: Vec<OsString>, run: impl FnOnce(&Settings, &RunArguments) -> Outcome) -> u8 {
     let outcome = catch_unwind(AssertUnwindSafe(|| {
         let (command, flags) = arguments::parse(&arguments)?;
-        let settings = || Settings::resolve(&flags);
+        let settings = || Settings::resolve(&flags).inspect(|settings| log::print_warnings(!settings.quiet));
         match command {
             Command::Run(job) => run(&settings()?, &job),
             Command::Status { name: Some(name), json, .. } => admin::status(&settings()?, &name, json),
@@ -78,5 +79,6 @@ fn execute(arguments: Vec<OsString>, run: impl FnOnce(&Settings, &RunArguments) 
         }
     }));
     let _ = std::io::stdout().flush();
+    quorlock::log::flush();
     outcome.unwrap_or(Ok(exit::BUG)).unwrap_or_else(exit::Failure::report)
 }

@@ -47,12 +47,16 @@ pub(crate) struct ServerFlags {
     /// Private key of the client certificate [env: QUORLOCK_CLIENT_KEY]
     #[arg(long, value_name = "PEM")]
     client_key: Option<String>,
+    /// Do not print warnings about the servers [env: QUORLOCK_QUIET]
+    #[arg(long, short)]
+    quiet: bool,
 }
 
 #[derive(Clone)]
 pub(crate) struct Settings {
     urls: Vec<String>,
     options: ClientOptions,
+    pub quiet: bool,
 }
 
 impl Settings {
@@ -89,7 +93,8 @@ impl Settings {
             // The program that writes to a pipe may take longer than a login waits. The client reports any error.
             let _ = quorlock::bridge::read_text(path);
         }
-        Ok(Settings { urls, options })
+        let quiet = flags.iter().any(|flags| flags.quiet) || boolean("QUORLOCK_QUIET")?;
+        Ok(Settings { urls, options, quiet })
     }
 
     pub(crate) fn client(&self) -> quorlock::Result<Client> {

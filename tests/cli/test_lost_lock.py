@@ -39,7 +39,7 @@ def test_a_short_outage_does_not_stop_the_job_and_a_break_does(run, client, bed)
     eventually(lambda: client.inspect("job").remaining < 3.9)
     bed.ask("proxy-set", 0, "pass")
     eventually(lambda: client.inspect("job").remaining > 5)
-    assert job.err == ""
+    assert all(line.startswith("quorlock: warning: cannot connect") for line in job.err.splitlines())
     client.break_lock("job")
     assert "broken, deleted or taken by another client" in job.exits(76).err
 

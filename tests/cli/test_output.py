@@ -1,15 +1,14 @@
-"""What the command prints: no raw control characters and no secrets."""
+"""What the command prints: warnings, but no raw control characters and no secrets."""
 
 import json
 
 from bed import Bed
 from quorlock import Client
 
-from .helpers import Start, with_builds
-
-pytestmark = with_builds("wheel")
+from .helpers import Start, each_build, with_builds
 
 
+@with_builds("wheel")
 def test_all_output_escapes_control_characters_and_direction_overrides(cli: Start, client: Client) -> None:
     name = "größe\x1b[31m\x9b2J\x7f\u202e\u2066\u2028\r\nforged"
     with client.lock(name, label=name):
@@ -28,9 +27,20 @@ def test_all_output_escapes_control_characters_and_direction_overrides(cli: Star
             assert "größe" in printed and "\nforged" not in printed and printed.replace("\n", "").isprintable(), words
 
 
+@with_builds("wheel")
 def test_a_command_in_one_word_is_neither_printed_nor_stored(cli: Start, bed: Bed) -> None:
     bed.ask("monitor", 0, "start")
     for word in ("redis-cli -u redis://:s3cret@127.0.0.1 ping", "mysql -ps3cret", "PGPASSWORD=s3cret psql"):
         printed = cli("run", "job", "--", word).exits(127).err
         assert "sh -c" in printed and "s3cret" not in printed + cli("run", "job", word).exits(64).err
     assert "s3cret" not in str(bed.commands(0))
+
+
+@each_build
+def test_a_warning_of_the_core_is_printed_once(cli: Start, bed: Bed) -> None:
+    bed.cmd(0, "CONFIG", "SET", "maxmemory", "1gb")
+    bed.cmd(0, "CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
+    for words in (["run", "job", "--", "true"], ["status", "job"], ["ping"]):
+        (line,) = cli(*words).exits().err.splitlines()
+        assert line.startswith("quorlock: warning: the server may evict locks")
+        assert cli("--quiet", *words).exits().err == ""
