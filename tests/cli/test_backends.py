@@ -83,5 +83,5 @@ def test_ping_fails_if_the_server_rejects_writes(server, start, stack, backend):
 @on_backends("postgresql", "mysql", "zookeeper")
 def test_a_rejected_password_is_reported_with_its_whitespace(url, tmp_path):
     (tmp_path / "password").write_text(f"{stores.PASSWORD} \n")
-    with quorlock.Client(url, password_file=tmp_path / "password") as client, pytest.raises(quorlock.RefusedError, match="trailing whitespace"):
+    with quorlock.Client(url, password_file=tmp_path / "password") as client, pytest.raises(quorlock.ServerRefusedError, match="trailing whitespace"):
         client.acquire("job")

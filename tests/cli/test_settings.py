@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from bed import Bed, connect
 from databases import free_port
+from programs import eventually
 from quorlock import Client
 
 from .helpers import Start, each_build, with_builds
@@ -125,3 +126,14 @@ def test_one_year_is_accepted(run: Start, url: str) -> None:
     run("true", "--once=1y").exits()
     assert 364 < connect(url).ttl("lock:{job}:result") / 86400 <= 365
     assert "365 days" in run("true", "--once=365d1h").exits(64).err
+
+
+def test_a_library_reconnects_with_a_password_from_a_pipe(bed: Bed, url: str) -> None:
+    bed.ask("rotate", "other")
+    reader, writer = os.pipe()
+    os.write(writer, b"pw\n")
+    os.close(writer)
+    with open(reader), Client(url.replace("//", "//app@"), password_file=f"/dev/fd/{reader}") as client:
+        assert client.ping(10)[0].error == "wrong user or password"
+        bed.ask("rotate", "pw")
+        eventually(lambda: client.ping(10)[0].error is None)
