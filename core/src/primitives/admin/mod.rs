@@ -2,4 +2,6 @@
 
 pub(crate) mod break_lock;
 pub(crate) mod inspect;
+pub(crate) mod listing;
+pub(crate) mod probe;
 pub(crate) mod status;
