@@ -15,17 +15,13 @@ use std::sync::Arc;
 pub(crate) fn backends(endpoints: Vec<Endpoint>, setup: &Setup) -> Vec<Arc<dyn Backend>> {
     #[cfg(feature = "_stores")]
     if let Location::Database(url) = &endpoints[0].address.location {
-        let create: fn(_, _, &Setup) -> _ = match url.kind {
+        let create = match url.kind {
             #[cfg(feature = "postgresql")]
             DatabaseKind::PostgreSql => Adapter::<super::postgres::PostgreSql>::create,
             #[cfg(feature = "etcd")]
             DatabaseKind::Etcd => Adapter::<super::etcd::Etcd>::create,
             #[cfg(feature = "mysql")]
-            DatabaseKind::MySql => |url, endpoint, setup: &Setup| {
-                Adapter::<super::mysql::MySql>::with_bulk_read(url, endpoint, setup, |session, keys| {
-                    Box::pin(session.inspect_all(keys))
-                })
-            },
+            DatabaseKind::MySql => Adapter::<super::mysql::MySql>::create,
             #[cfg(feature = "zookeeper")]
             DatabaseKind::ZooKeeper => Adapter::<super::zookeeper::ZooKeeper>::create,
             #[allow(unreachable_patterns, reason = "unreachable with all features")]

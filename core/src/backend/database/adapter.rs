@@ -19,7 +19,7 @@ use crate::error::backend::BackendError;
 use crate::net::endpoint::Endpoint;
 use crate::net::url::DatabaseUrl;
 use crate::stats::ServerStats;
-use futures_util::future::{BoxFuture, try_join_all};
+use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, TryFutureExt};
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,26 +27,11 @@ use std::time::Duration;
 /// How many locks one operation reads. They share its timeout.
 const LOCKS_PER_READ: usize = 64;
 
-/// Returns a snapshot for each key, in order.
-type BulkRead<S> = for<'a> fn(&'a S, &'a [String]) -> BoxFuture<'a, DbResult<Vec<Snapshot>>>;
-
-pub(crate) struct Adapter<S: DatabaseSession>(Arc<Executor<S>>, BulkRead<S>);
+pub(crate) struct Adapter<S: DatabaseSession>(Arc<Executor<S>>);
 
 impl<S: DatabaseSession> Adapter<S> {
     pub(crate) fn create(url: DatabaseUrl, endpoint: Endpoint, setup: &Setup) -> Arc<dyn Backend> {
-        Self::with_bulk_read(url, endpoint, setup, |session, keys| {
-            try_join_all(keys.iter().map(|key| session.inspect(key))).boxed()
-        })
-    }
-
-    /// For a database whose connections cannot pipeline requests.
-    pub(crate) fn with_bulk_read(
-        url: DatabaseUrl,
-        endpoint: Endpoint,
-        setup: &Setup,
-        read: BulkRead<S>,
-    ) -> Arc<dyn Backend> {
-        Arc::new(Adapter::<S>(Executor::new(Database::new(url, endpoint, setup.clone())), read))
+        Arc::new(Adapter::<S>(Executor::new(Database::new(url, endpoint, setup.clone()))))
     }
 
     fn run<T: Send + 'static, F: DbFuture<T> + 'static>(&self, op: Operation, body: impl Body<S, F>) -> Response<T> {
@@ -175,12 +160,11 @@ impl<S: DatabaseSession> Backend for Adapter<S> {
     }
 
     fn inspect_all(&self, locks: &[Keys]) -> Vec<Response<LockState>> {
-        let bulk_read = self.1;
         let read = |locks: &[Keys]| {
             let keys: Vec<_> = locks.iter().map(|keys| keys.lock.clone()).collect();
             let states: Response<Arc<[LockState]>> = self
                 .run(Operation::on_key(&keys[0]), move |session, _| async move {
-                    Ok(bulk_read(&session, &keys).await?.into_iter().map(lock_state).collect())
+                    Ok(session.inspect_all(&keys).await?.into_iter().map(lock_state).collect())
                 });
             let states = states.shared();
             (0..locks.len()).map(move |index| states.clone().map_ok(move |states| states[index].clone()).boxed())

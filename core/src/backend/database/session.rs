@@ -7,7 +7,7 @@
 use super::{Database, DbFuture, Node};
 use crate::backend::mode::Mode;
 use crate::backend::reply::{AcquireReply, Busy, Expiry};
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, try_join_all};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -133,6 +133,10 @@ pub(crate) trait DatabaseSession: Sized + Send + Sync + 'static {
     /// Removes the holders with a smaller fence. Later holders get a larger one.
     fn evict(&self, key: &str, fence: u64) -> impl DbFuture<()>;
     fn inspect(&self, key: &str) -> impl DbFuture<Snapshot>;
+    /// Returns a snapshot for each key, in order. The default suits a connection that pipelines its requests.
+    fn inspect_all(&self, keys: &[String]) -> impl DbFuture<Vec<Snapshot>> {
+        try_join_all(keys.iter().map(|key| self.inspect(key)).collect::<Vec<_>>())
+    }
     /// Stores a small value for `ttl`, or deletes it if `ttl` is zero. Returns false if `if_held` does not hold its lock.
     fn write(&self, key: &str, value: &[u8], ttl: Duration, if_held: Option<Contender>) -> impl DbFuture<bool>;
     fn read(&self, key: &str) -> impl DbFuture<Option<Vec<u8>>>;

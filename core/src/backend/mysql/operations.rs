@@ -116,20 +116,6 @@ impl MySql {
             .transpose()
     }
 
-    /// Reads several locks with one query.
-    pub(crate) async fn inspect_all(&self, keys: &[String]) -> DbResult<Vec<Snapshot>> {
-        let names = keys.iter().map(hex).collect::<Vec<_>>().join(", ");
-        let rows = self.select_all(&format!("{}, name", LockRow::columns()), &format!("name IN ({names})")).await?;
-        let mut snapshots = Vec::new();
-        for key in keys {
-            snapshots.push(match rows.iter().find(|row| row.bytes(LockRow::NEXT_COLUMN) == key.as_bytes()) {
-                Some(row) => self.snapshot(LockRow::parse(row)?).await?,
-                None => Snapshot::default(),
-            });
-        }
-        Ok(snapshots)
-    }
-
     async fn snapshot(&self, row: LockRow) -> DbResult<Snapshot> {
         let LockRow { token, fence, remaining_us, label, queue_lock, has_waiter, .. } = row;
         let mut waiters = Vec::new();
@@ -309,6 +295,20 @@ impl DatabaseSession for MySql {
     async fn inspect(&self, key: &str) -> DbResult<Snapshot> {
         let Some(row) = self.row(key).await? else { return Ok(Snapshot::default()) };
         self.snapshot(row).await
+    }
+
+    /// Reads several locks with one query.
+    async fn inspect_all(&self, keys: &[String]) -> DbResult<Vec<Snapshot>> {
+        let names = keys.iter().map(hex).collect::<Vec<_>>().join(", ");
+        let rows = self.select_all(&format!("{}, name", LockRow::columns()), &format!("name IN ({names})")).await?;
+        let mut snapshots = Vec::new();
+        for key in keys {
+            snapshots.push(match rows.iter().find(|row| row.bytes(LockRow::NEXT_COLUMN) == key.as_bytes()) {
+                Some(row) => self.snapshot(LockRow::parse(row)?).await?,
+                None => Snapshot::default(),
+            });
+        }
+        Ok(snapshots)
     }
 
     async fn write(&self, key: &str, value: &[u8], ttl: Duration, if_held: Option<Contender<'_>>) -> DbResult<bool> {
