@@ -1,9 +1,11 @@
 //! Support for language bindings: runs a future on quorlock's runtime with a callback, or blocks on it while checking for signals.
 
 use crate::client::{Client, ServerStatus};
-use crate::error::{LostReason, Result};
+use crate::error::{Error, LostReason, Result};
 use crate::lease::handle::Lease;
 use crate::lease::loss_callback::RunOn;
+use crate::options::LockOptions;
+use crate::primitives::job_lock;
 use crate::quorum::votes::{self, Others};
 use crate::runtime::block_with_budget;
 use crate::runtime::sync::Locked;
@@ -15,6 +17,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 pub use crate::options::{DEFAULT_MAX_TTL, SOME_BLOCK, read_text};
+pub use crate::primitives::job_lock::{JobGrant, JobMode};
 pub use crate::primitives::plain_lock::{Grant, PlainLock};
 pub use crate::primitives::reentrant::{find_reentrant, make_reentrant, reenter};
 pub use crate::runtime::block_on::{block_on, wait};
@@ -177,7 +180,27 @@ pub fn reliable_ttl(lease: &Lease) -> Duration {
 
 /// Returns why `lease` has not been renewed, for a caller that gives up before it expires.
 pub fn renewal_failure(lease: &Lease) -> Option<String> {
-    lease.first_lock().expiry_cause()
+    lease.locks().min_by_key(|lock| lock.remaining())?.expiry_cause()
+}
+
+/// Acquires the locks of a `quorlock run` job. Returns `None` if a [`JobMode::Once`] job has already run.
+///
+/// The `wait` option covers all locks together, but each gets one complete attempt. After an outage or a loss during the wait, this calls
+/// `on_retry` and queues again.
+///
+/// # Errors
+/// As for [`Lock::acquire`](crate::Lock::acquire), and Lost if a lock was lost with no time left to retry.
+///
+/// # Cancel safety
+/// Dropping the future releases whatever it has acquired.
+pub async fn acquire_job(
+    client: &Client,
+    name: &str,
+    mode: JobMode,
+    options: LockOptions,
+    on_retry: impl FnMut(&Error),
+) -> Result<Option<JobGrant>> {
+    job_lock::acquire(&client.handle, name, mode, options, on_retry).await
 }
 
 /// Makes the release of `lease` observe an election's `lock_delay`. Call it when the handle is freed because its

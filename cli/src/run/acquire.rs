@@ -1,24 +1,12 @@
-//! Acquires and releases the leases of a job.
-//!
-//! An exclusive job holds the plain lock of its name, which is what the libraries take. `--shared` and `--permits` jobs hold the
-//! read-write lock of that name for reading. The core keeps those two apart, so the plain lock doubles as a turnstile: a reader holds it
-//! briefly while it joins, and an exclusive job that has it waits until earlier readers have left. All jobs thus share one FIFO queue.
+//! Acquires and releases the lease of a job, as its flags say. The protocol is in the core's `job_lock.rs`.
 
 use crate::arguments::RunArguments;
 use crate::exit::warn;
 use crate::show;
-use quorlock::bridge::{reliable_ttl, renewal_failure};
-use quorlock::{Begun, Client, Error, ErrorKind, Lease, LockOptions, Result, RunOnce, RunOnceOptions, Wait};
+use quorlock::bridge::{JobGrant, JobMode, acquire_job, reliable_ttl, renewal_failure};
+use quorlock::{Client, Error, ErrorKind, LockOptions, Result, RunOnceOptions};
 use std::path::Path;
-use std::time::{Duration, Instant};
-
-/// The label of the plain lock while a reader passes through it.
-const TURNSTILE_LABEL: &str = "(joining as a shared holder)";
-/// How long a reader waits beyond `--wait` for other readers to pass the turnstile, in steps of [`TURNSTILE_STEP`].
-const TURNSTILE_TIMEOUT: Duration = Duration::from_secs(10);
-const TURNSTILE_STEP: Duration = Duration::from_millis(200);
-/// With less than this left of `--wait`, an error is final.
-const SHORTEST_RETRY: Duration = Duration::from_millis(100);
+use std::time::Duration;
 
 pub(super) enum Acquired {
     Granted(Grant),
@@ -26,40 +14,39 @@ pub(super) enum Acquired {
     AlreadyDone,
 }
 
-/// The leases that a job needs. They are in the order in which they were acquired.
-pub(super) struct Grant(Vec<Lease>);
+/// The lease and the fencing token of a job.
+pub(super) struct Grant(JobGrant);
 
 impl Grant {
-    /// The token of the last lease. A permit is acquired earlier, so its token may be lower than that of an exclusive job that ran since.
     pub(super) fn fence(&self) -> u64 {
-        self.0[self.0.len() - 1].fence()
+        self.0.fence
     }
 
-    /// For how long each renewal makes the leases valid. On a quorum that can be less than `--ttl`.
+    /// For how long each renewal makes the lease valid. On a quorum that can be less than `--ttl`.
     pub(super) fn ttl(&self) -> Duration {
-        self.0.iter().map(reliable_ttl).min().unwrap_or_default()
+        reliable_ttl(&self.0.lease)
     }
 
-    /// Returns why the lease that is closest to its deadline was not renewed.
+    /// Returns why the lease was not renewed.
     pub(super) fn describe_failure(&self) -> String {
-        let cause = self.0.iter().min_by_key(|lease| lease.remaining()).and_then(renewal_failure);
+        let cause = renewal_failure(&self.0.lease);
         format!("the lease cannot be renewed{}", cause.map(|cause| format!(": {cause}")).unwrap_or_default())
     }
 
     pub(super) fn remaining(&self) -> Duration {
-        self.0.iter().map(Lease::remaining).min().unwrap_or_default()
+        self.0.lease.remaining()
     }
 
     pub(super) fn ensure_held(&self) -> Result<()> {
-        self.0.iter().try_for_each(Lease::ensure_held)
+        self.0.lease.ensure_held()
     }
 
-    /// Leaves the leases to their TTL.
+    /// Leaves the lease to its TTL.
     pub(super) fn abandon(&self) {
-        self.0.iter().for_each(Lease::abandon);
+        self.0.lease.abandon();
     }
 
-    /// Releases the leases, and records a success for `--once`.
+    /// Releases the lease, and records a success for `--once`.
     pub(super) async fn release(
         &self,
         client: &Client,
@@ -70,148 +57,61 @@ impl Grant {
         if let Some(period) = arguments.once.filter(|_| succeeded) {
             // The period counts from the start, so that the next run of a schedule is due however long this one took.
             let keep = Duration::from_millis(period.saturating_sub(run_time).as_millis() as u64);
-            return client.run_once(&arguments.name, keep, RunOnceOptions::default())?.finish(&self.0[0], None).await;
+            return client
+                .run_once(&arguments.name, keep, RunOnceOptions::default())?
+                .finish(&self.0.lease, None)
+                .await;
         }
-        for lease in &self.0 {
-            release(lease).await?;
+        // An unconfirmed release is not an error: it continues in the background, and the TTL frees the lock at the latest.
+        match self.0.lease.release().await {
+            Err(error) if error.kind() != ErrorKind::Unavailable => Err(error),
+            _ => Ok(()),
         }
-        Ok(())
     }
 }
 
-/// An unconfirmed release is not an error: it continues in the background, and the TTL frees the lock at the latest.
-async fn release(lease: &Lease) -> Result<()> {
-    match lease.release().await {
-        Err(error) if error.kind() != ErrorKind::Unavailable => Err(error),
-        _ => Ok(()),
-    }
-}
-
-/// Acquires the job's leases, waiting up to `--wait`. Dropping the future releases whatever it has acquired.
+/// Acquires the job's lease, waiting up to `--wait`. Dropping the future releases whatever it has acquired.
 pub(super) async fn acquire(client: &Client, arguments: &RunArguments) -> Result<Acquired> {
-    let request = Request { client, arguments, started: Instant::now() };
+    let mode = match arguments.permits {
+        Some(permits) => JobMode::Permits(permits),
+        None if arguments.shared => JobMode::Shared,
+        None => arguments.once.map_or(JobMode::Exclusive, JobMode::Once),
+    };
     let mut warned = false;
-    loop {
-        let error = match request.attempt().await {
-            Ok(acquired) => return Ok(acquired),
-            Err(error) => error,
-        };
-        match error.kind() {
-            // The core reports an outage after one TTL of retries, even without a timeout.
-            ErrorKind::Unavailable | ErrorKind::Lost if request.has_time_to_retry() => {
-                if !std::mem::replace(&mut warned, true) {
-                    warn(format_args!("{error}; retrying"));
-                }
-            }
-            ErrorKind::Busy if !arguments.skip => return Err(request.name_holders().await.unwrap_or(error)),
-            _ => return Err(error),
+    let warn_once = |error: &Error| {
+        if !std::mem::replace(&mut warned, true) {
+            warn(format_args!("{error}; retrying"));
         }
+    };
+    match acquire_job(client, &arguments.name, mode, options(arguments), warn_once).await {
+        Ok(Some(grant)) => Ok(Acquired::Granted(Grant(grant))),
+        Ok(None) => Ok(Acquired::AlreadyDone),
+        Err(error) if error.kind() == ErrorKind::Busy && !arguments.skip => {
+            Err(name_holder(client, &arguments.name).await.unwrap_or(error))
+        }
+        Err(error) => Err(error),
     }
 }
 
-struct Request<'a> {
-    client: &'a Client,
-    arguments: &'a RunArguments,
-    started: Instant,
+fn options(arguments: &RunArguments) -> LockOptions {
+    // The command's arguments may be secrets, so the label is only its name. A command that was quoted as one word contains them too.
+    let command = Path::new(&arguments.command[0]);
+    let text = command.to_string_lossy();
+    let program = if command.is_file() {
+        command
+    } else {
+        Path::new(text.split([' ', '\t', '\n', '=']).next().unwrap_or_default())
+    };
+    let program = program.file_name().unwrap_or_default().to_string_lossy();
+    let label = arguments.label.clone().unwrap_or_else(|| program.chars().take(64).collect());
+    LockOptions { ttl: Some(arguments.ttl), wait: Some(arguments.wait), label: Some(label), ..LockOptions::default() }
 }
 
-impl Request<'_> {
-    /// What is left of `--wait`.
-    fn wait(&self) -> Wait {
-        match self.arguments.wait {
-            Wait::For(timeout) => Wait::For(timeout.saturating_sub(self.started.elapsed())),
-            Wait::Forever => Wait::Forever,
-        }
-    }
-
-    fn has_time_to_retry(&self) -> bool {
-        !matches!(self.wait(), Wait::For(left) if left < SHORTEST_RETRY)
-    }
-
-    fn options(&self) -> LockOptions {
-        // The command's arguments may be secrets, so the label is only its name.
-        let program = Path::new(&self.arguments.command[0]).file_name().unwrap_or_default().to_string_lossy();
-        let label = self.arguments.label.clone().unwrap_or_else(|| program.chars().take(64).collect());
-        let (ttl, wait) = (Some(self.arguments.ttl), Some(self.wait()));
-        LockOptions { ttl, wait, label: Some(label), ..LockOptions::default() }
-    }
-
-    fn run_once(&self) -> Result<RunOnce> {
-        let options = RunOnceOptions { lock: self.options(), ..RunOnceOptions::default() };
-        self.client.run_once(&self.arguments.name, self.arguments.once.unwrap_or_default(), options)
-    }
-
-    async fn attempt(&self) -> Result<Acquired> {
-        let mut leases = Vec::new();
-        if let Some(permits) = self.arguments.permits {
-            let semaphore = self.client.semaphore(&self.arguments.name, permits)?;
-            leases.push(semaphore.permit_with(self.options())?.acquire().await?);
-            leases.push(self.join_readers().await?);
-        } else if self.arguments.shared {
-            leases.push(self.join_readers().await?);
-        } else {
-            let Begun::Ours(lease) = self.run_once()?.begin().await? else { return Ok(Acquired::AlreadyDone) };
-            leases.push(lease);
-            self.wait_for_readers().await?;
-        }
-        for lease in &leases {
-            // A handoff first grants only the short claim window, which would look like a lease that is about to expire.
-            if lease.remaining() < reliable_ttl(lease) / 2 {
-                lease.extend(None).await?;
-            }
-        }
-        Ok(Acquired::Granted(Grant(leases)))
-    }
-
-    async fn join_readers(&self) -> Result<Lease> {
-        let rw_lock = self.client.rw_lock(&self.arguments.name)?;
-        let turnstile = self.enter_turnstile().await?;
-        let lease = rw_lock.read_with(self.options())?.acquire().await?;
-        // If the turnstile was lost, an exclusive job may have started before we joined. The release reports that.
-        release(&turnstile).await?;
-        Ok(lease)
-    }
-
-    /// Acquires the plain lock. Other readers that pass through it do not count as a conflict.
-    async fn enter_turnstile(&self) -> Result<Lease> {
-        let name = &self.arguments.name;
-        let lock = self.client.lock_with(name, self.options())?.label(TURNSTILE_LABEL);
-        let mut entered = lock.acquire().await;
-        let first_try = Instant::now();
-        while entered.as_ref().is_err_and(|error| error.kind() == ErrorKind::Busy)
-            && first_try.elapsed() < TURNSTILE_TIMEOUT
-            && self.client.inspect(name).await?.holder.is_none_or(|by| by.label.as_deref() == Some(TURNSTILE_LABEL))
-        {
-            entered = lock.clone().wait(TURNSTILE_STEP).acquire().await;
-        }
-        entered
-    }
-
-    /// Returns once there are no readers. The caller holds the plain lock, so no new ones can join.
-    async fn wait_for_readers(&self) -> Result<()> {
-        let name = &self.arguments.name;
-        // A backend without read-write locks has no readers.
-        let Ok(rw_lock) = self.client.rw_lock(name) else { return Ok(()) };
-        let none_visible = async || Ok::<_, Error>(self.client.status(name).await?.rw.is_empty());
-        // Reading the status is enough on one server. On a quorum the read could reach a restarted server, which only an acquire guards
-        // against.
-        if self.client.addresses().len() == 1 && none_visible().await? {
-            return Ok(());
-        }
-        match rw_lock.write_with(self.options())?.acquire().await {
-            Ok(lease) => release(&lease).await,
-            // An ACL for plain locks does not allow a write lock.
-            Err(error) if error.kind() == ErrorKind::Refused && none_visible().await? => Ok(()),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// A Busy error that says who holds the lock.
-    async fn name_holders(&self) -> Option<Error> {
-        let status = self.client.status(&self.arguments.name).await.ok()?;
-        // The release of our own lease may still be under way, so prefer a holder with another PID.
-        let holders: Vec<_> = status.lock.holder.iter().chain(&status.permits).chain(&status.rw).collect();
-        let holder = holders.iter().find(|holder| holder.pid != Some(std::process::id())).or(holders.last())?;
-        Some(Error::new(ErrorKind::Busy, format!("{:?} is held by {}", self.arguments.name, show::holder(holder))))
-    }
+/// Returns a Busy error that says who holds the lock.
+async fn name_holder(client: &Client, name: &str) -> Option<Error> {
+    let status = client.status(name).await.ok()?;
+    // The release of our own lease may still be under way, so prefer a holder with another PID.
+    let holders: Vec<_> = status.lock.holder.iter().chain(&status.permits).chain(&status.rw).collect();
+    let holder = holders.iter().find(|holder| holder.pid != Some(std::process::id())).or(holders.last())?;
+    Some(Error::new(ErrorKind::Busy, format!("{name:?} is held by {}", show::holder(holder))))
 }

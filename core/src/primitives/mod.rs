@@ -3,6 +3,7 @@
 pub(crate) mod admin;
 pub(crate) mod adopt;
 pub(crate) mod election;
+pub(crate) mod job_lock;
 pub(crate) mod lock;
 mod lock_delay;
 mod multi_lock;

@@ -1,0 +1,256 @@
+//! The lock of `quorlock run`: one exclusive job, or any number of shared ones, which a semaphore may limit.
+//!
+//! An exclusive job holds the plain lock of its name, so that it excludes `client.lock(name)`. The other jobs hold the read-write lock of
+//! that name for reading. The plain lock is the turnstile between the two, so all jobs share its FIFO queue and its fencing tokens:
+//!
+//! - An exclusive job acquires the plain lock, and waits until the readers have left.
+//! - A shared job acquires its permit if it needs one, the plain lock, and a read lease. It then releases the plain lock.
+//!
+//! A lease may be broken during the wait for the next, so the servers confirm each one after the last wait. Earlier versions acquire the same
+//! locks in the same order. `tests/model/src/jobs.rs` checks the two together.
+
+use crate::backend::keys;
+use crate::backend::mode::Mode;
+use crate::error::{Error, ErrorKind, Result};
+use crate::lease::client_handle::ClientHandle;
+use crate::lease::client_state::ClientState;
+use crate::lease::handle::Lease;
+use crate::options::{LockOptions, Wait};
+use crate::primitives::admin::inspect::inspect;
+use crate::primitives::lock::Lock;
+use crate::primitives::run_once::{Begun, RunOnce, RunOnceOptions};
+use crate::primitives::rw_lock::RwLock;
+use crate::primitives::semaphore::Semaphore;
+use crate::quorum::ballot::Ballot;
+use crate::quorum::retry::expired;
+use crate::quorum::votes::Verdict;
+use crate::runtime::clock::Moment;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// The label of the plain lock while a shared job passes through it. Earlier versions compare it too.
+const TURNSTILE_LABEL: &str = "(joining as a shared holder)";
+/// A shared job that holds the plain lock for this long has crashed, or is waiting for a writer.
+const TURNSTILE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often a shared job whose wait has expired checks who holds the plain lock.
+const INSPECT_INTERVAL: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+const NO_WAIT: Wait = Wait::For(Duration::ZERO);
+
+/// How a job shares its name with other jobs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum JobMode {
+    /// Runs alone.
+    Exclusive,
+    /// Runs alone, unless the [`RunOnce`] job of this name, with this `keep`, has a result.
+    Once(Duration),
+    /// Runs alongside all jobs that are not exclusive.
+    Shared,
+    /// Like `Shared`, but also holds one of this many permits.
+    Permits(u32),
+}
+
+/// What a job holds while it runs.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct JobGrant {
+    /// Covers all of the job's locks.
+    pub lease: Lease,
+    /// The job's fencing token, to be used instead of the lease's. It is unique, above that of every earlier exclusive job, and below that
+    /// of every later one.
+    pub fence: u64,
+}
+
+/// See [`bridge::acquire_job`](crate::bridge::acquire_job).
+pub(crate) async fn acquire(
+    handle: &ClientHandle,
+    name: &str,
+    mode: JobMode,
+    options: LockOptions,
+    mut on_retry: impl FnMut(&Error),
+) -> Result<Option<JobGrant>> {
+    let deadline = match handle.settings().lock_settings(&options)?.wait {
+        Wait::For(timeout) => Some(Instant::now() + timeout),
+        Wait::Forever => None,
+    };
+    let mut delay = None;
+    loop {
+        let attempt = |client: Arc<ClientState>| {
+            let (handle, name, options, started) =
+                (handle.clone(), name.to_owned(), options.clone(), client.clock.now());
+            async move {
+                if let Some(delay) = delay {
+                    sleep(delay).await;
+                }
+                Attempt { handle, client, name, options, deadline, started }.run(mode).await
+            }
+        };
+        let result = handle.run(name, attempt).await;
+        let has_time = deadline.is_none_or(|deadline| Instant::now() + RETRY_DELAY < deadline);
+        match result {
+            Err(error) if has_time && matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Lost) => {
+                on_retry(&error)
+            }
+            result => return result,
+        }
+        delay = Some(RETRY_DELAY);
+    }
+}
+
+/// One pass through a job's locks. An error drops the leases that it has acquired, which releases them.
+struct Attempt {
+    handle: ClientHandle,
+    client: Arc<ClientState>,
+    name: String,
+    options: LockOptions,
+    /// The end of the wait for all locks together.
+    deadline: Option<Instant>,
+    started: Moment,
+}
+
+impl Attempt {
+    async fn run(&self, mode: JobMode) -> Result<Option<JobGrant>> {
+        let grant = match mode {
+            JobMode::Exclusive => self.exclusive(Duration::ZERO).await?,
+            JobMode::Once(keep) => self.exclusive(keep).await?,
+            JobMode::Shared => Some(self.shared(None).await?),
+            JobMode::Permits(total) => Some(self.shared(Some(total)).await?),
+        };
+        if let Some(grant) = &grant {
+            // This confirms the locks after the last wait, and lets the job start with a full TTL.
+            grant.lease.extend(None).await?;
+        }
+        Ok(grant)
+    }
+
+    async fn exclusive(&self, keep: Duration) -> Result<Option<JobGrant>> {
+        let begin = |wait| async move {
+            let lock = LockOptions { wait: Some(wait), ..self.options.clone() };
+            let options = RunOnceOptions { lock, ..RunOnceOptions::default() };
+            RunOnce::new(&self.handle, self.name.clone(), keep, options)?.begin().await
+        };
+        let Begun::Ours(lease) = self.try_then_wait(begin).await? else { return Ok(None) };
+        self.wait_for_readers().await?;
+        Ok(Some(JobGrant { fence: lease.fence(), lease }))
+    }
+
+    async fn shared(&self, permits: Option<u32>) -> Result<JobGrant> {
+        let mut permit = Vec::new();
+        if let Some(total) = permits {
+            permit.push(self.acquire(Semaphore::new(&self.handle, self.name.clone(), total)?.permit()).await?);
+        }
+        let rw_lock = RwLock::new(&self.handle, self.name.clone())?;
+        let turnstile = self.enter_turnstile().await?;
+        let reader = self.acquire(rw_lock.read()).await?;
+        // If the turnstile was lost, an exclusive job may have started before we became a reader.
+        turnstile.confirm().await?;
+        turnstile.release_quietly().await;
+        Ok(JobGrant { fence: turnstile.fence(), lease: Lease::combine(reader, permit) })
+    }
+
+    /// Returns once there are no readers. The caller holds the plain lock, so no job can become one.
+    async fn wait_for_readers(&self) -> Result<()> {
+        // A backend without read-write locks has no readers.
+        let Ok(rw_lock) = RwLock::new(&self.handle, self.name.clone()) else { return Ok(()) };
+        // A restarted server may have forgotten a reader, and only an acquire is subject to the restart guard.
+        if let [backend] = &self.client.backends[..]
+            && self.sees_no_readers().await?
+            && backend.restarted_at() < self.started
+        {
+            return Ok(());
+        }
+        match self.acquire(rw_lock.write()).await {
+            Ok(writer) => writer.release_quietly().await,
+            // An ACL for plain locks does not allow a write lock.
+            Err(error) if error.kind() == ErrorKind::Refused && self.sees_no_readers().await? => {}
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Returns whether a majority reports that the read-write lock is free, and no server that replies disagrees.
+    async fn sees_no_readers(&self) -> Result<bool> {
+        let (client, started) = (&self.client, self.client.clock.now());
+        let keys = keys::for_mode(&self.name, &client.settings, Mode::Read)?;
+        let mut ballot = Ballot::send(client, |backend| backend.holders(&keys), |_| true);
+        while ballot.next().await {}
+        if ballot.tally.verdict() != Verdict::Yes {
+            return Err(ballot.error(client, "list the readers of", started));
+        }
+        Ok(ballot.replies().all(|reply| reply.holders.is_empty()))
+    }
+
+    /// Acquires the plain lock for a shared job. Other shared jobs are no conflict, so it stays queued behind them even after the deadline.
+    async fn enter_turnstile(&self) -> Result<Lease> {
+        let lock = Lock::new(self.handle.clone(), [self.name.clone()], self.options.clone()).label(TURNSTILE_LABEL);
+        let entered = match lock.clone().wait(NO_WAIT).acquire().await {
+            Err(error) if error.kind() == ErrorKind::Unavailable && self.wait() != NO_WAIT => {
+                lock.clone().wait(self.wait()).acquire().await
+            }
+            entered => entered,
+        };
+        match entered {
+            Err(busy) if busy.kind() == ErrorKind::Busy => tokio::select! {
+                biased;
+                entered = lock.wait(Wait::Forever).acquire() => entered,
+                blocked = self.blocked_after_deadline() => blocked.and(Err(busy)),
+            },
+            entered => entered,
+        }
+    }
+
+    /// Completes when the deadline has passed, and the holder of the plain lock is not just passing through.
+    async fn blocked_after_deadline(&self) -> Result<()> {
+        expired(self.deadline).await;
+        let keys = keys::for_lock(&self.name, &self.client.settings)?;
+        let claim_window = self.client.settings.claim_window;
+        let (mut fence, mut first_seen) = (None, Instant::now());
+        loop {
+            let sent = Instant::now();
+            let (lock, _) = inspect(&self.client, &keys).await?;
+            if lock.fence != fence {
+                (fence, first_seen) = (lock.fence, Instant::now());
+            }
+            let timeout = match lock.holder.as_ref().map(|holder| holder.label.as_deref()) {
+                None | Some(Some(TURNSTILE_LABEL)) => TURNSTILE_TIMEOUT,
+                // A lock that was handed off has no label until its waiter claims it.
+                Some(None) if lock.remaining <= claim_window => claim_window,
+                Some(_) => return Ok(()),
+            };
+            if sent > first_seen + timeout {
+                return Ok(());
+            }
+            sleep(INSPECT_INTERVAL).await;
+        }
+    }
+
+    async fn acquire(&self, lock: Lock) -> Result<Lease> {
+        let lock = lock.with_options(self.options.clone())?;
+        self.try_then_wait(|wait| lock.clone().wait(wait).acquire()).await
+    }
+
+    /// Makes one complete attempt, and then waits until the deadline. A short wait alone could expire before the first reply.
+    async fn try_then_wait<T, F: Future<Output = Result<T>>>(&self, acquire: impl Fn(Wait) -> F) -> Result<T> {
+        let first_error = match acquire(NO_WAIT).await {
+            Err(error) if matches!(error.kind(), ErrorKind::Busy | ErrorKind::Unavailable) => error,
+            result => return result,
+        };
+        let wait = self.wait();
+        if wait == NO_WAIT {
+            return Err(first_error);
+        }
+        // A wait that is shorter than a request may take does not show that the servers are down.
+        let is_short = matches!(wait, Wait::For(left) if self.client.backends.iter().any(|it| left < it.timeout()));
+        match acquire(wait).await {
+            Err(error) if is_short && error.kind() == ErrorKind::Unavailable => Err(first_error),
+            result => result,
+        }
+    }
+
+    /// Returns what is left of the wait.
+    fn wait(&self) -> Wait {
+        self.deadline.map_or(Wait::Forever, |deadline| Wait::For(deadline.saturating_duration_since(Instant::now())))
+    }
+}
