@@ -1,9 +1,10 @@
-//! Exhaustively checked models of shared locks (semaphores and read-write locks), server restarts and fences. See README.md.
+//! Exhaustively checked models of shared locks (semaphores and read-write locks), jobs, server restarts and fences. See README.md.
 
 pub mod clients;
 pub mod engine;
 pub mod fences;
 pub mod invariants;
+pub mod jobs;
 pub mod restarts;
 pub mod rules;
 pub mod scripts;
