@@ -1,5 +1,6 @@
 //! Checks a history, and reports the first violation that has no excuse. A verdict starts with the name of its rule.
 
+mod job_lock;
 mod leases;
 mod maintenance;
 mod primitives;
@@ -10,7 +11,7 @@ mod waiting;
 use crate::clock::Us;
 use crate::faults::Fault;
 use crate::history::{Call, End, Event, Guarantee, History, Mode, Name, Token};
-use crate::plan::Plan;
+use crate::plan::{Plan, Workload};
 use std::collections::BTreeMap;
 
 /// The time and the description of a violation.
@@ -51,8 +52,11 @@ pub fn check(plan: Plan, history: &History) -> Verdict {
         return Ok(());
     }
     let trace = Trace::new(plan, history);
-    let rules = [leases::RULES, maintenance::RULES, recovery::RULES, scripts::RULES, waiting::RULES, primitives::RULES]
-        .concat();
+    let rules = match plan.workload {
+        Workload::JobLock => job_lock::RULES.to_vec(),
+        _ => [leases::RULES, maintenance::RULES, recovery::RULES, scripts::RULES, waiting::RULES, primitives::RULES]
+            .concat(),
+    };
     rules.into_iter().filter_map(|rule| rule(&trace).err()).min().map_or(Ok(()), Err)
 }
 

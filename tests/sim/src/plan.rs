@@ -30,10 +30,14 @@ pub enum Workload {
     RunOnce,
     RateLimit,
     Atomic,
+    JobLock,
 }
 
 pub const CLOCK_LEAD: Us = 300 * SECOND;
 pub const PERMITS: u32 = 3;
+pub const JOB_PERMITS: u32 = 2;
+/// The seeds from here on run [`Workload::JobLock`], and no others do.
+const FIRST_JOB_SEED: u64 = 1_000_000_000;
 /// How many tokens a rate limit grants in one TTL.
 pub const RATE: i64 = 8;
 
@@ -87,6 +91,7 @@ impl Plan {
         // The simulated cluster does not redirect transactions.
         let atomic = matches!(servers, Single | DnsName | Sentinels) && seeded_rng(seed, "atomic", 0).u8(..8) == 0;
         let workload = if atomic { Atomic } else { workload };
+        let workload = if seed >= FIRST_JOB_SEED { JobLock } else { workload };
         let ttl = pick(rng, &[1, 2, 3, 5, 10, 30]) * SECOND;
         let plan = Plan {
             seed,
@@ -110,6 +115,8 @@ impl Plan {
             maintenance: Maintenance::of(seed, servers),
             end: 30 * SECOND + 15 * ttl,
         };
+        // Each job is a process.
+        let plan = if workload == JobLock { Plan { processes: plan.processes + 2, workers: 1, ..plan } } else { plan };
         let one_in = |n, part| plan.guards_quorum() && seeded_rng(seed, part, 0).u8(..n) == 0;
         let max_ttl = if ttl > SECOND && one_in(4, "max_ttl") { ttl / 2 } else { ttl };
         let new_deployment = plan.new_deployment.map(|spread| spread.min(max_ttl));
@@ -153,6 +160,13 @@ impl Plan {
                 let pause =
                     |process| Fault { at, kind: Kind::Pause, lasts: 2 * self.ttl / 3, process, node: 0, random: 0 };
                 faults.extend((1..self.processes).map(pause));
+            }
+        }
+        if self.workload == Workload::JobLock && rng.u8(..3) == 0 {
+            // Few breaks hit a job between two of its locks, so it takes many.
+            for at in (0..self.end - 2 * self.ttl).step_by(self.ttl as usize / 2) {
+                let process = rng.usize(..self.processes);
+                faults.push(Fault { at, kind: Kind::Break, lasts: MS, process, node: 0, random: 0 });
             }
         }
         if self.guards_quorum() {

@@ -1,6 +1,7 @@
 //! The programs: each acquires something, works, and releases it, through the public API, until the plan's end.
 
 mod atomics;
+mod job_lock;
 mod jobs;
 mod rates;
 
@@ -72,6 +73,7 @@ impl Worker {
             Workload::RateLimit => return self.use_rate_limit().await,
             Workload::Atomic => return self.update_atomically().await,
             Workload::RunOnce => return self.run_once(options).await,
+            Workload::JobLock => return self.run_job(options).await,
             Workload::Election => {
                 let election = client.election("a", ElectionOptions { lock: options, lock_delay: delay });
                 let held = self
@@ -155,6 +157,15 @@ impl Worker {
         mode: Mode,
         acquire: impl Future<Output = Result<Option<Lease>>>,
     ) -> Option<Held> {
+        self.record_grant(mode, acquire.map_ok(|lease| lease.map(|lease| (lease.fence(), lease)))).await
+    }
+
+    /// Records a call that returns a fence and a lease.
+    async fn record_grant(
+        &mut self,
+        mode: Mode,
+        acquire: impl Future<Output = Result<Option<(u64, Lease)>>>,
+    ) -> Option<Held> {
         let process = self.process;
         let call = with(|world| {
             world.calls += 1;
@@ -165,14 +176,14 @@ impl Worker {
         self.max_hold.into_iter().for_each(|max_hold| report(Report::MaxHold { call, max_hold }));
         let outcome = self.maybe_cancel(acquire).await;
         with(|world| {
-            let Some(Ok(Some(lease))) = outcome else {
+            let Some(Ok(Some((fence, lease)))) = outcome else {
                 world.machines[process].calls.remove(&call);
                 let error = outcome.and_then(Result::err).map(|error| (error.kind(), error.to_string()));
                 world.record_event(Event::NotGranted { call, error });
                 return None;
             };
             let lease = Arc::new(lease);
-            world.record_event(Event::Granted { call, fence: lease.fence() });
+            world.record_event(Event::Granted { call, fence });
             world.machines[process].calls.insert(call, (Arc::downgrade(&lease), [0; 2]));
             world.read_deadlines(process);
             Some((call, lease))

@@ -164,7 +164,7 @@ fn majority_confirmation(trace: &Trace) -> Verdict {
 }
 
 /// A later grant has a larger fence. The fence of a break lies between those of the grants before and after it.
-fn fence_order(trace: &Trace) -> Verdict {
+pub fn fence_order(trace: &Trace) -> Verdict {
     // The completion time and the fence of each earlier grant.
     let mut earlier: BTreeMap<Name, Vec<(Us, u64)>> = BTreeMap::new();
     for (at, event) in trace.events() {
@@ -217,7 +217,7 @@ fn fences_ignore_a_fast_clock(trace: &Trace) -> Verdict {
 }
 
 /// A holder is notified at its deadline at the latest, and loses nothing without a fault.
-fn loss_notification(trace: &Trace) -> Verdict {
+pub fn loss_notification(trace: &Trace) -> Verdict {
     let mut deadlines = BTreeMap::new();
     for (at, event) in trace.events() {
         match *event {

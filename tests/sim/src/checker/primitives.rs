@@ -158,7 +158,7 @@ impl Trace<'_> {
     }
 
     /// The faults that may have an effect between `from` and `to`.
-    fn faults(&self, from: Us, to: Us) -> impl Iterator<Item = &Fault> {
+    pub(super) fn faults(&self, from: Us, to: Us) -> impl Iterator<Item = &Fault> {
         let effect = |fault: &Fault| match fault.kind {
             Kind::LostCommand | Kind::LostReply | Kind::Kill => KEEPALIVE,
             Kind::Failover => fault.lasts + 2 * self.plan.recovery_time(),
