@@ -10,7 +10,7 @@ from quorlock import Client
 
 from .helpers import IDLE, Start, each_build, is_alive
 
-IGNORES_SIGTERM = "trap 'echo terminated' TERM; (trap '' TERM; exec sleep 300) & echo pid $!; while :; do wait; done"
+CHILD_IGNORES_SIGTERM = "trap 'echo terminated' TERM; (trap '' TERM; exec sleep 300) & echo pid $!; while :; do wait; done"
 """A script whose own child ignores SIGTERM."""
 
 IGNORES_SIGTERM = "trap '' TERM; echo pid $$; exec sleep 300"
@@ -18,7 +18,7 @@ IGNORES_SIGTERM = "trap '' TERM; echo pid $$; exec sleep 300"
 
 @pytest.mark.parametrize("fault", ["cut off", "SIGKILL", "SIGSTOP"])
 def test_the_whole_job_is_dead_before_the_next_holder_starts(run, client, bed, fault):
-    job = run(IGNORES_SIGTERM, "--ttl=8s", QUORLOCK_URL=bed.ask("proxy", 0))
+    job = run(CHILD_IGNORES_SIGTERM, "--ttl=8s", QUORLOCK_URL=bed.ask("proxy", 0))
     pid = job.expect(r"pid (\d+)\n")[1]
     eventually(lambda: client.inspect("job").remaining < 7)
     if fault == "cut off":
