@@ -1061,7 +1061,7 @@ export class RateLimit {
   take(n?: number): Promise<Decision>
 
   /**
-   * Reserves `n` tokens and waits until they are due. Callers in all processes are served in order.
+   * Reserves `n` tokens and waits until they are due. A client serves its callers in FIFO order.
    *
    * It retries through outages for as long as it may wait. If `signal` aborts, it rejects with an AbortError whose `cause` is the
    * signal's reason.

@@ -1817,7 +1817,7 @@ quorlock_status quorlock_rate_limit_take(const struct quorlock_rate_limit *rate_
                                          struct quorlock_decision *decision);
 
 /**
- * Reserves `n` tokens and waits until they are due, for up to `wait_ms` or QUORLOCK_FOREVER. Callers in all processes are
+ * Reserves `n` tokens and waits until they are due, for up to `wait_ms` or QUORLOCK_FOREVER. The callers of one client are
  * served in order. QUORLOCK_OK means that the tokens were taken. `decision` may be NULL.
  *
  * Returns QUORLOCK_BUSY immediately, and takes nothing, if the tokens would not be due in time. Returns QUORLOCK_CANCELLED

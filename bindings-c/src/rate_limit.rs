@@ -172,7 +172,7 @@ pub extern "C" fn quorlock_rate_limit_take(
     })
 }
 
-/// Reserves `n` tokens and waits until they are due, for up to `wait_ms` or QUORLOCK_FOREVER. Callers in all processes are
+/// Reserves `n` tokens and waits until they are due, for up to `wait_ms` or QUORLOCK_FOREVER. The callers of one client are
 /// served in order. QUORLOCK_OK means that the tokens were taken. `decision` may be NULL.
 ///
 /// Returns QUORLOCK_BUSY immediately, and takes nothing, if the tokens would not be due in time. Returns QUORLOCK_CANCELLED

@@ -34,7 +34,7 @@ class AsyncRateLimit(BaseRateLimit):
         return Decision(*await run(self._native.take(n)))
 
     async def acquire(self, n: int = 1, *, wait: Duration | None = None) -> Decision:
-        """Reserve `n` tokens and wait until they are due. Callers in all processes are served in order.
+        """Reserve `n` tokens and wait until they are due. A client serves its callers in FIFO order.
 
         It retries through outages. Cancelling the task cancels the wait and returns the tokens.
 

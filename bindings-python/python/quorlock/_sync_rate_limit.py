@@ -31,7 +31,7 @@ class RateLimit(BaseRateLimit):
         return Decision(*(self._native.take_local(n) or self._native.take(n).wait()))
 
     def acquire(self, n: int = 1, *, wait: Duration | None = None) -> Decision:
-        """Reserve `n` tokens and wait until they are due. Callers in all processes are served in order.
+        """Reserve `n` tokens and wait until they are due. A client serves its callers in FIFO order.
 
         It retries through outages. Ctrl-C cancels the wait and returns the tokens.
 

@@ -46,6 +46,17 @@ pub(crate) struct RateReply {
     pub position: Option<i64>,
     /// When the tokens count as taken from a sliding window, by the server's clock.
     pub time_us: Option<i64>,
+    /// The state of each limit, if there are several.
+    pub levels: Vec<Level>,
+}
+
+/// The state of one limit after a request, in its own tokens.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Level {
+    pub available: u64,
+    /// The time until this limit has its share of the requested tokens.
+    pub retry_after: Duration,
+    pub full_after: Duration,
 }
 
 /// Returns a limit's second key, which earlier versions do not read. Names may not end in this suffix, so no other key collides with it.

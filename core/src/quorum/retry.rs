@@ -36,11 +36,6 @@ impl<'a> Retry<'a> {
         self.deadline.map_or(MAX_DURATION, |deadline| deadline.saturating_duration_since(Instant::now()))
     }
 
-    /// Runs `work`. Returns `None` if the wait expires first.
-    pub(crate) async fn within_wait<T>(&self, work: impl Future<Output = T>) -> Option<T> {
-        timeout_at(self.deadline, work).await
-    }
-
     /// Runs `attempt` at least once, and repeats it while it fails with Unavailable.
     pub(crate) async fn run<T, F: Future<Output = Result<T>>>(&self, mut attempt: impl FnMut() -> F) -> Result<T> {
         let (started, mut backoff) = (Instant::now(), INITIAL_BACKOFF);

@@ -1,6 +1,6 @@
 //! Rate limits on Redis. `bucket.lua` implements the token bucket, and `window.lua` the sliding window.
 
-use crate::backend::rate_limiter::{Limit, Origin, RateLimiter, RateReply, notes_key};
+use crate::backend::rate_limiter::{Level, Limit, Origin, RateLimiter, RateReply, notes_key};
 use crate::backend::redis::reply::Reply;
 use crate::backend::redis::script::{Call, RATE, RATE_SEVERAL};
 use crate::backend::redis::sender::Redis;
@@ -43,6 +43,8 @@ fn fingerprint(numbers: [u64; 3]) -> String {
 fn decode(reply: &Reply) -> RateReply {
     let (allowed, unsigned) = (reply.code() == 1, |index| reply.integer(index).map(i64::unsigned_abs));
     let position = reply.integer(6).filter(|_| allowed);
+    let time = |index| unsigned(index).map(Duration::from_micros);
+    let level = |at| Some(Level { available: unsigned(at)?, retry_after: time(at + 1)?, full_after: time(at + 2)? });
     RateReply {
         allowed,
         taken: unsigned(1).unwrap_or(0),
@@ -52,5 +54,6 @@ fn decode(reply: &Reply) -> RateReply {
         tightest: reply.integer(5).and_then(|number| usize::try_from(number).ok()?.checked_sub(1)),
         position,
         time_us: position.and(reply.integer(7)),
+        levels: (8..).step_by(3).map_while(level).collect(),
     }
 }

@@ -1,12 +1,14 @@
 //! The state of a client's rate limits in one process.
 
-use super::{accounts::Accounts, batch::Batches, reservations::Reservations};
+use super::{accounts::Accounts, batch::Batches, queue::Queues, reservations::Reservations};
 use crate::quorum::context::ClientContext;
+use std::sync::Mutex;
 
 #[derive(Default)]
 pub(super) struct LocalState {
     pub batches: Batches,
     pub accounts: Accounts,
+    pub queues: Mutex<Queues>,
     pub reservations: Reservations,
 }
 

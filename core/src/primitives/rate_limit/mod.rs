@@ -5,13 +5,17 @@
 
 mod accounts;
 mod batch;
+mod forecast;
+mod gate;
 mod handle;
 mod local_state;
 mod operations;
+mod queue;
 mod rate;
 mod request;
 mod reservations;
 mod wait;
+mod waiter;
 
 pub use handle::RateLimit;
 pub use rate::{Decision, Rate};

@@ -7,7 +7,7 @@ use crate::backend::rate_limiter::{Origin, notes_key};
 use crate::error::Result;
 use crate::lease::client_state::ClientState;
 use crate::quorum::ballot;
-use crate::runtime;
+use crate::runtime::{self, sync::Locked};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,7 +32,8 @@ impl RateLimit {
             return Ok(decision);
         }
         self.check_capacity(n)?;
-        self.run(move |this, client| async move { this.take_now(&client, n).await }).await
+        self.run(move |this, client| async move { Ok(this.with_backlog(&client, this.take_now(&client, n).await?)) })
+            .await
     }
 
     /// Takes `n` tokens from this client's current [batch](Rate::batch), without a network call or a wait.
@@ -72,11 +73,13 @@ impl RateLimit {
             for part in &buckets.parts {
                 local_state(&client).reservations.advance_all(&part.key, part.refill_time(n));
             }
+            buckets.record_refund(&client, n);
             // A strict limit's waiters wait for particular tokens, which need not be these, so they do not advance.
             for part in strict {
                 let tokens = n * part.weight;
                 let window = RateLimit { parts: vec![Part { weight: 1, ..part }], ..buckets.clone() };
                 window.return_to_window(&client, tokens).await?;
+                window.record_refund(&client, tokens);
             }
             Ok(())
         })
@@ -96,7 +99,7 @@ impl RateLimit {
                 _ => 0,
             };
             Ok(match left {
-                0 => decision,
+                0 => this.with_backlog(&client, decision),
                 _ => Decision { allowed: true, retry_after: Duration::ZERO, ..this.with_batch(decision, left) },
             })
         })
@@ -115,6 +118,7 @@ impl RateLimit {
                 for key in [&part.key, &notes_key(&part.key)] {
                     ballot::delete(&client, key, "reset").await?;
                 }
+                local_state(&client).queues.locked().record_refund(part, part.rate.capacity());
             }
             Ok(())
         })
@@ -175,6 +179,20 @@ impl RateLimit {
         let full_at = reply.as_ref().ok().map(|reply| started + reply.decision.full_after);
         local_state(client).batches.end_fetch(&self.parts[0].key, left, full_at);
         reply.map(|reply| self.with_batch(reply.decision, left))
+    }
+
+    /// Notifies this client's waiters that `n` tokens were returned.
+    pub(super) fn record_refund(&self, client: &ClientState, n: u64) {
+        let mut queues = local_state(client).queues.locked();
+        self.parts.iter().for_each(|part| queues.record_refund(part, n * part.weight));
+    }
+
+    /// Adds the time for this client's queued waiters to a denial, because they are served first.
+    fn with_backlog(&self, client: &ClientState, decision: Decision) -> Decision {
+        let ([part], false) = (&self.parts[..], decision.allowed) else { return decision };
+        let tokens = local_state(client).queues.locked().backlog(part);
+        let delay = if part.strict { part.rate.whole_periods_for(tokens) } else { part.rate.time_for(tokens as f64) };
+        Decision { retry_after: decision.retry_after + delay, full_after: decision.full_after + delay, ..decision }
     }
 
     /// Adds the tokens that are `left` of this client's batch to the servers' decision.

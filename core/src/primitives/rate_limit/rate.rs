@@ -10,7 +10,7 @@ const MAX_TOKENS: u64 = 1 << 32;
 /// The rate of a token bucket: `limit` tokens every `per`. These two fields are required.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Rate {
-    /// The number of tokens refilled per period. With 0, every request is denied.
+    /// The number of tokens refilled per period. With 0, every request is denied, whatever `burst` and `batch` are.
     pub limit: u64,
     /// The period. Tokens are refilled evenly over it.
     pub per: Duration,
@@ -48,19 +48,25 @@ impl Rate {
     /// Validates the rate. A batch of 1 becomes no batch.
     pub(super) fn validated(self) -> Result<Rate> {
         check_tokens("limit", self.limit)?;
-        if let Some(burst) = self.burst.filter(|burst| !(1..=MAX_TOKENS).contains(burst)) {
-            return Err(Error::invalid("burst", burst, "must be from 1 to 2^32"));
-        }
         check_duration("per", self.per)?;
         if self.per < Duration::from_millis(1) {
             return Err(Error::invalid("per", format_args!("{:?}", self.per), "must be at least 1 ms"));
         }
+        if self.limit == 0 {
+            // A limit is switched off by setting it to 0, with its other settings either unchanged or 0 too.
+            check_tokens("burst", self.burst.unwrap_or(0))?;
+            check_tokens("batch", self.batch.unwrap_or(0))?;
+            return Ok(Rate { burst: None, batch: None, ..self });
+        }
         let burst = self.capacity();
-        if self.per.as_secs_f64() / self.limit.max(1) as f64 * burst as f64 > MAX_DURATION.as_secs_f64() {
+        if !(1..=MAX_TOKENS).contains(&burst) {
+            return Err(Error::invalid("burst", burst, "must be from 1 to 2^32"));
+        }
+        if self.per.as_secs_f64() / self.limit as f64 * burst as f64 > MAX_DURATION.as_secs_f64() {
             return Err(Error::invalid("burst", burst, "would take more than a year to refill"));
         }
         if let Some(batch) = self.batch
-            && !(1..=burst.max(1)).contains(&batch)
+            && !(1..=burst).contains(&batch)
         {
             return Err(Error::invalid("batch", batch, format_args!("must be from 1 to the burst of {burst}")));
         }
@@ -69,6 +75,17 @@ impl Rate {
 
     pub(super) fn capacity(&self) -> u64 {
         self.burst.unwrap_or(self.limit)
+    }
+
+    /// Returns how long `tokens` take to refill evenly: zero for a negative number, and at most a year.
+    pub(super) fn time_for(&self, tokens: f64) -> Duration {
+        let seconds = self.per.as_secs_f64() * tokens / self.limit.max(1) as f64;
+        Duration::from_secs_f64(seconds.clamp(0.0, MAX_DURATION.as_secs_f64()))
+    }
+
+    /// Like [`Rate::time_for`], but rounded down to whole periods.
+    pub(super) fn whole_periods_for(&self, tokens: u64) -> Duration {
+        self.time_for((tokens - tokens % self.limit.max(1)) as f64)
     }
 
     /// Returns the number of tokens in a bucket that will be full after `full_after`.

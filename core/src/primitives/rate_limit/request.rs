@@ -5,7 +5,7 @@ use super::handle::{Part, RateLimit};
 use super::local_state::local_state;
 use super::rate::Decision;
 use crate::backend::interface::{Backend, using};
-use crate::backend::rate_limiter::{Limit, Origin, RateReply};
+use crate::backend::rate_limiter::{Level, Limit, Origin, RateReply};
 use crate::error::Result;
 use crate::lease::client_state::ClientState;
 use crate::quorum::ballot::Ballot;
@@ -17,6 +17,8 @@ use std::time::Duration;
 pub(super) struct QuorumReply {
     pub taken: u64,
     pub decision: Decision,
+    /// The state of each of the limits.
+    pub levels: Vec<Level>,
     /// How much earlier than `retry_after` one of the servers has counted the tokens, beyond what their latency explains.
     pub disagreement: Duration,
     /// The tokens' position in the queue of each server that granted them. Servers that answer late are filled in later.
@@ -35,7 +37,14 @@ impl RateLimit {
         if let Some(zero) = self.parts.iter().find(|part| part.rate.limit == 0 && part.weight > 0) {
             let (allowed, retry_after) = if min == 0 { (true, Duration::ZERO) } else { (false, zero.rate.per) };
             let decision = Decision { allowed, remaining: 0, retry_after, full_after: Duration::ZERO, limit: 0 };
-            return Ok(QuorumReply { taken: 0, decision, disagreement: Duration::ZERO, positions: Arc::default() });
+            let levels = vec![Level::default(); self.parts.len()];
+            return Ok(QuorumReply {
+                taken: 0,
+                decision,
+                levels,
+                disagreement: Duration::ZERO,
+                positions: Arc::default(),
+            });
         }
         let (started, limits) = (client.clock.now(), self.limits());
         let send =
@@ -56,6 +65,7 @@ impl RateLimit {
             // Whatever a server replies, the caller never waits longer than it asked to.
             decision.retry_after = decision.retry_after.min(max_wait);
         }
+        let levels = (0..self.parts.len()).map(|part| level_of(part, &replies, quorum, &decision)).collect();
         let earliest = replies.iter().filter_map(|reply| reply.retry_after).min().unwrap_or_default();
         let disagreement = decision.retry_after.saturating_sub(earliest + client.clock.now().since(started));
         let [positions, times] =
@@ -76,7 +86,7 @@ impl RateLimit {
                 }
             });
         }
-        Ok(QuorumReply { taken, decision, disagreement, positions })
+        Ok(QuorumReply { taken, decision, levels, disagreement, positions })
     }
 
     /// Returns `n` tokens to the servers. `origin` maps a server's index to how it granted them, or to `None` if it did not.
@@ -137,8 +147,20 @@ fn combine(allowed: bool, replies: &[&RateReply], quorum: usize, limit: u64) -> 
     (taken, Decision { allowed, remaining, retry_after, full_after, limit })
 }
 
+/// Returns the state of the limit with the index `part`. Only the reply for a combined limit lists them.
+fn level_of(part: usize, replies: &[&RateReply], quorum: usize, decision: &Decision) -> Level {
+    let overall =
+        Level { available: decision.remaining, retry_after: decision.retry_after, full_after: decision.full_after };
+    let level = |reply: &RateReply| reply.levels.get(part).copied().unwrap_or(overall);
+    Level {
+        available: of_majority(replies, quorum, |reply| Reverse(level(reply).available)).0,
+        retry_after: of_majority(replies, quorum, |reply| level(reply).retry_after).min(decision.retry_after),
+        full_after: of_majority(replies, quorum, |reply| level(reply).full_after),
+    }
+}
+
 /// Returns the `quorum`-th smallest figure, or the largest if fewer servers have replied, because one denial can be enough to decide.
-fn of_majority<T: Ord + Default>(replies: &[&RateReply], quorum: usize, figure: fn(&RateReply) -> T) -> T {
+fn of_majority<T: Ord + Default>(replies: &[&RateReply], quorum: usize, figure: impl Fn(&RateReply) -> T) -> T {
     let mut figures: Vec<_> = replies.iter().map(|reply| figure(reply)).collect();
     figures.sort_unstable();
     figures.into_iter().take(quorum).next_back().unwrap_or_default()

@@ -5,15 +5,19 @@
 
 use crate::runtime::Process;
 use crate::runtime::sync::Locked;
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+/// With more reservations than this, none advance after a cancellation: cancelling all of them would take quadratic time. A client has
+/// that many only if they are due very soon.
+const MAX_ADVANCED: usize = 16;
+
 /// The reservations of a client, by the key of their limit, in order of arrival.
 #[derive(Default)]
-pub(super) struct Reservations(Mutex<HashMap<String, Vec<Arc<Reservation>>>>);
+pub(super) struct Reservations(Mutex<HashMap<String, VecDeque<Arc<Reservation>>>>);
 
 /// The tokens of one waiter. Lengths and positions are in the server's unit of time, a quarter of a microsecond.
 pub(super) struct Reservation {
@@ -33,7 +37,7 @@ pub(super) struct Schedule {
 impl Reservations {
     pub(super) fn insert(&self, key: &str, token_length: i64, length: i64, schedule: Schedule) -> Arc<Reservation> {
         let reservation = Arc::new(Reservation { token_length, length, schedule: watch::Sender::new(schedule) });
-        self.0.locked().entry(key.to_owned()).or_default().push(reservation.clone());
+        self.0.locked().entry(key.to_owned()).or_default().push_back(reservation.clone());
         reservation
     }
 
@@ -55,7 +59,7 @@ impl Reservations {
         // Positions have rounding errors, but another client's reservation in between would be at least one token long.
         let tolerance = cancelled.token_length.unsigned_abs() / 2;
         let mut free = cancelled.schedule.borrow().position;
-        for reservation in self.0.locked().get(key).into_iter().flatten() {
+        for reservation in self.0.locked().get(key).filter(|queue| queue.len() <= MAX_ADVANCED).into_iter().flatten() {
             let position = reservation.schedule.borrow().position;
             if position > free && position.saturating_sub(reservation.length).abs_diff(free) <= tolerance {
                 reservation.advance(cancelled.length);

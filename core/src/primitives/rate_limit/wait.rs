@@ -1,11 +1,13 @@
-//! Waiting for tokens. `acquire` reserves a position in the servers' queue, and sleeps until the tokens are due.
+//! Waiting for tokens. `acquire` waits for its turn in the client's local queue, reserves a position in the servers' queue, and sleeps
+//! until the tokens are due.
 
 use super::handle::RateLimit;
 use super::local_state::local_state;
 use super::rate::Decision;
 use super::request::QuorumReply;
 use super::reservations::{Reservation, Schedule};
-use crate::backend::rate_limiter::Origin;
+use super::waiter::{Turn, Waiter};
+use crate::backend::rate_limiter::{Level, Origin};
 use crate::error::{Error, ErrorKind, Outcome, Result};
 use crate::lease::client_state::{AcquireGuard, ClientState};
 use crate::options::{Wait, check_duration};
@@ -16,20 +18,21 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 impl RateLimit {
-    /// Waits until `n` tokens are available, and takes them. Callers in all processes are served in FIFO order.
+    /// Waits until `n` tokens are available, and takes them. A client serves its callers in FIFO order.
     ///
-    /// The tokens are reserved immediately, and the call sleeps until they are due. It retries through outages.
+    /// Only the first few of them reserve tokens on the servers, where clients take turns. The call retries through
+    /// outages.
     ///
     /// # Errors
     /// As for [`RateLimit::take`], except:
     /// - [`Unavailable`](crate::ErrorKind::Unavailable) is returned only when `wait` expires or, without a timeout,
     ///   after an outage as long as the client's TTL.
     /// - [`Busy`](crate::ErrorKind::Busy): the tokens would not be available before `wait` expires. This is returned
-    ///   immediately, and nothing is taken.
+    ///   as soon as it is known, usually immediately, and nothing is taken.
     ///
     /// # Cancel safety
-    /// Dropping the future returns the reservation in the background. After several waits in the middle of the queue
-    /// were cancelled, new calls take their places, ahead of earlier calls. No wait ends later than its reserved time.
+    /// Dropping the future leaves the queue, and returns any reservation in the background. After several reservations
+    /// were cancelled, later calls take their places. No wait ends later than its reserved time.
     pub async fn acquire(&self, n: u64, wait: impl Into<Wait>) -> Result<Decision> {
         self.check_capacity(n)?;
         let wait = wait.into();
@@ -45,34 +48,55 @@ impl RateLimit {
 
     async fn wait(&self, client: &Arc<ClientState>, n: u64, wait: Wait) -> Result<Decision> {
         let started = client.clock.now();
-        let retry = Retry::new(client, wait, client.settings.ttl());
+        let is_zero = self.parts.iter().any(|part| part.rate.limit == 0 && part.weight > 0);
         let busy = || {
             let message = match wait {
                 Wait::For(timeout) => {
                     let tokens = if n == 1 { "token is" } else { "tokens are" };
                     format!("rate limit exceeded: {n} {tokens} not available within {} ms", timeout.as_millis())
                 }
-                Wait::Forever => "a limit of 0 grants no tokens".to_owned(),
+                Wait::Forever if is_zero => "a limit of 0 grants no tokens".to_owned(),
+                Wait::Forever => "rate limit exceeded: no tokens are available within a year".to_owned(),
             };
             Error::new(ErrorKind::Busy, message)
                 .with_attempts(1, client.clock.now().since(started))
                 .with_outcome(Outcome::NotApplied)
         };
-        let mut turn = client.contenders.enter(&self.parts[0].key);
-        if self.parts[0].rate.batch.is_some() {
-            // This client's calls take turns, so that one fetches a batch and the others use the rest of it.
-            retry.within_wait(turn.wait_turn()).await.ok_or_else(busy)?;
+        if n == 0 {
+            return Retry::new(client, wait, client.settings.ttl()).run(|| self.take_now(client, 0)).await;
         }
+        if is_zero {
+            return Err(busy());
+        }
+        let waiter = Arc::new(Waiter::new(client, &self.parts, n, wait));
         let (guard, decision) = loop {
-            let (guard, decision) = retry.run(|| self.reserve(client, n, retry.time_left())).await?;
+            let turn = waiter.wait_turn().await?.ok_or_else(busy)?;
+            let attempt = || async {
+                let sent = Instant::now();
+                let result = self.attempt(&waiter, n, &turn).await;
+                waiter.record_attempt(result.as_ref().err(), sent);
+                result
+            };
+            let (guard, decision, levels, sent) = match turn.retry.run(attempt).await? {
+                Attempt::FromBatch(decision) => return Ok(decision),
+                Attempt::Reply { guard, decision, levels, sent } => (guard, decision, levels, sent),
+            };
+            waiter.record_reply(decision.allowed, &levels, sent);
+            if self.parts[0].rate.batch.is_some() && turn.horizon == Some(Duration::ZERO) {
+                // This request bypassed the batch, whose tokens the other waiters can still get.
+                self.record_refund(client, local_state(client).batches.left(&self.parts[0].key));
+            }
             if decision.allowed {
                 break (guard, decision);
             }
-            if decision.limit == 0 || decision.retry_after > retry.time_left() {
+            if decision.retry_after >= turn.retry.time_left() {
                 return Err(busy());
             }
-            // Nothing was reserved: the limit is combined (see `RateLimit::plus`), or the servers disagree (see `reserve`).
-            client.process.precise_timer.sleep_until(Instant::now() + decision.retry_after).await;
+            if levels.iter().all(|level| level.retry_after <= turn.max_wait()) {
+                // The servers disagree (see `attempt`) or a strict limit's log is full. The queue cannot predict that, and would
+                // repeat the request immediately.
+                client.process.precise_timer.sleep_until(Instant::now() + decision.retry_after).await;
+            }
         };
         if let Some(mut guard) = guard {
             guard.reservation.due(client.process).await;
@@ -82,47 +106,55 @@ impl RateLimit {
         Ok(Decision { retry_after: Duration::ZERO, full_after, ..decision })
     }
 
-    /// Takes `n` tokens that are available now or within `max_wait`. They are due after the decision's `retry_after`.
-    async fn reserve(
-        &self,
-        client: &Arc<ClientState>,
-        n: u64,
-        max_wait: Duration,
-    ) -> Result<(Option<ReservationGuard>, Decision)> {
-        if self.parts[0].rate.batch.is_some() {
-            let decision = self.take_now(client, n).await?;
+    /// Takes `n` tokens that are available now, or as far ahead as the turn allows.
+    async fn attempt(&self, waiter: &Arc<Waiter>, n: u64, turn: &Turn<'_>) -> Result<Attempt> {
+        let client = waiter.client.clone();
+        if self.parts[0].rate.batch.is_some() && turn.horizon.is_none() {
+            let decision = self.take_now(&client, n).await?;
             if decision.allowed {
-                return Ok((None, decision));
+                return Ok(Attempt::FromBatch(decision));
             }
         }
-        let max_wait = if self.parts.len() > 1 { Duration::ZERO } else { max_wait };
         // The request completes even if the caller cancels, because only its reply shows whether there are tokens to return.
-        let (limit, client) = (self.clone(), client.clone());
+        let (limit, waiter, max_wait, sent) = (self.clone(), waiter.clone(), turn.max_wait(), Instant::now());
         let acquiring = Some(AcquireGuard::new(client.clone()));
         runtime::run_to_completion(Box::pin(async move {
-            let QuorumReply { decision, positions, disagreement, .. } =
+            let QuorumReply { decision, levels, positions, disagreement, .. } =
                 limit.request_tokens(&client, n, n, max_wait).await?;
             // A server that counts the tokens much earlier than they are used grants their window to others. Each server rounds to a
             // 64th of the period by its own clock, so that much is normal.
             let unsound = limit.parts[0].strict && disagreement > limit.parts[0].rate.per / 32;
-            let guard = (decision.allowed && n > 0).then(|| {
+            let guard = decision.allowed.then(|| {
                 let position = if let [only] = &positions[..] { only.get().copied().unwrap_or(0) } else { 0 };
                 let schedule = Schedule { due: Instant::now() + decision.retry_after, position };
                 let (part, reservations) = (&limit.parts[0], &local_state(&client).reservations);
                 let reservation = reservations.insert(&part.key, part.refill_time(1), part.refill_time(n), schedule);
-                ReservationGuard { limit, client, n, positions, reservation, used: false, acquiring }
+                ReservationGuard { limit, waiter, n, positions, reservation, used: false, acquiring }
             });
             // Dropping the guard returns the tokens, and the caller asks again when they would have been due.
-            Ok(if unsound { (None, Decision { allowed: false, ..decision }) } else { (guard, decision) })
+            let guard = guard.filter(|_| !unsound).map(Box::new);
+            Ok(Attempt::Reply { decision: Decision { allowed: guard.is_some(), ..decision }, guard, levels, sent })
         }))
         .await
     }
 }
 
+enum Attempt {
+    FromBatch(Decision),
+    /// If the tokens were granted, they are due after the decision's `retry_after`.
+    Reply {
+        guard: Option<Box<ReservationGuard>>,
+        decision: Decision,
+        levels: Vec<Level>,
+        sent: Instant,
+    },
+}
+
 /// Tokens that were taken, perhaps before they are due. Dropping the guard returns them, unless they were `used`.
 struct ReservationGuard {
     limit: RateLimit,
-    client: Arc<ClientState>,
+    /// Keeps the next waiter from sending its request before the refund.
+    waiter: Arc<Waiter>,
     n: u64,
     positions: Arc<[OnceLock<i64>]>,
     reservation: Arc<Reservation>,
@@ -133,7 +165,8 @@ struct ReservationGuard {
 
 impl Drop for ReservationGuard {
     fn drop(&mut self) {
-        let (part, reservations) = (&self.limit.parts[0], &local_state(&self.client).reservations);
+        let client = &self.waiter.client;
+        let (part, reservations) = (&self.limit.parts[0], &local_state(client).reservations);
         reservations.remove(&part.key, &self.reservation);
         if self.used {
             return;
@@ -144,13 +177,14 @@ impl Drop for ReservationGuard {
         {
             *position = reservations.close_gap(&part.key, &self.reservation);
         }
-        let (limit, client, n, acquiring) = (self.limit.clone(), self.client.clone(), self.n, self.acquiring.take());
-        self.client.process.spawn(async move {
+        let (limit, client, n, acquiring) = (self.limit.clone(), client.clone(), self.n, self.acquiring.take());
+        client.process.spawn(async move {
             let _acquiring = acquiring;
             if let Err(error) = limit.return_tokens(&client, n, |server| positions[server].map(Origin::Reserved)).await
             {
                 events::debug!(name = limit.name(), %error, "cannot return reserved tokens");
             }
         });
+        self.limit.record_refund(&self.waiter.client, n);
     }
 }

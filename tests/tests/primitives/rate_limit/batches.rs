@@ -1,9 +1,8 @@
 //! A client with `batch` fetches several tokens in one command, and serves the next calls from them.
 
-use crate::primitives::rate_limit::support::{per_hour, run_on_one_thread};
-use crate::support::async_client_of;
+use crate::primitives::rate_limit::support::{async_client_of, options, per_hour, run_on_one_thread};
 use quorlock::{Client, ErrorKind, Rate, Wait};
-use quorlock_tests::{Server, eventually, ms, options_for_ttl};
+use quorlock_tests::{Server, eventually, ms};
 use std::time::Duration;
 
 fn batches(limit: u64, batch: u64) -> Rate {
@@ -79,13 +78,13 @@ fn concurrent_calls_all_get_tokens_and_leave_less_than_a_batch_unused() {
 fn a_waiter_is_not_overtaken_and_a_dropped_take_keeps_the_rest_of_its_batch() {
     let server = Server::start();
     let proxy = server.proxy();
-    let client = Client::with_options(proxy.url(), options_for_ttl(ms(2000))).unwrap();
+    let client = Client::with_options(proxy.url(), options()).unwrap();
     run_on_one_thread(async {
         let limiter = client.rate_limit("api", batches(4, 4)).unwrap();
         assert_eq!(limiter.take(3).await.unwrap().remaining, 1);
         let waiting = limiter.acquire(2, Wait::Forever);
         let behind = async {
-            assert_eq!(limiter.acquire(1, ms(50)).await.unwrap_err().kind(), ErrorKind::Busy);
+            assert_eq!(limiter.acquire(1, ms(60_000)).await.unwrap_err().kind(), ErrorKind::Busy);
             eventually("a take does not queue", || limiter.take_local(1).is_some());
             client.interrupt();
         };

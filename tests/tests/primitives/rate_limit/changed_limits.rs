@@ -1,7 +1,7 @@
 //! Clients that use different rates for one name, as during a deployment.
 
-use crate::primitives::rate_limit::support::{CLOCKS, limiter, rate, reserve, retry_after};
-use crate::support::{HOUR, async_client_of};
+use crate::primitives::rate_limit::support::{CLOCKS, async_client_of, limiter, rate, reserve, retry_after};
+use crate::support::HOUR;
 use quorlock::{Rate, Wait};
 use quorlock_tests::{Server, eventually, ms, run};
 use std::time::Instant;
@@ -44,8 +44,9 @@ fn a_different_limit_keeps_the_reservations_of_others() {
         run(async {
             let both = [10, 11].map(|limit| limiter(&servers, rate(limit, HOUR), strict));
             assert!(both[0].take(10).await.unwrap().allowed);
+            // Each waiter has its own client, because only a client's first few waiters reserve.
             for i in 0..10 {
-                reserve(&servers, &both[i % 2], 10, strict).await;
+                reserve(&servers, &limiter(&servers, rate(10 + i % 2, HOUR), strict), 10, strict).await;
             }
             // 110 tokens are promised, and the next one comes after them.
             for limiter in &both {

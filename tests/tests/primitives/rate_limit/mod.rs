@@ -1,5 +1,6 @@
 //! Rate limits.
 
+mod backlog;
 mod batches;
 mod changed_limits;
 mod strict;

@@ -1,9 +1,11 @@
 //! Strict limits, which hold in every sliding window, and `give_back`.
 
-use crate::primitives::rate_limit::support::{CLOCKS, limiter, rate, reserve, run_on_one_thread, state};
-use crate::support::{HOUR, async_client_of};
+use crate::primitives::rate_limit::support::{
+    CLOCKS, async_client_of, limiter, options, rate, reserve, run_on_one_thread, state,
+};
+use crate::support::HOUR;
 use quorlock::{Client, Rate, Wait};
-use quorlock_tests::{Server, eventually, ms, options_for_ttl, run};
+use quorlock_tests::{Server, eventually, ms, run};
 use std::collections::BTreeMap;
 use std::time::Instant;
 
@@ -96,7 +98,7 @@ fn a_late_give_back_frees_no_token_that_others_have_used() {
 fn a_late_give_back_frees_no_token_of_a_later_take_by_the_same_client() {
     let server = Server::start();
     run(async {
-        let client = Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap();
+        let client = Client::with_options(server.url(), options()).unwrap();
         let handle = || client.rate_limit("api", rate(5, ms(300))).unwrap().strict().unwrap();
         let shared = handle();
         assert!(shared.take(5).await.unwrap().allowed);

@@ -1,7 +1,7 @@
 //! Helpers for the tests of rate limits.
 
-use quorlock::{Client, Rate, RateLimit, Wait};
-use quorlock_tests::{Server, eventually, ms, options_for_ttl};
+use quorlock::{Client, ClientOptions, Rate, RateLimit, Wait};
+use quorlock_tests::{Server, eventually, ms};
 use std::time::Duration;
 use tokio::task::JoinHandle;
 
@@ -17,10 +17,18 @@ pub fn run_on_one_thread<T>(future: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(future)
 }
 
+/// Returns options with a long request timeout. A `take` is never resent, so one slow reply would fail a test.
+pub fn options() -> ClientOptions {
+    ClientOptions { server_timeout: Some(ms(10_000)), ..ClientOptions::default() }
+}
+
+pub fn async_client_of(servers: &[Server]) -> Client {
+    Client::with_options(servers.iter().map(Server::url).collect::<Vec<_>>(), options()).unwrap()
+}
+
 /// Returns the limit `api` on a new client.
 pub fn limiter(servers: &[Server], rate: Rate, strict: bool) -> RateLimit {
-    let urls: Vec<_> = servers.iter().map(Server::url).collect();
-    let limiter = Client::with_options(urls, options_for_ttl(ms(2000))).unwrap().rate_limit("api", rate).unwrap();
+    let limiter = async_client_of(servers).rate_limit("api", rate).unwrap();
     if strict { limiter.strict().unwrap() } else { limiter }
 }
 

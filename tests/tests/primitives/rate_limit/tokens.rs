@@ -1,7 +1,9 @@
 //! The token bucket admits as much as the limit allows and no more, on one server and on a quorum.
 
-use crate::primitives::rate_limit::support::{CLOCKS, MINUTE, limiter, per_hour, rate, run_on_one_thread, state};
-use crate::support::{HOUR, async_client_of};
+use crate::primitives::rate_limit::support::{
+    CLOCKS, MINUTE, async_client_of, limiter, per_hour, rate, run_on_one_thread, state,
+};
+use crate::support::HOUR;
 use quorlock::{ErrorKind, Outcome, Rate, RateLimit, Wait};
 use quorlock_tests::{Server, eventually, ms, run};
 use std::time::{Duration, Instant};
@@ -67,7 +69,7 @@ fn a_burst_is_admitted_immediately_and_no_more() {
     }
 }
 
-/// A queue of reservations measures the rate by the server's clock alone, so load does not affect it.
+/// The length of the queue measures the rate, so load does not affect it.
 #[test]
 fn a_saturated_limit_grants_its_full_rate() {
     let server = Server::start();
@@ -101,9 +103,14 @@ fn tokens_are_available_after_retry_after() {
             .unwrap();
         assert!(limiter.take(2).await.unwrap().allowed);
         for n in [1, 2, 1] {
-            let began = Instant::now();
-            let refused = limiter.take(n).await.unwrap();
-            assert!(!refused.allowed && refused.retry_after <= ms(400 * n), "{refused:?}");
+            // After a pause of this process, the bucket has tokens again.
+            let (began, refused) = loop {
+                let (began, decision) = (Instant::now(), limiter.take(n).await.unwrap());
+                if !decision.allowed {
+                    break (began, decision);
+                }
+            };
+            assert!(refused.retry_after <= ms(400 * n), "{refused:?}");
             assert!(limiter.acquire(n, ms(5000)).await.unwrap().allowed);
             // The sleep may be late, not early.
             assert!(began.elapsed() + ms(5) >= refused.retry_after, "{:?} {refused:?}", began.elapsed());
@@ -285,6 +292,7 @@ fn invalid_rates_and_wrong_key_types_are_rejected() {
 
 mod slow {
     use super::*;
+    use futures_util::future::join_all;
 
     #[test]
     fn never_more_is_admitted_than_the_limit_allows() {
@@ -307,7 +315,11 @@ mod slow {
                             // Half of the tasks wait, and the others poll.
                             admitted += match task % 2 {
                                 0 => u64::from(limiter.take(1).await.unwrap().allowed),
-                                _ => u64::from(limiter.acquire(1, Wait::Forever).await.unwrap().allowed),
+                                _ => {
+                                    // Their reservations keep the limit in use while a loaded machine pauses this process.
+                                    let waits = join_all((0..16).map(|_| limiter.acquire(1, Wait::Forever))).await;
+                                    waits.into_iter().map(|decision| u64::from(decision.unwrap().allowed)).sum()
+                                }
                             };
                         }
                         admitted

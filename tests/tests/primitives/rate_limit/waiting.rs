@@ -1,9 +1,9 @@
 //! Waiting for tokens: reservations, their order, and cancellation.
 
 use crate::primitives::rate_limit::support::{
-    CLOCKS, MINUTE, limiter, per_hour, rate, reserve, retry_after, run_on_one_thread, state,
+    CLOCKS, MINUTE, async_client_of, limiter, per_hour, rate, reserve, retry_after, run_on_one_thread, state,
 };
-use crate::support::{async_client_of, client};
+use crate::support::client;
 use futures_util::future::join_all;
 use quorlock::{ErrorKind, Rate, RateLimit, Wait};
 use quorlock_tests::{Server, eventually, in_subprocess, ms, run};
@@ -184,28 +184,29 @@ mod slow {
 
     #[test]
     fn a_waiter_for_a_fast_limit_uses_a_precise_timer_and_never_wakes_early() {
-        /// Whether this process has a kernel timer that is set to less than a millisecond. tokio's timers cannot do that.
+        /// Whether this process has a kernel timer that is set to the last 2 ms of a sleep. tokio uses no such timer.
         fn has_precise_timer() -> bool {
             std::fs::read_dir("/proc/self/fdinfo").unwrap().any(|file| {
                 let info = std::fs::read_to_string(file.unwrap().path()).unwrap_or_default();
                 let nanoseconds =
                     info.lines().find_map(|line| line.strip_prefix("it_interval: (0, ")?.strip_suffix(')'));
-                nanoseconds.is_some_and(|digits| (1..1_000_000).contains(&digits.parse::<u64>().unwrap()))
+                nanoseconds.is_some_and(|digits| (1..=2_000_000).contains(&digits.parse::<u64>().unwrap()))
             })
         }
         in_subprocess(|url| {
-            let rate = Rate { limit: 1000, per: ms(1000), burst: Some(1), batch: None };
+            // A call must take less time than a token, also on a loaded machine, or it never sleeps.
+            let rate = Rate { limit: 200, per: ms(1000), burst: Some(1), batch: None };
             let limit = client(url).rate_limit("api", rate).unwrap();
             assert!(limit.peek().unwrap().allowed && !has_precise_timer());
             let (began, mut admitted) = (Instant::now(), 0);
             std::thread::scope(|threads| {
                 let observer = threads.spawn(|| eventually("the waiter sleeps on a precise timer", has_precise_timer));
-                while admitted < 200 || !observer.is_finished() {
+                while admitted < 100 || !observer.is_finished() {
                     assert!(limit.acquire(1, ms(10_000)).unwrap().allowed);
                     admitted += 1;
                 }
             });
-            assert!(began.elapsed() + CLOCKS >= ms(admitted - 1), "{admitted} in {:?}", began.elapsed());
+            assert!(began.elapsed() + CLOCKS >= ms(5 * (admitted - 1)), "{admitted} in {:?}", began.elapsed());
         });
     }
 }

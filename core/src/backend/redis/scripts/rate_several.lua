@@ -1,7 +1,8 @@
 -- Like rate.lua, but takes tokens from all of several limits or from none. Each limit is charged n times its `cost`. A burst of 0 means
 -- a strict limit (window.lua). To refund tokens of a strict limit, pass the negated time for which they were taken as max_wait_us.
 -- In the reply, the sixth number is the index of the limit with the fewest tokens left, the position is 0 if there are several limits,
--- and an eighth number is the time for which the tokens are taken.
+-- and an eighth number is the time for which the tokens are taken. If there are several limits, three numbers follow for each:
+-- its available tokens, the us until it has its share of the request, and the us until it is full.
 -- Each limit has two keys and five further arguments, which the first loop names.
 local limit_count = #KEYS / 2
 local n, max_n, max_wait_us = unpack(ARGV, 1, 3)
@@ -27,13 +28,14 @@ for i = 1, limit_count do
     or bucket_load(state_key, metadata_key, limit, period_us, burst, limit_id)
   if state.err then return state end
   state.algorithm, state.cost = strict and WINDOW or BUCKET, tonumber(cost)
-  if n * state.cost > 0 then wait_us = math.max(wait_us, state.algorithm.wait(state, n * state.cost)) end
+  state.wait_us = n * state.cost > 0 and state.algorithm.wait(state, n * state.cost) or 0
+  wait_us = math.max(wait_us, state.wait_us)
   log_is_full = log_is_full or (strict and #state.groups >= MAX_GROUPS)
   states[i] = state
 end
 local allowed = n < 0 or wait_us <= (log_is_full and 0 or max_wait_us)
 local taken = (n < 0 or allowed and may_write) and n or 0
-local remaining, full_in_us, tightest, position = math.huge, 0, 1, 0
+local remaining, full_in_us, tightest, position, levels = math.huge, 0, 1, 0, {}
 for i, state in ipairs(states) do
   local algorithm, count = state.algorithm, taken * state.cost
   if count < 0 then
@@ -45,11 +47,13 @@ for i, state in ipairs(states) do
     local err = algorithm.store(state)
     if err then return err end
   end
-  full_in_us = math.max(full_in_us, algorithm.full_in(state))
-  local available = state.cost > 0 and math.floor(algorithm.available(state) / state.cost)
+  local tokens, full_in = state.cost > 0 and algorithm.available(state) or 0, algorithm.full_in(state)
+  if limit_count > 1 then levels[3 * i - 2], levels[3 * i - 1], levels[3 * i] = tokens, math.ceil(state.wait_us), math.ceil(full_in) end
+  full_in_us = math.max(full_in_us, full_in)
+  local available = state.cost > 0 and math.floor(tokens / state.cost)
   if available and available < remaining then remaining, tightest = available, i end
 end
 return {
   allowed and 1 or 0, taken, remaining, math.ceil(wait_us), math.ceil(full_in_us), tightest, limit_count == 1 and position or 0,
-  now_us() + math.floor(wait_us),
+  now_us() + math.floor(wait_us), unpack(levels),
 }
