@@ -3,7 +3,7 @@
 use crate::support::waiters::{
     client_with_long_window, delete_lock, eventually_waiting, hold_on_all, on_one_and_on_three, queue_up, start_proxies,
 };
-use crate::support::{LONG, SLACK, assert_no_keys_remain, urls};
+use crate::support::{LONG, SLACK, SOON, assert_no_keys_remain, urls};
 use quorlock::blocking::Client;
 use quorlock::{ClientOptions, ErrorKind, Wait};
 use quorlock_tests::{Server, eventually, leftover_keys, ms, options_for_ttl, queue_length, wait_until_held_on_all};
@@ -30,7 +30,7 @@ async fn an_acquire_dropped_at_any_moment_leaves_nothing() {
     }
     let dropped = Instant::now();
     eventually("no lock is left", || leftover_keys(&server).is_empty());
-    assert!(dropped.elapsed() < ms(2000), "{:?}", dropped.elapsed());
+    assert!(dropped.elapsed() < SOON, "{:?}", dropped.elapsed());
     proxy.pass();
     // Each reply on the connection still belongs to its request.
     let mut last = 0;
@@ -157,7 +157,7 @@ fn a_wait_cancelled_during_its_handoff_passes_the_lock_on() {
             leaving.interrupt();
             assert_eq!(first.join().unwrap(), ErrorKind::Cancelled);
             let (lease, at) = second.join().unwrap();
-            let expected = ms(ends_after + 200) + SLACK;
+            let expected = ms(ends_after + 200) + SOON;
             assert!(at < released + expected, "ended after {ends_after} ms: {:?}", at - released);
             assert!(lease.release().unwrap());
             assert_no_keys_remain(servers);

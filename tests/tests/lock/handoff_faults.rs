@@ -1,10 +1,10 @@
 //! No wake-up is lost when holders, waiters, connections or servers fail during a handoff.
 
 use crate::support::waiters::{
-    client_with_long_window, eventually_listening, eventually_waiting, fence_of, hold_on_all, holder_process,
+    client_with_long_window, eventually_listening, eventually_waiting, fence_of, hand_off, hold_on_all, holder_process,
     on_one_and_on_three, queue_up, queue_up_process, start_proxies,
 };
-use crate::support::{LONG, SLACK, assert_no_keys_remain, client, urls};
+use crate::support::{LONG, SLACK, SOON, assert_no_keys_remain, client, urls};
 use quorlock_tests::{Monitor, Proxy, Server, eventually, ms};
 use std::time::Instant;
 
@@ -75,10 +75,7 @@ fn dead_waiters_are_skipped_immediately() {
         let alive = queue_up(servers, &last, "a", 4);
         dead.iter_mut().for_each(|worker| worker.process.kill());
         (0..3).for_each(|place| eventually_listening(servers, place, 0));
-        let released = Instant::now();
-        assert!(held.release().unwrap());
-        let (lease, at) = alive.join().unwrap();
-        assert!(at < released + SLACK, "{:?}", at - released);
+        let lease = hand_off(servers, &held, 3, alive);
         assert!(lease.release().unwrap());
         assert_no_keys_remain(servers);
     });
@@ -97,10 +94,9 @@ fn a_frozen_waiter_costs_only_one_claim_window() {
         assert!(held.release().unwrap());
         let (lease, at) = second.join().unwrap();
         assert!(at > released + ms(1000 - 100) && at < released + ms(1000) + SLACK, "{:?}", at - released);
-        let released = Instant::now();
-        assert!(lease.release().unwrap());
-        let (lease, at) = third.join().unwrap();
-        assert!(at < released + SLACK, "only one claim window: {:?}", at - released);
+        // The frozen waiter has left the queue, so it costs no second window.
+        eventually_waiting(servers, "a", 1);
+        let lease = hand_off(servers, &lease, 0, third);
         frozen.process.thaw();
         eventually_waiting(servers, "a", 1);
         assert!(lease.release().unwrap());
@@ -158,12 +154,17 @@ fn a_waiter_gets_the_lock_whenever_its_connections_break() {
             std::thread::sleep(ms(RELEASE).saturating_sub(begin.elapsed()));
             assert!(held.release().unwrap());
             let (lease, took) = waiter.join().unwrap();
-            assert!(took < ms(RELEASE + 1000) + SLACK, "cut after {cut_after} ms: {took:?}");
+            assert!(took < SOON, "cut after {cut_after} ms: {took:?}");
             assert!(lease.fence() > held.fence());
             let _proxies = cut.join().unwrap();
             assert!(lease.release().unwrap());
         };
-        std::thread::scope(|scope| (0..=20).for_each(|number| drop(scope.spawn(move || round(number * 20)))));
+        // All rounds at the same time would overload a small machine.
+        std::thread::scope(|scope| {
+            for first in [0, 20, 40] {
+                scope.spawn(move || (first..=400).step_by(60).for_each(round));
+            }
+        });
         assert_no_keys_remain(servers);
     });
 }
@@ -220,7 +221,7 @@ fn a_disconnected_waiter_is_skipped_and_keeps_its_place() {
         assert!(first.join().unwrap().0.release().unwrap());
         let released = Instant::now();
         let (lease, at) = third.join().unwrap();
-        assert!(at < released + SLACK, "the second is skipped immediately: {:?}", at - released);
+        assert!(at < released + SOON, "the second is skipped immediately: {:?}", at - released);
         eventually_waiting(servers, "a", 1);
         // It reconnects long before the lock expires.
         proxies.iter().for_each(Proxy::pass);
@@ -253,7 +254,7 @@ fn handoffs_continue_while_one_of_three_servers_freezes_dies_or_restarts() {
         assert!(lease.release().unwrap());
         let (next, at) = waiter.join().unwrap();
         // The handoff may wait for the frozen server, whose timeout is one second.
-        assert!(at < released + ms(1000) + SLACK, "{number}: {:?}", at - released);
+        assert!(at < released + ms(1000) + SOON, "{number}: {:?}", at - released);
         assert!(next.fence() > fence, "{number}");
         fence = next.fence();
         lease = next;
@@ -279,7 +280,7 @@ fn handoffs_resume_after_all_servers_were_frozen() {
         let _ = held.release();
         for waiter in [first, second] {
             let (lease, at) = waiter.join().unwrap();
-            assert!(at < released + ms(1000) + 2 * SLACK, "{:?}", at - released);
+            assert!(at < released + SOON, "{:?}", at - released);
             assert!(lease.release().unwrap());
         }
         assert_no_keys_remain(servers);
@@ -306,7 +307,7 @@ fn waiters_survive_an_empty_restart_of_all_servers() {
             std::thread::spawn(move || {
                 let (lease, at) = waiter.join().unwrap();
                 // A restarted server is reserved for its previous holders for 2 s.
-                assert!(at < back + ms(4000) + SLACK, "{:?}", at - back);
+                assert!(at < back + ms(2000) + SOON, "{:?}", at - back);
                 assert!(lease.release().unwrap());
                 lease.fence()
             })

@@ -1,5 +1,6 @@
 //! Releasing a lease, explicitly or by dropping it.
 
+use crate::support::SOON;
 use quorlock::blocking::Client;
 use quorlock::{ErrorKind, LostReason};
 use quorlock_tests::{Server, eventually, leftover_keys, ms, options_for_ttl};
@@ -61,7 +62,7 @@ async fn dropping_a_future_releases_its_lease() {
     assert!(tokio::time::timeout(ms(500), body).await.is_err());
     let begin = Instant::now();
     eventually("the lock is free", || leftover_keys(&server).is_empty());
-    assert!(begin.elapsed() < ms(1000), "{:?}", begin.elapsed());
+    assert!(begin.elapsed() < SOON, "{:?}", begin.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread")]

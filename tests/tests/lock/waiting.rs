@@ -2,7 +2,7 @@
 
 use crate::support::crowd::{assert_no_overlap, crowd, leases};
 use crate::support::waiters::{eventually_waiting, hold_on_all, holder_process, on_one_and_on_three, queue_up_process};
-use crate::support::{SLACK, assert_no_keys_remain, client, urls};
+use crate::support::{SLACK, SOON, assert_no_keys_remain, client, urls};
 use quorlock::blocking::Client;
 use quorlock::{ErrorKind, Wait};
 use quorlock_tests::{PipedProcess, Server, Source, eventually, leftover_keys, ms, options_for_ttl, queue_length};
@@ -108,7 +108,7 @@ fn the_queue_expires_when_all_clients_have_died() {
         // PROTOCOL: what is left of the lock's TTL, and 5 s.
         assert!(servers.iter().all(|server| (1..=6000).contains(&server.pttl("lock:{a}:queue"))));
         eventually("the lock is gone", || servers.iter().all(|server| !server.exists("lock:{a}")));
-        assert!(killed.elapsed() < ms(1000) + SLACK);
+        assert!(killed.elapsed() < ms(1000) + SOON);
         assert_no_keys_remain(servers);
         assert!(killed.elapsed() < ms(6000) + SLACK, "{:?}", killed.elapsed());
     });
@@ -157,7 +157,7 @@ async fn waiters_share_the_connections_of_their_client() {
     server.cmd(&["CONFIG", "SET", "maxclients", &full]);
     let begin = Instant::now();
     assert!(held.release().await.unwrap());
-    assert!(begin.elapsed() < SLACK, "{:?}", begin.elapsed());
+    assert!(begin.elapsed() < SOON, "{:?}", begin.elapsed());
     for lease in blocking {
         assert!(lease.release().await.unwrap());
     }

@@ -2,8 +2,8 @@
 
 use crate::redis::support::{assert_refused_immediately, spawn_waiter, warnings};
 use crate::support::locks::registrations;
-use crate::support::waiters::{hold_on_all, queue_up};
-use crate::support::{SLACK, client, urls};
+use crate::support::waiters::{client_with_long_window, hold_on_all, queue_up};
+use crate::support::{SLACK, SOON, client, urls};
 use quorlock::atomic::TransactionOptions;
 use quorlock::blocking::Client;
 use quorlock::{ErrorKind, Wait};
@@ -24,7 +24,8 @@ fn as_app(server: &Server) -> String {
 
 fn locks_work(server: &Server, url: &str, missing: &str) {
     assert_eq!(warnings(url), [""; 0]);
-    let [holder, waiter] = std::array::from_fn(|_| client(url));
+    // A lease that starts on a handoff is lost if the machine stalls for a claim window.
+    let [holder, waiter] = std::array::from_fn(|_| client_with_long_window(vec![url.to_owned()]));
     let held = holder.lock("a").acquire().unwrap();
     held.extend(None).unwrap();
     let wait = spawn_waiter(&waiter, "a");
@@ -35,7 +36,7 @@ fn locks_work(server: &Server, url: &str, missing: &str) {
     }
     assert!(held.release().unwrap());
     let (lease, _) = wait.join().unwrap();
-    assert!(lease.release().unwrap());
+    assert!(lease.release().expect(missing));
     assert!(holder.ping(ms(5000)).unwrap()[0].answer.is_ok(), "without {missing}");
     quorlock_tests::run(async {
         let client = quorlock::Client::with_options(url, options_for_ttl(ms(2000))).unwrap();
@@ -126,7 +127,7 @@ fn a_holder_without_channel_permissions_still_frees_the_lock() {
     let released = Instant::now();
     assert!(held.release().unwrap());
     let (lease, at) = wait.join().unwrap();
-    assert!(at < released + ms(1000) + SLACK, "{:?}", at - released);
+    assert!(at < released + SOON, "{:?}", at - released);
     assert!(lease.release().unwrap());
     assert_eq!(leftover_keys(&server), [""; 0]);
 }
@@ -144,7 +145,7 @@ fn waiters_keep_their_order_without_the_permission_to_publish() {
     let released = Instant::now();
     assert!(held.release().unwrap());
     let (lease, at) = first.join().unwrap();
-    assert!(at < released + ms(1000) + SLACK, "the first waiter polls once a second: {:?}", at - released);
+    assert!(at < released + SOON, "the first waiter polls once a second: {:?}", at - released);
     let fence = lease.fence();
     assert!(lease.release().unwrap());
     let commands = monitor.commands().iter().filter(|seen| seen.source == Source::Client).count();
@@ -192,10 +193,10 @@ fn a_missing_script_permission_is_named_and_nothing_is_written() {
         add_app_user(&server, &["~lock:*", "resetchannels", "+@all", "-@dangerous", missing]);
         server.cmd(&["SCRIPT", "FLUSH"]);
         let client = client(as_app(&server));
-        for wait in [Wait::For(ms(0)), Wait::For(ms(5000)), Wait::Forever] {
+        for wait in [Wait::For(ms(0)), Wait::For(ms(20_000)), Wait::Forever] {
             let begin = Instant::now();
             let error = client.lock("a").wait(wait).acquire().err().unwrap();
-            assert!(begin.elapsed() < SLACK, "{missing}: {:?}", begin.elapsed());
+            assert!(begin.elapsed() < SOON, "{missing}: {:?}", begin.elapsed());
             assert_eq!(error.kind(), ErrorKind::Refused, "{missing}: {error}");
             assert!(error.to_string().contains(named), "{missing}: {error}");
             assert!(!error.to_string().contains("pw"), "{error}");

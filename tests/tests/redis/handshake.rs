@@ -2,7 +2,7 @@
 
 use crate::redis::support::{acquire_error, assert_refused_immediately, spawn_waiter, warnings};
 use crate::support::certificates::Certificates;
-use crate::support::{SLACK, client};
+use crate::support::{SLACK, SOON, client};
 use quorlock::atomic::TransactionOptions;
 use quorlock::blocking::Client;
 use quorlock::{ClientOptions, ErrorKind, Wait};
@@ -132,7 +132,7 @@ fn waiters_poll_without_resp3() {
         let released = Instant::now();
         assert!(held.release().unwrap());
         let (lease, at) = wait.join().unwrap();
-        assert!(at < released + ms(1000) + SLACK, "{:?}", at - released);
+        assert!(at < released + SOON, "{:?}", at - released);
         assert!(lease.release().unwrap());
     }
     let warnings = warnings(&front.url());

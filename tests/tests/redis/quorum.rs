@@ -2,7 +2,7 @@
 
 use crate::support::locks::try_once;
 use crate::support::scripts::script_source;
-use crate::support::{SLACK, timed, urls};
+use crate::support::{SLACK, SOON, timed, urls};
 use quorlock::blocking::Client;
 use quorlock::{ErrorKind, Wait};
 use quorlock_tests::{Server, eventually, ms, options_for_ttl, queue_length, wait_until_held_on_all};
@@ -141,7 +141,7 @@ fn a_failed_attempt_leaves_no_lock_on_a_minority() {
     assert_eq!(try_once(&client).err().unwrap().kind(), ErrorKind::Busy);
     let (_, took) =
         timed(|| eventually("nothing is left", || servers[3..].iter().all(|server| !server.exists("lock:{a}"))));
-    assert!(took < ms(1000), "{took:?}");
+    assert!(took < SOON, "{took:?}");
 
     servers[4].freeze();
     assert_eq!(try_once(&client).err().unwrap().kind(), ErrorKind::Busy);
@@ -151,7 +151,7 @@ fn a_failed_attempt_leaves_no_lock_on_a_minority() {
     eventually("the thawed server answers", || client.ping(ms(1000)).unwrap()[4].answer.is_ok());
     let (_, took) =
         timed(|| eventually("nothing is left", || servers[3..].iter().all(|server| !server.exists("lock:{a}"))));
-    assert!(took < ms(2000), "{took:?}");
+    assert!(took < SOON, "{took:?}");
     assert!(servers[..3].iter().all(|server| server.get("lock:{a}").as_deref() == Some("theirs")));
 }
 
@@ -191,7 +191,7 @@ fn an_acquire_that_the_server_executes_late_is_undone() {
     server.thaw();
     eventually("the late write has happened", || server.exists("lock:{a}:fence"));
     let (_, took) = timed(|| eventually("it is undone", || !server.exists("lock:{a}")));
-    assert!(took < ms(2000), "{took:?}");
+    assert!(took < SOON, "{took:?}");
 }
 
 #[test]

@@ -1,11 +1,10 @@
 //! The script cache, and corner cases of single Lua scripts.
 
 use crate::support::scripts::script_source;
-use crate::support::waiters::{client_with_long_window, hold_on_all, on_one_and_on_three, queue_up};
-use crate::support::{SLACK, assert_no_keys_remain, client, urls};
+use crate::support::waiters::{client_with_long_window, hand_off, hold_on_all, on_one_and_on_three, queue_up};
+use crate::support::{assert_no_keys_remain, client, urls};
 use quorlock::blocking::Client;
 use quorlock_tests::{Connection, Server, ms, options_for_ttl};
-use std::time::Instant;
 
 #[test]
 fn scripts_can_be_flushed_between_any_two_calls() {
@@ -36,11 +35,7 @@ fn scripts_can_be_flushed_while_clients_wait() {
         for _ in 0..5 {
             let waiter = queue_up(servers, &others, "a", 1);
             servers.iter().for_each(|server| drop(server.cmd(&["SCRIPT", "FLUSH"])));
-            let released = Instant::now();
-            assert!(lease.release().unwrap());
-            let at;
-            (lease, at) = waiter.join().unwrap();
-            assert!(at < released + SLACK, "{:?}", at - released);
+            lease = hand_off(servers, &lease, 0, waiter);
         }
         assert!(lease.release().unwrap());
         assert_no_keys_remain(servers);

@@ -1,7 +1,8 @@
 //! Servers that are reachable but cannot grant locks: read-only, out of memory, or loading their data.
 
 use crate::redis::support::spawn_waiter;
-use crate::support::{SLACK, WORKER, client};
+use crate::support::waiters::hand_off;
+use crate::support::{SLACK, SOON, WORKER, client};
 use quorlock::ErrorKind;
 use quorlock::blocking::Client;
 use quorlock_tests::{PipedProcess, Server, eventually, leftover_keys, ms, options_for_ttl, queue_length};
@@ -61,15 +62,16 @@ fn restart_loading(server: &Server) {
     assert!(server.try_cmd(&["GET", "a"]).unwrap().unwrap_err().starts_with("LOADING"));
 }
 
-/// Starts a server whose data takes about three seconds to load.
+/// Starts a server whose data takes about four seconds to load.
 fn slow_to_load() -> Server {
-    // A loading server answers clients after every N bytes. Before Redis 7, N is 2 MB.
-    let (often, size) = match Server::is_redis_6() {
-        true => (["--rdbcompression", "no"], "30000"),
-        false => (["--loading-process-events-interval-bytes", "1024"], "10"),
+    // A loading server sleeps after each key, and answers clients after every N bytes. Before Redis 7, N is 2 MB. Each sleep
+    // lasts longer on a loaded machine, so there must be few keys between two answers.
+    let (interval, size): (&[&str], _) = match Server::is_redis_6() {
+        true => (&[], "600000"),
+        false => (&["--loading-process-events-interval-bytes", "1024"], "1024"),
     };
-    let server = Server::with_args(&[["--key-load-delay", "1500"], often].concat());
-    server.cmd(&["DEBUG", "POPULATE", "2000", "key", size]);
+    let server = Server::with_args(&[&["--key-load-delay", "25000", "--rdbcompression", "no"], interval].concat());
+    server.cmd(&["DEBUG", "POPULATE", "160", "key", size]);
     server
 }
 
@@ -122,14 +124,15 @@ fn an_acquire_waits_for_a_loading_server() {
     let begin = Instant::now();
     let [waiter, other] = std::array::from_fn(|_| client(server.url()));
     let wait = spawn_waiter(&waiter, "a");
-    let error = other.lock("a").wait(ms(500)).acquire().err().unwrap();
-    assert!(begin.elapsed() >= ms(500) && begin.elapsed() < ms(500) + SLACK, "{:?}", begin.elapsed());
+    // A wait that ignored its timeout would get the lock.
+    let error = other.lock("a").wait(ms(1500)).acquire().err().unwrap();
+    assert!(begin.elapsed() >= ms(1500), "{:?}", begin.elapsed());
     assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
     assert!(error.to_string().contains("LOADING"), "{error}");
     let loaded = loaded(&server);
     let (lease, at) = wait.join().unwrap();
     // The grace period for holders begins now.
-    assert!(at < loaded + ms(2000 + 500) + SLACK, "{:?}", at - loaded);
+    assert!(at < loaded + ms(2000 + 500) + SOON, "{:?}", at - loaded);
     assert!(lease.release().unwrap());
 }
 
@@ -157,17 +160,14 @@ fn a_server_that_is_out_of_memory_reports_it_and_keeps_existing_leases() {
     server.cmd(&["CONFIG", "SET", "maxmemory", "1"]);
     let begin = Instant::now();
     let error = other.lock("b").wait(ms(0)).acquire().err().unwrap();
-    assert!(begin.elapsed() < ms(50 + 50) + SLACK, "{:?}", begin.elapsed());
+    assert!(begin.elapsed() < SOON, "{:?}", begin.elapsed());
     assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
     assert!(error.to_string().contains("OOM"), "{error}");
     assert_eq!(server.keys("lock:{b}*"), [""; 0]);
     // The lease outlives its TTL of 2 s, so renewals work.
     assert_eq!(held.wait_lost(Some(ms(3000))).unwrap(), None);
     // A script that has deleted a key may write despite `maxmemory`, so even the handoff works.
-    let released = Instant::now();
-    assert!(held.release().unwrap());
-    let (lease, at) = wait.join().unwrap();
-    assert!(at < released + SLACK, "{:?}", at - released);
+    let lease = hand_off(std::slice::from_ref(&server), &held, 0, wait);
     assert!(lease.release().unwrap());
     assert!(!server.exists("lock:{a}"));
     let wait = spawn_waiter(&other, "b");

@@ -19,6 +19,8 @@ pub const LONG: Duration = ms(30_000);
 /// The delay that a loaded machine may add to something that should happen immediately. It is shorter than the server
 /// timeout of [`client`] and than a waiter's polling interval, so a bound that uses it still detects either.
 pub const SLACK: Duration = ms(700);
+/// The bound to prefer: set the test up so that the fault would cost a [`LONG`] TTL, claim window or wait.
+pub const SOON: Duration = ms(6000);
 
 pub fn urls(servers: &[Server]) -> Vec<String> {
     servers.iter().map(Server::url).collect()

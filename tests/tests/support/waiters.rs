@@ -1,10 +1,10 @@
 //! Helpers that build a queue of waiters, on one server or on a quorum.
 
-use crate::support::{LONG, WORKER, urls};
+use crate::support::{LONG, SOON, WORKER, urls};
 use quorlock::ClientOptions;
 use quorlock::blocking::{Client, Lease};
 use quorlock_tests::{
-    PipedProcess, Proxy, Server, eventually, ms, options_for_ttl, queue_length, wait_until_held_on_all,
+    Monitor, PipedProcess, Proxy, Server, Source, eventually, ms, options_for_ttl, queue_length, wait_until_held_on_all,
 };
 use std::thread::JoinHandle;
 use std::time::Instant;
@@ -44,6 +44,30 @@ pub fn queue_up(servers: &[Server], client: &Client, name: &str, place: i64) -> 
     });
     eventually_waiting(servers, name, place);
     waiter
+}
+
+/// Releases the lock `a`, and returns the lease of `waiter`, which is at index `place` in the queue. Asserts that the release
+/// itself granted the lock to that waiter, and not a later poll.
+pub fn hand_off(servers: &[Server], held: &Lease, place: usize, waiter: JoinHandle<(Lease, Instant)>) -> Lease {
+    let place = place.to_string();
+    let queued = servers[0].cmd(&["ZRANGE", "lock:{a}:queue", &place, &place]);
+    let next = queued[0].as_str().expect("somebody waits");
+    let holders: Vec<_> = servers.iter().filter_map(|server| server.get("lock:{a}")).collect();
+    let mut monitors: Vec<_> = servers.iter().map(Server::monitor).collect();
+    let released = Instant::now();
+    assert!(held.release().unwrap());
+    let (lease, at) = waiter.join().unwrap();
+    assert!(at < released + SOON, "{:?}", at - released);
+    let granted_by_release = |monitor: &mut Monitor| {
+        monitor.commands().chunk_by(|_, seen| seen.source != Source::Client).any(|script| {
+            script[0].args.iter().any(|arg| holders.contains(arg))
+                && script
+                    .iter()
+                    .any(|seen| seen.args[0] == "PUBLISH" && seen.args[2].contains(&format!("granted {next}")))
+        })
+    };
+    assert!(monitors.iter_mut().any(granted_by_release), "{:?}", monitors[0].commands());
+    lease
 }
 
 /// Starts a waiter for the lock `a` in a new process, and waits until the queue has `place` entries.
