@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn o02_ttl_below_the_smallest_usable_one_is_invalid() {
+    fn a_ttl_below_the_smallest_usable_one_is_invalid() {
         for ttl in [0, 1, 2, 99] {
             let o = LockOptions { ttl: Some(Duration::from_millis(ttl)), ..Default::default() };
             let e = settings().lock_settings(&o).unwrap_err();

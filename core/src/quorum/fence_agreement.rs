@@ -362,6 +362,16 @@ mod tests {
     }
 
     #[test]
+    fn a_lost_round_waits_for_the_reply_that_decides_between_busy_and_no_quorum() {
+        let mut round = FenceAgreement::new(3);
+        round.busy(0, None);
+        round.failed(1, false);
+        assert_eq!(round.step(), Step::Pending);
+        round.busy(2, None);
+        assert_eq!(round.step(), Step::Busy { free_in: None });
+    }
+
+    #[test]
     fn only_servers_that_may_hold_it_are_released() {
         let mut r = FenceAgreement::new(5);
         r.granted(0, 1);

@@ -39,3 +39,18 @@ impl<T: Send + 'static> InFlight<T> {
         (!self.is_empty()).then(|| Box::pin(async move { while self.next().await.is_some() {} }) as _)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt;
+
+    #[test]
+    fn nothing_remains_to_run_in_the_background_after_the_last_result() {
+        let mut requests = InFlight::new();
+        requests.push(2, Box::pin(async { "reply" }));
+        assert!(!requests.is_empty());
+        assert_eq!(requests.next().now_or_never(), Some(Some((2, "reply"))));
+        assert!(requests.into_remaining().is_none());
+    }
+}

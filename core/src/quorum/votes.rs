@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn o20_majority_for_every_n() {
+    fn a_majority_is_more_than_half() {
         let table = [(1, 1), (2, 2), (3, 2), (4, 3), (5, 3), (6, 4), (7, 4)];
         for (n, quorum) in table {
             assert_eq!(majority(n), quorum);
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn o22_validity_formula() {
+    fn validity_is_the_ttl_minus_drift_and_elapsed_time() {
         let ms = Duration::from_millis;
         let rows = [
             (10000, 150, 9748),

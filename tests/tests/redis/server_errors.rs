@@ -117,6 +117,23 @@ fn waiters_back_off_while_the_server_is_loading() {
     eventually("nothing is left", || leftover_keys(&server).is_empty());
 }
 
+/// The restart makes the holder check its lock, and that check fails until the data is loaded.
+#[test]
+fn a_holder_without_renewal_backs_off_while_the_server_is_loading() {
+    let server = slow_to_load();
+    let mut holder = PipedProcess::start(WORKER, &[&server.url(), "hold", "a", "ttl=60000", "renew=off"]);
+    assert!(holder.read_line().unwrap().starts_with("acquired "));
+    // The snapshot lacks the lock.
+    server.cmd(&["DEL", "lock:{a}", "lock:{a}:fence"]);
+    restart_loading(&server);
+    let (before, begin) = (commands(&server), Instant::now());
+    loaded(&server);
+    // It retries five times a second. The rest is for connecting and restoring.
+    let sent = commands(&server) - before;
+    assert!(sent <= 10 * begin.elapsed().as_secs() + 20, "{sent} commands in {:?}", begin.elapsed());
+    eventually("the holder has restored the lock", || server.exists("lock:{a}"));
+}
+
 #[test]
 fn an_acquire_waits_for_a_loading_server() {
     let server = slow_to_load();
