@@ -4,7 +4,7 @@ SHELL := /bin/bash
 .DELETE_ON_ERROR:
 MAKEFLAGS += --no-print-directory
 
-# What users get, or (ci) quick to build and with checks on.
+# The cargo profile: `release` is what users get, and `ci` builds faster and has debug assertions.
 PROFILE ?= release
 PREFIX ?= /usr/local
 LIBDIR ?= $(PREFIX)/lib
@@ -15,10 +15,10 @@ LOGS := $(TARGET)/test-logs
 BUILT = $(or $(CARGO_TARGET_DIR),$(TARGET))/$(PROFILE)
 PYTHON ?= python3
 
-# Our packages have TLS by ring. What a Rust program gets by default takes a minute more to compile.
+# The packages use ring for TLS. The crate's default, aws-lc-rs, takes a minute longer to compile.
 RING := --no-default-features
 
-# The same for every cargo call, so that maturin's builds and ours share what they compile. Without the file maturin writes its own.
+# Set for every cargo call, so that maturin and cargo share their build artifacts. Otherwise maturin writes its own config file.
 export PYO3_BUILD_EXTENSION_MODULE := 1
 export PYO3_CONFIG_FILE := $(abspath bindings-python/pyo3.txt)
 export CARGO_TERM_PROGRESS_WHEN := never

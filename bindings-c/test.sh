@@ -77,7 +77,7 @@ exports() {
     grep -q . "$work/exported" && echo "ok exports: $(wc -l <"$work/exported") functions, all of them quorlock_"
 }
 
-# What a C++ program held is free when it has ended, whoever frees it.
+# A C++ program's locks are released when it exits.
 ending() {
     # shellcheck disable=SC2086
     g++ -std=c++17 -g $strict "$tests/ending.cc" -o "$work/ending" $flags
@@ -93,7 +93,7 @@ ending() {
         done
     done
     end_server
-    echo "ok ending: a lease is given back at the end of a program"
+    echo "ok ending: a lease is released when the program exits"
 }
 
 header() {
@@ -193,7 +193,7 @@ END
     done
 }
 
-# What `make clib` has built is installed by somebody who has no cargo, where a distribution wants it.
+# After `make clib`, `make install` needs no cargo, and supports a distribution's directories.
 install() {
     make --silent clib PROFILE=ci
     mkdir -p "$work/cache/ci" "$work/bin"
@@ -248,7 +248,7 @@ host() {
     echo "ok $name"
 }
 
-# What docs/other-languages.md says, as it stands there. Ruby and Java where they are installed.
+# Runs the code of docs/other-languages.md verbatim. Ruby and Java run only if they are installed.
 hosts() {
     mkdir "$work/hosts"
     awk -v to="$work/hosts/page." '/^```[a-z]+$/ { file = to substr($0, 4); next } /^```$/ { file = "" } file { print >file }' \
@@ -275,7 +275,7 @@ hosts() {
     end_server
 }
 
-# A page that dies of a fatal error gives its lock back at once, though the process that served it lives on.
+# A PHP request that ends with a fatal error releases its lock immediately, although its process keeps running.
 dead_page() {
     sed 's/^echo .*/&\nno_such_function();/' "$work/hosts/page.php" >"$work/hosts/dies.php"
     php -d ffi.enable=1 -S 127.0.0.1:0 -t "$work/hosts" >"$work/hosts/log" 2>&1 &
@@ -294,7 +294,7 @@ dead_page() {
     echo "ok a page in PHP that dies"
 }
 
-# Without a look at undefined values: the compiler reads a variant's fields before its tag where that changes nothing.
+# Undefined values are not checked: the compiler reads a variant's fields before its tag where that changes nothing.
 leaks() {
     program cycle
     timeout 300 valgrind --quiet --leak-check=full --show-leak-kinds=definite --errors-for-leak-kinds=definite \

@@ -1,6 +1,6 @@
 # The demos.
 
-# For a first look the packages are built quickly, and not as users get them, unless PROFILE says so.
+# The demo uses the faster `ci` profile unless PROFILE is set.
 QUICK = $(if $(filter file,$(origin PROFILE)),ci,$(PROFILE))
 
 .PHONY: demo
@@ -12,7 +12,7 @@ demo-run: demo-build wheel npm ## run the demo with the packages of PROFILE
 	$(MAKE) install PREFIX=$(abspath $(TARGET)/demo/prefix) LIBDIR= DESTDIR= PROFILE=$(PROFILE)
 	DIST=$(DIST) PREFIX=$(TARGET)/demo/prefix PROFILE=$(PROFILE) demo/run.sh
 
-# All at once, so that both cores have work to the end.
+# One cargo call builds everything, which keeps all cores busy.
 .PHONY: demo-build
 demo-build: ## compile what the demo needs
 	$(SETUP) redis sqlite

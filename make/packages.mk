@@ -4,7 +4,7 @@
 build: ## build everything (PROFILE=release or ci)
 	cargo build --profile $(PROFILE) --workspace $(RING)
 
-# A package is made anew only if something of it has changed: parts of `make test` that run side by side use the same one.
+# A package is rebuilt only if its sources have changed, because concurrent parts of `make test` share it.
 CORE := Cargo.toml Cargo.lock $(shell find core cli workspace-hack -type f)
 
 .PHONY: wheel
@@ -47,7 +47,7 @@ cli: ## build the `quorlock` command as a static binary into target/dist/PROFILE
 	cargo rustc --profile $(PROFILE) -p quorlock-cli --bin quorlock -- -C target-feature=+crt-static
 	install -D $(BUILT)/quorlock $(DIST)/quorlock
 
-# After `make clib` nothing is built, since root mostly has no cargo.
+# This builds nothing after `make clib`, because root usually has no cargo.
 $(BUILT)/libquorlock.so: $(CORE) $(shell find bindings-c/src bindings-c/build.rs bindings-c/Cargo.toml -type f)
 	@$(MAKE) clib
 

@@ -4,10 +4,10 @@ PACKAGES := $(TARGET)/packages
 TRIPLE ?= $(shell rustc -vV | sed -n 's/^host: //p')
 LINUX := x86_64-unknown-linux-gnu aarch64-unknown-linux-gnu x86_64-unknown-linux-musl aarch64-unknown-linux-musl
 GNU = $(findstring gnu,$(TRIPLE))
-# Set it to nothing, and `make linux` leaves out the wheel for Python 3.14t.
+# If this is empty, `make linux` skips the wheel for Python 3.14t.
 FREE_THREADED ?= 1
 
-# zig links for every Linux, and has their C libraries. This is the cargo-zigbuild that maturin has inside.
+# zig provides the linker and the C library for every Linux target. The version of cargo-zigbuild is the one that maturin embeds.
 $(TOOLS)/.zig: $(TOOLS)/.made
 	@echo "== zig into $(TOOLS)"
 	$(TOOLS)/bin/python -m pip install --quiet --disable-pip-version-check cargo-zigbuild==0.24.0 ziglang==0.17.1
@@ -35,7 +35,7 @@ sources: $(TOOLS)/.made ## build the source packages: sdist and crate
 	cargo package --quiet --allow-dirty --no-verify -p quorlock
 	install -D -m 644 -t $(PACKAGES)/rust $(or $(CARGO_TARGET_DIR),$(TARGET))/package/quorlock-*.crate
 
-# Of every platform that `make linux` has built, or that was built elsewhere.
+# This includes the addons that were built on other machines.
 .PHONY: npm-packages
 npm-packages: ## pack the npm packages of the platforms that `make linux` has built
 	cp LICENSE-MIT LICENSE-APACHE bindings-node

@@ -1,13 +1,12 @@
 #!/bin/bash
-# What people try who have only the address of the repository: each package is installed from a git URL into a new project, and takes a
-# lock there. The repository has the files as they are here now.
+# Installs each package from a git URL into a new project, and acquires a lock there. The repository is a snapshot of the working tree.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 built=${CARGO_TARGET_DIR:-target}/ci
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-# What is compiled already is used. It is a copy: cargo would take these builds of ours for those of this folder.
+# Reuse the compiled dependencies in a copy, or cargo would mistake these builds for the workspace's own.
 export CARGO_TARGET_DIR=$work/target
 mkdir -p "$CARGO_TARGET_DIR/ci/deps"
 cp -a "$built"/{.fingerprint,build} "$CARGO_TARGET_DIR/ci"
@@ -52,7 +51,7 @@ import quorlock
 with quorlock.Client('$server').lock('first'):
     print('held')"
 
-# With the versions, features and profile of this workspace, for the sake of what is compiled.
+# Use the workspace's versions, features and profile, so that the dependencies are not compiled again.
 cargo init --quiet --vcs none --name first "$work/rust"
 sed -n '/^\[profile/,$p' Cargo.toml >>"$work/rust/Cargo.toml"
 cp Cargo.lock "$work/rust"

@@ -48,11 +48,11 @@ async fn sleep_until(ns: i64) {
 /// The protected work of the lock-lost test.
 pub struct Work {
     ms: i64,
-    told: Arc<Mutex<Told>>,
+    times: Arc<Mutex<WorkTimes>>,
 }
 
 #[derive(Default, Clone, Copy)]
-struct Told {
+struct WorkTimes {
     lost: Option<i64>,
     end: Option<i64>,
 }
@@ -60,7 +60,7 @@ struct Told {
 impl Work {
     /// Polls `lost` every 2 ms. Being dropped before it finishes also counts as a loss notification.
     pub async fn run(self, lost: impl Fn() -> bool) {
-        struct Dropped(Arc<Mutex<Told>>);
+        struct Dropped(Arc<Mutex<WorkTimes>>);
         impl Drop for Dropped {
             fn drop(&mut self) {
                 let mut t = self.0.lock().unwrap();
@@ -69,16 +69,16 @@ impl Work {
                 }
             }
         }
-        let told = Dropped(self.told);
+        let times = Dropped(self.times);
         out(json!({"event": "held", "t": now()}));
         let end = now() + self.ms * 1_000_000;
         while now() < end {
             if lost() {
-                told.0.lock().unwrap().lost.get_or_insert_with(now);
+                times.0.lock().unwrap().lost.get_or_insert_with(now);
             }
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
-        told.0.lock().unwrap().end = Some(now());
+        times.0.lock().unwrap().end = Some(now());
     }
 }
 
@@ -176,10 +176,10 @@ async fn contend<A: Adapter>(a: &A, c: &Value) -> Value {
 }
 
 async fn watched<A: Adapter>(a: &A, c: &Value) -> Value {
-    let told = Arc::new(Mutex::new(Told::default()));
-    let work = Work { ms: c["work_ms"].as_i64().unwrap(), told: told.clone() };
+    let times = Arc::new(Mutex::new(WorkTimes::default()));
+    let work = Work { ms: c["work_ms"].as_i64().unwrap(), times: times.clone() };
     let release = a.watched(c["key"].as_str().unwrap(), c["ttl_ms"].as_u64().unwrap(), work).await;
-    let (done, t) = (now(), *told.lock().unwrap());
+    let (done, t) = (now(), *times.lock().unwrap());
     let release = release.unwrap_or_else(|e| format!("Err({e})"));
     json!({"lost_ns": t.lost, "end_ns": t.end.unwrap_or(done), "release": release, "done_ns": done})
 }

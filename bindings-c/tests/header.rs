@@ -1,6 +1,6 @@
 //! include/quorlock.h is what cbindgen makes of the sources, with this version in it.
 //!
-//! `QUORLOCK_BLESS=1 cargo test -p quorlock-c` writes it anew.
+//! `QUORLOCK_BLESS=1 cargo test -p quorlock-c` regenerates it.
 
 use std::path::Path;
 

@@ -36,11 +36,11 @@ func serve(number int) {
 	name := fmt.Sprintf("order-%d", number)
 	text := C.CString(name)
 	defer C.free(unsafe.Pointer(text))
-	told := C.quorlock_error{size: C.sizeof_quorlock_error}
-	is := func(status C.quorlock_status, said string) {
-		C.quorlock_last_error(request, &told)
-		message := C.GoString(&told.message[0])
-		check(told.status == status && strings.Contains(message, said), name, "is told", told.status, message)
+	lastError := C.quorlock_error{size: C.sizeof_quorlock_error}
+	is := func(status C.quorlock_status, expectedText string) {
+		C.quorlock_last_error(request, &lastError)
+		message := C.GoString(&lastError.message[0])
+		check(lastError.status == status && strings.Contains(message, expectedText), name, "reports", lastError.status, message)
 	}
 
 	var held, lease *C.quorlock_lease
@@ -99,13 +99,13 @@ func main() {
 	taken, err := acquire(context.Background(), client, "taken")
 	check(err == nil, err)
 	var other *C.quorlock_lease
-	patient := make(chan struct{})
+	waiterDone := make(chan struct{})
 	go func() {
 		other, err = acquire(context.Background(), client, "taken")
-		close(patient)
+		close(waiterDone)
 	}()
 	each(100, giveUp)
 	check(C.quorlock_lease_release(taken) == C.QUORLOCK_OK, "the lock is lost")
-	<-patient
+	<-waiterDone
 	check(err == nil && C.quorlock_lease_release(other) == C.QUORLOCK_OK, "somebody else's context ended the wait:", err)
 }

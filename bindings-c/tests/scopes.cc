@@ -18,10 +18,10 @@ template <class Error, class Body> static bool throws(const char *text, Body bod
 
 int main(int, char **argv) {
     static_assert(!std::is_copy_constructible_v<quorlock::lease> && std::is_nothrow_move_constructible_v<quorlock::lease>);
-    quorlock_client_options patient = QUORLOCK_CLIENT_OPTIONS_INIT;
-    patient.server_timeout_ms = 2000;
-    patient.wait_ms = 10000;
-    const quorlock::client client(argv[1], &patient);
+    quorlock_client_options client_options = QUORLOCK_CLIENT_OPTIONS_INIT;
+    client_options.server_timeout_ms = 2000;
+    client_options.wait_ms = 10000;
+    const quorlock::client client(argv[1], &client_options);
 
     assert(throws<std::range_error>("of its own", [&] {
         auto inner = client.acquire("job");

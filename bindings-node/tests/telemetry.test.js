@@ -32,12 +32,12 @@ for (const [names, labels] of [[undefined, {}], [failing, {}], [true, { lock: 'o
       return span.spanContext().spanId
     })
     await until(() => spans.getFinishedSpans().length === 5)
-    const told = spans.getFinishedSpans().map(({ name, attributes, status, parentSpanContext }) => {
+    const recorded = spans.getFinishedSpans().map(({ name, attributes, status, parentSpanContext }) => {
       assert.deepEqual([parentSpanContext.spanId, attributes['quorlock.name']], [request, 'orders/42'])
       return `${name} ${attributes['quorlock.outcome'] ?? attributes['quorlock.end']} ${status.code}`
     })
     const acquired = 'quorlock.acquire acquired 0'
-    assert.deepEqual(told.sort(), [acquired, acquired, 'quorlock.acquire busy 0', 'quorlock.hold released 0', 'quorlock.hold taken 2'])
+    assert.deepEqual(recorded.sort(), [acquired, acquired, 'quorlock.acquire busy 0', 'quorlock.hold released 0', 'quorlock.hold taken 2'])
 
     const [{ metrics }] = (await reader.collect()).resourceMetrics.scopeMetrics
     const points = (name) =>

@@ -101,7 +101,7 @@ impl Worker<'_> {
         report("wait", &name, began, "");
         match job.begin().await {
             Ok(Begun::Done(result)) => {
-                let result = String::from_utf8(result.expect("every job has a result")).expect("a text");
+                let result = String::from_utf8(result.expect("every job has a result")).expect("UTF-8");
                 report("found", &name, began, result);
             }
             Ok(Begun::Ours(lease)) => {
