@@ -14,6 +14,7 @@ The TCP handshake is not counted. The first pair is that of a new process, on a 
 import argparse
 import contextlib
 import json
+import os
 import socket
 import subprocess
 import sys
@@ -24,7 +25,6 @@ from pathlib import Path
 sys.path.extend(str(Path(__file__).resolve().parents[1] / folder) for folder in ("tests", "tests/support"))
 
 import stores
-from databases import free_port
 from proxy import HOST, Proxy
 
 # The round trips that each protocol needs before the first request. Redis and etcd run without a password. PostgreSQL: the TLS request that
@@ -33,6 +33,7 @@ LOGIN = {"redis": 0, "postgresql": 4, "mariadb": 2, "etcd": 0, "zookeeper": 1}
 RUNS, PAIRS = 3, 5
 IDLE_POLLS = 3
 TIMEOUT = 120
+TESTBED = os.environ.get("QUORLOCK_TESTBED") or Path(__file__).resolve().parents[1] / "target/ci/quorlock-testbed"
 
 CLIENT = """
 import sys, quorlock
@@ -46,25 +47,27 @@ for line in sys.stdin:
 
 
 class Redis:
-    """A Redis server with the interface of the servers in tests/support/stores.py."""
+    """A Redis server of the testbed, with the interface of the servers in tests/support/stores.py."""
 
     def __init__(self) -> None:
-        self.port = free_port()
-        self.url = f"redis://{HOST}:{self.port}"
-        command = ["setpriv", "--pdeathsig=KILL", "redis-server", "--bind", HOST, "--port", str(self.port), "--save", ""]
-        self.process = subprocess.Popen(command, stdout=subprocess.DEVNULL)
-        while self.process.poll() is None:
-            with contextlib.suppress(ConnectionRefusedError), socket.create_connection((HOST, self.port)):
-                return
-            time.sleep(0.01)
-        raise RuntimeError("redis-server did not start")
+        self.testbed = subprocess.Popen([TESTBED], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        self.url = self.ask("server")
+        self.port = int(self.url.rpartition(":")[2])
+        self.pid = int(json.loads(self.ask("cmd 0 INFO server")).partition("process_id:")[2].split()[0])
+
+    def ask(self, command: str) -> str:
+        assert self.testbed.stdout
+        print(command, file=self.testbed.stdin, flush=True)
+        status, _, answer = self.testbed.stdout.readline().strip().partition(" ")
+        if status != "ok":
+            raise RuntimeError(f"the testbed cannot run {command!r}: {answer}")
+        return str(answer)
 
     def pids(self) -> list[int]:
-        return [self.process.pid]
+        return [self.pid]
 
     def close(self) -> None:
-        self.process.kill()
-        self.process.wait()
+        self.testbed.communicate()
 
 
 class ZooKeeper(stores.ZooKeeper):

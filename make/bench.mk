@@ -3,12 +3,12 @@
 COMMA := ,
 
 .PHONY: bench
-bench: setup-redis setup-go setup-databases $(TARGET)/programs/.made ## benchmark against other lock libraries in 15 minutes (TESTS, PEERS, ROUNDS, FULL, BEFORE: see bench/README.md)
+bench: setup-redis setup-go setup-databases testbed ## benchmark against other lock libraries in 15 minutes (TESTS, PEERS, ROUNDS, FULL, BEFORE: see bench/README.md)
 	BENCH_CACHE=$(TARGET)/bench-cache BENCH_OUT=$(TARGET)/bench PROFILE=$(PROFILE) bench/run.sh \
 	  $(if $(TESTS),--tests $(TESTS)) $(if $(PEERS),--peers $(PEERS)) $(if $(ROUNDS),--rounds $(ROUNDS)) \
 	  $(if $(filter-out 0,$(FULL)),--full) $(if $(BEFORE),--before $(BEFORE))
 	$(if $(PEERS),,$(if $(if $(TESTS),$(filter uncontended handoff M1 M2,$(subst $(COMMA), ,$(TESTS))),all),$(MAKE) bench-stores))
 
 .PHONY: bench-stores
-bench-stores: setup-redis setup-databases $(TARGET)/test-python/.$(PROFILE) $(TARGET)/programs/.made ## benchmark latency and handoff on the backends other than Redis against their native locks
+bench-stores: setup-redis setup-databases $(TARGET)/test-python/.$(PROFILE) testbed ## benchmark latency and handoff on the backends other than Redis against their native locks
 	$(TARGET)/test-python/bin/python -B bench/on_stores.py $(if $(BEFORE),--before $(BEFORE)/env/ours-py/bin/python)
