@@ -5,7 +5,7 @@
 # free-threaded belongs there too, because it replaces the Python module that the demo builds.
 # node-fast comes first, because abort.test.js has a 300 ms bound that is missed while rust-fast starts the database servers.
 LANES := "rust-fast outside-fast" "node-fast c-fast python-fast"
-BEHIND := "lint header"
+BEHIND := "lint header sim-fast"
 SLOW_LANES := "python-slow node-slow outside-slow rust-slow model runtimes" "faults c-slow demo examples bench free-threaded"
 SLOW_BEHIND := "sim mutants" "platforms docs git-url packages workflows windows-build"
 # These run afterwards, one at a time: dozens of servers, an emulator, Wine or an unoptimized core would break the tests' time bounds on a busy machine.
