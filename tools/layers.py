@@ -17,7 +17,7 @@ LAYERS = [
     "backend",
     "quorum",
     "lease",
-    "primitives atomic",
+    "primitives atomic sql",
     "client blocking bridge log memory_server sim lib",
 ]
 HEIGHT = {name: height for height, layer in enumerate(LAYERS) for name in layer.split()}

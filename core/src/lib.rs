@@ -31,6 +31,7 @@
 //! | Run-once job | [`Client::run_once`] |
 //! | Rate limiter | [`Client::rate_limit`] |
 //! | Compare-and-set, counters, transactions, fenced writes | [`Client::atomic`] |
+//! | Fenced SQL transactions | [`sql`] |
 //!
 //! # Runtimes, errors and logging
 //!
@@ -47,6 +48,7 @@ pub mod limits;
 pub mod log;
 #[cfg(quorlock_sim)]
 pub mod sim;
+pub mod sql;
 
 mod backend;
 mod client;
