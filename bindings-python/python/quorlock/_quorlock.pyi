@@ -17,12 +17,14 @@ _Given: TypeAlias = tuple[bytes | None, bool]
 
 __all__ = [
     "BOUNDS_MS",
+    "MAX_CLAIM_ATTEMPTS",
     "MAX_KEYS",
     "MAX_RESULT_BYTES",
     "VERSION",
     "Atomic",
     "Attempts",
     "Call",
+    "Claim",
     "Client",
     "CredentialsRequest",
     "Election",
@@ -43,20 +45,25 @@ __all__ = [
     "Transaction",
     "begin_ending",
     "command_line",
+    "create_table_statement",
     "in_main_interpreter",
     "next_credentials_request",
+    "prune_statement",
     "release_after_finalization",
     "release_on_signal",
 ]
 
 BOUNDS_MS: list[int]
+MAX_CLAIM_ATTEMPTS: int
 MAX_KEYS: int
 MAX_RESULT_BYTES: int
 VERSION: str
 
 def begin_ending(running_threads: list[int]) -> None: ...
 def command_line(words: list[str], launcher: list[str]) -> int: ...
+def create_table_statement(dialect: str) -> str: ...
 def in_main_interpreter() -> bool: ...
+def prune_statement(dialect: str, older_than: Duration | None) -> str: ...
 def release_after_finalization() -> None: ...
 def release_on_signal() -> None: ...
 
@@ -66,6 +73,16 @@ class Call(Generic[_T]):
     def wait(self) -> _T: ...
     def start(self, queue: Queue, future: Settled) -> None: ...
     def cancel(self) -> None: ...
+
+@final
+class Claim:
+    def __new__(
+        cls, lease: Lease, dialect: str, first_statement: bool, wait: Duration | None, idle_timeout: Duration | None
+    ) -> Claim: ...
+    def statement(self) -> str | None: ...
+    def succeeded(self, values: list[int]) -> None: ...
+    def failed(self, code: str, message: str) -> bool: ...
+    def finish(self, lease: Lease) -> None: ...
 
 @final
 class Client:

@@ -1,5 +1,11 @@
-"""Fenced writes to SQL databases. A write is rejected if its row has a larger fencing token.
+"""Fenced transactions and fenced writes for SQL databases.
 
+`fenced_transaction` protects any reads and writes, and needs no change to your tables:
+
+    with client.lock("orders/42", wait=5) as lease, fenced_transaction(database, lease):
+        ...
+
+Alternatively, `fenced_update` rejects a write if its row has a larger fencing token.
 The table needs a column `fence BIGINT NOT NULL DEFAULT 0`. The helpers work with PostgreSQL, MySQL, MariaDB and SQLite,
 through any DB-API 2.0 driver or SQLAlchemy 2:
 
@@ -11,19 +17,40 @@ there and lose the write.
 """
 
 import re
-import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager
 from inspect import iscoroutinefunction
 from typing import TYPE_CHECKING, Any, Literal, NoReturn, Protocol, TypeVar
 
+from ._dbapi import IN_ERROR, _driver, _is_autocommitting, _only, _plain_row
 from ._errors import InvalidArgumentError, ServerRefusedError, StaleFenceError
+from ._fenced_transaction import (
+    claim_fence,
+    claim_fence_async,
+    create_fence_table,
+    create_fence_table_async,
+    fenced_transaction,
+    prune_fences,
+    prune_fences_async,
+)
 
 if TYPE_CHECKING:
     import sqlalchemy
     from sqlalchemy.orm import Session, scoped_session
 
-__all__ = ["execute_fenced", "fenced_update", "fenced_upsert", "transaction"]
+__all__ = [
+    "claim_fence",
+    "claim_fence_async",
+    "create_fence_table",
+    "create_fence_table_async",
+    "execute_fenced",
+    "fenced_transaction",
+    "fenced_update",
+    "fenced_upsert",
+    "prune_fences",
+    "prune_fences_async",
+    "transaction",
+]
 
 MAX_FENCE = 2**53 - 1
 """The largest fencing token: every language, JSON and SQL hold it exactly."""
@@ -33,16 +60,6 @@ PLACEHOLDERS = {"qmark": "?", "numeric": ":{n}", "named": ":p{n}", "format": "%s
 
 LOOKS = 3
 """How often a write that hit nothing is tried while there is a row that it should have hit."""
-
-LAYERS = 3
-"""How many cursors may be inside of each other; with Django and MySQL they are three."""
-
-DRIVERS = {
-    "sqlite": {"sqlite3", "pysqlite3", "sqlcipher3"},
-    "postgresql": {"psycopg", "psycopg2", "pg8000"},
-    "mysql": {"pymysql", "MySQLdb", "mysql", "mariadb", "cymysql"},
-}
-"""The packages of drivers, by dialect."""
 
 PLAIN = {"sqlite", "postgresql"}
 """Where a plain SELECT sees what the UPDATE before it has seen, and an UPDATE counts the rows that it matched.
@@ -55,12 +72,6 @@ NAME = r"""(?:[^\W\d][\w$]*|"[\w $.-]+"|`[\w $.-]+`)"""
 """An identifier cannot be a parameter. No quote, sign of a parameter or end of a statement may come in with one."""
 
 IN_QUOTES = 'a name in quotes ("…") may also have spaces, dots and -'
-
-IN_ERROR = 3
-"""What libpq calls a transaction in which a statement has failed."""
-
-LEGACY = -1
-"""`autocommit` of a connection of sqlite3, from Python 3.12 on, if its `isolation_level` counts."""
 
 
 class Connection(Protocol):
@@ -429,47 +440,6 @@ class _Parameters:
         if self._style in ("named", "pyformat"):
             return {f"p{n}": value for n, value in enumerate(self._values, 1)}
         return tuple(self._values)
-
-
-def _driver(cursor: Any) -> tuple[str | None, str | None]:
-    """The dialect of the driver's database, and its paramstyle; a cursor's class may be derived from the driver's, in any
-    module.
-
-    Django's cursors have the driver's as `cursor`, and take a paramstyle of their own.
-    """
-    layer = cursor
-    for _ in range(LAYERS):
-        for kind in layer.__class__.__mro__:  # not `type`: a proxy of wrapt, as tracers use, has the driver's here
-            name = kind.__module__
-            while name:
-                style = getattr(sys.modules.get(name), "paramstyle", None)
-                if style is not None:
-                    package = name.partition(".")[0]
-                    dialect = next((dialect for dialect, packages in DRIVERS.items() if package in packages), None)
-                    return dialect, style if layer is cursor else None
-                name = name.rpartition(".")[0]
-        layer = getattr(layer, "cursor", None)
-    return None, None
-
-
-def _is_autocommitting(connection: Any) -> bool:
-    """Whether each statement is a transaction of its own. MySQL's drivers have a method, others an attribute."""
-    if hasattr(connection, "get_autocommit"):
-        return bool(connection.get_autocommit())
-    mode = getattr(connection, "autocommit", None)
-    if mode is None or mode == LEGACY:
-        return getattr(connection, "isolation_level", "") is None
-    return mode is True
-
-
-def _plain_row(cursor: Any, *row: Any) -> Any:
-    """As a row factory of sqlite3 or psycopg: rows are tuples, whatever the connection makes of them."""
-    return row[0] if row else tuple
-
-
-def _only(row: Any) -> int:
-    """The single value of a row; some cursors make mappings of them."""
-    return int(next(iter(row.values())) if isinstance(row, Mapping) else row[0])
 
 
 def _shown(table: str) -> str:
