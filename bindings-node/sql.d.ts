@@ -1,7 +1,9 @@
 /**
- * Fenced writes to PostgreSQL, MySQL, MariaDB and SQLite. A write is rejected if its row has a larger fencing token.
+ * Fenced transactions and fenced writes for PostgreSQL, MySQL, MariaDB and SQLite.
  * @module quorlock/sql
  */
+
+import type { Lease } from './index.js'
 
 /** @internal */
 type Method = (...args: never[]) => unknown
@@ -66,3 +68,78 @@ export function fencedUpdate(db: SqlDatabase, update: FencedUpdate): Promise<boo
  * @throws {QuorlockError} QUORLOCK_REFUSED if `where` is not unique or a trigger prevented the write, or QUORLOCK_INVALID.
  */
 export function fencedUpsert(db: SqlDatabase, upsert: FencedUpdate): Promise<true>
+
+/** The options of {@link fencedTransaction} and {@link claimFence}. */
+export interface ClaimOptions {
+  /** Timeout in ms for an earlier transaction to end. Default: the connection's lock timeout, or 10 s if PostgreSQL has none. */
+  wait?: number | undefined
+  /** Makes PostgreSQL close the connection if this transaction is idle for this many ms. */
+  idleTimeout?: number | undefined
+}
+
+/** The options of {@link pruneFences}. */
+export interface PruneOptions {
+  /** The time since a row's last claim, in ms. At least 2 days. Default: 7 days. */
+  olderThan?: number | undefined
+}
+
+/** The connection on which a transaction runs: one from the pool, or else the handle itself. */
+export type ConnectionOf<Db> = Db extends { readonly totalCount: number; connect(): Promise<infer Client>; connect(callback: never): void }
+  ? Client
+  : Db extends { getConnection(): Promise<infer Connection> }
+    ? Connection
+    : Db extends { getConnection(callback: (error: any, connection: infer Connection) => any): void }
+      ? Connection
+      : Db
+
+/** A transaction of an ORM or query builder, for {@link claimFence}. */
+export interface SqlExecutor {
+  /** The kind of database. */
+  dialect: 'postgresql' | 'mysql' | 'mariadb' | 'sqlite'
+  /** Runs a statement in the transaction. It returns or resolves to an array of rows, or to the result of pg or mysql2. */
+  query(sql: string): unknown
+}
+
+/**
+ * Runs `body` in a transaction that excludes the lock's other holders, even if the lease expires meanwhile.
+ *
+ * It commits when `body` resolves, and rolls back when it rejects. Do all your reads and writes on the connection that `body` receives,
+ * and do not commit or roll back there. `body` runs at most once. Writers that do not use a fenced transaction are not stopped.
+ * @param db A pool, or a connection that is not in a transaction.
+ * @param lease The lease of a lock, write lock, multi-lock, election or run-once job.
+ * @returns What `body` returned.
+ * @throws {QuorlockError} QUORLOCK_STALE if a newer holder has committed a transaction. QUORLOCK_LOST or QUORLOCK_CLOSED if the lease
+ * has ended. QUORLOCK_BUSY if an earlier transaction did not end within `wait`. QUORLOCK_REFUSED if the table is missing.
+ * @throws {QuorlockError} QUORLOCK_INVALID if the lease is shared or has a TTL above 24 h, or `db` is in a transaction.
+ */
+export function fencedTransaction<Db extends SqlDatabase, T>(db: Db, lease: Lease, body: (connection: ConnectionOf<Db>) => T): Promise<Awaited<T>>
+/** Like the first form, with options. */
+export function fencedTransaction<Db extends SqlDatabase, T>(
+  db: Db,
+  lease: Lease,
+  options: ClaimOptions | undefined,
+  body: (connection: ConnectionOf<Db>) => T,
+): Promise<Awaited<T>>
+
+/**
+ * Fences the rest of a transaction that you or your ORM will commit. Await it before you read, and roll back if it rejects. Rolling back
+ * to an earlier savepoint undoes the claim.
+ * @throws {QuorlockError} QUORLOCK_CONFLICT if the transaction's snapshot is outdated: retry the whole transaction. QUORLOCK_INVALID if no
+ * transaction is open. The other errors are those of {@link fencedTransaction}.
+ */
+export function claimFence(db: SqlExecutor, lease: Lease, options?: ClaimOptions): Promise<void>
+/** Like the first form, on a driver's connection. */
+export function claimFence(db: SqlDatabase, lease: Lease, options?: ClaimOptions): Promise<void>
+
+/**
+ * Creates the table `quorlock_fences` unless it exists.
+ * @throws {QuorlockError} QUORLOCK_INVALID if `db` is in a transaction.
+ */
+export function createFenceTable(db: SqlDatabase): Promise<void>
+
+/**
+ * Deletes the rows of locks that have not been claimed recently. It is safe while locks are in use.
+ * @returns The number of deleted rows.
+ * @throws {QuorlockError} QUORLOCK_INVALID if `db` is in a transaction, or `olderThan` is below 2 days.
+ */
+export function pruneFences(db: SqlDatabase, options?: PruneOptions): Promise<number>

@@ -2,6 +2,7 @@
 // A fence where the data lives, in SQL: documented in ../sql.d.ts. It needs neither the native half nor a driver, only the
 // connection that its caller has.
 const { QuorlockError, invalid } = require('./error.js')
+const { claimFence, createFenceTable, fencedTransaction, pruneFences } = require('./fenced_transaction.js')
 const { check, checkOptions } = require('./options.js')
 
 const can = (value, ...methods) => methods.every((method) => typeof value[method] === 'function')
@@ -167,4 +168,4 @@ async function write(db, given, inserts) {
   }
 }
 
-module.exports = { fencedUpdate, fencedUpsert }
+module.exports = { claimFence, createFenceTable, fencedTransaction, fencedUpdate, fencedUpsert, pruneFences }

@@ -27,6 +27,7 @@ mod rate_limit;
 mod replacement;
 mod run_once;
 mod shared_locks;
+mod sql;
 mod stats;
 mod transaction;
 mod value;

@@ -1,9 +1,11 @@
 //! Rewrites option names in the core's messages to their JavaScript spelling: `max_hold` becomes `maxHold`.
 
 /// The options whose names have more than one word.
-const OPTIONS: [&str; 17] = [
+const OPTIONS: [&str; 19] = [
     "server_timeout",
     "exact_keys",
+    "idle_timeout",
+    "older_than",
     "claim_window",
     "max_ttl",
     "keep_fence",

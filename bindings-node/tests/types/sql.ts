@@ -1,6 +1,6 @@
 // What users of quorlock/sql write, for the type checker.
 import { QuorlockError, type Lease } from 'quorlock'
-import { fencedUpdate, fencedUpsert, type FencedUpdate, type SqlDatabase } from 'quorlock/sql'
+import { claimFence, fencedTransaction, fencedUpdate, fencedUpsert, type FencedUpdate, type SqlDatabase } from 'quorlock/sql'
 import { DatabaseSync } from '@photostructure/sqlite' // node:sqlite, for Node 20
 import Database from 'better-sqlite3'
 import Redis from 'ioredis'
@@ -59,4 +59,12 @@ export async function wrong(): Promise<void> {
   await fencedUpdate(new Client(), { table: 'orders', set: { a: 1 }, fence: 1 })
   // @ts-expect-error a fence is a number
   await fencedUpdate(new Client(), { ...update, fence: '1' })
+}
+
+export async function transactions(lease: Lease): Promise<number | null> {
+  await fencedTransaction(mysql.createPool(''), lease, (tx) => tx satisfies mysql.PoolConnection)
+  await fencedTransaction(callbacks.createPool(''), lease, (tx) => tx satisfies callbacks.PoolConnection)
+  await fencedTransaction(new Client(), lease, (tx) => tx satisfies Client)
+  await claimFence({ dialect: 'postgresql', query: (sql) => new Client().query(sql) }, lease, { wait: 1_000 })
+  return fencedTransaction(new Pool(), lease, { idleTimeout: 1_000 }, async (tx) => (await tx.query(tx.escapeLiteral(''))).rowCount)
 }

@@ -1,0 +1,74 @@
+//! The statements of fenced transactions. JavaScript runs them on the caller's connection.
+
+use crate::error::{Failure, or_failure};
+use crate::lease::Lease;
+use napi::bindgen_prelude::Either;
+use napi_derive::napi;
+use quorlock::{Result, Unit, duration, sql};
+use std::time::Duration;
+
+/// See `quorlock::sql::MAX_CLAIM_ATTEMPTS`.
+#[napi]
+pub const MAX_CLAIM_ATTEMPTS: u32 = sql::MAX_CLAIM_ATTEMPTS;
+
+/// See `quorlock::sql::Claim`.
+#[napi]
+pub struct Claim(sql::Claim);
+
+/// Prepares a claim.
+#[napi(catch_unwind)]
+pub fn sql_claim(
+    lease: &Lease,
+    dialect: String,
+    first_statement: bool,
+    wait: Option<f64>,
+    idle_timeout: Option<f64>,
+) -> Either<Claim, Failure> {
+    or_failure(dialect.parse().and_then(|dialect| {
+        let mut options = sql::ClaimOptions::default();
+        options.first_statement = first_statement;
+        options.wait = millis("wait", wait)?;
+        options.idle_timeout = millis("idle_timeout", idle_timeout)?;
+        sql::Claim::new(&lease.core().lease, dialect, options).map(Claim)
+    }))
+}
+
+#[napi]
+impl Claim {
+    #[napi(catch_unwind)]
+    pub fn statement(&self) -> Option<String> {
+        self.0.statement().map(str::to_owned)
+    }
+
+    #[napi(catch_unwind)]
+    pub fn succeeded(&mut self, values: Vec<i64>) {
+        self.0.succeeded(&values);
+    }
+
+    #[napi(catch_unwind)]
+    pub fn failed(&mut self, code: String, message: String) -> bool {
+        self.0.failed(&code, &message)
+    }
+
+    /// Returns the failure unless the transaction is fenced.
+    #[napi(catch_unwind)]
+    pub fn finish(&self, lease: &Lease) -> Option<Failure> {
+        self.0.finish(&lease.core().lease).err().map(Into::into)
+    }
+}
+
+/// See `quorlock::sql::create_table_statement`.
+#[napi(catch_unwind)]
+pub fn create_table_statement(dialect: String) -> Either<String, Failure> {
+    or_failure(dialect.parse().map(sql::create_table_statement))
+}
+
+/// See `quorlock::sql::prune_statement`.
+#[napi(catch_unwind)]
+pub fn prune_statement(dialect: String, older_than: Option<f64>) -> Either<String, Failure> {
+    or_failure(dialect.parse().and_then(|dialect| sql::prune_statement(dialect, millis("older_than", older_than)?)))
+}
+
+fn millis(parameter: &str, value: Option<f64>) -> Result<Option<Duration>> {
+    value.map(|value| duration(parameter, value, Unit::Milliseconds)).transpose()
+}

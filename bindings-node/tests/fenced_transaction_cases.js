@@ -1,0 +1,97 @@
+'use strict'
+// The tests of fenced transactions that every driver runs.
+const assert = require('node:assert/strict')
+const { randomUUID } = require('node:crypto')
+const { mkdtempSync, rmSync } = require('node:fs')
+const { tmpdir } = require('node:os')
+const { join } = require('node:path')
+const { after, test } = require('node:test')
+const { claimFence, createFenceTable, fencedTransaction, pruneFences } = require('../lib/sql.js')
+const { connect, fails } = require('./helpers.js')
+
+async function run(db, sql) {
+  if (db.exec) return sql.startsWith('SELECT') ? db.prepare(sql).all() : db.exec(sql)
+  const result = await (db.promise?.() ?? db).query(sql)
+  return result.rows ?? result[0]
+}
+
+const balance = async (db) => (await run(db, 'SELECT balance FROM account'))[0].balance
+const deposit = async (db) => run(db, `UPDATE account SET balance = ${(await balance(db)) + 1}`)
+
+// Creates the tables, and two leases of one lock. The older one does not know that its lock was broken.
+async function setUp(t, db) {
+  for (const table of ['account', 'quorlock_fences']) await run(db, `DROP TABLE IF EXISTS ${table}`)
+  await run(db, 'CREATE TABLE account AS SELECT 0 AS balance')
+  await createFenceTable(db)
+  const client = connect(t, `memory://${randomUUID()}`, { ttl: 600_000 })
+  const old = await client.acquire('account', { renew: false })
+  await client.breakLock('account')
+  return { client, old, lease: await client.acquire('account') }
+}
+
+// `open(t)` returns a connection or a pool whose transactions keep a snapshot.
+function cases(name, open, { pool = false, concurrent = pool, conflict = 'QUORLOCK_CONFLICT' } = {}) {
+  test(`${name}: commits, rolls back, rejects a former holder and prunes`, async (t) => {
+    const db = await open(t)
+    const { old, lease } = await setUp(t, db)
+    await assert.rejects(fencedTransaction(db, lease, (tx) => deposit(tx).then(() => assert.fail('own error'))), /own error/)
+    for (const holder of [old, lease, lease]) await fencedTransaction(db, holder, deposit)
+    assert.equal((await fails(fencedTransaction(db, old, deposit), 'QUORLOCK_STALE')).currentFence, lease.fence)
+    assert.equal(await fencedTransaction(db, lease, balance), 3)
+    await fails(claimFence(db, lease), 'QUORLOCK_INVALID')
+    assert.equal(await pruneFences(db), 0)
+    await run(db, 'UPDATE quorlock_fences SET claimed_at = 1')
+    assert.equal(await pruneFences(db), 1)
+    await run(db, 'DROP TABLE quorlock_fences')
+    assert.match((await fails(fencedTransaction(db, lease, deposit), 'QUORLOCK_REFUSED')).message, /createFenceTable/)
+  })
+
+  test(`${name}: the wait for an open transaction is bounded`, async (t) => {
+    const [db, other] = [await open(t), await open(t)]
+    const { old, lease } = await setUp(t, db)
+    await fencedTransaction(db, old, async (tx) => {
+      await fails(fencedTransaction(tx, lease, deposit), 'QUORLOCK_INVALID')
+      await fails(fencedTransaction(other, lease, { wait: 20 }, deposit), 'QUORLOCK_BUSY')
+    })
+  })
+
+  test(`${name}: concurrent calls ${concurrent ? 'take turns' : 'are refused'}`, async (t) => {
+    const db = await open(t)
+    const { lease } = await setUp(t, db)
+    const results = await Promise.allSettled(Array.from({ length: 12 }, () => fencedTransaction(db, lease, deposit)))
+    assert.deepEqual(results.flatMap(({ reason }) => reason?.code ?? []), concurrent ? [] : Array(11).fill('QUORLOCK_INVALID'))
+    assert.equal(await balance(db), concurrent ? 12 : 1)
+  })
+
+  if (pool) return
+  test(`${name}: an open transaction is fenced only by claimFence, and only with a current snapshot`, async (t) => {
+    const [db, other] = [await open(t), await open(t)]
+    const { old, lease } = await setUp(t, db)
+    await run(db, 'BEGIN')
+    await balance(db)
+    await fails(fencedTransaction(db, lease, deposit), 'QUORLOCK_INVALID')
+    await fails(createFenceTable(db), 'QUORLOCK_INVALID')
+    await fencedTransaction(other, old, deposit)
+    await fails(claimFence(db, lease), conflict)
+    await run(db, 'ROLLBACK')
+    await run(db, 'BEGIN')
+    await claimFence(db, lease)
+    await deposit(db)
+    await run(db, 'COMMIT')
+    assert.equal(await balance(other), 2)
+  })
+}
+
+function sqliteCases(name, Database, options) {
+  const folder = mkdtempSync(join(tmpdir(), 'quorlock-'))
+  after(() => rmSync(folder, { recursive: true }))
+  const open = (t) => {
+    const db = new Database(join(folder, 'bank.db'))
+    t.after(() => db.close())
+    db.exec('PRAGMA journal_mode = WAL')
+    return db
+  }
+  cases(name, open, { concurrent: true, ...options })
+}
+
+module.exports = { balance, cases, deposit, setUp, sqliteCases }
