@@ -21,7 +21,9 @@ pub(super) fn ids(lease: &Lease) -> Result<Vec<String>> {
     match lease.first_lock().keys().mode {
         Mode::Exclusive | Mode::Write => {}
         Mode::Read => {
-            return invalid("a read lock cannot fence a transaction, because readers share a token; use the write lock");
+            return invalid(
+                "a read lock cannot fence a transaction, because readers share a token; use the write lock",
+            );
         }
         Mode::Permits { .. } => {
             return invalid(
