@@ -117,6 +117,12 @@
 #define QUORLOCK_LABEL_SIZE 257
 
 /**
+ * The buffer size that fits the statement from quorlock_lease_claim_sql for one lock. For a multi-lock, multiply it by the
+ * number of names.
+ */
+#define QUORLOCK_CLAIM_SQL_SIZE 1024
+
+/**
  * The result of a call. The numbers are stable, and new ones may be added.
  */
 enum quorlock_status
@@ -1771,6 +1777,20 @@ quorlock_status quorlock_fence_gate_admit(const struct quorlock_fence_gate *gate
  * Frees the gate.
  */
 void quorlock_fence_gate_free(struct quorlock_fence_gate *gate);
+
+/**
+ * Writes the statement that fences a SQL transaction with this lease. It must be the transaction's first statement. `dialect` is
+ * "postgresql", "mysql", "mariadb" or "sqlite".
+ *
+ * The lease is stale if the first column of any returned row exceeds its token, or if MySQL reports error 1690. Otherwise,
+ * continue if quorlock_lease_held is true after the statement. Roll back after any failure.
+ *
+ * Returns QUORLOCK_INVALID for a read lock, a semaphore permit, a TTL above 24 h, or a buffer that is too small.
+ */
+quorlock_status quorlock_lease_claim_sql(const struct quorlock_lease *lease,
+                                         const char *dialect,
+                                         char *buf,
+                                         size_t len);
 
 /**
  * Sets the size, and all other fields to 0, like QUORLOCK_RATE_INIT. Call it as quorlock_rate_init.

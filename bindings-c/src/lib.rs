@@ -38,6 +38,7 @@ mod run_once;
 mod rw_lock;
 mod semaphore;
 mod signals;
+mod sql;
 mod start;
 mod stats;
 mod transaction;

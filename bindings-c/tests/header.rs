@@ -5,7 +5,7 @@
 use std::path::Path;
 
 /// The sources with something for the header, in the order in which a reader wants it.
-const SOURCES: [&str; 27] = [
+const SOURCES: [&str; 28] = [
     "error.rs",
     "options.rs",
     "credentials.rs",
@@ -25,6 +25,7 @@ const SOURCES: [&str; 27] = [
     "replacement.rs",
     "value.rs",
     "gate.rs",
+    "sql.rs",
     "rate_limit.rs",
     "start.rs",
     "call.rs",

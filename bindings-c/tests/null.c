@@ -368,6 +368,9 @@ static void o67_null_in_each_place(void) {
     INVALID_FOR("lease", quorlock_lease_export(NULL, export, sizeof export));
     INVALID_FOR("buf", quorlock_lease_export(NULL, NULL, sizeof export));
     GIVES(INVALID, quorlock_lease_export(NULL, export, sizeof export - 1));
+    INVALID_FOR("lease", quorlock_lease_claim_sql(NULL, "sqlite", export, sizeof export));
+    INVALID_FOR("dialect", quorlock_lease_claim_sql(NULL, NULL, export, sizeof export));
+    INVALID_FOR("buf", quorlock_lease_claim_sql(NULL, "sqlite", NULL, sizeof export));
     INVALID_FOR("client", quorlock_client_stats(NULL, &stats, sizeof stats, NULL, NULL));
     INVALID_FOR("stats", quorlock_client_stats(client, NULL, sizeof stats, NULL, NULL));
     INVALID_FOR("client", quorlock_client_close(NULL, 0));

@@ -403,6 +403,26 @@ static void ping_has_a_default_timeout(void) {
     quorlock_client_free(client);
 }
 
+static void a_claim_statement_has_the_row_and_the_token_and_is_never_truncated(void) {
+    quorlock_client *client = patient_client(ask("server"));
+    quorlock_lease *lease = NULL;
+    const char *dialects[] = {"postgresql", "mysql", "sqlite"};
+    char sql[QUORLOCK_CLAIM_SQL_SIZE], fence[32];
+    GIVES(OK, quorlock_client_acquire(client, "a", NULL, &lease));
+    snprintf(fence, sizeof fence, "%llu", (unsigned long long)quorlock_lease_fence(lease));
+    for (size_t i = 0; i < 3; i++) {
+        GIVES(OK, quorlock_lease_claim_sql(lease, dialects[i], sql, sizeof sql));
+        CHECK(strstr(sql, fence) && strstr(sql, "64c61e830b64e5db3efa6adbeb1515aae193e3d7c3314f9c5eace9826e77e193")); /* the SHA-256 of lock:{a} */
+        GIVES(INVALID, quorlock_lease_claim_sql(lease, dialects[i], sql, strlen(sql)));
+        CHECK(sql[0] == 0);
+    }
+    quorlock_lease_free(lease);
+    GIVES(OK, quorlock_client_acquire_read(client, "a", NULL, &lease));
+    GIVES(INVALID, quorlock_lease_claim_sql(lease, "sqlite", sql, sizeof sql));
+    quorlock_lease_free(lease);
+    quorlock_client_free(client);
+}
+
 int main(int argc, char **argv) {
     static const test_case cases[] = {
         CASE(an_interrupt_ends_every_wait),
@@ -416,6 +436,7 @@ int main(int argc, char **argv) {
         CASE(the_end_of_a_job_is_told_until_its_lease_is_over),
         CASE(wrong_times_are_told),
         CASE(a_reentrant_lock_belongs_to_its_thread_and_every_level_hears_of_the_loss),
+        CASE(a_claim_statement_has_the_row_and_the_token_and_is_never_truncated),
         CASE(ping_has_a_default_timeout),
     };
     return RUN_CASES(argc, argv);
