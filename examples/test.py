@@ -235,6 +235,22 @@ def fenced_row(language: str) -> None:
         assert sql("SELECT state, fence FROM orders WHERE id = 43") == "made|0"
 
 
+def fenced_transaction(language: str) -> None:
+    """In PostgreSQL, on a table without a fence column."""
+    with Bed() as bed, databases() as where:
+        urls, url = bed.servers(3), where["postgresql"]["url"]
+
+        def sql(text: str) -> str:
+            return subprocess.check_output(["psql", "--no-psqlrc", "-qAt", "-c", text, url], text=True).strip()
+
+        def check(state: str, fence: int) -> None:
+            assert sql("SELECT state, fence FROM orders, quorlock_fences") == f"{state}|{fence}"
+
+        sql("CREATE TABLE orders AS SELECT 42 AS id, 'made' AS state")
+        command = [*program(language, "fenced_transaction"), "42"]
+        frozen_holder(lambda *words: Process([*command, *words], urls, DATABASE_URL=url), check)
+
+
 @contextlib.contextmanager
 def databases() -> Iterator[dict[str, dict[str, str]]]:
     """A PostgreSQL and a MariaDB, and where they are."""
@@ -763,6 +779,8 @@ def readme(language: str) -> None:
                 code, output, errors = process.end()
                 assert code == 0, (block, code, output, errors)
             state, fence = database.execute("SELECT state, fence FROM orders").fetchone()
+            if re.search("fenced_transaction|fencedTransaction", block):
+                (fence,) = database.execute("SELECT fence FROM quorlock_fences").fetchone()
             database.close()
             if "orders.db" in block:
                 assert state == "paid" and fence > 0, (block, state, fence)
@@ -938,6 +956,7 @@ def main(words: list[str]) -> int:
         fenced_service: ["python", "node"],
         fenced_object: ["python"],
         fenced_row: ["rust"],
+        fenced_transaction: ["rust"],
         readme: LANGUAGES,
     }
     tests: list[tuple[str, Callable[[str], None], str]]

@@ -1,11 +1,14 @@
 """Turns a page of the manual into files and commands that a test can run."""
 
+import contextlib
 import re
 import shlex
+import sqlite3
 from urllib.error import HTTPError
 from urllib.request import ProxyHandler, build_opener
 
 from bed import ROOT
+from quorlock.sql import create_fence_table
 
 
 def write_page(name, folder, port, changes):
@@ -30,6 +33,11 @@ def start_django_project(start, folder):
     start("django-admin", "startproject", "shop", ".").exits()
     with open(folder / "shop/settings.py", "a") as settings:
         settings.write("INSTALLED_APPS = ['shop', 'django.contrib.sessions']\nMIDDLEWARE = ['shop.locks.TryLater']\n")
+    (folder / "shop/migrations").mkdir()
+    (folder / "shop/migrations/__init__.py").touch()
+    # The tests serve requests before they migrate.
+    with contextlib.closing(sqlite3.connect(folder / "db.sqlite3")) as db:
+        create_fence_table(db)
 
 
 def fetch(port, path, data=None):
