@@ -1,0 +1,1 @@
+"""Fenced transactions on real databases."""

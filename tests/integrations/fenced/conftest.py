@@ -1,0 +1,80 @@
+import contextlib
+import uuid
+
+import pytest
+import quorlock
+from programs import eventually
+from quorlock.sql import create_fence_table
+from shared_fixtures import LAUNCHERS
+
+from . import bank
+
+
+@pytest.fixture
+def database():
+    return "sqlite"
+
+
+@pytest.fixture
+def empty_database(database, shared_servers, tmp_path):
+    """The URL of a database without tables, for a user without administrative privileges."""
+    if database == "sqlite":
+        return f"sqlite:///{tmp_path}/bank.db"
+    if database not in shared_servers:
+        shared_servers[database] = LAUNCHERS[database]()
+    server = shared_servers[database]
+    server.thaw()
+    if not hasattr(server, "bank_url"):
+        server.sql("CREATE DATABASE bank" + (" OWNER app" if database == "postgresql" else "; GRANT ALL ON bank.* TO app"))
+        server.bank_url = server.url.removesuffix("shop") + "bank"
+    with contextlib.closing(bank.connect(server.bank_url, autocommit=True)) as db:
+        bank.run(db, "DROP TABLE IF EXISTS quorlock_fences, account, checking, savings, ledger")
+    return server.bank_url
+
+
+@pytest.fixture
+def connect(empty_database, stack):
+    return lambda *level, **options: stack.enter_context(contextlib.closing(bank.connect(empty_database, *level, **options)))
+
+
+@pytest.fixture
+def other(connect, database):
+    """Creates the fence table and one empty account, and returns a connection in autocommit mode."""
+    db = connect(autocommit=True)
+    if database == "sqlite":
+        bank.run(db, "PRAGMA journal_mode = WAL")
+    create_fence_table(db)
+    bank.run(db, "CREATE TABLE account (id INTEGER PRIMARY KEY, balance INTEGER)")
+    bank.run(db, "INSERT INTO account VALUES (1, 0)")
+    return db
+
+
+@pytest.fixture
+def database_url(empty_database, other):
+    return empty_database
+
+
+@pytest.fixture
+def until_a_claim_waits(database, other):
+    query = {
+        "sqlite": "SELECT 1",  # A waiter cannot be observed.
+        "postgresql": "SELECT 1 FROM pg_locks WHERE NOT granted",
+    }.get(database, "SELECT 1 FROM information_schema.PROCESSLIST WHERE INFO LIKE 'INSERT INTO quorlock_fences%'")
+    return lambda: eventually(lambda: bank.run(other, query))
+
+
+@pytest.fixture
+def locks():
+    with quorlock.Client(f"memory://{uuid.uuid4()}", ttl=600) as client:
+        yield client
+
+
+@pytest.fixture
+def leases(locks):
+    """Two leases of one lock. The older one does not know that its lock was broken."""
+    old = locks.acquire("account", renew=False)
+    locks.break_lock("account")
+    with locks.acquire("account") as new:
+        yield old, new
+    with contextlib.suppress(quorlock.LockLostError):
+        old.release()

@@ -1,0 +1,61 @@
+"""Sends requests to a Django view with ATOMIC_REQUESTS. It is a program, because a process can configure Django only once."""
+
+import sys
+from unittest import TestCase
+
+import bank
+import django
+import pymysql
+import quorlock
+from django.conf import settings
+from django.db import connection
+from django.http import HttpResponse
+from django.test import Client
+from django.urls import path
+from quorlock.sql import create_fence_table, fenced_transaction
+
+url, level = sys.argv[1:]
+pymysql.install_as_MySQLdb()
+login = {name.upper().replace("DATABASE", "NAME"): value for name, value in bank.login(url).items()}
+engine = "django.db.backends." + bank.dialect_of(url).replace("sqlite", "sqlite3")
+settings.configure(DATABASES={"default": {"ENGINE": engine, "ATOMIC_REQUESTS": True, **login}}, ROOT_URLCONF=__name__, ALLOWED_HOSTS=["*"])
+settings.SECRET_KEY = "test"
+django.setup()
+locks, other, raises = quorlock.Client("memory://django"), bank.connect(url, autocommit=True), TestCase().assertRaises
+
+
+def deposit(db, **options):
+    with locks.lock("account") as lease, fenced_transaction(db, lease, **options):
+        bank.deposit(db)
+
+
+def view(request, case):
+    bank.balance(connection)  # Takes the snapshot, as loading the user would.
+    if case == "overtaken":
+        deposit(other)
+    # The block is a savepoint, so an error undoes only its own claim and write.
+    with raises(KeyError), locks.lock("account") as lease, fenced_transaction(connection, lease):
+        bank.deposit(connection)
+        raise KeyError
+    deposit(connection)
+    if case == "released":
+        with raises(quorlock.LockBusyError):
+            deposit(other, wait=0)
+        with raises(quorlock.InvalidArgumentError):
+            create_fence_table(connection)
+    return HttpResponse()
+
+
+urlpatterns = [path("<case>", view)]
+bank.run(connection, bank.set_isolation(url, level))
+create_fence_table(connection)
+before = bank.balance(other)
+deposit(connection)
+Client().post("/released")
+if level == "READ COMMITTED":
+    Client().post("/overtaken")
+else:
+    with raises(quorlock.ConflictError):
+        Client().post("/overtaken")
+    Client().post("/retry")
+assert bank.balance(other) == before + 4
