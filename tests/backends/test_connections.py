@@ -5,7 +5,7 @@ import quorlock
 from programs import eventually
 from shared_fixtures import on_backends
 
-from .helpers import peak, request_counts
+from .helpers import KEY, peak, request_counts
 
 
 @pytest.fixture
@@ -88,3 +88,11 @@ def test_a_login_cancels_only_overdue_statements_of_its_own_user(server, connect
             server.sql(kill.format(session))
         # The sessions end asynchronously, and a connection must not be closed while a thread still reads from it.
         eventually(lambda: all(statement.done() for statement in statements))
+
+
+@on_backends("postgresql", "etcd", "zookeeper", slow=["zookeeper"])
+def test_a_long_lease_checks_its_lock_when_its_connection_is_lost(server, connect_with_defaults, proxy_url, bed):
+    lease = connect_with_defaults(proxy_url).acquire("job", ttl=600, wait=30)
+    server.drop(KEY)
+    bed.ask("proxy-set", 0, "cut")
+    eventually(lambda: not lease.held)

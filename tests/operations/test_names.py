@@ -9,7 +9,7 @@ import quorlock
 import redis
 from databases import HOST
 from network import NAME
-from programs import Program
+from programs import Program, eventually
 from shared_fixtures import LAUNCHERS
 
 # `routes.c` reads the environment on each call, so the process can change its own network.
@@ -73,7 +73,7 @@ def test_a_holder_follows_a_moved_name_and_learns_of_its_loss(blue_and_green, ap
     assert time.monotonic() - began < 30
     for number, each in enumerate(moved):
         each.run("lease = client.acquire(lease.name, wait=30)")
-        assert green.left(f"lock:{{job{number}}}") and "leads to another primary" in each.err
+        assert green.left(f"lock:{{job{number}}}")
     staying.run("assert lease.release()")
     assert "address" not in staying.err
 
@@ -85,7 +85,7 @@ def test_an_idle_client_checks_its_name_only_before_its_next_call(blue_and_green
     for each in (moved, staying):
         each.run(f"client = quorlock.Client({by_name(blue)!r}); client.acquire('job', wait=30).release()")
     # This is the idle time, and nothing on the wire marks its end.
-    time.sleep(80)
+    time.sleep(95)
     moved.run("os.environ['ADDRESSES'] = '127.0.0.12'")
     with quorlock.Client(green.url) as client, client.lock("job", wait=30):
         moved.run("assert client.try_acquire('job') is None")
@@ -107,3 +107,15 @@ def test_a_sentinel_that_knows_no_primary_does_not_hide_the_others_of_its_name(b
     each = application(*ports)
     each.run("os.environ['ADDRESSES'] = '127.0.0.11 127.0.0.12 127.0.0.13'")
     each.run(f"assert quorlock.Client('redis+sentinel://{NAME}:1/{name}').acquire('job', wait=30).release()")
+
+
+@pytest.mark.parametrize("backend", ["mysql", "mysql9"])
+def test_the_check_does_not_log_in_to_an_account_that_failed_logins_lock(backend, stack):
+    server = stack.enter_context(contextlib.closing(LAUNCHERS[backend]()))
+    server.sql("SET GLOBAL max_password_errors = 1" if backend == "mysql" else "ALTER USER app FAILED_LOGIN_ATTEMPTS 1 PASSWORD_LOCK_TIME 1")
+    old, new = (stack.enter_context(quorlock.Client(url, wait=30)) for url in (server.url, server.url_of("app", "rotated")))
+    with old.lock("job"):
+        server.set_password("rotated")
+        # The second check shows that the first is over.
+        eventually(lambda: time.sleep(1) or int(server.sql("SHOW GLOBAL STATUS LIKE 'Com_show_create_user'").split()[1]) >= 2)
+        assert new.acquire("other").release()

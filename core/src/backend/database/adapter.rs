@@ -77,7 +77,7 @@ impl<S: DatabaseSession> Backend for Adapter<S> {
         let (ttl, label) = (whole_ms(request.ttl), request.label.to_owned());
         S::expect_acquire(&self.0.database, ttl);
         let ticket = if let IfBusy::Queue(ticket) = request.if_busy { Some(ticket.max(0) as u64) } else { None };
-        let priority = if request.new_lease_ttl.is_some() { Priority::AfterReleases } else { Priority::Normal };
+        let priority = if request.new_lease_ttl.is_some() { Priority::NewLease } else { Priority::Normal };
         let operation = Operation { priority, ..Operation::on_token(&request.keys.lock, request.token) };
         self.run(operation, move |session, op| async move {
             match session.acquire(Attempt { contender: op.contender(), ttl, label: label.as_bytes(), ticket }).await? {
@@ -123,9 +123,11 @@ impl<S: DatabaseSession> Backend for Adapter<S> {
 
     fn adopt(&self, &Adopt { grant, new_token, ttl }: &Adopt<'_>) -> Response<bool> {
         let old = by_holder(grant);
-        self.run(Operation::on_token(&grant.keys.lock, new_token), move |session, op| async move {
-            session.adopt(old.contender(), &op.token, whole_ms(ttl)).await
-        })
+        let operation = Operation { priority: Priority::NewLease, ..Operation::on_token(&grant.keys.lock, new_token) };
+        self.run(
+            operation,
+            move |session, op| async move { session.adopt(old.contender(), &op.token, whole_ms(ttl)).await },
+        )
     }
 
     fn next_fence(&self, keys: &Keys, _proposal_us: u64) -> Response<NewFence> {

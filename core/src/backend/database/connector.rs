@@ -37,7 +37,7 @@ pub(super) struct Connected<S> {
     /// Set when the connection is given up: whether a call timed out on it.
     timed_out: OnceLock<bool>,
     given_up: Notify,
-    move_watch: MoveWatch,
+    pub move_watch: MoveWatch,
 }
 
 impl<S> std::ops::Deref for Connected<S> {
@@ -149,8 +149,7 @@ impl<S: DatabaseSession> Connector<S> {
             let wait = match &*changes.borrow_and_update() {
                 State::Idle(_) => continue,
                 State::Connecting(wait) => *wait,
-                State::Connected(session) if session.move_watch.admit_call() => return Ok(session.clone()),
-                State::Connected(_) => LOGIN_TIMEOUT,
+                State::Connected(session) => return Ok(session.clone()),
                 State::Down(error) => return Err(error.clone()),
                 State::Closed => return Err(BackendError::not_sent("the client is closed")),
             };
@@ -195,10 +194,13 @@ impl<S: DatabaseSession> Connector<S> {
                 () = session.given_up.notified() => {}
                 () = register() => {}
                 () = self.wake_waiters(&session) => {}
-                () = self.leave_after_move(&session) => {}
+                () = session.move_watch.run(&self.database, &session.session) => {}
             }
             self.give_up(&session, false);
+            session.move_watch.end_check();
             self.subscriptions.connection_lost();
+            // The next connection may lead to a server that lacks this client's locks, so the leases check theirs now.
+            self.database.setup.observer.server_changed();
             // A node that only closed an idle connection is tried first again.
             let lasted = since.elapsed() > AFTER_FAILURE.1;
             let is_suspect = !lasted || session.timed_out.get() == Some(&true);
@@ -228,13 +230,6 @@ impl<S: DatabaseSession> Connector<S> {
             () = called => {}
             () = self.subscriptions.subscription_needed() => {}
         }
-    }
-
-    async fn leave_after_move(&self, session: &Arc<Connected<S>>) {
-        session.move_watch.run(&self.database, &session.session, || self.state.send_modify(|_| ())).await;
-        self.give_up(session, false);
-        // The new server may lack this client's locks.
-        self.database.setup.observer.server_changed();
     }
 
     async fn wake_waiters(&self, session: &S) {

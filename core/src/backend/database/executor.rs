@@ -51,8 +51,9 @@ pub(super) enum Priority {
     Normal,
     /// Keeps a lease with this TTL alive, so it never waits behind other operations.
     Renewal(Duration),
-    /// Waits briefly for this client's background releases of the key: a caller that drops a lease and acquires again must not meet it.
-    AfterReleases,
+    /// Waits briefly for an overdue address check, and for this client's background releases of the key: a caller that drops a lease and
+    /// acquires again must not meet it.
+    NewLease,
 }
 
 /// The code of an operation. It is cloned for each run.
@@ -238,8 +239,11 @@ impl<S: DatabaseSession> Executor<S> {
             _ => &self.permits,
         };
         let session = self.connector.connection().await?;
+        if matches!(operation.priority, Priority::NewLease) {
+            session.move_watch.before_new_lease().await;
+        }
         // This follows the login, because the releases wait for the same connection.
-        if matches!(operation.priority, Priority::AfterReleases) && self.background.count() > 0 {
+        if matches!(operation.priority, Priority::NewLease) && self.background.count() > 0 {
             let releases = self.background_by_key.get_or_default(&operation.key);
             let _ = timeout(self.database.call_timeout() / 4, releases.wait()).await;
         }

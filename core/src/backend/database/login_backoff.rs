@@ -32,6 +32,8 @@ struct FailedLogin {
     error: BackendError,
     at: Instant,
     retry_at: Instant,
+    /// The same for an optional connection.
+    optional_retry_at: Instant,
     backoff: Duration,
     /// The backoff after the last refusal since a login succeeded.
     refusal_backoff: Duration,
@@ -43,10 +45,24 @@ impl FailedLogin {
         let (error, at) = (BackendError { maybe_applied: false, ..error }, Instant::now());
         if error.permanent {
             let refusal_backoff = (refusal_backoff * 3).clamp(AFTER_REFUSAL.0, AFTER_REFUSAL.1);
-            FailedLogin { error, at, retry_at: at + refusal_backoff, backoff, refusal_backoff }
+            FailedLogin {
+                error,
+                at,
+                retry_at: at + refusal_backoff,
+                optional_retry_at: at + AFTER_REFUSAL.1,
+                backoff,
+                refusal_backoff,
+            }
         } else {
             let backoff = (backoff * 2).clamp(AFTER_FAILURE.0, AFTER_FAILURE.1);
-            FailedLogin { error, at, retry_at: at + backoff, backoff, refusal_backoff }
+            FailedLogin {
+                error,
+                at,
+                retry_at: at + backoff,
+                optional_retry_at: at + OPTIONAL_AFTER_FAILURE,
+                backoff,
+                refusal_backoff,
+            }
         }
     }
 }
@@ -77,8 +93,8 @@ impl LoginBackoff {
     /// Ends the backoff if it has lasted this long, and returns whether it did.
     pub(super) fn end_backoff_after(&self, max: Duration) -> bool {
         let (mut last, now) = (self.last.locked(), Instant::now());
-        let overdue = last.as_mut().filter(|last| last.retry_at > now && last.at + max <= now);
-        overdue.map(|last| last.retry_at = now).is_some()
+        let overdue = last.as_mut().filter(|last| last.optional_retry_at > now && last.at + max <= now);
+        overdue.map(|last| (last.retry_at, last.optional_retry_at) = (now, now)).is_some()
     }
 
     /// Runs `login`, unless the node is in its backoff.
@@ -88,9 +104,7 @@ impl LoginBackoff {
 
     /// Like `attempt`, for an additional connection. The client works without it, so it uses the longest backoff.
     pub(crate) async fn attempt_optional<T>(&self, login: impl DbFuture<T>) -> DbResult<T> {
-        let retry_at =
-            |last: &FailedLogin| last.at + if last.error.permanent { AFTER_REFUSAL.1 } else { OPTIONAL_AFTER_FAILURE };
-        self.attempt_from(retry_at, login).await
+        self.attempt_from(|last| last.optional_retry_at, login).await
     }
 
     async fn attempt_from<T>(&self, retry_at: fn(&FailedLogin) -> Instant, login: impl DbFuture<T>) -> DbResult<T> {

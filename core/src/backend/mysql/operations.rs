@@ -9,6 +9,7 @@ use super::schema::{self, HANDOFF_LOCK, NOW, QUEUE_LOCK};
 use super::{pool, sessions, wire};
 use crate::backend::database::{
     Attempt, Contender, Database, DatabaseSession, DbResult, Driver, HolderEntry, Node, Snapshot, busy, cancellation,
+    ignore_server_error,
 };
 use crate::backend::reply::AcquireReply;
 use std::sync::Arc;
@@ -207,6 +208,14 @@ impl DatabaseSession for MySql {
     async fn server_id_at(&self, node: Node) -> DbResult<Option<String>> {
         let mut connection = Connection::open_optional(&self.database, node, "").await?;
         connection.query(SERVER_ID).await?.rows.first().map(|row| row.get(0)).transpose()
+    }
+
+    async fn failed_logins_lock_account(&self) -> DbResult<bool> {
+        // MariaDB has one limit for all accounts, and MySQL one for each.
+        let global = self.pool.rows("SELECT FALSE /*M!100402 OR @@max_password_errors < 4294967295 */").await?;
+        let own = ignore_server_error(self.pool.rows("SHOW CREATE USER CURRENT_USER()").await)?;
+        let has_limit = |row: &wire::Row| String::from_utf8_lossy(row.bytes(0)).contains("FAILED_LOGIN_ATTEMPTS");
+        Ok(global.iter().any(|row| row.is_true(0)) || own.iter().any(has_limit))
     }
 
     async fn close(&self) {
