@@ -1,7 +1,8 @@
 /* Preloaded into a worker, so that it reaches every server through a proxy, also at addresses that a cluster or a sentinel announces.
  *
  * ROUTES has words such as "127.0.0.1:6379=41000": an address, and the port of its proxy on 127.0.0.1.
- * ADDRESSES lists the IPv4 addresses of the name "members.test". A lookup of "silent.test" never returns. */
+ * ADDRESSES lists the IPv4 addresses of the name "members.test". A lookup of "silent.test" never returns.
+ * With SLOW_DNS, a lookup takes 2 s. */
 #include <arpa/inet.h>
 #include <assert.h>
 #include <dlfcn.h>
@@ -48,6 +49,7 @@ int getpeername(int socket, struct sockaddr *address, socklen_t *length) {
 int getaddrinfo(const char *name, const char *service, const struct addrinfo *hints, struct addrinfo **list) {
     int (*next)(const char *, const char *, const struct addrinfo *, struct addrinfo **) = dlsym(RTLD_NEXT, "getaddrinfo");
     while (name && !strcmp(name, "silent.test")) pause();
+    if (getenv("SLOW_DNS")) sleep(2);
     if (!name || strcmp(name, "members.test")) return next(name, service, hints, list);
 
     char host[INET_ADDRSTRLEN];

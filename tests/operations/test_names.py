@@ -95,8 +95,13 @@ def test_an_idle_client_checks_its_name_only_before_its_next_call(blue_and_green
 @pytest.mark.parametrize("backend", ["postgresql"])
 def test_a_lookup_that_hangs_does_not_delay_the_other_hosts(server, application):
     url = by_name(server, f"silent.test:1,{NAME}:1")
-    # A lookup times out after 1 s, so no client could succeed in less if it waited for that.
-    application(server.port).run(f"assert any(not quorlock.Client({url!r}).ping(0.95)[0].error for _ in range(20))")
+    # The lookup times out after 7 s.
+    application(server.port).run(f"assert not quorlock.Client({url!r}).ping(6)[0].error")
+
+
+@pytest.mark.parametrize("backend", ["postgresql"])
+def test_the_first_attempt_waits_for_a_slow_lookup(server, application):
+    application(server.port).run(f"os.environ['SLOW_DNS'] = '1'; assert quorlock.Client({by_name(server)!r}).try_acquire('job')")
 
 
 def test_a_sentinel_that_knows_no_primary_does_not_hide_the_others_of_its_name(bed, application):

@@ -67,11 +67,21 @@ impl HostResolver {
 
     /// Returns the addresses in the order in which to try them: IPv6 and IPv4 alternate, and replicas and unusable addresses come last.
     pub(crate) async fn addresses(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, BackendError> {
+        self.addresses_within(host, port, WAIT_TIMEOUT).await
+    }
+
+    /// Like [`HostResolver::addresses`], but waits this long for the lookup.
+    pub(crate) async fn addresses_within(
+        &self,
+        host: &str,
+        port: u16,
+        wait: Duration,
+    ) -> Result<Vec<SocketAddr>, BackendError> {
         if let Ok(ip) = host.parse::<IpAddr>() {
             return Ok(vec![(ip, port).into()]);
         }
         let Lookup { started, mut answer } = self.shared_lookup(host, port);
-        let answer = match timeout(WAIT_TIMEOUT, answer.wait_for(Option::is_some)).await {
+        let answer = match timeout(wait, answer.wait_for(Option::is_some)).await {
             Ok(Ok(answer)) => answer.clone().unwrap_or(Ok(Vec::new())),
             Ok(Err(_)) => Err("the DNS lookup failed".to_owned()),
             Err(_) => {

@@ -13,6 +13,9 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+/// A resolver asks its second name server after 5 s. The rest of the login timeout is left for the login.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(7);
+
 /// One server. A client's additional connections use the same node as its first one, whatever the name resolves to by then.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct Node {
@@ -44,7 +47,7 @@ impl Nodes {
         let Location::Tcp { host: name, port, .. } = &url.nodes[host].location else {
             return vec![(node(None), Ok(()))];
         };
-        match self.resolvers[host].addresses(name, *port).await {
+        match self.resolvers[host].addresses_within(name, *port, LOOKUP_TIMEOUT).await {
             Ok(addresses) => addresses.into_iter().map(|address| (node(Some(address)), Ok(()))).collect(),
             Err(error) => vec![(node(None), Err(error))],
         }
