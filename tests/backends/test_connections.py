@@ -96,3 +96,13 @@ def test_a_long_lease_checks_its_lock_when_its_connection_is_lost(server, connec
     server.drop(KEY)
     bed.ask("proxy-set", 0, "cut")
     eventually(lambda: not lease.held)
+
+
+@on_backends("postgresql")
+def test_a_release_that_a_crash_undid_is_repeated(server, url, connect_with_defaults):
+    client = connect_with_defaults(url, ttl=600, wait=30)
+    with client.lock("job"):
+        (holder,) = server.holders(KEY)
+    server.add_holder(KEY, holder.token, 600_000)
+    server.cut()
+    assert client.acquire("job").release()

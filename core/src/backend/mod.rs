@@ -17,6 +17,7 @@ mod mysql;
 #[cfg(feature = "postgresql")]
 mod postgres;
 pub(crate) mod rate_limiter;
+mod recent_releases;
 pub(crate) mod redis;
 pub(crate) mod registration;
 pub(crate) mod reply;

@@ -18,6 +18,8 @@ use crate::backend::token::NO_CLIENT;
 use crate::error::backend::BackendError;
 use crate::net::endpoint::Endpoint;
 use crate::net::url::DatabaseUrl;
+use crate::runtime::clock::{Clock, SystemClock};
+use crate::runtime::sync::Locked;
 use crate::stats::ServerStats;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, TryFutureExt};
@@ -119,6 +121,12 @@ impl<S: DatabaseSession> Backend for Adapter<S> {
 
     fn release_in_background(&self, request: Release<'_>, retry_for: Duration) {
         self.0.started().spawn(release_job(request), retry_for);
+    }
+
+    fn remember_release(&self, request: Release<'_>, ttl: Duration) {
+        if !S::HAS_DURABLE_RELEASES && request.delay.is_zero() {
+            self.0.recent_releases.locked().record(request, ttl, SystemClock.now());
+        }
     }
 
     fn adopt(&self, &Adopt { grant, new_token, ttl }: &Adopt<'_>) -> Response<bool> {

@@ -6,10 +6,12 @@
 use super::connector::{Connected, Connector};
 use super::login_backoff::AFTER_FAILURE;
 use super::{CALL_TIMEOUT, Contender, Database, DatabaseSession, DbFuture, DbResult};
+use crate::backend::recent_releases::RecentReleases;
 use crate::backend::registration;
 use crate::backend::reply::{Pong, Response};
 use crate::backend::request::MAX_BACKGROUND_REQUESTS;
 use crate::error::backend::BackendError;
+use crate::runtime::clock::{Clock, SystemClock};
 use crate::runtime::executor::Task;
 use crate::runtime::sync::Locked;
 use crate::runtime::wait_group::WaitGroup;
@@ -21,6 +23,9 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout};
+
+/// Any later grant flushes a release to disk, so a crash undoes only the last few.
+const REPEATED_RELEASES: usize = 256;
 
 /// Describes an operation. Operations run in order for each token, or for each key if they have no token.
 #[derive(Clone)]
@@ -111,6 +116,7 @@ pub(super) struct Executor<S> {
     renewal_permits: Arc<Semaphore>,
     pub background: WaitGroup,
     background_by_key: WeakMap<WaitGroup>,
+    pub recent_releases: Mutex<RecentReleases>,
     calls: Counter,
     failures: Counter,
 }
@@ -127,6 +133,7 @@ impl<S: DatabaseSession> Executor<S> {
             renewal_permits: Arc::new(Semaphore::new(S::RENEWALS_IN_FLIGHT)),
             background: WaitGroup::default(),
             background_by_key: WeakMap::default(),
+            recent_releases: Mutex::new(RecentReleases::new(1)),
             calls: Counter::default(),
             failures: Counter::default(),
         })
@@ -139,7 +146,8 @@ impl<S: DatabaseSession> Executor<S> {
             let this = self.clone();
             *task = Some(self.database.start(async move {
                 let write = || this.write_registration(registration::TTL);
-                this.connector.run(|| this.database.setup.registration.maintain(&this.address, write)).await;
+                let register = || this.database.setup.registration.maintain(&this.address, write);
+                this.connector.run(|| async { _ = tokio::join!(register(), this.repeat_releases()) }).await;
             }));
         }
         self.clone()
@@ -173,6 +181,22 @@ impl<S: DatabaseSession> Executor<S> {
                 let _ = timeout(AFTER_FAILURE.1, self.connector.changed()).await;
             }
         });
+    }
+
+    /// Repeats the latest releases, one at a time.
+    async fn repeat_releases(self: &Arc<Self>) {
+        let releases = self.recent_releases.locked().unexpired(SystemClock.now());
+        for released in releases.into_iter().take(REPEATED_RELEASES) {
+            let operation = Operation::on_token(&released.key, &String::from_utf8_lossy(&released.token));
+            let job =
+                Job::<S>::new(
+                    operation,
+                    |session, op| async move { session.release(op.contender(), Duration::ZERO).await },
+                );
+            if self.call(&job).await.is_err() {
+                return;
+            }
+        }
     }
 
     pub(super) async fn ping(self: Arc<Self>) -> DbResult<Pong> {

@@ -95,6 +95,8 @@ pub(crate) trait DatabaseSession: Sized + Send + Sync + 'static {
     const RENEWALS_IN_FLIGHT: usize = Self::IN_FLIGHT;
     /// Whether every node takes writes. Otherwise they are tried in the order of the URL.
     const HAS_EQUAL_NODES: bool = false;
+    /// If not, a crash can undo a release, so each new connection repeats the latest ones.
+    const HAS_DURABLE_RELEASES: bool = true;
 
     /// Logs in at this node if it is writable, and creates or upgrades the schema.
     fn connect(database: &Arc<Database>, node: Node) -> impl DbFuture<(Self, Driver)>;

@@ -86,6 +86,8 @@ impl PostgreSql {
 }
 
 impl DatabaseSession for PostgreSql {
+    const HAS_DURABLE_RELEASES: bool = false;
+
     async fn connect(database: &Arc<Database>, node: Node) -> DbResult<(PostgreSql, Driver)> {
         let (connection, driver) = Connection::open(database, node).await?;
         let settings = connection.query(SETTINGS, &[]);

@@ -14,7 +14,6 @@ mod link;
 pub(crate) mod memory;
 mod operations;
 mod rate_limiter;
-mod recent_releases;
 mod repeat_releases;
 mod replicas;
 mod reply;

@@ -1,11 +1,11 @@
-//! Repeats the [recent releases](super::recent_releases) after a restart or a failover.
+//! Repeats the [recent releases](crate::backend::recent_releases) after a restart or a failover.
 //!
 //! They wait for the end of the grace period, as acquires do. A release hands the lock to the first waiter, so it must not come before a
 //! later holder, whom the server has also forgotten, has restored its lock.
 
-use super::recent_releases::Released;
 use super::sender::Redis;
 use crate::backend::keys;
+use crate::backend::recent_releases::Released;
 use crate::backend::request::Release;
 use crate::options::MAX_DURATION;
 use crate::runtime::clock::{Clock, SystemClock};

@@ -1,11 +1,11 @@
 //! The state of the Redis backend, and the path by which it sends a call and decodes the reply.
 
 use super::link::Link;
-use super::recent_releases::RecentReleases;
 use super::replicas;
 use super::reply::Reply;
 use super::restart_guard::Members;
 use super::script::Call;
+use crate::backend::recent_releases::RecentReleases;
 use crate::backend::reply::Response;
 use crate::backend::setup::Setup;
 use crate::error::backend::BackendError;
