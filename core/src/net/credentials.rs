@@ -203,6 +203,8 @@ impl CredentialCache {
             state.has_retried &= !is_accepted;
             state.is_replaced &= !is_accepted;
             if let Some(latest) = state.latest.as_mut().filter(|latest| latest.credentials == *used) {
+                // A sentinel without a password may have used up the immediate call.
+                state.has_retried &= latest.is_rejected || !latest.is_stable;
                 latest.is_rejected = !is_accepted;
             }
         });
