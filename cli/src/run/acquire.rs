@@ -94,15 +94,8 @@ pub(super) async fn acquire(client: &Client, arguments: &RunArguments) -> Result
 }
 
 fn options(arguments: &RunArguments) -> LockOptions {
-    // The command's arguments may be secrets, so the label is only its name. A command that was quoted as one word contains them too.
-    let command = Path::new(&arguments.command[0]);
-    let text = command.to_string_lossy();
-    let program = if command.is_file() {
-        command
-    } else {
-        Path::new(text.split([' ', '\t', '\n', '=']).next().unwrap_or_default())
-    };
-    let program = program.file_name().unwrap_or_default().to_string_lossy();
+    // The command's arguments may be secrets, so the label is only its name.
+    let program = Path::new(&arguments.command[0]).file_name().unwrap_or_default().to_string_lossy();
     let label = arguments.label.clone().unwrap_or_else(|| program.chars().take(64).collect());
     LockOptions { ttl: Some(arguments.ttl), wait: Some(arguments.wait), label: Some(label), ..LockOptions::default() }
 }
