@@ -114,7 +114,7 @@ def test_a_sentinel_that_knows_no_primary_does_not_hide_the_others_of_its_name(b
     each.run(f"assert quorlock.Client('redis+sentinel://{NAME}:1/{name}').acquire('job', wait=30).release()")
 
 
-@pytest.mark.parametrize("backend", ["mysql", "mysql9"])
+@pytest.mark.parametrize("backend", ["mysql", "mysql-9"])
 def test_the_check_does_not_log_in_to_an_account_that_failed_logins_lock(backend, stack):
     server = stack.enter_context(contextlib.closing(LAUNCHERS[backend]()))
     server.sql("SET GLOBAL max_password_errors = 1" if backend == "mysql" else "ALTER USER app FAILED_LOGIN_ATTEMPTS 1 PASSWORD_LOCK_TIME 1")
