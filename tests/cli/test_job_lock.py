@@ -150,7 +150,10 @@ def test_a_wait_below_the_round_trip_time_is_as_good_as_none(run: Start, client:
     assert run("echo ran", "--wait=10ms", *flags, QUORLOCK_URL=far).exits().out == "ran\n"
 
 
-@pytest.mark.parametrize(("command", "label"), [("psql postgres://app@db/app?password=secret", "psql"), ("PASSWORD=secret psql", "PASSWORD")])
+@pytest.mark.parametrize(
+    ("command", "label"),
+    [("psql postgres://app@db/app?password=secret", "psql (arguments not shown)"), ("PASSWORD=secret psql", "(not shown)")],
+)
 def test_the_label_of_a_command_in_one_word_has_no_arguments(cli: Start, client: Client, command: str, label: str) -> None:
     with client.rw_lock("job").read():
         cli("run", "job", "--wait=1m", "--", command)
