@@ -232,16 +232,26 @@ fn without_comments(text: &str) -> String {
         let starts_comment = |at: &usize| {
             let (before, after) = (&line[..*at], &line[at + 1..]);
             let word = after.split(is_separator).next().unwrap_or_default();
+            let rest = &after[word.len()..];
+            let next_word = rest.split(is_separator).find(|word| !word.is_empty());
+            let is_prose = match next_word {
+                // In `redis://a#one redis://b#two`, both have a fragment. Dropping the second would shrink the quorum.
+                Some(next) if has_scheme(next) && next.contains('#') && !word.is_empty() => false,
+                Some(next) if !has_scheme(next) && !next.contains('@') => true,
+                _ => rest.starts_with(char::is_whitespace),
+            };
             // Directly after a URL's text, it may also be part of a password, or a fragment.
-            let is_in_url = word.contains('@')
-                || before.contains("password=")
-                || word.starts_with("insecure")
-                || !after[word.len()..].starts_with(char::is_whitespace);
+            let is_in_url =
+                word.contains('@') || before.contains("password=") || word.starts_with("insecure") || !is_prose;
             clean(before).is_empty() || before.ends_with(is_separator) || !is_in_url
         };
         line.match_indices('#').map(|(at, _)| at).find(starts_comment).map_or(line, |at| &line[..at])
     });
     clean(&lines.collect::<Vec<_>>().join("\n")).to_owned()
+}
+
+fn has_scheme(word: &str) -> bool {
+    word.contains("://") || word.trim_start_matches(QUOTES).starts_with("unix:/")
 }
 
 fn is_separator(c: char) -> bool {
@@ -252,9 +262,8 @@ fn is_separator(c: char) -> bool {
 fn split_urls(text: &str) -> Vec<String> {
     let mut urls: Vec<String> = Vec::new();
     for piece in text.split_inclusive(is_separator) {
-        let has_scheme = piece.contains("://") || piece.trim_start_matches(QUOTES).starts_with("unix:/");
         match urls.last_mut() {
-            Some(url) if !has_scheme => url.push_str(piece),
+            Some(url) if !has_scheme(piece) => url.push_str(piece),
             _ => urls.push(piece.to_owned()),
         }
     }

@@ -86,12 +86,19 @@ def test_an_invalid_max_ttl_is_refused_by_name(cli):
 
 
 @with_builds("wheel")
-@pytest.mark.parametrize("line", ["{}  # was {}", "'{}'\t#{}", "{},#{}", "{}# {}", "{}#was {}"])
+@pytest.mark.parametrize("line", ["{}  # was {}", "'{}'\t#{}", "{},#{}", "{}# {}", "{}#was {}", "{}#new, was {}"])
 def test_a_url_in_a_comment_is_not_a_server(cli: Start, bed: Bed, url: str, tmp_path: Path, line: str) -> None:
     text = line.format(url, bed.server())
     (tmp_path / "urls").write_text(f"{text}\r\n")
     for ping in (cli("ping", "--json", "--url-file=urls"), cli("ping", "--json", QUORLOCK_URL=text)):
         assert [f"redis://{server['address']}" for server in json.loads(ping.exits().out)] == [url]
+
+
+@with_builds("wheel")
+def test_fragments_do_not_shrink_a_quorum(cli: Start, bed: Bed, url: str) -> None:
+    urls = [f"{server}#zone-{i}" for i, server in enumerate([url, bed.server(), bed.server()])]
+    for separator in (" ", ",", ", "):
+        assert len(json.loads(cli("ping", "--json", QUORLOCK_URL=separator.join(urls)).exits().out)) == 3
 
 
 @with_builds("wheel")
