@@ -214,7 +214,11 @@ fn usage_error(mut error: clap::Error, arguments: &[OsString]) -> String {
     let is_misplaced = matches!(error.kind(), ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand);
     for kind in [ContextKind::InvalidArg, ContextKind::InvalidValue, ContextKind::InvalidSubcommand] {
         let Some(ContextValue::String(word)) = error.get(kind) else { continue };
-        let redacted = redact_command(word).filter(|_| is_misplaced).unwrap_or_else(|| word.clone());
+        // A flag that lacks its value takes the command instead. A mistyped value such as "5 minuts" is still shown.
+        let is_command = kind == ContextKind::InvalidValue
+            && word.trim().contains(' ')
+            && !word.trim().starts_with(|c: char| c.is_ascii_digit() || c == '-');
+        let redacted = redact_command(word).filter(|_| is_misplaced || is_command).unwrap_or_else(|| word.clone());
         let shown = if may_be_secret(word) { "(not shown)".to_owned() } else { escape::text(&redacted) };
         if shown != *word {
             error.insert(kind, ContextValue::String(shown));

@@ -33,7 +33,9 @@ def test_a_command_in_one_word_is_neither_printed_nor_stored(cli: Start, bed: Be
     for word in ("redis-cli -u redis://:s3cret@127.0.0.1 ping", "mysql -ps3cret", "PGPASSWORD=s3cret psql"):
         printed = cli("run", "job", "--", word).exits(127).err
         assert "sh -c" in printed and "s3cret" not in printed + cli("run", "job", word).exits(64).err
+        assert "s3cret" not in cli("run", "job", "--wait", word).exits(64).err
     assert "s3cret" not in str(bed.commands(0))
+    assert "5 minuts" in cli("run", "job", "--wait", "5 minuts", "--", "true").exits(64).err
 
 
 @each_build
