@@ -17,6 +17,8 @@ const FRONT: usize = 4;
 const MIN_LEAD_TIME: Duration = Duration::from_millis(100);
 /// A new waiter does not rely on an older forecast, because another client may have used or reset the limit.
 const MAX_FORECAST_AGE: Duration = Duration::from_secs(1);
+/// An outage is forgotten when no waiter has retried for this long, because nobody would notice its end.
+const MAX_OUTAGE_AGE: Duration = Duration::from_secs(1);
 
 /// How a waiter gets its tokens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,7 +55,9 @@ pub(super) struct Gate {
     replies: usize,
     shortest_round_trip: Option<Duration>,
     /// Since when requests have failed, and the latest error.
-    pub outage: Option<(Instant, Error)>,
+    outage: Option<(Instant, Error)>,
+    /// When a waiter last left without a reply.
+    abandoned: Instant,
 }
 
 impl Gate {
@@ -70,13 +74,14 @@ impl Gate {
             replies: 0,
             shortest_round_trip: None,
             outage: None,
+            abandoned: now,
         }
     }
 
     pub(super) fn opens(&self, method: Method, tokens: u64, now: Instant) -> Opens {
         let after = |wait: Duration| if wait.is_zero() { Opens::Now } else { Opens::At(now + wait) };
         let (idle, needed) = (self.tokens_in_flight == 0, self.tokens_in_flight + tokens);
-        if self.reservation_horizon(method).is_none() {
+        if self.reservation_horizon(method, now).is_none() {
             return Opens::Now;
         }
         if method == Method::Batch && self.forecast.is_none_or(|forecast| forecast.at <= now) {
@@ -102,10 +107,12 @@ impl Gate {
     }
 
     /// Returns how far ahead the next waiter may reserve tokens, or `None` if there is no bound.
-    pub(super) fn reservation_horizon(&self, method: Method) -> Option<Duration> {
+    pub(super) fn reservation_horizon(&self, method: Method, now: Instant) -> Option<Duration> {
         match method {
             Method::Reserve if self.active < FRONT => None,
             Method::Batch if self.active == 0 => None,
+            // The limit has tokens, so any remaining reservation is due or predates a reset. It must not hold up the queue.
+            Method::Batch if self.tokens_in_flight == 0 && self.forecast.is_some_and(|it| it.at <= now) => None,
             // The margin is for the reservations that other clients have made since the last reply.
             Method::Reserve | Method::Batch => Some(self.lead_time() * 2),
             Method::Poll => Some(Duration::ZERO),
@@ -129,6 +136,15 @@ impl Gate {
         forecast.shortest_wait(covered + tokens, now)
     }
 
+    /// Returns since when requests have failed and the latest error, unless that is outdated.
+    pub(super) fn outage(&self, now: Instant) -> Option<&(Instant, Error)> {
+        self.outage.as_ref().filter(|_| self.tokens_in_flight > 0 || now < self.abandoned + MAX_OUTAGE_AGE)
+    }
+
+    pub(super) fn end_outage(&mut self) {
+        self.outage = None;
+    }
+
     pub(super) fn has_reply_after(&self, time: Instant) -> bool {
         self.observed.is_some_and(|observed| observed > time)
     }
@@ -138,6 +154,9 @@ impl Gate {
     }
 
     pub(super) fn record_request(&mut self, tokens: u64, now: Instant) {
+        if self.outage(now).is_none() {
+            self.end_outage();
+        }
         let from = if self.tokens_in_flight == 0 { now } else { self.paced_until.max(now) };
         self.paced_until = from + self.rate.time_for(tokens as f64);
         self.active += 1;
@@ -173,5 +192,8 @@ impl Gate {
     pub(super) fn record_exit(&mut self, unanswered: u64) {
         self.active -= 1;
         self.tokens_in_flight -= unanswered;
+        if unanswered > 0 {
+            self.abandoned = Instant::now();
+        }
     }
 }

@@ -143,7 +143,7 @@ impl Queues {
         let (limits, mut wake_at) = (limits.clone(), None);
         if self.is_first(ticket) {
             let Some((index, opens_at)) = self.last_gate_to_open(ticket, now) else {
-                let horizon = self.limits[&limits[0]].gate.reservation_horizon(method);
+                let horizon = self.limits[&limits[0]].gate.reservation_horizon(method, now);
                 return self.admit(ticket, horizon, now);
             };
             self.block_at(ticket, Some(index));
@@ -185,7 +185,7 @@ impl Queues {
     pub(super) fn record_outage(&mut self, ticket: Ticket, error: Option<&Error>, sent: Instant) {
         self.update_gates(ticket, |gate, _| match error {
             Some(error) => gate.record_failure(error, sent),
-            None => gate.outage = None,
+            None => gate.end_outage(),
         });
     }
 
@@ -199,10 +199,10 @@ impl Queues {
     }
 
     /// Returns since when requests for a waiter's limits have failed, and the latest error.
-    pub(super) fn outage(&self, ticket: Ticket) -> Option<&(Instant, Error)> {
+    pub(super) fn outage(&self, ticket: Ticket, now: Instant) -> Option<&(Instant, Error)> {
         // A shared limit that has had a reply since shows that the outage is over.
         let gates = || self.entries[&ticket].limits.iter().map(|id| &self.limits[id].gate);
-        let outages = gates().filter_map(|gate| gate.outage.as_ref());
+        let outages = gates().filter_map(|gate| gate.outage(now));
         outages.min_by_key(|(since, _)| *since).filter(|(since, _)| !gates().any(|gate| gate.has_reply_after(*since)))
     }
 

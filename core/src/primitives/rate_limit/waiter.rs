@@ -53,7 +53,7 @@ impl Waiter {
     pub(super) async fn wait_turn(&self) -> Result<Option<Turn<'_>>> {
         loop {
             let (now, ttl) = (Instant::now(), self.client.settings.ttl());
-            let outage = self.queues().outage(self.ticket).cloned();
+            let outage = self.queues().outage(self.ticket, now).cloned();
             let outage_start = outage.as_ref().map_or(now, |(since, _)| self.arrived.max(*since));
             let give_up_at = self.deadline.unwrap_or(outage_start + ttl);
             // A wait of zero makes its own attempt.

@@ -207,6 +207,20 @@ fn returned_tokens_and_a_reset_reach_queued_waiters() {
 }
 
 #[test]
+fn a_reservation_from_before_a_reset_does_not_hold_up_a_batched_limit() {
+    let servers = Server::several::<1>();
+    run_on_one_thread(async {
+        let (client, shared) = (async_client_of(&servers), rate(20, HOUR * 24));
+        Batched.exhaust(&client, shared).await;
+        let (limit, mut calls) = (Batched.limit(&client, shared, 0), Batched.start(&client, shared, 10, Wait::Forever));
+        assert_eq!(limit.acquire(1, MINUTE).await.unwrap_err().kind(), ErrorKind::Busy);
+        limit.reset().await.unwrap();
+        // The first waiter keeps its reserved time.
+        assert_eq!(errors(calls.split_off(1)).await, []);
+    });
+}
+
+#[test]
 fn an_outage_fails_the_whole_backlog_together() {
     let servers = Server::several::<1>();
     servers[0].kill();
@@ -225,6 +239,24 @@ fn an_outage_fails_the_whole_backlog_together() {
 
 mod slow {
     use super::*;
+
+    #[test]
+    fn an_outage_that_has_ended_does_not_fail_a_sleeping_waiter() {
+        let servers = Server::several::<1>();
+        run_on_one_thread(async {
+            let client = async_client_with_ttl(&servers, ms(4000));
+            let shared = client.rate_limit("all", rate(1000, ms(1000))).unwrap();
+            let tenant = |name: &str| shared.plus(&client.rate_limit(name, rate(1, ms(8000))).unwrap(), 1).unwrap();
+            assert!(tenant("a").take(1).await.unwrap().allowed);
+            let sleeping = start(tenant("a"), 1, Wait::Forever);
+            // This fails only after the request ahead of it has been answered.
+            assert_eq!(tenant("a").acquire(1, ms(8000)).await.unwrap_err().kind(), ErrorKind::Busy);
+            servers[0].kill();
+            assert_eq!(tenant("b").acquire(1, ms(100)).await.unwrap_err().kind(), ErrorKind::Unavailable);
+            servers[0].start_empty();
+            assert_eq!(errors(vec![sleeping]).await, []);
+        });
+    }
 
     #[test]
     fn cancelling_ten_thousand_waits_loses_no_lease_and_leaves_the_limit_open() {
