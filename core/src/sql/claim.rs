@@ -99,6 +99,9 @@ impl Claim {
         let mut add = |step, sql: &str| steps.push_back((step, sql.to_owned()));
         let checked = (!options.first_statement).then_some(dialect);
 
+        if let (Dialect::PostgreSql, Some(wait)) = (dialect, options.wait) {
+            add(Step::Execute, &statements::lock_table(wait));
+        }
         // These statements fail outside a transaction, and take no snapshot.
         if checked == Some(Dialect::PostgreSql) {
             add(Step::Execute, "LOCK TABLE quorlock_fences IN ROW EXCLUSIVE MODE");

@@ -16,9 +16,10 @@ pub fn create_table_statement(dialect: Dialect) -> String {
     let create = "CREATE TABLE IF NOT EXISTS quorlock_fences";
     let columns = "fence BIGINT NOT NULL, claimed_at BIGINT NOT NULL";
     match dialect {
-        // IF NOT EXISTS alone fails when several processes start together.
+        // IF NOT EXISTS alone fails when several processes start together. It also needs the CREATE privilege, and checks only the
+        // first schema of the search path, where a second table would hide the one that other processes use.
         Dialect::PostgreSql => format!(
-            "DO $$ BEGIN {create} (id TEXT PRIMARY KEY, {columns}); \
+            "DO $$ BEGIN IF to_regclass('quorlock_fences') IS NULL THEN {create} (id TEXT PRIMARY KEY, {columns}); END IF; \
              EXCEPTION WHEN unique_violation OR duplicate_table OR duplicate_object THEN NULL; END $$"
         ),
         Dialect::MySql => {
@@ -65,6 +66,15 @@ fn now(dialect: Dialect) -> &'static str {
 
 fn join(ids: &[String], separator: &str, item: impl Fn(&String) -> String) -> String {
     ids.iter().map(item).collect::<Vec<_>>().join(separator)
+}
+
+/// Waits at most `wait` for PostgreSQL's table lock. The statement of [`raise`] takes that lock before its own timeout applies.
+pub(super) fn lock_table(wait: Duration) -> String {
+    format!(
+        "DO $$ DECLARE saved TEXT DEFAULT current_setting('lock_timeout'); BEGIN SET LOCAL lock_timeout = {}; \
+         LOCK TABLE quorlock_fences IN ROW EXCLUSIVE MODE; PERFORM set_config('lock_timeout', saved, true); END $$",
+        wait.as_millis().max(1)
+    )
 }
 
 /// Raises the rows to `fence`. Only PostgreSQL can apply the timeouts within the statement.

@@ -236,3 +236,24 @@ def test_pruning_admits_no_former_holder_and_rejects_no_current_one(database, co
 def test_pruning_continues_past_one_batch(other):
     run(other, "INSERT INTO quorlock_fences VALUES " + ",".join(f"('{number:064}', 1, 1)" for number in range(10_001)))
     assert prune_fences(other) == 10_001
+
+
+@pytest.mark.slow
+@on_databases("postgresql")
+def test_a_table_later_in_the_search_path_is_not_created_again(other, leases):
+    fenced_deposit(other, leases[1])
+    run(other, "CREATE SCHEMA IF NOT EXISTS tenant")
+    for first in ("tenant", "information_schema"):  # The user cannot create tables in the second.
+        run(other, f"SET search_path = {first}, public")
+        create_fence_table(other)
+        with pytest.raises(StaleFenceError):
+            fenced_deposit(other, leases[0])
+
+
+@pytest.mark.slow
+@on_databases("postgresql")
+@pytest.mark.parametrize("claim", [fenced_deposit, claim_fence])
+def test_wait_also_bounds_the_wait_for_a_table_lock(claim, connect, other, leases):
+    run(connect(), "LOCK TABLE quorlock_fences")
+    with pytest.raises(LockBusyError):
+        claim(connect(), leases[1], wait=0.05)
