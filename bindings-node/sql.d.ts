@@ -105,6 +105,7 @@ export interface SqlExecutor {
  *
  * It commits when `body` resolves, and rolls back when it rejects. Do all your reads and writes on the connection that `body` receives,
  * and do not commit or roll back there. `body` runs at most once. Writers that do not use a fenced transaction are not stopped.
+ * That connection is a proxy. It refuses BEGIN, COMMIT and ROLLBACK, and any statement after `body` has settled, with QUORLOCK_INVALID.
  * @param db A pool, or a connection that is not in a transaction.
  * @param lease The lease of a lock, write lock, multi-lock, election or run-once job.
  * @returns What `body` returned.

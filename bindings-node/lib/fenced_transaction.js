@@ -4,6 +4,7 @@ const { setImmediate } = require('node:timers/promises')
 const { QuorlockError, invalidSecret, orThrow } = require('./error.js')
 const { check, checkOptions, hasRun, is } = require('./options.js')
 const { adapt, describeError, firstColumn, invalidDb } = require('./sql_adapters.js')
+const { runGuarded, unguarded } = require('./sql_guard.js')
 
 /**
  * @typedef {import('./sql_adapters.js').Adapter} Adapter
@@ -79,7 +80,7 @@ function rolledBack() {
 async function fencedTransaction(db, lease, options, body) {
   if (body === undefined) [options, body] = [undefined, options]
   check('body', body, is.body)
-  const source = adapt(db)
+  const source = adapt(unguarded(db))
   for (let attempts = 1; ; attempts++) {
     const claim = prepareClaim(source.dialect, lease, options, true)
     let claimed = false
@@ -87,7 +88,7 @@ async function fencedTransaction(db, lease, options, body) {
       return await transaction(source, async (connection) => {
         await claim(connection)
         claimed = true
-        return hasRun(await body(connection.handle))
+        return hasRun(await runGuarded(connection, body))
       })
     } catch (error) {
       const conflict = error instanceof QuorlockError && error.code === 'QUORLOCK_CONFLICT'
@@ -98,7 +99,7 @@ async function fencedTransaction(db, lease, options, body) {
 
 /** @type {(db: any, lease: unknown, options?: unknown) => Promise<void>} */
 async function claimFence(db, lease, options) {
-  const connection = typeof db?.dialect === 'string' && typeof db.query === 'function' ? db : adapt(db)
+  const connection = typeof db?.dialect === 'string' && typeof db.query === 'function' ? db : adapt(unguarded(db))
   if ('connect' in connection) throw invalidDb(db, "is a pool: pass the transaction's own connection")
   await prepareClaim(connection.dialect, lease, options, false)(connection)
 }

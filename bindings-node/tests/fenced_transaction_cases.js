@@ -63,6 +63,24 @@ function cases(name, open, { pool = false, concurrent = pool, conflict = 'QUORLO
     assert.equal(await balance(db), concurrent ? 12 : 1)
   })
 
+  test(`${name}: the body can neither end its transaction nor outlive it`, async (t) => {
+    const db = await open(t)
+    const { old, lease } = await setUp(t, db)
+    let sibling
+    await assert.rejects(fencedTransaction(db, old, (tx) => Promise.all([(sibling = balance(tx).then(() => deposit(tx))), Promise.reject(new RangeError())])), RangeError)
+    await fails(sibling, 'QUORLOCK_INVALID')
+    for (const sql of ['BEGIN', ' commit;', 'ROLLBACK']) {
+      await fails(fencedTransaction(db, old, (tx) => deposit(tx).then(() => run(tx, sql).catch(() => {}))), 'QUORLOCK_INVALID')
+    }
+    await fencedTransaction(db, old, async (tx) => {
+      await claimFence(tx, lease)
+      await run(tx, 'SAVEPOINT mine')
+      await deposit(tx)
+      await run(tx, 'ROLLBACK TO SAVEPOINT mine')
+    })
+    assert.equal(await balance(db), 0)
+  })
+
   if (pool) return
   test(`${name}: an open transaction is fenced only by claimFence, and only with a current snapshot`, async (t) => {
     const [db, other] = [await open(t), await open(t)]
@@ -94,4 +112,4 @@ function sqliteCases(name, Database, options) {
   cases(name, open, { concurrent: true, ...options })
 }
 
-module.exports = { balance, cases, deposit, setUp, sqliteCases }
+module.exports = { balance, cases, deposit, run, setUp, sqliteCases }

@@ -8,7 +8,7 @@ const { createInterface } = require('node:readline')
 const { after, before, test } = require('node:test')
 const pg = require('pg')
 const { fencedTransaction } = require('../../lib/sql.js')
-const { balance, cases, deposit, setUp, sqliteCases } = require('../fenced_transaction_cases.js')
+const { balance, cases, deposit, run, setUp, sqliteCases } = require('../fenced_transaction_cases.js')
 const { fails, package_ } = require('../helpers.js')
 
 let launcher
@@ -53,5 +53,13 @@ test('pg: a caught error does not pass for a commit', async (t) => {
 for (const driver of ['mysql2', 'mysql2/promise']) {
   cases(`${driver} connection`, closing(() => require(driver).createConnection(servers.mariadb.url)))
   cases(`${driver} pool`, closing(() => require(driver).createPool(servers.mariadb.url)), { pool: true })
+
+  test(`${driver}: nothing runs after a caught deadlock`, async (t) => {
+    const pool = await closing(() => require(driver).createPool(servers.mariadb.url))(t)
+    const { lease } = await setUp(t, pool)
+    const retrying = (tx) => run(tx, "SIGNAL SQLSTATE '40001' SET MYSQL_ERRNO = 1213").catch(() => deposit(tx))
+    await assert.rejects(fencedTransaction(pool, lease, retrying), { errno: 1213 })
+    assert.equal(await balance(pool), 0)
+  })
 }
 sqliteCases('better-sqlite3', require('better-sqlite3'))
