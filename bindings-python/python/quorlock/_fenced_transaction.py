@@ -11,6 +11,12 @@ from ._sql_adapters import IN_TRANSACTION, Adapter, adapt, complete, error_code,
 
 _Db = TypeVar("_Db")
 
+NO_SUCH_SAVEPOINT = {"postgresql": ("3B001", "25P01"), "mysql": ("1305",), "sqlite": ("1",)}
+ENDED_EARLY = (
+    "cannot commit: the fenced transaction ended inside its block, so later statements were not fenced; "
+    "do not commit or roll back there, and in MySQL do not run DDL or catch a deadlock"
+)
+
 _open_transactions: dict[int, AsyncExitStack] = {}
 """By the connection's ID. A driver reports a transaction only after BEGIN has returned, which is too late for a concurrent caller."""
 
@@ -49,6 +55,7 @@ class _Claim:
             try:
                 is_new = await _begin(self._adapter, stack)
                 await self.run(is_new)
+                await _check_before_commit(self._adapter, stack)
                 return stack
             except BaseException as error:
                 with noting_failed_rollback(error):
@@ -66,6 +73,29 @@ async def _begin(adapter: Adapter, stack: AsyncExitStack) -> bool:
             refuse(adapter.db, IN_TRANSACTION)
         stack.callback(_open_transactions.pop, id(adapter.db))
     return await adapter.begin(stack)
+
+
+async def _check_before_commit(adapter: Adapter, stack: AsyncExitStack) -> None:
+    """Make `stack` roll back and raise if the transaction that has claimed is aborted or has ended. A savepoint ends with it."""
+    # Django's blocks nest, and MySQL replaces a savepoint of the same name.
+    savepoint = f"SAVEPOINT quorlock_{id(stack) if adapter.can_nest else 'block'}" if adapter.can_end_unnoticed() else None
+    if savepoint:
+        await adapter.run(savepoint)
+
+    async def check(kind: type[BaseException] | None, *_: object) -> None:
+        if kind is not None or not adapter.will_commit():
+            return
+        if savepoint is None:
+            await adapter.fail_if_aborted()
+            return
+        try:
+            await adapter.run(f"RELEASE {savepoint}")
+        except Exception as error:
+            if error_code(error, adapter.dialect) in NO_SUCH_SAVEPOINT[adapter.dialect]:
+                raise InvalidArgumentError(ENDED_EARLY, outcome="unknown") from None
+            raise
+
+    stack.push_async_exit(check)
 
 
 class FencedTransaction(Generic[_Db]):
@@ -119,6 +149,7 @@ def fenced_transaction(db: _Db, lease: BaseLease, *, wait: Duration | None = Non
         ConflictError: An outer transaction has an outdated snapshot. Retry that transaction.
         ServerRefusedError: The table is missing. See `create_fence_table`.
         InvalidArgumentError: The lease is shared or has a TTL above 24 h, `db` is in a transaction, or an argument is invalid.
+            It is also raised after a block that ended the transaction itself. What the block committed stays committed.
     """
     return FencedTransaction(db, lease, wait, idle_timeout)
 

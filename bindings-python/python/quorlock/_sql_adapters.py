@@ -53,6 +53,23 @@ class Adapter(ABC):
         """Whether `begin` would continue an outer transaction, which it does not commit."""
         return False
 
+    def can_end_unnoticed(self) -> bool:
+        """Whether a block can end its transaction and continue in another. In MySQL, a deadlock or DDL does that."""
+        return self.dialect == "mysql"
+
+    def will_commit(self) -> bool:
+        """Whether the ORM still intends to commit when the block ends."""
+        return True
+
+    def driver_connection(self) -> Any:
+        return self.db
+
+    async def fail_if_aborted(self) -> None:
+        """After a caught error, PostgreSQL silently turns COMMIT into ROLLBACK, but it refuses any other statement."""
+        info = getattr(self.driver_connection(), "info", None)  # Only psycopg and psycopg2 report the status.
+        if self.dialect == "postgresql" and getattr(info, "transaction_status", IN_ERROR) == IN_ERROR:
+            await self.run("SELECT 1")
+
     def forget_loaded_objects(self) -> None:
         """Make an ORM read its objects again."""
         return None
@@ -82,8 +99,11 @@ class DbApi(Adapter):
         if not always_open and await self._in_transaction():
             refuse(self.db, IN_TRANSACTION)
         stack.enter_context(self.db.transaction() if "psycopg.Connection" in _classes(self.db) else self._transaction())
-        stack.push_async_exit(self._fail_if_aborted)
         return not always_open
+
+    def can_end_unnoticed(self) -> bool:
+        # Only psycopg 3 forbids commit() inside the block.
+        return "psycopg.BaseConnection" not in _classes(self.db)
 
     async def _in_transaction(self) -> bool:
         if self.dialect == "mysql":
@@ -106,11 +126,6 @@ class DbApi(Adapter):
                 complete(self.run("ROLLBACK")) if explicit else self.db.rollback()
             raise
 
-    async def _fail_if_aborted(self, kind: type[BaseException] | None, *_: object) -> None:
-        """After a caught error, PostgreSQL silently turns COMMIT into ROLLBACK, but it refuses any other statement."""
-        if kind is None and getattr(getattr(self.db, "info", None), "transaction_status", None) == IN_ERROR:
-            await self.run("SELECT 1")
-
 
 class Django(DbApi):
     can_nest = True
@@ -127,6 +142,15 @@ class Django(DbApi):
     def would_join(self) -> bool:
         return bool(self.db.in_atomic_block or not self.db.get_autocommit())
 
+    def can_end_unnoticed(self) -> bool:
+        return self.dialect == "mysql"
+
+    def will_commit(self) -> bool:
+        return not self.db.needs_rollback
+
+    def driver_connection(self) -> Any:
+        return self.db.connection
+
 
 class AsyncPsycopg(DbApi):
     is_async = True
@@ -140,7 +164,6 @@ class AsyncPsycopg(DbApi):
         if await self._in_transaction():
             refuse(self.db, IN_TRANSACTION)
         await stack.enter_async_context(self.db.transaction())
-        stack.push_async_exit(self._fail_if_aborted)
         return True
 
 
@@ -192,6 +215,13 @@ class SqlAlchemy(Adapter):
     def would_join(self) -> bool:
         # A session joins the transaction of a connection that it is bound to.
         return hasattr(self._bind, "in_transaction") and bool(self._bind.in_transaction())
+
+    def will_commit(self) -> bool:
+        # SQLAlchemy allows commit() or rollback() as the block's last statement, and refuses any statement after it.
+        return bool(self.db.in_transaction())
+
+    def driver_connection(self) -> Any:
+        return self._connection().connection.driver_connection
 
     def forget_loaded_objects(self) -> None:
         if self._is_session:

@@ -8,7 +8,7 @@ import django
 import pymysql
 import quorlock
 from django.conf import settings
-from django.db import connection
+from django.db import DataError, InternalError, connection, transaction
 from django.http import HttpResponse
 from django.test import Client
 from django.urls import path
@@ -58,4 +58,12 @@ else:
     with raises(quorlock.ConflictError):
         Client().post("/overtaken")
     Client().post("/retry")
+with locks.lock("dry run") as outer, fenced_transaction(connection, outer):
+    deposit(connection)
+    transaction.set_rollback(True)
+with locks.lock("nested") as outer, fenced_transaction(connection, outer), fenced_transaction(connection, outer):
+    pass
+if connection.vendor == "postgresql":
+    with raises(InternalError), locks.lock("caught") as outer, fenced_transaction(connection, outer), raises(DataError):
+        bank.run(connection, "SELECT 1 / 0")
 assert bank.balance(other) == before + 4

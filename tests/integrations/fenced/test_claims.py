@@ -135,7 +135,7 @@ def test_one_statement_claims_the_hashed_keys_in_order(other, locks):
     other.set_trace_callback(statements.append)
     with locks.lock_all(list("cadbe")) as lease, fenced_transaction(other, lease):
         pass
-    _begin, claim, _commit = statements
+    _begin, claim, _savepoint, _release, _commit = statements
     assert re.findall("[0-9a-f]{64}", claim) == sorted(hashlib.sha256(f"lock:{{{name}}}".encode()).hexdigest() for name in "abcde")
 
 
@@ -257,3 +257,14 @@ def test_wait_also_bounds_the_wait_for_a_table_lock(claim, connect, other, lease
     run(connect(), "LOCK TABLE quorlock_fences")
     with pytest.raises(LockBusyError):
         claim(connect(), leases[1], wait=0.05)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("database", "driver"), DRIVERS)
+def test_a_commit_inside_the_block_does_not_overwrite_the_next_holder(driver, connect, other, leases):
+    db, (old, new) = connect("READ COMMITTED", driver=driver), leases
+    with pytest.raises((InvalidArgumentError, psycopg.ProgrammingError), match="ended inside|forbidden"), fenced_transaction(db, old):
+        db.commit()
+        fenced_deposit(other, new)
+        run(db, "UPDATE account SET balance = -1")
+    assert balance(db) >= 0

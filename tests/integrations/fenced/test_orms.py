@@ -141,6 +141,29 @@ def test_async_connections_wait_commit_and_roll_back_when_cancelled(kind, databa
     assert balance(other) == 1
 
 
+@pytest.mark.parametrize(("database", "kind"), ASYNC)
+def test_a_caught_error_does_not_pass_for_an_async_commit(kind, database_url, leases):
+    async def main():
+        async with open_async(kind, database_url) as (db, execute, _), fenced_transaction(db, leases[1]):
+            with contextlib.suppress(Exception):
+                await execute("SELECT 1 / 0")
+
+    with pytest.raises(Exception, match="transaction is aborted"):
+        asyncio.run(main())
+
+
+@on_databases("mysql", "mysql-9")
+def test_a_session_does_not_commit_the_rest_of_a_transaction_that_mysql_has_ended(engine, other, leases):
+    with orm.Session(engine) as session:
+        with pytest.raises(InvalidArgumentError, match="ended inside"), fenced_transaction(session, leases[1]):
+            session.execute(sqlalchemy.text("ROLLBACK"))  # A deadlock has the same effect.
+            session.get(Account, 1).balance += 10
+        with fenced_transaction(session, leases[1]):
+            session.get(Account, 1).balance += 1
+            session.commit()
+    assert balance(other) == 1
+
+
 @on_databases()
 def test_django_inside_atomic_requests(database, database_url, start):
     for level in {"sqlite": ["SERIALIZABLE"], "mysql": ["REPEATABLE READ", "SNAPSHOT"]}.get(database, ["READ COMMITTED", "REPEATABLE READ"]):
