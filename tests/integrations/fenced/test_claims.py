@@ -135,7 +135,7 @@ def test_one_statement_claims_the_hashed_keys_in_order(other, locks):
     other.set_trace_callback(statements.append)
     with locks.lock_all(list("cadbe")) as lease, fenced_transaction(other, lease):
         pass
-    _begin, claim, _commit = statements
+    _begin, claim, _savepoint, _release, _commit = statements
     assert re.findall("[0-9a-f]{64}", claim) == sorted(hashlib.sha256(f"lock:{{{name}}}".encode()).hexdigest() for name in "abcde")
 
 
@@ -236,3 +236,35 @@ def test_pruning_admits_no_former_holder_and_rejects_no_current_one(database, co
 def test_pruning_continues_past_one_batch(other):
     run(other, "INSERT INTO quorlock_fences VALUES " + ",".join(f"('{number:064}', 1, 1)" for number in range(10_001)))
     assert prune_fences(other) == 10_001
+
+
+@pytest.mark.slow
+@on_databases("postgresql")
+def test_a_table_later_in_the_search_path_is_not_created_again(other, leases):
+    fenced_deposit(other, leases[1])
+    run(other, "CREATE SCHEMA IF NOT EXISTS tenant")
+    for first in ("tenant", "information_schema"):  # The user cannot create tables in the second.
+        run(other, f"SET search_path = {first}, public")
+        create_fence_table(other)
+        with pytest.raises(StaleFenceError):
+            fenced_deposit(other, leases[0])
+
+
+@pytest.mark.slow
+@on_databases("postgresql")
+@pytest.mark.parametrize("claim", [fenced_deposit, claim_fence])
+def test_wait_also_bounds_the_wait_for_a_table_lock(claim, connect, other, leases):
+    run(connect(), "LOCK TABLE quorlock_fences")
+    with pytest.raises(LockBusyError):
+        claim(connect(), leases[1], wait=0.05)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("database", "driver"), DRIVERS)
+def test_a_commit_inside_the_block_does_not_overwrite_the_next_holder(driver, connect, other, leases):
+    db, (old, new) = connect("READ COMMITTED", driver=driver), leases
+    with pytest.raises((InvalidArgumentError, psycopg.ProgrammingError), match="ended inside|forbidden"), fenced_transaction(db, old):
+        db.commit()
+        fenced_deposit(other, new)
+        run(db, "UPDATE account SET balance = -1")
+    assert balance(db) >= 0
