@@ -57,8 +57,10 @@ def by_name(server, hosts=f"{NAME}:1"):
 
 
 @pytest.mark.parametrize("backend", LAUNCHERS)
-def test_a_holder_follows_a_moved_name_and_learns_of_its_loss(blue_and_green, application):
+def test_a_holder_follows_a_moved_name_and_learns_of_its_loss(backend, blue_and_green, application):
     blue, green = blue_and_green
+    if backend == "mysql":
+        blue.sql("SET GLOBAL max_password_errors = 5")
     moves = ["ADDRESSES='127.0.0.12'"]
     if hasattr(blue, "sql"):
         moves.append(f"ROUTES='127.0.0.11:1={green.port}'")

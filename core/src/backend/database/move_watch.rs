@@ -106,7 +106,7 @@ impl MoveWatch {
         let mut candidates = database.nodes.resolve(&database.url, self.node.host).await;
         if candidates.iter().any(|(node, _)| *node == self.node) {
             // After a password change, the checks of a few old clients would lock everybody out.
-            if S::HAS_EQUAL_NODES || session.failed_logins_lock_account().await? {
+            if S::HAS_EQUAL_NODES || session.login_may_lock_account().await? {
                 return Ok(Destination::Current);
             }
             candidates = vec![(self.node, Ok(()))];

@@ -112,8 +112,8 @@ pub(crate) trait DatabaseSession: Sized + Send + Sync + 'static {
     fn server_id_at(&self, _node: Node) -> impl DbFuture<Option<String>> {
         async { Ok(None) }
     }
-    /// Whether the server locks this user's account after some failed logins.
-    fn failed_logins_lock_account(&self) -> impl DbFuture<bool> {
+    /// Whether a login may fail on a changed password, and the server locks this account after some failures.
+    fn login_may_lock_account(&self) -> impl DbFuture<bool> {
         async { Ok(false) }
     }
     /// Cancels what is still running, before the connection is dropped.

@@ -12,6 +12,7 @@ use crate::backend::database::{
     ignore_server_error,
 };
 use crate::backend::reply::AcquireReply;
+use sha1_smol::Sha1;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -210,12 +211,20 @@ impl DatabaseSession for MySql {
         connection.query(SERVER_ID).await?.rows.first().map(|row| row.get(0)).transpose()
     }
 
-    async fn failed_logins_lock_account(&self) -> DbResult<bool> {
+    async fn login_may_lock_account(&self) -> DbResult<bool> {
         // MariaDB has one limit for all accounts, and MySQL one for each.
         let global = self.pool.rows("SELECT FALSE /*M!100402 OR @@max_password_errors < 4294967295 */").await?;
         let own = ignore_server_error(self.pool.rows("SHOW CREATE USER CURRENT_USER()").await)?;
-        let has_limit = |row: &wire::Row| String::from_utf8_lossy(row.bytes(0)).contains("FAILED_LOGIN_ATTEMPTS");
-        Ok(global.iter().any(|row| row.is_true(0)) || own.iter().any(has_limit))
+        let account_has = |words: &str| own.iter().any(|row| String::from_utf8_lossy(row.bytes(0)).contains(words));
+        if !global.iter().any(|row| row.is_true(0)) && !account_has("FAILED_LOGIN_ATTEMPTS") {
+            return Ok(false);
+        }
+        if let Some(cache) = &self.database.endpoint.credentials {
+            cache.get().await?;
+        }
+        // MariaDB shows the hash of a native password, which reveals whether ours is still right.
+        let password = Sha1::from(self.database.login().password.unwrap_or_default()).digest().bytes();
+        Ok(!account_has(&Sha1::from(password).digest().to_string().to_uppercase()))
     }
 
     async fn close(&self) {
