@@ -114,7 +114,7 @@ fn forget_ends_retry_after_only_if_the_worker_has_released_its_lease() {
             job.run(|_| async { Err(Error::new(ErrorKind::Stale, "mine")) }).await.unwrap_err();
             job.forget().await.unwrap();
 
-            let lock = LockOptions { max_hold: Some(ms(1000)), ..options.lock };
+            let lock = LockOptions { max_hold: Some(ms(3000)), ..options.lock };
             let hung = client.run_once("report", HOUR, RunOnceOptions { lock, ..options }).unwrap();
             let lease = ours(hung.begin().await.unwrap());
             lease.lost().await;
