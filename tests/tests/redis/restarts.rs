@@ -229,8 +229,8 @@ fn a_strict_guard_waits_after_all_servers_have_restarted() {
 fn a_guarded_single_server_grants_no_new_lock() {
     let server = Server::start();
     let options =
-        |max_ttl| ClientOptions { max_ttl: Some(max_ttl), restart_guard: Some(true), ..options_for_ttl(ms(1000)) };
-    let client = Client::with_options(server.url(), options(ms(1000))).unwrap();
+        |max_ttl| ClientOptions { max_ttl: Some(max_ttl), restart_guard: Some(true), ..options_for_ttl(ms(4000)) };
+    let client = Client::with_options(server.url(), options(ms(4000))).unwrap();
     let lease = client.lock("a").wait(ms(20_000)).acquire().unwrap();
     server.kill();
     server.start_empty();
