@@ -1,5 +1,6 @@
 """What exclusive, `--shared` and `--permits` jobs guarantee together, on every backend that has them."""
 
+import re
 import contextlib
 import signal
 from collections.abc import Iterator
@@ -84,14 +85,19 @@ def test_a_shared_job_without_a_wait_gives_up_on_a_holder_that_stays(run: Start,
 
 
 @everywhere
-def test_exclusive_jobs_that_wait_during_a_break_run_one_at_a_time(run: Start, client: Client, tmp_path: Path) -> None:
+def test_exclusive_jobs_that_wait_during_a_break_run_one_at_a_time(run: Start, client: Client, url: str, bed: Bed, tmp_path: Path) -> None:
     run(HOLD, "--shared").expect("started")
     work = f"echo start >> log; {AWAIT_GO}; echo end >> log"
     first = run(work, "--wait=1m")
     eventually(lambda: client.inspect("job").held)
     second = run(work, "--wait=1m")
     eventually(lambda: client.inspect("job").waiters == 1)
-    client.break_lock("job")
+    # The operator is far away, so the jobs can act between the steps of the break.
+    far_url = re.sub(r"127\.0\.0\.1:\d+", lambda address: bed.ask("proxy", address[0]).removeprefix("redis://"), url)
+    for proxy in range(url.count("127.0.0.1")):
+        bed.ask("proxy-set", proxy, "delay=50")
+    with Client(re.split(r"[ ,]+(?=redis:)", far_url), server_timeout=10) as operator:
+        operator.break_lock("job")
     log = tmp_path / "log"
     eventually(lambda: log.exists() and ("retrying" in first.err or log.read_text().count("start") == 2))
     (tmp_path / "go").touch()

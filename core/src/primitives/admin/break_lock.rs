@@ -43,8 +43,30 @@ async fn break_all(client: &Arc<ClientState>, keys: &[Keys]) -> Result<u64> {
     let started = client.clock.now();
     let issued = try_join_all(keys.iter().map(|keys| issue_fences(client, keys))).await?;
     let fence = issued.iter().map(|fences| fences.majority).max().unwrap_or_default().max(client.min_fence(started));
-    try_join_all(keys.iter().zip(&issued).map(|(keys, fences)| force_release(client, keys, fences, fence))).await?;
+    let readers_last = may_have_job_behind_readers(client, keys).await;
+    for is_last in [false, true] {
+        let step = keys.iter().zip(&issued).filter(|(keys, _)| is_last == (readers_last && is_rw_lock(keys)));
+        try_join_all(step.map(|(keys, fences)| force_release(client, keys, fences, fence))).await?;
+    }
     Ok(fence)
+}
+
+fn is_rw_lock(keys: &Keys) -> bool {
+    matches!(keys.mode, Mode::Read | Mode::Write)
+}
+
+/// Whether a job may hold the plain lock while it waits for readers (see `job_lock.rs`). If those were removed first, it would start just
+/// before it loses its lock. On Redis it cannot, because the first step of the break already stops its confirmation.
+///
+/// Otherwise the readers must not be removed late, or a shared job that the break has let in would be among them.
+async fn may_have_job_behind_readers(client: &ClientState, keys: &[Keys]) -> bool {
+    let backend = &client.backends[0];
+    if backend.reconciliation().is_some() {
+        return false;
+    }
+    let both = keys.iter().filter(|keys| keys.mode == Mode::Exclusive || is_rw_lock(keys));
+    let states = try_join_all(both.map(|keys| backend.inspect(keys))).await;
+    !states.is_ok_and(|states| states.iter().any(|state| state.owner.is_none()))
 }
 
 /// The fences that the first step has issued.
