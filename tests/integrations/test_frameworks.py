@@ -95,7 +95,7 @@ def test_celery_runs_a_task_once_and_keeps_one_scheduler_active(page, start, cli
     worker = start(*work, "--concurrency=3", "--without-mingle", BROKER_URL=broker)
     first = start(*beat, BROKER_URL=broker)
     first.expect("Sending due task")
-    second = start(*beat, BROKER_URL=broker)
+    second = start(*beat, BROKER_URL=broker, QUORLOCK_QUIET="1")  # The command warns of the etcd version.
     with celery.Celery(broker=broker, backend=broker) as app:
         deliveries = [app.send_task("tasks.charge", [42]) for _ in range(6)]
         assert len({deliveries.pop().get(60)["receipt"] for _ in range(6)}) == 1
