@@ -114,6 +114,11 @@ impl RateLimit {
             if decision.allowed {
                 return Ok(Attempt::FromBatch(decision));
             }
+        } else if turn.horizon != Some(Duration::ZERO)
+            && let Some(decision) = self.take_local(n)
+        {
+            // The servers count the batch as used, so their denial would fail the whole queue.
+            return Ok(Attempt::FromBatch(decision));
         }
         // The request completes even if the caller cancels, because only its reply shows whether there are tokens to return.
         let (limit, waiter, max_wait, sent) = (self.clone(), waiter.clone(), turn.max_wait(), Instant::now());
