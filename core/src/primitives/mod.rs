@@ -2,6 +2,7 @@
 
 pub(crate) mod admin;
 pub(crate) mod adopt;
+mod completion;
 pub(crate) mod election;
 pub(crate) mod job_lock;
 pub(crate) mod lock;

@@ -11,13 +11,11 @@ use crate::lease::client_handle::ClientHandle;
 use crate::lease::client_state::ClientState;
 use crate::lease::handle::Lease;
 use crate::lease::held_lock::HeldLock;
-use crate::options::{self, LockOptions, Wait};
-use crate::primitives::lock::Lock;
-use crate::quorum::ballot::Ballot;
+use crate::options::{self, LockOptions};
+use crate::primitives::{completion, lock::Lock};
 use crate::quorum::retry::Retry;
-use crate::quorum::votes::Verdict;
+use crate::runtime::events;
 use crate::runtime::interrupt::InterruptMark;
-use crate::runtime::{self, events};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -198,78 +196,30 @@ impl RunOnce {
         if held.name != self.name() || lease.locks().count() > 1 {
             return Err(Error::invalid("lease", format_args!("{:?}", held.name), "does not belong to this job"));
         }
-        runtime::unless_dying().await;
-        lease.ensure_held()?;
-        let value = encoding::encode(self.name(), held.fence(), given);
-        let (job, remaining) = (self.clone(), held.remaining());
-        if !lease.exit_if_last() {
-            // Work within this lease is still running, and releases the lock when it ends.
-            let record = async move { job.record(&held, value, remaining).await };
-            let recorded = runtime::run_to_completion(Box::pin(record)).await;
-            lease.release_quietly().await;
-            return recorded.map_err(|e| e.with_name(self.name()));
+        let record = |remaining| {
+            let (job, value) = (self.clone(), encoding::encode(self.name(), held.fence(), given));
+            async move { job.record(&held, value, remaining).await }
+        };
+        match completion::record_and_release(lease, record).await? {
+            // The lease ended after the result was stored.
+            Err(error) if error.kind() == ErrorKind::Lost && !self.keep.is_zero() => Ok(()),
+            released => released,
         }
-        // End the local lease, so that only this call can release the lock.
-        if !held.begin_release() {
-            return held.ensure_held();
-        }
-        let complete = async move { job.complete(&held, value, remaining).await };
-        runtime::run_to_completion(Box::pin(complete)).await.map_err(|e| e.with_name(self.name()))
     }
 
     /// Stores the result, retrying for the lease's `remaining` time, and sets how long the lock stays taken after its release.
     async fn record(&self, held: &Arc<HeldLock>, value: Vec<u8>, remaining: Duration) -> Result<()> {
         if !self.keep.is_zero() {
-            let retry = Retry::new(&held.client, Wait::For(remaining), remaining);
-            if let Err(error) = retry.run(|| self.store_result(held, &value)).await {
-                held.set_release_delay(self.lock.release_delay);
-                return Err(match error.kind() {
-                    ErrorKind::Unavailable => {
-                        let reason = "the lease expired before the job's completion was recorded, so it may run again";
-                        Error::new(ErrorKind::Lost, format!("{reason} ({})", error.message()))
-                    }
-                    _ => error,
-                });
-            }
+            let request = StoreResult { grant: held.grant(), job: &self.keys, value: &value, ttl: self.keep };
+            let stored =
+                completion::store(held, remaining, "the result", |backend| backend.store_result(&request)).await;
+            self.keys.replicate(&held.client, stored.inspect_err(|_| held.set_release_delay(self.lock.release_delay))?);
         }
         let run_time = held.client.clock.now().since(held.acquired_at());
         let remaining = self.at_least_for.saturating_sub(run_time);
         // The job cannot run again while its result is stored. If that covers `at_least_for`, waiters may get the lock immediately.
         held.set_release_delay(if remaining > self.keep { remaining } else { Duration::ZERO });
         Ok(())
-    }
-
-    /// Records the result, and then releases the lock.
-    async fn complete(&self, held: &Arc<HeldLock>, value: Vec<u8>, remaining: Duration) -> Result<()> {
-        held.on_end.notify_waiters();
-        self.record(held, value, remaining).await.inspect_err(|_| held.release_in_background())?;
-        match held.release().await {
-            // The job is done, and the release continues in the background.
-            Err(error) if error.kind() == ErrorKind::Unavailable => Ok(()),
-            // The lease ended after the result was stored.
-            Err(error) if error.kind() == ErrorKind::Lost && !self.keep.is_zero() => Ok(()),
-            released => released.map(drop),
-        }
-    }
-
-    /// Makes one attempt to store the result on a majority.
-    async fn store_result(&self, held: &Arc<HeldLock>, value: &[u8]) -> Result<()> {
-        let (client, started) = (&held.client, held.client.clock.now());
-        let request = StoreResult { grant: held.grant(), job: &self.keys, value, ttl: self.keep };
-        let send = || Ballot::send(client, |backend| backend.store_result(&request), |stored| *stored);
-        let mut ballot = send();
-        if ballot.decide().await == Verdict::No {
-            held.restore_before_release().await?;
-            ballot = send();
-        }
-        match ballot.decide().await {
-            Verdict::Yes => {
-                self.keys.replicate(client, ballot);
-                Ok(())
-            }
-            Verdict::No => Err(Error::new(ErrorKind::Lost, "the lease was lost before the result was stored")),
-            Verdict::NoQuorum | Verdict::Undecided => Err(ballot.unavailable(client, "store the result of", started)),
-        }
     }
 
     /// Runs `body` unless the job has already run, and returns the new or stored result.

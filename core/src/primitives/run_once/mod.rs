@@ -3,8 +3,7 @@
 //! The worker that holds the job's lock runs it, and stores the result next to the lock, where later workers find it. The stored result
 //! distinguishes a success from a crash: a crashed worker leaves none, and its lock stays taken until the job is due for a retry.
 //!
-//! Storing the result is retried until a majority confirms it or the lease expires, and only then is the lock released. The local lease
-//! ends before that, so that nothing else can release the lock early. With `max_attempts`, each start is counted before the job runs.
+//! With `max_attempts`, each start is counted before the job runs.
 
 mod attempts;
 mod delay;
