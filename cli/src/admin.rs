@@ -2,7 +2,7 @@
 
 use crate::exit::{self, Failure, Outcome, warn};
 use crate::settings::Settings;
-use crate::show;
+use crate::{record, show};
 use quorlock::bridge::{self, block_on};
 use quorlock::{Client, ErrorKind, Status};
 use std::fmt::Display;
@@ -58,13 +58,27 @@ impl<'a> Lookup<'a> {
     }
 }
 
-pub(crate) fn status(settings: &Settings, name: &str, json: bool) -> Outcome {
+pub(crate) fn status(settings: &Settings, name: &str, json: bool, max_age: Option<Duration>) -> Outcome {
     let lookup = Lookup::new(settings, name)?;
     let (status, under_other_key) = lookup.find()?;
-    print(if json { show::lock_json(name, &status) } else { show::lock(name, &status) })?;
+    let record = match block_on(lookup.client.job_record(name)) {
+        // An ACL may allow only the lock's own keys.
+        Err(error) if error.kind() == ErrorKind::Refused && max_age.is_none() => None,
+        record => Some(record?),
+    };
+    print(if json {
+        show::job_json(name, &status, record.as_ref())
+    } else {
+        show::job(name, &status, record.as_ref())
+    })?;
     if under_other_key {
         warn(lookup.other_key_hint());
     }
+    record.zip(max_age).map_or(Ok(0), |(record, max_age)| record::check_age(name, &record, max_age))
+}
+
+pub(crate) fn metrics(settings: &Settings, name: &str) -> Outcome {
+    print(block_on(settings.client()?.job_metrics([name]))?.trim_end())?;
     Ok(0)
 }
 

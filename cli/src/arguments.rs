@@ -2,8 +2,9 @@
 
 use crate::escape;
 use crate::exit::{self, Failure};
+use crate::schedule::ScheduleArguments;
 use crate::settings::{ServerFlags, may_be_secret};
-use crate::time::{time, ttl};
+use crate::time::{count, time, ttl};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use std::ffi::OsString;
@@ -21,16 +22,22 @@ const EXAMPLES: &str = "Examples:
 const RUN: &str = "Examples:
   quorlock run deploy --wait 10m -- ./deploy.sh
   quorlock run encode --permits 4 --wait forever -- ./encode.sh
-  0 3 * * * quorlock run report --once=1h --skip --max-time 50m -- ./report.sh
+  0 3 * * * quorlock run report --schedule '0 3 * * *' --max-time 50m -- ./report.sh
 
 The lock is held until the command and its background processes have exited. The command gets QUORLOCK_NAME,
 QUORLOCK_FENCE (the fencing token) and the signals sent to quorlock. If the lease cannot be renewed, the command
 and its descendants get SIGTERM, and SIGKILL before the lease expires. On Windows they are terminated without notice.
+A scheduled job also gets QUORLOCK_TICK, and QUORLOCK_LAST_TICK, the last tick that has succeeded.
 
 Exit status: the command's own, or
    64  invalid arguments         69  servers unreachable       75  lock is held
    76  lock was lost             77  servers refused access   124  --max-time expired
   126  command not executable   127  command not found";
+
+const STATUS: &str = "Examples:
+  quorlock status backup
+  quorlock status backup --max-age 26h     has this scheduled job succeeded recently?
+  quorlock status --prefix orders/ --json";
 
 const PING: &str = "Examples:
   export QUORLOCK_URL=redis://a,redis://b,redis://c
@@ -51,9 +58,9 @@ struct Arguments {
 pub(crate) enum Command {
     /// Run a command while holding a lock, like flock across machines
     #[command(after_help = RUN)]
-    Run(RunArguments),
+    Run(Box<RunArguments>),
     /// Show the holders and waiters of one lock, or of all locks
-    #[command(after_help = "Examples:\n  quorlock status backup\n  quorlock status --prefix orders/ --json")]
+    #[command(after_help = STATUS)]
     Status {
         /// Name of the lock [default: all locks in use]
         name: Option<String>,
@@ -63,6 +70,12 @@ pub(crate) enum Command {
         /// Print JSON
         #[arg(long)]
         json: bool,
+        /// Exit with status 1 unless this scheduled job has succeeded within this time
+        #[arg(long, requires = "name", value_parser = time, value_name = "TIME", allow_hyphen_values = true)]
+        max_age: Option<Duration>,
+        /// Print the record of this scheduled job as Prometheus gauges
+        #[arg(long, requires = "name", conflicts_with_all = ["json", "max_age"])]
+        prometheus: bool,
     },
     /// Print each change of a lock, polling twice a second
     #[command(after_help = "Example:\n  quorlock watch leader")]
@@ -81,6 +94,12 @@ pub(crate) enum Command {
         /// Do not ask for confirmation
         #[arg(long, short)]
         yes: bool,
+    },
+    /// Clear the record of a scheduled job, so that any tick can run again
+    #[command(after_help = "Example:\n  quorlock forget backup")]
+    Forget {
+        /// Name of the job
+        name: String,
     },
     /// Take a test lock on each server, and fail unless a majority can grant locks
     #[command(after_help = PING)]
@@ -114,9 +133,9 @@ pub(crate) struct PingArguments {
 pub(crate) struct RunArguments {
     /// Name of the lock
     pub name: String,
-    /// How long to wait for the lock: a time such as 90s or 5m, or `forever`
-    #[arg(long, short, default_value = "0s", value_parser = wait, value_name = "TIME", allow_hyphen_values = true)]
-    pub wait: quorlock::Wait,
+    /// How long to wait for the lock: a time such as 90s or 5m, or `forever` [default: 0s; for a scheduled job, forever]
+    #[arg(long, short, value_parser = wait, value_name = "TIME", allow_hyphen_values = true)]
+    pub wait: Option<quorlock::Wait>,
     /// How long the lock stays held after a crash. It is renewed while the command runs
     #[arg(long, default_value = "30s", value_parser = ttl, value_name = "TIME", allow_hyphen_values = true)]
     pub ttl: Duration,
@@ -130,7 +149,7 @@ pub(crate) struct RunArguments {
     #[arg(long, short, conflicts_with_all = ["once", "permits"])]
     pub shared: bool,
     /// Let up to N commands run at a time (a semaphore), but never alongside an exclusive one
-    #[arg(long, conflicts_with = "once", value_parser = permits, value_name = "N", allow_hyphen_values = true)]
+    #[arg(long, conflicts_with = "once", value_parser = count, value_name = "N", allow_hyphen_values = true)]
     pub permits: Option<u32>,
     /// Send SIGTERM if the command is still running after this long, and exit with status 124
     #[cfg_attr(
@@ -149,6 +168,8 @@ pub(crate) struct RunArguments {
     /// The command and its arguments. They are not passed through a shell
     #[arg(last = true, required = true)]
     pub command: Vec<OsString>,
+    #[command(flatten)]
+    pub schedule: ScheduleArguments,
 }
 
 impl RunArguments {
@@ -180,7 +201,8 @@ fn redact_command(word: &str) -> Option<String> {
 
 /// The whole command line. The server flags are not `global`, because clap would drop a `--url` before the subcommand if another follows it.
 pub(crate) fn definition() -> clap::Command {
-    ServerFlags::augment_args(Arguments::command()).mut_subcommands(ServerFlags::augment_args)
+    let with_server_flags = |command: clap::Command| ServerFlags::augment_args(command.next_help_heading(None));
+    with_server_flags(Arguments::command()).mut_subcommands(with_server_flags)
 }
 
 /// Returns the subcommand, and the server flags before and after it. Prints the help or the usage error, if there is one.
@@ -254,8 +276,4 @@ fn kill_after(text: &str) -> Result<Duration, &'static str> {
 
 fn wait(text: &str) -> Result<quorlock::Wait, &'static str> {
     if text.trim().eq_ignore_ascii_case("forever") { Ok(quorlock::Wait::Forever) } else { time(text).map(Into::into) }
-}
-
-fn permits(text: &str) -> Result<u32, &'static str> {
-    text.trim().parse().ok().filter(|permits| *permits > 0).ok_or("expected a whole number of at least 1")
 }

@@ -9,9 +9,9 @@ pub(crate) const USAGE: u8 = 64;
 pub(crate) const UNAVAILABLE: u8 = 69;
 pub(crate) const BUG: u8 = 70;
 const IO: u8 = 74;
-const BUSY: u8 = 75;
+pub(crate) const BUSY: u8 = 75;
 pub(crate) const LOST: u8 = 76;
-const REFUSED: u8 = 77;
+pub(crate) const REFUSED: u8 = 77;
 /// As for timeout(1).
 pub(crate) const TIMED_OUT: u8 = 124;
 /// As in a shell.

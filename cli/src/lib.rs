@@ -10,7 +10,9 @@ mod exit;
 mod inherited;
 mod log;
 mod ping;
+mod record;
 mod run;
+mod schedule;
 mod settings;
 mod show;
 #[cfg(unix)]
@@ -63,12 +65,16 @@ fn execute(arguments: Vec<OsString>, run: impl FnOnce(&Settings, &RunArguments) 
         let settings = || Settings::resolve(&flags).inspect(|settings| log::print_warnings(!settings.quiet));
         match command {
             Command::Run(job) => run(&settings()?, &job),
-            Command::Status { name: Some(name), json, .. } => admin::status(&settings()?, &name, json),
-            Command::Status { name: None, prefix, json } => {
+            Command::Status { name: Some(name), prometheus: true, .. } => admin::metrics(&settings()?, &name),
+            Command::Status { name: Some(name), json, max_age, .. } => {
+                admin::status(&settings()?, &name, json, max_age)
+            }
+            Command::Status { name: None, prefix, json, .. } => {
                 admin::list(&settings()?, &prefix.unwrap_or_default(), json)
             }
             Command::Watch { name, json } => admin::watch(&settings()?, &name, json),
             Command::Break { name, yes } => admin::break_lock(&settings()?, &name, yes),
+            Command::Forget { name } => record::forget(&settings()?, &name),
             Command::Ping(arguments) => ping::ping(&settings()?, &arguments),
             Command::Completion { shell } => {
                 let mut script = Vec::new();

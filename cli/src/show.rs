@@ -1,8 +1,8 @@
 //! Formats locks and servers as text and as JSON.
 
-use crate::escape;
+use crate::{escape, record};
 use humantime::{format_duration, format_rfc3339_seconds};
-use quorlock::{Error, Holder, MAX_DURATION, ServerStatus, Status};
+use quorlock::{Error, Holder, JobRecord, MAX_DURATION, ServerStatus, Status};
 use serde_json::{Value, json};
 use std::io::IsTerminal;
 use std::time::Duration;
@@ -39,6 +39,11 @@ pub(crate) fn is_held(status: &Status) -> bool {
 }
 
 pub(crate) fn lock(name: &str, status: &Status) -> String {
+    job(name, status, None)
+}
+
+/// Formats a lock, with the record of the scheduled job of its name.
+pub(crate) fn job(name: &str, status: &Status, record: Option<&JobRecord>) -> String {
     let state = if is_held(status) { paint(YELLOW, "held") } else { paint(GREEN, "free") };
     let mut text = format!("{}: {state}", paint(BOLD, &escape::text(name)));
     let mut row = |what: &str, value: String| text += &format!("\n  {what:<7} {value}");
@@ -62,13 +67,25 @@ pub(crate) fn lock(name: &str, status: &Status) -> String {
     if let more @ 1.. = status.waiters.saturating_sub(status.queue.len() as u64) {
         row("waits", format!("and {more} more"));
     }
+    record.into_iter().flat_map(record::rows).for_each(|(what, value)| row(what, escape::text(&value)));
     text
 }
 
 pub(crate) fn lock_json(name: &str, status: &Status) -> String {
+    escape::json(&lock_value(name, status))
+}
+
+pub(crate) fn job_json(name: &str, status: &Status, record: Option<&JobRecord>) -> String {
+    let mut value = lock_value(name, status);
+    value["last_success"] = record.and_then(|it| it.last_success.as_ref()).map(record::run_json).into();
+    value["last_attempt"] = record.and_then(|it| it.last_attempt.as_ref()).map(record::run_json).into();
+    escape::json(&value)
+}
+
+fn lock_value(name: &str, status: &Status) -> Value {
     let one = |h: &Holder| json!({"host": h.host, "pid": h.pid, "language": h.language, "version": h.version, "label": h.label});
     let all = |holders: &[Holder]| holders.iter().map(one).collect::<Vec<_>>();
-    escape::json(&json!({
+    json!({
         "name": name,
         "held": is_held(status),
         "holder": status.lock.holder.as_ref().map(one),
@@ -79,7 +96,7 @@ pub(crate) fn lock_json(name: &str, status: &Status) -> String {
         "rw": all(&status.rw),
         "waiters": status.waiters,
         "queue": all(&status.queue),
-    }))
+    })
 }
 
 /// A server's answer to a ping, and why it did not grant the test lock.

@@ -1,6 +1,7 @@
-//! Parses the times in flags and variables.
+//! Parses the times and counts in flags and variables, and formats points in time.
 
-use std::time::Duration;
+use jiff::Timestamp;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// What humantime makes of `1y`: 365.25 days.
 const AVERAGE_YEAR: Duration = Duration::from_secs(31_557_600);
@@ -20,4 +21,29 @@ pub(crate) fn time(text: &str) -> Result<Duration, &'static str> {
 
 pub(crate) fn ttl(text: &str) -> Result<Duration, &'static str> {
     Some(time(text)?).filter(|ttl| ttl.as_secs() > 0).ok_or("must be at least 1s, so that the command has time to stop")
+}
+
+pub(crate) fn count(text: &str) -> Result<u32, &'static str> {
+    text.trim().parse().ok().filter(|count| *count > 0).ok_or("expected a whole number of at least 1")
+}
+
+/// A point in time with its UTC offset, or in seconds since 1970.
+pub(crate) fn instant(text: &str) -> Result<SystemTime, &'static str> {
+    let text = text.trim();
+    let time = text.trim_start_matches('@').parse().map_or_else(|_| text.parse(), Timestamp::from_second);
+    let time = time.ok().and_then(|time| time.try_into().ok());
+    time.ok_or("expected a time with a UTC offset, such as 2026-05-01T03:00:00Z, or seconds since 1970")
+}
+
+/// Formats a time as in RFC 3339, in UTC.
+pub(crate) fn format_time(time: SystemTime) -> String {
+    Timestamp::try_from(time).unwrap_or_default().to_string()
+}
+
+pub(crate) fn to_ms(time: SystemTime) -> u64 {
+    time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64
+}
+
+pub(crate) fn from_ms(ms: u64) -> SystemTime {
+    UNIX_EPOCH + Duration::from_millis(ms)
 }

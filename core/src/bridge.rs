@@ -7,6 +7,7 @@ use crate::lease::loss_callback::RunOn;
 use crate::options::LockOptions;
 use crate::primitives::admin::probe;
 use crate::primitives::job_lock;
+use crate::primitives::scheduled::{JobRun, Scheduled, ScheduledJob};
 use crate::quorum::votes::{self, Others};
 use crate::runtime::block_with_budget;
 use crate::runtime::sync::Locked;
@@ -214,6 +215,11 @@ pub async fn acquire_job(
     on_retry: impl FnMut(&Error),
 ) -> Result<Option<JobGrant>> {
     job_lock::acquire(&client.handle, name, mode, options, on_retry).await
+}
+
+/// Like [`ScheduledJob::begin`], but the run also excludes the shared jobs of `quorlock run`, as an exclusive job does.
+pub async fn acquire_scheduled_job(job: &ScheduledJob) -> Result<Scheduled<(JobRun, JobGrant)>> {
+    job_lock::acquire_scheduled(job).await
 }
 
 /// Makes the release of `lease` observe an election's `lock_delay`. Call it when the handle is freed because its

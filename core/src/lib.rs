@@ -29,6 +29,7 @@
 //! | Semaphore | [`Client::semaphore`] |
 //! | Leader election | [`Client::election`] |
 //! | Run-once job | [`Client::run_once`] |
+//! | Scheduled job, once per tick | [`Client::scheduled`] |
 //! | Rate limiter | [`Client::rate_limit`] |
 //! | Compare-and-set, counters, transactions, fenced writes | [`Client::atomic`] |
 //! | Fenced SQL transactions | [`sql`] |
@@ -85,6 +86,10 @@ pub use primitives::lock::Lock;
 pub use primitives::rate_limit::{Decision, Rate, RateLimit};
 pub use primitives::run_once::{Begun, Given, JobResult, MAX_RESULT_BYTES, RunOnce, RunOnceOptions};
 pub use primitives::rw_lock::RwLock;
+pub use primitives::scheduled::{
+    JobFailure, JobRecord, JobRun, Overlap, RunOutcome, RunRecord, Scheduled, ScheduledJob, ScheduledJobBuilder, Skip,
+    SkipReason,
+};
 pub use primitives::semaphore::Semaphore;
 pub use runtime::{attach_runtime, release_on_signal};
 pub use stats::{Histogram, Losses, ServerStats, Stats};

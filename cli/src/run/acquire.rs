@@ -1,25 +1,29 @@
 //! Acquires and releases the lease of a job, as its flags say. The protocol is in the core's `job_lock.rs`.
 
+use super::variables::Variables;
 use crate::arguments::RunArguments;
 use crate::exit::warn;
 use crate::show;
-use quorlock::bridge::{JobGrant, JobMode, acquire_job, reliable_ttl, renewal_failure};
-use quorlock::{Client, Error, ErrorKind, LockOptions, Result, RunOnceOptions};
+use crate::time::to_ms;
+use quorlock::bridge::{JobGrant, JobMode, acquire_job, acquire_scheduled_job, reliable_ttl, renewal_failure};
+use quorlock::{Client, Error, ErrorKind, JobFailure, JobRun, LockOptions, Result, RunOnceOptions, Skip, Wait};
 use std::path::Path;
 use std::time::Duration;
 
 pub(super) enum Acquired {
-    Granted(Grant),
+    Granted(Box<Grant>),
     /// The job has succeeded within its `--once` period.
     AlreadyDone,
+    Skipped(Box<Skip>),
 }
 
-/// The lease and the fencing token of a job.
-pub(super) struct Grant(JobGrant);
+/// The lease and the fencing token of a job, and its run if it is a scheduled job.
+pub(super) struct Grant(JobGrant, Option<JobRun>);
 
 impl Grant {
-    pub(super) fn fence(&self) -> u64 {
-        self.0.fence
+    pub(super) fn variables(&self) -> Variables {
+        let (tick, last_tick) = self.1.as_ref().map_or((None, None), |run| (Some(run.tick()), run.last_tick()));
+        Variables { fence: self.0.fence, tick: tick.map_or(0, to_ms), last_tick: last_tick.map_or(0, to_ms) }
     }
 
     /// For how long each renewal makes the lease valid. On a quorum that can be less than `--ttl`.
@@ -46,15 +50,20 @@ impl Grant {
         self.0.lease.abandon();
     }
 
-    /// Releases the lease, and records a success for `--once`.
+    /// Releases the lease, and records the exit `status` for a scheduled job, or a success for `--once`.
     pub(super) async fn release(
         &self,
         client: &Client,
         arguments: &RunArguments,
-        succeeded: bool,
+        status: i32,
         run_time: Duration,
     ) -> Result<()> {
-        if let Some(period) = arguments.once.filter(|_| succeeded) {
+        match &self.1 {
+            Some(run) if status == 0 => return run.succeed(&self.0.lease).await,
+            Some(run) => return run.fail(&self.0.lease, JobFailure::ExitStatus(status)).await,
+            None => {}
+        }
+        if let Some(period) = arguments.once.filter(|_| status == 0) {
             // The period counts from the start, so that the next run of a schedule is due however long this one took.
             let keep = Duration::from_millis(period.saturating_sub(run_time).as_millis() as u64);
             return client
@@ -72,6 +81,11 @@ impl Grant {
 
 /// Acquires the job's lease, waiting up to `--wait`. Dropping the future releases whatever it has acquired.
 pub(super) async fn acquire(client: &Client, arguments: &RunArguments) -> Result<Acquired> {
+    if arguments.schedule.is_scheduled() {
+        let job = arguments.schedule.job(client, &arguments.name, options(arguments))?;
+        let granted = |(run, grant)| Acquired::Granted(Box::new(Grant(grant, Some(run))));
+        return Ok(acquire_scheduled_job(&job).await?.into_result().map_or_else(Acquired::Skipped, granted));
+    }
     let mode = match arguments.permits {
         Some(permits) => JobMode::Permits(permits),
         None if arguments.shared => JobMode::Shared,
@@ -84,7 +98,7 @@ pub(super) async fn acquire(client: &Client, arguments: &RunArguments) -> Result
         }
     };
     match acquire_job(client, &arguments.name, mode, options(arguments), warn_once).await {
-        Ok(Some(grant)) => Ok(Acquired::Granted(Grant(grant))),
+        Ok(Some(grant)) => Ok(Acquired::Granted(Box::new(Grant(grant, None)))),
         Ok(None) => Ok(Acquired::AlreadyDone),
         Err(error) if error.kind() == ErrorKind::Busy && !arguments.skip => {
             Err(name_holder(client, &arguments.name).await.unwrap_or(error))
@@ -97,7 +111,14 @@ fn options(arguments: &RunArguments) -> LockOptions {
     // The command's arguments may be secrets, so the label is only its name.
     let program = Path::new(&arguments.command[0]).file_name().unwrap_or_default().to_string_lossy();
     let label = arguments.label.clone().unwrap_or_else(|| program.chars().take(64).collect());
-    LockOptions { ttl: Some(arguments.ttl), wait: Some(arguments.wait), label: Some(label), ..LockOptions::default() }
+    // A scheduled job waits, so that it can take over from a machine that fails.
+    let default_wait = if arguments.schedule.is_scheduled() { Wait::Forever } else { Duration::ZERO.into() };
+    LockOptions {
+        ttl: Some(arguments.ttl),
+        wait: Some(arguments.wait.unwrap_or(default_wait)),
+        label: Some(label),
+        ..LockOptions::default()
+    }
 }
 
 /// Returns a Busy error that says who holds the lock.

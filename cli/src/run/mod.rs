@@ -5,12 +5,14 @@
 mod acquire;
 #[cfg(unix)]
 mod unix;
+mod variables;
 mod warnings;
 #[cfg(windows)]
 mod windows;
 
 use crate::arguments::RunArguments;
 use crate::exit::{self, Failure, Outcome, warn};
+use crate::schedule;
 use crate::settings::{SERVER_TIMEOUT, Settings};
 use acquire::Acquired;
 pub(crate) use platform::Supervisor;
@@ -68,6 +70,7 @@ pub(crate) fn run(settings: &Settings, arguments: &RunArguments, supervisor: io:
         Ok(Ok(Acquired::AlreadyDone)) => {
             return Err(Failure::new(0, format_args!("{:?} has run already (--once)", arguments.name)));
         }
+        Ok(Ok(Acquired::Skipped(skip))) => return schedule::report(&arguments.name, &skip, arguments.skip),
         Ok(Err(error)) if error.kind() == ErrorKind::Busy && arguments.skip => return Ok(0),
         Ok(Err(error)) => return Err(error.into()),
         Err(signal) => {
@@ -78,7 +81,7 @@ pub(crate) fn run(settings: &Settings, arguments: &RunArguments, supervisor: io:
     let started = Instant::now();
     let warnings = Warnings::start();
     let end = supervisor.run(&grant, &warnings);
-    let release = |succeeded| bridge::block_on(grant.release(&client, arguments, succeeded, started.elapsed()));
+    let release = |status| bridge::block_on(grant.release(&client, arguments, status, started.elapsed()));
     let released = match end {
         End::Unprotected { survivors: true } => {
             grant.abandon();
@@ -86,7 +89,9 @@ pub(crate) fn run(settings: &Settings, arguments: &RunArguments, supervisor: io:
         }
         // Dropping the leases releases them without waiting for servers that may be down.
         End::Unprotected { survivors: false } => Ok(()),
-        _ => release(matches!(end, End::Exited(0))),
+        End::Exited(status) => release(status.into()),
+        End::TimedOut => release(exit::TIMED_OUT.into()),
+        End::Abnormal(cause) => release(if cfg!(unix) { 128 + cause } else { cause }),
     };
     drop(grant);
     warnings.flush();

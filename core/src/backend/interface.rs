@@ -5,10 +5,11 @@ use crate::backend::keys::Keys;
 use crate::backend::rate_limiter::RateLimiter;
 use crate::backend::reply::{
     AcquireAllReply, AcquireReply, AttemptReply, Holders, JobState, LockState, NewFence, Notification, Ownership, Pong,
-    Response, Scanned, Waiters,
+    RecordReply, Response, Scanned, Waiters,
 };
 use crate::backend::request::{
-    Acquire, AcquireAll, Adopt, CountAttempt, ForceRelease, Grant, JobKeys, LockDelay, Release, StoreResult,
+    Acquire, AcquireAll, Adopt, CountAttempt, ForceRelease, Grant, JobKeys, LockDelay, Release, StoreRecord,
+    StoreResult,
 };
 use crate::backend::subscriptions::Subscription;
 use crate::backend::vote::Vote;
@@ -72,6 +73,11 @@ pub(crate) trait Backend: Send + Sync {
     fn store_result(&self, request: &StoreResult<'_>) -> Response<bool>;
     /// Reads a job's result.
     fn read_result(&self, keys: &JobKeys) -> Response<Option<Vec<u8>>>;
+    /// Reads a scheduled job's record, and the server's clock.
+    fn read_record(&self, key: &str) -> Response<RecordReply>;
+    /// Stores a scheduled job's record if the token holds the lock, and replies whether it does. A server of a quorum stores it in any
+    /// case, unless it has a later version.
+    fn store_record(&self, request: &StoreRecord<'_>) -> Response<bool>;
     /// Deletes a key that is not a lock.
     fn delete(&self, key: &str) -> Response<()>;
 

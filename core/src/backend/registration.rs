@@ -105,7 +105,7 @@ pub(crate) fn parse(text: &str) -> Holder {
 }
 
 /// The host name, without line breaks.
-fn host_name() -> String {
+pub(crate) fn host_name() -> String {
     sys::host_name().replace(char::is_control, " ")
 }
 

@@ -143,6 +143,12 @@ pub(crate) struct JobState {
     pub tombstone_left: Duration,
 }
 
+pub(crate) struct RecordReply {
+    pub value: Option<String>,
+    /// The server's clock in µs since 1970, or the client's if the server does not reveal it.
+    pub time_us: u64,
+}
+
 pub(crate) struct Pong {
     pub round_trip: Duration,
     /// As the server reports it: `master` or `slave`. Empty if it reports none.

@@ -106,3 +106,13 @@ pub(crate) struct StoreResult<'a> {
     pub value: &'a [u8],
     pub ttl: Duration,
 }
+
+pub(crate) struct StoreRecord<'a> {
+    pub keys: &'a Keys,
+    /// A reader that repairs a quorum passes one that holds no lock.
+    pub token: &'a str,
+    pub key: &'a str,
+    /// Starts with its version: two numbers, separated by a space.
+    pub value: &'a str,
+    pub ttl: Duration,
+}

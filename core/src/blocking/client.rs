@@ -1,8 +1,9 @@
 //! The blocking client.
 
-use super::{Atomic, Election, Lease, Lock, RateLimit, RunOnce, RwLock, Semaphore, wait};
+use super::{Atomic, Election, Lease, Lock, RateLimit, RunOnce, RwLock, ScheduledJobBuilder, Semaphore, wait};
 use crate::{
-    ClientOptions, ElectionOptions, IntoUrls, LockInfo, LockOptions, Rate, Result, RunOnceOptions, ServerStatus, Stats,
+    ClientOptions, ElectionOptions, IntoUrls, JobRecord, LockInfo, LockOptions, Rate, Result, RunOnceOptions,
+    ServerStatus, Stats,
 };
 use std::time::Duration;
 
@@ -55,6 +56,21 @@ impl Client {
     /// Creates a job that runs once, and whose result is cached for `keep`. See [`crate::Client::run_once`].
     pub fn run_once(&self, name: impl Into<String>, keep: Duration, options: RunOnceOptions) -> Result<RunOnce> {
         self.0.run_once(name, keep, options).map(RunOnce)
+    }
+
+    /// Starts configuring a job that runs once per tick across all machines. See [`crate::Client::scheduled`].
+    pub fn scheduled(&self, name: impl Into<String>) -> ScheduledJobBuilder {
+        ScheduledJobBuilder(self.0.scheduled(name))
+    }
+
+    /// Returns the last success and the last attempt of a scheduled job. See [`crate::Client::job_record`].
+    pub fn job_record(&self, name: &str) -> Result<JobRecord> {
+        wait(self.0.job_record(name))
+    }
+
+    /// Formats the records of scheduled jobs as Prometheus gauges. See [`crate::Client::job_metrics`].
+    pub fn job_metrics(&self, names: impl IntoIterator<Item = impl Into<String>>) -> Result<String> {
+        wait(self.0.job_metrics(names))
     }
 
     /// Returns a lock's holder, remaining time and number of waiters, without changing it. See [`crate::Client::inspect`].

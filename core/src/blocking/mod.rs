@@ -11,6 +11,7 @@ mod lock;
 mod rate_limit;
 mod run_once;
 mod rw_lock;
+mod scheduled;
 mod semaphore;
 
 pub use atomic::{Atomic, Replacement, Transaction};
@@ -21,6 +22,7 @@ pub use lock::Lock;
 pub use rate_limit::RateLimit;
 pub use run_once::{Begun, RunOnce};
 pub use rw_lock::RwLock;
+pub use scheduled::{JobRun, ScheduledJob, ScheduledJobBuilder};
 pub use semaphore::Semaphore;
 
 use crate::bridge::{block_on, on_runtime_thread};

@@ -15,6 +15,7 @@ use crate::primitives::plain_lock::PlainLock;
 use crate::primitives::rate_limit::{Rate, RateLimit};
 use crate::primitives::run_once::{RunOnce, RunOnceOptions};
 use crate::primitives::rw_lock::RwLock;
+use crate::primitives::scheduled::{self, JobRecord, ScheduledJobBuilder};
 use crate::primitives::semaphore::Semaphore;
 use crate::primitives::{admin::break_lock, adopt};
 use crate::runtime;
@@ -165,6 +166,27 @@ impl Client {
     /// - [`Invalid`](crate::ErrorKind::Invalid): the name, `keep` or an option is invalid.
     pub fn run_once(&self, name: impl Into<String>, keep: Duration, options: RunOnceOptions) -> Result<RunOnce> {
         RunOnce::new(&self.handle, name.into(), keep, options)
+    }
+
+    /// Starts configuring the [scheduled job](crate::ScheduledJob) `name`, which runs once per tick across all machines.
+    ///
+    /// A running job holds the [lock](Client::lock) of the same name.
+    pub fn scheduled(&self, name: impl Into<String>) -> ScheduledJobBuilder {
+        ScheduledJobBuilder::new(self.handle.clone(), name.into())
+    }
+
+    /// Returns the last success and the last attempt of the [scheduled job](Client::scheduled) `name`.
+    ///
+    /// The record expires 400 days after the last run. Errors and cancel safety are as for [`Client::inspect`].
+    pub async fn job_record(&self, name: &str) -> Result<JobRecord> {
+        scheduled::read_record(&self.handle, name).await
+    }
+
+    /// Reads the records of up to 1000 [scheduled jobs](Client::scheduled), and formats them as Prometheus gauges.
+    ///
+    /// Errors and cancel safety are as for [`Client::inspect`].
+    pub async fn job_metrics(&self, names: impl IntoIterator<Item = impl Into<String>>) -> Result<String> {
+        scheduled::prometheus(&self.handle, collect_strings("names", names, MAX_NAMES)?).await
     }
 
     /// Creates a handle for the read-write lock `name`, without a network call. It is independent of the

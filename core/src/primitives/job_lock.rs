@@ -20,11 +20,13 @@ use crate::primitives::admin::inspect::inspect;
 use crate::primitives::lock::Lock;
 use crate::primitives::run_once::{Begun, RunOnce, RunOnceOptions};
 use crate::primitives::rw_lock::RwLock;
+use crate::primitives::scheduled::{JobRun, Scheduled, ScheduledJob};
 use crate::primitives::semaphore::Semaphore;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::retry::expired;
 use crate::quorum::votes::Verdict;
 use crate::runtime::clock::Moment;
+use futures_util::FutureExt;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -97,6 +99,26 @@ pub(crate) async fn acquire(
         }
         delay = Some(RETRY_DELAY);
     }
+}
+
+/// See [`bridge::acquire_scheduled_job`](crate::bridge::acquire_scheduled_job).
+pub(crate) async fn acquire_scheduled(job: &ScheduledJob) -> Result<Scheduled<(JobRun, JobGrant)>> {
+    let (handle, name, options) = (job.lock.handle.clone(), job.name().to_owned(), job.lock.options.clone());
+    let client = handle.state().map_err(|error| error.with_name(&name))?.clone();
+    let started = client.clock.now();
+    let wait_for_readers = move |wait| {
+        let deadline = if let Wait::For(timeout) = wait { Some(Instant::now() + timeout) } else { None };
+        let (handle, client, name, options) = (handle.clone(), client.clone(), name.clone(), options.clone());
+        async move { Attempt { handle, client, name, options, deadline, started }.wait_for_readers().await }.boxed()
+    };
+    Ok(match job.begin_with(wait_for_readers).await? {
+        Scheduled::Run((run, lease)) => {
+            // This lets the job start with a full TTL.
+            lease.extend(None).await?;
+            Scheduled::Run((run, JobGrant { fence: lease.fence(), lease }))
+        }
+        Scheduled::Skipped(skip) => Scheduled::Skipped(skip),
+    })
 }
 
 /// One pass through a job's locks. An error drops the leases that it has acquired, which releases them.

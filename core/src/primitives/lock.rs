@@ -27,7 +27,7 @@ pub struct Lock {
     pub(super) handle: ClientHandle,
     /// One name, or several for a multi-lock.
     names: Arc<[String]>,
-    options: LockOptions,
+    pub(super) options: LockOptions,
     mode: Mode,
     /// How long the lock stays taken after its holder fails: an election's `lock_delay`, or a job's `retry_after`.
     pub(super) release_delay: Duration,

@@ -13,5 +13,6 @@ pub(crate) mod rate_limit;
 pub(crate) mod reentrant;
 pub(crate) mod run_once;
 pub(crate) mod rw_lock;
+pub(crate) mod scheduled;
 pub(crate) mod semaphore;
 mod side_key;

@@ -45,7 +45,7 @@ impl ClockReading {
 pub(crate) trait Clock: Send + Sync {
     /// Returns the monotonic time, which includes suspends.
     fn now(&self) -> Moment;
-    /// Returns the wall clock in µs since 1970. It is only used to propose fencing tokens, never for a deadline.
+    /// Returns the wall clock in µs since 1970. It is used for fencing tokens and ticks, never for a deadline.
     fn wall_us(&self) -> u64;
 }
 

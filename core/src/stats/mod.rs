@@ -2,7 +2,7 @@
 //!
 //! They are kept per client and process. They have no lock names, so their cardinality does not grow with the number of locks.
 
-mod prometheus;
+pub(crate) mod prometheus;
 
 use crate::error::{ErrorKind, LostReason};
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -59,36 +59,34 @@ fn check_labels(labels: &[(&str, &str)]) -> Result<()> {
     Ok(())
 }
 
-struct Page<'a> {
-    text: String,
+/// A page of metrics. `labels` are added to every sample.
+#[derive(Default)]
+pub(crate) struct Page<'a> {
+    pub text: String,
     labels: &'a [(&'a str, &'a str)],
 }
 
 impl Page<'_> {
-    fn header(&mut self, name: &str, kind: &str, help: &str) {
+    pub(crate) fn header(&mut self, name: &str, kind: &str, help: &str) {
         self.text += &format!("# HELP quorlock_{name} {help}\n# TYPE quorlock_{name} {kind}\n");
     }
 
-    fn sample(&mut self, name: &str, extra_label: Option<(&str, &str)>, value: impl std::fmt::Display) {
+    pub(crate) fn sample(&mut self, name: &str, own_labels: &[(&str, &str)], value: impl std::fmt::Display) {
         let escaped = |text: &str| text.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
-        let labels: Vec<_> = self
-            .labels
-            .iter()
-            .chain(&extra_label)
-            .map(|(name, text)| format!("{name}=\"{}\"", escaped(text)))
-            .collect();
+        let labels: Vec<_> =
+            self.labels.iter().chain(own_labels).map(|(name, text)| format!("{name}=\"{}\"", escaped(text))).collect();
         let labels = if labels.is_empty() { String::new() } else { format!("{{{}}}", labels.join(",")) };
         self.text += &format!("quorlock_{name}{labels} {value}\n");
     }
 
     fn scalar(&mut self, name: &str, kind: &str, help: &str, value: u64) {
         self.header(name, kind, help);
-        self.sample(name, None, value);
+        self.sample(name, &[], value);
     }
 
     fn counters<'a>(&mut self, name: &str, help: &str, label: &str, samples: impl IntoIterator<Item = (&'a str, u64)>) {
         self.header(name, "counter", help);
-        samples.into_iter().for_each(|(text, value)| self.sample(name, Some((label, text)), value));
+        samples.into_iter().for_each(|(text, value)| self.sample(name, &[(label, text)], value));
     }
 
     fn histogram(&mut self, name: &str, help: &str, histogram: &Histogram) {
@@ -98,9 +96,9 @@ impl Page<'_> {
         let bounds = Histogram::BOUNDS_MS.into_iter().map(seconds).chain(["+Inf".into()]);
         for (bound, count) in bounds.zip(histogram.counts) {
             cumulative += count;
-            self.sample(&format!("{name}_bucket"), Some(("le", &bound)), cumulative);
+            self.sample(&format!("{name}_bucket"), &[("le", &bound)], cumulative);
         }
-        self.sample(&format!("{name}_sum"), None, seconds(histogram.sum_ms));
-        self.sample(&format!("{name}_count"), None, cumulative);
+        self.sample(&format!("{name}_sum"), &[], seconds(histogram.sum_ms));
+        self.sample(&format!("{name}_count"), &[], cumulative);
     }
 }

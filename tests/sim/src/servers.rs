@@ -206,7 +206,7 @@ impl World {
         let locks: Vec<_> = match script {
             "take_all" => keys.iter().step_by(4).zip(&args[2..]).collect(),
             "adopt" => vec![(&keys[0], &args[2])],
-            "rate" | "rate_several" | "rewrite" | "inspect" | "who" => vec![],
+            "rate" | "rate_several" | "rewrite" | "inspect" | "who" | "read_record" | "store_record" => vec![],
             "read_job" | "sync_job" | "keep_delay" | "transfer" | "count" | "compare_and_set" | "fenced_set" => vec![],
             _ => vec![(&keys[0], &args[0])],
         };

@@ -10,6 +10,7 @@ use super::launch::Launcher;
 use super::messages::{Closed, Event, Instruction, receive, send};
 use super::processes::{self, group_of, session_of};
 use crate::exit::{NOT_EXECUTABLE, warn};
+use crate::run::variables::Variables;
 use crate::signals::{self, SignalQueue};
 use libc::c_int;
 use std::io;
@@ -55,9 +56,12 @@ fn serve(socket: &UnixStream, launcher: &Launcher) -> io::Result<()> {
     let children = SignalQueue::catch(&[])?;
     let (group, session) = (group_of(0), session_of(0));
     let mut deadline = Duration::ZERO;
-    let fence = loop {
+    let mut variables = Variables::default();
+    variables.fence = loop {
         match receive(socket) {
             Ok(Some(Instruction::Deadline(time))) => deadline = time,
+            Ok(Some(Instruction::Tick(tick))) => variables.tick = tick,
+            Ok(Some(Instruction::LastTick(tick))) => variables.last_tick = tick,
             Ok(Some(Instruction::Start { fence })) => break fence,
             Ok(_) => {
                 children.take();
@@ -70,7 +74,7 @@ fn serve(socket: &UnixStream, launcher: &Launcher) -> io::Result<()> {
         send(socket, Event::Expired { survivors: false });
         return Ok(());
     }
-    let command = launcher.start(fence)?;
+    let command = launcher.start(variables)?;
     send(socket, Event::Started(command));
     guard(socket, &children, Job::new(launcher.tracking, command, group, session), deadline);
     Ok(())
@@ -92,7 +96,7 @@ fn guard(socket: &UnixStream, children: &SignalQueue, mut job: Job, mut deadline
                 Ok(Some(Instruction::Drain)) => draining = true,
                 Ok(Some(Instruction::TerminateAll)) => job.terminate_all(),
                 Ok(Some(Instruction::KillAll)) => killing = true,
-                Ok(Some(Instruction::Start { .. }) | None) => break,
+                Ok(Some(Instruction::Tick(_) | Instruction::LastTick(_) | Instruction::Start { .. }) | None) => break,
                 Err(Closed) => supervisor_gone = true,
             }
         }

@@ -6,6 +6,7 @@ use super::processes::Tracking;
 use crate::arguments::RunArguments;
 use crate::exit::{NOT_EXECUTABLE, NOT_FOUND, warn};
 use crate::inherited::Inherited;
+use crate::run::variables::Variables;
 use crate::signals::Mask;
 use libc::pid_t;
 use std::ffi::OsStr;
@@ -22,7 +23,7 @@ pub(super) struct Launcher<'a> {
 
 impl Launcher<'_> {
     /// Starts the command, and moves this process out of the caller's process group so that a SIGKILL to that group spares it.
-    pub(super) fn start(&self, fence: u64) -> io::Result<pid_t> {
+    pub(super) fn start(&self, variables: Variables) -> io::Result<pid_t> {
         let (mut gate, opener) = io::pipe()?;
         let mut opener = Some(opener);
         let pid = fork(|| {
@@ -32,7 +33,7 @@ impl Launcher<'_> {
             unsafe {
                 libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL as libc::c_ulong)
             };
-            if gate.read_exact(&mut [0]).is_ok() { self.exec(fence) } else { NOT_EXECUTABLE }
+            if gate.read_exact(&mut [0]).is_ok() { self.exec(variables) } else { NOT_EXECUTABLE }
         })?;
         // SAFETY: takes only numbers.
         unsafe {
@@ -49,22 +50,22 @@ impl Launcher<'_> {
     }
 
     /// Returns an exit status if the command cannot be executed.
-    fn exec(&self, fence: u64) -> u8 {
+    fn exec(&self, variables: Variables) -> u8 {
         let (program, arguments) = (&self.arguments.command[0], &self.arguments.command[1..]);
-        let mut error = self.command(program, fence).args(arguments).exec();
+        let mut error = self.command(program, variables).args(arguments).exec();
         // Shells and glibc run a script without a #! line with sh. musl does not.
         if error.raw_os_error() == Some(libc::ENOEXEC) {
-            let mut shell = self.command("/bin/sh".as_ref(), fence);
+            let mut shell = self.command("/bin/sh".as_ref(), variables);
             error = shell.args(["-c", r#"exec "$0" "$@""#]).args(&self.arguments.command).exec();
         }
         warn(self.arguments.cannot_run(&error));
         if error.kind() == io::ErrorKind::NotFound { NOT_FOUND } else { NOT_EXECUTABLE }
     }
 
-    fn command(&self, program: &OsStr, fence: u64) -> Command {
+    fn command(&self, program: &OsStr, variables: Variables) -> Command {
         let mut command = Command::new(program);
         command.env_clear().envs(&self.inherited.environment);
-        command.env("QUORLOCK_NAME", &self.arguments.name).env("QUORLOCK_FENCE", fence.to_string());
+        variables.set(&self.arguments.name, &mut command);
         let (inherited, mask) = (self.inherited.clone(), self.mask.clone());
         // SAFETY: `exec` does not fork, so the hook runs in an ordinary process. It has to be a hook because `exec` resets SIGPIPE.
         unsafe {

@@ -10,6 +10,9 @@ use std::time::Duration;
 pub(super) enum Instruction {
     /// Kill the job at this time of [`now`](super::guard::now), unless another deadline follows.
     Deadline(Duration),
+    /// The ticks of a scheduled job precede `Start`.
+    Tick(u64),
+    LastTick(u64),
     Start {
         fence: u64,
     },
@@ -51,6 +54,8 @@ impl Message for Instruction {
             Instruction::Drain => (3, 0),
             Instruction::TerminateAll => (4, 0),
             Instruction::KillAll => (5, 0),
+            Instruction::Tick(tick) => (6, tick),
+            Instruction::LastTick(tick) => (7, tick),
         }
     }
 
@@ -66,6 +71,8 @@ impl Message for Instruction {
             }),
             3 => Instruction::Drain,
             4 => Instruction::TerminateAll,
+            6 => Instruction::Tick(value),
+            7 => Instruction::LastTick(value),
             _ => Instruction::KillAll,
         }
     }

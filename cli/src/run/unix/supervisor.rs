@@ -108,7 +108,10 @@ impl<'a> Supervisor<'a> {
         let timeout_at = self.arguments.max_time.map(|max_time| now() + max_time);
         let mut progress = Progress { timeout_at, ..Progress::default() };
         self.update_deadline(grant, &mut progress);
-        self.instruct(Instruction::Start { fence: grant.fence() });
+        let variables = grant.variables();
+        self.instruct(Instruction::Tick(variables.tick));
+        self.instruct(Instruction::LastTick(variables.last_tick));
+        self.instruct(Instruction::Start { fence: variables.fence });
         loop {
             self.signals.wait(&self.guard.socket, Some(tick(grant.ttl())));
             if let Some(end) = self.handle_events(&mut progress, warnings) {

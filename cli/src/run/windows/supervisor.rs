@@ -55,7 +55,7 @@ impl<'a> Supervisor<'a> {
 
     fn start_and_watch(&self, grant: &Grant, warnings: &Warnings) -> io::Result<End> {
         let mut command = program::command(&self.arguments.command)?;
-        command.env("QUORLOCK_NAME", &self.arguments.name).env("QUORLOCK_FENCE", grant.fence().to_string());
+        grant.variables().set(&self.arguments.name, &mut command);
         let child = self.job.spawn_suspended(&mut command, 0)?;
         // Creating a process can take seconds, for example while a virus scanner reads its file.
         if let Some(end) = self.check_signals().err().map(End::Abnormal).or_else(|| self.check_lease(grant, warnings)) {

@@ -6,11 +6,11 @@ use super::{Attempt, Contender, Database, DatabaseSession, DbFuture, DbResult, S
 use crate::backend::interface::Backend;
 use crate::backend::keys::Keys;
 use crate::backend::reply::{
-    AcquireReply, AttemptReply, Holders, LockState, MAX_FENCE, NewFence, Owner, Ownership, Pong, Response, Scanned,
-    Waiters,
+    AcquireReply, AttemptReply, Holders, LockState, MAX_FENCE, NewFence, Owner, Ownership, Pong, RecordReply, Response,
+    Scanned, Waiters,
 };
 use crate::backend::request::{
-    Acquire, Adopt, CountAttempt, ForceRelease, Grant, IfBusy, JobKeys, LockDelay, Release, StoreResult,
+    Acquire, Adopt, CountAttempt, ForceRelease, Grant, IfBusy, JobKeys, LockDelay, Release, StoreRecord, StoreResult,
 };
 use crate::backend::setup::Setup;
 use crate::backend::subscriptions::Subscription;
@@ -239,6 +239,20 @@ impl<S: DatabaseSession> Backend for Adapter<S> {
 
     fn read_result(&self, keys: &JobKeys) -> Response<Option<Vec<u8>>> {
         self.read(&keys.result)
+    }
+
+    fn read_record(&self, key: &str) -> Response<RecordReply> {
+        self.run(Operation::on_key(key), |session, op| async move {
+            let (value, time_us) = session.read_with_time(&op.key).await?;
+            Ok(RecordReply { value: value.map(|value| String::from_utf8_lossy(&value).into_owned()), time_us })
+        })
+    }
+
+    fn store_record(&self, &StoreRecord { keys, token, key, value, ttl }: &StoreRecord<'_>) -> Response<bool> {
+        let (key, value) = (key.to_owned(), value.to_owned());
+        self.run(Operation::on_token(&keys.lock, token), move |session, op| async move {
+            session.write(&key, value.as_bytes(), ttl, Some(op.contender())).await
+        })
     }
 
     fn delete(&self, key: &str) -> Response<()> {

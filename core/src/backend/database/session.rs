@@ -146,6 +146,8 @@ pub(crate) trait DatabaseSession: Sized + Send + Sync + 'static {
     /// Stores a small value for `ttl`, or deletes it if `ttl` is zero. Returns false if `if_held` does not hold its lock.
     fn write(&self, key: &str, value: &[u8], ttl: Duration, if_held: Option<Contender>) -> impl DbFuture<bool>;
     fn read(&self, key: &str) -> impl DbFuture<Option<Vec<u8>>>;
+    /// Like [`DatabaseSession::read`], but also returns the server's clock, in µs since 1970.
+    fn read_with_time(&self, key: &str) -> impl DbFuture<(Option<Vec<u8>>, u64)>;
     /// Lists the locks whose key starts with `prefix` and that have contenders.
     fn scan(&self, prefix: &str) -> impl DbFuture<Vec<String>>;
 }

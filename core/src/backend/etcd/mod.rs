@@ -1,6 +1,7 @@
 //! The etcd backend.
 
 mod acquire;
+mod clock;
 mod contention;
 mod entries;
 mod expiry;

@@ -1,5 +1,6 @@
 //! Implements [`DatabaseSession`] for etcd.
 
+use super::clock::MemberClock;
 use super::grpc::{Grpc, LeaseTime, Txn, TxnResponse, single_key, with_prefix};
 use super::leases::Lease;
 use super::session::{Etcd, Shared, lease_id};
@@ -28,7 +29,8 @@ impl DatabaseSession for Etcd {
             let shared = database.state::<Shared>();
             let (leases, contention, epoch, slow_keep_alives) =
                 (shared.leases.clone(), Mutex::default(), AtomicU64::new(0), AtomicU32::new(0));
-            let etcd = Etcd { database: database.clone(), grpc, leases, contention, epoch, slow_keep_alives };
+            let clock = MemberClock::new(node);
+            let etcd = Etcd { database: database.clone(), grpc, leases, contention, epoch, slow_keep_alives, clock };
             // Only a member that is part of a majority answers this read.
             let (epoch, reported, ()) =
                 join3(etcd.get(&etcd.epoch_key()), etcd.grpc.version(), etcd.grant_ahead()).await;
@@ -170,6 +172,11 @@ impl DatabaseSession for Etcd {
         let entry = entries.pop().filter(|entry| entry.key == value);
         let entry = entry.filter(|entry| expiry::remaining(entry, &entries, term) != Some(Duration::ZERO));
         Ok(entry.map(|entry| entry.value))
+    }
+
+    async fn read_with_time(&self, key: &str) -> DbResult<(Option<Vec<u8>>, u64)> {
+        let clock = self.clock.read(&self.database).await?;
+        Ok((self.read(key).await?, clock.now_us()))
     }
 
     async fn scan(&self, prefix: &str) -> DbResult<Vec<String>> {

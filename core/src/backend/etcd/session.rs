@@ -5,6 +5,7 @@
 //! A holder's fence is the revision at which its key was written plus the *epoch*, a value that is raised whenever fences fall behind the
 //! clock. Fences are therefore µs since 1970, as on every backend. Readers use the fence that the last writer left at `KEY/f`.
 
+use super::clock::MemberClock;
 use super::contention::Contention;
 use super::entries::LockEntries;
 use super::grpc::{Entry, Grpc, KeyRange, Txn, TxnResponse, single_key, with_prefix};
@@ -34,6 +35,7 @@ pub(crate) struct Etcd {
     /// The epoch as it was last read, or 0 if there was none.
     pub(super) epoch: AtomicU64,
     pub(super) slow_keep_alives: AtomicU32,
+    pub(super) clock: MemberClock,
 }
 
 pub(super) fn holder_value(fence: impl ToString, label: &[u8]) -> Vec<u8> {

@@ -102,12 +102,17 @@ impl MySql {
     }
 
     async fn select_all(&self, columns: &str, condition: &str) -> DbResult<Vec<wire::Row>> {
+        Ok(self.join(columns, condition).await?.into_iter().filter(|row| row.is_true(1)).collect())
+    }
+
+    /// Like [`MySql::select_all`], but returns one row even if none matches. Its column 1 is then false.
+    async fn join(&self, columns: &str, condition: &str) -> DbResult<Vec<wire::Row>> {
         let query = format!(
             "SELECT {WRITABLE}, name IS NOT NULL, {columns} FROM (SELECT 1) one LEFT JOIN quorlock ON {condition}"
         );
         let rows = self.pool.rows(&query).await?;
         check_writable(rows.last(), 0)?;
-        Ok(rows.into_iter().filter(|row| row.is_true(1)).collect())
+        Ok(rows)
     }
 
     async fn row(&self, key: &str) -> DbResult<Option<LockRow>> {
@@ -349,6 +354,11 @@ impl DatabaseSession for MySql {
     async fn read(&self, key: &str) -> DbResult<Option<Vec<u8>>> {
         let row = self.select("value", &format!("name = {} AND ends > {NOW}", hex(key))).await?;
         Ok(row.map(|row| row.bytes(2).to_vec()))
+    }
+
+    async fn read_with_time(&self, key: &str) -> DbResult<(Option<Vec<u8>>, u64)> {
+        let rows = self.join(&format!("value, {NOW}"), &format!("name = {} AND ends > {NOW}", hex(key))).await?;
+        rows.last().map_or(Ok((None, 0)), |row| Ok((row.is_true(1).then(|| row.bytes(2).to_vec()), row.get(3)?)))
     }
 
     async fn scan(&self, prefix: &str) -> DbResult<Vec<String>> {

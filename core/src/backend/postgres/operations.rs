@@ -25,6 +25,7 @@ const SETTINGS: &str = "SELECT current_setting('transaction_read_only') = 'on', 
     current_setting('server_version_num')::int8";
 /// A promoted standby has the system identifier of its primary, so the start time identifies a server.
 const SERVER_ID: &str = "SELECT current_setting('transaction_read_only') = 'on', (date_part('epoch', pg_postmaster_start_time()) * 1e6)::int8::text";
+const READ_WITH_TIME: &str = "SELECT quorlock.read($1), (date_part('epoch', clock_timestamp()) * 1e6)::int8";
 /// The schema needs `hashtextextended`.
 const OLDEST_VERSION: u64 = 110_000;
 
@@ -203,6 +204,11 @@ impl DatabaseSession for PostgreSql {
 
     async fn read(&self, key: &str) -> DbResult<Option<Vec<u8>>> {
         self.value("read", &[bytes(key)]).await
+    }
+
+    async fn read_with_time(&self, key: &str) -> DbResult<(Option<Vec<u8>>, u64)> {
+        let rows = self.connection.query(READ_WITH_TIME, &[(&key.as_bytes(), Type::BYTEA)]).await?;
+        Ok((column(rows.first(), 0)?, unsigned(rows.first(), 1)?))
     }
 
     async fn scan(&self, prefix: &str) -> DbResult<Vec<String>> {

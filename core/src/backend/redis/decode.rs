@@ -5,7 +5,7 @@ use crate::backend::binary_key;
 use crate::backend::interface::Observer;
 use crate::backend::reply::{
     AcquireAllReply, AcquireReply, AttemptReply, Busy, Expiry, Fingerprint, Holders, JobState, LockState, NewFence,
-    Notification, Owner, Ownership, Waiters,
+    Notification, Owner, Ownership, RecordReply, Waiters,
 };
 use crate::error::backend::BackendError;
 use crate::options::MAX_DURATION;
@@ -101,6 +101,10 @@ pub(super) fn attempt(reply: Reply) -> Decoded<AttemptReply> {
         -1 => AttemptReply::Exhausted,
         _ => AttemptReply::NotHeld,
     })
+}
+
+pub(super) fn record(reply: Reply) -> Decoded<RecordReply> {
+    Ok(RecordReply { time_us: count(&reply)?, value: reply.text(1) })
 }
 
 pub(super) fn bytes(value: &Value) -> Option<Vec<u8>> {

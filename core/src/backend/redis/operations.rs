@@ -9,11 +9,12 @@ use crate::backend::keys::Keys;
 use crate::backend::mode::Mode;
 use crate::backend::rate_limiter::RateLimiter;
 use crate::backend::reply::{
-    AcquireAllReply, AcquireReply, AttemptReply, Holders, JobState, LockState, NewFence, Ownership, Pong, Response,
-    Scanned, Waiters,
+    AcquireAllReply, AcquireReply, AttemptReply, Holders, JobState, LockState, NewFence, Ownership, Pong, RecordReply,
+    Response, Scanned, Waiters,
 };
 use crate::backend::request::{
-    Acquire, AcquireAll, Adopt, CountAttempt, ForceRelease, Grant, IfBusy, JobKeys, LockDelay, Release, StoreResult,
+    Acquire, AcquireAll, Adopt, CountAttempt, ForceRelease, Grant, IfBusy, JobKeys, LockDelay, Release, StoreRecord,
+    StoreResult,
 };
 use crate::backend::subscriptions::Subscription;
 use crate::backend::vote::Vote;
@@ -194,6 +195,15 @@ impl Backend for Redis {
         let mut call = Call::command("GET", &[&keys.result]);
         call.at_most_once = false;
         self.send(call, |reply| Ok(decode::bytes(&reply.value)))
+    }
+
+    fn read_record(&self, key: &str) -> Response<RecordReply> {
+        self.send(Call::new(&lua::READ_RECORD, [key]), decode::record)
+    }
+
+    fn store_record(&self, &StoreRecord { keys, token, key, value, ttl }: &StoreRecord<'_>) -> Response<bool> {
+        let call = Call::new(&lua::STORE_RECORD, [&keys.lock, key]);
+        self.send(call.with((token, ttl.as_millis(), value, self.in_quorum)), decode::succeeded)
     }
 
     fn delete(&self, key: &str) -> Response<()> {

@@ -97,6 +97,8 @@ scripts! {
     KEEP_RESULT = "keep_result.lua", grants: true;
     READ_JOB = "read_job.lua";
     SYNC_JOB = "sync_job.lua";
+    READ_RECORD = "read_record.lua";
+    STORE_RECORD = "store_record.lua", grants: true;
     KEEP_DELAY = "keep_delay.lua";
     SHARED_TRY = "shared/try.lua", grants: true;
     SHARED_CLAIM = "shared/claim.lua", grants: true;

@@ -74,6 +74,10 @@ impl DatabaseSession for Arc<Session> {
         self.read_value(key).await
     }
 
+    async fn read_with_time(&self, key: &str) -> DbResult<(Option<Vec<u8>>, u64)> {
+        Ok((self.read_value(key).await?, self.server_time_ms().saturating_mul(1000)))
+    }
+
     async fn scan(&self, prefix: &str) -> DbResult<Vec<String>> {
         self.sync();
         let (names, _) = self.children(&self.layout.locks).await?.unwrap_or_default();

@@ -46,9 +46,22 @@ pub(crate) async fn inspect(client: &ClientState, keys: &Keys) -> Result<(LockIn
 /// Like [`inspect`], for a request that the caller has made.
 pub(super) async fn read_replies(
     client: &ClientState,
-    mut ballot: Ballot<LockState>,
+    ballot: Ballot<LockState>,
     registrations: &Registrations,
 ) -> Result<(LockInfo, Option<String>)> {
+    let (mut info, client_id) = count_replies(client, ballot).await?;
+    if let (Some(holder), Some(client_id)) = (&mut info.holder, &client_id) {
+        *holder = registrations.describe(client, client_id.clone(), holder.label.take()).await;
+    }
+    Ok((info, client_id))
+}
+
+/// Returns the client ID in the token of the lock's holder, without reading its registration.
+pub(crate) async fn holder_id(client: &ClientState, keys: &Keys) -> Result<Option<String>> {
+    Ok(count_replies(client, Ballot::send(client, |backend| backend.inspect(keys), |_| true)).await?.1)
+}
+
+async fn count_replies(client: &ClientState, mut ballot: Ballot<LockState>) -> Result<(LockInfo, Option<String>)> {
     let started = client.clock.now();
     let quorum = majority(client.backends.len());
     let mut states = Vec::new();
@@ -58,11 +71,7 @@ pub(super) async fn read_replies(
     if states.len() < quorum {
         return Err(ballot.error(client, "inspect", started));
     }
-    let (mut info, client_id) = merge(&states, quorum);
-    if let (Some(holder), Some(client_id)) = (&mut info.holder, &client_id) {
-        *holder = registrations.describe(client, client_id.clone(), holder.label.take()).await;
-    }
-    Ok((info, client_id))
+    Ok(merge(&states, quorum))
 }
 
 /// Turns pairs of a client ID and a label into holders. Each client's registration is read only once.

@@ -1,0 +1,255 @@
+//! Decides whether a call runs its tick: reads the record, waits for the lock, reads the record again, and stores the attempt.
+
+use super::record::RunOutcome;
+use super::run::{JobRun, Scheduled, Skip, SkipReason};
+use super::schedule::{format_time, to_time};
+use super::state::Run;
+use super::storage::{ReadFrom, Snapshot, Storage, next_version};
+use crate::backend::registration::host_name;
+use crate::error::{Error, ErrorKind, Result};
+use crate::lease::client_state::ClientState;
+use crate::lease::handle::Lease;
+use crate::options::Wait;
+use crate::primitives::lock::Lock;
+use crate::quorum::retry::Retry;
+use crate::runtime::events;
+use crate::runtime::interrupt::InterruptMark;
+use futures_util::future::BoxFuture;
+use std::str::FromStr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// How far a tick may be ahead of the server's clock. Its success makes all other machines skip their ticks for that long.
+const MAX_AHEAD_MS: u64 = 60_000;
+/// How often a waiter checks which tick the lock's holder runs, until it is its own.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// What a call does while another tick of its [job](crate::ScheduledJob) is running.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Overlap {
+    /// Skips its own tick.
+    #[default]
+    Skip,
+    /// Waits for that run to end, up to the job's `wait` timeout.
+    Wait,
+}
+
+impl FromStr for Overlap {
+    type Err = Error;
+
+    /// Parses `skip` or `wait`.
+    fn from_str(text: &str) -> Result<Overlap> {
+        match &*text.trim().to_ascii_lowercase() {
+            "skip" => Ok(Overlap::Skip),
+            "wait" => Ok(Overlap::Wait),
+            _ => Err(Error::invalid("overlap", format_args!("{text:?}"), "must be \"skip\" or \"wait\"")),
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Policy {
+    pub overlap: Overlap,
+    pub max_attempts: Option<u32>,
+    pub retry_after: Duration,
+}
+
+/// Why a tick cannot start now.
+enum Obstacle {
+    Skip(SkipReason),
+    /// What is left of `retry_after`.
+    Delay(Duration),
+}
+
+/// One call of a job.
+pub(super) struct Start<'a> {
+    pub client: &'a Arc<ClientState>,
+    pub lock: Lock,
+    pub storage: Storage,
+    pub policy: Policy,
+    pub tick: u64,
+    pub retry: Retry<'a>,
+    pub since: InterruptMark,
+}
+
+impl Start<'_> {
+    pub(super) async fn run(
+        &self,
+        prepare: impl Fn(Wait) -> BoxFuture<'static, Result<()>>,
+    ) -> Result<Scheduled<(JobRun, Lease)>> {
+        loop {
+            let (obstacle, snapshot) = match self.try_start(&prepare).await {
+                Ok(Ok(started)) => return Ok(Scheduled::Run(started)),
+                Ok(Err(blocked)) => blocked,
+                Err(error) if error.kind() == ErrorKind::Busy && !error.deadlock() => self.explain_busy().await?,
+                Err(error) if self.may_queue_again(&error) => continue,
+                Err(error) => return Err(error),
+            };
+            match obstacle {
+                Obstacle::Delay(delay) if delay < self.retry.time_left() => sleep(delay).await,
+                Obstacle::Delay(_) => return Ok(self.skip(SkipReason::RetryAfter, &snapshot)),
+                Obstacle::Skip(reason) => return Ok(self.skip(reason, &snapshot)),
+            }
+        }
+    }
+
+    /// Whether the lease was lost before the run began. A lost lease that was passed as `within` stays lost.
+    fn may_queue_again(&self, error: &Error) -> bool {
+        error.kind() == ErrorKind::Lost && !self.retry.time_left().is_zero() && self.lock.refuse_reentry().is_ok()
+    }
+
+    async fn try_start(
+        &self,
+        prepare: &impl Fn(Wait) -> BoxFuture<'static, Result<()>>,
+    ) -> Result<Result<(JobRun, Lease), (Obstacle, Snapshot)>> {
+        let mut snapshot = self.read(ReadFrom::Majority).await?;
+        if !snapshot.state.is_done(self.tick) && self.overlaps(&snapshot) {
+            snapshot = self.retry.run(|| self.storage.detect_loss(self.client, snapshot.clone())).await?;
+        }
+        if let Some(obstacle) = self.obstacle(&snapshot) {
+            return Ok(Err((obstacle, snapshot)));
+        }
+        let lock = self.lock.clone().wait(self.retry.remaining_wait());
+        let lease = tokio::select! {
+            biased;
+            lease = lock.acquire_since(self.since.clone()) => lease?,
+            blocked = self.watch_holder(&snapshot), if self.policy.overlap == Overlap::Skip => return Ok(Err(blocked)),
+        };
+        match self.start_under(&lease, prepare).await {
+            Ok(Ok(run)) => Ok(Ok((run, lease))),
+            Ok(Err(blocked)) => {
+                lease.release_quietly().await;
+                Ok(Err(blocked))
+            }
+            // Waiting for the release would add another timeout.
+            Err(error) if error.kind() == ErrorKind::Unavailable => Err(error),
+            Err(error) => {
+                lease.release_quietly().await;
+                Err(error)
+            }
+        }
+    }
+
+    async fn start_under(
+        &self,
+        lease: &Lease,
+        prepare: &impl Fn(Wait) -> BoxFuture<'static, Result<()>>,
+    ) -> Result<Result<JobRun, (Obstacle, Snapshot)>> {
+        let mut snapshot = self.read(ReadFrom::All).await?;
+        let read_at = self.client.clock.now();
+        let was_lost = snapshot.state.running().is_some();
+        if was_lost {
+            snapshot.state.end(RunOutcome::Lost, snapshot.now);
+        }
+        // The previous holder may have run this tick.
+        let obstacle = self.obstacle(&snapshot);
+        if was_lost || obstacle.is_none() {
+            snapshot.state.version = self.retry.run(|| next_version(lease, snapshot.state.version)).await?;
+        }
+        if let Some(obstacle) = obstacle {
+            if was_lost {
+                // The delay after a crash counts from now, for all callers.
+                self.retry.run(|| self.storage.write(lease, &snapshot.state)).await?;
+            }
+            return Ok(Err((obstacle, snapshot)));
+        }
+        if self.tick > snapshot.now.saturating_add(MAX_AHEAD_MS) {
+            return Err(self.ahead_error(snapshot.now));
+        }
+        prepare(self.retry.remaining_wait()).await?;
+
+        let (tick, fence, mut state, now) = (self.tick, lease.fence(), snapshot.state, self.client.clock.now());
+        let started = snapshot.now + now.since(read_at).as_millis() as u64;
+        let attempt = state.attempts(tick).count.saturating_add(1);
+        let (client, host, outcome) = (self.client.uuid.simple().to_string(), host_name(), RunOutcome::Running);
+        let (duration, exit_status, error_type) = (None, None, None);
+        state.start(Run { tick, attempt, fence, started, duration, outcome, exit_status, error_type, client, host });
+        self.retry.run(|| self.storage.write(lease, &state)).await?;
+        let (name, storage) = (self.lock.name().to_owned(), self.storage.clone());
+        Ok(Ok(JobRun { name, storage, state, tick, attempt, fence, started: (started, now) }))
+    }
+
+    async fn read(&self, read_from: ReadFrom) -> Result<Snapshot> {
+        self.retry.run(|| self.storage.read(self.client, read_from)).await
+    }
+
+    /// Whether another tick is running, and this call does not wait for that.
+    fn overlaps(&self, snapshot: &Snapshot) -> bool {
+        self.policy.overlap == Overlap::Skip && snapshot.state.running().is_some_and(|run| run.tick != self.tick)
+    }
+
+    fn obstacle(&self, snapshot: &Snapshot) -> Option<Obstacle> {
+        let Snapshot { state, now } = snapshot;
+        let attempts = state.attempts(self.tick);
+        // While the last attempt is running, it may yet succeed.
+        let is_exhausted =
+            |max| attempts.count >= max && attempts.failed_at.is_some() || state.may_have_dropped(self.tick);
+        if state.is_done(self.tick) {
+            Some(Obstacle::Skip(SkipReason::Done))
+        } else if self.policy.max_attempts.is_some_and(is_exhausted) {
+            Some(Obstacle::Skip(SkipReason::MaxAttempts))
+        } else if self.overlaps(snapshot) {
+            Some(Obstacle::Skip(SkipReason::Overlap))
+        } else {
+            let delay =
+                self.policy.retry_after.saturating_sub(Duration::from_millis(now.saturating_sub(attempts.failed_at?)));
+            (!delay.is_zero()).then_some(Obstacle::Delay(delay))
+        }
+    }
+
+    /// Completes if this call should stop waiting for the lock, because its holder does something other than this tick.
+    async fn watch_holder(&self, first: &Snapshot) -> (Obstacle, Snapshot) {
+        let runs_this_tick = |snapshot: &Snapshot| snapshot.state.running().is_some_and(|run| run.tick == self.tick);
+        // A holder that has stored no run may have crashed just before it could. Only a live one outlasts its TTL.
+        let ttl = self.lock.resolve().map_or(Duration::ZERO, |(_, settings)| settings.ttl);
+        let timeout = ttl + self.client.settings.claim_window + POLL_INTERVAL;
+        let (mut version, mut changed_at) = (first.state.version, Instant::now());
+        loop {
+            sleep(POLL_INTERVAL).await;
+            let Ok(snapshot) = self.storage.observe(self.client, ReadFrom::Majority).await else { continue };
+            if runs_this_tick(&snapshot) {
+                return std::future::pending().await;
+            }
+            if let Some(obstacle @ Obstacle::Skip(_)) = self.obstacle(&snapshot) {
+                return (obstacle, snapshot);
+            }
+            if std::mem::replace(&mut version, snapshot.state.version) != version {
+                changed_at = Instant::now();
+            } else if changed_at.elapsed() > timeout {
+                return (Obstacle::Skip(SkipReason::Overlap), snapshot);
+            }
+        }
+    }
+
+    /// Finds out why the lock was held until the wait expired.
+    async fn explain_busy(&self) -> Result<(Obstacle, Snapshot)> {
+        let snapshot = self.storage.observe(self.client, ReadFrom::Majority).await?;
+        let obstacle = self.obstacle(&snapshot).filter(|obstacle| matches!(obstacle, Obstacle::Skip(_)));
+        Ok((obstacle.unwrap_or(Obstacle::Skip(SkipReason::Busy)), snapshot))
+    }
+
+    fn skip<T>(&self, reason: SkipReason, snapshot: &Snapshot) -> Scheduled<T> {
+        let skip = Skip { tick: to_time(self.tick), reason, record: snapshot.to_record() };
+        let name = self.lock.name();
+        let success = snapshot.state.success.as_ref().map_or(0, |run| run.tick);
+        if success > snapshot.now.saturating_add(MAX_AHEAD_MS) {
+            events::warn!(
+                name,
+                tick = format_time(success),
+                "the job's last success is in the future, so all ticks until then are skipped: check the clocks, and call forget"
+            );
+        }
+        events::info!(name, reason = reason.name(), cause = %skip, "skipping a tick of a scheduled job");
+        Scheduled::Skipped(Box::new(skip))
+    }
+
+    fn ahead_error(&self, server_time: u64) -> Error {
+        let (tick, now, ahead) = (format_time(self.tick), format_time(server_time), (self.tick - server_time) / 1000);
+        let reason = format_args!(
+            "tick {tick} is {ahead} s ahead of the server's clock ({now}); check the clocks of both machines"
+        );
+        Error::cannot(ErrorKind::Refused, "run", reason)
+    }
+}

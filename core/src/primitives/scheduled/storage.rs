@@ -1,0 +1,168 @@
+//! Reads and writes the state of a scheduled job on the servers.
+//!
+//! On a quorum, the copy with the latest version counts, even if only one server has it. Every reader copies it to the servers that lack
+//! it (read repair). A version is the fence of the writer, which has read the state under its lock, so it includes every earlier success.
+
+use super::encoding;
+use super::record::{JobRecord, RunOutcome};
+use super::state::State;
+use crate::backend::interface::Backend;
+use crate::backend::keys::{self, Keys};
+use crate::backend::reply::{RecordReply, Response};
+use crate::backend::request::StoreRecord;
+use crate::backend::token::NO_CLIENT;
+use crate::error::{Error, ErrorKind, Result};
+use crate::lease::client_handle::ClientHandle;
+use crate::lease::client_state::ClientState;
+use crate::lease::handle::Lease;
+use crate::options::ClientSettings;
+use crate::primitives::admin::inspect::holder_id;
+use crate::quorum::ballot::Ballot;
+use crate::quorum::votes::Verdict;
+use futures_util::future::join_all;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long the state outlives the last run. It covers a yearly job.
+const RETENTION: Duration = Duration::from_secs(400 * 24 * 3600);
+
+/// Where a job's state is stored.
+#[derive(Debug, Clone)]
+pub(super) struct Storage {
+    lock: Keys,
+    key: String,
+}
+
+/// The stored state, and the server's time when it was read.
+#[derive(Clone)]
+pub(super) struct Snapshot {
+    pub state: State,
+    pub now: u64,
+}
+
+/// Which servers a read waits for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ReadFrom {
+    Majority,
+    /// All that reply in time. This is required before a run, because a restart may have left a success on only one of them.
+    All,
+}
+
+/// Implements [`Client::job_record`](crate::Client::job_record).
+pub(crate) async fn read_record(handle: &ClientHandle, name: &str) -> Result<JobRecord> {
+    let storage = Storage::new(name, handle.settings())?;
+    handle.run(name, |client| async move { Ok(storage.observe(&client, ReadFrom::All).await?.to_record()) }).await
+}
+
+impl Snapshot {
+    pub(super) fn to_record(&self) -> JobRecord {
+        self.state.to_record(self.now)
+    }
+}
+
+impl Storage {
+    pub(super) fn new(name: &str, settings: &ClientSettings) -> Result<Storage> {
+        // The suffix is reserved, so no other name has this key.
+        Ok(Storage { lock: keys::for_lock(name, settings)?, key: keys::side_key(name, settings, "result:result")? })
+    }
+
+    pub(super) async fn read(&self, client: &Arc<ClientState>, read_from: ReadFrom) -> Result<Snapshot> {
+        let (stored, now) = self.read_text(client, read_from).await?;
+        let state = stored.map_or(Some(State::default()), |stored| encoding::parse(&stored)).ok_or_else(|| {
+            Error::new(ErrorKind::Refused, format!("key {:?} is not the record of a job: forget resets it", self.key))
+        })?;
+        Ok(Snapshot { state, now })
+    }
+
+    /// Like [`Storage::read`], but a run that no longer holds the lock counts as lost.
+    pub(super) async fn observe(&self, client: &Arc<ClientState>, read_from: ReadFrom) -> Result<Snapshot> {
+        self.detect_loss(client, self.read(client, read_from).await?).await
+    }
+
+    /// Marks the snapshot's run as lost if it no longer holds the lock. This stores nothing.
+    pub(super) async fn detect_loss(&self, client: &Arc<ClientState>, snapshot: Snapshot) -> Result<Snapshot> {
+        let Some(run) = snapshot.state.running() else { return Ok(snapshot) };
+        if holder_id(client, &self.lock).await?.as_ref() == Some(&run.client) {
+            return Ok(snapshot);
+        }
+        // The run may have ended between the two requests.
+        let mut later = self.read(client, ReadFrom::Majority).await?;
+        if later.state.version == snapshot.state.version {
+            later.state.end(RunOutcome::Lost, later.now);
+        }
+        Ok(later)
+    }
+
+    /// Returns the latest copy, and the time by most of the servers that have replied.
+    async fn read_text(&self, client: &Arc<ClientState>, read_from: ReadFrom) -> Result<(Option<String>, u64)> {
+        let started = client.clock.now();
+        let mut ballot = Ballot::send(client, |backend| backend.read_record(&self.key), |_| true);
+        while read_from == ReadFrom::All && ballot.next().await {}
+        if ballot.decide().await != Verdict::Yes {
+            return Err(ballot.error(client, "read the record of", started));
+        }
+        let mut times: Vec<_> = ballot.replies().map(|reply| reply.time_us / 1000).collect();
+        times.sort_unstable();
+        let read = (latest(&ballot).map(str::to_owned), times[times.len() / 2]);
+        if ballot.is_complete() {
+            self.clone().repair(client.clone(), ballot).await;
+        } else {
+            client.process.spawn(self.clone().repair(client.clone(), ballot));
+        }
+        Ok(read)
+    }
+
+    /// Waits for the remaining replies, and updates the servers that are behind. A failure is left to the next reader.
+    async fn repair(self, client: Arc<ClientState>, mut ballot: Ballot<RecordReply>) {
+        while ballot.next().await {}
+        let Some(latest) = latest(&ballot) else { return };
+        let is_behind =
+            |reply: &RecordReply| reply.value.as_deref().and_then(encoding::version) < encoding::version(latest);
+        let servers = client.backends.iter().zip(&ballot.results);
+        let behind = servers.filter(|(_, result)| matches!(result, Some(Ok(reply)) if is_behind(reply)));
+        let requests: Vec<_> = behind.map(|(backend, _)| self.send(&**backend, NO_CLIENT, latest)).collect();
+        join_all(requests).await;
+    }
+
+    /// Sends an encoded state to one server.
+    pub(super) fn send(&self, backend: &dyn Backend, token: &str, value: &str) -> Response<bool> {
+        backend.store_record(&StoreRecord { keys: &self.lock, token, key: &self.key, value, ttl: RETENTION })
+    }
+
+    /// Makes one attempt to store `state` under `lease`.
+    pub(super) async fn write(&self, lease: &Lease, state: &State) -> Result<()> {
+        let (held, value) = (lease.first_lock(), encoding::encode(state));
+        let (client, started) = (&held.client, held.client.clock.now());
+        lease.ensure_held()?;
+        let mut ballot = Ballot::send(client, |backend| self.send(backend, held.token(), &value), |stored| *stored);
+        match ballot.decide().await {
+            Verdict::Yes => ballot.detach(client),
+            Verdict::No => {
+                return Err(Error::new(ErrorKind::Lost, "the lease was lost immediately after it was granted"));
+            }
+            Verdict::NoQuorum | Verdict::Undecided => return Err(ballot.error(client, "store the record of", started)),
+        }
+        lease.ensure_held()
+    }
+
+    /// Makes one attempt to replace the state by an empty one. A deletion could be undone by a server that missed it.
+    pub(super) async fn reset(&self, lease: &Lease) -> Result<()> {
+        let (stored, _) = self.read_text(&lease.first_lock().client, ReadFrom::All).await?;
+        let version = next_version(lease, stored.as_deref().and_then(encoding::version).unwrap_or_default()).await?;
+        self.write(lease, &State { version, ..State::default() }).await
+    }
+}
+
+/// Returns the version for the first write under `lease`, which has read the version `stored`.
+pub(super) async fn next_version(lease: &Lease, stored: (u64, u64)) -> Result<(u64, u64)> {
+    if stored.0 < lease.fence() {
+        return Ok((lease.fence(), 0));
+    }
+    // Either a later holder has written it, or the fences have fallen since: the state outlives their key, and so a clock's correction.
+    lease.confirm().await?;
+    Ok((stored.0.saturating_add(1), 0))
+}
+
+fn latest(ballot: &Ballot<RecordReply>) -> Option<&str> {
+    ballot.replies().filter_map(|reply| reply.value.as_deref()).max_by_key(|stored| encoding::version(stored))
+}
