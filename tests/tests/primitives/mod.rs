@@ -8,6 +8,7 @@ mod multi_lock;
 mod rate_limit;
 mod run_once;
 mod rw_lock;
+mod scheduled;
 mod semaphore;
 mod stress;
 mod support;

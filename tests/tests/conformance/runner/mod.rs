@@ -2,6 +2,7 @@
 
 mod atomic_steps;
 mod primitive_steps;
+mod scheduled_steps;
 
 use atomic_steps::AtomicSteps;
 use primitive_steps::{Kept, PrimitiveSteps};
@@ -248,7 +249,10 @@ impl Scenario {
             let begin = Instant::now();
             let outcome = match (steps.call(&operation, &args).await, primitives.call(&operation, &args).await) {
                 (Some(done), _) | (_, Some(done)) => done,
-                (None, None) => call(client, lease, &operation, &args).await,
+                (None, None) => match primitives.call_scheduled(&operation, &args).await {
+                    Some(done) => done,
+                    None => call(client, lease, &operation, &args).await,
+                },
             };
             let outcome = outcome.unwrap_or_else(Outcome::Failed);
             (outcome, begin.elapsed())

@@ -2,7 +2,8 @@
 
 use super::{Outcome, lock_options, ms, number, option};
 use quorlock::{
-    Begun, Client, Election, ElectionOptions, FenceGate, LeaderWatch, Lease, LockInfo, Result, RunOnce, RunOnceOptions,
+    Begun, Client, Election, ElectionOptions, FenceGate, JobRun, LeaderWatch, Lease, LockInfo, Result, RunOnce,
+    RunOnceOptions,
 };
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,6 +14,7 @@ use std::time::Duration;
 #[derive(Default)]
 pub struct Kept {
     jobs: HashMap<String, RunOnce>,
+    pub runs: HashMap<String, JobRun>,
     watches: HashMap<String, LeaderWatch>,
 }
 
@@ -168,11 +170,11 @@ async fn lead(client: Client, name: String, end: String, lease: Arc<Lease>) -> R
     Ok(end)
 }
 
-fn word(word: &str) -> Result<Outcome> {
+pub fn word(word: &str) -> Result<Outcome> {
     Ok(Outcome::Word(word.to_owned()))
 }
 
-fn time(text: &str) -> Duration {
+pub fn time(text: &str) -> Duration {
     ms(text).expect("a time")
 }
 

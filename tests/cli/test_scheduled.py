@@ -1,0 +1,182 @@
+"""`quorlock run` as a scheduled job, and its record in `quorlock status`."""
+
+import json
+import os
+import random
+import signal
+import time
+from collections import Counter
+from datetime import UTC, datetime
+
+import pytest
+from programs import eventually
+from shared_fixtures import on_backends
+
+from .helpers import AWAIT_GO, with_builds
+
+pytestmark = with_builds("wheel")
+
+FIRST, SECOND, THIRD = (f"--tick=2026-05-0{day}T03:00:00Z" for day in (1, 2, 3))
+PRINT_TICKS = 'echo "$QUORLOCK_TICK,$QUORLOCK_LAST_TICK"'
+
+
+def status(cli):
+    return json.loads(cli("status", "job", "--json").exits().out)
+
+
+def test_a_tick_runs_once_and_the_other_machines_stay_silent(run):
+    assert run(PRINT_TICKS, FIRST).exits().out == "2026-05-01T03:00:00Z,\n"
+    assert repr(run(PRINT_TICKS, FIRST).exits()) == ""
+    assert "has succeeded on" in run(PRINT_TICKS, FIRST, terminal=True).exits().out
+    assert run(PRINT_TICKS, "--tick= 1777777200\n").exits().out == "2026-05-03T03:00:00Z,2026-05-01T03:00:00Z\n"
+    assert run(PRINT_TICKS, SECOND).exits().out == ""
+
+
+@pytest.mark.parametrize(
+    ("flags", "env", "tick"),
+    [
+        ([], {"TZ": "Asia/Tokyo"}, "2026-04-30T18:00:00Z"),
+        ([], {"TZ": "Asia/Tokyo", "CRON_TZ": "Europe/Berlin"}, "2026-05-01T01:00:00Z"),
+        (["--tz=utc"], {"CRON_TZ": "Europe/Berlin"}, "2026-05-01T03:00:00Z"),
+        (["--tz=Europe/Berlin"], {"TZDIR": "/nonexistent"}, "2026-05-01T01:00:00Z"),
+    ],
+)
+def test_the_time_zone_is_the_flag_or_the_crontabs_or_the_machines(run, flags, env, tick):
+    assert run(PRINT_TICKS, "--schedule=0 3 * * *", "--tick=2026-05-01T12:00:00Z", *flags, **env).exits().out == f"{tick},\n"
+
+
+def test_without_a_time_the_clock_selects_the_tick(run):
+    tick = datetime.fromisoformat(run("echo $QUORLOCK_TICK", "--every=1h").exits().out.strip()).timestamp()
+    assert tick % 3600 == 0 and -6 < time.time() - tick < 3660
+
+
+@pytest.mark.parametrize("end", ["fails", "is killed"])
+def test_a_waiting_machine_takes_over(run, cli, client, tmp_path, end):
+    first = run(f"echo started; {AWAIT_GO}; exit 3", FIRST, "--ttl=3s")
+    first.expect("started")
+    second = run("echo took over", FIRST)
+    eventually(lambda: client.inspect("job").waiters)
+    (tmp_path / "go").touch() if end == "fails" else first.kill()
+    assert second.exits().out == "took over\n"
+    assert status(cli)["last_success"]["attempt"] == 2
+
+
+def test_a_tick_is_skipped_or_waits_while_another_runs(run, client, tmp_path):
+    first = run(f"echo started; {AWAIT_GO}", FIRST)
+    first.expect("started")
+    assert "tick 2026-05-01T03:00:00Z is still running on" in run("echo ran", SECOND).exits().err
+    assert repr(run("echo ran", SECOND, "--skip").exits()) == ""
+    run("echo ran", FIRST, "--wait=0").exits(75)
+    waiting = run(PRINT_TICKS, THIRD, "--overlap=Wait")
+    eventually(lambda: client.inspect("job").waiters)
+    (tmp_path / "go").touch()
+    assert waiting.exits().out == "2026-05-03T03:00:00Z,2026-05-01T03:00:00Z\n"
+
+
+def test_a_scheduled_job_waits_for_shared_jobs_without_using_an_attempt(run, cli, tmp_path):
+    run(f"echo started; {AWAIT_GO}; echo shared >> log", "--shared").expect("started")
+    run("echo ran", FIRST, "--wait=0", "--max-attempts=1").exits(75)
+    scheduled = run("cat log", FIRST, "--max-attempts=1")
+    eventually(lambda: status(cli)["waiters"])
+    (tmp_path / "go").touch()
+    assert scheduled.exits().out == "shared\n"
+
+
+def test_max_attempts_and_retry_after_apply_to_one_tick(run):
+    run("exit 3", FIRST).exits(3)
+    assert "may not be retried yet" in run("true", FIRST, "--retry-after=1h", "--wait=1m").exits(75).err
+    assert "used up its attempts" in run("true", FIRST, "--max-attempts=1", "--skip").exits(77).err
+    run("true", SECOND, "--max-attempts=1", "--retry-after=1h").exits()
+
+
+def test_status_shows_how_the_last_run_ended(run, cli):
+    assert (status(cli)["last_success"], status(cli)["last_attempt"]) == (None, None)
+    run("exit 3", FIRST).exits(3)
+    text = cli("status", "job").exits().out
+    assert "success never" in text and "attempt tick 2026-05-01T03:00:00Z: failed with status 3 on" in text
+    run("sleep 60", FIRST, "--max-time=100ms").exits(124)
+    assert status(cli)["last_attempt"]["exit_status"] == 124
+    run("true", FIRST).exits()
+    assert "\n  attempt" not in cli("status", "job").exits().out
+    crashing = run("echo started; sleep 60", SECOND, "--ttl=3s")
+    crashing.expect("started")
+    assert status(cli)["last_attempt"]["outcome"] == "running"
+    crashing.kill()
+    eventually(lambda: status(cli)["last_attempt"]["outcome"] == "lost")
+    success = status(cli)["last_success"]
+    assert (success["tick"], success["host"], success["outcome"]) == ("2026-05-01T03:00:00Z", os.uname().nodename, "succeeded")
+    assert 'quorlock_job_last_attempt_outcome{name="job",outcome="lost"} 1\n' in cli("status", "job", "--prometheus").exits().out
+
+
+def test_max_age_fails_without_a_recent_success(run, cli):
+    assert "has no recorded success" in cli("status", "job", "--max-age=26h").exits(1).err
+    run("true", FIRST).exits()
+    run("false", SECOND).exits(1)
+    cli("status", "job", "--max-age=26h").exits()
+    assert "last succeeded" in cli("status", "job", "--max-age=1ms", "--json").exits(1).err
+
+
+def test_a_success_in_the_future_is_reported_until_it_is_forgotten(run, cli, bed):
+    run("true", FIRST).exits()
+    key = "lock:{job}:result:result"
+    bed.cmd(0, "EVAL", "redis.call('SET', KEYS[1], (string.gsub(redis.call('GET', KEYS[1]), '1777604400000', '4000000000000')))", 1, key)
+    assert "last success is in the future" in run("echo ran", SECOND).exits().err
+    assert "quorlock forget" in cli("status", "job", "--max-age=26h").exits(1).err
+    cli("forget", "job").exits()
+    assert run("echo ran", SECOND).exits().out == "ran\n"
+
+
+@pytest.mark.parametrize(
+    ("flags", "message"),
+    [
+        (["--schedule=0 3 * *"], "must have 5 fields"),
+        (["--schedule=@daily", "--tz=Berlin"], "is not a time zone"),
+        (["--schedule=@daily", "--every=1h"], "cannot be used with"),
+        (["--every=0"], "at least 1 ms"),
+        (["--every=1h", "--once"], "cannot be used with"),
+        (["--every=1h", "--shared"], "cannot be used with"),
+        (["--every=1h", "--overlap=queue"], "skip or wait"),
+        (["--tick=2026-05-01 03:00"], "UTC offset"),
+        (["--max-attempts=2"], "required"),
+    ],
+)
+def test_invalid_flags_are_refused_before_anything_is_sent(run, flags, message):
+    assert message in run("echo ran", *flags, QUORLOCK_URL="redis://127.0.0.1:1").exits(64).err
+
+
+@pytest.mark.slow
+@on_backends("redis", "postgresql")
+def test_five_machines_with_different_clocks_run_each_tick_at_most_once(run, cli, tmp_path):
+    """Time is compressed: a tick is a minute, which takes `period`. The machines' clocks differ by up to 20 s of that minute."""
+    period, first_tick, rng = 0.75, 1_750_000_020, random.Random(1)
+    fires = sorted((tick + skew / 60, tick) for tick in range(200) for skew in (0, 3, 8, 14, 20))
+    # The kernel's lock on `running` reveals an overlap, and is freed if the job is killed.
+    script = 'exec 9> running; flock -n 9 || echo overlap >> log; echo "start $QUORLOCK_TICK" >> log; eval "$WORK"'
+    kinds = ["true"] * 15 + ["exit 3"] * 3 + [f"sleep {period * 1.5}", "kill -9 $(ps -o ppid= -p $PPID); sleep 60"]
+    calls, began = [], time.monotonic()
+    for at, tick in fires:
+        time.sleep(max(0, began + at * period - time.monotonic()))
+        words = ["--every=1m", f"--tick={first_tick + 60 * tick + rng.randint(-3, 10)}", "--ttl=2s"]
+        call = run(script, *words, terminal=True, WORK=rng.choice(kinds))
+        calls.append((datetime.fromtimestamp(first_tick + 60 * tick, UTC).strftime("%FT%TZ"), call))
+        # Otherwise the terminals of 1,000 calls would exceed the limit of descriptors.
+        for _, ended in calls:
+            if ended.stdin and ended.process.poll() is not None and not ended.readers[0].is_alive():
+                os.close(ended.stdin)
+                ended.stdin = None
+
+    outcomes = {}
+    for tick, call in calls:
+        code = call.exits(None).process.returncode
+        skipped = f"skipped tick {tick}: " in call.out
+        assert skipped or code in (0, 3, 76, -signal.SIGKILL), call
+        outcomes.setdefault(tick, Counter())["skipped" if skipped else code] += 1
+    log = (tmp_path / "log").read_text()
+    assert "overlap" not in log
+    assert all(counts[0] <= 1 for counts in outcomes.values()), "no tick succeeds twice"
+    never_ran = [tick for tick in outcomes if f"start {tick}" not in log]
+    assert all(outcomes[tick]["skipped"] + outcomes[tick][76] == 5 for tick in never_ran), "each machine says why it did not run the tick"
+    total = sum(outcomes.values(), Counter())
+    print(f"{total[0]} ticks succeeded, {len(never_ran)} never ran; {total[3]} runs failed, {total[-signal.SIGKILL]} were killed")
+    assert min(total[0], total[3], total[-signal.SIGKILL], len(never_ran)) > 0
+    assert status(cli)["last_success"]["tick"] == max(tick for tick, counts in outcomes.items() if counts[0])
