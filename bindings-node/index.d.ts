@@ -281,6 +281,26 @@ export class Client implements AsyncDisposable {
   runOnce(name: string, options: RunOnceOptions): RunOnce
 
   /**
+   * Creates a job that every machine's scheduler fires, and that runs once per tick. This makes no network call and starts no
+   * timer: call {@link ScheduledJob.run} from your scheduler.
+   * @throws {QuorlockError} QUORLOCK_INVALID if an argument is invalid, both `every` and `cron` are set, or `tz` is set without
+   * `cron`.
+   */
+  scheduled(name: string, options?: ScheduledJobOptions): ScheduledJob
+
+  /**
+   * Returns the last success and the last attempt of a scheduled job. The record expires 400 days after the last run.
+   * @throws {QuorlockError} QUORLOCK_INVALID, QUORLOCK_UNAVAILABLE, QUORLOCK_REFUSED or QUORLOCK_CLOSED.
+   */
+  jobRecord(name: string): Promise<JobRecord>
+
+  /**
+   * Reads the records of up to 1000 scheduled jobs, and formats them as gauges in the Prometheus text format.
+   * @throws {QuorlockError} QUORLOCK_INVALID, QUORLOCK_UNAVAILABLE, QUORLOCK_REFUSED or QUORLOCK_CLOSED.
+   */
+  jobMetrics(names: string | readonly string[]): Promise<string>
+
+  /**
    * Checks every server, for example in a readiness probe.
    * @param timeout How long to wait for replies, in milliseconds. Default: 1000.
    * @returns One state per server. An unreachable server is reported in its state and causes no error.
@@ -753,6 +773,141 @@ export class RunOnce<Codec extends 'json' | undefined = undefined> {
   /**
    * Clears the job's result and attempt count, so that it runs again. A run in progress continues.
    * @throws {QuorlockError} QUORLOCK_UNAVAILABLE, QUORLOCK_REFUSED or QUORLOCK_CLOSED.
+   */
+  forget(): Promise<void>
+}
+
+/**
+ * Options of {@link Client.scheduled}. All durations are milliseconds.
+ *
+ * Set either `every` or `cron`. With neither, each call must pass its tick as {@link TickOptions.at}.
+ */
+export interface ScheduledJobOptions {
+  /** The ticks as the multiples of this period since 1970, in UTC. */
+  every?: number | undefined
+  /** The ticks as a cron expression: five fields, six with the second first, or a name such as `@daily`. */
+  cron?: string | undefined
+  /** The time zone of `cron`, by its IANA name, such as `Europe/Berlin`. Use that of your scheduler. Default: the machine's. */
+  tz?: string | undefined
+  /** What a call does while another tick is running: `skip` its own tick, or `wait` for that run to end. Default: `skip`. */
+  overlap?: 'skip' | 'wait' | undefined
+  /** How often one tick may start, on all machines together. Default: no limit. */
+  maxAttempts?: number | undefined
+  /** How long after a failure or crash the same tick may start again. It does not delay other ticks. Default: 0. */
+  retryAfter?: number | undefined
+  /** How long a crashed run blocks the next. Default: the client's setting, else 30000. */
+  ttl?: number | undefined
+  /** How long a call waits for a run on another machine before it skips its tick. Default: the client's setting, else no timeout. */
+  wait?: number | undefined
+  /** After this long, a run loses its lease, so that another may start. Default: no limit. */
+  maxHold?: number | undefined
+  /** A description of the worker, at most 256 bytes. Default: the client's setting. */
+  label?: string | undefined
+}
+
+/** Options of {@link ScheduledJob.run}. `signal` cancels the wait for another machine, not a body that has started. */
+export interface TickOptions extends BeginOptions {
+  /**
+   * The scheduled time that your scheduler has passed: a Date, or milliseconds since 1970. For a job with `every` or `cron`, it
+   * replaces the clock in selecting the tick. Otherwise it is the tick. Default: now.
+   */
+  at?: Date | number | undefined
+}
+
+/** What the body of a scheduled job receives. */
+export interface JobRun {
+  /** The scheduled time that this run is for. */
+  readonly tick: Date
+  /** The last tick that has succeeded, so that the run can catch up on those in between. Null if there is none. */
+  readonly lastTick: Date | null
+  /** Which attempt at this tick it is, from 1. */
+  readonly attempt: number
+  /** The fencing token of the run's lease. */
+  readonly fence: number
+  /** The lease on the job's lock. Its `signal` aborts when it is lost. Do not release it, or the run counts as lost. */
+  readonly lease: Lease
+}
+
+/**
+ * Why a call of a scheduled job did not run its tick.
+ *
+ * - `done`: this tick or a later one has succeeded.
+ * - `overlap`: another tick was running, or something else held the job's lock, and the job has `overlap: 'skip'`.
+ * - `busy`: the job's lock was still held when `wait` expired.
+ * - `retry_after`: this tick has failed, and its `retryAfter` ends later than `wait`.
+ * - `max_attempts`: this tick has been attempted `maxAttempts` times.
+ */
+export type SkipReason = 'done' | 'overlap' | 'busy' | 'retry_after' | 'max_attempts'
+
+/** The outcome of one call of a scheduled job: the body's value, or the reason for a skip and the job's record at that time. */
+export type TickOutcome<T> = { ran: true; tick: Date; value: T } | { ran: false; tick: Date; skipped: SkipReason; record: JobRecord }
+
+/** The last success and the last attempt of a scheduled job. */
+export interface JobRecord {
+  /** The latest run that has succeeded. Null if there is none. */
+  lastSuccess: RunRecord | null
+  /** The latest run, whatever its outcome. Null if the job has never started. */
+  lastAttempt: RunRecord | null
+  /** The milliseconds since the last success ended, by the server's clock. Null if there is none. */
+  successAge: number | null
+}
+
+/** One run of a scheduled job. */
+export interface RunRecord {
+  /** The scheduled time that the run was for. */
+  tick: Date
+  /** Which attempt at this tick it was, from 1. */
+  attempt: number
+  /** The host name of its machine or container. */
+  host: string
+  /** Its fencing token. */
+  fence: number
+  /** When it started, by the server's clock. */
+  started: Date
+  /** How many milliseconds it took. Null if it is running or was lost. */
+  duration: number | null
+  /** A run is `lost` if its lease ended before it reported an outcome. After a crash, it is `running` until its TTL expires. */
+  outcome: 'running' | 'succeeded' | 'failed' | 'lost'
+  /** The exit status of a failed command or C program. Otherwise null. */
+  exitStatus: number | null
+  /** The class name of what a failed body has thrown, or its `typeof` if it has no class. Otherwise null. */
+  errorType: string | null
+}
+
+/**
+ * A job that runs once per tick, its scheduled time, across all machines. It comes from {@link Client.scheduled}.
+ *
+ * A tick succeeds at most once, and runs never overlap. A running job holds the lock with the job's name.
+ */
+export class ScheduledJob {
+  private constructor()
+
+  /** The job's name. */
+  readonly name: string
+
+  /**
+   * Runs `body` for the current tick, unless that is skipped, and records its outcome. While another machine runs the same tick,
+   * the call waits, so that it can take over after a failure or crash.
+   *
+   * An error from `body` propagates and counts as a failed attempt. The record gets its class name, but never its message.
+   * @returns The value of `body`, or undefined if the tick was skipped.
+   * @throws {QuorlockError} QUORLOCK_LOST if the lease ended before the success was recorded. The tick may run again.
+   * @throws {QuorlockError} QUORLOCK_REFUSED if the tick is over a minute ahead of the server's clock.
+   * @throws {QuorlockError} QUORLOCK_INVALID if `at` is not in the years 2000 to 2999, or is missing for a job without a schedule.
+   * @throws {QuorlockError} The other errors of {@link Client.acquire}, except that a held lock leads to a skip.
+   */
+  run<T>(body: (run: JobRun) => T | PromiseLike<T>, options?: TickOptions): Promise<T | undefined>
+
+  /** Runs the job like {@link ScheduledJob.run}, and also reports the tick, and whether it ran or why it was skipped. */
+  attempt<T>(body: (run: JobRun) => T | PromiseLike<T>, options?: TickOptions): Promise<TickOutcome<T>>
+
+  /** Returns the job's record, like {@link Client.jobRecord}. */
+  record(): Promise<JobRecord>
+
+  /**
+   * Clears the job's record, so that any tick can run again. It acquires the job's lock for that, so it waits for a running job.
+   * @throws {QuorlockError} QUORLOCK_LOST if the lease ended before the record was cleared, and the errors of
+   * {@link Client.acquire}.
    */
   forget(): Promise<void>
 }

@@ -11,9 +11,10 @@ const { QuorlockError } = require('./lib/error.js')
 const { releaseOnSignal } = require('./lib/process.js')
 const { RateLimit } = require('./lib/rate_limit.js')
 const { RunOnce } = require('./lib/run_once.js')
+const { ScheduledJob } = require('./lib/scheduled.js')
 const { version } = require('./package.json')
 
 module.exports = {
   Atomic, Client, Election, FenceGate, Lease, Lock, MemoryServer, QuorlockError, RateLimit, RunOnce, Semaphore, Transaction, version,
-  releaseOnSignal,
+  releaseOnSignal, ScheduledJob,
 }

@@ -14,6 +14,7 @@ const { Lock, Semaphore } = require('./lock.js')
 const { check, checkClientOptions, checkOptions, checkStrings, is, types } = require('./options.js')
 const { RateLimit } = require('./rate_limit.js')
 const { RunOnce } = require('./run_once.js')
+const { ScheduledJob, checkJobOptions, recordOf } = require('./scheduled.js')
 
 // Its servers, and the entry to every verb. Documented in ../index.d.ts.
 class Client {
@@ -111,6 +112,22 @@ class Client {
   async #runOnce(name, options, body) {
     const { signal, within, ...rest } = checkOptions(options, types.runOnceNow)
     return await this.runOnce(name, rest).run(body, { signal, within })
+  }
+
+  scheduled(name, options) {
+    check('name', name, is.string)
+    const checked = checkJobOptions(options)
+    return new ScheduledJob(orThrow(this.#native.scheduled(name, checked)), this.#claim('lock', [name], 1, 1, checked.wait))
+  }
+
+  async jobRecord(name) {
+    check('name', name, is.string)
+    return recordOf(await run(this, (number) => this.#native.jobRecord(number, name)))
+  }
+
+  async jobMetrics(names) {
+    const all = checkStrings('names', typeof names === 'string' ? [names] : names)
+    return await run(this, (number) => this.#native.jobMetrics(number, all))
   }
 
   async ping(timeout) {

@@ -17,6 +17,8 @@ const options = new Map(
     retryJitter: USE_WAIT,
     driftFactor: "use the client's `drift`",
     automaticExtensionThreshold: 'leases are renewed automatically, unless you pass `renew: false`',
+    timezone: 'a scheduled job takes its time zone as `tz`',
+    timeZone: 'a scheduled job takes its time zone as `tz`',
     host: USE_URL,
     port: USE_URL,
     db: USE_URL,

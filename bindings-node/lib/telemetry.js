@@ -23,6 +23,14 @@ const optionTypes = {
  * @typedef {{ span: Span, name: string, began: number, levels: number, isEnding: boolean, isRecorded: boolean }} Hold
  */
 
+/** Returns the outcome of an acquire that has not failed. A skipped tick counts like the same case of a run-once job. @param {any} answer */
+function outcomeOf(answer) {
+  if (answer instanceof native.Lease) return 'acquired'
+  const reason = answer ? (answer.skipped ?? 'done') : 'busy'
+  if (reason === 'max_attempts') return 'refused'
+  return reason === 'done' ? 'done' : 'busy'
+}
+
 class Telemetry {
   /** @type {Map<string, Hold[]>} by fence and name, which readers share; an entry stays until the core's event for it has arrived */
   #open = new Map()
@@ -47,7 +55,7 @@ class Telemetry {
     let outcome = 'cancelled'
     try {
       const answer = await begin()
-      outcome = answer instanceof native.Lease ? 'acquired' : answer ? 'done' : 'busy'
+      outcome = outcomeOf(answer)
       if (outcome === 'acquired' && answer.held && !answer.nested) this.#holds.set(answer, this.#holding(name, answer.accept()))
       return answer
     } catch (/** @type {any} */ error) {

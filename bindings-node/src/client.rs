@@ -14,6 +14,7 @@ use crate::plain::PlainLock;
 use crate::port::{Attempt, Port};
 use crate::rate_limit::{RateLimit, RateOptions};
 use crate::run_once::{RunOnce, RunOnceOptions};
+use crate::scheduled::{JobRecord, ScheduledJob, ScheduledJobOptions};
 use crate::shared_locks::{RwSide, Semaphore};
 use crate::stats::Stats;
 use napi::Env;
@@ -214,6 +215,26 @@ impl Client {
     #[napi(catch_unwind)]
     pub fn run_once(&self, name: String, keep: f64, options: RunOnceOptions) -> Either<RunOnce, Failure> {
         or_failure(RunOnce::new(&self.client, self.port.clone(), name, keep, options))
+    }
+
+    /// Creates a scheduled job, without I/O.
+    #[napi(catch_unwind)]
+    pub fn scheduled(&self, name: String, options: ScheduledJobOptions) -> Either<ScheduledJob, Failure> {
+        or_failure(ScheduledJob::new(&self.client, self.port.clone(), name, options))
+    }
+
+    /// Starts reading a scheduled job's record.
+    #[napi(catch_unwind)]
+    pub fn job_record(&self, call: f64, name: String) {
+        let client = (*self.client).clone();
+        self.port.run(call, async move { client.job_record(&name).await }, JobRecord::from);
+    }
+
+    /// Starts reading the records of scheduled jobs. Resolves to Prometheus text.
+    #[napi(catch_unwind)]
+    pub fn job_metrics(&self, call: f64, names: Vec<String>) {
+        let client = (*self.client).clone();
+        self.port.run(call, async move { client.job_metrics(names).await }, |text| text);
     }
 
     /// Returns the client's counters and histograms.

@@ -26,6 +26,7 @@ mod quick_exit;
 mod rate_limit;
 mod replacement;
 mod run_once;
+mod scheduled;
 mod shared_locks;
 mod sql;
 mod stats;

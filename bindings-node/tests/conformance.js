@@ -9,6 +9,7 @@ const { inspect } = require('node:util')
 const { Client, Lease } = require('../index.js')
 const { AtomicSteps, Committed } = require('./atomic_steps.js')
 const { Testbed, sleep } = require('./helpers.js')
+const { ScheduledSteps } = require('./scheduled_steps.js')
 const { UsesSteps } = require('./uses_steps.js')
 
 const folder = join(__dirname, '..', '..', 'tests', 'conformance')
@@ -48,6 +49,11 @@ const options = {
   max_attempts: ['maxAttempts', Number],
   strict: ['strict', (value) => value === 'on'],
   each: ['each', Number],
+  every: ['every', Number],
+  cron: ['cron', String],
+  tz: ['tz', String],
+  at: ['at', (seconds) => new Date(seconds * 1000)],
+  overlap: ['overlap', String],
 }
 
 function words(text) {
@@ -75,6 +81,7 @@ const inRange = (number, range) => {
 
 class Scenario {
   uses = new UsesSteps()
+  scheduled = new ScheduledSteps()
   proxies = []
   variables = {}
   clients = {}
@@ -201,6 +208,7 @@ class Scenario {
     const client = this.clients[actor] ?? this.client(actor)
     if (this.atomic.has(verb)) return this.atomic.call(actor, client, verb, rest)
     if (this.uses.has(verb)) return this.uses.call(actor, client, verb, rest, given)
+    if (this.scheduled.has(verb)) return this.scheduled.call(actor, client, verb, rest[0], this.lockOptions(rest.slice(1)))
     const lease = this.leases[slot]
     switch (verb) {
       case 'acquire':
