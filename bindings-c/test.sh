@@ -72,7 +72,7 @@ exports() {
     readelf -d "$library" | grep -q 'SONAME.*\[libquorlock.so.0\]' || fail "soname"
     readelf -d "$library" | grep -q NODELETE || fail "-z nodelete"
     for name in $(declared); do
-        grep -q "$name(" "$tests/null.c" || fail "$name is missing in null.c"
+        grep -q "$name(" "$tests/null.c" "$tests"/null_*.h || fail "$name is missing in null.c"
     done
     grep -q . "$work/exported" && echo "ok exports: $(wc -l <"$work/exported") functions, all of them quorlock_"
 }
@@ -125,6 +125,7 @@ atomic() { program atomic; }
 transaction() { program transaction; }
 rate_limit() { program rate_limit; }
 uses() { program uses; }
+scheduled() { program scheduled; }
 memory() { program memory; }
 faults() { program faults; }
 process() { program process; }
@@ -319,7 +320,7 @@ beside() {
 # `make test` runs the fast half, and `make test-all` both.
 fast() {
     beside scenarios exports header readme behaviour atomic transaction rate_limit uses memory request cancel faults process guest daemon \
-        loops scopes ending
+        loops scopes ending scheduled
 }
 slow() { beside scenarios_on_backends null static install archive hosts leaks; }
 

@@ -75,6 +75,13 @@
         sizeof(quorlock_transaction_options), QUORLOCK_DEFAULT, QUORLOCK_DEFAULT        \
     }
 
+/** Initializes a quorlock_schedule_options with its defaults. */
+#define QUORLOCK_SCHEDULE_OPTIONS_INIT                                                  \
+    {                                                                                   \
+        sizeof(quorlock_schedule_options), NULL, NULL, QUORLOCK_DEFAULT,                \
+            QUORLOCK_DEFAULT, QUORLOCK_DEFAULT, QUORLOCK_DEFAULT                        \
+    }
+
 /** Initializes a quorlock_error with its defaults. */
 #define QUORLOCK_ERROR_INIT                                                             \
     {                                                                                   \
@@ -115,6 +122,16 @@
  * The buffer size that fits any label, including its NUL.
  */
 #define QUORLOCK_LABEL_SIZE 257
+
+/**
+ * While another tick is running, a call skips its own.
+ */
+#define QUORLOCK_OVERLAP_SKIP 0
+
+/**
+ * While another tick is running, a call waits for it, up to the job's wait_ms.
+ */
+#define QUORLOCK_OVERLAP_WAIT 1
 
 /**
  * The buffer size that fits the statement from quorlock_lease_claim_sql for one lock. For a multi-lock, multiply it by the
@@ -254,6 +271,80 @@ typedef int32_t quorlock_lost_reason;
 #endif /* __cplusplus */
 
 /**
+ * Why a call of a scheduled job did not run its tick.
+ */
+enum quorlock_skip_reason
+#if (defined(__cplusplus) && __cplusplus >= 201103L) || __STDC_VERSION__ >= 202311L
+  : int32_t
+#endif /* (defined(__cplusplus) && __cplusplus >= 201103L) || __STDC_VERSION__ >= 202311L */
+ {
+    /**
+     * The tick was not skipped.
+     */
+    QUORLOCK_SKIP_NONE = 0,
+    /**
+     * This tick or a later one has succeeded.
+     */
+    QUORLOCK_SKIP_DONE = 1,
+    /**
+     * Another tick was running, or something else held the job's lock, and the job has QUORLOCK_OVERLAP_SKIP.
+     */
+    QUORLOCK_SKIP_OVERLAP = 2,
+    /**
+     * The job's lock was still held when wait_ms expired.
+     */
+    QUORLOCK_SKIP_BUSY = 3,
+    /**
+     * This tick has failed, and its retry_after_ms ends later than wait_ms.
+     */
+    QUORLOCK_SKIP_RETRY_AFTER = 4,
+    /**
+     * This tick has been attempted max_attempts times.
+     */
+    QUORLOCK_SKIP_MAX_ATTEMPTS = 5
+};
+#ifndef __cplusplus
+#if __STDC_VERSION__ >= 202311L
+typedef enum quorlock_skip_reason quorlock_skip_reason;
+#else
+typedef int32_t quorlock_skip_reason;
+#endif /* __STDC_VERSION__ >= 202311L */
+#endif /* __cplusplus */
+
+/**
+ * How a run of a scheduled job has ended.
+ */
+enum quorlock_run_outcome
+#if (defined(__cplusplus) && __cplusplus >= 201103L) || __STDC_VERSION__ >= 202311L
+  : int32_t
+#endif /* (defined(__cplusplus) && __cplusplus >= 201103L) || __STDC_VERSION__ >= 202311L */
+ {
+    /**
+     * It still holds the job's lock. After a crash, that lasts until the TTL expires.
+     */
+    QUORLOCK_RUN_RUNNING = 0,
+    /**
+     * It has completed.
+     */
+    QUORLOCK_RUN_SUCCEEDED = 1,
+    /**
+     * It has reported a failure.
+     */
+    QUORLOCK_RUN_FAILED = 2,
+    /**
+     * Its lease ended before it reported an outcome, for example after a crash or at max_hold_ms.
+     */
+    QUORLOCK_RUN_LOST = 3
+};
+#ifndef __cplusplus
+#if __STDC_VERSION__ >= 202311L
+typedef enum quorlock_run_outcome quorlock_run_outcome;
+#else
+typedef int32_t quorlock_run_outcome;
+#endif /* __STDC_VERSION__ >= 202311L */
+#endif /* __cplusplus */
+
+/**
  * The type of a quorlock_value.
  */
 enum quorlock_type
@@ -386,6 +477,11 @@ typedef struct quorlock_election quorlock_election;
 typedef struct quorlock_fence_gate quorlock_fence_gate;
 
 /**
+ * A run of a scheduled job that has started.
+ */
+typedef struct quorlock_job_run quorlock_job_run;
+
+/**
  * A held lock, valid until it is released, lost or freed.
  */
 typedef struct quorlock_lease quorlock_lease;
@@ -404,6 +500,11 @@ typedef struct quorlock_replacement quorlock_replacement;
  * A job that runs once across all workers.
  */
 typedef struct quorlock_run_once quorlock_run_once;
+
+/**
+ * A job that runs once per tick, its scheduled time, across all machines.
+ */
+typedef struct quorlock_scheduled_job quorlock_scheduled_job;
 
 /**
  * An optimistic transaction, whose writes take effect only if its keys have not changed.
@@ -698,6 +799,111 @@ typedef struct quorlock_lock_info {
  * Receives a result from quorlock_client_inspect or quorlock_client_holders. It is valid only during the call.
  */
 typedef void (*quorlock_inspect_fn)(void *user, const struct quorlock_lock_info *lock);
+
+/**
+ * Options of a scheduled job. Initialize with QUORLOCK_SCHEDULE_OPTIONS_INIT or quorlock_schedule_options_init.
+ *
+ * Set either `cron` or `every_ms`. With neither, each call must pass its tick as at_ms.
+ */
+typedef struct quorlock_schedule_options {
+    /**
+     * sizeof(quorlock_schedule_options), so that the library knows which fields your program has.
+     */
+    size_t size;
+    /**
+     * The ticks as a cron expression: five fields, six with the second first, or a name such as "@daily". Default: NULL.
+     */
+    const char *cron;
+    /**
+     * The time zone of `cron`, by its IANA name, such as "Europe/Berlin". NULL selects the machine's.
+     */
+    const char *tz;
+    /**
+     * The ticks as the multiples of this period since 1970, in UTC. Default: none.
+     */
+    uint32_t every_ms;
+    /**
+     * QUORLOCK_OVERLAP_SKIP or QUORLOCK_OVERLAP_WAIT. Default: QUORLOCK_OVERLAP_SKIP.
+     */
+    uint32_t overlap;
+    /**
+     * How often one tick may start, on all machines together. Default: no limit.
+     */
+    uint32_t max_attempts;
+    /**
+     * How long after a failure or crash the same tick may start again. It does not delay other ticks. Default: 0.
+     */
+    uint32_t retry_after_ms;
+} quorlock_schedule_options;
+
+/**
+ * One run of a scheduled job.
+ */
+typedef struct quorlock_run_record {
+    /**
+     * The scheduled time that the run was for, in milliseconds since 1970.
+     */
+    uint64_t tick_ms;
+    /**
+     * When it started, in milliseconds since 1970 by the server's clock.
+     */
+    uint64_t started_ms;
+    /**
+     * How long it took. 0 if it is running or was lost.
+     */
+    uint64_t duration_ms;
+    /**
+     * Its fencing token.
+     */
+    uint64_t fence;
+    /**
+     * Which attempt at this tick it was, from 1.
+     */
+    uint32_t attempt;
+    /**
+     * How it ended.
+     */
+    quorlock_run_outcome outcome;
+    /**
+     * 1 if it has failed and reported an exit status, as C programs and the quorlock command do.
+     */
+    uint32_t has_exit_status;
+    /**
+     * That exit status, or 0.
+     */
+    int32_t exit_status;
+    /**
+     * The host name of its machine or container.
+     */
+    const char *host;
+    /**
+     * The name of the exception or error type with which it failed in another language, or NULL.
+     */
+    const char *error_type;
+} quorlock_run_record;
+
+/**
+ * The last success and the last attempt of a scheduled job.
+ */
+typedef struct quorlock_job_record {
+    /**
+     * The latest run that has succeeded, or NULL.
+     */
+    const struct quorlock_run_record *last_success;
+    /**
+     * The latest run, whatever its outcome. NULL if the job has never started.
+     */
+    const struct quorlock_run_record *last_attempt;
+    /**
+     * The time since the last success ended, by the server's clock. UINT64_MAX if there is none, so that it exceeds any limit.
+     */
+    uint64_t success_age_ms;
+} quorlock_job_record;
+
+/**
+ * Receives the result of quorlock_client_job_record. It is valid only during the call.
+ */
+typedef void (*quorlock_job_record_fn)(void *user, const struct quorlock_job_record *record);
 
 /**
  * The retry limits of a transaction. Initialize with QUORLOCK_TRANSACTION_OPTIONS_INIT or quorlock_transaction_options_init.
@@ -1463,6 +1669,119 @@ quorlock_status quorlock_run_once_forget(const struct quorlock_run_once *job);
  * Frees the job's handle. Its leases and its state on the servers are not affected.
  */
 void quorlock_run_once_free(struct quorlock_run_once *job);
+
+/**
+ * Sets every field to its default, as QUORLOCK_SCHEDULE_OPTIONS_INIT does.
+ */
+quorlock_status quorlock_schedule_options_init(struct quorlock_schedule_options *schedule);
+
+/**
+ * Creates a job that every machine's scheduler fires, and that runs once per tick. This makes no network call. The handle may
+ * outlive the client's handle. A running job holds the lock `name`, so it must not acquire that lock.
+ *
+ * `schedule` and `options` may be NULL. In `options`, ttl_ms is how long a crashed run blocks the next, max_hold_ms is when a
+ * hanging run loses its lease, and wait_ms is how long a call waits to take over from a run on another machine.
+ */
+quorlock_status quorlock_scheduled_job_new(const struct quorlock_client *client,
+                                           const char *name,
+                                           const struct quorlock_schedule_options *schedule,
+                                           const struct quorlock_lock_options *options,
+                                           struct quorlock_scheduled_job **job);
+
+/**
+ * Starts the current tick, or skips it. While another machine runs the same tick, this waits, so that it can take over.
+ *
+ * `at_ms` is the scheduled time that your scheduler has passed, in milliseconds since 1970, or 0 for this machine's clock. The
+ * tick is the latest one of the schedule at that time, or the next if the timer has fired slightly early. For a job without a
+ * schedule, `at_ms` is the tick.
+ *
+ * If `run` and `lease` receive handles, do the work, call quorlock_job_run_succeed or quorlock_job_run_fail, and free both. On
+ * a skip, the status is QUORLOCK_OK, both receive NULL, and `skip_reason`, which may be NULL, receives the reason.
+ *
+ * Returns QUORLOCK_REFUSED if the tick is over a minute ahead of the server's clock. Returns QUORLOCK_INVALID if `at_ms` is
+ * not in the years 2000 to 2999, or is 0 for a job without a schedule. Returns QUORLOCK_LOST if the lease was lost before the
+ * run could start, and wait_ms has expired. The other statuses are those of quorlock_client_acquire, except QUORLOCK_BUSY.
+ */
+quorlock_status quorlock_scheduled_job_begin(const struct quorlock_scheduled_job *job,
+                                             uint64_t at_ms,
+                                             struct quorlock_job_run **run,
+                                             struct quorlock_lease **lease,
+                                             quorlock_skip_reason *skip_reason);
+
+/**
+ * Clears the job's record, so that any tick can run again. It acquires the job's lock for that, so it waits for a running job.
+ * The statuses are those of quorlock_client_acquire, and QUORLOCK_LOST if the lease ended before the record was cleared.
+ */
+quorlock_status quorlock_scheduled_job_forget(const struct quorlock_scheduled_job *job);
+
+/**
+ * Frees the job's handle. Its runs, their leases and its record are not affected.
+ */
+void quorlock_scheduled_job_free(struct quorlock_scheduled_job *job);
+
+/**
+ * Returns the scheduled time that the run is for, in milliseconds since 1970, or 0 for NULL.
+ */
+uint64_t quorlock_job_run_tick_ms(const struct quorlock_job_run *run);
+
+/**
+ * Returns the last tick that has succeeded, so that the run can catch up on those in between. It is 0 if there is none.
+ */
+uint64_t quorlock_job_run_last_tick_ms(const struct quorlock_job_run *run);
+
+/**
+ * Returns which attempt at its tick the run is, from 1, or 0 for NULL.
+ */
+uint32_t quorlock_job_run_attempt(const struct quorlock_job_run *run);
+
+/**
+ * Records that the tick has succeeded, and then releases `lease`, which you must still free. The lease counts as no longer
+ * held from the start of this call.
+ *
+ * It retries through outages, so it never returns QUORLOCK_UNAVAILABLE. Returns QUORLOCK_LOST if the lease ended first, in
+ * which case the tick may run again. Returns QUORLOCK_INVALID if the lease is not this run's, and QUORLOCK_CLOSED if it was
+ * released.
+ */
+quorlock_status quorlock_job_run_succeed(const struct quorlock_job_run *run,
+                                         const struct quorlock_lease *lease);
+
+/**
+ * Records that the attempt has failed with `exit_status`, which can be any error code of yours. It then releases `lease`, so
+ * that a waiting machine takes over. The statuses are those of quorlock_job_run_succeed.
+ */
+quorlock_status quorlock_job_run_fail(const struct quorlock_job_run *run,
+                                      const struct quorlock_lease *lease,
+                                      int32_t exit_status);
+
+/**
+ * Frees the run's handle. Its lease is not affected. If that lease ends without a recorded outcome, the run counts as lost.
+ */
+void quorlock_job_run_free(struct quorlock_job_run *run);
+
+/**
+ * Reads the last success and the last attempt of the scheduled job `name`, and passes them to `found` on this thread. The
+ * record expires 400 days after the last run.
+ *
+ * On QUORLOCK_INVALID, QUORLOCK_UNAVAILABLE, QUORLOCK_REFUSED or QUORLOCK_CLOSED, `found` is not called.
+ */
+quorlock_status quorlock_client_job_record(const struct quorlock_client *client,
+                                           const char *name,
+                                           quorlock_job_record_fn found,
+                                           void *user);
+
+/**
+ * Reads the records of `n` scheduled jobs, at most 1000, and writes them to `buf` as Prometheus gauges. `length` receives the
+ * full length of the text. If that is `len` or more, the text was truncated, so call again with a larger buffer. Each call
+ * reads the records again, so allow for a slightly longer text.
+ *
+ * The errors are those of quorlock_client_job_record.
+ */
+quorlock_status quorlock_client_job_metrics(const struct quorlock_client *client,
+                                            const char *const *names,
+                                            size_t n,
+                                            char *buf,
+                                            size_t len,
+                                            size_t *length);
 
 /**
  * Sets `key` to `value` only if it currently equals `expected`, byte for byte. `applied` receives whether it did. A NULL

@@ -11,6 +11,7 @@ use crate::options::known_size;
 use crate::rate_limit::quorlock_rate_limit;
 use crate::replacement::quorlock_replacement;
 use crate::run_once::quorlock_run_once;
+use crate::scheduled::{quorlock_job_run, quorlock_scheduled_job};
 use crate::transaction::quorlock_transaction;
 use core_::Error;
 use std::ffi::c_char;
@@ -31,6 +32,8 @@ impl_caller!(
     quorlock_rate_limit,
     quorlock_election,
     quorlock_run_once,
+    quorlock_scheduled_job,
+    quorlock_job_run,
     quorlock_transaction,
     quorlock_replacement
 );

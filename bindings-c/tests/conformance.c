@@ -82,6 +82,7 @@ typedef struct {
 typedef struct {
     char name[40];
     quorlock_run_once *job;
+    quorlock_job_run *run;
     quorlock_election *watched;
 } used;
 
@@ -310,10 +311,11 @@ static void found(void *user, const quorlock_lock_info *lock) {
 
 #include "atomic_steps.h"
 #include "uses_steps.h"
+#include "scheduled_steps.h"
 
 static verb *verb_named(const char *name) {
-    const named_verb *const tables[] = {atomic_verbs, uses_verbs};
-    for (int i = 0; i < 2; i++)
+    const named_verb *const tables[] = {atomic_verbs, uses_verbs, scheduled_verbs};
+    for (int i = 0; i < 3; i++)
         for (const named_verb *v = tables[i]; v->name; v++)
             if (strcmp(v->name, name) == 0) return v->run;
     return NULL;
@@ -572,6 +574,7 @@ static void clean_up(void) {
         for (int slot = 0; slot < 10; slot++) quorlock_lease_free(actors[i].slot[slot]);
         for (used *u = actors[i].uses; u->name[0]; u++) {
             quorlock_run_once_free(u->job);
+            quorlock_job_run_free(u->run);
             quorlock_election_free(u->watched);
         }
         quorlock_fence_gate_free(actors[i].gate);

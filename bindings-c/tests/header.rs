@@ -5,7 +5,7 @@
 use std::path::Path;
 
 /// The sources with something for the header, in the order in which a reader wants it.
-const SOURCES: [&str; 28] = [
+const SOURCES: [&str; 30] = [
     "error.rs",
     "options.rs",
     "credentials.rs",
@@ -20,6 +20,8 @@ const SOURCES: [&str; 28] = [
     "reentrant.rs",
     "election.rs",
     "run_once.rs",
+    "scheduled.rs",
+    "job_record.rs",
     "atomic.rs",
     "transaction.rs",
     "replacement.rs",

@@ -590,6 +590,8 @@ static void panic_in_each_body_of_uses(quorlock_client *client) {
     CHECK(none == NULL && no_election == NULL && no_job == NULL && value == NULL);
 }
 
+#include "null_scheduled.h"
+
 static void o67_panic_in_each_body(void) {
     const char *url = strdup(ask("server"));
     quorlock_client *whole = patient_client(url), *client = NULL, *no_client = NULL;
@@ -622,6 +624,7 @@ static void o67_panic_in_each_body(void) {
     panic_in_each_body_of_atomic(client);
     panic_in_each_body_of_rate_limits(client);
     panic_in_each_body_of_uses(client);
+    panic_in_each_body_of_scheduled_jobs(client);
     PANICS((quorlock_client_interrupt(client), true));
     PANICS(quorlock_lease_fence(lease) == 0);
     PANICS(quorlock_lease_name(lease, text, sizeof text) == 0);
@@ -658,10 +661,10 @@ static void o67_panic_in_each_body(void) {
     quorlock_client_free(client);
 }
 
-static const test_case cases[] = {CASE(o67_null_in_each_place)};
+static const test_case cases[] = {CASE(o67_null_in_each_place), CASE(null_for_scheduled_jobs)};
 static const test_case panic_cases[] = {CASE(o67_panic_in_each_body)};
 
 int main(int argc, char **argv) {
     bool panic = argc > 1 && strcmp(argv[1], "panic") == 0;
-    return run_cases(panic ? panic_cases : cases, 1, 1, argv);
+    return run_cases(panic ? panic_cases : cases, panic ? 1 : 2, 1, argv);
 }
