@@ -12,6 +12,7 @@ use crate::lock::{Lock, RwLock, Semaphore};
 use crate::plain::PlainLock;
 use crate::rate_limit::RateLimit;
 use crate::run_once::RunOnce;
+use crate::scheduled::{self, ScheduledJob};
 use crate::stats;
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
@@ -132,6 +133,27 @@ impl Client {
             at_least_for: convert::duration_or_none("at_least_for", &at_least_for)?,
         };
         self.0.run_once(name, keep, options).map(RunOnce::new).map_err(|error| errors::to_python(py, error))
+    }
+
+    fn scheduled(
+        &self,
+        name: Bound<'_, PyAny>,
+        schedule: scheduled::Schedule<'_>,
+        policy: scheduled::Policy<'_>,
+        options: convert::Options<'_>,
+    ) -> PyResult<ScheduledJob> {
+        ScheduledJob::new(&self.0, &name, schedule, policy, options)
+    }
+
+    fn job_record(&self, name: Bound<'_, PyAny>) -> PyResult<Call> {
+        let (client, name) = (self.0.clone(), convert::text("name", &name)?);
+        let read = async move { client.job_record(&name).await };
+        Ok(Call::new(read, |py, record| scheduled::record_row(record).into_py_any(py)))
+    }
+
+    fn job_metrics(&self, names: Bound<'_, PyAny>) -> PyResult<Call> {
+        let (client, names) = (self.0.clone(), convert::texts("names", &names, MAX_NAMES)?);
+        Ok(Call::new(async move { client.job_metrics(names).await }, |py, page| page.into_py_any(py)))
     }
 
     fn ping(&self, timeout: Bound<'_, PyAny>) -> PyResult<Call> {

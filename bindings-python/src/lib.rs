@@ -28,6 +28,7 @@ mod queue;
 mod rate_limit;
 mod replacement;
 mod run_once;
+mod scheduled;
 mod shutdown;
 mod socket;
 mod sql;
@@ -85,6 +86,8 @@ fn _quorlock(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_class::<election::Election>()?;
     module.add_class::<election::LeaderWatch>()?;
     module.add_class::<run_once::RunOnce>()?;
+    module.add_class::<scheduled::ScheduledJob>()?;
+    module.add_class::<scheduled::JobRun>()?;
     module.add_class::<atomic::Atomic>()?;
     module.add_class::<transaction::Attempts>()?;
     module.add_class::<transaction::Transaction>()?;

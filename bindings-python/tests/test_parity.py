@@ -17,10 +17,12 @@ PAIRS = [
     (quorlock.RwLock, quorlock.AsyncRwLock),
     (quorlock.Election, quorlock.AsyncElection),
     (quorlock.RunOnce, quorlock.AsyncRunOnce),
+    (quorlock.ScheduledJob, quorlock.AsyncScheduledJob),
 ]
 VERBS = {
     quorlock.Client: {"lock", "acquire", "try_acquire", "locked", "ping", "inspect", "break_lock", "stats", "prometheus", "close"}
-    | {"atomic", "rate_limit", "adopt", "lock_all", "semaphore", "rw_lock", "election", "run_once", "from_redis"},
+    | {"atomic", "rate_limit", "adopt", "lock_all", "semaphore", "rw_lock", "election", "run_once", "from_redis"}
+    | {"scheduled", "job_record", "job_metrics"},
     quorlock.Lock: {"name", "acquire", "try_acquire"},
     quorlock.Lease: {"name", "fence", "held", "remaining", "lost", "lost_reason", "ensure_held", "confirm", "extend"}
     | {"release", "export", "wait_lost", "names", "downgrade"},
@@ -32,10 +34,11 @@ VERBS = {
     quorlock.RwLock: {"name", "read", "write"},
     quorlock.Election: {"name", "campaign", "leader", "watch", "run"},
     quorlock.RunOnce: {"name", "run", "attempt", "result", "forget"},
+    quorlock.ScheduledJob: {"name", "at", "run", "attempt", "record", "forget"},
 }
 # `transaction` gives what is awaited, or a loop; `watch` gives what is looped over.
 LOCAL = {"stats", "prometheus", "lock", "locked", "ensure_held", "atomic", "rate_limit", "transaction", "queue", "watch", "plus"}
-LOCAL |= {"lock_all", "semaphore", "rw_lock", "election", "run_once", "from_redis"}
+LOCAL |= {"lock_all", "semaphore", "rw_lock", "election", "run_once", "from_redis", "scheduled", "at"}
 
 
 def public(kind: type) -> set[str]:

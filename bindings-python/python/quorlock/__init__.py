@@ -8,7 +8,8 @@ background until you release it:
         database.write(row, fence=lease.fence)
 
 A client also provides multi-locks (`lock_all`), semaphores (`semaphore`), read-write locks (`rw_lock`), leader election
-(`election`), run-once jobs (`run_once`), rate limits (`rate_limit`) and atomic updates of Redis values (`atomic`).
+(`election`), run-once jobs (`run_once`), scheduled jobs (`scheduled`), rate limits (`rate_limit`) and atomic updates
+of Redis values (`atomic`).
 
 `Client` is blocking, and `AsyncClient` has the same API for asyncio. Durations are seconds (an int or a float) or a
 `datetime.timedelta`. A default of `...` means the client's setting, or else the library's default. Every error derives
@@ -21,6 +22,7 @@ from ._async_election import AsyncElection
 from ._async_lock import AsyncLease, AsyncLock, AsyncRwLock, AsyncSemaphore
 from ._async_rate_limit import AsyncRateLimit
 from ._async_run_once import AsyncRunOnce
+from ._async_scheduled import AsyncScheduledJob
 from ._atomic import Balances
 from ._base import Duration
 from ._decorators import current_lease
@@ -40,10 +42,12 @@ from ._errors import (
 )
 from ._fence import FenceGate
 from ._info import Histogram, Holder, LockInfo, ServerStats, ServerStatus, Stats
+from ._job_record import JobRecord, RunRecord
 from ._memory import MemoryServer
 from ._quorlock import VERSION as __version__
 from ._rate_limit import Decision
 from ._run_once import AsyncJobFunction, JobFunction, JobOutcome, JobResult
+from ._scheduled import AsyncScheduledFunction, JobRun, ScheduledFunction, TickOutcome, current_run
 from ._signals import release_on_signal
 from ._sync import Client
 from ._sync_atomic import Atomic, Transaction
@@ -51,6 +55,7 @@ from ._sync_election import Election
 from ._sync_lock import Lease, Lock, RwLock, Semaphore
 from ._sync_rate_limit import RateLimit
 from ._sync_run_once import RunOnce
+from ._sync_scheduled import ScheduledJob
 
 __all__ = [
     "AsyncAtomic",
@@ -62,6 +67,8 @@ __all__ = [
     "AsyncRateLimit",
     "AsyncRunOnce",
     "AsyncRwLock",
+    "AsyncScheduledFunction",
+    "AsyncScheduledJob",
     "AsyncSemaphore",
     "AsyncTransaction",
     "Atomic",
@@ -80,7 +87,9 @@ __all__ = [
     "InvalidArgumentError",
     "JobFunction",
     "JobOutcome",
+    "JobRecord",
     "JobResult",
+    "JobRun",
     "Lease",
     "Lock",
     "LockBusyError",
@@ -91,16 +100,21 @@ __all__ = [
     "RateLimit",
     "ResultNotStoredError",
     "RunOnce",
+    "RunRecord",
     "RwLock",
+    "ScheduledFunction",
+    "ScheduledJob",
     "Semaphore",
     "ServerRefusedError",
     "ServerStats",
     "ServerStatus",
     "StaleFenceError",
     "Stats",
+    "TickOutcome",
     "Transaction",
     "UnavailableError",
     "__version__",
     "current_lease",
+    "current_run",
     "release_on_signal",
 ]

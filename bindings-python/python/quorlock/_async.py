@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Coroutine, Iterable
+from datetime import tzinfo
 from types import EllipsisType, TracebackType
 from typing import Any, Literal, Never, ParamSpec, Self, TypeVar, overload
 
@@ -11,14 +12,17 @@ from ._async_election import AsyncElection
 from ._async_lock import AsyncLease, AsyncLock, AsyncRwLock, AsyncSemaphore, acquire_lease
 from ._async_rate_limit import AsyncRateLimit
 from ._async_run_once import AsyncRunOnce, once
+from ._async_scheduled import AsyncScheduledJob
 from ._base import BaseClient, BaseLease, Duration, nest
 from ._codec import check_codec
 from ._decorators import check_busy, check_decorated, under, wraps
 from ._errors import DeadlockError, LockBusyError, LockLostError
 from ._info import LockInfo, ServerStatus, lock_info
+from ._job_record import JobRecord, job_record
 from ._loop import run
 from ._names import Name, NameFunction, namer
 from ._run_once import AsyncJobFunction
+from ._scheduled import zone_name
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -487,6 +491,82 @@ class AsyncClient(BaseClient):
         if callable(name):
             return lambda function: once(function, namer(name, function), job)
         return job(name)
+
+    def scheduled(
+        self,
+        name: str,
+        *,
+        every: Duration | None = None,
+        cron: str | None = None,
+        tz: str | tzinfo | None = None,
+        overlap: Literal["skip", "wait"] = "skip",
+        max_attempts: int | None = None,
+        retry_after: Duration | None = None,
+        ttl: Duration | EllipsisType = ...,
+        wait: Duration | None | EllipsisType = ...,
+        max_hold: Duration | None = None,
+        label: str | None = None,
+        within: BaseLease | None = None,
+        **unknown: Never,
+    ) -> AsyncScheduledJob:
+        """Create a job that every machine's scheduler fires, and that runs once per tick. This makes no network call.
+
+        Call the job's `run` method, or use it as a decorator. A call's tick is the latest scheduled time by the caller's
+        clock, or the next one if the timer has fired slightly early. Without `every` or `cron`, pass the tick to `at`.
+
+        Args:
+            name: The job's name. A run holds the lock with this name.
+            every: The period in seconds. The ticks are its multiples since 1970, in UTC.
+            cron: A cron expression: five fields, six with the second first, or a name such as `@daily`.
+            tz: The time zone of `cron`, as an IANA name, a `zoneinfo.ZoneInfo` or `datetime.UTC`. Defaults to the
+                machine's.
+            overlap: What a call does while another tick is running. `"skip"`, the default, skips its own tick. `"wait"`
+                waits for that run to end.
+            max_attempts: How often one tick may start, on all machines together. Defaults to no limit.
+            retry_after: Seconds after a failure or crash before the same tick may start again. Defaults to no delay.
+            ttl: How long the backend keeps the lock if it is not renewed, in seconds. Defaults to the client's setting,
+                else 30.
+            wait: Seconds to wait for a run elsewhere, before the tick is skipped. Defaults to the client's setting, else
+                no timeout.
+            max_hold: Seconds after which a run loses its lease, so that another may start. Defaults to no limit.
+            label: A description of the holder, at most 256 bytes. Defaults to the client's setting.
+            within: A lease on another name that the calling work holds, so that a drain admits this call.
+
+        Raises:
+            InvalidArgumentError: An argument is invalid, both `every` and `cron` are set, or `tz` is set without `cron`.
+        """
+        if unknown:
+            _habits.reject_keywords("scheduled", unknown)
+        schedule, policy = (every, cron, zone_name(tz)), (overlap, max_attempts, retry_after)
+        return AsyncScheduledJob(nest(self._native.scheduled(name, schedule, policy, (ttl, wait, ..., max_hold, label)), within))
+
+    async def job_record(self, name: str) -> JobRecord:
+        """Return the last success and the last attempt of a scheduled job.
+
+        Args:
+            name: The job's name. The record of a job that has never run is empty.
+
+        Raises:
+            UnavailableError: The server, or a majority of the quorum, is unavailable.
+            ServerRefusedError: The server rejected the credentials, permissions or key type.
+            ClosedError: The client is closed.
+            InvalidArgumentError: An argument is invalid.
+        """
+        return job_record(await run(self._native.job_record(name)))
+
+    async def job_metrics(self, names: str | Iterable[str]) -> str:
+        """Read the records of scheduled jobs, and return them as gauges in the Prometheus text format.
+
+        Args:
+            names: One job's name, or up to 1000 names.
+
+        Raises:
+            UnavailableError: The server, or a majority of the quorum, is unavailable.
+            ServerRefusedError: The server rejected the credentials, permissions or key type.
+            ClosedError: The client is closed.
+            InvalidArgumentError: An argument is invalid.
+        """
+        return await run(self._native.job_metrics(names))
 
     def atomic(self) -> AsyncAtomic:
         """Return the interface for atomic updates of Redis values. This makes no network call."""

@@ -32,7 +32,7 @@ class UrlObject(Protocol):
 Native = TypeVar("Native", bound="HasName")
 Owner = TypeVar("Owner")
 L = TypeVar("L", bound="BaseLease")
-Nestable = TypeVar("Nestable", _quorlock.Lock, _quorlock.Election, _quorlock.RunOnce)
+Nestable = TypeVar("Nestable", _quorlock.Lock, _quorlock.Election, _quorlock.RunOnce, _quorlock.ScheduledJob)
 
 
 class ProcessBound:

@@ -38,7 +38,7 @@ _leases: "ContextVar[tuple[tuple[weakref.ref[EitherLease], object], ...]]" = Con
 
 
 def current_lease() -> "EitherLease":
-    """Return the lease of the innermost `locked` function or `run_once` job, or else of the innermost `with` block.
+    """Return the lease of the innermost `locked` function, `run_once` or `scheduled` job, or else of the innermost `with` block.
 
     Use it to get the fencing token, `current_lease().fence`. A `with` block inside a decorated function does not change
     the result, so the function never writes with the token of another lock. Use `with … as lease` there.

@@ -59,14 +59,14 @@ def namer(name: Name, function: Callable[..., Any]) -> Namer:
     return name_of
 
 
-def warn_of_template(name: object, function: Callable[..., Any], stacklevel: int) -> None:
+def warn_of_template(name: object, function: Callable[..., Any], stacklevel: int, advice: str | None = None) -> None:
     """Warn if braces in `name`, which are a Redis hash tag, look like a placeholder for a parameter of `function`."""
     signature = _signature(function)
     if not isinstance(name, str) or signature is None:
         return
     if used := [word for word in dict.fromkeys(_PLACEHOLDER.findall(name)) if word in signature.parameters]:
-        fix = f"lambda {', '.join(used)}: f{name!r}"
-        message = f"the name {name!r} is not a template, so all calls share one lock; for one lock per value, pass {fix}"
+        advice = advice or f"for one lock per value, pass lambda {', '.join(used)}: f{name!r}"
+        message = f"the name {name!r} is not a template, so all calls share one lock; {advice}"
         warnings.warn(message, stacklevel=stacklevel)
 
 

@@ -9,6 +9,8 @@ from typing import Any, ClassVar, Generic, TypeAlias, TypeVar, final
 from ._atomic import Keys, Reply, Value, Word
 from ._base import Duration, LockOptions, Settled, UrlObject
 from ._info import HolderRow, LockRow
+from ._job_record import RecordRow
+from ._scheduled import SkipRow
 
 _T = TypeVar("_T")
 _Histogram: TypeAlias = tuple[list[float], list[int], int, float]
@@ -29,6 +31,7 @@ __all__ = [
     "CredentialsRequest",
     "Election",
     "FenceGate",
+    "JobRun",
     "LeaderWatch",
     "Grant",
     "Lease",
@@ -41,6 +44,7 @@ __all__ = [
     "Replacement",
     "RunOnce",
     "RwLock",
+    "ScheduledJob",
     "Semaphore",
     "Transaction",
     "begin_ending",
@@ -124,6 +128,15 @@ class Client:
         retry_after: Duration | None,
         at_least_for: Duration | None,
     ) -> RunOnce: ...
+    def scheduled(
+        self,
+        name: str,
+        schedule: tuple[Duration | None, str | None, str | None],
+        policy: tuple[str, int | None, Duration | None],
+        options: LockOptions,
+    ) -> ScheduledJob: ...
+    def job_record(self, name: str) -> Call[RecordRow]: ...
+    def job_metrics(self, names: str | Iterable[str]) -> Call[str]: ...
     def ping(
         self, timeout: Duration | EllipsisType
     ) -> Call[list[tuple[str, float | None, str | None, str | None, float | None]]]: ...
@@ -230,6 +243,29 @@ class RunOnce:
     def finish(self, lease: Lease, result: bytes | None, json: bool) -> Call[None]: ...
     def result(self) -> Call[_Given | None]: ...
     def forget(self) -> Call[None]: ...
+
+@final
+class ScheduledJob:
+    @property
+    def name(self) -> str: ...
+    def within(self, lease: Lease) -> ScheduledJob: ...
+    def at(self, when: float) -> ScheduledJob: ...
+    def begin(self, blocks: list[int]) -> Call[JobRun | SkipRow]: ...
+    def record(self) -> Call[RecordRow]: ...
+    def forget(self, blocks: list[int]) -> Call[bool]: ...
+
+@final
+class JobRun:
+    @property
+    def lease(self) -> Lease: ...
+    @property
+    def tick(self) -> float: ...
+    @property
+    def last_tick(self) -> float | None: ...
+    @property
+    def attempt(self) -> int: ...
+    def succeed(self) -> Call[None]: ...
+    def fail(self, error_type: str, exit_status: object) -> Call[None]: ...
 
 @final
 class Atomic:

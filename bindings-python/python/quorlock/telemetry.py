@@ -106,10 +106,14 @@ class _Telemetry:
 
         def tell(answer: object) -> None:
             nonlocal outcome
+            if isinstance(answer, _quorlock.JobRun):
+                answer = answer.lease
             if isinstance(answer, _quorlock.Lease):
                 outcome = "acquired"
                 if not answer.nested:
                     self.holding(answer)
+            elif isinstance(answer, tuple) and isinstance(reason := answer[1], str):  # a skipped tick
+                outcome = "done" if reason == "done" else "refused" if reason == "max_attempts" else "busy"
             else:
                 outcome = "busy" if answer is None else "done"
 

@@ -1,0 +1,98 @@
+"""The blocking scheduled job: `ScheduledJob`."""
+
+from collections.abc import Callable
+from typing import ParamSpec, TypeVar, cast
+
+from . import _blocked_loop, _events, _quorlock
+from ._body import check_body, has_run
+from ._decorators import wraps
+from ._job_record import JobRecord, job_record
+from ._scheduled import BaseScheduledJob, JobRun, ScheduledFunction, TickOutcome, logging_failure_to_record, record_exception, running, skipped
+from ._sync_lock import Lease
+
+P = ParamSpec("P")
+R = TypeVar("R")
+
+
+class ScheduledJob(BaseScheduledJob):
+    __doc__ = BaseScheduledJob.__doc__
+
+    __slots__ = ()
+
+    def run(self, body: Callable[[JobRun], R]) -> R | None:
+        """Run `body` for the current tick, unless that is skipped, and record the outcome.
+
+        While another machine runs the same tick, this waits up to `wait`, so that it can take over. Nothing interrupts
+        `body` if the lease is lost, and the tick may then run again elsewhere.
+
+        An exception from `body` propagates, and is recorded as a failure by its class name. `sys.exit` is recorded by
+        its status, and status 0 is a success unless a signal handler has called it.
+
+        Args:
+            body: A function that takes the `JobRun`.
+
+        Returns:
+            The return value of `body`, or None if the tick was skipped.
+
+        Raises:
+            LockLostError: The lease ended before the success was recorded. The tick may run again.
+            DeadlockError: The caller is inside a block that holds the job's lock.
+            ServerRefusedError: The tick is over a minute ahead of the server's clock, or the server rejected the request.
+            UnavailableError: The server, or a majority of the quorum, is unavailable.
+            InvalidArgumentError: `body` is async or a generator, the job has neither a schedule nor a time from `at`, or
+                that time is not in the years 2000 to 2999.
+            ClosedError: The client is closed.
+        """
+        return self.attempt(body).value
+
+    def attempt(self, body: Callable[[JobRun], R]) -> TickOutcome[R]:
+        """Run the job like `run`, and also report its tick, and whether it ran or why it was skipped."""
+        check_body(body, asynchronous=False)
+        _events.ensure_listening()
+        begun = _blocked_loop.wait(self._native, self._native.begin)
+        if not isinstance(begun, _quorlock.JobRun):
+            return skipped(begun)
+        with Lease(begun.lease) as lease:
+            run = JobRun(begun, lease)
+            try:
+                with running(run):
+                    value = has_run(body(run))
+            except BaseException as error:
+                if lease.held:
+                    with logging_failure_to_record(self.name):
+                        record_exception(begun, error).wait()
+                raise
+            begun.succeed().wait()
+        return TickOutcome(True, value, run.tick, None, None)
+
+    def record(self) -> JobRecord:
+        """Return the job's last success and last attempt, as `Client.job_record` does."""
+        return job_record(self._native.record().wait())
+
+    def forget(self) -> None:
+        """Clear the job's record, so that any tick can run again. This waits for a run that is in progress.
+
+        Raises:
+            LockBusyError: The job was still running when `wait` expired.
+            DeadlockError: The caller is inside the job, or another block that holds its lock.
+            LockLostError: The lease ended before the record was cleared.
+            UnavailableError: The server, or a majority of the quorum, is unavailable.
+            ServerRefusedError: The server rejected the credentials, permissions or key type.
+            ClosedError: The client is closed.
+        """
+        _events.ensure_listening()
+        _blocked_loop.wait(self._native, self._native.forget)
+
+    def __call__(self, function: Callable[P, R]) -> ScheduledFunction[P, R]:
+        """Decorate a function so that each call goes through this job's `run`. It can get its run from `current_run`."""
+        self._check_decorated(function, asynchronous=False)
+
+        def attempt(*args: P.args, **kwargs: P.kwargs) -> TickOutcome[R]:
+            return self.attempt(lambda _: function(*args, **kwargs))
+
+        @wraps(function)
+        def scheduled_function(*args: P.args, **kwargs: P.kwargs) -> R | None:
+            return attempt(*args, **kwargs).value
+
+        scheduled_function.attempt = attempt  # type: ignore[attr-defined]
+        return cast("ScheduledFunction[P, R]", scheduled_function)
