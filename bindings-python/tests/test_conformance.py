@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 from atomic_steps import AtomicSteps, Committed
 from bed import ROOT, Bed, quoted
+from scheduled_steps import SCHEDULED, ScheduledSteps
 from uses_steps import UsesSteps, lock_of
 
 import quorlock
@@ -30,7 +31,7 @@ PIECE = re.compile(r'"((?:\\.|[^"\\])*)"(?:\*(\d+))?|([^"]+)')
 ATOMIC = "cas decrement increment transfer transaction replace fenced_set fenced_update gate".split()
 USES = "holders available campaign run leader watch begin finish result forget".split()
 TIMES = {"ttl", "wait", "server_timeout", "claim_window", "max_ttl", "keep_fence", "max_hold", "timeout", "drain", "per"}
-TIMES |= {"lock_delay", "keep", "retry_after", "at_least_for"}
+TIMES |= {"lock_delay", "keep", "retry_after", "at_least_for", "every"}
 
 
 def words(text: str) -> list[str]:
@@ -142,6 +143,7 @@ class Scenario:
         self.pool = ThreadPoolExecutor(16)
         self.atomic = AtomicSteps(bed, kind is quorlock.AsyncClient, finish)
         self.uses = UsesSteps(finish, self.pool)
+        self.scheduled = ScheduledSteps(finish, self.pool)
         self.owner = OwnerTask()
 
     def close(self) -> None:
@@ -150,6 +152,7 @@ class Scenario:
         if self.owner.task is not None:
             self.finish(self.owner.close())
         self.uses.close()
+        self.scheduled.close()
         self.pool.shutdown()
 
     def line(self, text: str) -> None:
@@ -262,6 +265,8 @@ class Scenario:
             return self.finish(taken.try_acquire() if verb.startswith("try") else taken.acquire())
         if verb in USES:
             return self.uses.call(client, slot, verb, rest[0], rest[1:], options(rest[1:]))
+        if verb in SCHEDULED:
+            return self.scheduled.call(client, slot, verb, rest[0], options(rest[1:]))
         if verb == "inspect":
             lock = self.finish(client.inspect(rest[0]))
             if rest[1] == "language":
