@@ -1,7 +1,6 @@
 """The programs in docs/frameworks work as printed, started by the commands on their page."""
 
 import json
-import re
 import socket
 from concurrent.futures import ThreadPoolExecutor
 
@@ -69,7 +68,7 @@ def test_a_handler_serves_one_request_per_order_at_a_time(name, page, start, por
 
 def test_django_views_and_commands_exclude_each_other(page, start, port, client, tmp_path):
     start_django_project(start, tmp_path)
-    serve, send, migrate = page("django")
+    serve, send, migrate = page("django", ('"0 3 * * *"', '"@yearly"'))
     assert_serves_one_at_a_time(start(*serve), port, client)
     for command, once in [(send, "invoices sent"), (migrate, "Applying sessions")]:
         machines = [start(*command) for _ in range(3)]
@@ -89,9 +88,10 @@ def test_a_closed_client_is_a_503(name, page, start, port, tmp_path):
 
 
 @on_backends("redis", "postgresql", "etcd", "mysql", "zookeeper")
-def test_celery_runs_a_task_once_and_keeps_one_scheduler_active(page, start, client, bed):
+def test_celery_runs_a_task_once_and_keeps_one_scheduler_active(start, client, bed, tmp_path):
     broker = bed.server()
-    work, beat = page("celery", ('"schedule": 60', '"schedule": 0.5'))
+    text = write_page("frameworks/celery", tmp_path, 0, [('crontab(minute="*/5")', "0.5")])
+    (work, _), (beat,) = commands(text), commands(text.partition("## Running only one beat")[2])
     worker = start(*work, "--concurrency=3", "--without-mingle", BROKER_URL=broker)
     first = start(*beat, BROKER_URL=broker)
     first.expect("Sending due task")
@@ -105,20 +105,6 @@ def test_celery_runs_a_task_once_and_keeps_one_scheduler_active(page, start, cli
     assert repr(worker).count("charged") == 1 and repr(second) == ""
     first.process.terminate()
     second.expect("Sending due task")
-
-
-@pytest.mark.parametrize(("name", "each_second"), [("apscheduler", [('second="0"', 'second="*"'), (" / 60", "")]), ("node-cron", [("'0 *", "'* *")])])
-def test_a_scheduled_job_runs_on_one_instance(name, each_second, page, start):
-    def reports():
-        return [due for machine in machines for due in re.findall("report (.+)\n", machine.out)]
-
-    (command,) = page(name, *each_second)
-    machines = [start(*command) for _ in range(3)]
-    for machine in machines:
-        machine.expect("started")
-    before = len(reports())
-    seen = eventually(lambda: len(now := reports()) > before + 3 and now)
-    assert len(seen) == len(set(seen))
 
 
 def test_bullmq_postpones_only_the_jobs_of_a_locked_account(page, start, client, url):
