@@ -13,21 +13,22 @@ import quorlock
 client = quorlock.Client(os.environ.get("REDIS_URLS", "redis://localhost").split(","), ttl=3)
 
 
-# Named after the night that it is for, not after the moment: however much their clocks differ, schedulers mean the same job. Who
-# comes while it runs waits for it, and who comes later is given what it gave.
-@client.run_once(lambda night: f"report/{night}", keep=7 * 86400, codec="json")
-def report(night: int, seconds: float) -> str:
-    print(f"making report {night} in process {os.getpid()}", flush=True)
-    time.sleep(seconds)
-    return f"made by process {os.getpid()}"
-
-
 def main(nights: int = 3, length: float = 3, ahead: float = 0) -> None:
+    # If the last report is still being made, the next one waits for it instead of being skipped.
+    job = client.scheduled("report", overlap="wait")
+
+    def report(run: quorlock.JobRun) -> str:
+        print(f"making report {round(run.tick.timestamp() / length)} in process {os.getpid()}", flush=True)
+        time.sleep(length / 2)
+        return f"made by process {os.getpid()}"
+
     tonight = int((time.time() + ahead) / length)
     for night in range(tonight + 1, tonight + 1 + nights):
         time.sleep(max(0, night * length - time.time() - ahead))
-        made = report(night, length / 2)
-        print(f"report {night}: {made}", flush=True)
+        # The tick is the scheduled time, so all machines mean the same night although their clocks differ. One of them makes the
+        # report, and the others wait to take over.
+        outcome = job.at(night * length).attempt(report)
+        print(f"report {night}: {outcome.value if outcome.ran else f'skipped ({outcome.skipped})'}", flush=True)
     client.close()
 
 
