@@ -5,6 +5,8 @@ SEEDS ?= 400
 FAST_SEEDS ?= 8
 # The seeds from here on simulate the jobs of `quorlock run`.
 FIRST_JOB_SEED := 1000000000
+# Those from here on simulate scheduled jobs.
+FIRST_SCHEDULED_SEED := 2000000000
 
 .PHONY: sim
 sim: ## run the deterministic fault simulation (SEEDS=400 FIRST=0), or trace one SEED
@@ -16,6 +18,7 @@ test-sim: setup-build ## lint the simulation, and run SEEDS of it
 	tests/sim/cargo.sh clippy -- -D warnings
 	$(PYTHON) tests/sim/mutants.py --none search $(FIRST) $(SEEDS)
 	$(PYTHON) tests/sim/mutants.py --none search $(FIRST_JOB_SEED) 60
+	$(PYTHON) tests/sim/mutants.py --none search $(FIRST_SCHEDULED_SEED) 60
 
 # Compiling costs far more than running a few seeds. So this builds without optimization, and selects workspace-hack to get the features
 # with which target/ci already has the dependencies.

@@ -54,6 +54,7 @@ pub fn check(plan: Plan, history: &History) -> Verdict {
     let trace = Trace::new(plan, history);
     let rules = match plan.workload {
         Workload::JobLock => job_lock::RULES.to_vec(),
+        Workload::Scheduled => [leases::RULES, primitives::scheduled::RULES, &[job_lock::server_violations]].concat(),
         _ => [leases::RULES, maintenance::RULES, recovery::RULES, scripts::RULES, waiting::RULES, primitives::RULES]
             .concat(),
     };

@@ -71,7 +71,8 @@ impl World {
     pub fn boot(&mut self, instance: usize) {
         let process = self.machines.len();
         let mut rng = seeded_rng(self.plan.seed, "machine", process);
-        let clock = self.plan.clock(&mut rng);
+        let mut clock = self.plan.clock(&mut rng);
+        clock.offset += self.plan.clock_error(instance);
         let system = &*Box::leak(Box::new(System { process, clock, stepped: Cell::new(0), rng: RefCell::new(rng) }));
         let core = sim::Process::on(system);
         workers::of(self.plan, process).for_each(|worker| core.spawn(worker));

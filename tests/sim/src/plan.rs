@@ -31,13 +31,16 @@ pub enum Workload {
     RateLimit,
     Atomic,
     JobLock,
+    Scheduled,
 }
 
 pub const CLOCK_LEAD: Us = 300 * SECOND;
 pub const PERMITS: u32 = 3;
 pub const JOB_PERMITS: u32 = 2;
-/// The seeds from here on run [`Workload::JobLock`], and no others do.
+/// The seeds from here on run [`Workload::JobLock`], and no lower ones do.
 const FIRST_JOB_SEED: u64 = 1_000_000_000;
+/// The same for [`Workload::Scheduled`].
+const FIRST_SCHEDULED_SEED: u64 = 2_000_000_000;
 /// How many tokens a rate limit grants in one TTL.
 pub const RATE: i64 = 8;
 
@@ -92,6 +95,7 @@ impl Plan {
         let atomic = matches!(servers, Single | DnsName | Sentinels) && seeded_rng(seed, "atomic", 0).u8(..8) == 0;
         let workload = if atomic { Atomic } else { workload };
         let workload = if seed >= FIRST_JOB_SEED { JobLock } else { workload };
+        let workload = if seed >= FIRST_SCHEDULED_SEED { Scheduled } else { workload };
         let ttl = pick(rng, &[1, 2, 3, 5, 10, 30]) * SECOND;
         let plan = Plan {
             seed,
@@ -103,7 +107,7 @@ impl Plan {
             max_ttl: ttl,
             clock_ahead: false,
             claim_window: pick(rng, &[SECOND, SECOND, 200 * MS]),
-            delay: if matches!(workload, Election | RunOnce) { pick(rng, &[0, ttl / 4, ttl]) } else { 0 },
+            delay: if matches!(workload, Election | RunOnce | Scheduled) { pick(rng, &[0, ttl / 4, ttl]) } else { 0 },
             restart_guard: pick(rng, &[None, None, None, Some(true), Some(true), Some(false)]),
             confirm_replicas: matches!(servers, DnsName | Sentinels) && rng.bool(),
             new_deployment: pick(&mut seeded_rng(seed, "deployment", 0), &[None, None, None, Some(0), Some(ttl)])
@@ -117,6 +121,9 @@ impl Plan {
         };
         // Each job is a process.
         let plan = if workload == JobLock { Plan { processes: plan.processes + 2, workers: 1, ..plan } } else { plan };
+        // Five machines fire a scheduled job, in one seed of ten for 200 ticks.
+        let end = if seed.is_multiple_of(10) { 200 * ttl } else { plan.end };
+        let plan = if workload == Scheduled { Plan { processes: 5, workers: 3, end, ..plan } } else { plan };
         let one_in = |n, part| plan.guards_quorum() && seeded_rng(seed, part, 0).u8(..n) == 0;
         let max_ttl = if ttl > SECOND && one_in(4, "max_ttl") { ttl / 2 } else { ttl };
         let new_deployment = plan.new_deployment.map(|spread| spread.min(max_ttl));
@@ -169,6 +176,12 @@ impl Plan {
                 faults.push(Fault { at, kind: Kind::Break, lasts: MS, process, node: 0, random: 0 });
             }
         }
+        if self.workload == Workload::Scheduled && rng.bool() {
+            for at in (0..self.end - 2 * self.ttl).step_by(12 * self.ttl as usize) {
+                let (kind, process) = (pick(rng, &[Kind::Kill, Kind::Abandon]), rng.usize(..self.processes));
+                faults.push(Fault { at, kind, lasts: MS, process, node: 0, random: 2 * rng.u32(..30) });
+            }
+        }
         if self.guards_quorum() {
             faults.extend(self.rolling_restart());
         }
@@ -219,6 +232,18 @@ impl Plan {
     pub fn clock(&self, rng: &mut Rng) -> Clock {
         let drift_ppm = pick(rng, &[-4900, 0, 4900]);
         Clock { offset: rng.i64(-2 * MS..2 * MS), drift_ppm: if self.drift { drift_ppm } else { 0 } }
+    }
+
+    /// Returns how far a process's wall clock is off. Those that fire a scheduled job differ by up to 20 s, and one may be 2 h ahead.
+    pub fn clock_error(&self, instance: usize) -> Us {
+        let rng = &mut seeded_rng(self.seed, "clock error", instance);
+        match self.workload {
+            Workload::Scheduled if instance == 0 && rng.u8(..4) == 0 => 7200 * SECOND,
+            Workload::Scheduled if seeded_rng(self.seed, "clocks differ", 0).u8(..3) > 0 => {
+                rng.i64(-10 * SECOND..=10 * SECOND)
+            }
+            _ => 0,
+        }
     }
 
     /// The tolerance of the timing rules: a few round trips.

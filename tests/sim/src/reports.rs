@@ -3,6 +3,7 @@
 use crate::clock::Us;
 use crate::history::{Call, Event};
 use crate::world::record_event;
+use quorlock::SkipReason;
 
 #[derive(Debug, Clone, Copy, Hash)]
 pub enum Report {
@@ -45,6 +46,41 @@ pub enum Report {
     Forgetting,
     Forgot {
         began: Us,
+    },
+    /// A scheduler calls its job. If it `waits`, it does not skip its tick while another is running.
+    Fired {
+        call: Call,
+        tick: Us,
+        waits: bool,
+    },
+    /// `last_tick` is the last success in the job's record, or 0.
+    RunStarted {
+        call: Call,
+        tick: Us,
+        last_tick: Us,
+    },
+    Skipped {
+        call: Call,
+        began: Us,
+        tick: Us,
+        reason: SkipReason,
+        last_tick: Us,
+    },
+    /// A run's outcome may be stored from now on. `RunEnded` follows if that is confirmed.
+    RunEnding {
+        call: Call,
+        succeeds: bool,
+    },
+    RunEnded {
+        call: Call,
+        began: Us,
+        succeeds: bool,
+    },
+    /// The job's record shows the run with this fence as lost, or as running.
+    Observed {
+        began: Us,
+        fence: u64,
+        is_lost: bool,
     },
     /// A program got tokens of a rate limit, and uses this many.
     Allowed {

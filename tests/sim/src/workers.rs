@@ -4,6 +4,7 @@ mod atomics;
 mod job_lock;
 mod jobs;
 mod rates;
+mod scheduled;
 
 use crate::clock::{MS, SECOND, Us, duration, now, sleep};
 use crate::faults::Kind;
@@ -23,6 +24,8 @@ use std::task::Poll;
 struct Worker {
     plan: Plan,
     process: usize,
+    /// Its index among the workers of its process.
+    number: usize,
     client: Client,
     rng: Rng,
     /// Whether its current lease is renewed.
@@ -50,7 +53,8 @@ pub fn of(plan: Plan, process: usize) -> impl Iterator<Item = impl Future<Output
     let client = Client::with_options(plan.urls(), options).expect("a client");
     (0..plan.workers).map(move |worker| {
         let rng = seeded_rng(plan.seed, "worker", process * plan.workers + worker);
-        Worker { plan, process, client: client.clone(), rng, renews: true, max_hold: None, config }.run()
+        Worker { plan, process, number: worker, client: client.clone(), rng, renews: true, max_hold: None, config }
+            .run()
     })
 }
 
@@ -60,7 +64,9 @@ impl Worker {
         while now() < self.plan.end {
             self.run_admin_calls().await;
             let done = self.run_iteration().await;
-            sleep(if done.is_some() && self.rng.bool() { 0 } else { self.rng.i64(MS..max_pause) }).await;
+            if self.plan.workload != Workload::Scheduled {
+                sleep(if done.is_some() && self.rng.bool() { 0 } else { self.rng.i64(MS..max_pause) }).await;
+            }
         }
         with(|world| world.machines[self.process].workers -= 1);
         // The client stays alive, so that it can finish its background releases.
@@ -74,6 +80,7 @@ impl Worker {
             Workload::Atomic => return self.update_atomically().await,
             Workload::RunOnce => return self.run_once(options).await,
             Workload::JobLock => return self.run_job(options).await,
+            Workload::Scheduled => return self.fire_next_tick(options).await,
             Workload::Election => {
                 let election = client.election("a", ElectionOptions { lock: options, lock_delay: delay });
                 let held = self

@@ -136,7 +136,7 @@ fn refusals(trace: &Trace) -> Verdict {
 }
 
 /// No script fails, and no key is left behind.
-fn server_violations(trace: &Trace) -> Verdict {
+pub fn server_violations(trace: &Trace) -> Verdict {
     trace.events().try_for_each(|(at, event)| match event {
         Event::Violation(verdict) => Err((at, verdict.clone())),
         _ => Ok(()),

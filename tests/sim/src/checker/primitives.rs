@@ -3,6 +3,7 @@
 mod atomics;
 mod jobs;
 mod rates;
+pub mod scheduled;
 
 use super::{CallRecord, Rules, Trace, Verdict, ensure};
 use crate::clock::Us;

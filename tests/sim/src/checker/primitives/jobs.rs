@@ -22,7 +22,7 @@ fn loses_data(fault: &Fault) -> bool {
 impl Trace<'_> {
     /// Whether a call from `requested_at` to `at` may miss what was written at `written`. On a quorum a minority that loses its data is no
     /// excuse, unless another fault keeps the call from reaching the other servers.
-    fn may_miss(&self, written: Us, requested_at: Us, at: Us) -> bool {
+    pub(super) fn may_miss(&self, written: Us, requested_at: Us, at: Us) -> bool {
         let since = written - 3 * self.plan.ttl;
         if !self.excused(Guarantee::Durability, since, at) {
             return false;
