@@ -14,7 +14,8 @@ ROOT = Path(__file__).resolve().parents[2]
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).absolute()
 COPY = TARGET / "mutants"
 PROGRAM = TARGET / "sim/mutants"
-SEEDS = 10_000
+# How many seeds are searched for a mutant that its own seed no longer kills. A thousand take a few minutes.
+SEEDS = int(os.environ.get("MUTANT_SEEDS", "1000"))
 MUTANTS = tomllib.loads((ROOT / "tests/sim/mutants.toml").read_text())
 
 
@@ -56,23 +57,28 @@ def simulate(mutant, *words):
 
 
 def search(name):
-    first, plan = MUTANTS[name]["seed"], MUTANTS[name].get("plan", "")
+    """Returns the first seed that kills the mutant, or None."""
+    first, plan, verdict = MUTANTS[name]["seed"], MUTANTS[name].get("plan", ""), MUTANTS[name]["verdict"]
+    # `find` would also start the next seeds, on the other cores.
+    if verdict in simulate(name, "play", str(first)).stderr:
+        return first
     end = first + SEEDS
     while found := re.search(r"SEED=(\d+)  # (.*)", simulate(name, "find", str(first), str(end - first), plan).stdout):
-        if MUTANTS[name]["verdict"] in found[2]:
-            return found
+        if verdict in found[2]:
+            return int(found[1])
         first = int(found[1]) + 1
     return None
 
 
 def killed(name):
-    found = search(name)
-    if not found:
-        print(f"FAILED {name}: it survives {SEEDS} seeds", flush=True)
-    elif simulate("", "play", found[1]).returncode != 0:
-        print(f"FAILED {name}: seed {found[1]} fails without it, too", flush=True)
+    seed = search(name)
+    if seed is None:
+        print(f"FAILED {name}: it survives {SEEDS} seeds; set MUTANT_SEEDS to search further", flush=True)
+    elif simulate("", "play", str(seed)).returncode != 0:
+        print(f"FAILED {name}: seed {seed} fails without it, too", flush=True)
     else:
-        print(f"ok {name}: killed by seed {found[1]}", flush=True)
+        hint = "" if seed == MUTANTS[name]["seed"] else " (record this seed in mutants.toml)"
+        print(f"ok {name}: killed by seed {seed}{hint}", flush=True)
         return True
     return False
 
