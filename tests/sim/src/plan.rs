@@ -38,6 +38,8 @@ pub const PERMITS: u32 = 3;
 pub const JOB_PERMITS: u32 = 2;
 /// The seeds from here on run [`Workload::JobLock`], and no others do.
 const FIRST_JOB_SEED: u64 = 1_000_000_000;
+/// In these seeds, every process loses its connections every few seconds.
+const RECONNECT_SEEDS: std::ops::Range<u64> = 900_000_000..FIRST_JOB_SEED;
 /// How many tokens a rate limit grants in one TTL.
 pub const RATE: i64 = 8;
 
@@ -167,6 +169,16 @@ impl Plan {
             for at in (0..self.end - 2 * self.ttl).step_by(self.ttl as usize / 2) {
                 let process = rng.usize(..self.processes);
                 faults.push(Fault { at, kind: Kind::Break, lasts: MS, process, node: 0, random: 0 });
+            }
+        }
+        if RECONNECT_SEEDS.contains(&self.seed) {
+            // Few disconnects race with the confirmation of a subscription, so it takes many. Other faults would only add excuses.
+            faults.clear();
+            // With this number, the next 16 connections also break as soon as they confirm a subscription.
+            let random = u32::MAX;
+            for at in (SECOND..self.end).step_by(5 * SECOND as usize) {
+                let disconnect = |process| Fault { at, kind: Kind::Disconnect, lasts: MS, process, node: 0, random };
+                faults.extend((0..self.processes).map(disconnect));
             }
         }
         if self.guards_quorum() {
