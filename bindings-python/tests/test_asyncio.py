@@ -427,7 +427,7 @@ def test_an_async_generator_closed_by_another_task_releases(url: str, keys: Keys
 
 def test_a_collected_lease_warns(url: str) -> None:
     async def body(client: AsyncClient) -> None:
-        lease = await client.acquire("a", ttl=0.3)
+        lease = await client.acquire("a", ttl=5)
         await asyncio.sleep(0)  # until then the loop holds the future that brought it
         with pytest.warns(ResourceWarning, match='quorlock lease "a" was never released'):
             del lease

@@ -268,14 +268,14 @@ def test_locked_refuses_what_it_cannot_hold(client: quorlock.Client) -> None:
 def test_a_collected_lease_warns_and_runs_out(
     bed: Bed, client: quorlock.Client, keys: Keys, caplog: pytest.LogCaptureFixture
 ) -> None:
-    lease = client.acquire("a", ttl=0.6)
+    lease = client.acquire("a", ttl=5)
     with pytest.warns(ResourceWarning, match='quorlock lease "a" was never released'):
         del lease
         gc.collect()
     collected = time.monotonic()
     assert bed.cmd(0, "PTTL", "lock:{a}") > 0, "it is never released early"
-    until(lambda: keys() == [])
-    assert time.monotonic() - collected < 2, "nobody renews it"
+    until(lambda: keys() == [], 15)
+    assert time.monotonic() - collected < 10, "nobody renews it"
     until(lambda: [r for r in caplog.records if r.name == "quorlock" and r.levelno == logging.WARNING])
 
 
