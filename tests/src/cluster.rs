@@ -174,13 +174,15 @@ impl Cluster {
         from.cmd(&["CLUSTER", "SETSLOT", &slot.to_string(), "MIGRATING", &myself(to).id]);
     }
 
-    /// Migrates up to `count` keys of a slot that is being moved.
+    /// Migrates up to `count` keys of a slot that is being moved. They move in one command, as with `redis-cli`.
     pub fn move_keys(&self, name: &str, count: usize) {
         let (slot, from) = (self.slot(name).to_string(), self.owner(name));
         let to = self.target(name).address();
         let keys = from.cmd(&["CLUSTER", "GETKEYSINSLOT", &slot, &count.to_string()]);
-        for key in keys.as_array().into_iter().flatten().filter_map(Value::as_str) {
-            from.cmd(&["MIGRATE", &to.ip().to_string(), &to.port().to_string(), key, "0", "5000"]);
+        let keys: Vec<_> = keys.as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+        if !keys.is_empty() {
+            let (ip, port) = (to.ip().to_string(), to.port().to_string());
+            from.cmd(&[&["MIGRATE", &ip, &port, "", "0", "5000", "KEYS"], &keys[..]].concat());
         }
     }
 
