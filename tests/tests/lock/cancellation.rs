@@ -1,9 +1,10 @@
 //! Cancelling an acquire, by dropping its future or with `interrupt`.
 
 use crate::support::waiters::{
-    client_with_long_window, delete_lock, eventually_waiting, hold_on_all, on_one_and_on_three, queue_up, start_proxies,
+    client_with_long_window, delete_lock, eventually_waiting, hold_on_all, messages, on_one_and_on_three, queue_up,
+    start_proxies, token_at,
 };
-use crate::support::{LONG, SLACK, SOON, assert_no_keys_remain, urls};
+use crate::support::{LONG, SOON, assert_no_keys_remain, urls};
 use quorlock::blocking::Client;
 use quorlock::{ClientOptions, ErrorKind, Wait};
 use quorlock_tests::{Server, eventually, leftover_keys, ms, options_for_ttl, queue_length, wait_until_held_on_all};
@@ -108,25 +109,29 @@ fn interrupting_one_request_leaves_the_others_waiting() {
 fn the_next_waiter_is_woken_when_the_first_leaves_the_queue() {
     on_one_and_on_three(|servers| {
         let [holder, leaving, staying] = std::array::from_fn(|_| client_with_long_window(urls(servers)));
-        for wait in [Wait::Forever, Wait::For(ms(500))] {
+        for (wait, ahead, error) in
+            [(Wait::Forever, 4, ErrorKind::Cancelled), (Wait::For(ms(3000)), 1, ErrorKind::Busy)]
+        {
             let held = hold_on_all(servers, &holder, "a");
-            let lock = leaving.lock("a").wait(wait);
-            let first = std::thread::spawn(move || lock.acquire().err().unwrap().kind());
-            eventually_waiting(servers, "a", 1);
-            let second = queue_up(servers, &staying, "a", 2);
+            let mut monitors: Vec<_> = servers.iter().map(Server::monitor).collect();
+            let locks = (0..ahead).map(|_| leaving.lock("a").wait(wait));
+            let leavers: Vec<_> =
+                locks.map(|lock| std::thread::spawn(move || lock.acquire().unwrap_err().kind())).collect();
+            eventually_waiting(servers, "a", ahead);
+            let queued = Instant::now();
+            let next = queue_up(servers, &staying, "a", ahead + 1);
+            let token = token_at(&servers[0], ahead as usize);
             if wait == Wait::Forever {
                 leaving.interrupt();
-                assert_eq!(first.join().unwrap(), ErrorKind::Cancelled);
-            } else {
-                assert_eq!(first.join().unwrap(), ErrorKind::Busy);
             }
+            leavers.into_iter().for_each(|leaver| assert_eq!(leaver.join().unwrap(), error));
             eventually_waiting(servers, "a", 1);
-            // Only the first waiter polls, once a second. Without a wake-up, the second would sleep until the lock
-            // expires.
+            assert!(monitors.iter_mut().all(|monitor| messages(monitor, "look", &token) > 0));
             let deleted = Instant::now();
             delete_lock(servers, "a");
-            let (lease, at) = second.join().unwrap();
-            assert!(at < deleted + ms(1000) + SLACK, "{:?}", at - deleted);
+            let (lease, at) = next.join().unwrap();
+            // The first waiter polls once a second. One that had four ahead of it and ignored the wake-up would sleep for 5 s.
+            assert!(at < if ahead == 4 { queued + ms(5000) } else { deleted + SOON }, "{:?}", at - deleted);
             assert!(lease.release().unwrap());
             drop(held);
             assert_no_keys_remain(servers);

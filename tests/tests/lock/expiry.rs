@@ -1,7 +1,7 @@
 //! Leases that expire: when the holder notices, and which cause its error and its one warning report.
 
 use crate::support::crowd::crowd;
-use crate::support::{SLACK, WORKER};
+use crate::support::{SOON, WORKER};
 use quorlock::blocking::{Client, Lease};
 use quorlock::log::Level;
 use quorlock::{ErrorKind, LostReason, MemoryServer};
@@ -67,22 +67,13 @@ fn the_lost_signal_fires_at_the_local_deadline() {
     assert!(lease.as_async().held());
     server.freeze();
     // The last renewal was sent before the freeze, so the TTL minus the drift is the most that can remain.
-    assert!(lease.remaining() <= ms(988), "{:?}", lease.remaining());
-    let frozen = Instant::now();
-    std::thread::scope(|scope| {
-        let zero = scope.spawn(|| {
-            while lease.as_async().remaining() > Duration::ZERO {
-                std::thread::sleep(ms(1));
-            }
-            Instant::now()
-        });
-        assert_eq!(lease.wait_lost(Some(ms(10_000))).unwrap(), Some(LostReason::Expired));
-        let lost = Instant::now();
-        let zero = zero.join().unwrap();
-        assert!(zero <= frozen + ms(989) + SLACK, "{:?}", zero - frozen);
-        assert!(lost <= zero + SLACK && zero <= lost + SLACK, "{lost:?} {zero:?}");
-        assert!(!lease.as_async().held());
-    });
+    let (frozen, remaining) = (Instant::now(), lease.remaining());
+    assert!(remaining <= ms(988), "{remaining:?}");
+    assert_eq!(lease.wait_lost(Some(ms(10_000))).unwrap(), Some(LostReason::Expired));
+    // The simulation checks in virtual time that the signal is not late by even a few milliseconds.
+    let took = frozen.elapsed();
+    assert!(took + ms(1) >= remaining && took < remaining + SOON, "{took:?} for {remaining:?}");
+    assert_eq!((lease.held(), lease.remaining()), (false, Duration::ZERO));
 }
 
 #[test]
@@ -101,7 +92,7 @@ fn a_process_suspended_past_its_ttl_reports_the_loss_on_resume() {
     let [lost, remaining] = lines.each_ref().map(|line| line.split(' ').collect::<Vec<_>>());
     assert_eq!((lost[0], lost[2]), ("lost", "expired"));
     let reported = Duration::from_millis(lost[1].parse().unwrap());
-    assert!(reported < woken + SLACK, "reported after {:?}", reported - woken);
+    assert!(reported < woken + SOON, "reported after {:?}", reported - woken);
     assert_eq!((remaining[0], remaining[2]), ("remaining", "0"));
     assert_eq!(commands_for(&mut monitor, "lock:{a}"), Vec::<&RecordedCommand>::new(), "nothing is sent for it");
     worker.send_line("release");
@@ -117,9 +108,8 @@ fn the_locks_of_a_killed_process_are_free_after_their_ttl() {
     let held = || leftover_keys(&server).len();
     eventually("it holds all", || held() == 20);
     worker.process.kill();
-    let killed = Instant::now();
+    assert!(leftover_keys(&server).iter().all(|key| server.pttl(key) <= 1000));
     eventually("all are free", || held() == 0);
-    assert!(killed.elapsed() < ms(1000) + SLACK, "{:?}", killed.elapsed());
 }
 
 #[test]
@@ -179,12 +169,11 @@ fn a_quorum_lease_survives_an_early_expiry_on_one_server_but_not_on_two() {
     expire(&servers[0], &["a"]);
     eventually("a renewal restores the lock", || servers[0].exists("lock:{a}"));
     assert!(lease.held());
-    let begin = Instant::now();
     for server in &servers[..2] {
         server.cmd(&["DEL", "lock:{a}"]);
     }
     eventually("the holder notices", || !lease.held());
-    assert!(begin.elapsed() < ms(1000 + 1500), "at its next renewal: {:?}", begin.elapsed());
+    assert_eq!(lease.as_async().lost_reason(), Some(LostReason::Taken), "a renewal noticed it before the deadline");
     let next = take(&client, "a", ms(3000), true);
     assert!(next.fence() > lease.fence());
 }

@@ -2,12 +2,11 @@
 
 use crate::support::waiters::{
     client_with_long_window, delete_lock, eventually_listening, fence_of, hold_on_all, on_one_and_on_three, queue_up,
-    queue_up_process,
+    queue_up_process, token_at,
 };
-use crate::support::{SLACK, assert_no_keys_remain, client, urls};
+use crate::support::{assert_no_keys_remain, client, urls};
 use quorlock_tests::ms;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::time::Instant;
 
 #[test]
 fn waiters_of_all_processes_are_served_in_fifo_order() {
@@ -64,12 +63,12 @@ fn try_acquire_never_overtakes_a_waiter() {
             let held = hold_on_all(servers, &holder, "a");
             let waiter = queue_up(servers, &waits, "a", 1);
             // The lock is freed without a message, so the waiter does not know yet.
-            let deleted = Instant::now();
+            let token = token_at(&servers[0], 0);
             delete_lock(servers, "a");
             assert!(tries.lock("a").try_acquire().unwrap().is_none(), "round {round}");
             // The failed attempt has handed the lock to the waiter.
-            let (lease, at) = waiter.join().unwrap();
-            assert!(at < deleted + SLACK, "round {round}: {:?}", at - deleted);
+            assert!(servers.iter().any(|server| server.get("lock:{a}").as_ref() == Some(&token)), "round {round}");
+            let (lease, _) = waiter.join().unwrap();
             assert!(lease.release().unwrap());
             drop(held);
             assert_no_keys_remain(servers);

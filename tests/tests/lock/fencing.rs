@@ -1,7 +1,7 @@
 //! Fencing tokens always rise, whatever a server has stored and whatever its clock shows.
 
 use crate::support::waiters::{delete_lock, hold_on_all, queue_up, start_proxies};
-use crate::support::{SLACK, assert_no_keys_remain, client, urls};
+use crate::support::{SOON, assert_fastest_is_about, assert_no_keys_remain, client, urls};
 use quorlock::blocking::{Client, Lock};
 use quorlock::{ClientOptions, ErrorKind, LockOptions, MemoryServer};
 use quorlock_tests::{Server, eventually, leftover_keys, ms, options_for_ttl, queue_length};
@@ -126,19 +126,17 @@ fn a_fence_far_ahead_on_one_of_three_servers_blocks_no_handoff_and_causes_no_bus
             delete_lock(&servers[2..], "a");
         }
         let (lease, at) = waiter.join().unwrap();
-        // A release wakes the waiter immediately. A deletion sends no message, but the first waiter polls once a
-        // second.
-        let polls = ms(if majority { 0 } else { 1000 });
-        assert!(at < released + polls + SLACK, "{:?}", at - released);
+        assert!(at < released + SOON, "{:?}", at - released);
         assert!(lease.fence() > held.fence() && lease.fence() < far, "{} {far}", lease.fence());
         assert!(lease.release().unwrap());
         assert_no_keys_remain(&servers);
+        at - released
     };
     std::thread::scope(|scope| {
-        for majority in [true, false] {
-            for delay in [ms(0), ms(20)] {
-                scope.spawn(move || test(majority, delay));
-            }
+        for delay in [ms(0), ms(20)] {
+            // A release wakes the waiter immediately. A deletion sends no message, so the waiter finds it with a poll.
+            scope.spawn(move || assert_fastest_is_about(delay, &[(); 3].map(|()| test(true, delay))));
+            scope.spawn(move || test(false, delay));
         }
     });
 }

@@ -3,7 +3,7 @@
 use crate::support::waiters::{
     delete_lock, eventually_waiting, hold_on_all, holder_process, on_one_and_on_three, queue_up, start_proxies,
 };
-use crate::support::{LONG, SLACK, assert_no_keys_remain, client, urls};
+use crate::support::{LONG, SOON, assert_fastest_is_about, assert_no_keys_remain, client, urls};
 use quorlock::blocking::Client;
 use quorlock::{ClientOptions, ErrorKind};
 use quorlock_tests::{Server, eventually, ms, options_for_ttl};
@@ -168,18 +168,42 @@ fn a_waiter_notices_a_lock_that_expired_or_was_deleted() {
         let expires = Instant::now() + ms(left as u64);
         let (lease, at) = waiter.join().unwrap();
         assert!(
-            at + ms(200) > asked + ms(left as u64) && at < expires + SLACK,
+            at + ms(200) > asked + ms(left as u64) && at < expires + SOON,
             "{:?} after the expiry",
             at.saturating_duration_since(expires)
         );
-        // An administrator deletes the lock long before it expires. The first waiter polls once a second.
+        // An administrator deletes the lock long before it expires.
         let next = queue_up(servers, &client(urls(servers)), "a", 1);
         let deleted = Instant::now();
         delete_lock(servers, "a");
         let (next, at) = next.join().unwrap();
-        assert!(at < deleted + ms(1000) + SLACK, "{:?}", at - deleted);
+        assert!(at < deleted + SOON, "{:?}", at - deleted);
         assert_eq!(lease.release().unwrap_err().kind(), ErrorKind::Lost);
         assert!(next.release().unwrap());
         assert_no_keys_remain(servers);
+    });
+}
+
+#[test]
+fn the_first_waiter_checks_the_lock_at_its_expiry_and_once_a_second() {
+    on_one_and_on_three(|servers| {
+        let client = client(urls(servers));
+        let wait_for = |ttl: &str, delete: bool| {
+            servers.iter().for_each(|server| _ = server.cmd(&["SET", "lock:{a}", "another", "PX", ttl]));
+            let began = Instant::now();
+            let lease = if delete {
+                let waiter = queue_up(servers, &client, "a", 1);
+                delete_lock(servers, "a");
+                waiter.join().unwrap().0
+            } else {
+                client.lock("a").wait(ms(20_000)).acquire().unwrap()
+            };
+            let took = began.elapsed();
+            assert!(lease.release().unwrap());
+            assert_no_keys_remain(servers);
+            took
+        };
+        assert_fastest_is_about(ms(200), &[(); 3].map(|()| wait_for("200", false)));
+        assert_fastest_is_about(ms(1000), &[(); 3].map(|()| wait_for("60000", true)));
     });
 }

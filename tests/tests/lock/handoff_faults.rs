@@ -2,9 +2,9 @@
 
 use crate::support::waiters::{
     client_with_long_window, eventually_listening, eventually_waiting, fence_of, hand_off, hold_on_all, holder_process,
-    on_one_and_on_three, queue_up, queue_up_process, start_proxies,
+    messages, on_one_and_on_three, queue_up, queue_up_process, start_proxies, token_at,
 };
-use crate::support::{LONG, SLACK, SOON, assert_no_keys_remain, client, urls};
+use crate::support::{LONG, SOON, assert_no_keys_remain, client, urls};
 use quorlock_tests::{Monitor, Proxy, Server, eventually, ms};
 use std::time::Instant;
 
@@ -16,7 +16,8 @@ fn the_next_waiter_gets_the_lock_when_the_holder_and_the_first_waiter_die() {
             let mut holder = holder_process(servers);
             let (proxies, through_proxies) = start_proxies(servers);
             let mut first = queue_up_process(servers, through_proxies, 1);
-            let second = queue_up(servers, &client(urls(servers)), "a", 2);
+            let others = if half_open { client(urls(servers)) } else { client_with_long_window(urls(servers)) };
+            let second = queue_up(servers, &others, "a", 2);
             if half_open {
                 proxies.iter().for_each(Proxy::swallow);
             }
@@ -27,7 +28,7 @@ fn the_next_waiter_gets_the_lock_when_the_holder_and_the_first_waiter_die() {
             let (lease, at) = second.join().unwrap();
             // The TTL, plus the dead waiter's claim window if its connection is half-open.
             let expected = ms(if half_open { 1000 + 50 + 1000 } else { 1000 + 50 });
-            assert!(at < killed + expected + SLACK, "half open {half_open}: {:?}", at - killed);
+            assert!(at < killed + expected + SOON, "half open {half_open}: {:?}", at - killed);
             assert!(!half_open || at > killed + ms(1000), "it was handed to the dead waiter first: {:?}", at - killed);
             assert!(lease.release().unwrap());
             assert_no_keys_remain(servers);
@@ -47,7 +48,7 @@ fn the_next_waiter_gets_the_lock_when_the_holder_dies_and_the_first_waiter_is_fr
         let killed = Instant::now();
         holder.process.kill();
         let (lease, at) = second.join().unwrap();
-        assert!(at < killed + ms(1000 + 50 + 1000) + SLACK, "{:?}", at - killed);
+        assert!(at < killed + ms(1000 + 50 + 1000) + SOON, "{:?}", at - killed);
         // The frozen waiter was granted the lock, and did not claim it.
         eventually_waiting(servers, "a", 1);
         // Its late claim is refused, and it returns to its old place ahead of the third waiter.
@@ -89,11 +90,18 @@ fn a_frozen_waiter_costs_only_one_claim_window() {
         let mut frozen = queue_up_process(servers, urls(servers), 1);
         let second = queue_up(servers, &others, "a", 2);
         let third = queue_up(servers, &others, "a", 3);
+        let [frozen_token, second_token] = [0, 1].map(|place| token_at(&servers[0], place));
+        let mut monitors: Vec<_> = servers.iter().map(Server::monitor).collect();
         frozen.process.freeze();
         let released = Instant::now();
         assert!(held.release().unwrap());
         let (lease, at) = second.join().unwrap();
-        assert!(at > released + ms(1000 - 100) && at < released + ms(1000) + SLACK, "{:?}", at - released);
+        assert!(at > released + ms(1000 - 100) && at < released + ms(1000) + SOON, "{:?}", at - released);
+        for monitor in &mut monitors {
+            // The second waiter is told when the window ends, and does not depend on its next poll.
+            eventually("the second waiter is notified", || messages(monitor, "look", &second_token) > 0);
+            assert_eq!(messages(monitor, "granted", &frozen_token), 1);
+        }
         // The frozen waiter has left the queue, so it costs no second window.
         eventually_waiting(servers, "a", 1);
         let lease = hand_off(servers, &lease, 0, third);
@@ -188,15 +196,10 @@ fn a_waiter_keeps_its_place_after_a_reconnect() {
                 monitor.commands().iter().filter(|seen| seen.args[0].eq_ignore_ascii_case("SUBSCRIBE")).count()
             };
             eventually("they have subscribed again", || monitors.iter_mut().all(|m| subscriptions(m) == broken));
-            let released = Instant::now();
-            assert!(held.release().unwrap());
-            let (one, at) = one.join().unwrap();
-            assert!(at < released + SLACK, "{:?}", at - released);
+            let one = hand_off(servers, &held, 0, one);
             assert!(!two.is_finished());
-            let released = Instant::now();
-            assert!(one.release().unwrap());
-            let (two, at) = two.join().unwrap();
-            assert!(at < released + SLACK, "{:?}", at - released);
+            eventually_waiting(servers, "a", 1);
+            let two = hand_off(servers, &one, 0, two);
             assert!(two.fence() > one.fence());
             assert!(two.release().unwrap());
             assert_no_keys_remain(servers);

@@ -1,8 +1,8 @@
 //! The Redis keys of a lock: prefixes, name clashes, and `exact_keys`. A name with `exact_keys` and the same name
 //! without it are two independent locks.
 
-use crate::support::waiters::queue_up;
-use crate::support::{SLACK, SOON, assert_no_keys_remain};
+use crate::support::waiters::{messages, queue_up};
+use crate::support::{SOON, assert_no_keys_remain};
 use quorlock::blocking::Client;
 use quorlock::{ClientOptions, ErrorKind};
 use quorlock_tests::{Server, eventually, leftover_keys, ms, options_for_ttl};
@@ -113,10 +113,10 @@ fn a_waiter_notices_the_release_of_another_library() {
     let (lease, at) = first.join().unwrap();
     assert!(at < deleted + SOON, "{:?}", at - deleted);
     // Between quorlock clients, the lock is handed off.
-    let released = Instant::now();
+    let mut monitor = server.monitor();
     assert!(lease.release().unwrap());
-    let (lease, at) = second.join().unwrap();
-    assert!(at < released + SLACK, "{:?}", at - released);
+    let (lease, _) = second.join().unwrap();
+    assert_eq!(messages(&mut monitor, "granted", &server.get("shared").unwrap()), 1);
     assert!(lease.release().unwrap());
     assert!(!server.exists("shared"));
     assert_no_keys_remain(std::slice::from_ref(&server));

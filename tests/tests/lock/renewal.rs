@@ -1,6 +1,6 @@
 //! The watchdog, `extend` and `max_hold`.
 
-use crate::support::{SLACK, WORKER};
+use crate::support::{SOON, WORKER};
 use quorlock::LostReason;
 use quorlock::blocking::Client;
 use quorlock_tests::{PipedProcess, Server, boot_time, leftover_keys, ms, options_for_ttl};
@@ -72,7 +72,7 @@ fn a_renewal_does_not_revive_a_lost_lease() {
     let lost: Vec<_> = lost.split(' ').collect();
     assert_eq!((lost[0], lost[2]), ("lost", "expired"));
     let reported = Duration::from_millis(lost[1].parse().unwrap());
-    assert!(reported < woken + SLACK, "reported after {:?}", reported - woken);
+    assert!(reported < woken + SOON, "reported after {:?}", reported - woken);
     worker.send_line("extend 5000");
     assert!(worker.read_line().unwrap().ends_with(" lost"));
     assert!(!server.exists("lock:{a}"));
@@ -127,20 +127,28 @@ async fn a_frozen_server_does_not_delay_renewals_on_other_servers() {
 #[test]
 fn max_hold_ends_the_lease_of_a_stuck_holder() {
     let server = Server::start();
-    let client = Client::with_options(server.url(), options_for_ttl(ms(600))).unwrap();
+    let client = Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap();
     let begin = Instant::now();
-    let lease = client.lock("a").ttl(ms(600)).max_hold(ms(1000)).acquire().unwrap();
+    let lease = client.lock("a").ttl(ms(2000)).max_hold(ms(2500)).acquire().unwrap();
+    let acquired = begin.elapsed();
     let second = std::thread::spawn({
-        let other = Client::with_options(server.url(), options_for_ttl(ms(300))).unwrap();
+        let other = Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap();
         move || {
-            let lease = other.lock("a").wait(ms(10_000)).acquire().unwrap();
+            let lease = other.lock("a").wait(ms(20_000)).acquire().unwrap();
             (lease.as_async().fence(), Instant::now())
         }
     });
-    assert_eq!(lease.wait_lost(Some(ms(5000))).unwrap(), Some(LostReason::MaxHold));
-    assert!(begin.elapsed() >= ms(950) && begin.elapsed() < ms(1000) + SLACK, "{:?}", begin.elapsed());
-    assert!(!lease.as_async().held());
+    let held_too_long = std::thread::scope(|scope| {
+        let probe = scope.spawn(|| {
+            std::thread::sleep((acquired + ms(2500 + 10)).saturating_sub(begin.elapsed()));
+            lease.held()
+        });
+        assert_eq!(lease.wait_lost(Some(ms(2500) + SOON)).unwrap(), Some(LostReason::MaxHold));
+        assert!(begin.elapsed() >= ms(2450), "{:?}", begin.elapsed());
+        probe.join().unwrap()
+    });
+    assert!(!held_too_long);
     let (fence, at) = second.join().unwrap();
     assert!(fence > lease.as_async().fence());
-    assert!(at >= begin + ms(950) && at < begin + ms(1450 + 550), "{:?}", at - begin);
+    assert!(at >= begin + ms(2450) && at < begin + ms(2500) + SOON, "{:?}", at - begin);
 }

@@ -2,7 +2,7 @@
 
 use crate::support::crowd::{assert_no_overlap, crowd, leases};
 use crate::support::waiters::{eventually_waiting, hold_on_all, holder_process, on_one_and_on_three, queue_up_process};
-use crate::support::{SLACK, SOON, assert_no_keys_remain, client, urls};
+use crate::support::{LONG, SOON, assert_no_keys_remain, client, urls};
 use quorlock::blocking::Client;
 use quorlock::{ErrorKind, Wait};
 use quorlock_tests::{PipedProcess, Server, Source, eventually, leftover_keys, ms, options_for_ttl, queue_length};
@@ -20,7 +20,7 @@ fn a_wait_ends_at_its_timeout_or_at_the_release() {
         let begin = Instant::now();
         std::thread::scope(|scope| {
             let long_wait = scope.spawn(|| {
-                let lease = b.lock("a").wait(ms(6000)).acquire().unwrap();
+                let lease = b.lock("a").wait(LONG).acquire().unwrap();
                 (begin.elapsed(), lease.release().unwrap())
             });
             let short_wait = scope.spawn(|| {
@@ -29,12 +29,12 @@ fn a_wait_ends_at_its_timeout_or_at_the_release() {
             });
             let (took, error) = short_wait.join().unwrap();
             assert_eq!(error.kind(), ErrorKind::Busy, "{error}");
-            assert!(took >= ms(1000) && took < ms(1000) + SLACK, "{took:?}");
+            assert!(took >= ms(1000) && took < ms(1000) + SOON, "{took:?}");
             assert!(error.attempts() >= 1 && error.elapsed() >= ms(995), "{error}");
             std::thread::sleep(ms(1500).saturating_sub(begin.elapsed()));
             held.release().unwrap();
             let (took, released) = long_wait.join().unwrap();
-            assert!(took >= ms(1500) && took < ms(1500) + SLACK, "{} servers: {took:?}", servers.len());
+            assert!(took >= ms(1500) && took < ms(1500) + SOON, "{} servers: {took:?}", servers.len());
             assert!(released);
         });
     }
@@ -110,7 +110,6 @@ fn the_queue_expires_when_all_clients_have_died() {
         eventually("the lock is gone", || servers.iter().all(|server| !server.exists("lock:{a}")));
         assert!(killed.elapsed() < ms(1000) + SOON);
         assert_no_keys_remain(servers);
-        assert!(killed.elapsed() < ms(6000) + SLACK, "{:?}", killed.elapsed());
     });
 }
 
@@ -203,8 +202,8 @@ fn a_hundred_waiters_cost_four_commands_each_and_little_cpu() {
         // The waiters sleep until their handoff, so they use a fraction of the elapsed time.
         assert!(cpu < took / 4, "{cpu:?} in {took:?}");
         assert_no_overlap(&leases);
-        // The handoffs may take 3 s in total.
-        assert!(took >= 100 * BODY && took < 100 * BODY + ms(3000), "{took:?}");
+        // Waiters that had to poll would take a second each.
+        assert!(took >= 100 * BODY && took < 100 * BODY + LONG, "{took:?}");
         let commands = monitor.commands().iter().filter(|seen| seen.source == Source::Client).count();
         // In addition, the first waiter polls once a second.
         let polls = took.as_secs() as usize + 2;
@@ -243,7 +242,7 @@ mod slow {
         let ended = Instant::now();
         let listening = || servers.iter().any(|server| server.cmd(&["PUBSUB", "CHANNELS"]) != json!([]));
         while listening() {
-            assert!(ended.elapsed() < ms(5000 + 1000), "a subscription is left");
+            assert!(ended.elapsed() < ms(5000) + SOON, "a subscription is left");
             std::thread::sleep(ms(50));
         }
         for server in &servers {

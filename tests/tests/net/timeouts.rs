@@ -1,6 +1,6 @@
 //! Request timeouts: distant servers, servers that stall, and stalls of the client's own process.
 
-use crate::support::{SLACK, WORKER, timed};
+use crate::support::{SOON, WORKER, assert_fastest_is_about, timed};
 use quorlock::blocking::Client;
 use quorlock::{ClientOptions, ErrorKind, Rate};
 use quorlock_tests::{PipedProcess, Server, eventually, ms};
@@ -78,7 +78,7 @@ fn frozen_local_servers_time_out_after_the_default_timeout() {
         let (error, taken) = timed(|| client.lock("a").try_acquire().unwrap_err());
         assert_eq!(error.kind(), ErrorKind::Unavailable);
         assert!(error.to_string().contains(&format!("no answer within {timeout} ms")), "{error}");
-        assert!(taken >= ms(timeout) && taken < ms(timeout) + SLACK, "{taken:?}");
+        assert!(taken >= ms(timeout) && taken < ms(timeout) + SOON, "{taken:?}");
     }
 }
 
@@ -91,7 +91,7 @@ fn an_explicit_timeout_is_enforced_and_named() {
     let client = Client::with_options(far.url(), options).unwrap();
     let (error, taken) = timed(|| client.lock("a").try_acquire().unwrap_err());
     assert!(error.to_string().contains("server_timeout"), "{error}");
-    assert!(taken >= ms(50) && taken < ms(50) + SLACK, "{taken:?}");
+    assert!(taken >= ms(50) && taken < ms(50) + SOON, "{taken:?}");
 }
 
 #[test]
@@ -141,20 +141,23 @@ fn a_short_server_stall_fails_no_call() {
 #[test]
 fn the_ttl_and_the_wait_bound_the_timeout() {
     let server = Server::start();
-    let [by_ttl, by_wait, limited] = [(); 3].map(|()| connected(&server));
+    // Each client makes one call, because it skips a server that has timed out.
+    let clients = [(); 3].map(|()| [(); 3].map(|()| connected(&server)));
     // The shortest TTL that the default options allow.
-    assert!(by_ttl.lock("short").ttl(ms(100)).wait(ms(10_000)).acquire().is_ok());
+    assert!(clients[0][0].lock("short").ttl(ms(100)).wait(ms(10_000)).acquire().is_ok());
     server.freeze();
-    let calls: [&dyn Fn() -> quorlock::Error; 3] = [
-        &|| by_ttl.lock("a").ttl(ms(150)).try_acquire().unwrap_err(),
-        &|| by_wait.lock("a").wait(ms(150)).acquire().unwrap_err(),
-        &|| limited.rate_limit("api", rate()).unwrap().acquire(1, ms(150)).unwrap_err(),
+    let calls: [fn(&Client) -> quorlock::Error; 3] = [
+        |client| client.lock("a").ttl(ms(150)).try_acquire().unwrap_err(),
+        |client| client.lock("a").wait(ms(150)).acquire().unwrap_err(),
+        |client| client.rate_limit("api", rate()).unwrap().acquire(1, ms(150)).unwrap_err(),
     ];
-    for call in calls {
-        let began = Instant::now();
-        let error = call();
-        assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
-        assert!(began.elapsed() < ms(900), "{:?}: {error}", began.elapsed());
+    for (call, clients) in calls.iter().zip(&clients) {
+        let measured = clients.each_ref().map(|client| {
+            let (error, took) = timed(|| call(client));
+            assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
+            took
+        });
+        assert_fastest_is_about(ms(150), &measured);
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::redis::support::{assert_refused_immediately, spawn_waiter, warnings};
 use crate::support::locks::registrations;
 use crate::support::waiters::{client_with_long_window, hold_on_all, queue_up};
-use crate::support::{SLACK, SOON, client, urls};
+use crate::support::{SOON, assert_fastest_is_about, client, urls};
 use quorlock::atomic::TransactionOptions;
 use quorlock::blocking::Client;
 use quorlock::{ErrorKind, Wait};
@@ -90,7 +90,7 @@ fn waiters_poll_without_channel_permissions() {
         let urls: Vec<String> = servers.iter().map(as_app).collect();
         let [holder, waiter] =
             std::array::from_fn(|_| Client::with_options(&urls[..], options_for_ttl(ms(2000))).unwrap());
-        for round in 0..3 {
+        let measured = [0, 1, 2].map(|round| {
             let held = holder.lock("a").acquire().unwrap();
             held.extend(None).unwrap();
             let wait = spawn_waiter(&waiter, "a");
@@ -98,9 +98,11 @@ fn waiters_poll_without_channel_permissions() {
             let released = Instant::now();
             assert!(held.release().unwrap());
             let (lease, at) = wait.join().unwrap();
-            assert!(at < released + ms(1000) + SLACK, "{count} servers, round {round}: {:?}", at - released);
+            assert!(at < released + SOON, "{count} servers, round {round}: {:?}", at - released);
             assert!(lease.release().unwrap());
-        }
+            at - released
+        });
+        assert_fastest_is_about(ms(500), &measured);
         for server in &servers {
             let warnings = warnings(&server.url());
             assert!(warnings.iter().all(|warning| warning.contains("cannot subscribe")), "{warnings:?}");

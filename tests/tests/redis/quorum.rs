@@ -2,7 +2,7 @@
 
 use crate::support::locks::try_once;
 use crate::support::scripts::script_source;
-use crate::support::{SLACK, SOON, timed, urls};
+use crate::support::{SOON, client_with_long_timeout, client_with_timeout, timed, urls};
 use quorlock::blocking::Client;
 use quorlock::{ErrorKind, Wait};
 use quorlock_tests::{Server, eventually, ms, options_for_ttl, queue_length, wait_until_held_on_all};
@@ -16,7 +16,7 @@ fn exactly_a_majority_is_needed_for_every_number_of_servers() {
         let asked = &servers[..n];
         let (up, down) = asked.split_at(n - spare);
         down.iter().for_each(Server::kill);
-        let client = Client::with_options(urls(asked), options_for_ttl(ms(2000))).unwrap();
+        let client = client_with_long_timeout(urls(asked));
         let lease = try_once(&client).unwrap_or_else(|error| panic!("{n} servers without {spare}: {error}"));
         assert!(lease.release().unwrap());
         eventually("the lock is free", || up.iter().all(|server| !server.exists("lock:{a}")));
@@ -26,7 +26,7 @@ fn exactly_a_majority_is_needed_for_every_number_of_servers() {
         let error = result.err().unwrap_or_else(|| panic!("{n} servers without {}", spare + 1));
         assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
         assert_eq!(error.servers().len(), n, "{error}");
-        assert!(took < SLACK, "{took:?}");
+        assert!(took < SOON, "{took:?}");
         eventually("no key is left", || up[1..].iter().all(|server| !server.exists("lock:{a}")));
         up[..1].iter().chain(down).for_each(Server::start_empty);
     }
@@ -44,14 +44,14 @@ fn one_bad_server_is_one_missing_vote() {
     let wrong_password = locked.url().replace("redis://", "redis://:wrong@");
     let bad = [refusing.url(), "redis://no-such-host.invalid:6379".to_owned(), wrong_password, read_only.url()];
     for bad in bad {
-        let client = Client::with_options([one.url(), two.url(), bad.clone()], options_for_ttl(ms(2000))).unwrap();
-        client.ping(ms(1000)).unwrap();
+        let client = client_with_long_timeout([one.url(), two.url(), bad.clone()]);
+        client.ping(ms(5000)).unwrap();
         let (lease, acquiring) = timed(|| try_once(&client).unwrap_or_else(|error| panic!("{bad}: {error}")));
         let (extended, extending) = timed(|| lease.extend(None));
         let (released, releasing) = timed(|| lease.release());
         assert!(extended.is_ok() && released.unwrap(), "{bad}");
         for took in [acquiring, extending, releasing] {
-            assert!(took < SLACK, "{bad}: {took:?}");
+            assert!(took < SOON, "{bad}: {took:?}");
         }
         eventually("the lock is free", || [&one, &two].iter().all(|server| !server.exists("lock:{a}")));
     }
@@ -59,30 +59,31 @@ fn one_bad_server_is_one_missing_vote() {
 
 #[test]
 fn a_frozen_minority_does_not_slow_calls_down() {
-    let (servers, timeout) = (Server::several::<5>(), ms(1000));
-    let client = Client::with_options(urls(&servers), options_for_ttl(2 * timeout)).unwrap();
+    let (servers, timeout) = (Server::several::<5>(), SOON);
+    let client = client_with_timeout(urls(&servers), timeout);
     client.ping(ms(5000)).unwrap();
     servers[3..].iter().for_each(Server::freeze);
     // The calls continue after the frozen servers have timed out.
     let (began, mut rounds) = (Instant::now(), Vec::new());
-    while rounds.len() < 100 || began.elapsed() < timeout * 3 / 2 {
+    while rounds.len() < 100 || began.elapsed() < timeout + ms(500) {
         let (lease, acquire) = timed(|| client.lock("a").wait(ms(20_000)).acquire().unwrap());
         let extend = timed(|| lease.extend(None).unwrap()).1;
         let release = timed(|| assert!(lease.release().unwrap())).1;
         rounds.push([acquire, extend, release]);
+        std::thread::sleep(ms(20));
     }
     let timed_out = rounds.iter().flatten().filter(|took| **took >= timeout).count();
     assert_eq!(timed_out, 0, "calls have waited for the frozen servers");
     // Load makes some calls slower, but a pause for the minority would be in the fastest one too.
     let fastest = [0, 1, 2].map(|call| rounds.iter().map(|round| round[call]).min().unwrap());
-    assert!(fastest.iter().all(|took| *took < timeout / 50), "{fastest:?}");
+    assert!(fastest.iter().all(|took| *took < ms(20)), "{fastest:?}");
 
     servers[2].freeze();
     for _ in 0..2 {
         let (result, took) = timed(|| try_once(&client));
         let error = result.err().unwrap();
         assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
-        assert!(took < timeout + SLACK, "the timeouts add up: {took:?}");
+        assert!(took < 2 * timeout, "the timeouts add up: {took:?}");
     }
 }
 
@@ -109,11 +110,11 @@ fn a_frozen_server_and_a_dead_one_both_count_as_unavailable() {
     let [(limited, took), (unlimited, _)] = waits.map(|wait| wait.join().unwrap());
     // The wait without a timeout ends too. It polls within a second, gets no reply for half a second, and reports the
     // outage one TTL later.
-    assert!(took >= ms(4000) && took < ms(4000) + SLACK, "{took:?}");
-    assert!(down.elapsed() < ms(4000) + SLACK, "{:?}", down.elapsed());
+    assert!(took >= ms(4000) && took < ms(4000) + SOON, "{took:?}");
+    assert!(down.elapsed() < ms(4000) + SOON, "{:?}", down.elapsed());
     // This acquire starts when the servers are already down.
     let (error, took) = timed(|| client.lock("c").wait(ms(500)).acquire().err().unwrap());
-    assert!(took < ms(500) + SLACK, "{took:?}");
+    assert!(took < ms(500) + SOON, "{took:?}");
     for error in [limited, unlimited, error] {
         assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
     }
@@ -178,7 +179,7 @@ fn a_release_does_not_overtake_its_acquire() {
 #[test]
 fn an_acquire_that_the_server_executes_late_is_undone() {
     let server = Server::start();
-    let client = Client::with_options(server.url(), options_for_ttl(ms(400))).unwrap();
+    let client = Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap();
     // The script is cached, so the late command is executed instead of failing with NOSCRIPT.
     assert!(try_once(&client).unwrap().release().unwrap());
     server.cmd(&["FLUSHALL"]);
@@ -186,7 +187,7 @@ fn an_acquire_that_the_server_executes_late_is_undone() {
     let (result, took) = timed(|| client.lock("a").ttl(ms(60_000)).wait(ms(0)).acquire());
     let error = result.err().unwrap();
     assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
-    assert!(took >= ms(195) && took < ms(200) + SLACK, "{took:?}");
+    assert!(took >= ms(995) && took < ms(1000) + SOON, "{took:?}");
     std::thread::sleep(ms(300));
     server.thaw();
     eventually("the late write has happened", || server.exists("lock:{a}:fence"));

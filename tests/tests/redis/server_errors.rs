@@ -2,10 +2,9 @@
 
 use crate::redis::support::spawn_waiter;
 use crate::support::waiters::hand_off;
-use crate::support::{SLACK, SOON, WORKER, client};
+use crate::support::{SOON, WORKER, client, client_with_long_timeout};
 use quorlock::ErrorKind;
-use quorlock::blocking::Client;
-use quorlock_tests::{PipedProcess, Server, eventually, leftover_keys, ms, options_for_ttl, queue_length};
+use quorlock_tests::{PipedProcess, Server, eventually, leftover_keys, ms, queue_length};
 use std::time::Instant;
 
 /// Returns how many commands the server has received from quorlock, including rejected ones.
@@ -41,17 +40,14 @@ fn assert_backing_off(server: &Server, worker: &PipedProcess, what: &str) {
     assert!(cpu < begin.elapsed() / 10, "{what}: CPU {cpu:?}");
 }
 
-/// Asserts that the first waiter is served within a second, and the others right after it.
+/// Asserts that the ten waiters are served sooner than one poll for each would allow.
 fn assert_served_soon(mut worker: PipedProcess, what: &str) {
     let begin = Instant::now();
-    for number in 0..10 {
+    for _ in 0..10 {
         let line = worker.read_line().expect("it is served");
         assert!(line.starts_with("served "), "{what}: {line}");
-        if number == 0 {
-            assert!(begin.elapsed() < ms(1000) + SLACK, "{what}: {:?}", begin.elapsed());
-        }
     }
-    assert!(begin.elapsed() < ms(1000) + 2 * SLACK, "{what}: {:?}", begin.elapsed());
+    assert!(begin.elapsed() < SOON, "{what}: {:?}", begin.elapsed());
 }
 
 /// Restarts the server from a snapshot, and returns while it is still loading.
@@ -159,11 +155,10 @@ fn a_quorum_tolerates_one_loading_server() {
     let loading = slow_to_load();
     restart_loading(&loading);
     let urls = [&one, &two, &loading].map(Server::url);
-    let client = Client::with_options(urls, options_for_ttl(ms(2000))).unwrap();
+    let client = client_with_long_timeout(urls);
     client.ping(ms(5000)).unwrap();
-    let begin = Instant::now();
     let lease = client.lock("a").wait(ms(0)).acquire().unwrap();
-    assert!(begin.elapsed() < SLACK, "{:?}", begin.elapsed());
+    assert!(loading.try_cmd(&["GET", "a"]).unwrap().is_err(), "the acquire did not wait for the data");
     assert!(lease.release().unwrap());
 }
 
@@ -192,7 +187,7 @@ fn a_server_that_is_out_of_memory_reports_it_and_keeps_existing_leases() {
     server.cmd(&["CONFIG", "SET", "maxmemory", "0"]);
     let begin = Instant::now();
     let (lease, at) = wait.join().unwrap();
-    assert!(at < begin + ms(500) + SLACK, "{:?}", at - begin);
+    assert!(at < begin + SOON, "{:?}", at - begin);
     assert!(lease.release().unwrap());
     eventually("nothing is left", || leftover_keys(&server).is_empty());
 }

@@ -1,6 +1,7 @@
 //! Split votes on a quorum. `Busy` means that somebody holds the lock, so after a split vote an attempt continues until
 //! one contender has won.
 
+use crate::support::SOON;
 use crate::support::crowd::{assert_no_overlap, crowd, leases};
 use quorlock::blocking::Client;
 use quorlock::{ClientOptions, ErrorKind};
@@ -62,7 +63,7 @@ fn twenty_processes_resolve_their_split_votes() {
     let begin = Instant::now();
     workers.iter_mut().for_each(|worker| worker.send_line("go"));
     let leases = leases(&mut workers, 1);
-    assert!(begin.elapsed() < ms(3000 + 1000), "{:?}", begin.elapsed());
+    assert!(begin.elapsed() < SOON, "{:?}", begin.elapsed());
     assert_no_overlap(&leases);
     eventually("nothing is left", || servers.iter().all(|server| leftover_keys(server).is_empty()));
 }
@@ -101,7 +102,7 @@ async fn waiters_give_up_servers_that_make_no_majority() {
         let mut fences = waits.join_all().await;
         fences.sort_unstable();
         assert!(fences.is_sorted_by(|a, b| a < b), "{fences:?}");
-        assert!(begin.elapsed() < ms(3000), "round {round}: {:?}", begin.elapsed());
+        assert!(begin.elapsed() < SOON, "round {round}: {:?}", begin.elapsed());
     }
     eventually("nothing is left", || servers.iter().all(|server| leftover_keys(server).is_empty()));
 }

@@ -1,6 +1,6 @@
 //! Graceful shutdown: closing a client that has leases and waiters.
 
-use crate::support::{SLACK, async_client};
+use crate::support::{SOON, async_client, client_with_timeout};
 use futures_util::future::try_join_all;
 use quorlock::blocking::Client;
 use quorlock::{ErrorKind, LostReason, Rate, RunOnceOptions, Wait};
@@ -20,7 +20,7 @@ fn on_another_thread<T: Send>(work: impl FnOnce() -> T + Send) -> T {
 fn close_releases_leases_and_ends_waits_although_a_server_is_frozen() {
     let servers = Server::several::<3>();
     let urls = servers.each_ref().map(Server::url);
-    let [client, other] = std::array::from_fn(|_| Client::with_options(&urls[..], options_for_ttl(ms(2000))).unwrap());
+    let [client, other] = std::array::from_fn(|_| client_with_timeout(&urls[..], SOON));
     // A thread that is still running would keep its locks.
     let locks: Vec<_> = (0..20).map(|number| client.lock(format!("a{number}")).ttl(ms(60_000))).collect();
     let acquiring = std::thread::spawn(move || locks.iter().map(|lock| lock.acquire().unwrap()).collect::<Vec<_>>());
@@ -37,21 +37,21 @@ fn close_releases_leases_and_ends_waits_although_a_server_is_frozen() {
     let [good @ .., hung] = &servers;
     eventually("they wait", || good.iter().all(|server| server.cmd(&["PUBSUB", "CHANNELS"]) != serde_json::json!([])));
     hung.freeze();
+    let begin = Instant::now();
     let closing = {
         let client = client.clone();
         std::thread::spawn(move || client.close(ms(0)))
     };
-    let begin = Instant::now();
     let held = || good.iter().flat_map(|server| server.keys("lock:{a*}")).count();
     eventually("the locks are free", || held() == 0);
-    assert!(begin.elapsed() < SLACK, "{:?}", begin.elapsed());
+    assert!(begin.elapsed() < SOON, "{:?}", begin.elapsed());
     for wait in waits {
         let (kind, at) = wait.join().unwrap();
         assert_eq!(kind, ErrorKind::Closed);
-        assert!(at < begin + SLACK, "{:?}", at - begin);
+        assert!(at < begin + SOON, "{:?}", at - begin);
     }
     closing.join().unwrap().unwrap();
-    assert!(begin.elapsed() < ms(1000 + 1000), "{:?}", begin.elapsed());
+    assert!(begin.elapsed() < 2 * SOON, "{:?}", begin.elapsed());
     assert!(leases.iter().all(|lease| lease.as_async().lost_reason() == Some(quorlock::LostReason::Closed)));
 }
 

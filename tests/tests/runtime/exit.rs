@@ -1,5 +1,6 @@
 //! The end of a process. A normal exit releases its leases, and a signal does so only after an opt-in.
 
+use crate::support::assert_fastest_is_about;
 use quorlock::blocking::Client;
 use quorlock_tests::{Server, eventually, in_subprocess, ms, options_for_ttl, queue_length};
 use rustix::process::{Pid, Signal, kill_process};
@@ -127,13 +128,17 @@ fn a_dropped_client_disconnects_although_a_lease_was_abandoned() {
 #[test]
 fn a_frozen_server_does_not_delay_the_exit() {
     let server = Server::start();
-    let mut holder = holder(&server, "a", "work", "1");
-    server.freeze();
-    let asked = Instant::now();
-    kill_process(Pid::from_child(&holder), Signal::TERM).unwrap();
-    assert!(holder.wait().unwrap().signal().is_some());
-    assert!(asked.elapsed() < ms(1000), "{:?}", asked.elapsed());
-    server.thaw();
+    let measured = ["a", "b", "c"].map(|name| {
+        let mut holder = holder(&server, name, "work", "1");
+        server.freeze();
+        let asked = Instant::now();
+        kill_process(Pid::from_child(&holder), Signal::TERM).unwrap();
+        assert!(holder.wait().unwrap().signal().is_some());
+        let took = asked.elapsed();
+        server.thaw();
+        took
+    });
+    assert_fastest_is_about(ms(300), &measured);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Helpers that connect, acquire locks, and read what a client has stored.
 
+use crate::support::LONG;
 use quorlock::blocking::{Client, Lease};
 use quorlock_tests::{Monitor, Server, eventually, ms, options_for_ttl};
 use std::collections::{HashMap, HashSet};
@@ -22,7 +23,7 @@ pub fn tokens(monitor: &mut Monitor) -> HashMap<String, HashSet<String>> {
 }
 
 pub fn try_once(client: &Client) -> quorlock::Result<Lease> {
-    client.lock("a").ttl(ms(10_000)).wait(ms(0)).acquire()
+    client.lock("a").ttl(LONG).wait(ms(0)).acquire()
 }
 
 pub fn hold(client: &Client, name: &str) -> Lease {

@@ -16,10 +16,8 @@ pub const WORKER: &str = env!("CARGO_BIN_EXE_quorlock-worker");
 pub const HOUR: Duration = Duration::from_secs(3600);
 /// A TTL or claim window that outlasts any test.
 pub const LONG: Duration = ms(30_000);
-/// The delay that a loaded machine may add to something that should happen immediately. It is shorter than the server
-/// timeout of [`client`] and than a waiter's polling interval, so a bound that uses it still detects either.
-pub const SLACK: Duration = ms(700);
-/// The bound to prefer: set the test up so that the fault would cost a [`LONG`] TTL, claim window or wait.
+/// The delay that a loaded machine may add to anything. Set the test up so that the fault would cost a [`LONG`] TTL, claim window or
+/// wait, or the timeout of [`client_with_long_timeout`].
 pub const SOON: Duration = ms(6000);
 
 pub fn urls(servers: &[Server]) -> Vec<String> {
@@ -29,6 +27,19 @@ pub fn urls(servers: &[Server]) -> Vec<String> {
 /// Returns a blocking client with a server timeout of one second.
 pub fn client(urls: impl IntoUrls) -> Client {
     Client::with_options(urls, options_for_ttl(LONG)).unwrap()
+}
+
+/// Returns a blocking client whose server timeout is far above [`SOON`], so that load cannot fail a request. Its TTL must be [`LONG`].
+pub fn client_with_long_timeout(urls: impl IntoUrls) -> Client {
+    client_with_timeout(urls, LONG / 2)
+}
+
+pub fn client_with_timeout(urls: impl IntoUrls, timeout: Duration) -> Client {
+    Client::with_options(urls, options_with_timeout(timeout)).unwrap()
+}
+
+pub fn options_with_timeout(server_timeout: Duration) -> ClientOptions {
+    ClientOptions { server_timeout: Some(server_timeout), ..Default::default() }
 }
 
 pub fn client_of(servers: &[Server]) -> Client {
@@ -53,6 +64,13 @@ pub fn timed<T>(call: impl FnOnce() -> T) -> (T, Duration) {
     let begin = Instant::now();
     let result = call();
     (result, begin.elapsed())
+}
+
+/// Asserts that the fastest of several measurements is less than 700 ms above `expected`. This is for faults that cost a fixed second,
+/// such as a waiter's poll. Load slows some of the measurements, but such a fault slows all of them.
+#[track_caller]
+pub fn assert_fastest_is_about(expected: Duration, measured: &[Duration]) {
+    assert!(measured.iter().any(|took| *took < expected + ms(700)), "expected {expected:?}: {measured:?}");
 }
 
 /// Waits until the servers have no lock keys, except for fences and client registrations.

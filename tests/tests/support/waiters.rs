@@ -46,12 +46,22 @@ pub fn queue_up(servers: &[Server], client: &Client, name: &str, place: i64) -> 
     waiter
 }
 
+/// Returns the token of the waiter at index `place` in the queue of `a`.
+pub fn token_at(server: &Server, place: usize) -> String {
+    let place = place.to_string();
+    server.cmd(&["ZRANGE", "lock:{a}:queue", &place, &place])[0].as_str().expect("somebody waits").to_owned()
+}
+
+/// Returns how many messages of this kind were published to the waiter with `token`: `granted`, or `look` if it is to check the lock.
+pub fn messages(monitor: &mut Monitor, kind: &str, token: &str) -> usize {
+    let start = format!("{kind} {token}");
+    monitor.commands().iter().filter(|seen| seen.args[0] == "PUBLISH" && seen.args[2].starts_with(&start)).count()
+}
+
 /// Releases the lock `a`, and returns the lease of `waiter`, which is at index `place` in the queue. Asserts that the release
 /// itself granted the lock to that waiter, and not a later poll.
 pub fn hand_off(servers: &[Server], held: &Lease, place: usize, waiter: JoinHandle<(Lease, Instant)>) -> Lease {
-    let place = place.to_string();
-    let queued = servers[0].cmd(&["ZRANGE", "lock:{a}:queue", &place, &place]);
-    let next = queued[0].as_str().expect("somebody waits");
+    let next = token_at(&servers[0], place);
     let holders: Vec<_> = servers.iter().filter_map(|server| server.get("lock:{a}")).collect();
     let mut monitors: Vec<_> = servers.iter().map(Server::monitor).collect();
     let released = Instant::now();
@@ -95,9 +105,7 @@ pub fn fence_of(worker: &mut PipedProcess) -> u64 {
 pub fn eventually_listening(servers: &[Server], place: usize, count: i64) {
     eventually("the servers have the subscriptions", || {
         servers.iter().all(|server| {
-            let place = place.to_string();
-            let token = server.cmd(&["ZRANGE", "lock:{a}:queue", &place, &place]);
-            let channel = format!("lock:wake:{}", &token[0].as_str().expect("somebody waits")[..32]);
+            let channel = format!("lock:wake:{}", &token_at(server, place)[..32]);
             server.cmd(&["PUBSUB", "NUMSUB", &channel])[1] == count
         })
     });

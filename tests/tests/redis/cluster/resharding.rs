@@ -1,18 +1,18 @@
 //! Locks and atomic updates while their slot moves to another node.
 
 use crate::redis::cluster::support::{clients, redirects, take_turns};
-use crate::support::client;
+use crate::support::{LONG, client, client_with_long_timeout, options_with_timeout};
 use quorlock::ErrorKind;
 use quorlock::atomic::TransactionOptions;
 use quorlock::blocking::Client;
-use quorlock_tests::{Cluster, eventually, ms, options_for_ttl};
+use quorlock_tests::{Cluster, eventually, ms};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Instant;
 
 /// Moves the slot while two clients wait, releases the lock on the new node, and calls `then`. Both waiters must get
 /// the lock long before its TTL.
 fn assert_waiters_follow_the_slot(cluster: &Cluster, url: &str, then: impl FnOnce()) {
-    let clients: [Client; 3] = std::array::from_fn(|_| client(url));
+    let clients: [Client; 3] = std::array::from_fn(|_| client_with_long_timeout(url));
     let [holder, others @ ..] = &clients;
     let lease = holder.lock("job").ttl(ms(60_000)).acquire().unwrap();
     std::thread::scope(|scope| {
@@ -70,16 +70,16 @@ fn waiters_requeue_at_the_new_owner_without_knowing_the_epoch() {
 fn a_lease_survives_a_slow_slot_migration() {
     let cluster = Cluster::start(3, 0, &[]);
     let client = client(cluster.url());
-    let hold = |name: &str| client.lock(name).ttl(ms(2000));
+    let hold = |name: &str| client.lock(name).ttl(ms(4000));
     let (plain, labelled) = (hold("a{x}").acquire().unwrap(), hold("b{x}").label("who").acquire().unwrap());
     let shared = [client.rw_lock("c{x}").unwrap().read(), client.semaphore("d{x}", 2).unwrap().permit()]
-        .map(|lock| lock.ttl(ms(2000)).acquire().unwrap());
+        .map(|lock| lock.ttl(ms(4000)).acquire().unwrap());
     cluster.open_slot("{x}");
     let (moved, began) = (AtomicBool::new(false), Instant::now());
-    while began.elapsed() < ms(3 * 2000) {
+    while began.elapsed() < ms(10_000) {
         assert!(plain.held() && labelled.held(), "after {:?}", began.elapsed());
         assert!(shared.iter().all(|lease| lease.held()), "a reader and a permit, after {:?}", began.elapsed());
-        if began.elapsed() > ms(2000) && !moved.swap(true, Ordering::Relaxed) {
+        if began.elapsed() > ms(5000) && !moved.swap(true, Ordering::Relaxed) {
             // The slot stays open, but the keys of each lock move together, as they usually do with `redis-cli`.
             cluster.move_keys("{x}", 100);
         }
@@ -96,7 +96,8 @@ fn a_lease_survives_a_slow_slot_migration() {
 #[test]
 fn replies_match_their_requests_while_slots_move() {
     let cluster = Cluster::start(3, 0, &[]);
-    let (client, over) = (client(cluster.url()), AtomicBool::new(false));
+    // After a timeout, the test could not know whether the increment has been applied.
+    let (client, over) = (client_with_long_timeout(cluster.url()), AtomicBool::new(false));
     std::thread::scope(|scope| {
         let over = &over;
         for task in 0..16 {
@@ -116,17 +117,16 @@ fn replies_match_their_requests_while_slots_move() {
                 assert!(value > 0);
             });
         }
-        for round in 0..24 {
-            cluster.move_slot(&format!("{{t{}}}", round % 16));
-        }
+        let moved = scope.spawn(|| (0..24).for_each(|round| cluster.move_slot(&format!("{{t{}}}", round % 16)))).join();
         over.store(true, Ordering::Relaxed);
+        moved.unwrap();
     });
 }
 
 #[test]
 fn no_request_gets_between_asking_and_its_command() {
     let cluster = Cluster::start(3, 0, &[]);
-    let client = quorlock::Client::with_options(cluster.url(), options_for_ttl(ms(2000))).unwrap();
+    let client = quorlock::Client::with_options(cluster.url(), options_with_timeout(LONG / 2)).unwrap();
     cluster.cmd(&["SET", "{x}", "0"]);
     quorlock_tests::run(async {
         client.ping(ms(5000)).await.unwrap();
@@ -142,7 +142,7 @@ fn no_request_gets_between_asking_and_its_command() {
 #[test]
 fn a_transaction_follows_its_keys() {
     let cluster = Cluster::start(3, 0, &[]);
-    let client = client(cluster.url());
+    let client = client_with_long_timeout(cluster.url());
     let atomic = client.atomic();
     for round in 1..=3 {
         let first = AtomicBool::new(true);
