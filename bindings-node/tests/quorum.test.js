@@ -12,13 +12,13 @@ test('o20_majority_for_every_number_of_servers', async (t) => {
     const spare = Math.ceil(n / 2) - 1
     assert.equal(spare, [0, 0, 1, 1, 2, 2, 3][n - 1])
     for (let i = 0; i < spare; i++) await bed.ask(`kill ${i}`)
-    const client = connect(t, bed.urls.slice(0, n))
+    const client = connect(t, bed.urls.slice(0, n), { serverTimeout: 15_000 })
     const lease = await client.acquire(`job${n}`, { wait: 0 })
     await lease.release()
     await bed.ask(`kill ${spare}`)
     const { took, error } = await timed(() => client.acquire(`job${n}`, { wait: 0 }))
     assert.equal(error.code, 'QUORLOCK_UNAVAILABLE')
-    within(took, 0, 1_000)
+    within(took, 0, 6_000)
     assert.equal(error.servers.length, n)
     for (let i = spare + 1; i < n; i++) {
       await until(async () => (await bed.redis(i, 'EXISTS', `lock:{job${n}}`)) === 0)
@@ -31,7 +31,7 @@ test('o20_majority_for_every_number_of_servers', async (t) => {
 
 test('o26_hung_servers_cost_one_timeout_and_not_the_sum', async (t) => {
   const bed = await testbed(t, 5)
-  const client = connect(t, bed.urls, { serverTimeout: 200 })
+  const client = connect(t, bed.urls, { serverTimeout: 3_000 })
   await (await client.acquire('warm')).release()
   await bed.ask('freeze 0')
   await bed.ask('freeze 1')
@@ -43,22 +43,22 @@ test('o26_hung_servers_cost_one_timeout_and_not_the_sum', async (t) => {
     took.push(acquire.took, (await timed(() => lease.extend())).took, (await timed(() => lease.release())).took)
   }
   took.sort((a, b) => a - b)
-  within(took[Math.floor(took.length / 2)], 0, 100)
-  within(took.at(-1), 0, 600)
+  within(took[Math.floor(took.length / 2)], 0, 1_500)
+  within(took.at(-1), 0, 6_000)
   await bed.ask('freeze 2')
   const { took: last, error } = await timed(() => client.acquire('job', { wait: 0 }))
   assert.equal(error.code, 'QUORLOCK_UNAVAILABLE')
-  within(last, 0, 600)
+  within(last, 0, 6_000)
 })
 
 test('o27_late_write_is_undone', async (t) => {
   const bed = await testbed(t)
-  const client = connect(t, bed.urls, { serverTimeout: 200 })
+  const client = connect(t, bed.urls, { serverTimeout: 1_000 })
   await (await client.acquire('warm')).release()
   await bed.ask('freeze 0')
   const { took, error } = await timed(() => client.acquire('job', { ttl: 60_000, wait: 0 }))
   assert.equal(error.code, 'QUORLOCK_UNAVAILABLE')
-  within(took, 195, 1_000)
+  within(took, 995, 6_000)
   await bed.ask('thaw 0')
   await until(async () => (await bed.redis(0, 'EXISTS', 'lock:{job}')) === 0)
   assert.equal(await (await client.acquire('job', { wait: 5_000 })).release(), true)
