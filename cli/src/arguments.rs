@@ -201,8 +201,7 @@ fn redact_command(word: &str) -> Option<String> {
 
 /// The whole command line. The server flags are not `global`, because clap would drop a `--url` before the subcommand if another follows it.
 pub(crate) fn definition() -> clap::Command {
-    let with_server_flags = |command: clap::Command| ServerFlags::augment_args(command.next_help_heading(None));
-    with_server_flags(Arguments::command()).mut_subcommands(with_server_flags)
+    ServerFlags::augment_args(Arguments::command()).mut_subcommands(ServerFlags::augment_args)
 }
 
 /// Returns the subcommand, and the server flags before and after it. Prints the help or the usage error, if there is one.
