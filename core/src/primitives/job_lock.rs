@@ -23,7 +23,7 @@ use crate::primitives::rw_lock::RwLock;
 use crate::primitives::scheduled::{JobRun, Scheduled, ScheduledJob};
 use crate::primitives::semaphore::Semaphore;
 use crate::quorum::ballot::Ballot;
-use crate::quorum::retry::expired;
+use crate::quorum::retry::{NO_WAIT, expired, try_then_wait};
 use crate::quorum::votes::Verdict;
 use crate::runtime::clock::Moment;
 use futures_util::FutureExt;
@@ -38,7 +38,6 @@ const TURNSTILE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a shared job whose wait has expired checks who holds the plain lock.
 const INSPECT_INTERVAL: Duration = Duration::from_millis(200);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-const NO_WAIT: Wait = Wait::For(Duration::ZERO);
 
 /// How a job shares its name with other jobs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -153,7 +152,7 @@ impl Attempt {
             let options = RunOnceOptions { lock, ..RunOnceOptions::default() };
             RunOnce::new(&self.handle, self.name.clone(), keep, options)?.begin().await
         };
-        let Begun::Ours(lease) = self.try_then_wait(begin).await? else { return Ok(None) };
+        let Begun::Ours(lease) = try_then_wait(&self.client, || self.wait(), begin).await? else { return Ok(None) };
         self.wait_for_readers().await?;
         Ok(Some(JobGrant { fence: lease.fence(), lease }))
     }
@@ -250,25 +249,7 @@ impl Attempt {
 
     async fn acquire(&self, lock: Lock) -> Result<Lease> {
         let lock = lock.with_options(self.options.clone())?;
-        self.try_then_wait(|wait| lock.clone().wait(wait).acquire()).await
-    }
-
-    /// Makes one complete attempt, and then waits until the deadline. A short wait alone could expire before the first reply.
-    async fn try_then_wait<T, F: Future<Output = Result<T>>>(&self, acquire: impl Fn(Wait) -> F) -> Result<T> {
-        let first_error = match acquire(NO_WAIT).await {
-            Err(error) if matches!(error.kind(), ErrorKind::Busy | ErrorKind::Unavailable) => error,
-            result => return result,
-        };
-        let wait = self.wait();
-        if wait == NO_WAIT {
-            return Err(first_error);
-        }
-        // A wait that is shorter than a request may take does not show that the servers are down.
-        let is_short = matches!(wait, Wait::For(left) if self.client.backends.iter().any(|it| left < it.timeout()));
-        match acquire(wait).await {
-            Err(error) if is_short && error.kind() == ErrorKind::Unavailable => Err(first_error),
-            result => result,
-        }
+        try_then_wait(&self.client, || self.wait(), |wait| lock.clone().wait(wait).acquire()).await
     }
 
     /// Returns what is left of the wait.

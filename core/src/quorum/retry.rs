@@ -9,6 +9,7 @@ use tokio::time::Instant;
 /// The delay before the first retry. It doubles with each one.
 pub(crate) const INITIAL_BACKOFF: Duration = Duration::from_millis(2);
 pub(crate) const MAX_BACKOFF: Duration = Duration::from_millis(200);
+pub(crate) const NO_WAIT: Wait = Wait::For(Duration::ZERO);
 
 /// A caller's wait timeout, which starts when this is created.
 pub(crate) struct Retry<'a> {
@@ -24,7 +25,7 @@ pub(crate) struct Retry<'a> {
 impl<'a> Retry<'a> {
     pub(crate) fn new(context: &'a ClientContext, wait: Wait, max_outage: Duration) -> Retry<'a> {
         let deadline = if let Wait::For(timeout) = wait { Some(Instant::now() + timeout) } else { None };
-        let cancels_attempts = context.settings.waits_out_stalls() && wait != Wait::For(Duration::ZERO);
+        let cancels_attempts = context.settings.waits_out_stalls() && wait != NO_WAIT;
         Retry { context, deadline, cancels_attempts, max_outage }
     }
 
@@ -69,6 +70,28 @@ impl<'a> Retry<'a> {
             .with_attempts(1, started.elapsed())
             .with_outcome(Outcome::Unknown))
         })
+    }
+}
+
+/// Makes one complete attempt, and then waits for what is left. A short wait alone could expire before the first reply.
+pub(crate) async fn try_then_wait<T, F: Future<Output = Result<T>>>(
+    context: &ClientContext,
+    remaining_wait: impl Fn() -> Wait,
+    acquire: impl Fn(Wait) -> F,
+) -> Result<T> {
+    let first_error = match acquire(NO_WAIT).await {
+        Err(error) if matches!(error.kind(), ErrorKind::Busy | ErrorKind::Unavailable) => error,
+        result => return result,
+    };
+    let wait = remaining_wait();
+    if wait == NO_WAIT {
+        return Err(first_error);
+    }
+    // A wait that is shorter than a request may take does not show that the servers are down.
+    let is_short = matches!(wait, Wait::For(left) if context.backends.iter().any(|it| left < it.timeout()));
+    match acquire(wait).await {
+        Err(error) if is_short && error.kind() == ErrorKind::Unavailable => Err(first_error),
+        result => result,
     }
 }
 

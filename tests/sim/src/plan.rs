@@ -109,7 +109,7 @@ impl Plan {
             max_ttl: ttl,
             clock_ahead: false,
             claim_window: pick(rng, &[SECOND, SECOND, 200 * MS]),
-            delay: if matches!(workload, Election | RunOnce | Scheduled) { pick(rng, &[0, ttl / 4, ttl]) } else { 0 },
+            delay: if matches!(workload, Election | RunOnce) { pick(rng, &[0, ttl / 4, ttl]) } else { 0 },
             restart_guard: pick(rng, &[None, None, None, Some(true), Some(true), Some(false)]),
             confirm_replicas: matches!(servers, DnsName | Sentinels) && rng.bool(),
             new_deployment: pick(&mut seeded_rng(seed, "deployment", 0), &[None, None, None, Some(0), Some(ttl)])
@@ -244,6 +244,11 @@ impl Plan {
     pub fn clock(&self, rng: &mut Rng) -> Clock {
         let drift_ppm = pick(rng, &[-4900, 0, 4900]);
         Clock { offset: rng.i64(-2 * MS..2 * MS), drift_ppm: if self.drift { drift_ppm } else { 0 } }
+    }
+
+    /// Returns a scheduled job's `retry_after`. Unlike [`Plan::delay`], it does not keep the lock taken.
+    pub fn retry_after(&self) -> Us {
+        pick(&mut seeded_rng(self.seed, "retry_after", 0), &[0, self.ttl / 4, self.ttl])
     }
 
     /// Returns how far a process's wall clock is off. Those that fire a scheduled job differ by up to 20 s, and one may be 2 h ahead.

@@ -11,7 +11,7 @@ use crate::lease::client_state::ClientState;
 use crate::lease::handle::Lease;
 use crate::options::Wait;
 use crate::primitives::lock::Lock;
-use crate::quorum::retry::Retry;
+use crate::quorum::retry::{Retry, try_then_wait};
 use crate::runtime::events;
 use crate::runtime::interrupt::InterruptMark;
 use futures_util::future::BoxFuture;
@@ -111,10 +111,9 @@ impl Start<'_> {
         if let Some(obstacle) = self.obstacle(&snapshot) {
             return Ok(Err((obstacle, snapshot)));
         }
-        let lock = self.lock.clone().wait(self.retry.remaining_wait());
         let lease = tokio::select! {
             biased;
-            lease = lock.acquire_since(self.since.clone()) => lease?,
+            lease = self.acquire() => lease?,
             blocked = self.watch_holder(&snapshot), if self.policy.overlap == Overlap::Skip => return Ok(Err(blocked)),
         };
         match self.start_under(&lease, prepare).await {
@@ -129,6 +128,15 @@ impl Start<'_> {
                 lease.release_quietly().await;
                 Err(error)
             }
+        }
+    }
+
+    async fn acquire(&self) -> Result<Lease> {
+        let acquire = |wait| async move { self.lock.clone().wait(wait).acquire_since(self.since.clone()).await };
+        match self.retry.remaining_wait() {
+            Wait::Forever => acquire(Wait::Forever).await,
+            // The first read may have used up most of the wait, and the tick must not be missed for that.
+            Wait::For(_) => try_then_wait(self.client, || self.retry.remaining_wait(), acquire).await,
         }
     }
 

@@ -31,7 +31,8 @@ impl Worker {
 
         let (began, overlap) = (now(), if self.rng.u8(..4) == 0 { Overlap::Wait } else { Overlap::Skip });
         let job = self.client.scheduled("a").every(duration(period)).lock_options(lock).overlap(overlap);
-        let job = job.max_attempts(SharedConfig::of(&self.plan).max_attempts).retry_after(duration(self.plan.delay));
+        let job =
+            job.max_attempts(SharedConfig::of(&self.plan).max_attempts).retry_after(duration(self.plan.retry_after()));
         let (job, call, mut started) = (job.build().expect("a job"), with(|world| world.calls + 1), None);
         report(Report::Fired { call, tick, waits: overlap == Overlap::Wait });
         let begin = async {

@@ -90,7 +90,7 @@ fn attempts_per_tick(trace: &Trace) -> Verdict {
             let is_allowed = limit.is_none_or(|limit| earlier.len() < limit as usize);
             ensure!(is_allowed || excused, at, "tick attempts: call {call} runs after {} others", earlier.len());
             // A paused process reports the end of its run late.
-            let is_due = at + trace.plan.tolerance() >= end_of(last) + trace.plan.delay * 98 / 100
+            let is_due = at + trace.plan.tolerance() >= end_of(last) + trace.plan.retry_after() * 98 / 100
                 || trace.excused(Guarantee::LossNotification, last.requested_at, at);
             ensure!(is_due || excused || trace.server_clock_is_wrong(at), at, "tick retry: call {call} is early");
         }
@@ -119,7 +119,7 @@ fn skips_are_explained(trace: &Trace) -> Verdict {
                         !fired[&call].1 && (is_disturbed || concurrent.any(|(id, _)| fired[id].0 != tick))
                     }
                     SkipReason::Busy => is_disturbed || concurrent.next().is_some(),
-                    SkipReason::RetryAfter => attempts > 0 && trace.plan.delay > 0,
+                    SkipReason::RetryAfter => attempts > 0 && trace.plan.retry_after() > 0,
                     _ => {
                         let limit = SharedConfig::of(&trace.plan).max_attempts;
                         limit.is_some_and(|limit| attempts >= limit as usize || !trace.is_fault_free(began, at))
