@@ -10,7 +10,7 @@ import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from datetime import UTC, datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from typing import Any, assert_type
 from zoneinfo import ZoneInfo
 
@@ -101,8 +101,13 @@ def test_a_time_keeps_its_milliseconds() -> None:
             assert client.scheduled("report").at(when).run(lambda run: run.tick) == when
 
 
-def test_tz_takes_a_zone_info(client: Client) -> None:
-    job = client.scheduled("report", cron="0 3 * * *", tz=ZoneInfo("Europe/Berlin"))
+class PytzZone(tzinfo):
+    zone = "Europe/Berlin"
+
+
+@pytest.mark.parametrize("tz", [ZoneInfo("Europe/Berlin"), PytzZone()], ids=["zoneinfo", "pytz"])  # type: ignore[abstract]
+def test_tz_takes_a_zone_object(client: Client, tz: tzinfo) -> None:
+    job = client.scheduled("report", cron="0 3 * * *", tz=tz)
     assert job.at(TICK.timestamp()).attempt(repr).tick == TICK.replace(hour=1)
 
 
@@ -171,8 +176,8 @@ def test_a_name_that_looks_like_a_template_causes_a_warning() -> None:
         (SystemExit(3), ("failed", 3, None)),
         (SystemExit("password secret"), ("failed", None, "SystemExit")),
         (SystemExit(2**40), ("failed", None, "SystemExit")),
-        (SystemExit(0), ("succeeded", None, None)),
-        (SystemExit(), ("succeeded", None, None)),
+        (SystemExit(0), ("failed", 0, None)),
+        (SystemExit(), ("failed", None, "SystemExit")),
     ],
     ids=repr,
 )
@@ -193,7 +198,7 @@ def test_an_exit_from_a_signal_handler_is_not_a_success(client: Client) -> None:
             client.scheduled("report").at(TICK).run(lambda run: signal.raise_signal(signal.SIGTERM))
     finally:
         signal.signal(signal.SIGTERM, previous)
-    assert ending(client) == ("failed", None, "SystemExit")
+    assert ending(client) == ("failed", 0, None)
 
 
 def test_an_exception_propagates_if_it_cannot_be_recorded(client: Client, other: Client, caplog: pytest.LogCaptureFixture) -> None:

@@ -62,8 +62,11 @@ pub(crate) fn status(settings: &Settings, name: &str, json: bool, max_age: Optio
     let lookup = Lookup::new(settings, name)?;
     let (status, under_other_key) = lookup.find()?;
     let record = match block_on(lookup.client.job_record(name)) {
-        // An ACL may allow only the lock's own keys.
-        Err(error) if error.kind() == ErrorKind::Refused && max_age.is_none() => None,
+        // The lock is still worth showing. An ACL may allow only its own keys.
+        Err(error) if max_age.is_none() => {
+            warn(format_args!("warning: {error}"));
+            None
+        }
         record => Some(record?),
     };
     print(if json {

@@ -133,7 +133,7 @@ pub(crate) struct PingArguments {
 pub(crate) struct RunArguments {
     /// Name of the lock
     pub name: String,
-    /// How long to wait for the lock: a time such as 90s or 5m, or `forever` [default: 0s; for a scheduled job, forever]
+    /// How long to wait for the lock: a time such as 90s or 5m, or `forever` [default: 0s; a scheduled job waits for its tick to end]
     #[arg(long, short, value_parser = wait, value_name = "TIME", allow_hyphen_values = true)]
     pub wait: Option<quorlock::Wait>,
     /// How long the lock stays held after a crash. It is renewed while the command runs

@@ -53,8 +53,9 @@ fn whole_seconds(time: Duration) -> String {
 pub(crate) fn check_age(name: &str, record: &JobRecord, max_age: Duration) -> Outcome {
     let problem = match record.last_success.as_ref().zip(record.success_age()) {
         None => "has no recorded success".to_owned(),
-        Some((run, _)) if run.tick > record.read_at + MAX_CLOCK_DIFFERENCE => {
-            format!("skips all ticks until {}: check the clocks, and run `quorlock forget`", format_time(run.tick))
+        Some((run, _)) if run.tick.max(run.started) > record.read_at + MAX_CLOCK_DIFFERENCE => {
+            let time = format_time(run.tick.max(run.started));
+            format!("has a success in the future, at {time}: check the clocks, and run `quorlock forget`")
         }
         Some((_, age)) if age > max_age => {
             format!("last succeeded {} ago, which is over --max-age {}", whole_seconds(age), format_duration(max_age))

@@ -89,6 +89,23 @@ def test_max_attempts_and_retry_after_apply_to_one_tick(run):
     run("true", SECOND, "--max-attempts=1", "--retry-after=1h").exits()
 
 
+def test_an_outage_ends_the_default_wait_but_not_an_explicit_one(run, bed):
+    unreachable = {"QUORLOCK_URL": bed.ask("proxy", 0)}
+    bed.ask("proxy-set", 0, "refuse")
+    waiting = run("echo ran", FIRST, "--ttl=3s", "--wait=forever", **unreachable)
+    waiting.expect("warning")
+    run("echo ran", FIRST, "--ttl=4s", **unreachable).exits(69)
+    bed.ask("proxy-set", 0, "pass")
+    assert waiting.exits().out == "ran\n"
+
+
+def test_status_warns_of_a_record_that_it_cannot_read(cli, bed):
+    bed.cmd(0, "SET", "lock:{job}:result:result", "damaged")
+    shown = cli("status", "job").exits()
+    assert shown.out == "job: free\n" and "is not the record of a job" in shown.err
+    cli("status", "job", "--max-age=1h").exits(77)
+
+
 def test_status_shows_how_the_last_run_ended(run, cli):
     assert (status(cli)["last_success"], status(cli)["last_attempt"]) == (None, None)
     run("exit 3", FIRST).exits(3)

@@ -26,7 +26,7 @@ class AsyncScheduledJob(BaseScheduledJob):
         cancels `body`, and the tick may then run again elsewhere.
 
         An exception from `body` or a cancellation propagates, and is recorded as a failure by its class name. `sys.exit` is
-        recorded by its status, and status 0 is a success unless a signal handler has called it.
+        a failure too, whatever its status.
 
         Args:
             body: An async function that takes the `JobRun`.

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, tzinfo
 from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, Protocol, Self, TypeAlias, TypeVar
 
-from . import _quorlock, _signals
+from . import _quorlock
 from ._base import BaseLease, Named, ProcessBound
 from ._decorators import check_decorated, under
 from ._errors import InvalidArgumentError, QuorlockError, excerpt
@@ -181,12 +181,8 @@ def skipped(row: SkipRow) -> TickOutcome[Any]:
 
 def record_exception(run: _quorlock.JobRun, error: BaseException) -> "_quorlock.Call[None]":
     """Return the call that records how `error` has ended the run."""
-    # A signal handler that calls `sys.exit(0)` has interrupted the body, so the work is not complete.
-    if not isinstance(error, SystemExit) or _signals.raised_by_handler(error):
-        return run.fail(type(error).__name__, None)
-    if error.code is None or (isinstance(error.code, int) and error.code == 0):
-        return run.succeed()
-    return run.fail(type(error).__name__, error.code)
+    # Even status 0 is a failure: a signal handler that calls `sys.exit(0)` interrupts the work.
+    return run.fail(type(error).__name__, error.code if isinstance(error, SystemExit) else None)
 
 
 @contextlib.contextmanager
@@ -202,7 +198,8 @@ def zone_name(tz: str | tzinfo | None) -> str | None:
     """Return the IANA name of a time zone."""
     if not isinstance(tz, tzinfo):
         return tz
-    name: str | None = "UTC" if tz is UTC else getattr(tz, "key", None)
+    # zoneinfo has `key`, and pytz has `zone`.
+    name: str | None = "UTC" if tz is UTC else getattr(tz, "key", None) or getattr(tz, "zone", None)
     if name is None:
         raise InvalidArgumentError(f"tz = {excerpt(tz)}: has no IANA name; pass a name such as 'Europe/Berlin', or a ZoneInfo")
     return name

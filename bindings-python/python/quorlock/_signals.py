@@ -1,11 +1,8 @@
 """Signals: the opt-in that releases leases when one ends the process, and calls from a handler."""
 
 import inspect
-import itertools
 import signal
 import sys
-import traceback
-from types import FrameType
 
 from . import _quorlock
 
@@ -16,37 +13,21 @@ def in_handler() -> bool:
     A handler is recognized by its code, or by its argument: the frame that it has interrupted. It may have uninstalled
     itself, or deleted that argument.
     """
-    codes = _handler_codes()
+    handlers = (signal.getsignal(number) for number in signal.valid_signals())
+    codes = [getattr(getattr(handler, "func", handler), "__code__", None) for handler in handlers if callable(handler)]
     frame = sys._getframe(1)
     while (interrupted := frame.f_back) is not None:
-        if _is_handler(frame, interrupted, codes):
+        code = frame.f_code
+        if code in codes:
             return True
+        # Reading a frame's variables keeps them alive until it returns, so skip those that cannot be a handler.
+        if code.co_argcount >= 2 or code.co_flags & inspect.CO_VARARGS:
+            names, varargs, _, values = inspect.getargvalues(frame)
+            rest = values.get(varargs) if varargs else None
+            if any(value is interrupted for value in (*map(values.get, names), *(rest if isinstance(rest, tuple) else ()))):
+                return True
         frame = interrupted
     return False
-
-
-def raised_by_handler(error: BaseException) -> bool:
-    """Return whether a signal handler has raised `error`. This decides only whether an exit with status 0 counts as a job's success."""
-    codes = _handler_codes()
-    frames = (frame for frame, _ in traceback.walk_tb(error.__traceback__))
-    return any(_is_handler(frame, interrupted, codes) for interrupted, frame in itertools.pairwise(frames))
-
-
-def _handler_codes() -> list[object]:
-    handlers = (signal.getsignal(number) for number in signal.valid_signals())
-    return [getattr(getattr(handler, "func", handler), "__code__", None) for handler in handlers if callable(handler)]
-
-
-def _is_handler(frame: FrameType, interrupted: FrameType, codes: list[object]) -> bool:
-    code = frame.f_code
-    if code in codes:
-        return True
-    # Reading a frame's variables keeps them alive until it returns, so skip those that cannot be a handler.
-    if code.co_argcount < 2 and not code.co_flags & inspect.CO_VARARGS:
-        return False
-    names, varargs, _, values = inspect.getargvalues(frame)
-    rest = values.get(varargs) if varargs else None
-    return any(value is interrupted for value in (*map(values.get, names), *(rest if isinstance(rest, tuple) else ())))
 
 
 def release_on_signal() -> None:

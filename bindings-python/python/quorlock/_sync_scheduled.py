@@ -25,8 +25,8 @@ class ScheduledJob(BaseScheduledJob):
         While another machine runs the same tick, this waits up to `wait`, so that it can take over. Nothing interrupts
         `body` if the lease is lost, and the tick may then run again elsewhere.
 
-        An exception from `body` propagates, and is recorded as a failure by its class name. `sys.exit` is recorded by
-        its status, and status 0 is a success unless a signal handler has called it.
+        An exception from `body` propagates, and is recorded as a failure by its class name. `sys.exit` is a failure
+        too, whatever its status.
 
         Args:
             body: A function that takes the `JobRun`.

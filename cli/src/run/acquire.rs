@@ -6,7 +6,9 @@ use crate::exit::warn;
 use crate::show;
 use crate::time::to_ms;
 use quorlock::bridge::{JobGrant, JobMode, acquire_job, acquire_scheduled_job, reliable_ttl, renewal_failure};
-use quorlock::{Client, Error, ErrorKind, JobFailure, JobRun, LockOptions, Result, RunOnceOptions, Skip, Wait};
+use quorlock::{
+    Client, Error, ErrorKind, JobFailure, JobRun, LockOptions, MAX_DURATION, Result, RunOnceOptions, Skip, Wait,
+};
 use std::path::Path;
 use std::time::Duration;
 
@@ -111,14 +113,14 @@ fn options(arguments: &RunArguments) -> LockOptions {
     // The command's arguments may be secrets, so the label is only its name.
     let program = Path::new(&arguments.command[0]).file_name().unwrap_or_default().to_string_lossy();
     let label = arguments.label.clone().unwrap_or_else(|| program.chars().take(64).collect());
-    // A scheduled job waits, so that it can take over from a machine that fails.
-    let default_wait = if arguments.schedule.is_scheduled() { Wait::Forever } else { Duration::ZERO.into() };
-    LockOptions {
-        ttl: Some(arguments.ttl),
-        wait: Some(arguments.wait.unwrap_or(default_wait)),
-        label: Some(label),
-        ..LockOptions::default()
-    }
+    let wait = match arguments.wait {
+        // A scheduled job waits, so that it can take over from a machine that fails. An outage of one TTL ends that wait.
+        None if arguments.schedule.is_scheduled() => Wait::Forever,
+        // The longest timeout, because a wait with a timeout continues through outages.
+        Some(Wait::Forever) if arguments.schedule.is_scheduled() => MAX_DURATION.into(),
+        wait => wait.unwrap_or(Duration::ZERO.into()),
+    };
+    LockOptions { ttl: Some(arguments.ttl), wait: Some(wait), label: Some(label), ..LockOptions::default() }
 }
 
 /// Returns a Busy error that says who holds the lock.

@@ -2,7 +2,7 @@
 
 use crate::support::{LONG, client, client_of};
 use quorlock::blocking::{Client, JobRun, Lease, ScheduledJob};
-use quorlock::{ClientOptions, Error, ErrorKind, LockOptions, RunOutcome, SkipReason};
+use quorlock::{ClientOptions, Error, ErrorKind, JobFailure, LockOptions, RunOutcome, SkipReason};
 use quorlock_tests::{Server, as_lock_user, eventually, ms, queue_length, run};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -121,6 +121,41 @@ fn ticks_do_not_pile_up_behind_a_plain_lock_of_the_same_name() {
     let job = client(server.url()).scheduled("report").lock_options(options).build().unwrap();
     assert_eq!(skip_reason(&job, 0), SkipReason::Overlap);
     eventually("it has left the queue", || queue_length(&server, "report") == 0);
+}
+
+#[test]
+fn an_outage_without_a_holder_is_an_error_and_not_a_skip() {
+    let server = Server::with_args(&["--min-replicas-to-write", "1"]);
+    let options = LockOptions { ttl: Some(ms(2000)), wait: Some(ms(7000).into()), ..LockOptions::default() };
+    let job = client(server.url()).scheduled("report").lock_options(options).build().unwrap();
+    assert_eq!(job.at(minute(0)).begin().unwrap_err().kind(), ErrorKind::Unavailable);
+}
+
+#[test]
+fn a_tick_far_ahead_is_refused_without_taking_the_lock() {
+    let server = Server::start();
+    let client = client(server.url());
+    let error = report(&client).at(SystemTime::now() + 10 * LONG).begin().unwrap_err();
+    assert_eq!((error.kind(), client.stats().attempts), (ErrorKind::Refused, 0));
+}
+
+#[test]
+fn a_call_stops_waiting_for_retry_after_when_a_later_tick_starts() {
+    let server = Server::start();
+    let client = client(server.url());
+    let job = client.scheduled("report").retry_after(100 * LONG).build().unwrap();
+    let fail = |tick| {
+        let (run, lease) = start(&job, tick);
+        run.fail(&lease, JobFailure::ExitStatus(1)).unwrap();
+    };
+    fail(0);
+    let mut monitor = server.monitor();
+    std::thread::scope(|scope| {
+        let standby = scope.spawn(|| skip_reason(&job, 0));
+        eventually("it has read the record", || monitor.calls() > 0);
+        fail(1);
+        assert_eq!(standby.join().unwrap(), SkipReason::RetryAfter);
+    });
 }
 
 #[test]

@@ -14,6 +14,8 @@ use tokio::sync::Mutex;
 
 /// How long a reading is reused.
 const VALID_FOR: Duration = Duration::from_secs(60);
+/// A port that serves only gRPC may close the connection without a word. So may a proxy, but not this many times in a row.
+const ATTEMPTS: usize = 3;
 const MAX_HEAD_BYTES: usize = 8192;
 /// The resolution of the header.
 const SECOND_US: u64 = 1_000_000;
@@ -42,7 +44,14 @@ impl MemberClock {
         if let Some(reading) = last.filter(|reading| sent.since(reading.received) < VALID_FOR) {
             return Ok(reading);
         }
-        let date_us = parse_date(&self.response_head(database).await?);
+        let mut head = Vec::new();
+        for _ in 0..ATTEMPTS {
+            head = self.response_head(database).await?;
+            if !head.is_empty() {
+                break;
+            }
+        }
+        let date_us = parse_date(&head);
         if date_us.is_none() && last.is_none() {
             events::warn!(
                 server = %database.host(self.node).location,
@@ -52,7 +61,7 @@ impl MemberClock {
         Ok(*last.insert(Reading { sent, received: SystemClock.now(), date_us }))
     }
 
-    /// Returns the start of the response to an HTTP request. It is empty if the server refuses that protocol.
+    /// Returns the start of the response to an HTTP request. It is empty if the server closes the connection or refuses that protocol.
     async fn response_head(&self, database: &Database) -> DbResult<Vec<u8>> {
         let mut stream = database.open_stream(self.node).await?;
         if database.tls_mode(self.node) != TlsMode::Disable {
@@ -63,8 +72,9 @@ impl MemberClock {
         }
         let host = &database.host(self.node).location;
         let request = format!("GET /version HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
-        stream.write_all(request.as_bytes()).await.map_err(broken)?;
-        stream.flush().await.map_err(broken)?;
+        if stream.write_all(request.as_bytes()).await.is_err() || stream.flush().await.is_err() {
+            return Ok(Vec::new());
+        }
         let mut head = Vec::with_capacity(1024);
         let is_incomplete = |head: &[u8]| {
             let may_be_http = head.iter().zip(b"HTTP/").all(|(byte, expected)| byte == expected);

@@ -5,8 +5,12 @@ use super::login::log_in;
 use super::session::{ClientState, Session};
 use crate::backend::database::{Attempt, Contender, Database, DatabaseSession, DbResult, Driver, Node, Snapshot};
 use crate::backend::reply::AcquireReply;
+use crate::runtime::clock::{Clock, SystemClock};
+use crate::runtime::sync::Locked;
 use std::sync::Arc;
 use std::time::Duration;
+
+const CLOCK_VALID_FOR: Duration = Duration::from_secs(60);
 
 impl DatabaseSession for Arc<Session> {
     const HAS_EQUAL_NODES: bool = true;
@@ -75,6 +79,11 @@ impl DatabaseSession for Arc<Session> {
     }
 
     async fn read_with_time(&self, key: &str) -> DbResult<(Option<Vec<u8>>, u64)> {
+        // Only a write reads the clock, which may have been corrected since.
+        let (_, seen_at) = *self.clock.locked();
+        if SystemClock.now().since(seen_at) > CLOCK_VALID_FOR {
+            self.read_clock().await?;
+        }
         Ok((self.read_value(key).await?, self.server_time_ms().saturating_mul(1000)))
     }
 

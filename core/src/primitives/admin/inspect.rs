@@ -56,9 +56,11 @@ pub(super) async fn read_replies(
     Ok((info, client_id))
 }
 
-/// Returns the client ID in the token of the lock's holder, without reading its registration.
+/// Returns the client ID in the token of the lock's holder, without reading its registration. It is empty for another library.
 pub(crate) async fn holder_id(client: &ClientState, keys: &Keys) -> Result<Option<String>> {
-    Ok(count_replies(client, Ballot::send(client, |backend| backend.inspect(keys), |_| true)).await?.1)
+    let (lock, client_id) =
+        count_replies(client, Ballot::send(client, |backend| backend.inspect(keys), |_| true)).await?;
+    Ok(lock.held.then(|| client_id.unwrap_or_default()))
 }
 
 async fn count_replies(client: &ClientState, mut ballot: Ballot<LockState>) -> Result<(LockInfo, Option<String>)> {

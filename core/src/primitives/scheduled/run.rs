@@ -56,7 +56,7 @@ pub enum SkipReason {
     Overlap,
     /// The job's lock was still held when `wait` expired.
     Busy,
-    /// This tick has failed, and its `retry_after` ends later than `wait`.
+    /// This tick has failed, and its `retry_after` lasts until `wait` has expired or a later tick has started.
     RetryAfter,
     /// This tick has been attempted `max_attempts` times.
     MaxAttempts,

@@ -36,8 +36,14 @@ impl Schedule {
         if expression.len() > MAX_CRON_BYTES {
             return Err(invalid(&format_args!("must be at most {MAX_CRON_BYTES} bytes long")));
         }
-        let normalized = expression.trim().to_ascii_lowercase().replace("@midnight", "@daily");
-        if !normalized.starts_with('@') && !matches!(normalized.split_whitespace().count(), 5 | 6) {
+        let lowercase = expression.to_ascii_lowercase().replace("@midnight", "@daily");
+        let mut fields: Vec<_> = lowercase.split_whitespace().collect();
+        // NestJS writes every hour like this. As a list of fixed times, it would not tick in a repeated hour.
+        if let Some(hour @ &mut ("0-23" | "0-23/1")) = fields.iter_mut().nth_back(3) {
+            *hour = "*";
+        }
+        let normalized = fields.join(" ");
+        if !normalized.starts_with('@') && !matches!(fields.len(), 5 | 6) {
             return Err(invalid(&"must have 5 fields (minute, hour, day, month, weekday), or 6 with the second first"));
         }
         let parser = CronParser::builder().year(Year::Disallowed).sloppy_ranges(true);
@@ -157,12 +163,13 @@ mod tests {
 
     #[test]
     fn a_wildcard_ticks_in_both_repeated_hours_and_in_no_skipped_one() {
-        let schedule = berlin("30 * * * *");
-        assert_eq!(tick(&schedule, "2026-10-25T02:30:00+02:00"), "2026-10-25T00:30:00Z");
-        assert_eq!(tick(&schedule, "2026-10-25T02:10:00+01:00"), "2026-10-25T00:30:00Z");
-        assert_eq!(tick(&schedule, "2026-10-25T02:30:00+01:00"), "2026-10-25T01:30:00Z");
-        assert_eq!(tick(&schedule, "2026-10-25T03:10:00+01:00"), "2026-10-25T01:30:00Z");
-        assert_eq!(tick(&schedule, "2026-03-29T03:10:00+02:00"), "2026-03-29T00:30:00Z");
+        for schedule in ["30 * * * *", "30 0-23/1 * * *", "0 30 0-23 * * *"].map(berlin) {
+            assert_eq!(tick(&schedule, "2026-10-25T02:30:00+02:00"), "2026-10-25T00:30:00Z");
+            assert_eq!(tick(&schedule, "2026-10-25T02:10:00+01:00"), "2026-10-25T00:30:00Z");
+            assert_eq!(tick(&schedule, "2026-10-25T02:30:00+01:00"), "2026-10-25T01:30:00Z");
+            assert_eq!(tick(&schedule, "2026-10-25T03:10:00+01:00"), "2026-10-25T01:30:00Z");
+            assert_eq!(tick(&schedule, "2026-03-29T03:10:00+02:00"), "2026-03-29T00:30:00Z");
+        }
     }
 
     #[test]

@@ -24,6 +24,8 @@ use tokio::time::{Instant, sleep};
 const MAX_AHEAD_MS: u64 = 60_000;
 /// How often a waiter checks which tick the lock's holder runs, until it is its own.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a call that waits for `retry_after` checks whether a later tick has started.
+const DELAY_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// What a call does while another tick of its [job](crate::ScheduledJob) is running.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -88,7 +90,7 @@ impl Start<'_> {
                 Err(error) => return Err(error),
             };
             match obstacle {
-                Obstacle::Delay(delay) if delay < self.retry.time_left() => sleep(delay).await,
+                Obstacle::Delay(delay) if delay < self.retry.time_left() => sleep(delay.min(DELAY_POLL_INTERVAL)).await,
                 Obstacle::Delay(_) => return Ok(self.skip(SkipReason::RetryAfter, &snapshot)),
                 Obstacle::Skip(reason) => return Ok(self.skip(reason, &snapshot)),
             }
@@ -111,10 +113,12 @@ impl Start<'_> {
         if let Some(obstacle) = self.obstacle(&snapshot) {
             return Ok(Err((obstacle, snapshot)));
         }
+        // Even holding the lock briefly would make the callers that do not wait skip their ticks.
+        self.check_not_ahead(&snapshot)?;
         let lease = tokio::select! {
             biased;
             lease = self.acquire() => lease?,
-            blocked = self.watch_holder(&snapshot), if self.policy.overlap == Overlap::Skip => return Ok(Err(blocked)),
+            blocked = self.watch_holder(), if self.policy.overlap == Overlap::Skip => return Ok(Err(blocked)),
         };
         match self.start_under(&lease, prepare).await {
             Ok(Ok(run)) => Ok(Ok((run, lease))),
@@ -163,9 +167,8 @@ impl Start<'_> {
             }
             return Ok(Err((obstacle, snapshot)));
         }
-        if self.tick > snapshot.now.saturating_add(MAX_AHEAD_MS) {
-            return Err(self.ahead_error(snapshot.now));
-        }
+        // A majority may have included a server whose clock is ahead too.
+        self.check_not_ahead(&snapshot)?;
         prepare(self.retry.remaining_wait()).await?;
 
         let (tick, fence, mut state, now) = (self.tick, lease.fence(), snapshot.state, self.client.clock.now());
@@ -203,17 +206,23 @@ impl Start<'_> {
         } else {
             let delay =
                 self.policy.retry_after.saturating_sub(Duration::from_millis(now.saturating_sub(attempts.failed_at?)));
-            (!delay.is_zero()).then_some(Obstacle::Delay(delay))
+            // If calls waited beyond the start of a later tick, they would pile up, and their retries would displace new ticks.
+            let is_superseded = state.open.keys().any(|open| *open > self.tick);
+            (!delay.is_zero()).then_some(if is_superseded {
+                Obstacle::Skip(SkipReason::RetryAfter)
+            } else {
+                Obstacle::Delay(delay)
+            })
         }
     }
 
     /// Completes if this call should stop waiting for the lock, because its holder does something other than this tick.
-    async fn watch_holder(&self, first: &Snapshot) -> (Obstacle, Snapshot) {
+    async fn watch_holder(&self) -> (Obstacle, Snapshot) {
         let runs_this_tick = |snapshot: &Snapshot| snapshot.state.running().is_some_and(|run| run.tick == self.tick);
         // A holder that has stored no run may have crashed just before it could. Only a live one outlasts its TTL.
         let ttl = self.lock.resolve().map_or(Duration::ZERO, |(_, settings)| settings.ttl);
         let timeout = ttl + self.client.settings.claim_window + POLL_INTERVAL;
-        let (mut version, mut changed_at) = (first.state.version, Instant::now());
+        let (mut last_seen, mut changed_at) = (None, Instant::now());
         loop {
             sleep(POLL_INTERVAL).await;
             let Ok(snapshot) = self.storage.observe(self.client, ReadFrom::Majority).await else { continue };
@@ -223,7 +232,10 @@ impl Start<'_> {
             if let Some(obstacle @ Obstacle::Skip(_)) = self.obstacle(&snapshot) {
                 return (obstacle, snapshot);
             }
-            if std::mem::replace(&mut version, snapshot.state.version) != version {
+            // Without a holder, it is an outage that keeps the lock from being granted, and the acquire reports that.
+            let holder = self.storage.holder(self.client).await.ok().flatten();
+            let seen = holder.map(|holder| (holder, snapshot.state.version));
+            if std::mem::replace(&mut last_seen, seen) != last_seen || last_seen.is_none() {
                 changed_at = Instant::now();
             } else if changed_at.elapsed() > timeout {
                 return (Obstacle::Skip(SkipReason::Overlap), snapshot);
@@ -253,11 +265,15 @@ impl Start<'_> {
         Scheduled::Skipped(Box::new(skip))
     }
 
-    fn ahead_error(&self, server_time: u64) -> Error {
-        let (tick, now, ahead) = (format_time(self.tick), format_time(server_time), (self.tick - server_time) / 1000);
+    fn check_not_ahead(&self, snapshot: &Snapshot) -> Result<()> {
+        let ahead = self.tick.saturating_sub(snapshot.now);
+        if ahead <= MAX_AHEAD_MS {
+            return Ok(());
+        }
+        let (tick, now, ahead) = (format_time(self.tick), format_time(snapshot.now), ahead / 1000);
         let reason = format_args!(
             "tick {tick} is {ahead} s ahead of the server's clock ({now}); check the clocks of both machines"
         );
-        Error::cannot(ErrorKind::Refused, "run", reason)
+        Err(Error::cannot(ErrorKind::Refused, "run", reason))
     }
 }

@@ -82,7 +82,7 @@ impl Storage {
     /// Marks the snapshot's run as lost if it no longer holds the lock. This stores nothing.
     pub(super) async fn detect_loss(&self, client: &Arc<ClientState>, snapshot: Snapshot) -> Result<Snapshot> {
         let Some(run) = snapshot.state.running() else { return Ok(snapshot) };
-        if holder_id(client, &self.lock).await?.as_ref() == Some(&run.client) {
+        if self.holder(client).await?.as_ref() == Some(&run.client) {
             return Ok(snapshot);
         }
         // The run may have ended between the two requests.
@@ -91,6 +91,11 @@ impl Storage {
             later.state.end(RunOutcome::Lost, later.now);
         }
         Ok(later)
+    }
+
+    /// Returns the ID of the client that holds the job's lock. It is empty for another library.
+    pub(super) async fn holder(&self, client: &ClientState) -> Result<Option<String>> {
+        holder_id(client, &self.lock).await
     }
 
     /// Returns the latest copy, and the time by most of the servers that have replied.
