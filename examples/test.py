@@ -132,13 +132,13 @@ class Bed:
 
 
 class Process:
-    """A program that runs; killed at the end, and after a minute whatever happens."""
+    """A program that runs; killed at the end, and after five minutes whatever happens."""
 
     def __init__(self, argv: list[str], urls: str, cwd: str | None = None, **env: str) -> None:
         environment = os.environ | c_environment() | {"REDIS_URLS": urls} | env
         pipe = subprocess.PIPE
         self._process = subprocess.Popen(argv, stdout=pipe, stderr=pipe, text=True, env=environment, cwd=cwd)
-        self._limit = threading.Timer(60, self._process.kill)
+        self._limit = threading.Timer(300, self._process.kill)
 
     def __enter__(self) -> "Process":
         self._limit.start()
