@@ -14,6 +14,9 @@ pub struct Store {
     /// The database's own URL.
     url: String,
     front: Proxy,
+    /// The proxies of earlier scenarios, which refuse connections. A closed client may still reconnect to finish a release, and must not
+    /// count as a client of the current scenario.
+    former_fronts: Vec<Proxy>,
     /// The value of [`Store::traffic`] at `monitor I start`.
     monitored: Option<usize>,
 }
@@ -28,7 +31,8 @@ impl Store {
         let greeting = script.read_line().expect("the database starts");
         let (address, url) = greeting.split_once(' ').expect("an address and a URL");
         let address = address.parse().expect("an address");
-        Store { script: Some(script), address, url: url.to_owned(), front: Proxy::start(address, &[]), monitored: None }
+        let front = Proxy::start(address, &[]);
+        Store { script: Some(script), address, url: url.to_owned(), front, former_fronts: Vec::new(), monitored: None }
     }
 
     /// Starts another proxy for the database, and returns it with the URL that leads through it.
@@ -45,7 +49,7 @@ impl Store {
                 self.front.refuse();
                 self.monitored = None;
                 self.ask(&["renew"])?;
-                self.front.pass();
+                self.former_fronts.push(std::mem::replace(&mut self.front, Proxy::start(self.address, &[])));
                 Ok(self.url_through(&self.front))
             }
             ["reset"] => Ok(String::new()),
