@@ -10,19 +10,20 @@ FIRST_JOB_SEED := 1000000000
 sim: ## run the deterministic fault simulation (SEEDS=400 FIRST=0), or trace one SEED
 	tests/sim/cargo.sh run -- $(if $(SEED),show $(SEED) $(FAULTS),search $(FIRST) $(SEEDS))
 
+# The simulation's flags come from a wrapper, and workspace-hack selects the features with which target/ci already has the dependencies.
+ON_CI_DEPENDENCIES = RUSTC_WRAPPER=$(CURDIR)/tests/sim/rustc.sh cargo $(1) --quiet --profile ci -p quorlock-sim -p workspace-hack
+
 # This runs the mutated copy of the core with no mutant active, which saves a second build.
 .PHONY: test-sim
 test-sim: setup-build ## lint the simulation, and run SEEDS of it
-	tests/sim/cargo.sh clippy -- -D warnings
+	$(call ON_CI_DEPENDENCIES,clippy) -- -D warnings
 	$(PYTHON) tests/sim/mutants.py --none search $(FIRST) $(SEEDS)
 	$(PYTHON) tests/sim/mutants.py --none search $(FIRST_JOB_SEED) 60
 
-# Compiling costs far more than running a few seeds. So this builds without optimization, and selects workspace-hack to get the features
-# with which target/ci already has the dependencies.
+# Compiling costs far more than running a few seeds. So this builds without optimization.
 .PHONY: test-sim-fast
 test-sim-fast: setup-build ## run a few seeds of the simulation (FAST_SEEDS=8) on a build that is quick to compile
-	RUSTC_WRAPPER=$(CURDIR)/tests/sim/rustc.sh cargo build --quiet --profile ci --config profile.ci.package.quorlock.opt-level=0 \
-	  -p quorlock-sim -p workspace-hack
+	$(call ON_CI_DEPENDENCIES,build) --config profile.ci.package.quorlock.opt-level=0
 	$(or $(CARGO_TARGET_DIR),$(TARGET))/ci/quorlock-sim search 0 $(FAST_SEEDS)
 
 .PHONY: mutants
