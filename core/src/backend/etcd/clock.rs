@@ -2,7 +2,6 @@
 //!
 //! No gRPC call reveals the time. But the client port also serves HTTP/1.1, and those responses have a `Date` header.
 
-use super::transport::broken;
 use crate::backend::database::{Database, DbResult, Node};
 use crate::net::url::TlsMode;
 use crate::runtime::clock::{Clock, Moment, SystemClock};
