@@ -3,7 +3,8 @@
 A caller that waits for the lock of its own block gets DeadlockError. A block counts only while its own frame is on the stack, because
 another thread or task may end the block of a suspended generator or an ExitStack.
 
-A drain admits every caller whose context has a held lease. That includes child tasks and helpers.
+A drain admits every caller whose context has a held lease. That includes child tasks and helpers, but not a new thread, even where
+it inherits the context.
 """
 
 import itertools
@@ -14,16 +15,21 @@ from threading import get_ident
 from types import FrameType
 from typing import TYPE_CHECKING
 
+from ._thread_context import THREADS_INHERIT, inherited, this_thread
+
 if TYPE_CHECKING:
     from ._base import BaseLease
     from ._quorlock import Lease
+
+    # A lease, and the thread that acquired it.
+    _Entry = tuple[weakref.ref[BaseLease], object]
 
 SOME_BLOCK = 2**64 - 1
 """The core's number for a caller that works for a holder."""
 # A context remembers its oldest leases and the newest one, so that acquiring thousands takes linear time.
 _OLDEST = 8
 
-_held: "ContextVar[tuple[weakref.ref[BaseLease], ...]]" = ContextVar("quorlock held leases", default=())
+_held: "ContextVar[tuple[_Entry, ...]]" = ContextVar("quorlock held leases", default=())
 # By the id of the frame. Dead references are dropped later, because a callback could swallow a Ctrl-C.
 _blocks: dict[int, list["weakref.ref[Block]"]] = {}
 _numbers = itertools.count(1)
@@ -59,13 +65,22 @@ class Block:
         return others
 
 
+def _entries() -> "tuple[_Entry, ...]":
+    """Return the context's leases, except those under which this thread was started. A pool's thread serves unrelated callers."""
+    entries = _held.get()
+    if not THREADS_INHERIT or not entries:
+        return entries
+    thread, at_start = this_thread(), inherited().get(_held, ())
+    return tuple(entry for entry in entries if entry[1] is thread or not any(entry is other for other in at_start))
+
+
 def remember(lease: "BaseLease") -> None:
     """Make the current context a holder, for as long as `lease` is held."""
     held = []
-    for reference in _held.get()[:_OLDEST]:
-        if (other := reference()) is not None and other._native.held:
-            held.append(reference)
-    _held.set((*held, weakref.ref(lease)))
+    for entry in _entries()[:_OLDEST]:
+        if (other := entry[0]()) is not None and other._native.held:
+            held.append(entry)
+    _held.set((*held, (weakref.ref(lease), this_thread())))
 
 
 def around(only: FrameType | None = None) -> list[int]:
@@ -78,7 +93,7 @@ def around(only: FrameType | None = None) -> list[int]:
             if (block := reference()) is not None and block._code is frame.f_code and block._entry != frame.f_lasti:
                 found.append(block.number)
         frame = None if only else frame.f_back
-    for held in _held.get():
+    for held, _ in _entries():
         if (lease := held()) is not None and lease._native.held:
             return [*found, SOME_BLOCK]
     return found
@@ -86,5 +101,5 @@ def around(only: FrameType | None = None) -> list[int]:
 
 def own_leases(*, bare: bool = False, task: object = None) -> "list[Lease]":
     """Return the leases of the context's blocks that this thread and `task` have entered. With `bare`, return all of its leases."""
-    leases = [lease for held in _held.get() if (lease := held()) is not None]
+    leases = [lease for held, _ in _entries() if (lease := held()) is not None]
     return [lease._native for lease in leases if bare or ((block := lease._block) is not None and block.owner == (get_ident(), task))]
