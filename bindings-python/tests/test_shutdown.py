@@ -8,6 +8,7 @@ import gc
 import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 from bed import finish, line, python, until
@@ -143,11 +144,17 @@ with contextlib.suppress(quorlock.ClosedError):
 """
 
 
+def terminate_at_work(worker):
+    """Send SIGTERM once the worker blocks on its input. Python 3.14t runs no handler for a signal that arrives just before that."""
+    assert line(worker) == "working"
+    until(lambda: Path(f"/proc/{worker.pid}/stat").read_text().rpartition(")")[2].split()[0] == "S", 30)
+    worker.send_signal(signal.SIGTERM)
+
+
 @pytest.mark.parametrize("how", ["block", "bare", "bare, without arguments"])
 def test_a_signal_handler_that_drains_does_not_freeze_the_main_threads_job(url, keys, how):
     worker = python(WORKER, url, "600", how)
-    assert line(worker) == "working"
-    worker.send_signal(signal.SIGTERM)
+    terminate_at_work(worker)
     assert line(worker) == "draining" and keys() == ["lock:{report}"]
     assert finish(worker, "go on\n") == ("", "") and worker.returncode == 0
     assert keys() == []
@@ -156,8 +163,7 @@ def test_a_signal_handler_that_drains_does_not_freeze_the_main_threads_job(url, 
 @pytest.mark.parametrize("how", ["block", "bare"])
 def test_a_main_thread_that_outlasts_the_drain_keeps_its_lock_until_it_ends(url, keys, other, how):
     worker = python(WORKER, url, "0.05", how)
-    assert line(worker) == "working"
-    worker.send_signal(signal.SIGTERM)
+    terminate_at_work(worker)
     assert line(worker) == "draining"
     print("until lost", file=worker.stdin)
     assert line(worker) == "True"
