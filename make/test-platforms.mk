@@ -14,7 +14,10 @@ $(TARGET)/cross/%/$(PROFILE)/.made: $(CORE) $(shell git ls-files 'bindings-*' in
 	$(MAKE) linux npm-packages TRIPLE=$* PACKAGES=$(@D) FREE_THREADED= CARGO_FLAGS='--config profile.ci.package.quorlock.opt-level=0'
 	@touch $@
 
-.PHONY: test-arm64 test-musl test-portable portable-build
+.PHONY: test-cross-build test-arm64 test-musl test-portable portable-build
+test-cross-build: setup-arm $(patsubst %,$(TARGET)/cross/%/$(PROFILE)/.made,$(MUSL) $(ARM64)) portable-build ## compile what test-musl, test-arm64 and test-portable run
+	@echo "ok built for $(MUSL), $(ARM64) and the code for macOS"
+
 test-arm64: setup-redis setup-arm setup-qemu setup-debian testbed $(TARGET)/cross/$(ARM64)/$(PROFILE)/.made ## run the scenarios on the ARM64 packages under qemu-user
 	tests/platforms/linux.sh $(ARM64) $(TARGET)/cross/$(ARM64)/$(PROFILE)
 

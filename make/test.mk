@@ -3,13 +3,13 @@
 # tools/parts.sh runs the lanes concurrently, and the parts of a lane in order. The BEHIND lanes have idle priority, for parts without
 # deadlines. c, examples, demo, faults and bench must share a lane, because they replace or install the C library in target/ci.
 # free-threaded belongs there too, because it replaces the Python module that the demo builds.
-# node-fast comes first, because abort.test.js has a 300 ms bound that is missed while rust-fast starts the database servers.
 LANES := "rust-fast outside-fast" "node-fast c-fast python-fast"
 BEHIND := "lint header sim-fast"
-SLOW_LANES := "python-slow node-slow outside-slow rust-slow model runtimes" "faults c-slow demo examples bench free-threaded"
-SLOW_BEHIND := "sim mutants" "platforms docs git-url packages workflows windows-build"
-# These run afterwards, one at a time: dozens of servers, an emulator, Wine or an unoptimized core would break the tests' time bounds on a busy machine.
-SLOW_LAST := "operations musl arm64 portable windows-run"
+# The parts of the third lane run last and one at a time: dozens of servers, an emulator, Wine or an unoptimized core would break the time
+# bounds of other tests. The first idle lane compiles for them in advance, and the second may continue beside them.
+SLOW_LANES := "python-slow node-slow outside-slow rust-slow model" "faults c-slow demo examples bench free-threaded runtimes" \
+  "@model @runtimes operations @cross-build musl arm64 portable @windows-build windows-run"
+SLOW_BEHIND := "cross-build windows-build" "sim mutants platforms docs git-url workflows @cross-build packages"
 
 .PHONY: test
 test: ## run the tests required for every change (at most 15 minutes) and print the counts
@@ -25,10 +25,10 @@ test-all: ## run `make test`, then the slow and rarely affected tests, and print
 # What `make test-all` adds. The counts include the logs of the last `make test`.
 .PHONY: test-slow
 test-slow: ## run what `make test-all` adds to `make test`
-	$(SETUP) redis sqlite tls databases curator cxx libuv cmake go php valgrind doxygen
+	$(SETUP) redis sqlite tls databases curator cxx libuv cmake go php valgrind doxygen windows arm qemu musl debian
 	@mkdir -p $(LOGS)
 	@$(MAKE) test-build test-install PROFILE=ci
-	@failed=0; tools/parts.sh $(SLOW_LANES) -- $(SLOW_BEHIND) || failed=1; limit=2400 tools/parts.sh $(SLOW_LAST) && exit $$failed
+	@limit=2400 tools/parts.sh $(SLOW_LANES) -- $(SLOW_BEHIND)
 
 # Builds and installs what the parts share before any of them runs, so that no test competes with a compiler. The installations
 # run beside cargo, which does not always fill both cores.

@@ -1,6 +1,7 @@
 #!/bin/bash
 # Runs `make test-PART` for each part. Each argument is a lane: lanes run concurrently, and the parts of a lane in order. Prints a part's
 # output when it ends, continues after a failure, and ends with the times and the counts. Parts that write the same files must share a lane.
+# A lane waits at @PART until that part has ended in another lane, whether or not it has passed.
 # BEFORE names a make target that must succeed before the normal lanes start; the idle lanes already run beside it.
 # Usage: [BEFORE=TARGET] tools/parts.sh LANE... [-- IDLE_LANE...]
 set -uo pipefail
@@ -13,6 +14,10 @@ trap 'trap - TERM; kill 0' INT TERM
 lane() {
     local failed=0
     for part in "$@"; do
+        if [[ $part == @* ]]; then
+            until [ -e "$logs/${part#@}.end" ]; do sleep 1; done
+            continue
+        fi
         local began=$SECONDS ended=0
         # shellcheck disable=SC2086
         { time timeout "${limit:-1200}" ${rank:-} make PROFILE=ci "test-$part" >"$logs/$part.log" 2>&1; } 2>"$logs/$part.cpu" || ended=$?
@@ -23,10 +28,14 @@ lane() {
     return $failed
 }
 
+# A result of an earlier run must not end a wait.
+for part in $*; do rm -f "$logs/$part".{end,log}; done
+
 # The lanes after `--` have idle priority. They build in a copy of target/ci, or the other lanes would wait for their cargo lock.
 if [ ! -d target/behind ]; then
     mkdir target/behind && cp -a target/ci target/behind || exit
 fi
+# Their time limit is long, because they get no processor while anything else needs it.
 # With `nice` alone, a process keeps its core for a while after a test wakes up.
 rank_behind='chrt --idle 0'
 $rank_behind true 2>/dev/null || rank_behind='nice -n 19'
@@ -37,7 +46,7 @@ while [ $# -gt 0 ] && [ "$1" != -- ]; do
 done
 for parts in "${@:2}"; do
     # shellcheck disable=SC2086
-    CARGO_TARGET_DIR=$PWD/target/behind rank=$rank_behind limit=3000 lane $parts &
+    CARGO_TARGET_DIR=$PWD/target/behind rank=$rank_behind limit=7200 lane $parts &
     lanes+=($!)
 done
 failed=0

@@ -8,7 +8,8 @@ cd "$(dirname "$0")/../.."
 native=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 
 # RUSTFLAGS would recompile every dependency. The wrapper adds the flag to the workspace's own crates only.
-export CARGO_TARGET_DIR=$native/portable RUSTC_WORKSPACE_WRAPPER=$PWD/tests/platforms/portable_rustc.sh
+# The folder is fixed, so that a build from `make test-all`'s idle lane is found later.
+export CARGO_TARGET_DIR=$PWD/target/portable RUSTC_WORKSPACE_WRAPPER=$PWD/tests/platforms/portable_rustc.sh
 built=$CARGO_TARGET_DIR/ci
 export QUORLOCK_TESTBED=$built/quorlock-testbed
 profile=(--profile ci --config profile.ci.package.quorlock.opt-level=0) # optimizing the core and its unit tests would take minutes
