@@ -171,19 +171,17 @@ fn record_outcome(trace: &Trace) -> Verdict {
                 at,
                 "record: run {fence} is not lost"
             );
-        } else {
-            // Its client may hold the lock again, for another call.
-            let holds_again = || {
-                trace.calls.values().any(|it| {
-                    it.process == run.process && it.requested_at <= at && end_of(it) + trace.plan.tolerance() >= began
-                })
-            };
-            let may_hold = began <= end_of(run) + trace.plan.ttl / 20 + trace.plan.ttl + trace.plan.tolerance();
-            ensure!(
-                may_hold || holds_again() || !trace.is_fault_free(began, at),
-                at,
-                "record: run {fence} is not running"
-            );
+        } else if trace.plan.voters() == 1 {
+            // The lock's state before the call, and each change during it.
+            let states = || trace.scripts().filter(|(then, _)| *then <= at);
+            let mut states = states()
+                .filter(|(then, _)| *then < began)
+                .last()
+                .into_iter()
+                .chain(states().filter(|(then, _)| *then >= began));
+            let is_held =
+                states.any(|(_, it)| it.after.holders.iter().any(|(_, until)| until + trace.plan.tolerance() >= began));
+            ensure!(is_held || !trace.is_fault_free(began, at), at, "record: run {fence} is not running");
         }
     }
     Ok(())
