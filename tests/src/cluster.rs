@@ -202,6 +202,11 @@ impl Cluster {
     /// Promotes a replica of this name's primary with a planned failover, which loses no data.
     pub fn failover(&self, name: &str) {
         let replica = self.replica(name);
+        // A vote is lost if the voter has not reconnected to a restarted replica yet, and the next election is four node timeouts later.
+        let ids: Vec<_> = self.running().map(|server| myself(server).id).collect();
+        for server in self.running() {
+            ids.iter().for_each(|id| eventually("the nodes are linked", || is_linked(server, id)));
+        }
         // A replica that has not caught up abandons the failover after a few seconds.
         let mut asked: Option<Instant> = None;
         eventually("the replica is promoted", || {
@@ -299,6 +304,14 @@ fn nodes(server: &Server) -> BTreeSet<Node> {
 /// Returns the server's own entry.
 fn myself(server: &Server) -> Node {
     Node::parse(cluster_nodes(server).lines().find(|line| line.contains("myself")).expect("itself"))
+}
+
+/// Whether the node with this id has answered the server's last ping on an open link.
+fn is_linked(server: &Server, id: &str) -> bool {
+    cluster_nodes(server).lines().any(|line| {
+        let words: Vec<_> = line.split(' ').collect();
+        words[0] == id && (words[2].contains("myself") || (words[4], words[7]) == ("0", "connected"))
+    })
 }
 
 fn cluster_nodes(server: &Server) -> String {
