@@ -44,6 +44,8 @@ html_search_scorer = str(ROOT / "site/scorer.js")
 myst_heading_anchors = 6
 myst_heading_slug_func = "github"
 myst_enable_extensions = ["alert", "attrs_inline", "gfm_autolink", "html_image", "strikethrough", "tasklist"]
+# The site is HTML, the one format in which MyST supports the strikethrough that marks a deprecated option.
+suppress_warnings = ["myst.strikethrough"]
 
 default_role = "py:obj"
 add_module_names = False
