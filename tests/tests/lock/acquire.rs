@@ -84,7 +84,7 @@ fn the_round_trip_and_the_drift_are_subtracted_from_the_validity() {
     let client = Client::with_options(proxy.url(), options).unwrap();
     client.ping(ms(5000)).unwrap();
     proxy.delay(ms(100));
-    let lease = try_once(&client).unwrap();
+    let lease = client.lock("a").ttl(ms(10_000)).acquire().unwrap();
     let remaining = lease.as_async().remaining();
     assert!(remaining <= ms(10_000 - 200 - 102), "{remaining:?}");
     let (extended, took) = timed(|| lease.extend(None).unwrap());
