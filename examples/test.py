@@ -487,7 +487,8 @@ def scheduler_singleton(language: str) -> None:
     """Three schedulers whose clocks differ, and one dies at its work: each report is made once."""
     command = shlex.join([*program(language, "scheduler_singleton"), "5", "2"])
     schedulers = " & ".join(f"{command} {ahead}" for ahead in (0, 1, -0.5))
-    with Bed() as bed, Process(["sh", "-c", f"{schedulers} & wait"], bed.servers(3)) as process:
+    # Unbuffered, print writes a line's end separately, and the lines of the three would mix.
+    with Bed() as bed, Process(["sh", "-c", f"{schedulers} & wait"], bed.servers(3), PYTHONUNBUFFERED="") as process:
         said = ""
         while said.count("making") < 3:
             line = process.until("")
