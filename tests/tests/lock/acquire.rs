@@ -1,6 +1,6 @@
 //! Acquiring a free lock: TTL units, invalid arguments, and how long the new lease is valid.
 
-use crate::support::locks::{tokens, try_once};
+use crate::support::locks::tokens;
 use crate::support::timed;
 use quorlock::blocking::Client;
 use quorlock::{ClientOptions, ErrorKind, MAX_NAME_BYTES, Unit, duration};
