@@ -15,14 +15,14 @@ from threading import get_ident
 from types import FrameType
 from typing import TYPE_CHECKING
 
-from ._thread_context import THREADS_INHERIT, inherited, this_thread
+from ._thread_context import inherited
 
 if TYPE_CHECKING:
     from ._base import BaseLease
     from ._quorlock import Lease
 
-    # A lease, and the thread that acquired it.
-    _Entry = tuple[weakref.ref[BaseLease], object]
+    # A lease, and the ID of the thread that acquired it.
+    _Entry = tuple[weakref.ref[BaseLease], int]
 
 SOME_BLOCK = 2**64 - 1
 """The core's number for a caller that works for a holder."""
@@ -65,22 +65,18 @@ class Block:
         return others
 
 
-def _entries() -> "tuple[_Entry, ...]":
-    """Return the context's leases, except those under which this thread was started. A pool's thread serves unrelated callers."""
-    entries = _held.get()
-    if not THREADS_INHERIT or not entries:
-        return entries
-    thread, at_start = this_thread(), inherited().get(_held, ())
-    return tuple(entry for entry in entries if entry[1] is thread or not any(entry is other for other in at_start))
+def _is_passed_on(entry: "_Entry") -> bool:
+    """Return whether another thread has passed its entry on deliberately, and has not just started this one, as a pool does."""
+    return not any(entry is other for other in inherited().get(_held, ()))
 
 
 def remember(lease: "BaseLease") -> None:
     """Make the current context a holder, for as long as `lease` is held."""
     held = []
-    for entry in _entries()[:_OLDEST]:
-        if (other := entry[0]()) is not None and other._native.held:
+    for entry in _held.get()[:_OLDEST]:
+        if (other := entry[0]()) is not None and other._native.held and (entry[1] == get_ident() or _is_passed_on(entry)):
             held.append(entry)
-    _held.set((*held, (weakref.ref(lease), this_thread())))
+    _held.set((*held, (weakref.ref(lease), get_ident())))
 
 
 def around(only: FrameType | None = None) -> list[int]:
@@ -93,13 +89,13 @@ def around(only: FrameType | None = None) -> list[int]:
             if (block := reference()) is not None and block._code is frame.f_code and block._entry != frame.f_lasti:
                 found.append(block.number)
         frame = None if only else frame.f_back
-    for held, _ in _entries():
-        if (lease := held()) is not None and lease._native.held:
+    for entry in _held.get():
+        if (lease := entry[0]()) is not None and lease._native.held and (entry[1] == get_ident() or _is_passed_on(entry)):
             return [*found, SOME_BLOCK]
     return found
 
 
 def own_leases(*, bare: bool = False, task: object = None) -> "list[Lease]":
     """Return the leases of the context's blocks that this thread and `task` have entered. With `bare`, return all of its leases."""
-    leases = [lease for held, _ in _entries() if (lease := held()) is not None]
+    leases = [lease for entry in _held.get() if (lease := entry[0]()) is not None and (entry[1] == get_ident() or _is_passed_on(entry))]
     return [lease._native for lease in leases if bare or ((block := lease._block) is not None and block.owner == (get_ident(), task))]
