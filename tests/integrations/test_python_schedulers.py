@@ -137,7 +137,7 @@ def django_command(page, start, folder, *changes):
 
 
 def test_a_django_standby_takes_over_from_a_failed_command(page, start, client, tmp_path):
-    work = ('self.stdout.write("invoices sent")', "wait_for_go(); sys.exit(3 if quorlock.current_run().attempt == 1 else 0)")
+    work = ('self.stdout.write("invoices sent")', "wait_for_go(); quorlock.current_run().attempt == 1 and sys.exit(3)")
     imports = ("from shop.locks import locks", "import sys\nimport quorlock\nfrom shop.locks import locks")
     send = django_command(page, start, tmp_path, ('"0 3 * * *"', '"@yearly"'), work, imports, IMPORT_WORK)
     machines = [start(*send) for _ in range(2)]
