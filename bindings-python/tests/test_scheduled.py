@@ -322,7 +322,7 @@ except KeyboardInterrupt:
 
 
 @pytest.mark.slow
-def test_greenlets_wait_for_each_other_and_have_their_own_run(url: str) -> None:
+def test_gevent_greenlets_wait_for_each_other_and_have_their_own_run(url: str) -> None:
     code = """import gevent, quorlock, sys
 client = quorlock.Client(sys.argv[1], wait=60)
 @client.scheduled("report", cron="@yearly")
