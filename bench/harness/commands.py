@@ -32,6 +32,33 @@ def count(commands):
     return {"sent": dict(sent), "inner": dict(inner), "setup": setup, "tries": waiting.tries, "looks": waiting.looks}
 
 
+def calls_of_waiters(commands):
+    """For each of quorlock's waiters in the middle of a queue, return how many commands ran inside each of its script calls.
+
+    Such a waiter joins behind another one, and its last call hands off with at least two still queued. The others cost less.
+    """
+    calls, queue, joined_behind, handed_off = collections.defaultdict(list), set(), set(), set()
+    token = None
+    for _, lua, (name, *args) in commands:
+        if not lua:
+            # A script's first argument after its keys is the owner token.
+            token = next(iter(args[2 + int(args[1]):]), None) if name.lower() in ("eval", "evalsha") else None
+            calls[token].append(0)
+            handed_off.discard(token)
+        elif token:
+            calls[token][-1] += 1
+            if name == "ZADD":
+                if queue:
+                    joined_behind.add(args[-1])
+                queue.add(args[-1])
+            elif name == "ZREM":
+                if args[-1] != token and len(queue) >= 2:
+                    handed_off.add(token)
+                queue.discard(args[-1])
+    # A call by hash runs nothing if the server lacks the script.
+    return [[count for count in calls[token] if count] for token in joined_behind & handed_off]
+
+
 class Waiting:
     """quorlock's waiters also look for themselves, in case a message was lost: a try of an owner token that stands in the
     queue already. A try that follows a claim is not that (the claim had failed), nor one that follows within LOOK_AFTER

@@ -12,7 +12,8 @@ FIGURES = ("handovers", "handovers_s", "gap_p50", "gap_p99", "gap_max", "tau", "
            "failed", "grants", "grants_s", "starved", "max_share", "jain", "wait_p50_ms", "wait_max_ms", "all_per_grant", "sent_each")
 
 
-def contend(ws, srvs, key, per, mode, hold_us, duration_ms=0, stagger_us=1000, monitor=False, timeout=15 if SHORT else 60, gate_ms=100):
+def contend(ws, srvs, key, per, mode, hold_us, duration_ms=0, stagger_us=1000, monitor=False, timeout=15 if SHORT else 60, gate_ms=100,
+            by_waiter=False):
     """Runs it over the workers; per = waiters in each. With `monitor` the commands are counted, and the times are not to be used."""
     for s in srvs:
         s.cmd("FLUSHALL")
@@ -38,6 +39,8 @@ def contend(ws, srvs, key, per, mode, hold_us, duration_ms=0, stagger_us=1000, m
     if monitor:
         seen = list(commands.parse(line for m in monitors for line in m.end()))
         r.update(counted=True, **commands.count(seen))
+        if by_waiter:
+            r["calls_of_waiters"] = commands.calls_of_waiters(seen)
         if mode == "drain" and len(grants) > 1:
             r["sent_in_first_hold"] = sent_between(seen, *grants[1][2:4])
     r["all"] = sum(sum(s.stats().values()) for s in srvs)

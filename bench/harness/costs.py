@@ -1,12 +1,13 @@
 """Machine-independent costs: commands, round trips, wake-ups of the library's thread, and allocations."""
 import json
 import re
+import statistics
 import subprocess
 import sys
 from pathlib import Path
 
 from . import commands
-from .contend import contend, per_handover
+from .contend import contend
 from .options import BENCH, PEERS, TTL, A
 from .results import save
 from .servers import Monitor, S
@@ -54,10 +55,17 @@ def count(worker: Worker, counter: Path) -> dict[str, float]:
 
 
 def script_commands_per_handoff(worker: Worker) -> float:
-    """Count all that the scripts run for a waiter, from joining the queue to its release."""
+    """Count all that the scripts run for a waiter, from joining the queue to its release.
+
+    A waiter that is slow to release also claims the lock, and one that waits long checks it. Timers cause those calls, so an average
+    would depend on the machine. Two counts do not: all calls of the cheapest waiter, and the first and last call of the median one.
+    """
     # The long gate gives every waiter time to queue on a busy machine.
-    runs = [contend([worker], S[:1], "costs", WAITERS, "drain", 0, monitor=True, gate_ms=300, timeout=60) for _ in range(3)]
-    return float(min(per_handover([run])["inner_per_handover"] for run in runs))
+    runs = [contend([worker], S[:1], "costs", WAITERS, "drain", 0, monitor=True, gate_ms=300, timeout=60, by_waiter=True) for _ in range(3)]
+    waiters = [calls for run in runs for calls in run["calls_of_waiters"]]
+    if not waiters:
+        return 0
+    return float(max(min(map(sum, waiters)), statistics.median_low(calls[0] + calls[-1] for calls in waiters)))
 
 
 def violations(counts: dict[str, float], limits: dict[str, int]) -> list[str]:

@@ -102,9 +102,11 @@ class Monitor(threading.Thread):
                 self.buf.append(b)
 
     def end(self):
+        # Some peers send their last commands after they have returned.
         time.sleep(0.05)
+        # The server closes the connection after all that it has yet to print.
         with contextlib.suppress(OSError):
-            self.s.shutdown(socket.SHUT_RDWR)
-        self.join(2)
+            self.s.sendall(b"QUIT\r\n")
+        self.join(60)
         self.s.close()
-        return b"".join(self.buf).decode("utf-8", "replace").split("\r\n")
+        return [line for line in b"".join(self.buf).decode("utf-8", "replace").split("\r\n") if not line.endswith('] "QUIT"')]
