@@ -210,9 +210,26 @@ static void what_is_wrong_is_told(void) {
 
 static int admitted;
 
+/* A loaded machine leaves the bucket full at times, and that refill is lost. But after a refusal, the bucket cannot be
+ * full until it has gained burst - 1 tokens, which takes 10 ms. Whatever it gains in such times must be admitted. */
+static double refilling_ms;
+
+static void count_refusal(double sent) {
+    static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+    static double counted_until;
+    pthread_mutex_lock(&mutex);
+    double now = now_ms(), from = now > counted_until ? now : counted_until, until = sent + 10;
+    if (until > from) {
+        refilling_ms += until - from;
+        counted_until = until;
+    }
+    pthread_mutex_unlock(&mutex);
+}
+
 static void *hammer(void *limit) {
-    for (double end = now_ms() + 1000; now_ms() < end;) {
+    for (double end = now_ms() + 1000, sent; (sent = now_ms()) < end;) {
         if (taken(limit, 1).allowed) __atomic_add_fetch(&admitted, 1, __ATOMIC_SEQ_CST);
+        else count_refusal(sent);
     }
     return NULL;
 }
@@ -229,7 +246,8 @@ static void threads_never_get_more_than_the_limit(void) {
     for (int i = 0; i < 4; i++) CHECK(pthread_create(&threads[i], NULL, hammer, limit) == 0);
     for (int i = 0; i < 4; i++) CHECK(pthread_join(threads[i], NULL) == 0);
     double allowed = 3 + (server_ms() - began + 1) * 200 / 1000;
-    CHECK_RANGE(allowed / 2, allowed, admitted);
+    int least = (int)(refilling_ms * 200 / 1000);
+    CHECK_RANGE(least > 1 ? least : 1, allowed, admitted);
     quorlock_rate_limit_free(limit);
     quorlock_client_free(client);
 }

@@ -234,16 +234,29 @@ test('several clients are never admitted more often than the limit allows', asyn
   }
   const start = await now()
   const end = performance.now() + 1_000
+  // A loaded machine leaves the bucket full at times, and that refill is lost. But after a refusal, the bucket cannot be full until it
+  // has gained burst - 1 tokens. Whatever it gains in such times must be admitted.
+  let refilling = 0
+  let countedUntil = 0
+  const take = async (limiter) => {
+    const notFullUntil = performance.now() + ((rate.burst - 1) * rate.per) / rate.limit
+    const decision = await limiter.take()
+    if (!decision.allowed) {
+      refilling += Math.max(0, notFullUntil - Math.max(performance.now(), countedUntil))
+      countedUntil = Math.max(countedUntil, notFullUntil)
+    }
+    return decision
+  }
   const hammer = async (_, i) => {
     const limiter = connect(t, bed.urls, patient).rateLimit('api', rate)
     let admitted = 0
     // Some wait, some ask again and again.
-    while (performance.now() < end) admitted += (i % 2 ? await limiter.acquire() : await limiter.take()).allowed
+    while (performance.now() < end) admitted += (i % 2 ? await limiter.acquire() : await take(limiter)).allowed
     return admitted
   }
   const admitted = (await Promise.all(Array.from({ length: 6 }, hammer))).reduce((a, b) => a + b)
   const allowed = rate.burst + ((await now()) - start) * (rate.limit / rate.per)
-  within(admitted, allowed / 2, allowed, 'admitted')
+  within(admitted, Math.max(1, Math.floor(refilling * (rate.limit / rate.per))), allowed, 'admitted')
 })
 
 test('one command a decision, on a key that runs out', async (t) => {

@@ -293,6 +293,22 @@ fn invalid_rates_and_wrong_key_types_are_rejected() {
 mod slow {
     use super::*;
     use futures_util::future::join_all;
+    use std::sync::{Arc, Mutex};
+
+    /// The time in which a bucket is known to have been refilling. A loaded machine leaves it full at other times, and that refill is lost.
+    struct Refilling {
+        total: Duration,
+        counted_until: Instant,
+    }
+
+    impl Refilling {
+        /// After a refusal, the bucket cannot be full until it has gained all tokens but one.
+        fn count_refusal(&mut self, rate: Rate, sent: Instant) {
+            let until = sent + rate.per.mul_f64((rate.burst.unwrap() - 1) as f64 / rate.limit as f64);
+            self.total += until.saturating_duration_since(self.counted_until.max(Instant::now()));
+            self.counted_until = self.counted_until.max(until);
+        }
+    }
 
     #[test]
     fn never_more_is_admitted_than_the_limit_allows() {
@@ -306,15 +322,23 @@ mod slow {
             };
             let began = now();
             let runtime = tokio::runtime::Runtime::new().unwrap();
+            let refilling = Arc::new(Mutex::new(Refilling { total: Duration::ZERO, counted_until: Instant::now() }));
             let admitted: u64 = runtime.block_on(async {
                 let hammering = (0..8).map(|task| {
                     let limiter = async_client_of(std::slice::from_ref(&server)).rate_limit("api", rate).unwrap();
+                    let refilling = refilling.clone();
                     tokio::spawn(async move {
                         let (until, mut admitted) = (Instant::now() + ms(1500), 0);
                         while Instant::now() < until {
                             // Half of the tasks wait, and the others poll.
                             admitted += match task % 2 {
-                                0 => u64::from(limiter.take(1).await.unwrap().allowed),
+                                0 => {
+                                    let (sent, decision) = (Instant::now(), limiter.take(1).await.unwrap());
+                                    if !decision.allowed {
+                                        refilling.lock().unwrap().count_refusal(rate, sent);
+                                    }
+                                    u64::from(decision.allowed)
+                                }
                                 _ => {
                                     // Their reservations keep the limit in use while a loaded machine pauses this process.
                                     let waits = join_all((0..16).map(|_| limiter.acquire(1, Wait::Forever))).await;
@@ -332,10 +356,11 @@ mod slow {
                 sum
             });
             let allowed = rate.burst.unwrap() as f64 + (now() - began) * rate.limit as f64 / rate.per.as_secs_f64();
-            let share = admitted as f64 / allowed;
-            println!("{admitted} admitted, {allowed:.1} allowed: {:.1} %", 100.0 * share);
-            // A loaded machine leaves any share of the tokens unused. `a_saturated_limit_grants_its_full_rate` checks the exact rate.
-            assert!(admitted as f64 <= allowed, "{admitted} of {allowed}");
+            let refilled = refilling.lock().unwrap().total.div_duration_f64(rate.per) * rate.limit as f64;
+            // Each client may be left with a batch.
+            let least = (refilled as u64).saturating_sub(8 * rate.batch.unwrap_or(0)).max(1);
+            println!("{admitted} admitted, {least} to {allowed:.1} expected");
+            assert!(least <= admitted && admitted as f64 <= allowed, "{admitted} is not in {least}..{allowed}");
         }
     }
 }
