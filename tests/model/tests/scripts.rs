@@ -4,12 +4,12 @@
 use quorlock_model::clients::Event;
 use quorlock_model::engine::System;
 use quorlock_model::state::{Client, Faults, Mode, Model, Phase, State};
+use quorlock_tests::Server;
 use std::collections::HashMap;
-use std::fs::{read_to_string, remove_file};
-use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
-use std::os::unix::net::UnixStream;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::fs::read_to_string;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+use std::path::Path;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// Long enough that no lock expires by itself during a walk.
@@ -44,9 +44,16 @@ impl Reply {
     }
 }
 
-struct Connection(BufReader<UnixStream>);
+struct Connection(BufReader<TcpStream>);
 
 impl Connection {
+    fn open(server: &Server) -> Connection {
+        let stream = TcpStream::connect(server.address()).unwrap();
+        stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+        stream.set_nodelay(true).unwrap();
+        Connection(BufReader::new(stream))
+    }
+
     fn send(&mut self, parts: &[&str]) {
         let mut command = format!("*{}\r\n", parts.len());
         parts.iter().for_each(|word| command += &format!("${}\r\n{word}\r\n", word.len()));
@@ -75,45 +82,6 @@ impl Connection {
     fn call(&mut self, parts: &[&str]) -> Reply {
         self.send(parts);
         self.read()
-    }
-}
-
-/// A server that ends with the test.
-struct Server {
-    process: Child,
-    socket: PathBuf,
-}
-
-impl Server {
-    fn start(name: &str) -> Server {
-        let socket = std::env::temp_dir().join(format!("quorlock-model-{}-{name}.sock", std::process::id()));
-        let mut command = Command::new("redis-server");
-        command.args(["--port", "0", "--save", "", "--unixsocket"]).arg(&socket).stdout(Stdio::null());
-        Server { process: command.spawn().expect("redis-server in the PATH"), socket }
-    }
-
-    fn connect(&mut self) -> Connection {
-        loop {
-            match UnixStream::connect(&self.socket) {
-                Ok(stream) => {
-                    stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
-                    return Connection(BufReader::new(stream));
-                }
-                Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused) => {
-                    assert!(self.process.try_wait().unwrap().is_none(), "redis-server has exited");
-                    std::thread::sleep(Duration::from_millis(10));
-                }
-                Err(error) => panic!("{error}"),
-            }
-        }
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-        let _ = remove_file(&self.socket);
     }
 }
 
@@ -163,7 +131,7 @@ impl Waiter {
 
 /// One walk, as the server sees it.
 struct Walk<'a> {
-    server: &'a mut Server,
+    server: &'a Server,
     scripts: &'a mut Scripts,
     connection: Connection,
     waiters: Vec<Waiter>,
@@ -202,7 +170,7 @@ impl Walk<'_> {
     }
 
     fn subscribe(&mut self, i: usize) {
-        let mut connection = self.server.connect();
+        let mut connection = Connection::open(self.server);
         connection.call(&["SUBSCRIBE", &format!("p:wake:{}", &self.waiters[i].token[..32])]);
         self.waiters[i].subscription = Some(connection);
     }
@@ -319,12 +287,12 @@ fn model_state(state: &State, clients: usize) -> (Vec<u8>, Vec<usize>, [i64; 3])
 }
 
 /// Runs one random walk on the model and on a server. Returns `None` if that took too long.
-fn walk(server: &mut Server, scripts: &mut Scripts, clients: &str, seed: u64) -> Option<()> {
+fn walk(server: &Server, scripts: &mut Scripts, clients: &str, seed: u64) -> Option<()> {
     const FAULTS: Faults =
         Faults { crashes: 1, pauses: 1, slow: 1, cancels: 1, disconnects: 1, late: 1, lock_breaks: 1 };
     // Faults end a walk early, so half of the walks have none.
     let model = Model::new(clients, if seed.is_multiple_of(2) { FAULTS } else { Faults::default() }, &[]);
-    let mut connection = server.connect();
+    let mut connection = Connection::open(server);
     connection.call(&["FLUSHALL"]);
     let waiters = model.kinds.iter().enumerate().map(|(i, kind)| Waiter::new(seed, i, kind.mode)).collect();
     let mut real = Walk { server, scripts, connection, waiters, break_fence: 0 };
@@ -357,9 +325,9 @@ fn walk(server: &mut Server, scripts: &mut Scripts, clients: &str, seed: u64) ->
 }
 
 fn assert_model_matches_scripts(clients: &str) {
-    let mut server = Server::start(&clients.replace(['/', ' '], "-"));
+    let server = Server::start();
     let mut scripts = Scripts::new();
-    let walks = (0..2000).filter_map(|seed| walk(&mut server, &mut scripts, clients, seed)).take(200);
+    let walks = (0..2000).filter_map(|seed| walk(&server, &mut scripts, clients, seed)).take(200);
     assert_eq!(walks.count(), 200, "the machine is too slow");
 }
 
