@@ -8,6 +8,7 @@ import pytest
 import quorlock
 import redis
 from databases import HOST
+from deployment import until
 from network import NAME
 from programs import Program, eventually
 from shared_fixtures import LAUNCHERS
@@ -117,12 +118,28 @@ def test_a_sentinel_that_knows_no_primary_does_not_hide_the_others_of_its_name(b
 
 
 @pytest.mark.parametrize("backend", ["mysql", "mysql-9"])
-def test_the_check_does_not_log_in_to_an_account_that_failed_logins_lock(backend, stack):
+def test_the_check_does_not_log_in_to_an_account_that_failed_logins_lock(backend, bed, stack):
+    """Nor does it make the pool open another connection, when it competes with a call for the only one."""
     server = stack.enter_context(contextlib.closing(LAUNCHERS[backend]()))
     server.sql("SET GLOBAL max_password_errors = 1" if backend == "mysql" else "ALTER USER app FAILED_LOGIN_ATTEMPTS 1 PASSWORD_LOCK_TIME 1")
-    old, new = (stack.enter_context(quorlock.Client(url, wait=30)) for url in (server.url, server.url_of("app", "rotated")))
-    with old.lock("job"):
-        server.set_password("rotated")
-        # The second check shows that the first is over.
-        eventually(lambda: time.sleep(1) or int(server.sql("SHOW GLOBAL STATUS LIKE 'Com_show_create_user'").split()[1]) >= 2)
-        assert new.acquire("other").release()
+    proxy = bed.ask("proxy", f"{HOST}:{server.port}").rpartition("/")[2]
+    # A timeout would cause a reconnect, and a renewal would be a second concurrent call. Both need a login.
+    old = stack.enter_context(quorlock.Client(by_name(server, proxy), server_timeout=30, ttl=600))
+    lease = old.acquire("job", wait=30, renew=False)
+    # The first calls may have opened a second connection, which is closed when it is idle.
+    sessions = "SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE USER IN ('app', 'unauthenticated user')"
+    eventually(lambda: server.sql(sessions) == "1")
+    server.set_password("rotated")
+    # Each statement now occupies the connection for longer than the pool waits before it grows.
+    bed.ask("proxy-set", 0, "delay=25")
+
+    def checks_after_more_calls():
+        for _ in range(40):
+            lease.extend()
+        return int(server.sql("SHOW GLOBAL STATUS LIKE 'Com_show_create_user'").split()[1])
+
+    # The second check shows that the first is over.
+    until(lambda: checks_after_more_calls() >= 2, "the client has checked its address twice")
+    new = stack.enter_context(quorlock.Client(server.url_of("app", "rotated")))
+    assert new.acquire("other", wait=30).release()
+    assert lease.release()
