@@ -1,10 +1,14 @@
 //! Loopback ports that stay reserved while their server is down.
 
 use crate::server::{BUS, TIMEOUT};
+use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::sync::LazyLock;
+use std::sync::{LazyLock, Mutex};
 use std::time::{Duration, Instant};
+
+/// How many other ports a process reserves before it may get the same one again. The system chooses among at least 7,000.
+const REUSE_AFTER: usize = 5000;
 
 /// A loopback port that no other test can take, whether or not a server listens on it. Without a server it refuses connections.
 pub struct Port {
@@ -20,9 +24,19 @@ pub fn closed_address() -> SocketAddr {
 }
 
 impl Port {
-    /// Reserves any free port.
+    /// Reserves a free port that this process has not used recently. Log events are found by a server's address, so a test would
+    /// otherwise see those of an earlier test, whose clients may even still be reconnecting.
     pub fn reserve() -> Port {
-        Port::any().expect("bind to a free port")
+        static RECENT: Mutex<VecDeque<u16>> = Mutex::new(VecDeque::new());
+        loop {
+            let port = Port::any().expect("bind to a free port");
+            let mut recent = RECENT.lock().unwrap();
+            if !recent.contains(&port.address.port()) {
+                recent.truncate(REUSE_AFTER);
+                recent.push_front(port.address.port());
+                return port;
+            }
+        }
     }
 
     /// Reserves a port for a cluster node, and its bus port 10,000 above.
@@ -91,5 +105,17 @@ impl Port {
             Err(error) if error.kind() == ErrorKind::ConnectionRefused => Ok(Port { address, _holder: holder }),
             _ => Err(ErrorKind::AddrInUse.into()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::HashSet;
+
+    #[test]
+    fn a_released_port_is_not_reserved_again() {
+        let addresses: HashSet<_> = (0..1000).map(|_| Port::reserve().address).collect();
+        assert_eq!(addresses.len(), 1000);
     }
 }
