@@ -1,8 +1,8 @@
 //! A client in its own process, for tests that freeze, kill or fork it: `quorlock-worker URL[,URL…] MODE NAME …`
 //!
-//! - `hold NAME [ttl=MS] [wait=MS] [renew=off] [max_hold=MS] [as=KIND]` acquires, and then runs the commands
-//!   `remaining`, `release` and `extend MS` from stdin. KIND is `reader`, `writer`, `permits:N` (one of N), or `all`
-//!   (NAME and `b`).
+//! - `hold NAME [ttl=MS] [wait=MS] [renew=off] [max_hold=MS] [server_timeout=MS] [as=KIND]` acquires, and then runs
+//!   the commands `remaining`, `release` and `extend MS` from stdin. KIND is `reader`, `writer`, `permits:N` (one of N),
+//!   or `all` (NAME and `b`).
 //! - `loop NAME [ttl=MS]` acquires and releases forever, and prints each fence.
 //! - `fork NAME CHILDREN TIMES` acquires, and forks one child after another. Each child uses the inherited client TIMES
 //!   times on its own names, and tries to release the inherited lease. Then the parent releases.
@@ -29,7 +29,10 @@ fn main() {
     let [urls, mode, name, ref rest @ ..] = args[..] else { panic!("too few arguments: {args:?}") };
     let ttl = rest.iter().find_map(|word| word.strip_prefix("ttl=")).map_or(ms("2000"), ms);
     let urls: Vec<_> = urls.split(',').collect();
-    let client_options = quorlock_tests::options_for_ttl(ttl);
+    let mut client_options = quorlock_tests::options_for_ttl(ttl);
+    if let Some(timeout) = rest.iter().find_map(|word| word.strip_prefix("server_timeout=")) {
+        client_options.server_timeout = Some(ms(timeout));
+    }
     if let "crowd" | "names" = mode {
         let client = quorlock::Client::with_options(urls, client_options).expect("make the client");
         return if mode == "crowd" { crowd(&client, name, rest) } else { names(&client, name, rest) };
@@ -213,6 +216,7 @@ fn options(words: &[&str]) -> LockOptions {
             Some(("wait", value)) => options.wait = Some(Wait::For(ms(value))),
             Some(("max_hold", value)) => options.max_hold = Some(ms(value)),
             Some(("renew", value)) => options.renew = Some(value != "off"),
+            Some(("server_timeout", _)) => {}
             _ => panic!("no such option: {word}"),
         }
     }

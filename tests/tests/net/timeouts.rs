@@ -3,7 +3,7 @@
 use crate::support::{SOON, WORKER, assert_fastest_is_about, timed};
 use quorlock::blocking::Client;
 use quorlock::{ClientOptions, ErrorKind, Rate};
-use quorlock_tests::{PipedProcess, Server, eventually, ms};
+use quorlock_tests::{PipedProcess, Proxy, Server, eventually, ms};
 
 use std::time::{Duration, Instant};
 
@@ -73,7 +73,7 @@ fn frozen_local_servers_time_out_after_the_default_timeout() {
         eventually("all servers are reachable", || {
             client.ping(ms(5000)).unwrap().iter().all(|server| server.answer.is_ok())
         });
-        eventually("a call succeeds", || client.lock("a").acquire().unwrap().release().is_ok());
+        // No other call comes first, because a late reply to it would lengthen the timeout.
         servers.iter().for_each(Server::freeze);
         let (error, taken) = timed(|| client.lock("a").try_acquire().unwrap_err());
         assert_eq!(error.kind(), ErrorKind::Unavailable);
@@ -161,31 +161,80 @@ fn the_ttl_and_the_wait_bound_the_timeout() {
     }
 }
 
-#[test]
-fn a_stall_of_the_client_does_not_count_against_the_server() {
-    let server = Server::start();
-    let proxy = server.proxy();
-    // Its server timeout is one second.
-    let mut worker = PipedProcess::start(WORKER, &[&proxy.url(), "hold", "a", "ttl=60000"]);
-    assert!(worker.read_line().unwrap().starts_with("acquired "));
-    for replies_during_the_stall in [true, false] {
+/// A worker that has sent an extend to a frozen server, and has then been frozen itself.
+struct StalledCall {
+    worker: PipedProcess,
+    proxy: Proxy,
+    server: Server,
+}
+
+impl StalledCall {
+    const TIMEOUT: Duration = ms(4000);
+
+    fn start(server_has_script: bool) -> StalledCall {
+        let server = Server::start();
+        let (proxy, timeout) = (server.proxy(), format!("server_timeout={}", Self::TIMEOUT.as_millis()));
+        let mut worker = PipedProcess::start(WORKER, &[&proxy.url(), "hold", "a", "ttl=600000", &timeout]);
+        assert!(worker.read_line().unwrap().starts_with("acquired "));
+        if server_has_script {
+            worker.send_line("extend 600000");
+            assert!(worker.read_line().unwrap().starts_with("extended "));
+        }
+        // No reply arrives in the few milliseconds that a request gets after its deadline.
+        proxy.delay(ms(50));
         server.freeze();
+        // After this idle time, the client checks the connection when a reply is overdue.
+        std::thread::sleep(ms(200));
         let before = proxy.requests();
-        worker.send_line("extend 60000");
+        worker.send_line("extend 600000");
         eventually("the request is in flight", || proxy.requests() > before);
         worker.process.freeze();
-        if replies_during_the_stall {
-            server.thaw();
-        }
-        std::thread::sleep(ms(1500));
-        worker.process.thaw();
-        if !replies_during_the_stall {
-            // A timeout by the wall clock would fire now.
-            std::thread::sleep(ms(100));
-            server.thaw();
-        }
-        let line = worker.read_line().unwrap();
-        let remaining = line.strip_prefix("extended ").and_then(|rest| rest.split(' ').nth(1)?.parse::<u64>().ok());
-        assert!(remaining.is_some(), "reply during the stall: {replies_during_the_stall}: {line}");
+        StalledCall { worker, proxy, server }
     }
+
+    fn resume_after_the_timeout(&self) {
+        std::thread::sleep(Self::TIMEOUT + ms(200));
+        self.worker.process.thaw();
+    }
+
+    fn assert_succeeds(mut self) {
+        let line = self.worker.read_line().unwrap();
+        assert!(line.starts_with("extended "), "{line}");
+    }
+}
+
+#[test]
+fn a_stall_of_the_client_does_not_count_against_a_server_that_has_replied() {
+    let call = StalledCall::start(true);
+    call.server.thaw();
+    call.resume_after_the_timeout();
+    call.assert_succeeds();
+}
+
+#[test]
+fn a_stall_of_the_client_leaves_time_to_send_a_missing_script() {
+    let call = StalledCall::start(false);
+    call.server.thaw();
+    call.resume_after_the_timeout();
+    call.assert_succeeds();
+}
+
+#[test]
+fn a_stall_of_the_client_does_not_shorten_the_timeout() {
+    let call = StalledCall::start(true);
+    let before = call.proxy.requests();
+    call.resume_after_the_timeout();
+    eventually("half of the timeout is over, and the health check has begun", || call.proxy.requests() > before);
+    call.server.thaw();
+    call.assert_succeeds();
+}
+
+/// As on a slow disk, scripts are slow and PING is not, so the round-trip time does not reveal the delay.
+#[test]
+fn the_default_timeout_of_a_quorum_grows_while_scripts_are_slow() {
+    let servers = Server::several::<3>();
+    let proxies = servers.each_ref().map(Server::proxy);
+    proxies.iter().for_each(|proxy| proxy.delay_command("EVALSHA", ms(300)));
+    let client = Client::new(proxies.each_ref().map(Proxy::url)).unwrap();
+    assert!(client.lock("a").wait(ms(20_000)).acquire().unwrap().held());
 }
