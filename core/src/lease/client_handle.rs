@@ -157,3 +157,7 @@ impl Deref for ContextRef {
         &self.0
     }
 }
+
+// `Client`, `Lock` and the other primitives were released as unwind safe, so programs use them inside `catch_unwind`.
+impl std::panic::UnwindSafe for ClientHandle {}
+impl std::panic::RefUnwindSafe for ClientHandle {}

@@ -77,6 +77,10 @@ pub struct CredentialsProvider {
     pub(crate) has_stray_whitespace: Arc<AtomicBool>,
 }
 
+// `ClientOptions` and `Client` were released as unwind safe, and both contain a provider.
+impl std::panic::UnwindSafe for CredentialsProvider {}
+impl std::panic::RefUnwindSafe for CredentialsProvider {}
+
 impl CredentialsProvider {
     /// Creates a provider from a blocking function. To run async code, call `tokio::runtime::Handle::block_on` in it.
     ///
