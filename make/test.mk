@@ -3,13 +3,13 @@
 # tools/parts.sh runs the lanes concurrently, and the parts of a lane in order. The BEHIND lanes have idle priority, for parts without
 # deadlines. c, examples, demo, faults and bench must share a lane, because they replace or install the C library in target/ci.
 # free-threaded belongs there too, because it replaces the Python module that the demo builds.
-LANES := "rust-fast outside-fast" "node-fast c-fast python-fast"
+LANES := "rust-fast outside-fast" "node-fast c-fast python-fast compatibility-fast"
 BEHIND := "lint header sim-fast"
 # The other lanes start when the first two have ended, and operations runs alone: dozens of servers, an emulator, Wine or an unoptimized core
 # would break the time bounds of other tests. The first idle lane compiles for them in advance, and the second may continue beside them.
-SLOW_LANES := "python-slow node-slow outside-slow rust-slow model" "faults c-slow demo examples bench free-threaded runtimes" \
+SLOW_LANES := "python-slow node-slow outside-slow rust-slow model" "faults c-slow compatibility-slow demo examples bench free-threaded runtimes" \
   "@model @runtimes operations @cross-build portable @windows-build windows-run" "@operations @cross-build musl arm64"
-SLOW_BEHIND := "cross-build windows-build" "sim mutants platforms docs git-url workflows @cross-build packages"
+SLOW_BEHIND := "cross-build windows-build" "sim mutants platforms docs git-url workflows @cross-build packages compatibility-rust"
 
 .PHONY: test
 test: ## run the tests required for every change (at most 15 minutes) and print the counts

@@ -13,6 +13,7 @@ jobs:
     timeout-minutes: 150
     steps:
       - uses: actions/checkout@v5
+        with: { fetch-depth: 0 } # tests/compatibility reads the released commits
       - uses: actions/setup-node@v5
         with: { node-version: 20 }
       - uses: actions/setup-python@v6
