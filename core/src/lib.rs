@@ -3,9 +3,10 @@
 //! A [`Client`] connects to one deployment, or to a *quorum* of independent Redis servers, on which it runs the Redlock algorithm.
 //! Create one per process; it is thread-safe and cheap to clone.
 //!
-//! [`Client::lock`] configures a lock, and [`Lock::acquire`] returns a [`Lease`]: a lock held for a limited time, its TTL. A watchdog
-//! task renews the lease until it is released, dropped or [lost](Lease::lost). Each lease has a [fencing token](Lease::fence), a number
-//! that increases with each holder, so that the protected resource can reject a stale holder's writes.
+//! [`Client::lock`] configures a lock, and [`Lock::run`] holds it while a closure runs. The closure gets a [`Lease`]: a lock held for a
+//! limited time, its TTL. A watchdog task renews the lease until it is released or [lost](Lease::lost), and a loss stops the closure. Each
+//! lease has a [fencing token](Lease::fence), a number that increases with each holder, so that the protected resource can reject a stale
+//! holder's writes.
 //!
 //! # Examples
 //!
@@ -13,8 +14,11 @@
 //! # async fn demo() -> quorlock::Result<()> {
 //! use std::time::Duration;
 //! let client = quorlock::Client::new("redis://localhost")?;
-//! let lease = client.lock("orders/42").wait(Duration::from_secs(5)).acquire().await?;
-//! println!("fencing token {}", lease.fence());
+//! let lock = client.lock("orders/42").wait(Duration::from_secs(5));
+//! lock.run(async |lease| println!("fencing token {}", lease.fence())).await?;
+//!
+//! // Or keep the lease yourself, as you would a mutex guard.
+//! let lease = lock.acquire().await?;
 //! lease.release().await?;
 //! # Ok(()) }
 //! ```
@@ -38,14 +42,26 @@
 //!
 //! The async API runs its work on quorlock's own runtime, so it works with any executor. [`blocking`] has the same API for synchronous
 //! code. Every fallible call returns an [`Error`]; match on its [`ErrorKind`]. Events are logged through `tracing`, with the target
-//! `quorlock`. [`bridge`] and [`log`] are for language bindings.
+//! `quorlock`.
+//!
+//! # Cargo features
+//!
+//! | Feature | Enables |
+//! |---|---|
+//! | `tls` (default) | TLS with rustls and aws-lc |
+//! | `tls-ring` | TLS with rustls and ring; set `default-features = false` |
+//! | `postgresql`, `mysql`, `etcd`, `zookeeper` | That backend. Redis and Valkey need no feature |
+//! | `memory` | `memory://`, an in-process backend for tests |
 
+// Items with `doc(hidden)` are for the language bindings, or have a better replacement. They keep working like all others.
 #![cfg_attr(quorlock_sim, allow(dead_code, reason = "a simulated system has no use for all of it"))]
 
 pub mod atomic;
 pub mod blocking;
+#[doc(hidden)]
 pub mod bridge;
 pub mod limits;
+#[doc(hidden)]
 pub mod log;
 #[cfg(quorlock_sim)]
 pub mod sim;
@@ -70,6 +86,7 @@ pub use atomic::{Atomic, FenceGate};
 pub use backend::redis::memory::parts as memory_parts;
 pub use backend::registration::{Holder, VERSION};
 pub use backend::value::Value;
+pub use client::builder::ClientBuilder;
 pub use client::{Client, IntoUrls, ServerStatus};
 pub use error::{Error, ErrorKind, LostReason, Outcome, Result, ServerReport};
 pub use lease::handle::Lease;
@@ -77,14 +94,19 @@ pub use lease::handle::Lease;
 pub use memory_server::MemoryServer;
 pub use options::{
     ClientOptions, Credentials, CredentialsProvider, CredentialsRequest, LockOptions, MAX_DURATION, MAX_EXPORT_BYTES,
-    MAX_LABEL_BYTES, MAX_NAME_BYTES, Unit, Wait, duration,
+    MAX_LABEL_BYTES, MAX_NAME_BYTES, Wait,
 };
+#[doc(hidden)]
+pub use options::{Unit, duration};
 pub use primitives::admin::inspect::LockInfo;
 pub use primitives::admin::status::{Names, Status};
-pub use primitives::election::{Election, ElectionOptions, LeaderWatch};
+pub use primitives::election::{Election, ElectionOptions};
+pub use primitives::leader_watch::LeaderWatch;
 pub use primitives::lock::Lock;
 pub use primitives::rate_limit::{Decision, Rate, RateLimit};
-pub use primitives::run_once::{Begun, Given, JobResult, MAX_RESULT_BYTES, RunOnce, RunOnceOptions};
+#[doc(hidden)]
+pub use primitives::run_once::{Begun, Given};
+pub use primitives::run_once::{JobResult, MAX_RESULT_BYTES, RunOnce, RunOnceOptions};
 pub use primitives::rw_lock::RwLock;
 pub use primitives::scheduled::{
     JobFailure, JobRecord, JobRun, Overlap, RunOutcome, RunRecord, Scheduled, ScheduledJob, ScheduledJobBuilder, Skip,

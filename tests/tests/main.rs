@@ -13,6 +13,7 @@ mod observability;
 mod primitives;
 mod redis;
 mod runtime;
+mod rust_api;
 mod support;
 mod testbed;
 mod upgrade;

@@ -54,6 +54,7 @@ impl Atomic {
 
 impl Replacement {
     /// The number of items that [`Replacement::add`] sends in one request.
+    #[doc(hidden)]
     pub const BATCH: usize = CHUNK_PARTS / 2;
 
     /// Appends `parts` to the new value. Returns the number of items so far, or of bytes for a string.

@@ -8,6 +8,7 @@ use std::time::Duration;
 /// Atomic updates of Redis values. See [`crate::Atomic`].
 #[derive(Clone, Debug)]
 pub struct Atomic(pub(super) crate::Atomic);
+super::async_conversions!(Atomic);
 
 /// An optimistic transaction on watched keys. See [`crate::atomic::Transaction`].
 #[derive(Debug)]

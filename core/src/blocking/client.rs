@@ -2,8 +2,8 @@
 
 use super::{Atomic, Election, Lease, Lock, RateLimit, RunOnce, RwLock, ScheduledJobBuilder, Semaphore, wait};
 use crate::{
-    ClientOptions, ElectionOptions, IntoUrls, JobRecord, LockInfo, LockOptions, Rate, Result, RunOnceOptions,
-    ServerStatus, Stats,
+    ClientOptions, ElectionOptions, IntoUrls, JobRecord, LockInfo, LockOptions, Names, Rate, Result, RunOnceOptions,
+    ServerStatus, Stats, Status,
 };
 use std::time::Duration;
 
@@ -78,6 +78,16 @@ impl Client {
         wait(self.0.inspect(name))
     }
 
+    /// Returns the holders and waiters of the lock, semaphore and read-write lock called `name`. See [`crate::Client::status`].
+    pub fn status(&self, name: &str) -> Result<Status> {
+        wait(self.0.status(name))
+    }
+
+    /// Lists the names that start with `prefix` and are held or waited for. See [`crate::Client::names`].
+    pub fn names(&self, prefix: &str) -> Result<Names> {
+        wait(self.0.names(prefix))
+    }
+
     /// Force-releases a lock, and returns a fencing token that is larger than those of all earlier leases.
     /// See [`crate::Client::break_lock`].
     pub fn break_lock(&self, name: &str) -> Result<u64> {
@@ -102,6 +112,11 @@ impl Client {
     /// Returns this client's counters and histograms, without a network call. See [`crate::Client::stats`].
     pub fn stats(&self) -> Stats {
         self.0.stats()
+    }
+
+    /// Returns the servers' addresses, without credentials.
+    pub fn addresses(&self) -> Vec<String> {
+        self.0.addresses()
     }
 
     /// Checks every server for up to `timeout`, and returns one status per server. See [`crate::Client::ping`].

@@ -8,9 +8,10 @@ use crate::{LockInfo, Result};
 pub struct Election(pub(super) crate::Election);
 super::async_conversions!(Election);
 
-/// Reports the current leader and each later change. See [`crate::LeaderWatch`].
+/// Reports the current leader and each later change, for example to a `for` loop. See [`crate::LeaderWatch`].
 #[derive(Clone, Debug)]
 pub struct LeaderWatch(crate::LeaderWatch);
+super::async_conversions!(LeaderWatch);
 
 impl Election {
     /// Makes a campaign part of the work that holds `lease`. See [`crate::Election::within`].
@@ -51,11 +52,32 @@ impl Election {
     pub fn watch(&self) -> LeaderWatch {
         LeaderWatch(self.0.watch())
     }
+
+    /// Returns the election's name.
+    pub fn name(&self) -> &str {
+        self.0.name()
+    }
 }
 
 impl LeaderWatch {
     /// Returns the current leader on the first call, and then waits for each change. See [`crate::LeaderWatch::next`].
     pub fn next(&self) -> Result<Option<LockInfo>> {
         wait(self.0.next())
+    }
+}
+
+// With `Iterator` itself, a call of `next` on a `&mut LeaderWatch` would change its meaning.
+impl IntoIterator for LeaderWatch {
+    type Item = Result<Option<LockInfo>>;
+    type IntoIter = Box<dyn Iterator<Item = Self::Item> + Send>;
+
+    /// Returns an iterator over the results of [`LeaderWatch::next`], which ends after an error.
+    fn into_iter(self) -> Self::IntoIter {
+        let mut has_failed = false;
+        Box::new(std::iter::from_fn(move || {
+            let item = (!has_failed).then(|| self.next())?;
+            has_failed = item.is_err();
+            Some(item)
+        }))
     }
 }

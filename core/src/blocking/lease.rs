@@ -17,7 +17,7 @@ impl From<Lease> for crate::Lease {
 }
 
 impl Lease {
-    /// Returns the async lease, for its other non-blocking methods such as `on_lost` and `abandon`.
+    /// Returns the async lease, for example for a [fenced transaction](crate::sql).
     pub fn as_async(&self) -> &crate::Lease {
         &self.0
     }
@@ -27,9 +27,19 @@ impl Lease {
         self.0.name()
     }
 
+    /// Returns the names of all the lease's locks, in the order in which they were passed.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.names()
+    }
+
     /// Returns the fencing token, which is larger than that of every earlier lease of this lock. See [`crate::Lease::fence`].
     pub fn fence(&self) -> u64 {
         self.0.fence()
+    }
+
+    /// Returns the TTL with which the lease was acquired or last extended.
+    pub fn ttl(&self) -> Duration {
+        self.0.ttl()
     }
 
     /// Returns whether the lease is still held, by the local clock. See [`crate::Lease::held`].
@@ -45,6 +55,16 @@ impl Lease {
     /// Fails with Lost or Closed unless the lease is still held. This makes no network call. See [`crate::Lease::ensure_held`].
     pub fn ensure_held(&self) -> Result<()> {
         self.0.ensure_held()
+    }
+
+    /// Returns why the lease was lost, or `None` if it was not.
+    pub fn lost_reason(&self) -> Option<LostReason> {
+        self.0.lost_reason()
+    }
+
+    /// Returns whether the lease was ended by [`Lease::release`] or [`Lease::export`] while it was still held.
+    pub fn released(&self) -> bool {
+        self.0.released()
     }
 
     /// Checks with the servers that the lease is still held, without extending it. See [`crate::Lease::confirm`].

@@ -1,7 +1,7 @@
 //! The blocking lock, which can be reentrant.
 
 use super::{Lease, wait};
-use crate::primitives::reentrant;
+use crate::primitives::{reentrant, scoped};
 use crate::{Result, Wait};
 use std::time::Duration;
 
@@ -84,6 +84,33 @@ impl Lock {
     /// Returns the lock's name. For a multi-lock, it is the first name.
     pub fn name(&self) -> &str {
         self.lock.name()
+    }
+
+    /// Returns all the lock's names, in the order that you passed them.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.lock.names()
+    }
+
+    /// Acquires the lock, runs `body`, releases the lock, and returns the body's output. The lock is also released if `body` panics.
+    ///
+    /// Nothing interrupts `body` when the lease is lost, so check the lease between the steps of long work. The result is then
+    /// [`Lost`](crate::ErrorKind::Lost), whatever `body` returns. See [`crate::Lock::run`] for the other errors.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # let client = quorlock::blocking::Client::new("redis://localhost")?;
+    /// client.lock("reports/daily").run(|lease| {
+    ///     for page in (1..=100).take_while(|_| lease.held()) {
+    ///         println!("page {page}, fencing token {}", lease.fence());
+    ///     }
+    /// })?;
+    /// # Ok::<(), quorlock::Error>(())
+    /// ```
+    pub fn run<T>(&self, body: impl FnOnce(&Lease) -> T) -> Result<T> {
+        let lease = self.acquire()?;
+        lease.0.mark_in_use();
+        let output = body(&lease);
+        scoped::ended_in_time(lease.release()).map(|()| output)
     }
 
     /// Acquires the lock, blocking for up to its `wait` timeout. Waiters are served in FIFO order. See [`crate::Lock::acquire`].

@@ -20,6 +20,7 @@ pub enum Begun {
 impl RunOnce {
     /// Returns a lease if the caller should run the job, or else its cached result. It waits for a worker that is running it.
     /// See [`crate::RunOnce::begin`].
+    #[doc(hidden)]
     pub fn begin(&self) -> Result<Begun> {
         Ok(match wait(self.0.begin())? {
             crate::Begun::Ours(lease) => Begun::Ours(Lease(lease)),
@@ -38,6 +39,7 @@ impl RunOnce {
     }
 
     /// Records that the job is done, caches `result` and releases the lease. See [`crate::RunOnce::finish`].
+    #[doc(hidden)]
     pub fn finish(&self, lease: &Lease, result: Option<&[u8]>) -> Result<()> {
         wait(self.0.finish(&lease.0, result))
     }
@@ -65,5 +67,10 @@ impl RunOnce {
     /// Clears the job's result and attempt count, so that it runs again. See [`crate::RunOnce::forget`].
     pub fn forget(&self) -> Result<()> {
         wait(self.0.forget())
+    }
+
+    /// Returns the job's name.
+    pub fn name(&self) -> &str {
+        self.0.name()
     }
 }

@@ -3,6 +3,7 @@
 //! A [`Client`] survives a fork, but its connections and leases do not. They are in a
 //! [`ClientState`](crate::lease::client_state::ClientState), which is created on first use in each process.
 
+pub(crate) mod builder;
 mod primitives;
 
 use crate::backend::reply::Pong;
@@ -91,7 +92,7 @@ impl Client {
         Client::with_options(urls, ClientOptions::default())
     }
 
-    /// Creates a client like [`Client::new`], with options.
+    /// Creates a client like [`Client::new`], with its options in a struct. [`Client::builder`] has all options, including future ones.
     ///
     /// # Errors
     /// [`Invalid`](crate::ErrorKind::Invalid), naming the URL or option that is invalid.

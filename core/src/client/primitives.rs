@@ -77,7 +77,7 @@ impl Client {
         self.handle.run(name, |client| async move { status::status(&client, &keys).await }).await
     }
 
-    /// Lists the names that start with `beginning` and are held or waited for on any server.
+    /// Lists the names that start with `prefix` and are held or waited for on any server.
     ///
     /// With `exact_keys`, recently held names are included. This scans all keys of each server, about 500 per command,
     /// and needs permission to run SCAN.
@@ -87,8 +87,8 @@ impl Client {
     ///
     /// # Cancel safety
     /// This method is cancel safe.
-    pub async fn names(&self, beginning: &str) -> Result<Names> {
-        let (client, prefix) = (self.handle.state()?.clone(), beginning.to_owned());
+    pub async fn names(&self, prefix: &str) -> Result<Names> {
+        let (client, prefix) = (self.handle.state()?.clone(), prefix.to_owned());
         runtime::run(Box::pin(async move { status::names(&client, &prefix).await })).await
     }
 

@@ -7,6 +7,8 @@ pub(crate) mod backend;
 pub(crate) mod summary;
 
 use std::fmt;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The category of an [`Error`], which determines how to handle it.
@@ -111,7 +113,8 @@ impl LostReason {
     }
 }
 
-/// One server's response to the last attempt of a failed call.
+/// One server's response to the last attempt of a failed call. That of a server that failed is the error's
+/// [`source`](std::error::Error::source).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServerReport {
     /// `host:port`, or the path of a Unix socket. It never contains the password.
@@ -143,6 +146,9 @@ struct Details {
     outcome: Option<Outcome>,
     current_fence: Option<u64>,
     deadlock: bool,
+    lost_reason: Option<LostReason>,
+    /// The cause, if it is not a server's. The wrapper keeps `Error` unwind safe.
+    source: Option<Arc<AssertUnwindSafe<Box<dyn std::error::Error + Send + Sync>>>>,
 }
 
 impl Error {
@@ -161,10 +167,13 @@ impl Error {
             outcome: None,
             current_fence: None,
             deadlock: false,
+            lost_reason: None,
+            source: None,
         }))
     }
 
     /// Creates an Invalid error with the message `PARAMETER = VALUE: WHY`.
+    #[doc(hidden)]
     pub fn invalid(parameter: &str, value: impl fmt::Display, why: impl fmt::Display) -> Error {
         Error::new(ErrorKind::Invalid, format!("{} = {}: {why}", excerpt(parameter), excerpt(value)))
     }
@@ -227,6 +236,21 @@ impl Error {
         self
     }
 
+    pub(crate) fn with_lost_reason(mut self, reason: LostReason) -> Error {
+        self.0.lost_reason = Some(reason);
+        self
+    }
+
+    pub(crate) fn with_source(mut self, source: impl std::error::Error + Send + Sync + 'static) -> Error {
+        self.0.source = Some(Arc::new(AssertUnwindSafe(Box::new(source))));
+        self
+    }
+
+    /// The Lost error for a write that found the lock gone.
+    pub(crate) fn taken(message: impl Into<String>) -> Error {
+        Error::new(ErrorKind::Lost, message).with_lost_reason(LostReason::Taken)
+    }
+
     /// The Stale error for a token that is below the largest one seen.
     pub(crate) fn stale(fence: u64, current: u64) -> Error {
         let message = format!("fencing token {fence} is stale: {current} has been seen");
@@ -279,6 +303,11 @@ impl Error {
     /// Returns true for a Busy error that was raised immediately because the caller would have waited for itself.
     pub fn deadlock(&self) -> bool {
         self.0.deadlock
+    }
+
+    /// Returns why the lease was lost, for a Lost error of a lease that this process has held.
+    pub fn lost_reason(&self) -> Option<LostReason> {
+        self.0.lost_reason
     }
 
     /// Returns whether the write took effect, for a failed write.
@@ -341,7 +370,7 @@ impl Error {
             let plural = if d.attempts == 1 { "attempt" } else { "attempts" };
             text += &format!(" ({} {plural} in {}", d.attempts, format_elapsed(d.elapsed));
             for server in d.servers.iter().filter(|it| d.servers.len() > 1 || !d.message.contains(&it.address)) {
-                text += &format!("; {}: {}", server.address, server.cause);
+                text += &format!("; {server}");
             }
             text.push(')');
         }
@@ -355,4 +384,36 @@ impl fmt::Display for Error {
     }
 }
 
-impl std::error::Error for Error {}
+impl std::error::Error for Error {
+    /// Returns the cause: the [`ServerReport`] of a server that failed, or the [`io::Error`](std::io::Error) of an unreadable
+    /// `password_file`. `Display` includes it too, so that a log line is complete without it.
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match &self.0.source {
+            Some(source) => Some(&*source.0),
+            None if self.0.kind == ErrorKind::Busy => None,
+            None => Some(summary::first_failure(&self.0.servers)?),
+        }
+    }
+}
+
+impl fmt::Display for ServerReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.address, self.cause)
+    }
+}
+
+impl std::error::Error for ServerReport {}
+
+/// Implements `Display` with the type's `name` method.
+macro_rules! display_name {
+    ($($type:ty),+) => {$(
+        impl std::fmt::Display for $type {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.pad(self.name())
+            }
+        }
+    )+};
+}
+pub(crate) use display_name;
+
+display_name!(ErrorKind, LostReason, Outcome);

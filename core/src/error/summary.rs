@@ -47,6 +47,12 @@ pub(crate) fn describe_servers(kind: ErrorKind, servers: &[ServerReport]) -> Str
     }
 }
 
+/// Returns the first server that has failed, or else the first that has not replied.
+pub(crate) fn first_failure(servers: &[ServerReport]) -> Option<&ServerReport> {
+    let failures = servers.iter().filter(|server| !ANSWERED.contains(&server.cause.as_str()));
+    failures.min_by_key(|server| server.cause == PENDING)
+}
+
 /// Describes what went wrong with one server.
 pub(crate) fn describe_server(ServerReport { address, cause }: &ServerReport) -> String {
     match cause.as_str() {

@@ -14,6 +14,8 @@ use std::{fmt, mem::ManuallyDrop, pin::pin, time::Duration};
 /// By default, a watchdog task renews the lease in the background. Dropping the lease releases it in the background. A
 /// lease is thread-safe. In a forked child it is inert: its operations fail with Closed, and dropping it does nothing.
 ///
+/// Stop the protected work when the lease is lost: await [`Lease::lost`] beside it, or call [`Lease::ensure_held`] between its steps.
+///
 /// A lease from [`Client::lock_all`](crate::Client::lock_all) covers several locks. Its operations apply to all of
 /// them, and it is lost as soon as any of them is lost.
 #[must_use = "dropping a lease releases it"]
@@ -156,6 +158,7 @@ impl Lease {
 
     /// Records that the lease is held for the code block `block`, and released at its end. For bindings; see
     /// [`Lock::inside`](crate::Lock::inside).
+    #[doc(hidden)]
     pub fn in_block(&self, block: u64) {
         self.mark_in_use();
         if self.level().is_none_or(|level| level.outermost) {
@@ -204,6 +207,11 @@ impl Lease {
             let _ = if process.is_current() { lock.held() } else { lock.lose_with_runtime() };
             lock.lost_reason()
         })
+    }
+
+    /// Returns the error of a lease that is lost.
+    pub(crate) fn loss_error(&self) -> Error {
+        loss_error(self.locks(), None).unwrap_or_else(|| self.lock.lost_error())
     }
 
     /// Returns whether the lease was ended by [`Lease::release`] or [`Lease::export`] while it was still held.
@@ -330,8 +338,23 @@ impl Lease {
 
     /// Waits until the lease is lost, and returns the reason. Never completes if the lease is released first.
     ///
+    /// It completes by the lease's deadline on the local clock, even if the servers hang. [`Lock::run`](crate::Lock::run) does this
+    /// for you.
+    ///
     /// # Cancel safety
     /// This method is cancel safe.
+    ///
+    /// # Examples
+    /// ```no_run
+    /// # async fn work() {}
+    /// # async fn demo(lease: quorlock::Lease) {
+    /// tokio::select! {
+    ///     biased; // check the lease first, also after a pause
+    ///     reason = lease.lost() => println!("stopped: {reason}"),
+    ///     () = work() => {}
+    /// }
+    /// # }
+    /// ```
     pub async fn lost(&self) -> LostReason {
         match self.ended().await {
             Some(reason) => reason,
@@ -345,6 +368,7 @@ impl Lease {
     ///
     /// # Cancel safety
     /// This method is cancel safe.
+    #[doc(hidden)]
     pub async fn ended(&self) -> Option<LostReason> {
         if self.is_inherited() { None } else { ended(self.locks(), self.level()).await }
     }
@@ -354,6 +378,7 @@ impl Lease {
     /// # Errors
     /// - [`Lost`](crate::ErrorKind::Lost): the lease was lost.
     /// - [`Closed`](crate::ErrorKind::Closed): the lease belongs to another process.
+    #[doc(hidden)]
     pub fn end(&self) -> impl Future<Output = Result<()>> + Send + use<> {
         let locks = self.check_process().map(|()| self.locks().cloned().collect::<Vec<_>>());
         let level = self.level().cloned();
@@ -372,6 +397,7 @@ impl Lease {
     ///
     /// # Cancel safety
     /// This method is cancel safe.
+    #[doc(hidden)]
     pub async fn wait_lost(&self, timeout: Option<Duration>) -> Result<Option<LostReason>> {
         self.check_process()?;
         let locks: Vec<_> = self.locks().cloned().collect();
@@ -392,6 +418,7 @@ impl Lease {
     ///
     /// The callback runs on a thread of the library, with the signal mask of the thread that calls this method. A slow callback delays
     /// neither renewals nor the callbacks of other leases, which may then run concurrently.
+    #[doc(hidden)]
     pub fn on_lost(&self, callback: Option<Box<dyn FnOnce(LostReason) + Send>>) {
         if callback.is_some() && !self.is_inherited() {
             self.lock.client.process.callbacks.prepare();
@@ -437,6 +464,7 @@ impl Lease {
     ///
     /// Bindings call this when a lease is garbage-collected. They must not release it, because the program may still
     /// rely on the lock.
+    #[doc(hidden)]
     pub fn abandon(&self) {
         if !self.is_inherited() && self.exit_level(true) == Exit::Last {
             self.abandon_locks();

@@ -25,7 +25,7 @@ impl Credentials {
         Credentials { username: non_empty(username.as_ref()), ..Credentials::password(password) }
     }
 
-    /// Creates credentials for the user in [`ClientOptions::username`](super::ClientOptions::username) or in the URL.
+    /// Creates credentials for the user in [`username`](crate::ClientBuilder::username) or in the URL.
     pub fn password(password: impl AsRef<str>) -> Credentials {
         Credentials { username: None, password: non_empty(password.as_ref()).unwrap_or_default() }
     }
@@ -88,10 +88,9 @@ impl CredentialsProvider {
     ///
     /// # Examples
     /// ```
-    /// use quorlock::{Client, ClientOptions, Credentials, CredentialsProvider};
+    /// use quorlock::{Client, Credentials, CredentialsProvider};
     /// let provider = CredentialsProvider::new(|| std::env::var("REDIS_TOKEN").map(Credentials::password));
-    /// let options = ClientOptions { credentials: Some(provider), ..ClientOptions::default() };
-    /// let client = Client::with_options("redis://app@localhost", options)?;
+    /// let client = Client::builder("redis://app@localhost").credentials(provider).build()?;
     /// # Ok::<(), quorlock::Error>(())
     /// ```
     pub fn new<E>(function: impl Fn() -> Result<Credentials, E> + Send + Sync + 'static) -> CredentialsProvider {
@@ -112,8 +111,10 @@ impl CredentialsProvider {
 
     /// The provider behind `password_file`. The path is made absolute, because a daemon changes its directory.
     pub(super) fn from_file(path: &Path) -> Result<CredentialsProvider> {
-        let invalid =
-            |error| Error::invalid("password_file", redact_path(path), format_args!("cannot be read: {error}"));
+        let invalid = |error: io::Error| {
+            Error::invalid("password_file", redact_path(path), format_args!("cannot be read: {error}"))
+                .with_source(error)
+        };
         // Opening a pipe could block, or consume its only content.
         match path.metadata().map_err(invalid)? {
             metadata if metadata.is_dir() => return Err(invalid(io::ErrorKind::IsADirectory.into())),

@@ -37,7 +37,9 @@ impl From<Duration> for Wait {
     }
 }
 
-/// Options of a client. `None` selects the default. `Debug` shows no password, certificate or key.
+/// Options of a client, as a struct. `None` selects the default. `Debug` shows no password, certificate or key.
+///
+/// Prefer [`Client::builder`](crate::Client::builder): this struct gets no new fields, because they would break struct literals.
 #[derive(Clone, Default)]
 pub struct ClientOptions {
     /// The default [`LockOptions::ttl`] of this client's locks. Defaults to 30 s.

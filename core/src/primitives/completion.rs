@@ -5,10 +5,11 @@
 
 use crate::backend::interface::Backend;
 use crate::backend::reply::Response;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, ErrorKind, LostReason, Result};
 use crate::lease::handle::Lease;
 use crate::lease::held_lock::HeldLock;
 use crate::options::Wait;
+use crate::primitives::scoped;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::retry::Retry;
 use crate::quorum::votes::Verdict;
@@ -39,11 +40,7 @@ where
     let complete = async move {
         held.on_end.notify_waiters();
         record.await.inspect_err(|_| held.release_in_background())?;
-        Ok(match held.release().await {
-            // The release continues in the background.
-            Err(error) if error.kind() == ErrorKind::Unavailable => Ok(()),
-            released => released.map(drop),
-        })
+        Ok(scoped::ended_in_time(held.release().await))
     };
     runtime::run_to_completion(Box::pin(complete)).await.map_err(named)
 }
@@ -65,7 +62,7 @@ pub(super) async fn store(
         }
         match ballot.decide().await {
             Verdict::Yes => Ok(ballot),
-            Verdict::No => Err(Error::new(ErrorKind::Lost, format!("the lease was lost before {what} was stored"))),
+            Verdict::No => Err(Error::taken(format!("the lease was lost before {what} was stored"))),
             Verdict::NoQuorum | Verdict::Undecided => {
                 Err(ballot.unavailable(client, &format!("store {what} of"), started))
             }
@@ -74,7 +71,8 @@ pub(super) async fn store(
     Retry::new(client, Wait::For(remaining), remaining).run(attempt).await.map_err(|error| match error.kind() {
         ErrorKind::Unavailable => {
             let reason = "the lease expired before the job's completion was recorded, so it may run again";
-            Error::new(ErrorKind::Lost, format!("{reason} ({})", error.message()))
+            let lost = Error::new(ErrorKind::Lost, format!("{reason} ({})", error.message()));
+            lost.with_lost_reason(LostReason::Expired).with_source(error)
         }
         _ => error,
     })

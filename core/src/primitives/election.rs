@@ -11,12 +11,9 @@ use crate::lease::handle::Lease;
 use crate::options::{self, LockOptions, Wait};
 use crate::primitives::admin::inspect::{self, LockInfo};
 use crate::primitives::lock::Lock;
-use crate::primitives::lock_delay;
-use crate::runtime::clock::Moment;
-use crate::runtime::{self, events};
-use futures_util::FutureExt;
+use crate::primitives::{lock_delay, scoped};
+use crate::runtime::events;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// Options for a leader election. `None` selects the default.
@@ -40,11 +37,8 @@ pub struct ElectionOptions {
 /// resigns, and the next candidate leads immediately.
 #[derive(Debug, Clone)]
 pub struct Election {
-    lock: Lock,
+    pub(super) lock: Lock,
 }
-
-/// The minimum time between two polls of a [`LeaderWatch`].
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Election {
     pub(crate) fn new(handle: &ClientHandle, name: String, options: ElectionOptions) -> Result<Election> {
@@ -55,6 +49,7 @@ impl Election {
     }
 
     /// Declares the code blocks that the caller is in. For bindings; see [`Lock::inside`].
+    #[doc(hidden)]
     pub fn inside(self, blocks: Vec<u64>) -> Election {
         Election { lock: self.lock.inside(blocks) }
     }
@@ -154,12 +149,6 @@ impl Election {
         Ok(Some(LockInfo { remaining, ..info }).filter(|leader| leader.held && !remaining.is_zero()))
     }
 
-    /// Returns a watcher that reports changes of the leader.
-    pub fn watch(&self) -> LeaderWatch {
-        let state = WatchState { polled_at: AtomicU64::new(0), term: AtomicU64::new(NOT_REPORTED) };
-        LeaderWatch { election: self.clone(), state: Arc::new(state) }
-    }
-
     /// Returns the election's name.
     pub fn name(&self) -> &str {
         self.lock.name()
@@ -168,73 +157,8 @@ impl Election {
 
 /// Returns whether the leader's work completed within its term, judging by the result of the release that followed.
 pub(crate) fn completed_in_term(released: Result<bool>) -> Result<bool, Error> {
-    match released {
+    match scoped::ended_in_time(released) {
         Err(error) if error.kind() == ErrorKind::Lost => Ok(false),
-        // The lease lasted until the work completed, and the release continues in the background.
-        Err(error) if error.kind() == ErrorKind::Unavailable => Ok(true),
-        released => released.map(|_| true),
-    }
-}
-
-/// Reports changes of an election's leader. Created by [`Election::watch`].
-#[derive(Debug, Clone)]
-pub struct LeaderWatch {
-    election: Election,
-    state: Arc<WatchState>,
-}
-
-/// This uses atomics, because another thread could hold a mutex during a fork.
-#[derive(Debug)]
-struct WatchState {
-    /// The time of the last poll on the client's clock; 0 before the first.
-    polled_at: AtomicU64,
-    /// The term that was last reported, [`NO_LEADER`] or [`NOT_REPORTED`].
-    term: AtomicU64,
-}
-
-const NO_LEADER: u64 = 0;
-const NOT_REPORTED: u64 = u64::MAX;
-
-impl LeaderWatch {
-    /// Waits for the next change of leader or term, and returns the new leader, or `None` if there is none.
-    ///
-    /// The first call returns the current state. The watcher polls once per second and retries through outages, so it
-    /// may miss a term shorter than a second.
-    ///
-    /// # Errors
-    /// Only non-retryable errors are returned: Refused, Closed and Cancelled.
-    ///
-    /// # Cancel safety
-    /// This method is cancel safe.
-    pub async fn next(&self) -> Result<Option<LockInfo>> {
-        let (watch, handle) = (self.clone(), &self.election.lock.handle);
-        let client = handle.state()?.clone();
-        let since = handle.interrupt_mark(&client);
-        let (leader, term) = runtime::run(Box::pin(async move {
-            loop {
-                let (polled_at, now) = (watch.state.polled_at.load(Ordering::Relaxed), client.clock.now());
-                if polled_at != 0 {
-                    let sleep = tokio::time::sleep((Moment(polled_at) + POLL_INTERVAL).since(now));
-                    client.cancellable(&since, sleep.map(Ok)).await?;
-                }
-                watch.state.polled_at.store(client.clock.now().0, Ordering::Relaxed);
-                match watch.election.leader().await {
-                    Ok(leader) => {
-                        let term = leader.as_ref().and_then(|leader| leader.fence).unwrap_or(NO_LEADER);
-                        if watch.state.term.load(Ordering::Relaxed) != term {
-                            return Ok((leader, term));
-                        }
-                    }
-                    Err(error) if error.kind() == ErrorKind::Unavailable => {
-                        events::debug!(name = watch.election.name(), %error, "cannot read the current leader");
-                    }
-                    Err(error) => return Err(error),
-                }
-            }
-        }))
-        .await?;
-        // The term is recorded outside the task, so that a change counts as reported only if the caller receives it.
-        self.state.term.store(term, Ordering::Relaxed);
-        Ok(leader)
+        ended => ended.map(|()| true),
     }
 }

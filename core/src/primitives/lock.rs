@@ -14,8 +14,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use tracing::Instrument;
 
+/// This is limited because each permit is an entry on the server.
+const MAX_PERMITS_PER_LEASE: u32 = 1000;
+
 /// A lock's name and options. It is reusable, and threads and tasks can share it.
 ///
+/// [`Lock::run`] holds the lock while a closure runs. [`Lock::acquire`] returns a [`Lease`], which holds it until you release or drop it.
 /// A holder that acquires it again waits like any other caller, unless it passes its lease to [`Lock::within`].
 ///
 /// Get one from [`Client::lock`](crate::Client::lock) or [`Client::lock_all`](crate::Client::lock_all), or from a
@@ -67,6 +71,7 @@ impl Lock {
     ///
     /// If one of them holds the lock, an acquire fails immediately as a deadlock. A caller inside a block that holds any lease is still
     /// served while the client drains. [`SOME_BLOCK`](crate::bridge::SOME_BLOCK) stands for an unknown block.
+    #[doc(hidden)]
     pub fn inside(self, blocks: Vec<u64>) -> Lock {
         Lock { blocks, ..self }
     }
@@ -79,8 +84,18 @@ impl Lock {
     pub(crate) fn validated(self) -> Result<Lock> {
         let settings = self.handle.settings();
         self.names().try_for_each(|name| keys::validate_name(name, settings))?;
+        self.check_permits()?;
         settings.lock_settings(&self.options)?;
         Ok(self)
+    }
+
+    fn check_permits(&self) -> Result<()> {
+        let Mode::Permits { count, total } = self.mode else { return Ok(()) };
+        let max = total.min(MAX_PERMITS_PER_LEASE);
+        if !(1..=max).contains(&count) {
+            return Err(Error::invalid("n", count, format_args!("must be from 1 to {max}")));
+        }
+        Ok(())
     }
 
     /// Sets how long the backend keeps the lock if it is not renewed. Defaults to the client's setting, else 30 s.
@@ -162,6 +177,7 @@ impl Lock {
 
     /// Validates the lock, and returns each name with its keys, and the options with their defaults filled in.
     pub(super) fn resolve(&self) -> Result<(Vec<(String, Keys)>, LockSettings)> {
+        self.check_permits()?;
         let settings = self.handle.settings();
         let with_keys = |name: &String| Ok((name.clone(), keys::for_mode(name, settings, self.mode)?));
         let locks = self.names.iter().map(with_keys).collect::<Result<_>>()?;
@@ -173,12 +189,13 @@ impl Lock {
     /// Acquires the lock, waiting up to its `wait` timeout. Waiters are served in FIFO order.
     ///
     /// # Errors
-    /// - Busy: the lock was still held when `wait` expired.
-    /// - Unavailable: the server, or a majority of the quorum, was unavailable until then. Without a timeout, for longer than one TTL.
-    /// - Refused: the server rejected the credentials, permissions or key type.
-    /// - Invalid: the name or an option is invalid. Nothing was sent.
-    /// - Closed: the client is closed, or was closed during the wait.
-    /// - Cancelled: [`Client::interrupt`](crate::Client::interrupt) was called.
+    /// - [`Busy`](ErrorKind::Busy): the lock was still held when `wait` expired.
+    /// - [`Unavailable`](ErrorKind::Unavailable): the server, or a majority of the quorum, was unavailable until then. Without a timeout,
+    ///   for longer than one TTL.
+    /// - [`Refused`](ErrorKind::Refused): the server rejected the credentials, permissions or key type.
+    /// - [`Invalid`](ErrorKind::Invalid): the name or an option is invalid. Nothing was sent.
+    /// - [`Closed`](ErrorKind::Closed): the client is closed, or was closed during the wait.
+    /// - [`Cancelled`](ErrorKind::Cancelled): [`Client::interrupt`](crate::Client::interrupt) was called.
     ///
     /// # Cancel safety
     /// Dropping the future cancels the attempt immediately and undoes it in the background, so nothing stays locked.

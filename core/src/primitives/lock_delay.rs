@@ -7,7 +7,7 @@ use crate::backend::interface::Backend;
 use crate::backend::keys::Keys;
 use crate::backend::request::LockDelay;
 use crate::backend::token::NO_CLIENT;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, Result};
 use crate::lease::held_lock::HeldLock;
 use crate::options::Wait;
 use crate::primitives::side_key;
@@ -43,7 +43,7 @@ pub(super) async fn record(lock: &Arc<HeldLock>, delay: Duration) -> Result<()> 
                 ballot.detach(client);
                 Ok(())
             }
-            Verdict::No => Err(Error::new(ErrorKind::Lost, "the lease was lost immediately after it was granted")),
+            Verdict::No => Err(Error::taken("the lease was lost immediately after it was granted")),
             Verdict::NoQuorum | Verdict::Undecided => Err(ballot.error(client, "record lock_delay for", started)),
         }
     };

@@ -15,6 +15,15 @@ use crate::runtime;
 ///
 /// Readers and writers wait in one FIFO queue, so neither starves. The fencing token increases with each writer.
 /// Readers get the last writer's token; on a quorum, at least that.
+///
+/// # Examples
+/// ```no_run
+/// # async fn demo(client: quorlock::Client) -> quorlock::Result<()> {
+/// let prices = client.rw_lock("prices")?;
+/// prices.read().run(async |_| println!("reading, beside other readers")).await?;
+/// prices.write().run(async |lease| println!("writing with token {}", lease.fence())).await?;
+/// # Ok(()) }
+/// ```
 #[derive(Debug, Clone)]
 pub struct RwLock(Lock);
 

@@ -7,6 +7,7 @@ use crate::backend::reply::Holders;
 use crate::error::{Error, Result};
 use crate::lease::client_handle::ClientHandle;
 use crate::lease::client_state::ClientState;
+use crate::lease::handle::Lease;
 use crate::options::LockOptions;
 use crate::primitives::admin::inspect::describe_clients;
 use crate::primitives::lock::Lock;
@@ -16,16 +17,24 @@ use std::sync::Arc;
 /// A fair distributed semaphore, which limits the number of concurrent holders. Created by [`Client::semaphore`](crate::Client::semaphore);
 /// cheap to clone.
 ///
-/// Each permit is a [`Lease`](crate::Lease): it is renewed automatically, and expires with its TTL if its holder
+/// Each permit is a [`Lease`]: it is renewed automatically, and expires with its TTL if its holder
 /// crashes. Waiters are served in FIFO order.
+///
+/// # Examples
+/// ```no_run
+/// # async fn demo(client: quorlock::Client) -> quorlock::Result<()> {
+/// let gpus = client.semaphore("gpus", 8)?;
+/// gpus.permit().run(async |_| println!("on one GPU")).await?;
+///
+/// let lease = gpus.acquire_many(3).await?;
+/// lease.release().await?;
+/// # Ok(()) }
+/// ```
 #[derive(Debug, Clone)]
 pub struct Semaphore {
     lock: Lock,
     permits: u32,
 }
-
-/// This is limited because each permit is an entry on the server.
-const MAX_PERMITS_PER_LEASE: u32 = 1000;
 
 impl Semaphore {
     pub(crate) fn new(handle: &ClientHandle, name: String, permits: u32) -> Result<Semaphore> {
@@ -43,24 +52,37 @@ impl Semaphore {
         Ok(Semaphore { lock, permits })
     }
 
-    /// Returns a handle whose leases each take `n` permits atomically, in FIFO order.
+    /// Acquires a permit with the client's default options. It is short for `permit().acquire()`.
     ///
-    /// Taking permits one at a time can deadlock: two callers that each need 3 of 4 could get 2 each.
-    ///
-    /// # Errors
-    /// - [`Invalid`](crate::ErrorKind::Invalid): `n` is 0, exceeds the number of permits, or is over 1000.
-    pub fn taking(&self, n: u32) -> Result<Semaphore> {
-        let max = self.permits.min(MAX_PERMITS_PER_LEASE);
-        if !(1..=max).contains(&n) {
-            return Err(Error::invalid("n", n, format_args!("must be from 1 to {max}")));
-        }
-        let mode = Mode::Permits { count: n, total: self.permits };
-        Ok(Semaphore { lock: self.lock.clone().in_mode(mode), permits: self.permits })
+    /// Errors and cancel safety are as for [`Lock::acquire`].
+    pub fn acquire(&self) -> impl Future<Output = Result<Lease>> + Send + use<> {
+        self.permit().acquire()
     }
 
-    /// Returns a [`Lock`] that acquires a permit.
+    /// Acquires `n` permits atomically, as one lease. It is short for [`permits(n)`](Semaphore::permits)`.acquire()`.
+    ///
+    /// Errors and cancel safety are as for [`Lock::acquire`].
+    pub fn acquire_many(&self, n: u32) -> impl Future<Output = Result<Lease>> + Send + use<> {
+        self.permits(n).acquire()
+    }
+
+    /// Returns a [`Lock`] for one permit, on which you can set options, and call [`run`](Lock::run) or [`try_acquire`](Lock::try_acquire).
     pub fn permit(&self) -> Lock {
         self.lock.clone()
+    }
+
+    /// Returns a [`Lock`] for `n` permits, which it takes atomically and in FIFO order.
+    ///
+    /// Taking permits one at a time can deadlock: two callers that each need 3 of 4 could get 2 each. An acquire fails with Invalid if
+    /// `n` is 0, exceeds the number of permits, or is over 1000.
+    pub fn permits(&self, n: u32) -> Lock {
+        self.lock.clone().in_mode(Mode::Permits { count: n, total: self.permits })
+    }
+
+    /// Returns a handle whose [`permit`](Semaphore::permit) takes `n` permits, after validating `n`.
+    #[doc(hidden)]
+    pub fn taking(&self, n: u32) -> Result<Semaphore> {
+        Ok(Semaphore { lock: self.permits(n).validated()?, permits: self.permits })
     }
 
     /// Like [`Semaphore::permit`], but takes the options as a struct and validates them immediately.

@@ -11,5 +11,6 @@ mod keys;
 mod reentrancy;
 mod release;
 mod renewal;
+mod scoped;
 mod transfer;
 mod waiting;

@@ -9,6 +9,36 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 #[test]
+fn acquire_many_takes_its_permits_as_one_lease() {
+    let server = Server::start();
+    let pool = async_client(server.url()).semaphore("pool", 4).unwrap();
+    run(async {
+        let (three, _one) = (pool.acquire_many(3).await.unwrap(), pool.acquire().await.unwrap());
+        assert_eq!(pool.available().await.unwrap(), 0);
+        three.release().await.unwrap();
+        assert!(pool.permits(4).try_acquire().await.unwrap().is_none());
+        assert_eq!(pool.available().await.unwrap(), 3);
+    });
+    let pool = quorlock::blocking::Semaphore::from(pool);
+    let _two = pool.acquire_many(2).unwrap();
+    eventually("the dropped permit is free", || pool.available().unwrap() == 2);
+}
+
+#[test]
+fn an_impossible_number_of_permits_is_refused_before_anything_is_sent() {
+    let server = Server::start();
+    let client = async_client(server.url());
+    for (permits, n, max) in [(4, 0, 4), (4, 5, 4), (u32::MAX, 1001, 1000)] {
+        let error = run(client.semaphore("pool", permits).unwrap().acquire_many(n)).unwrap_err();
+        assert_eq!(
+            (error.kind(), error.message()),
+            (ErrorKind::Invalid, &*format!("n = {n}: must be from 1 to {max}"))
+        );
+    }
+    assert_eq!(server.keys("*"), [""; 0]);
+}
+
+#[test]
 fn only_n_callers_hold_permits_and_a_release_admits_the_next() {
     let servers = [Server::start()];
     run(async {

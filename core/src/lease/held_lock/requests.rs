@@ -179,7 +179,10 @@ impl HeldLock {
         client.contenders.notify_released(&self.keys.lock);
         let result = match ballot.tally.verdict() {
             Verdict::Yes => Ok(true),
-            Verdict::No => Err(self.lease_error(ErrorKind::Lost, "was lost: the lock was no longer held at release")),
+            Verdict::No => {
+                let error = self.lease_error(ErrorKind::Lost, "was lost: the lock was no longer held at release");
+                Err(error.with_lost_reason(LostReason::Taken))
+            }
             // A majority is known not to hold our lock any more.
             Verdict::NoQuorum if ballot.tally.yes + ballot.tally.no >= majority => Ok(true),
             Verdict::NoQuorum | Verdict::Undecided => Err(self.named(ballot.unavailable(client, "release", started))),

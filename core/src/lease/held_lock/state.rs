@@ -472,7 +472,11 @@ impl HeldLock {
     }
 
     pub(crate) fn lost_error(&self) -> Error {
-        let what = match self.lost_reason() {
+        let reason = self.lost_reason();
+        let lost = |what: &str| {
+            self.lease_error(ErrorKind::Lost, what).with_lost_reason(reason.unwrap_or(LostReason::Expired))
+        };
+        let what = match reason {
             Some(LostReason::Taken) => "was lost: the lock was broken, deleted or taken by another client",
             Some(LostReason::MaxHold) => "was lost: it was held for longer than max_hold",
             Some(LostReason::Closed) if self.client.process.descriptors_closed() => {
@@ -485,10 +489,10 @@ impl HeldLock {
                 let why = self.expiry_cause().map(|cause| format!(" without a successful renewal: {cause}"));
                 let (why, servers) = (why.unwrap_or_default(), self.last_failure.servers());
                 let what = format!("expired after {} s{why}", ttl.as_millis() as f64 / 1000.0);
-                return self.lease_error(ErrorKind::Lost, &what).with_lease_options(ttl, renew).with_servers(servers);
+                return lost(&what).with_lease_options(ttl, renew).with_servers(servers);
             }
         };
-        self.lease_error(ErrorKind::Lost, what)
+        lost(what)
     }
 
     /// Creates the error `lease on "NAME" WHAT`.

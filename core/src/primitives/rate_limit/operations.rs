@@ -39,6 +39,7 @@ impl RateLimit {
     /// Takes `n` tokens from this client's current [batch](Rate::batch), without a network call or a wait.
     ///
     /// Returns `None` if the batch has too few left; call [`RateLimit::take`] then.
+    #[doc(hidden)]
     pub fn take_local(&self, n: u64) -> Option<Decision> {
         let [Part { key, rate, .. }] = &self.parts[..] else { return None };
         rate.batch.filter(|_| n > 0)?;

@@ -83,6 +83,7 @@ impl RunOnce {
     }
 
     /// Declares the code blocks that the caller is in. For bindings; see [`Lock::inside`].
+    #[doc(hidden)]
     pub fn inside(self, blocks: Vec<u64>) -> RunOnce {
         RunOnce { lock: self.lock.inside(blocks), ..self }
     }
@@ -104,6 +105,7 @@ impl RunOnce {
     ///
     /// # Cancel safety
     /// As for [`Lock::acquire`].
+    #[doc(hidden)]
     pub async fn begin(&self) -> Result<Begun> {
         Ok(match self.begin_given().await? {
             Begun::Ours(lease) => Begun::Ours(lease),
@@ -112,6 +114,7 @@ impl RunOnce {
     }
 
     /// Like [`RunOnce::begin`], but also returns the result's encoding.
+    #[doc(hidden)]
     pub async fn begin_given(&self) -> Result<Begun<Given>> {
         self.lock.refuse_reentry()?;
         let start = |job: RunOnce, client: Arc<ClientState>| {
@@ -186,11 +189,13 @@ impl RunOnce {
     ///
     /// # Cancel safety
     /// Dropping the future does not stop the operation.
+    #[doc(hidden)]
     pub async fn finish(&self, lease: &Lease, result: Option<&[u8]>) -> Result<()> {
         self.finish_given(lease, result.map(<[u8]>::to_vec).into()).await
     }
 
     /// Like [`RunOnce::finish`], but also stores the result's encoding.
+    #[doc(hidden)]
     pub async fn finish_given(&self, lease: &Lease, given: Given) -> Result<()> {
         let held = lease.first_lock().clone();
         if held.name != self.name() || lease.locks().count() > 1 {
@@ -224,10 +229,14 @@ impl RunOnce {
 
     /// Runs `body` unless the job has already run, and returns the new or stored result.
     ///
-    /// If the lease is lost, the body's future is dropped.
+    /// This waits for a worker that is running the job, and retries through outages. The result is stored before the lock is released.
+    /// One over 64 KiB is dropped with a warning, and the job still counts as done. If the lease is lost, the body's future is dropped.
     ///
     /// # Errors
-    /// The errors of `body`, [`RunOnce::begin`] and [`RunOnce::finish`].
+    /// Those of `body` and [`Lock::acquire`], and:
+    /// - [`Busy`](crate::ErrorKind::Busy): the wait expired while the job was running elsewhere, or had failed within `retry_after`.
+    /// - [`Refused`](crate::ErrorKind::Refused): the job has reached [`RunOnce::max_attempts`].
+    /// - [`Lost`](crate::ErrorKind::Lost): the lease ended before the result was stored. The job may run again.
     ///
     /// # Cancel safety
     /// Dropping the future drops the body's future, and the job counts as failed.
@@ -264,6 +273,7 @@ impl RunOnce {
     }
 
     /// Like [`RunOnce::result`], but also returns the result's encoding.
+    #[doc(hidden)]
     pub async fn given(&self) -> Result<Option<Given>> {
         self.run_on_executor(|job, client| async move { job.read_result(&client, ReadFrom::All).await }).await
     }

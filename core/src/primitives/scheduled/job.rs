@@ -88,11 +88,7 @@ impl ScheduledJob {
             Scheduled::Skipped(skip) => return Ok(Scheduled::Skipped(skip)),
         };
         lease.mark_in_use();
-        let result = tokio::select! {
-            biased;
-            result = body(&run, &lease) => result,
-            _ = lease.lost() => return Err(lease.first_lock().lost_error().into()),
-        };
+        let result = lease.until_lost(async { body(&run, &lease).await }).await?;
         run.report(&lease, result).await.map(Scheduled::Run)
     }
 

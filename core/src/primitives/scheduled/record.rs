@@ -80,3 +80,5 @@ impl RunOutcome {
         }
     }
 }
+
+crate::error::display_name!(RunOutcome);

@@ -75,6 +75,8 @@ impl SkipReason {
     }
 }
 
+crate::error::display_name!(SkipReason);
+
 impl fmt::Display for Skip {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let time =

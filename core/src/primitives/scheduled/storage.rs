@@ -143,7 +143,7 @@ impl Storage {
         match ballot.decide().await {
             Verdict::Yes => ballot.detach(client),
             Verdict::No => {
-                return Err(Error::new(ErrorKind::Lost, "the lease was lost immediately after it was granted"));
+                return Err(Error::taken("the lease was lost immediately after it was granted"));
             }
             Verdict::NoQuorum | Verdict::Undecided => return Err(ballot.error(client, "store the record of", started)),
         }

@@ -1,0 +1,190 @@
+//! `Lock::run`, async and blocking.
+
+use crate::support::{LONG, async_client, client};
+use futures_util::FutureExt;
+use quorlock::{Client, ErrorKind, Lease, Lock, LockOptions, LostReason};
+use quorlock_tests::{Server, eventually, leftover_keys, ms, run};
+use std::future::pending;
+use std::panic::AssertUnwindSafe;
+use std::sync::atomic::{AtomicBool, Ordering};
+use tokio::sync::oneshot;
+
+/// Returns a lock of each kind, all of which exclude a second holder.
+fn locks(client: &Client) -> [Lock; 4] {
+    [
+        client.lock("orders"),
+        client.lock_all(["orders", "stock"], LockOptions::default()).unwrap(),
+        client.rw_lock("orders").unwrap().write(),
+        client.semaphore("orders", 4).unwrap().permits(3),
+    ]
+}
+
+/// Records whether the lease was still held when the work was dropped.
+struct Work<'a>(&'a Lease, &'a AtomicBool);
+
+impl Drop for Work<'_> {
+    fn drop(&mut self) {
+        self.1.store(self.0.held(), Ordering::SeqCst);
+    }
+}
+
+#[test]
+fn run_holds_the_lock_during_the_body_and_frees_it_before_returning() {
+    let server = Server::start();
+    let (ours, theirs) = (async_client(server.url()), async_client(server.url()));
+    run(async {
+        for (lock, rival) in locks(&ours).into_iter().zip(locks(&theirs)) {
+            let body = async |lease: &Lease| {
+                assert!(rival.try_acquire().await.unwrap().is_none());
+                Err::<(), u64>(lease.fence())
+            };
+            let fence = lock.run(body).await.unwrap().unwrap_err();
+            let next = rival.try_acquire().await.unwrap().expect("the lock is free, although the body has failed");
+            assert!(next.fence() > fence);
+            next.release().await.unwrap();
+        }
+    });
+}
+
+#[test]
+fn readers_run_concurrently() {
+    let server = Server::start();
+    let reader = async_client(server.url()).rw_lock("prices").unwrap().read().wait(LONG);
+    let both = tokio::sync::Barrier::new(2);
+    let read = || reader.run(async |_| drop(both.wait().await));
+    run(async { tokio::try_join!(read(), read()) }).unwrap();
+}
+
+#[test]
+fn run_does_not_call_the_body_without_the_lock() {
+    let server = Server::start();
+    let lock = async_client(server.url()).lock("orders").wait(ms(0));
+    let _held = run(lock.acquire()).unwrap();
+    assert_eq!(run(lock.run(async |_| unreachable!())).unwrap_err().kind(), ErrorKind::Busy);
+    let lock = quorlock::blocking::Lock::from(lock);
+    assert_eq!(lock.run(|_| unreachable!()).unwrap_err().kind(), ErrorKind::Busy);
+}
+
+#[test]
+fn a_loss_drops_the_body_and_reports_the_reason() {
+    let server = Server::start();
+    let (ours, operator) = (async_client(server.url()), async_client(server.url()));
+    run(async {
+        for lock in locks(&ours) {
+            let body = async |lease: &Lease| {
+                operator.break_lock("orders").await.unwrap();
+                // This finds the loss without waiting for the next renewal.
+                lease.confirm().await.unwrap_err();
+                pending::<()>().await;
+            };
+            let error = lock.run(body).await.unwrap_err();
+            assert_eq!((error.kind(), error.lost_reason()), (ErrorKind::Lost, Some(LostReason::Taken)), "{error}");
+        }
+    });
+    eventually("the rest of the multi-lock is released", || !server.exists("lock:{stock}"));
+}
+
+#[test]
+fn a_body_that_is_ready_takes_no_step_after_a_loss() {
+    let server = Server::start();
+    let lock = async_client(server.url()).lock("orders").max_hold(ms(3000));
+    let (started, (resume, resumed)) = (AtomicBool::new(false), oneshot::channel());
+    let mut call = Box::pin(lock.run(async |_| {
+        started.store(true, Ordering::SeqCst);
+        resumed.await.unwrap();
+        unreachable!("the body continues without the lock");
+    }));
+    // Not polling the call is what a paused process does.
+    eventually("the body starts", || call.as_mut().now_or_never().is_none() && started.load(Ordering::SeqCst));
+    eventually("the lock expires", || !server.exists("lock:{orders}"));
+    resume.send(()).unwrap();
+    assert_eq!(run(call).unwrap_err().lost_reason(), Some(LostReason::MaxHold));
+}
+
+#[test]
+fn a_loss_that_only_the_release_finds_is_reported() {
+    let server = Server::start();
+    let delete = || server.cmd(&["DEL", "lock:{orders}"]);
+    let from_async = run(async_client(server.url()).lock("orders").run(async |_| delete()));
+    for result in [from_async, client(server.url()).lock("orders").run(|_| delete())] {
+        assert_eq!(result.unwrap_err().lost_reason(), Some(LostReason::Taken));
+    }
+}
+
+#[test]
+fn an_unconfirmed_release_does_not_discard_the_output() {
+    let server = Server::start();
+    let proxy = server.proxy();
+    let lock = Client::new(proxy.url()).unwrap().lock("orders");
+    let body = async |_: &Lease| {
+        proxy.refuse();
+        "paid"
+    };
+    assert_eq!(run(lock.run(body)).unwrap(), "paid");
+    assert!(server.exists("lock:{orders}"));
+}
+
+#[test]
+fn cancelling_drops_the_body_before_the_lock_is_released() {
+    let server = Server::start();
+    let (held_at_drop, (started, has_started)) = (AtomicBool::new(false), oneshot::channel());
+    let call = async_client(server.url()).lock("orders").run(async |lease| {
+        let _work = Work(lease, &held_at_drop);
+        started.send(()).unwrap();
+        pending::<()>().await;
+    });
+    run(async {
+        tokio::select! {
+            result = call => panic!("{result:?}"),
+            _ = has_started => {}
+        }
+    });
+    assert!(held_at_drop.load(Ordering::SeqCst));
+    eventually("the lock is released", || leftover_keys(&server).is_empty());
+}
+
+#[test]
+fn a_panic_releases_the_lock() {
+    let server = Server::start();
+    let lock = async_client(server.url()).lock("orders").ttl(LONG * 20).wait(LONG);
+    assert!(run(AssertUnwindSafe(lock.run(async |_| panic!("in the body"))).catch_unwind()).is_err());
+    let lock = quorlock::blocking::Lock::from(lock);
+    assert!(std::panic::catch_unwind(AssertUnwindSafe(|| lock.run(|_| panic!("in the body")))).is_err());
+    lock.run(|_| ()).unwrap();
+}
+
+#[test]
+fn closing_the_client_in_the_body_keeps_the_lock_until_the_body_ends() {
+    let server = Server::start();
+    let client = client(server.url());
+    let result = client.lock("orders").run(|_| {
+        client.close(ms(0)).unwrap();
+        assert!(server.exists("lock:{orders}"));
+    });
+    assert_eq!(result.unwrap_err().lost_reason(), Some(LostReason::Closed));
+    assert!(!server.exists("lock:{orders}"));
+}
+
+#[test]
+fn run_can_be_spawned_and_nested() {
+    async fn audit(client: &Client, outer: &Lease, label: &str) -> quorlock::Result<(u64, usize)> {
+        client.lock("orders").within(outer).run(async |inner| (inner.fence(), label.len())).await
+    }
+    let server = Server::start();
+    let client = async_client(server.url());
+    let call = client.lock("orders").run(async move |outer| {
+        assert_eq!(audit(&client, outer, "paid").await.unwrap(), (outer.fence(), 4));
+        outer.confirm().await
+    });
+    run(async { tokio::spawn(call).await }).unwrap().unwrap().expect("the inner call leaves the lock held");
+    assert!(!server.exists("lock:{orders}"));
+}
+
+#[test]
+fn blocking_run_is_reentrant_if_the_lock_is() {
+    let server = Server::start();
+    let lock = client(server.url()).lock("orders").reentrant(true).wait(LONG);
+    let (outer, inner) = lock.run(|outer| (outer.fence(), lock.run(|inner| inner.fence()).unwrap())).unwrap();
+    assert_eq!(outer, inner);
+    assert!(!server.exists("lock:{orders}"));
+}
