@@ -2,7 +2,7 @@
 //!
 //!     account_transfer [tasks] [transfers of each]
 
-use quorlock::{Atomic, Client, ClientOptions, Value};
+use quorlock::{Atomic, Client, Value};
 use std::error::Error;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -21,8 +21,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     let url = std::env::var("REDIS_URLS").unwrap_or_else(|_| "redis://localhost".into());
     // A transfer whose answer does not come in this time may have been made or not: the error's outcome is unknown then.
-    let options = ClientOptions { server_timeout: Some(Duration::from_secs(5)), ..Default::default() };
-    let client = Client::with_options([&*url], options)?;
+    let client = Client::builder(&*url).server_timeout(Duration::from_secs(5)).build()?;
     let bank = client.atomic();
 
     // Opened with 100 each, unless they exist.

@@ -31,15 +31,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// POST /orders/42: locks "orders/42". Dropped while it waits, it leaves nothing locked.
 async fn handle(client: &Client, path: &str) -> (&'static str, String) {
     let lock = client.lock(path.trim_matches('/')).wait(Duration::from_secs(5));
-    match lock.acquire().await {
-        Ok(lease) => {
-            change_order(&lease).await;
-            match lease.release().await {
-                Ok(_) => ("200 OK", format!("done with fence {}", lease.fence())),
-                Err(error) => ("500 Internal Server Error", error.to_string()),
-            }
-        }
-        // Others hold it, or too few servers answer: the caller may try again.
+    match lock.run(async |lease| change_order(lease).await).await {
+        Ok(fence) => ("200 OK", format!("done with fence {fence}")),
+        // The lock is held, or the servers are unreachable: the caller may try again.
         Err(error) if matches!(error.kind(), ErrorKind::Busy | ErrorKind::Unavailable) => {
             ("503 Service Unavailable", error.to_string())
         }
@@ -48,8 +42,9 @@ async fn handle(client: &Client, path: &str) -> (&'static str, String) {
 }
 
 /// The work that needs the lock.
-async fn change_order(_lease: &Lease) {
+async fn change_order(lease: &Lease) -> u64 {
     tokio::time::sleep(Duration::from_millis(50)).await;
+    lease.fence()
 }
 
 /// As much HTTP as an example needs.

@@ -1,4 +1,4 @@
-//! Long work under a lock: stops when the lease is lost, and in good order at SIGTERM.
+//! Long work under a lock: stops when the lease is lost, and shuts down gracefully on SIGTERM.
 //!
 //!     long_work [parts of work, 100 ms each]
 
@@ -16,30 +16,27 @@ async fn main() -> Result<ExitCode, Box<dyn Error>> {
     let mut stop = signal(SignalKind::terminate())?;
 
     let lock = client.lock("reports/daily").ttl(Duration::from_secs(3)).wait(Duration::from_secs(5));
-    let lease = tokio::select! {
-        lease = lock.acquire() => lease?,
-        _ = stop.recv() => return Ok(ExitCode::SUCCESS), // the attempt is dropped here, and undone
-    };
-    println!("holding the lock");
-
-    // It is renewed by a thread of the library, however long the work takes.
     tokio::select! {
-        () = work(parts) => println!("done"),
-        // The work is dropped at its next await.
-        reason = lease.lost() => {
-            eprintln!("lost the lock ({}): stopped", reason.name());
-            return Ok(ExitCode::from(2));
-        }
+        // The lease is renewed however long the work takes. If it is lost, the work is dropped at its next await.
+        result = lock.run(async |_| work(parts).await) => match result {
+            Ok(()) => println!("done"),
+            Err(error) => {
+                let Some(reason) = error.lost_reason() else { return Err(error.into()) };
+                eprintln!("lost the lock ({reason}): stopped");
+                return Ok(ExitCode::from(2));
+            }
+        },
+        // Dropping the call ends the wait or the work, and releases the lock.
         _ = stop.recv() => println!("stopped"),
     }
 
-    lease.release().await?;
     // In a program with more than one task: refuses new locks, and gives the holders 5 s to finish.
     client.close(Duration::from_secs(5)).await?;
     Ok(ExitCode::SUCCESS)
 }
 
 async fn work(parts: u32) {
+    println!("holding the lock");
     for part in 1..=parts {
         tokio::time::sleep(Duration::from_millis(100)).await;
         println!("part {part} of {parts}");
