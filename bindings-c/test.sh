@@ -72,7 +72,7 @@ exports() {
     readelf -d "$library" | grep -q 'SONAME.*\[libquorlock.so.0\]' || fail "soname"
     readelf -d "$library" | grep -q NODELETE || fail "-z nodelete"
     for name in $(declared); do
-        grep -q "$name(" "$tests/null.c" "$tests"/null_*.h || fail "$name is missing in null.c"
+        grep -q "$name(" "$tests"/null*.[ch] || fail "$name is missing in null.c"
     done
     grep -q . "$work/exported" && echo "ok exports: $(wc -l <"$work/exported") functions, all of them quorlock_"
 }
@@ -133,11 +133,26 @@ guest() { program guest; }
 cancel() { program cancel; }
 request() { program request; }
 daemon() { program daemon; }
+completion_queue() { program completion_queue; }
+abandon() { program abandon; }
+monitoring() { program monitoring; }
+
+# Every function of the header has a non-blocking form that a test starts, or a reason why it needs none.
+non_blocking() {
+    exempt=$(grep -v -e '^#' -e '^$' "$tests/no_async_form.txt" | paste -sd'|')
+    for name in $(declared | grep -Evx "quorlock_($exempt)"); do
+        grep -Eq "COMPLETES\([A-Z]+, $name\(" "$tests/non_blocking.c" || fail "$name is in neither non_blocking.c nor no_async_form.txt"
+    done
+    blocking=$(grep -lE 'wait_for|block_on|blocking::' bindings-c/src/*.rs | paste -sd' ')
+    [ "$blocking" = "bindings-c/src/perform.rs bindings-c/src/reentrant.rs" ] || fail "only perform.rs and reentrant.rs may block: $blocking"
+    program non_blocking
+}
 loops() { (flags="$flags $(pkg-config --cflags --libs libuv)" && program loops); }
 scopes() {
-    awk '/^```cpp$/ { on = 1; next } /^```$/ { on = 0 } on' docs/c.md | sed "s|redis://localhost|unix://$work/redis.sock|" >"$work/page.cc"
+    awk -v to="$work/page" '/^```cpp$/ { file = to (++n) ".cc"; next } /^```$/ { file = "" } file { print >file }' docs/c.md
+    sed -i "s|redis://localhost|unix://$work/redis.sock|" "$work"/page*.cc
     server
-    for source in "$tests/scopes.cc" "$work/page.cc"; do
+    for source in "$tests/scopes.cc" "$tests/handlers.cc" "$work"/page*.cc; do
         # shellcheck disable=SC2086
         g++ -std=c++17 -g $strict -Wshadow -Wconversion "$source" -o "$work/scopes" $flags
         timeout 120 "$work/scopes" "unix://$work/redis.sock"
@@ -145,11 +160,42 @@ scopes() {
     end_server
     echo "ok scopes: quorlock.hpp"
 }
+
+# The libuv example serves more orders than it may open files, stops an order whose lease is lost, and drains on SIGTERM.
+libuv_daemon() {
+    make --silent -C "$work" -f "$PWD/examples/c/Makefile" VPATH="$PWD/examples/c" libuv_daemon
+    server
+    log=$work/libuv.log
+    export REDIS_URLS="unix://$work/redis.sock"
+    # shellcheck disable=SC3045
+    (ulimit -n 64 && timeout 120 "$work/libuv_daemon" 1000 0 >"$log") || fail "libuv_daemon"
+    [ "$(grep -c 'done$' "$log")" = 1000 ] || fail "libuv_daemon has not finished 1000 orders"
+
+    timeout 120 "$work/libuv_daemon" 1 600000 >"$log.lost" 2>&1 &
+    daemon=$!
+    eventually grep 'order 0 started' "$log.lost"
+    redis-cli -s "$work/redis.sock" del 'lock:{accounts/0}' >/dev/null
+    ! wait $daemon && grep -q 'order stopped: .* was lost' "$log.lost" || fail "after a loss: $(cat "$log.lost")"
+
+    timeout --foreground 120 "$work/libuv_daemon" 1000 1000 >"$log.drained" &
+    daemon=$!
+    eventually grep 'started' "$log.drained"
+    kill $daemon
+    wait $daemon || fail "libuv_daemon fails on SIGTERM"
+    finished=$(grep -c 'done$' "$log.drained")
+    [ "$finished" -lt 1000 ] && [ "$finished" = "$(grep -c started "$log.drained")" ] || fail "after SIGTERM: $(cat "$log.drained")"
+    is_free accounts/0 || fail "libuv_daemon leaves a lock behind"
+    unset REDIS_URLS
+    end_server
+    echo "ok libuv_daemon"
+}
 null() {
     cargo build --quiet --profile ci -p quorlock-c --features test-panic
     cp "$built/libquorlock.so" "$work/panic/libquorlock.so.0"
     cargo build --quiet --profile ci -p quorlock-c
     program null
+    program null_completion
+    LD_LIBRARY_PATH=$work/panic "$work/null_completion" panic 2>"$work/panics" || { cat "$work/panics" && fail "null_completion panic"; }
     LD_LIBRARY_PATH=$work/panic "$work/null" panic 2>"$work/panics" || { cat "$work/panics" && fail "null panic"; }
 }
 conformance() { steps scenarios scenarios_on_backends; }
@@ -249,7 +295,7 @@ host() {
     echo "ok $name"
 }
 
-# Runs the code of docs/other-languages.md verbatim. Ruby and Java run only if they are installed.
+# Runs the code of docs/other-languages.md verbatim. Ruby and Java run only if they are installed, and virtual threads need Java 21.
 hosts() {
     mkdir "$work/hosts"
     awk -v to="$work/hosts/page." '/^```[a-z]+$/ { file = to substr($0, 4); next } /^```$/ { file = "" } file { print >file }' \
@@ -273,6 +319,10 @@ hosts() {
     jna=/usr/share/java/jna.jar
     ! command -v java >/dev/null || [ ! -e $jna ] ||
         host Java java -Djna.library.path="$prefix/lib" -cp $jna "$work/hosts/page.java"
+    awk '/^```java virtual-threads$/ { on = 1; next } /^```$/ { on = 0 } on' docs/other-languages.md |
+        sed "s|redis://localhost|unix://$work/redis.sock|" >"$work/hosts/virtual.java"
+    [ ! -e $jna ] || ! java --version 2>/dev/null | grep -Eq '^[a-z]+ (2[1-9]|[3-9][0-9])' ||
+        host "virtual threads in Java" java -Djna.library.path="$prefix/lib" -cp $jna "$work/hosts/virtual.java"
     end_server
 }
 
@@ -300,6 +350,11 @@ leaks() {
     program cycle
     timeout 300 valgrind --quiet --leak-check=full --show-leak-kinds=definite --errors-for-leak-kinds=definite \
         --undef-value-errors=no --error-exitcode=9 "$work/cycle" || fail "valgrind"
+    for name in non_blocking abandon monitoring; do
+        program $name >/dev/null
+        timeout 300 valgrind --quiet --leak-check=full --show-leak-kinds=definite --errors-for-leak-kinds=definite \
+            --undef-value-errors=no --child-silent-after-fork=yes --error-exitcode=9 "$work/$name" >/dev/null || fail "valgrind $name"
+    done
     echo "ok leaks: none by valgrind"
 }
 
@@ -320,7 +375,7 @@ beside() {
 # `make test` runs the fast half, and `make test-all` both.
 fast() {
     beside scenarios exports header readme behaviour atomic transaction rate_limit uses memory request cancel faults process guest daemon \
-        loops scopes ending scheduled
+        loops scopes ending scheduled completion_queue non_blocking abandon monitoring libuv_daemon
 }
 slow() { beside scenarios_on_backends null static install archive hosts leaks; }
 

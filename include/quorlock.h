@@ -20,11 +20,13 @@
  *   on it have returned.
  * - An unexpected NULL, invalid UTF-8 or an unknown value returns QUORLOCK_INVALID, with a message that
  *   names the parameter. A bug in the library returns QUORLOCK_INTERNAL and does not abort the process.
- * - Loss and log callbacks run on library threads, and a slow one delays no renewal. They must not
- *   throw C++ exceptions. Blocking functions return QUORLOCK_INVALID inside them.
+ * - A function that waits for a server also has a non-blocking form, whose result arrives through the
+ *   client's completion queue. See quorlock_client_async.
+ * - Loss, completion and log callbacks run on library threads, and a slow one delays no renewal. They
+ *   must not throw C++ exceptions. Blocking functions return QUORLOCK_INVALID inside them.
  * - pthread_cancel takes effect after the thread's current call returns.
- * - After fork, a client also works in the child. Leases, transactions and replacements belong to the
- *   process that created them. In the child, their functions return QUORLOCK_CLOSED and freeing them
+ * - After fork, a client also works in the child. Leases, calls, transactions and replacements belong to
+ *   the process that created them. In the child, their functions return QUORLOCK_CLOSED and freeing them
  *   does nothing.
  * - exit flushes the streams, and then releases the leases of the exiting thread and of threads that
  *   have ended. After a signal, _exit or a crash, leases expire with their TTL.
@@ -66,7 +68,7 @@
             QUORLOCK_DEFAULT, QUORLOCK_DEFAULT, QUORLOCK_DEFAULT, QUORLOCK_DEFAULT,     \
             NULL, NULL, NULL, NULL, NULL, QUORLOCK_DEFAULT, QUORLOCK_DEFAULT,           \
             QUORLOCK_DEFAULT, QUORLOCK_DEFAULT, NULL, NULL, NULL, NULL, NULL, NULL,     \
-            QUORLOCK_DEFAULT                                                            \
+            QUORLOCK_DEFAULT, NULL                                                      \
     }
 
 /** Initializes a quorlock_transaction_options with its defaults. */
@@ -98,9 +100,9 @@
 #define quorlock_rate_init quorlock_rate_init_strict
 
 /** Initializes a quorlock_client_options. The function quorlock_client_options_init() remains for programs compiled before `max_ttl_ms` existed,
- *  quorlock_client_options_init_guard() for those compiled before `confirm_replicas`, and quorlock_client_options_init_replicas() for
- *  those compiled before `username`. */
-#define quorlock_client_options_init quorlock_client_options_init_credentials
+ *  quorlock_client_options_init_guard() for those compiled before `confirm_replicas`, quorlock_client_options_init_replicas() for
+ *  those compiled before `username`, and quorlock_client_options_init_credentials() for those compiled before `language`. */
+#define quorlock_client_options_init quorlock_client_options_init_language
 
 /**
  * No timeout, for durations that allow it. Any other duration above 49 days is QUORLOCK_INVALID, because it is probably a
@@ -190,7 +192,11 @@ enum quorlock_status
     /**
      * The wait was cancelled by quorlock_client_interrupt.
      */
-    QUORLOCK_CANCELLED = 10
+    QUORLOCK_CANCELLED = 10,
+    /**
+     * Not an error: a non-blocking call has started, and quorlock_call_finish returns its status. See quorlock_client_async.
+     */
+    QUORLOCK_PENDING = 100
 };
 #ifndef __cplusplus
 #if __STDC_VERSION__ >= 202311L
@@ -448,10 +454,9 @@ typedef int32_t quorlock_kind;
 #endif /* __cplusplus */
 
 /**
- * An asynchronous call, begun by a function whose name ends in _start.
- *
- * Watch the descriptor from quorlock_call_fd. When it is readable, stop watching it and call quorlock_call_finish. That
- * function and quorlock_call_cancel free the call. Until then, it uses two descriptors.
+ * A non-blocking call, from a function whose name ends in _async or _start. End it exactly once, with quorlock_call_finish or
+ * quorlock_call_cancel. A lease that it has acquired is renewed until then. It uses no descriptor unless you call
+ * quorlock_call_fd.
  */
 typedef struct quorlock_call quorlock_call;
 
@@ -665,6 +670,11 @@ typedef struct quorlock_client_options {
      * and logs a warning. Default: 0. This is the other languages' tls_verify, inverted so that a zeroed field is safe.
      */
     uint32_t tls_skip_verify;
+    /**
+     * The language that others see for this client's locks, such as "go": up to 32 ASCII letters, digits or characters of
+     * "+#._-". NULL selects "c".
+     */
+    const char *language;
 } quorlock_client_options;
 
 /**
@@ -782,7 +792,7 @@ typedef struct quorlock_lock_info {
      */
     const char *holder_host;
     /**
-     * "rust", "python", "node" or "c".
+     * "rust", "python", "node", "c", or the `language` in its client's options.
      */
     const char *holder_language;
     /**
@@ -799,6 +809,88 @@ typedef struct quorlock_lock_info {
  * Receives a result from quorlock_client_inspect or quorlock_client_holders. It is valid only during the call.
  */
 typedef void (*quorlock_inspect_fn)(void *user, const struct quorlock_lock_info *lock);
+
+/**
+ * A holder or a waiter. Unknown details are NULL or 0.
+ */
+typedef struct quorlock_holder {
+    /**
+     * The host name of its machine or container.
+     */
+    const char *host;
+    /**
+     * "rust", "python", "node", "c", or the `language` in its client's options.
+     */
+    const char *language;
+    /**
+     * The version of quorlock that it uses.
+     */
+    const char *version;
+    /**
+     * The label that the lock was acquired with. It is NULL for a waiter.
+     */
+    const char *label;
+    /**
+     * When its client was first used, in milliseconds since 1970 by its own clock.
+     */
+    uint64_t since_ms;
+    /**
+     * Its process ID.
+     */
+    uint32_t pid;
+} quorlock_holder;
+
+/**
+ * A snapshot of the lock, semaphore and read-write lock of one name, for monitoring.
+ */
+typedef struct quorlock_name_status {
+    /**
+     * The state of the lock. It is never NULL.
+     */
+    const struct quorlock_lock_info *lock;
+    /**
+     * When the lock was acquired, in milliseconds since 1970, or 0 if that is unknown.
+     */
+    uint64_t since_ms;
+    /**
+     * The total number of waiters for all three.
+     */
+    uint64_t waiters;
+    /**
+     * The holders of the semaphore's permits.
+     */
+    const struct quorlock_holder *permits;
+    /**
+     * The length of `permits`.
+     */
+    size_t permits_len;
+    /**
+     * The holders of the read-write lock.
+     */
+    const struct quorlock_holder *rw;
+    /**
+     * The length of `rw`.
+     */
+    size_t rw_len;
+    /**
+     * The first 20 waiters of each of the three, in order.
+     */
+    const struct quorlock_holder *queue;
+    /**
+     * The length of `queue`.
+     */
+    size_t queue_len;
+} quorlock_name_status;
+
+/**
+ * Receives the result of quorlock_client_status. It is valid only during the call.
+ */
+typedef void (*quorlock_name_status_fn)(void *user, const struct quorlock_name_status *status);
+
+/**
+ * Receives one name from quorlock_client_names. It is valid only during the call.
+ */
+typedef void (*quorlock_name_fn)(void *user, const char *name);
 
 /**
  * Options of a scheduled job. Initialize with QUORLOCK_SCHEDULE_OPTIONS_INIT or quorlock_schedule_options_init.
@@ -979,6 +1071,11 @@ typedef struct quorlock_decision {
 } quorlock_decision;
 
 /**
+ * Called when a client's completion queue has new entries.
+ */
+typedef void (*quorlock_completion_fn)(void *user);
+
+/**
  * A histogram of durations. The buckets' inclusive upper bounds are 1, 2, 5, 10, 20, 50, 100, 200, 500, 1000, 2000, 5000,
  * 10000, 30000 and 60000 ms. The last bucket has no bound.
  */
@@ -1157,6 +1254,12 @@ quorlock_status quorlock_credentials_set(struct quorlock_credentials *credential
 /**
  * Sets every field to its default, like QUORLOCK_CLIENT_OPTIONS_INIT. Call it as quorlock_client_options_init.
  */
+quorlock_status quorlock_client_options_init_language(struct quorlock_client_options *options);
+
+/**
+ * Initializes the fields before `language`, and sets a size that excludes it. It remains for programs compiled before that
+ * field existed.
+ */
 quorlock_status quorlock_client_options_init_credentials(struct quorlock_client_options *options);
 
 /**
@@ -1172,6 +1275,9 @@ quorlock_status quorlock_client_new(const char *const *urls,
 
 /**
  * Frees the client's handle. Its leases keep being renewed until they are released or freed; quorlock_client_close ends them.
+ *
+ * Freeing a client's last handle also closes its completion queue. That waits for a running completion callback, and cancels the
+ * calls that the queue has not reported yet. You must still end those; quorlock_call_finish returns QUORLOCK_CLOSED.
  */
 void quorlock_client_free(struct quorlock_client *client);
 
@@ -1232,6 +1338,25 @@ quorlock_status quorlock_client_adopt(const struct quorlock_client *client,
                                       struct quorlock_lease **lease);
 
 /**
+ * Shuts the client down gracefully. Waiting and new acquires return QUORLOCK_CLOSED, except blocking ones on a thread that holds
+ * a lease, and those within a lease. Holders have up to `drain_ms` to release their leases. Those still held are then reported
+ * as lost, and are no longer renewed. A lock that another running thread acquired stays taken until its lease is released or
+ * freed, or its TTL expires. The other locks are released. Handles stay valid until they are freed, and the
+ * completion queue keeps working.
+ *
+ * An event loop goes on working while the client closes. So the lock of a lease from an _async call stays taken too, and a
+ * non-blocking close also leaves the locks of its own thread.
+ */
+quorlock_status quorlock_client_close(const struct quorlock_client *client,
+                                      uint32_t drain_ms);
+
+/**
+ * Cancels the current waits in all threads with QUORLOCK_CANCELLED. Later calls are not affected. To cancel only one request's
+ * waits, see quorlock_client_for_request. On Linux, it is safe to call from a signal handler.
+ */
+void quorlock_client_interrupt(const struct quorlock_client *client);
+
+/**
  * Checks every server in parallel for up to `timeout_ms`, for example in a readiness probe. It then calls `each` for every
  * server, on this thread, in the order of the URLs. QUORLOCK_DEFAULT selects 1 s. Returns QUORLOCK_OK even if no server replied.
  */
@@ -1249,23 +1374,8 @@ quorlock_status quorlock_client_servers(const struct quorlock_client *client,
                                         void *user);
 
 /**
- * Shuts the client down gracefully. Waiting and new acquires return QUORLOCK_CLOSED, except blocking ones on a thread that holds
- * a lease, and those within a lease. Holders have up to `drain_ms` to release their leases. Those still held are then reported
- * as lost, and are no longer renewed. A lock that another running thread acquired stays taken until its lease is released or
- * freed, or its TTL expires. The other locks are released. Handles stay valid until they are freed.
- */
-quorlock_status quorlock_client_close(const struct quorlock_client *client,
-                                      uint32_t drain_ms);
-
-/**
- * Cancels the current waits in all threads with QUORLOCK_CANCELLED. Later calls are not affected. To cancel only one request's
- * waits, see quorlock_client_for_request. On Linux, it is safe to call from a signal handler.
- */
-void quorlock_client_interrupt(const struct quorlock_client *client);
-
-/**
  * Creates a handle to the same client for a single request. Free it with quorlock_client_free. It shares the client's
- * connections, and closing it closes the client.
+ * connections and completion queue, and closing it closes the client.
  *
  * quorlock_last_error reports, on any thread, the last failure of a call made through `request` or through its leases, rate
  * limits and other handles. quorlock_client_interrupt on `request` cancels only those calls' waits, including future ones.
@@ -1288,6 +1398,15 @@ quorlock_status quorlock_last_error(const struct quorlock_client *request,
  * runs after this returns, and you may call it from that callback.
  */
 void quorlock_lease_free(struct quorlock_lease *lease);
+
+/**
+ * Frees the lease without releasing it, and logs a warning if it was held. Call this instead of quorlock_lease_free from a
+ * finalizer, because the program may still be working under a lease that it no longer refers to. Renewal stops, and the lock
+ * expires with its TTL; neither exit nor quorlock_client_close releases it. For nested leases, renewal stops with the last one.
+ *
+ * It never blocks. No loss callback starts after it returns, but it does not wait for one that has started.
+ */
+void quorlock_lease_abandon(struct quorlock_lease *lease);
 
 /**
  * Returns the fencing token, or 0 for NULL. It is below 2^53, and larger than that of every earlier lease of the lock. Send it
@@ -1407,6 +1526,25 @@ quorlock_status quorlock_client_inspect(const struct quorlock_client *client,
 quorlock_status quorlock_client_break_lock(const struct quorlock_client *client,
                                            const char *name,
                                            uint64_t *fence);
+
+/**
+ * Reads the holders and waiters of the lock, semaphore and read-write lock called `name`, and passes them to `found` on this
+ * thread. It changes nothing. The errors are those of quorlock_client_inspect.
+ */
+quorlock_status quorlock_client_status(const struct quorlock_client *client,
+                                       const char *name,
+                                       quorlock_name_status_fn found,
+                                       void *user);
+
+/**
+ * Calls `each` on this thread, in bytewise order, for every name that starts with `prefix` and is in use as a lock, semaphore or
+ * read-write lock. "" selects all names. It scans all keys of the servers, so it is meant for monitoring. The errors are those
+ * of quorlock_client_inspect.
+ */
+quorlock_status quorlock_client_names(const struct quorlock_client *client,
+                                      const char *prefix,
+                                      quorlock_name_fn each,
+                                      void *user);
 
 /**
  * Acquires one permit of the semaphore `name`, which has `permits` in total. A crashed holder's permit is freed when its TTL
@@ -2192,9 +2330,163 @@ quorlock_status quorlock_rate_limit_reset(const struct quorlock_rate_limit *rate
 void quorlock_rate_limit_free(struct quorlock_rate_limit *rate_limit);
 
 /**
+ * Returns a handle that makes one call non-blocking. Pass it as the first argument of any function that would wait:
+ *
+ *     status = quorlock_client_acquire(quorlock_client_async(client, job, &job->call), "a", NULL, &job->lease);
+ *
+ * That function copies its inputs, starts the operation, and returns QUORLOCK_PENDING. When the operation has completed,
+ * quorlock_client_next_completion reports `user`. quorlock_call_finish then returns the status and writes the outputs, which
+ * must stay valid until you finish or cancel the call. With any other status than QUORLOCK_PENDING, nothing will be reported,
+ * and you free the call with quorlock_call_cancel.
+ *
+ * `call` owns the returned handle, so do not free that. The handles that you pass in need not outlive the call. The _reentrant
+ * functions have no non-blocking form; use quorlock_client_acquire_within.
+ *
+ * Returns NULL, and sets the last error to QUORLOCK_INVALID, if an argument is NULL.
+ */
+const struct quorlock_client *quorlock_client_async(const struct quorlock_client *client,
+                                                    void *user,
+                                                    struct quorlock_call **call);
+
+/**
+ * Like quorlock_client_async, for a lease. Freeing the lease releases it, even while such a call is pending.
+ */
+const struct quorlock_lease *quorlock_lease_async(const struct quorlock_lease *lease,
+                                                  void *user,
+                                                  struct quorlock_call **call);
+
+/**
+ * Like quorlock_client_async, for an election.
+ */
+const struct quorlock_election *quorlock_election_async(const struct quorlock_election *election,
+                                                        void *user,
+                                                        struct quorlock_call **call);
+
+/**
+ * Like quorlock_client_async, for a run-once job.
+ */
+const struct quorlock_run_once *quorlock_run_once_async(const struct quorlock_run_once *job,
+                                                        void *user,
+                                                        struct quorlock_call **call);
+
+/**
+ * Like quorlock_client_async, for a scheduled job.
+ */
+const struct quorlock_scheduled_job *quorlock_scheduled_job_async(const struct quorlock_scheduled_job *job,
+                                                                  void *user,
+                                                                  struct quorlock_call **call);
+
+/**
+ * Like quorlock_client_async, for a run of a scheduled job.
+ */
+const struct quorlock_job_run *quorlock_job_run_async(const struct quorlock_job_run *run,
+                                                      void *user,
+                                                      struct quorlock_call **call);
+
+/**
+ * Like quorlock_client_async, for a rate limit.
+ */
+const struct quorlock_rate_limit *quorlock_rate_limit_async(const struct quorlock_rate_limit *rate_limit,
+                                                            void *user,
+                                                            struct quorlock_call **call);
+
+/**
+ * Like quorlock_client_async, for a transaction. Finish each call before you use the transaction again.
+ */
+const struct quorlock_transaction *quorlock_transaction_async(const struct quorlock_transaction *transaction,
+                                                              void *user,
+                                                              struct quorlock_call **call);
+
+/**
+ * Like quorlock_client_async, for a replacement. Finish each call before you use the replacement again.
+ */
+const struct quorlock_replacement *quorlock_replacement_async(const struct quorlock_replacement *replacement,
+                                                              void *user,
+                                                              struct quorlock_call **call);
+
+/**
+ * Takes the oldest completed call off the client's completion queue, and stores its pointer in `user`. End that call with
+ * quorlock_call_finish. `user` receives NULL if no call completes within `timeout_ms`, which is 0 in an event loop and may be
+ * QUORLOCK_FOREVER. Neither quorlock_client_interrupt nor quorlock_client_close ends this wait.
+ *
+ * All handles of a client share one queue, and each call is reported once, to one thread. A forked child has its own queue.
+ *
+ * Returns QUORLOCK_INVALID if `timeout_ms` is not 0 inside a callback.
+ */
+quorlock_status quorlock_client_next_completion(const struct quorlock_client *client,
+                                                uint32_t timeout_ms,
+                                                void **user);
+
+/**
+ * Stores in `fd` a descriptor for poll, epoll, kqueue or libuv, which is readable while the completion queue is not empty. When
+ * it is, call quorlock_client_next_completion until that reports NULL. On Windows it is a SOCKET, for select, WSAPoll or
+ * uv_poll_init_socket.
+ *
+ * The client owns it, so do not read or close it. Stop watching it before you free the client's last handle.
+ *
+ * Returns QUORLOCK_UNAVAILABLE if the process has no descriptor left.
+ */
+quorlock_status quorlock_client_completion_fd(const struct quorlock_client *client,
+                                              int *fd);
+
+/**
+ * Registers a `callback` that is called after calls have completed, and promptly if the queue is not empty. One run may stand
+ * for many calls. It either wakes your event loop, or empties the queue itself with quorlock_client_next_completion. It may
+ * start, finish and cancel calls.
+ *
+ * It runs on a library thread, with the signal mask of the thread that registered it, and never concurrently with itself. A
+ * slow callback delays neither renewals nor loss callbacks. It replaces the previous callback, and NULL removes it. Once this
+ * returns, the previous callback is no longer running, unless you called this from inside it. A forked child has no callback
+ * until it sets its own.
+ */
+quorlock_status quorlock_client_on_completion(const struct quorlock_client *client,
+                                              quorlock_completion_fn callback,
+                                              void *user);
+
+/**
+ * Puts a call from a _start function on its client's completion queue, which reports `user` once the call has completed.
+ *
+ * Returns QUORLOCK_INVALID if `user` is NULL or the call is on the queue already, and QUORLOCK_CLOSED if the client was freed.
+ */
+quorlock_status quorlock_call_enqueue(const struct quorlock_call *call,
+                                      void *user);
+
+/**
+ * Stores in `fd` a descriptor for this call alone, which becomes and stays readable when the call has completed. On Windows it
+ * is a SOCKET. The call owns it, so do not read or close it, and stop watching it before you end the call. For many calls, use
+ * quorlock_client_completion_fd instead.
+ *
+ * Returns QUORLOCK_UNAVAILABLE if the process has no descriptor left.
+ */
+quorlock_status quorlock_call_fd(const struct quorlock_call *call,
+                                 int *fd);
+
+/**
+ * Returns the status of the started function, and frees the call.
+ *
+ * For a call from an _async function, this writes that function's outputs and runs its callback, on this thread. Pass NULL as
+ * `lease`. If a lease was lost before you finished the call that acquired it, the status is QUORLOCK_LOST.
+ *
+ * For a call from a _start function, `lease` receives the acquired lease or NULL. If `lease` itself is NULL, that lease is
+ * released.
+ *
+ * If the call has not completed, this waits for it. Where it cannot wait (in a callback, or if your event loop made the call's
+ * own descriptor non-blocking), it cancels the call and returns QUORLOCK_CANCELLED.
+ */
+quorlock_status quorlock_call_finish(struct quorlock_call *call,
+                                     struct quorlock_lease **lease);
+
+/**
+ * Cancels and frees the call, without waiting. The completion queue does not report it afterwards, and its outputs are never
+ * written. A lock that it has acquired is released. A release, a close, or the end of a job continues, and any other write may
+ * or may not be applied.
+ */
+void quorlock_call_cancel(struct quorlock_call *call);
+
+/**
  * Starts quorlock_client_acquire and returns immediately; see quorlock_call. It reports invalid arguments itself, and
  * quorlock_call_finish reports everything else. The strings and options need not outlive this function, and the client's
- * handle need not outlive the call.
+ * handle need not outlive the call. To learn when it has completed, use quorlock_call_enqueue or quorlock_call_fd.
  */
 quorlock_status quorlock_client_acquire_start(const struct quorlock_client *client,
                                               const char *name,
@@ -2269,29 +2561,6 @@ quorlock_status quorlock_lease_wait_lost_start(const struct quorlock_lease *leas
  */
 quorlock_status quorlock_lease_release_start(struct quorlock_lease *lease,
                                              struct quorlock_call **call);
-
-/**
- * Stores in `fd` a descriptor for poll, epoll or libuv, which becomes and stays readable when the call has ended. The call
- * owns it, so do not read or close it. Returns QUORLOCK_INVALID on Windows.
- */
-quorlock_status quorlock_call_fd(const struct quorlock_call *call,
-                                 int *fd);
-
-/**
- * Returns the status of the started function, and frees the call. `lease` receives the acquired lease or NULL. If `lease`
- * itself is NULL, that lease is released.
- *
- * If the call has not ended, this waits for it. Where it cannot wait (in a callback, or if your event loop made the descriptor
- * non-blocking), it cancels the call and returns QUORLOCK_CANCELLED.
- */
-quorlock_status quorlock_call_finish(struct quorlock_call *call,
-                                     struct quorlock_lease **lease);
-
-/**
- * Cancels and frees the call, without waiting. A lock that it has acquired is released, and a release in progress continues.
- * Stop watching its descriptor first.
- */
-void quorlock_call_cancel(struct quorlock_call *call);
 
 /**
  * Expires everything held under `name` on the in-process test backend. `server` is its "memory://NAME" URL or its NAME. Except

@@ -13,10 +13,13 @@
 
 #include <chrono>
 #include <cstdint>
+#include <exception>
+#include <future>
 #include <memory>
 #include <optional>
 #include <stdexcept>
 #include <string>
+#include <type_traits>
 #include <utility>
 #include <vector>
 
@@ -124,6 +127,83 @@ private:
     std::shared_ptr<const std::string> label_; // copies point to the same text
 };
 
+class lease;
+
+namespace detail {
+
+// A non-blocking call with its output and its handler. The completion queue reports its address.
+struct pending {
+    pending() = default;
+    pending(const pending &) = delete;
+    virtual ~pending() { quorlock_call_cancel(call); }
+    virtual void complete() = 0;
+    quorlock_call *call = nullptr;
+};
+
+template <class Result, class Handler> struct pending_for final : pending {
+    explicit pending_for(Handler given) : handler(std::move(given)) {}
+
+    void complete() override {
+        std::promise<Result> result;
+        try {
+            check(quorlock_call_finish(std::exchange(call, nullptr), nullptr));
+            if constexpr (std::is_void_v<Result>) result.set_value();
+            else result.set_value(Result(output));
+        } catch (const error &) {
+            result.set_exception(std::current_exception());
+        }
+        // The handler may destroy its operation, and with it this object.
+        Handler own = std::move(handler);
+        own(result.get_future());
+    }
+
+    Handler handler;
+    std::conditional_t<std::is_void_v<Result> || std::is_same_v<Result, lease>, quorlock_lease *, Result> output{};
+};
+
+// Overloads the _async functions by the type of their handle.
+#define QUORLOCK_ASYNC(type)                                                                             \
+    inline const quorlock_##type *async(const quorlock_##type *handle, pending &state) {                 \
+        return quorlock_##type##_async(handle, &state, &state.call);                                     \
+    }
+QUORLOCK_ASYNC(client)
+QUORLOCK_ASYNC(lease)
+QUORLOCK_ASYNC(election)
+QUORLOCK_ASYNC(run_once)
+QUORLOCK_ASYNC(scheduled_job)
+QUORLOCK_ASYNC(job_run)
+QUORLOCK_ASYNC(rate_limit)
+QUORLOCK_ASYNC(transaction)
+QUORLOCK_ASYNC(replacement)
+#undef QUORLOCK_ASYNC
+
+} // namespace detail
+
+// A non-blocking call, whose handler client::dispatch runs. The destructor cancels it, and the handler then never runs. Use it only
+// on the thread that dispatches.
+class [[nodiscard]] operation {
+public:
+    operation() = default;
+    explicit operation(std::unique_ptr<detail::pending> state) noexcept : state_(std::move(state)) {}
+    bool pending() const noexcept { return state_ && state_->call; }
+    void cancel() noexcept { state_.reset(); }
+
+private:
+    std::unique_ptr<detail::pending> state_;
+};
+
+// Starts any function of quorlock.h without blocking. `function` calls it with the handle that it receives and, unless Result is
+// void, with the pointer for its output. `handler` receives a std::future<Result> that is ready, and whose get() throws on an error.
+template <class Result, class Handle, class Function, class Handler> operation start(const Handle *handle, Function function, Handler handler) {
+    auto state = std::make_unique<detail::pending_for<Result, Handler>>(std::move(handler));
+    quorlock_status status;
+    if constexpr (std::is_void_v<Result>) status = function(detail::async(handle, *state));
+    else status = function(detail::async(handle, *state), &state->output);
+    if (status == QUORLOCK_OK) throw error(QUORLOCK_INVALID, "function = (not shown): must pass its handle to a function that waits");
+    if (status != QUORLOCK_PENDING) check(status);
+    return operation(std::move(state));
+}
+
 // A held lock that is renewed automatically. The destructor releases it in the background; release() throws if it was lost.
 class [[nodiscard]] lease {
 public:
@@ -142,12 +222,27 @@ public:
     void confirm() const { check(quorlock_lease_confirm(get())); }
     void extend(duration ttl) { check(quorlock_lease_extend(get(), detail::ms("ttl", ttl), nullptr)); }
     void release() { check(quorlock_lease_release(get())); }
+    // Stops renewing, and leaves the lock to its TTL. This object is empty afterwards.
+    void abandon() noexcept { quorlock_lease_abandon(handle_.release()); }
+
+    // These handlers receive a std::future<void>.
+    template <class Handler> operation release_async(Handler handler) { return start<void>(get(), quorlock_lease_release, std::move(handler)); }
+    template <class Handler> operation extend_async(duration ttl, Handler handler) {
+        const auto extend = [&](auto async) { return quorlock_lease_extend(async, detail::ms("ttl", ttl), nullptr); };
+        return start<void>(get(), extend, std::move(handler));
+    }
+    // The handler receives a std::future<quorlock_lost_reason>, with QUORLOCK_REASON_NONE if the lease is released first.
+    template <class Handler> operation wait_lost_async(Handler handler) const {
+        const auto wait = [](auto async, auto reason) { return quorlock_lease_wait_lost(async, QUORLOCK_FOREVER, reason); };
+        return start<quorlock_lost_reason>(get(), wait, std::move(handler));
+    }
 
 private:
     std::unique_ptr<quorlock_lease, detail::free> handle_;
 };
 
-// An asynchronous call for an event loop. Call finish() when fd() is readable. The destructor cancels it.
+// A non-blocking acquire with a descriptor of its own. Call finish() when fd() is readable. The destructor cancels it. For many
+// calls, use client::acquire_async.
 class [[nodiscard]] call {
 public:
     explicit call(quorlock_call *owned) noexcept : handle_(owned) {}
@@ -198,6 +293,40 @@ public:
     }
     call acquire_start(const std::string &name, const lock_options &options = {}) const {
         return call(detail::made<quorlock_call>(quorlock_client_acquire_start, get(), detail::whole("name", name), options.get()));
+    }
+
+    // The handler receives a std::future<lease>. A lease that it does not take is released.
+    template <class Handler> operation acquire_async(const std::string &name, const lock_options &options, Handler handler) const {
+        const auto begin = [&](auto async, auto out) { return quorlock_client_acquire(async, detail::whole("name", name), options.get(), out); };
+        return start<lease>(get(), begin, std::move(handler));
+    }
+    // The handler receives a std::future<void>.
+    template <class Handler> operation close_async(duration drain, Handler handler) const {
+        return start<void>(get(), [&](auto async) { return quorlock_client_close(async, detail::ms("drain", drain)); }, std::move(handler));
+    }
+
+    // Returns the descriptor to watch. Call dispatch() when it is readable.
+    int completion_fd() const {
+        int descriptor = -1;
+        check(quorlock_client_completion_fd(get(), &descriptor));
+        return descriptor;
+    }
+    // Runs the handlers of the completed operations, and returns their number. It waits up to `timeout` for the first. A handler's
+    // exception propagates, and leaves the rest on the queue. Do not put calls on this client's queue through the C API as well.
+    std::size_t dispatch(duration timeout = {}) const {
+        for (std::size_t count = 0;; count++) {
+            void *user = nullptr;
+            check(quorlock_client_next_completion(get(), count == 0 ? detail::ms("timeout", timeout) : 0, &user));
+            if (!user) return count;
+            static_cast<detail::pending *>(user)->complete();
+        }
+    }
+
+    std::vector<std::string> names(const std::string &prefix = "") const {
+        std::vector<std::string> all;
+        const auto add = [](void *to, const char *name) noexcept { static_cast<std::vector<std::string> *>(to)->emplace_back(name); };
+        check(quorlock_client_names(get(), detail::whole("prefix", prefix), add, &all));
+        return all;
     }
 
     // Returns a handle whose acquires are nested in `outer`, as in client.within(outer).acquire(name).

@@ -1,17 +1,17 @@
 //! Atomic updates: conditional writes that the server applies in one step.
 
+use crate::caller::Request;
 use crate::client::quorlock_client;
-use crate::error::{quorlock_status, status};
-use crate::ffi::{byte_strings, bytes, optional_bytes, output, required, text, texts};
+use crate::error::{boundary, quorlock_status};
+use crate::ffi::{Out, borrowed, byte_strings, bytes, optional_bytes, owned, required, text, texts};
 use crate::options::ttl;
 use crate::value::quorlock_value;
-use core_::Result;
-use core_::blocking::Atomic;
+use core_::{Atomic, Result};
 use std::ffi::{c_char, c_void};
 use std::mem::MaybeUninit;
 
-fn atomic(client: Option<&quorlock_client>) -> Result<Atomic> {
-    required("client", client).map(|client| client.0.atomic())
+fn atomic(client: Option<&quorlock_client>) -> Result<(Atomic, &Request)> {
+    required("client", client).map(|client| (client.0.atomic(), &client.1))
 }
 
 /// Sets `key` to `value` only if it currently equals `expected`, byte for byte. `applied` receives whether it did. A NULL
@@ -33,16 +33,17 @@ pub unsafe extern "C" fn quorlock_atomic_compare_and_set(
     ttl_ms: u32,
     applied: Option<&mut MaybeUninit<bool>>,
 ) -> quorlock_status {
-    status(client, || {
-        let applied = output("applied", applied, false)?;
+    boundary(client, || {
+        let applied = Out::required("applied", applied, false)?;
         // SAFETY: the caller passes a NUL-terminated string.
-        let key = unsafe { text("key", key) }?;
+        let key = unsafe { text("key", key) }?.to_owned();
         // SAFETY: the caller passes `expected_len` bytes, or NULL.
-        let expected = unsafe { optional_bytes("expected", expected, expected_len) }?;
+        let expected = unsafe { optional_bytes("expected", expected, expected_len) }?.map(<[u8]>::to_vec);
         // SAFETY: the caller passes `value_len` bytes, or NULL.
-        let value = unsafe { optional_bytes("value", value, value_len) }?;
-        *applied = atomic(client)?.compare_and_set(key, expected, value, ttl(ttl_ms)?)?;
-        Ok(())
+        let value = unsafe { optional_bytes("value", value, value_len) }?.map(<[u8]>::to_vec);
+        let ((atomic, request), ttl) = (atomic(client)?, ttl(ttl_ms)?);
+        let update = async move { atomic.compare_and_set(&key, expected.as_deref(), value.as_deref(), ttl).await };
+        request.perform_into(applied, update)
     })
 }
 
@@ -60,9 +61,9 @@ pub unsafe extern "C" fn quorlock_atomic_decrement_if_at_least(
     value: Option<&mut MaybeUninit<i64>>,
     applied: Option<&mut MaybeUninit<bool>>,
 ) -> quorlock_status {
+    let update = |atomic: Atomic, key: String| async move { atomic.decrement_if_at_least(&key, n, floor).await };
     // SAFETY: the caller passes a NUL-terminated string.
-    let key = || unsafe { text("key", key) };
-    count(client, value, applied, |atomic| atomic.decrement_if_at_least(key()?, n, floor))
+    unsafe { count(client, key, value, applied, update) }
 }
 
 /// Subtracts like quorlock_atomic_decrement_if_at_least, but creates a missing key with the value `start`. A new key expires
@@ -78,9 +79,10 @@ pub unsafe extern "C" fn quorlock_atomic_decrement_from(
     value: Option<&mut MaybeUninit<i64>>,
     applied: Option<&mut MaybeUninit<bool>>,
 ) -> quorlock_status {
+    let update =
+        |atomic: Atomic, key: String| async move { atomic.decrement_from(&key, n, floor, start, ttl(ttl_ms)?).await };
     // SAFETY: the caller passes a NUL-terminated string.
-    let key = || unsafe { text("key", key) };
-    count(client, value, applied, |atomic| atomic.decrement_from(key()?, n, floor, start, ttl(ttl_ms)?))
+    unsafe { count(client, key, value, applied, update) }
 }
 
 /// Adds `n` to the 64-bit counter at `key`, unless the result would exceed `ceiling`. The outputs and errors are those of
@@ -94,9 +96,9 @@ pub unsafe extern "C" fn quorlock_atomic_increment_if_at_most(
     value: Option<&mut MaybeUninit<i64>>,
     applied: Option<&mut MaybeUninit<bool>>,
 ) -> quorlock_status {
+    let update = |atomic: Atomic, key: String| async move { atomic.increment_if_at_most(&key, n, ceiling).await };
     // SAFETY: the caller passes a NUL-terminated string.
-    let key = || unsafe { text("key", key) };
-    count(client, value, applied, |atomic| atomic.increment_if_at_most(key()?, n, ceiling))
+    unsafe { count(client, key, value, applied, update) }
 }
 
 /// Adds like quorlock_atomic_increment_if_at_most, but creates a missing key with the value `start`. A new key expires after
@@ -112,25 +114,29 @@ pub unsafe extern "C" fn quorlock_atomic_increment_from(
     value: Option<&mut MaybeUninit<i64>>,
     applied: Option<&mut MaybeUninit<bool>>,
 ) -> quorlock_status {
+    let update =
+        |atomic: Atomic, key: String| async move { atomic.increment_from(&key, n, ceiling, start, ttl(ttl_ms)?).await };
     // SAFETY: the caller passes a NUL-terminated string.
-    let key = || unsafe { text("key", key) };
-    count(client, value, applied, |atomic| atomic.increment_from(key()?, n, ceiling, start, ttl(ttl_ms)?))
+    unsafe { count(client, key, value, applied, update) }
 }
 
-fn count(
+/// The common body of the counters' functions.
+///
+/// # Safety
+/// `key` is as in [`text`].
+unsafe fn count<F: Future<Output = Result<Option<i64>>> + Send + 'static>(
     client: Option<&quorlock_client>,
+    key: *const c_char,
     value: Option<&mut MaybeUninit<i64>>,
     applied: Option<&mut MaybeUninit<bool>>,
-    operation: impl FnOnce(Atomic) -> Result<Option<i64>>,
+    update: impl FnOnce(Atomic, String) -> F,
 ) -> quorlock_status {
-    status(client, || {
-        let mut ignored = MaybeUninit::uninit();
-        let value = value.unwrap_or(&mut ignored).write(0);
-        let applied = output("applied", applied, false)?;
-        if let Some(new) = operation(atomic(client)?)? {
-            (*value, *applied) = (new, true);
-        }
-        Ok(())
+    boundary(client, || {
+        let (value, applied) = (Out::optional(value, 0), Out::required("applied", applied, false)?);
+        let (atomic, request) = atomic(client)?;
+        // SAFETY: guaranteed by the caller.
+        let key = unsafe { text("key", key) }?.to_owned();
+        request.perform(update(atomic, key), move |new| new.map_or(Ok(()), |new| value.set(new).and(applied.set(true))))
     })
 }
 
@@ -150,18 +156,16 @@ pub unsafe extern "C" fn quorlock_atomic_transfer(
     to_balance: Option<&mut MaybeUninit<i64>>,
     applied: Option<&mut MaybeUninit<bool>>,
 ) -> quorlock_status {
-    status(client, || {
-        let mut ignored = [MaybeUninit::uninit(); 2];
-        let [ignored_from, ignored_to] = &mut ignored;
-        let from_balance = from_balance.unwrap_or(ignored_from).write(0);
-        let to_balance = to_balance.unwrap_or(ignored_to).write(0);
-        let applied = output("applied", applied, false)?;
+    boundary(client, || {
+        let (from_balance, to_balance) = (Out::optional(from_balance, 0), Out::optional(to_balance, 0));
+        let applied = Out::required("applied", applied, false)?;
         // SAFETY: the caller passes NUL-terminated strings.
-        let (from, to) = unsafe { (text("from", from)?, text("to", to)?) };
-        if let Some(balances) = atomic(client)?.transfer(from, to, amount)? {
-            (*from_balance, *to_balance, *applied) = (balances.from, balances.to, true);
-        }
-        Ok(())
+        let (from, to) = unsafe { (text("from", from)?.to_owned(), text("to", to)?.to_owned()) };
+        let (atomic, request) = atomic(client)?;
+        request.perform(async move { atomic.transfer(&from, &to, amount).await }, move |balances| {
+            let Some(balances) = balances else { return Ok(()) };
+            from_balance.set(balances.from).and(to_balance.set(balances.to)).and(applied.set(true))
+        })
     })
 }
 
@@ -179,12 +183,13 @@ pub unsafe extern "C" fn quorlock_atomic_fenced_set(
     fence: u64,
     ttl_ms: u32,
 ) -> quorlock_status {
-    status(client, || {
+    boundary(client, || {
         // SAFETY: the caller passes a NUL-terminated string.
-        let key = unsafe { text("key", key) }?;
+        let key = unsafe { text("key", key) }?.to_owned();
         // SAFETY: the caller passes `value_len` bytes.
-        let value = unsafe { bytes("value", value, value_len) }?;
-        atomic(client)?.fenced_set(key, value, fence, ttl(ttl_ms)?)
+        let value = unsafe { bytes("value", value, value_len) }?.to_vec();
+        let ((atomic, request), ttl) = (atomic(client)?, ttl(ttl_ms)?);
+        request.perform(async move { atomic.fenced_set(&key, &value, fence, ttl).await }, Ok)
     })
 }
 
@@ -206,15 +211,16 @@ pub unsafe extern "C" fn quorlock_atomic_fenced_update(
     argvlen: *const usize,
     value: Option<&mut MaybeUninit<Option<Box<quorlock_value>>>>,
 ) -> quorlock_status {
-    status(client, || {
-        let value = output("value", value, None)?;
+    boundary(client, || {
+        let value = Out::required("value", value, None)?;
         // SAFETY: the caller passes `n` NUL-terminated strings.
-        let keys = unsafe { texts("keys", keys, n) }?;
+        let keys = owned(unsafe { texts("keys", keys, n) }?);
         // SAFETY: the caller passes a NUL-terminated string.
-        let script = unsafe { text("script", script) }?;
+        let script = unsafe { text("script", script) }?.to_owned();
         // SAFETY: the caller passes `argc` strings, with their lengths or NUL-terminated.
-        let args = unsafe { byte_strings("argv", argc, argv, argvlen) }?;
-        *value = Some(Box::new(atomic(client)?.fenced_update(&keys, fence, script, &args)?.into()));
-        Ok(())
+        let args = owned(unsafe { byte_strings("argv", argc, argv, argvlen) }?);
+        let (atomic, request) = atomic(client)?;
+        let update = async move { atomic.fenced_update(&borrowed(&keys), fence, &script, &borrowed(&args)).await };
+        request.perform(update, move |result| value.set(Some(Box::new(result.into()))))
     })
 }

@@ -1,80 +1,73 @@
-//! A pending call, for programs with their own event loop. They poll its descriptor, and then finish or cancel it.
+//! A non-blocking call, which the program finishes or cancels.
 
 use crate::caller::Request;
 use crate::error::{boundary, quorlock_status, status};
-use crate::ffi::{output, required};
+use crate::ffi::{null, output, required};
 use crate::lease::quorlock_lease;
-use core_::bridge::{self, Here, Task};
-use core_::{Error, ErrorKind, Lease, Result};
-use std::ffi::c_int;
-use std::io::{PipeReader, PipeWriter, Read, Write};
+use crate::perform::{Delivery, Slot, Work, with_delivery};
+use core_::bridge::PendingCall;
+use core_::{Error, Lease, Result};
+use std::any::Any;
+use std::ffi::{c_int, c_void};
 use std::mem::MaybeUninit;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
-/// An asynchronous call, begun by a function whose name ends in _start.
-///
-/// Watch the descriptor from quorlock_call_fd. When it is readable, stop watching it and call quorlock_call_finish. That
-/// function and quorlock_call_cancel free the call. Until then, it uses two descriptors.
-pub struct quorlock_call(Running, pub(crate) Request);
-
-struct Running {
-    here: Here,
-    task: Task,
-    reader: PipeReader,
-    /// `None` once the program has ended the call. This prevents a write to a pipe without a reader, which would raise SIGPIPE.
-    completion: Arc<Mutex<Option<Completion>>>,
-}
-
-struct Completion {
-    writer: PipeWriter,
-    result: Option<Result<Option<Lease>>>,
-}
+/// A non-blocking call, from a function whose name ends in _async or _start. End it exactly once, with quorlock_call_finish or
+/// quorlock_call_cancel. A lease that it has acquired is renewed until then. It uses no descriptor unless you call
+/// quorlock_call_fd.
+pub struct quorlock_call(
+    pub(crate) Arc<Slot>,
+    pub(crate) Request,
+    /// The handle that an `_async` function has returned.
+    #[expect(dead_code, reason = "only the program uses it, through a pointer")]
+    pub(crate) Option<Arc<dyn Any>>,
+);
 
 impl quorlock_call {
-    pub(crate) fn start(
+    /// Starts the call of a `_start` function, which is not on the completion queue.
+    ///
+    /// `work` creates the future. A frame that held it would take kilobytes of what may be a coroutine's stack, while the call connects.
+    pub(crate) fn start<F: Future<Output = Result<Option<Lease>>> + Send + 'static>(
         request: &Request,
-        work: impl Future<Output = Result<Option<Lease>>> + Send + 'static,
+        work: impl FnOnce() -> F,
     ) -> Result<Box<quorlock_call>> {
-        // Each copy of the future would take kilobytes of what may be a coroutine's stack.
-        let work = Box::pin(work);
-        let here = Here::new()?;
-        let no_descriptor = |error| {
-            Error::new(
-                ErrorKind::Unavailable,
-                format!("cannot create a file descriptor for the call (ulimit -n): {error}"),
-            )
-        };
-        let (reader, writer) = std::io::pipe().map_err(no_descriptor)?;
-        let completion = Arc::new(Mutex::new(Some(Completion { writer, result: None })));
-        let slot = completion.clone();
-        let task = bridge::spawn(work, move |result| {
-            if let Some(completion) = &mut *slot.lock().unwrap_or_else(PoisonError::into_inner) {
-                completion.result = Some(result);
-                let _ = completion.writer.write(&[1]);
-            }
-        });
-        Ok(Box::new(quorlock_call(Running { here, task, reader, completion }, request.clone())))
+        #[inline(never)]
+        fn boxed<F: Future<Output = Result<Option<Lease>>> + Send + 'static>(work: impl FnOnce() -> F) -> Work {
+            with_delivery(work(), Ok)
+        }
+        let slot = Slot { pending: PendingCall::start(boxed(work))?.into(), ..Slot::default() };
+        Ok(Box::new(quorlock_call(Arc::new(slot), request.clone(), None)))
+    }
+
+    fn pending(&self) -> Result<&PendingCall<Delivery>> {
+        let why = "was never started: no function has returned QUORLOCK_PENDING for its handle";
+        self.0.pending.get().ok_or_else(|| Error::invalid("call", "an unused call", why))
     }
 }
 
-impl Running {
-    /// Ends the call, and returns its result if there is one. With `wait`, this first blocks until there is.
-    fn end(mut self, wait: bool) -> Option<Result<Option<Lease>>> {
-        if !self.here.lasts() {
-            std::mem::forget(self);
-            return Some(Err(Error::new(ErrorKind::Closed, "the call was started in another process")));
-        }
-        let completion = || self.completion.lock().unwrap_or_else(PoisonError::into_inner);
-        if wait && completion().as_ref().is_some_and(|completion| completion.result.is_none()) {
-            let _ = self.reader.read_exact(&mut [0]);
-        }
-        self.task.cancel();
-        completion().take()?.result
-    }
+/// Puts a call from a _start function on its client's completion queue, which reports `user` once the call has completed.
+///
+/// Returns QUORLOCK_INVALID if `user` is NULL or the call is on the queue already, and QUORLOCK_CLOSED if the client was freed.
+#[unsafe(no_mangle)]
+pub extern "C" fn quorlock_call_enqueue(call: Option<&quorlock_call>, user: *mut c_void) -> quorlock_status {
+    // Once the call is on the queue, another thread may finish it, so this works on copies.
+    let parts = call.map(|call| (call.0.clone(), call.1.clone()));
+    status(parts.as_ref().map(|(_, request)| request), || {
+        let (slot, request) = required("call", parts.clone())?;
+        quorlock_call(slot, request.clone(), None).pending()?.enqueue(&request.queue, tag(user)?)
+    })
 }
 
-/// Stores in `fd` a descriptor for poll, epoll or libuv, which becomes and stays readable when the call has ended. The call
-/// owns it, so do not read or close it. Returns QUORLOCK_INVALID on Windows.
+/// Converts the program's pointer for a call. NULL is refused, because it stands for an empty queue.
+pub(crate) fn tag(user: *mut c_void) -> Result<usize> {
+    if user.is_null() { Err(null("user")) } else { Ok(user.expose_provenance()) }
+}
+
+/// Stores in `fd` a descriptor for this call alone, which becomes and stays readable when the call has completed. On Windows it
+/// is a SOCKET. The call owns it, so do not read or close it, and stop watching it before you end the call. For many calls, use
+/// quorlock_client_completion_fd instead.
+///
+/// Returns QUORLOCK_UNAVAILABLE if the process has no descriptor left.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_call_fd(
     call: Option<&quorlock_call>,
@@ -82,51 +75,47 @@ pub extern "C" fn quorlock_call_fd(
 ) -> quorlock_status {
     status(call, || {
         let fd = output("fd", fd, -1)?;
-        *fd = descriptor(&required("call", call)?.0.reader)?;
+        *fd = required("call", call)?.pending()?.descriptor()?;
         Ok(())
     })
 }
 
-#[cfg(unix)]
-fn descriptor(reader: &PipeReader) -> Result<c_int> {
-    Ok(std::os::fd::AsRawFd::as_raw_fd(reader))
-}
-
-#[cfg(not(unix))]
-fn descriptor(_: &PipeReader) -> Result<c_int> {
-    Err(Error::new(ErrorKind::Invalid, "the _start functions need file descriptors, which this platform does not have"))
-}
-
-/// Returns the status of the started function, and frees the call. `lease` receives the acquired lease or NULL. If `lease`
-/// itself is NULL, that lease is released.
+/// Returns the status of the started function, and frees the call.
 ///
-/// If the call has not ended, this waits for it. Where it cannot wait (in a callback, or if your event loop made the descriptor
-/// non-blocking), it cancels the call and returns QUORLOCK_CANCELLED.
+/// For a call from an _async function, this writes that function's outputs and runs its callback, on this thread. Pass NULL as
+/// `lease`. If a lease was lost before you finished the call that acquired it, the status is QUORLOCK_LOST.
+///
+/// For a call from a _start function, `lease` receives the acquired lease or NULL. If `lease` itself is NULL, that lease is
+/// released.
+///
+/// If the call has not completed, this waits for it. Where it cannot wait (in a callback, or if your event loop made the call's
+/// own descriptor non-blocking), it cancels the call and returns QUORLOCK_CANCELLED.
 #[unsafe(no_mangle)]
-pub extern "C" fn quorlock_call_finish(
+pub unsafe extern "C" fn quorlock_call_finish(
     call: Option<Box<quorlock_call>>,
-    lease: Option<&mut MaybeUninit<Option<Box<quorlock_lease>>>>,
+    lease: *mut Option<Box<quorlock_lease>>,
 ) -> quorlock_status {
     let request = call.as_ref().map(|call| call.1.clone());
     status(request.as_ref(), || {
-        let lease = lease.map(|lease| lease.write(None));
-        let quorlock_call(running, request) = *required("call", call)?;
-        let too_early =
-            || Err(Error::new(ErrorKind::Cancelled, "the call was finished before its descriptor was readable"));
-        let acquired = running.end(!bridge::on_runtime_thread()).unwrap_or_else(too_early)?;
-        if let Some(lease) = lease {
-            *lease = acquired.map(|acquired| Box::new(quorlock_lease(acquired.into(), request)));
+        // This is no reference, because the delivery may write to the same variable.
+        // SAFETY: the caller passes NULL or a writable pointer.
+        let store = |value| (!lease.is_null()).then(|| unsafe { lease.write(value) });
+        store(None);
+        let call = required("call", call)?;
+        if let Some(acquired) = call.pending()?.finish()?()? {
+            store(Some(Box::new(quorlock_lease(acquired.into(), call.1.clone()))));
         }
         Ok(())
     })
 }
 
-/// Cancels and frees the call, without waiting. A lock that it has acquired is released, and a release in progress continues.
-/// Stop watching its descriptor first.
+/// Cancels and frees the call, without waiting. The completion queue does not report it afterwards, and its outputs are never
+/// written. A lock that it has acquired is released. A release, a close, or the end of a job continues, and any other write may
+/// or may not be applied.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_call_cancel(call: Option<Box<quorlock_call>>) {
     boundary((), || {
-        drop(call.map(|call| call.0.end(false)));
+        call.iter().filter_map(|call| call.0.pending.get()).for_each(PendingCall::cancel);
         Ok(())
     })
 }

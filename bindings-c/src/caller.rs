@@ -1,14 +1,27 @@
-//! Records a failed call's error in the request handle that the call belongs to.
+//! What every handle carries besides its object: its request's last error, its client's completion queue, and the call that it starts.
 
+use crate::perform::Slot;
 use arc_swap::ArcSwapOption;
 use core_::Error;
+use core_::bridge::CompletionQueue;
 use std::sync::Arc;
 
-/// A request's last error, shared by its client and by every object created from that. `None` outside a request.
-///
-/// This uses no mutex, because another thread could hold it during a fork.
-#[derive(Clone, Default)]
-pub(crate) struct Request(pub(crate) Option<Arc<ArcSwapOption<Error>>>);
+/// The context of a handle, which the objects created from it inherit.
+#[derive(Default)]
+pub(crate) struct Request {
+    /// `None` outside a request. This uses no mutex, because another thread could hold it during a fork.
+    pub(crate) last_error: Option<Arc<ArcSwapOption<Error>>>,
+    pub(crate) queue: Arc<CompletionQueue>,
+    /// Set if the handle came from an `_async` function.
+    pub(crate) call: Option<Arc<Slot>>,
+}
+
+impl Clone for Request {
+    /// The call is not inherited: a lease from a non-blocking acquire is an ordinary lease.
+    fn clone(&self) -> Request {
+        Request { last_error: self.last_error.clone(), queue: self.queue.clone(), call: None }
+    }
+}
 
 /// The object that a call was made on, or `()`.
 pub(crate) trait Caller {
@@ -20,8 +33,18 @@ impl Caller for () {
 }
 impl Caller for Option<&Request> {
     fn failed(self, error: &Arc<Error>) {
-        if let Some(Request(Some(last))) = self {
+        if let Some(last) = self.and_then(|request| request.last_error.as_ref()) {
             last.store(Some(error.clone()));
         }
     }
+}
+impl<H: Handle> Caller for Option<&H> {
+    fn failed(self, error: &Arc<Error>) {
+        self.map(H::request).failed(error);
+    }
+}
+
+/// A handle that belongs to a client.
+pub(crate) trait Handle {
+    fn request(&self) -> &Request;
 }

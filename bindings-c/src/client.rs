@@ -2,18 +2,26 @@
 
 use crate::caller::Request;
 use crate::client_options::{client_options, quorlock_client_options};
+use crate::completion::QueueOwner;
 use crate::error::{boundary, quorlock_status, signal_safe_boundary, status};
-use crate::ffi::{c_string, output, required, text, text_n, texts};
+use crate::ffi::{Out, output, required, text, text_n, texts};
 use crate::lease::quorlock_lease;
-use crate::options::{QUORLOCK_DEFAULT, duration_or_max, lock_options, quorlock_lock_options};
-use core_::blocking::{Client, Lock};
-use core_::{LockOptions, Result, Wait};
-use std::ffi::{c_char, c_void};
+use crate::options::{duration_or_max, lock_options, quorlock_lock_options};
+use core_::{Client, Lock, LockOptions, Result, Wait, bridge};
+use std::ffi::c_char;
 use std::mem::MaybeUninit;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A client for one deployment or a quorum. Create one per process; it is thread-safe.
-pub struct quorlock_client(pub(crate) Client, pub(crate) Request);
+pub struct quorlock_client(pub(crate) Client, pub(crate) Request, pub(crate) Option<Arc<QueueOwner>>);
+
+impl quorlock_client {
+    /// Returns a copy of the client for an operation to own, and the context to perform that in.
+    pub(crate) fn parts(&self) -> (Client, &Request) {
+        (self.0.clone(), &self.1)
+    }
+}
 
 /// Creates a client, which connects on first use. `urls` has `n` entries: one backend URL, such as redis://host:6379/0, or
 /// several Redis URLs for a quorum (Redlock). `options` may be NULL.
@@ -32,15 +40,23 @@ pub unsafe extern "C" fn quorlock_client_new(
         let urls = unsafe { texts("urls", urls, n) }?;
         // SAFETY: the caller passes NULL, or a struct that begins with its size.
         let options = unsafe { client_options(options) }?;
-        *client = Some(Box::new(quorlock_client(Client::with_options(urls.as_slice(), options)?, Request::default())));
+        let (created, request) = (Client::with_options(urls.as_slice(), options)?, Request::default());
+        let owner = Arc::new(QueueOwner(request.queue.clone()));
+        *client = Some(Box::new(quorlock_client(created, request, Some(owner))));
         Ok(())
     })
 }
 
 /// Frees the client's handle. Its leases keep being renewed until they are released or freed; quorlock_client_close ends them.
+///
+/// Freeing a client's last handle also closes its completion queue. That waits for a running completion callback, and cancels the
+/// calls that the queue has not reported yet. You must still end those; quorlock_call_finish returns QUORLOCK_CLOSED.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_client_free(client: Option<Box<quorlock_client>>) {
     boundary((), || {
+        // The queue goes first, because its callback may be using this handle.
+        let mut client = client;
+        drop(client.as_mut().and_then(|client| client.2.take()));
         drop(client);
         core_::log::flush();
         Ok(())
@@ -146,14 +162,13 @@ pub(crate) unsafe fn acquire<N>(
     lease: Option<&mut MaybeUninit<Option<Box<quorlock_lease>>>>,
     lock: impl FnOnce(&Client, N, LockOptions) -> Result<Lock>,
 ) -> quorlock_status {
-    status(client, || {
-        let lease = output("lease", lease, None)?;
+    boundary(client, || {
+        let lease = Out::required("lease", lease, None)?;
         let name = name()?;
         // SAFETY: guaranteed by the caller.
         let options = unsafe { lock_options(options) }?;
-        let quorlock_client(client, request) = required("client", client)?;
-        *lease = Some(Box::new(quorlock_lease(lock(client, name, options)?.acquire()?, request.clone())));
-        Ok(())
+        let quorlock_client(client, request, _) = required("client", client)?;
+        request.perform_acquire(lease, lock(client, name, options)?.acquire())
     })
 }
 
@@ -169,109 +184,32 @@ pub unsafe extern "C" fn quorlock_client_adopt(
     export: *const c_char,
     lease: Option<&mut MaybeUninit<Option<Box<quorlock_lease>>>>,
 ) -> quorlock_status {
-    status(client, || {
-        let lease = output("lease", lease, None)?;
+    boundary(client, || {
+        let lease = Out::required("lease", lease, None)?;
         // SAFETY: the caller passes a NUL-terminated string.
-        let export = unsafe { text("export", export) }?;
-        let quorlock_client(client, request) = required("client", client)?;
-        *lease = Some(Box::new(quorlock_lease(client.adopt(export)?, request.clone())));
-        Ok(())
-    })
-}
-
-/// Receives one server's result from quorlock_client_ping. `address` is a host:port or socket path. `cause` is NULL if the
-/// server replied, and otherwise the error. The strings are valid only during the call.
-pub type quorlock_ping_fn =
-    Option<unsafe extern "C" fn(user: *mut c_void, address: *const c_char, round_trip_us: u64, cause: *const c_char)>;
-
-/// Checks every server in parallel for up to `timeout_ms`, for example in a readiness probe. It then calls `each` for every
-/// server, on this thread, in the order of the URLs. QUORLOCK_DEFAULT selects 1 s. Returns QUORLOCK_OK even if no server replied.
-#[unsafe(no_mangle)]
-pub extern "C" fn quorlock_client_ping(
-    client: Option<&quorlock_client>,
-    timeout_ms: u32,
-    each: quorlock_ping_fn,
-    user: *mut c_void,
-) -> quorlock_status {
-    status(client, || {
-        let each = required("each", each)?;
-        for server in required("client", client)?.0.ping(ping_timeout(timeout_ms)?)? {
-            let address = c_string(server.address);
-            let (round_trip, cause) = match server.answer {
-                Ok(time) => (u64::try_from(time.as_micros()).unwrap_or(u64::MAX), None),
-                Err(cause) => (0, Some(c_string(cause))),
-            };
-            let cause = cause.as_ref().map_or(std::ptr::null(), |cause| cause.as_ptr());
-            // SAFETY: the caller guarantees the function's type; the strings outlive the call.
-            unsafe { each(user, address.as_ptr(), round_trip, cause) };
-        }
-        Ok(())
-    })
-}
-
-fn ping_timeout(ms: u32) -> Result<Duration> {
-    if ms == QUORLOCK_DEFAULT { Ok(core_::bridge::PING_TIMEOUT) } else { duration_or_max("timeout_ms", ms) }
-}
-
-/// One server's state. The strings are valid only during the callback.
-#[repr(C)]
-pub struct quorlock_server_state {
-    /// The server's host:port or socket path, without credentials.
-    pub address: *const c_char,
-    /// The error, or NULL if the server replied.
-    pub cause: *const c_char,
-    /// The round-trip time, if the server replied.
-    pub round_trip_us: u64,
-    /// "primary", "replica" (which cannot grant locks) or "loading". NULL if the server does not report it.
-    pub role: *const c_char,
-    /// The time left in the restart guard, during which a restarted server's vote is restricted. 0 if it is not guarded.
-    pub guarded_ms: u64,
-}
-
-/// Receives one server's state from quorlock_client_servers.
-pub type quorlock_server_fn = Option<unsafe extern "C" fn(user: *mut c_void, state: *const quorlock_server_state)>;
-
-/// Checks every server like quorlock_client_ping, and also reports its role and restart guard.
-#[unsafe(no_mangle)]
-pub extern "C" fn quorlock_client_servers(
-    client: Option<&quorlock_client>,
-    timeout_ms: u32,
-    each: quorlock_server_fn,
-    user: *mut c_void,
-) -> quorlock_status {
-    status(client, || {
-        let each = required("each", each)?;
-        for server in required("client", client)?.0.ping(ping_timeout(timeout_ms)?)? {
-            let (round_trip, cause) = match server.answer {
-                Ok(time) => (time, None),
-                Err(cause) => (Duration::ZERO, Some(cause)),
-            };
-            let (address, texts) = (c_string(server.address), [cause, server.role.map(str::to_owned)]);
-            let texts = texts.map(|text| text.map(c_string));
-            let [cause, role] =
-                texts.each_ref().map(|text| text.as_ref().map_or(std::ptr::null(), |text| text.as_ptr()));
-            let state = quorlock_server_state {
-                address: address.as_ptr(),
-                cause,
-                round_trip_us: u64::try_from(round_trip.as_micros()).unwrap_or(u64::MAX),
-                role,
-                guarded_ms: server.guarded.map_or(0, |time| time.as_millis() as u64),
-            };
-            // SAFETY: the caller guarantees the function's type; the struct and its strings outlive the call.
-            unsafe { each(user, &raw const state) };
-        }
-        Ok(())
+        let export = unsafe { text("export", export) }?.to_owned();
+        let (client, request) = required("client", client)?.parts();
+        request.perform_acquire(lease, async move { client.adopt(&export).await })
     })
 }
 
 /// Shuts the client down gracefully. Waiting and new acquires return QUORLOCK_CLOSED, except blocking ones on a thread that holds
 /// a lease, and those within a lease. Holders have up to `drain_ms` to release their leases. Those still held are then reported
 /// as lost, and are no longer renewed. A lock that another running thread acquired stays taken until its lease is released or
-/// freed, or its TTL expires. The other locks are released. Handles stay valid until they are freed.
+/// freed, or its TTL expires. The other locks are released. Handles stay valid until they are freed, and the
+/// completion queue keeps working.
+///
+/// An event loop goes on working while the client closes. So the lock of a lease from an _async call stays taken too, and a
+/// non-blocking close also leaves the locks of its own thread.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_client_close(client: Option<&quorlock_client>, drain_ms: u32) -> quorlock_status {
-    status(client, || {
-        required("client", client)?.0.close(duration_or_max("drain_ms", drain_ms)?).inspect(|()| core_::log::flush())
+    boundary(client, || {
+        let (client, request) = required("client", client)?.parts();
+        let drain = duration_or_max("drain_ms", drain_ms)?;
+        if request.call.is_some() {
+            return request.perform(async move { bridge::close_while_working(&client, drain).await }, Ok);
+        }
+        request.perform(async move { client.close(drain).await }, Ok).inspect(|_| core_::log::flush())
     })
 }
 

@@ -4,7 +4,7 @@ use crate::credentials::{self, quorlock_credentials_fn, quorlock_credentials_fre
 use crate::error::{quorlock_status, status};
 use crate::ffi::{optional_text, required};
 use crate::options::{QUORLOCK_DEFAULT, duration, flag, read, wait};
-use core_::{ClientOptions, Result};
+use core_::{ClientOptions, Result, bridge};
 use std::ffi::{c_char, c_void};
 use std::mem::{MaybeUninit, offset_of};
 
@@ -63,6 +63,9 @@ pub struct quorlock_client_options {
     /// 1 turns off verification of the server's TLS certificate, which lets anybody on the network path impersonate the server,
     /// and logs a warning. Default: 0. This is the other languages' tls_verify, inverted so that a zeroed field is safe.
     pub tls_skip_verify: u32,
+    /// The language that others see for this client's locks, such as "go": up to 32 ASCII letters, digits or characters of
+    /// "+#._-". NULL selects "c".
+    pub language: *const c_char,
 }
 
 /// The size of quorlock_client_options before it had `max_ttl_ms`.
@@ -71,10 +74,12 @@ const WITHOUT_MAX_TTL: usize = offset_of!(quorlock_client_options, max_ttl_ms);
 const WITHOUT_REPLICAS: usize = offset_of!(quorlock_client_options, confirm_replicas);
 /// Its size before it had `username`.
 const WITHOUT_CREDENTIALS: usize = offset_of!(quorlock_client_options, username);
+/// Its size before it had `language`.
+const WITHOUT_LANGUAGE: usize = offset_of!(quorlock_client_options, language);
 
 /// Sets every field to its default, like QUORLOCK_CLIENT_OPTIONS_INIT. Call it as quorlock_client_options_init.
 #[unsafe(no_mangle)]
-pub extern "C" fn quorlock_client_options_init_credentials(
+pub extern "C" fn quorlock_client_options_init_language(
     options: Option<&mut MaybeUninit<quorlock_client_options>>,
 ) -> quorlock_status {
     status((), || {
@@ -102,9 +107,20 @@ pub extern "C" fn quorlock_client_options_init_credentials(
             credentials_user: std::ptr::null_mut(),
             credentials_free: None,
             tls_skip_verify: QUORLOCK_DEFAULT,
+            language: std::ptr::null(),
         });
         Ok(())
     })
+}
+
+/// Initializes the fields before `language`, and sets a size that excludes it. It remains for programs compiled before that
+/// field existed.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn quorlock_client_options_init_credentials(
+    options: *mut quorlock_client_options,
+) -> quorlock_status {
+    // SAFETY: the caller passes NULL, or a struct with at least these fields.
+    init_prefix(unsafe { options.cast::<MaybeUninit<[usize; WITHOUT_LANGUAGE / size_of::<usize>()]>>().as_mut() })
 }
 
 /// The entry point for programs compiled before quorlock_client_options had `max_ttl_ms`. It must not write past their struct.
@@ -142,7 +158,7 @@ fn init_prefix<const N: usize>(options: Option<&mut MaybeUninit<[usize; N]>>) ->
     status((), || {
         let options = required("options", options)?;
         let mut whole = MaybeUninit::<quorlock_client_options>::uninit();
-        quorlock_client_options_init_credentials(Some(&mut whole));
+        quorlock_client_options_init_language(Some(&mut whole));
         const { assert!(N * size_of::<usize>() <= size_of::<quorlock_client_options>()) };
         // SAFETY: the full struct has at least `N` words, and its padding is never inspected.
         *options = unsafe { whole.as_ptr().cast::<MaybeUninit<_>>().read() };
@@ -156,11 +172,9 @@ fn init_prefix<const N: usize>(options: Option<&mut MaybeUninit<[usize; N]>>) ->
 /// As [`lock_options`](crate::options::lock_options).
 pub(crate) unsafe fn client_options(options: *const quorlock_client_options) -> Result<ClientOptions> {
     let defaults = ClientOptions { language: Some("c"), ..ClientOptions::default() };
+    let earlier = [WITHOUT_MAX_TTL, WITHOUT_REPLICAS, WITHOUT_CREDENTIALS, WITHOUT_LANGUAGE];
     // SAFETY: guaranteed by the caller.
-    let Some(mut o) = (unsafe { read("options", options, &[WITHOUT_MAX_TTL, WITHOUT_REPLICAS, WITHOUT_CREDENTIALS]) })?
-    else {
-        return Ok(defaults);
-    };
+    let Some(mut o) = (unsafe { read("options", options, &earlier) })? else { return Ok(defaults) };
     if o.size == WITHOUT_MAX_TTL {
         (o.max_ttl_ms, o.restart_guard) = (QUORLOCK_DEFAULT, QUORLOCK_DEFAULT);
     }
@@ -188,6 +202,6 @@ pub(crate) unsafe fn client_options(options: *const quorlock_client_options) -> 
         password: text("password", o.password)?,
         password_file: text("password_file", o.password_file)?.map(Into::into),
         tls_verify: (flag("tls_skip_verify", o.tls_skip_verify)? == Some(true)).then_some(false),
-        ..defaults
+        language: text("language", o.language)?.as_deref().map(bridge::language).transpose()?.or(defaults.language),
     })
 }

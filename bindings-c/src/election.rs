@@ -3,11 +3,10 @@
 use crate::caller::Request;
 use crate::client::quorlock_client;
 use crate::error::{boundary, quorlock_status, status};
-use crate::ffi::{copy_out, output, required, text};
+use crate::ffi::{Out, OutText, output, required, text};
 use crate::lease::quorlock_lease;
 use crate::options::{duration, lock_options, quorlock_lock_options};
-use core_::blocking::{Election, LeaderWatch};
-use core_::{ElectionOptions, LockInfo, Result};
+use core_::{Election, ElectionOptions, LeaderWatch, LockInfo, Result};
 use std::ffi::c_char;
 use std::mem::MaybeUninit;
 
@@ -41,7 +40,7 @@ pub unsafe extern "C" fn quorlock_election_new(
         // SAFETY: the caller passes NULL, or a struct that begins with its size.
         let lock = unsafe { lock_options(options) }?;
         let options = ElectionOptions { lock, lock_delay: duration("lock_delay_ms", lock_delay_ms)? };
-        let quorlock_client(client, request) = required("client", client)?;
+        let quorlock_client(client, request, _) = required("client", client)?;
         let election = client.election(name, options)?;
         let watch = election.watch();
         *out = Some(Box::new(quorlock_election(election, request.clone(), watch)));
@@ -56,11 +55,11 @@ pub extern "C" fn quorlock_election_campaign(
     election: Option<&quorlock_election>,
     lease: Option<&mut MaybeUninit<Option<Box<quorlock_lease>>>>,
 ) -> quorlock_status {
-    status(election, || {
-        let lease = output("lease", lease, None)?;
+    boundary(election, || {
+        let lease = Out::required("lease", lease, None)?;
         let quorlock_election(election, request, _) = required("election", election)?;
-        *lease = Some(Box::new(quorlock_lease(election.campaign()?, request.clone())));
-        Ok(())
+        let election = election.clone();
+        request.perform_acquire(lease, async move { election.campaign().await })
     })
 }
 
@@ -73,8 +72,12 @@ pub unsafe extern "C" fn quorlock_election_leader(
     label: *mut c_char,
     len: usize,
 ) -> quorlock_status {
+    let read = |election: &quorlock_election| {
+        let election = election.0.clone();
+        async move { election.leader().await }
+    };
     // SAFETY: the caller passes `len` writable bytes, or NULL.
-    status(election, || unsafe { write_leader(term, label, len, || required("election", election)?.0.leader()) })
+    unsafe { report_leader(election, term, label, len, read) }
 }
 
 /// Waits for the leader or term to change, and reports it like quorlock_election_leader. The first call returns the current
@@ -88,30 +91,36 @@ pub unsafe extern "C" fn quorlock_election_watch(
     label: *mut c_char,
     len: usize,
 ) -> quorlock_status {
+    let read = |election: &quorlock_election| {
+        let watch = election.2.clone();
+        async move { watch.next().await }
+    };
     // SAFETY: the caller passes `len` writable bytes, or NULL.
-    status(election, || unsafe { write_leader(term, label, len, || required("election", election)?.2.next()) })
+    unsafe { report_leader(election, term, label, len, read) }
 }
 
 /// Writes the term and the label of the leader that `read` returns.
 ///
 /// # Safety
-/// `label` is as in [`copy_out`].
-unsafe fn write_leader(
+/// `label` is as in [`OutText::new`].
+unsafe fn report_leader<F: Future<Output = Result<Option<LockInfo>>> + Send + 'static>(
+    election: Option<&quorlock_election>,
     term: Option<&mut MaybeUninit<u64>>,
     label: *mut c_char,
     len: usize,
-    read: impl FnOnce() -> Result<Option<LockInfo>>,
-) -> Result<()> {
-    let term = output("term", term, 0)?;
-    // SAFETY: guaranteed by the caller.
-    unsafe { copy_out("", label, len) };
-    if let Some(leader) = read()? {
-        *term = leader.fence.unwrap_or_default();
-        let text = leader.holder.and_then(|holder| holder.label).unwrap_or_default();
+    read: impl FnOnce(&quorlock_election) -> F,
+) -> quorlock_status {
+    boundary(election, || {
+        let term = Out::required("term", term, 0)?;
         // SAFETY: guaranteed by the caller.
-        unsafe { copy_out(&text, label, len) };
-    }
-    Ok(())
+        let label = unsafe { OutText::new(label, len) };
+        let election = required("election", election)?;
+        election.1.perform(read(election), move |leader| {
+            let Some(leader) = leader else { return Ok(()) };
+            label.set(&leader.holder.and_then(|holder| holder.label).unwrap_or_default());
+            term.set(leader.fence.unwrap_or_default())
+        })
+    })
 }
 
 /// Frees the election's handle. Its leases are not affected.

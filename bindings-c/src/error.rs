@@ -36,6 +36,8 @@ pub enum quorlock_status {
     QUORLOCK_INTERNAL = 9,
     /// The wait was cancelled by quorlock_client_interrupt.
     QUORLOCK_CANCELLED = 10,
+    /// Not an error: a non-blocking call has started, and quorlock_call_finish returns its status. See quorlock_client_async.
+    QUORLOCK_PENDING = 100,
 }
 
 /// Whether a failed write took effect.
@@ -230,8 +232,10 @@ pub unsafe extern "C" fn quorlock_last_error_server_cause(index: usize, buf: *mu
 /// Returns a status's name as a static string, such as "ok", "busy" or "lost". It is "unknown" for any other number.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_status_name(status: i32) -> *const c_char {
-    let known =
-        [QUORLOCK_OK].into_iter().chain(ErrorKind::ALL.map(quorlock_status::from)).find(|s| *s as i32 == status);
+    let known = [QUORLOCK_OK, QUORLOCK_PENDING]
+        .into_iter()
+        .chain(ErrorKind::ALL.map(quorlock_status::from))
+        .find(|s| *s as i32 == status);
     known.map_or(c"unknown", name).as_ptr()
 }
 
@@ -248,6 +252,7 @@ fn name(status: quorlock_status) -> &'static CStr {
         QUORLOCK_CLOSED => c"closed",
         QUORLOCK_INTERNAL => c"internal",
         QUORLOCK_CANCELLED => c"cancelled",
+        QUORLOCK_PENDING => c"pending",
     }
 }
 

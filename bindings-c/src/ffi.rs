@@ -20,6 +20,67 @@ pub(crate) fn output<'a, T>(parameter: &str, out: Option<&'a mut MaybeUninit<T>>
     required(parameter, out).map(|out| out.write(first))
 }
 
+/// An output that an operation writes when it has completed. For a non-blocking call, that is in `quorlock_call_finish`.
+pub(crate) struct Out<T>(*mut T);
+
+// SAFETY: the header requires the output to stay valid until the call is finished, on whichever thread.
+unsafe impl<T> Send for Out<T> {}
+
+impl<T> Out<T> {
+    /// Initializes the output to `first`, or fails with Invalid for NULL.
+    pub(crate) fn required(parameter: &str, out: Option<&mut MaybeUninit<T>>, first: T) -> Result<Out<T>> {
+        output(parameter, out, first).map(|out| Out(out))
+    }
+
+    /// Initializes the output to `first`. With NULL, values are discarded.
+    pub(crate) fn optional(out: Option<&mut MaybeUninit<T>>, first: T) -> Out<T> {
+        Out(out.map_or(std::ptr::null_mut(), |out| out.write(first)))
+    }
+
+    /// Writes the output. This never fails, and returns a `Result` to end a delivery with.
+    pub(crate) fn set(self, value: T) -> Result<()> {
+        if !self.0.is_null() {
+            // SAFETY: the pointer came from a reference, and the caller keeps it valid until the call has ended.
+            unsafe { self.0.write(value) };
+        }
+        Ok(())
+    }
+}
+
+/// Like [`Out`], for a string buffer.
+pub(crate) struct OutText(*mut c_char, usize);
+
+// SAFETY: as for `Out`.
+unsafe impl Send for OutText {}
+
+impl OutText {
+    /// Initializes the buffer to "".
+    ///
+    /// # Safety
+    /// `buffer` is NULL, or has `len` bytes that stay writable until the call has ended.
+    pub(crate) unsafe fn new(buffer: *mut c_char, len: usize) -> OutText {
+        let out = OutText(buffer, len);
+        out.set("");
+        out
+    }
+
+    /// Writes `text` as [`copy_out`] does.
+    pub(crate) fn set(&self, text: &str) -> usize {
+        // SAFETY: guaranteed by the caller of `new`.
+        unsafe { copy_out(text, self.0, self.1) }
+    }
+}
+
+/// Copies strings, for an operation that may outlive its caller's arguments.
+pub(crate) fn owned<T: ToOwned + ?Sized>(borrowed: Vec<&T>) -> Vec<T::Owned> {
+    borrowed.into_iter().map(T::to_owned).collect()
+}
+
+/// Borrows the strings that [`owned`] has copied.
+pub(crate) fn borrowed<T: std::ops::Deref>(owned: &[T]) -> Vec<&T::Target> {
+    owned.iter().map(T::deref).collect()
+}
+
 /// Converts a duration to whole milliseconds, saturating at `u32::MAX`.
 pub(crate) fn whole_ms(duration: Duration) -> u32 {
     u32::try_from(duration.as_millis()).unwrap_or(u32::MAX)

@@ -1,8 +1,8 @@
 //! Inspecting a lock, and force-releasing it.
 
 use crate::client::quorlock_client;
-use crate::error::{quorlock_status, status};
-use crate::ffi::{c_string, output, required, text};
+use crate::error::{boundary, quorlock_status};
+use crate::ffi::{Out, User, c_string, required, text};
 use core_::LockInfo;
 use std::ffi::{c_char, c_void};
 use std::mem::MaybeUninit;
@@ -26,7 +26,7 @@ pub struct quorlock_lock_info {
     pub holder_since_ms: u64,
     /// The host name of the holder's machine or container.
     pub holder_host: *const c_char,
-    /// "rust", "python", "node" or "c".
+    /// "rust", "python", "node", "c", or the `language` in its client's options.
     pub holder_language: *const c_char,
     /// The version of quorlock that the holder uses.
     pub holder_version: *const c_char,
@@ -48,13 +48,16 @@ pub unsafe extern "C" fn quorlock_client_inspect(
     found: quorlock_inspect_fn,
     user: *mut c_void,
 ) -> quorlock_status {
-    status(client, || {
-        let found = required("found", found)?;
+    boundary(client, || {
+        let (found, user) = (required("found", found)?, User::new(user));
+        let (client, request) = required("client", client)?.parts();
         // SAFETY: the caller passes a NUL-terminated string.
-        let lock = required("client", client)?.0.inspect(unsafe { text("name", name) }?)?;
-        // SAFETY: the caller guarantees the function's type; the struct and its strings outlive the call.
-        with_c_lock_info(lock, |info| unsafe { found(user, info) });
-        Ok(())
+        let name = unsafe { text("name", name) }?.to_owned();
+        request.perform(async move { client.inspect(&name).await }, move |lock| {
+            // SAFETY: the caller guarantees the function's type; the struct and its strings outlive the call.
+            with_c_lock_info(lock, |info| unsafe { found(user.pointer(), info) });
+            Ok(())
+        })
     })
 }
 
@@ -91,10 +94,11 @@ pub unsafe extern "C" fn quorlock_client_break_lock(
     name: *const c_char,
     fence: Option<&mut MaybeUninit<u64>>,
 ) -> quorlock_status {
-    status(client, || {
-        let fence = output("fence", fence, 0)?;
+    boundary(client, || {
+        let fence = Out::required("fence", fence, 0)?;
+        let (client, request) = required("client", client)?.parts();
         // SAFETY: the caller passes a NUL-terminated string.
-        *fence = required("client", client)?.0.break_lock(unsafe { text("name", name) }?)?;
-        Ok(())
+        let name = unsafe { text("name", name) }?.to_owned();
+        request.perform_into(fence, async move { client.break_lock(&name).await })
     })
 }

@@ -1,8 +1,8 @@
 //! The record of a scheduled job, as C structs and as Prometheus gauges.
 
 use crate::client::quorlock_client;
-use crate::error::{quorlock_status, status};
-use crate::ffi::{c_string, copy_out, output, required, text, texts};
+use crate::error::{boundary, quorlock_status};
+use crate::ffi::{Out, OutText, User, c_string, owned, required, text, texts};
 use core_::{Error, ErrorKind, Result, RunOutcome, RunRecord};
 use std::ffi::{CString, c_char, c_void};
 use std::mem::MaybeUninit;
@@ -118,18 +118,21 @@ pub unsafe extern "C" fn quorlock_client_job_record(
     found: quorlock_job_record_fn,
     user: *mut c_void,
 ) -> quorlock_status {
-    status(client, || {
-        let found = required("found", found)?;
+    boundary(client, || {
+        let (found, user) = (required("found", found)?, User::new(user));
+        let (client, request) = required("client", client)?.parts();
         // SAFETY: the caller passes a NUL-terminated string.
-        let record = required("client", client)?.0.job_record(unsafe { text("name", name) }?)?;
-        let success_age_ms = record.success_age().map_or(u64::MAX, long_ms);
-        let convert = |run: Option<RunRecord>| run.map(OwnedRun::new).transpose();
-        let runs = [convert(record.last_success)?, convert(record.last_attempt)?];
-        let [last_success, last_attempt] =
-            runs.each_ref().map(|run| run.as_ref().map_or(std::ptr::null(), |run| &raw const run.record));
-        // SAFETY: the caller guarantees the function's type; the structs and their strings outlive the call.
-        unsafe { found(user, &quorlock_job_record { last_success, last_attempt, success_age_ms }) };
-        Ok(())
+        let name = unsafe { text("name", name) }?.to_owned();
+        request.perform(async move { client.job_record(&name).await }, move |record| {
+            let success_age_ms = record.success_age().map_or(u64::MAX, long_ms);
+            let convert = |run: Option<RunRecord>| run.map(OwnedRun::new).transpose();
+            let runs = [convert(record.last_success)?, convert(record.last_attempt)?];
+            let [last_success, last_attempt] =
+                runs.each_ref().map(|run| run.as_ref().map_or(std::ptr::null(), |run| &raw const run.record));
+            // SAFETY: the caller guarantees the function's type; the structs and their strings outlive the call.
+            unsafe { found(user.pointer(), &quorlock_job_record { last_success, last_attempt, success_age_ms }) };
+            Ok(())
+        })
     })
 }
 
@@ -147,13 +150,13 @@ pub unsafe extern "C" fn quorlock_client_job_metrics(
     len: usize,
     length: Option<&mut MaybeUninit<usize>>,
 ) -> quorlock_status {
-    status(client, || {
+    boundary(client, || {
         // SAFETY: the caller passes `len` writable bytes, or NULL.
-        let write = |text: &str| unsafe { copy_out(text, buf, len) };
-        let length = output("length", length, write(""))?;
+        let page = unsafe { OutText::new(buf, len) };
+        let length = Out::required("length", length, 0)?;
         // SAFETY: the caller passes `n` NUL-terminated strings.
-        let names = unsafe { texts("names", names, n) }?;
-        *length = write(&required("client", client)?.0.job_metrics(names)?);
-        Ok(())
+        let names = owned(unsafe { texts("names", names, n) }?);
+        let (client, request) = required("client", client)?.parts();
+        request.perform(async move { client.job_metrics(names).await }, move |text| length.set(page.set(&text)))
     })
 }

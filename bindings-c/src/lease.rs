@@ -3,19 +3,26 @@
 use crate::caller::Request;
 use crate::cancel;
 use crate::error::{boundary, quorlock_status, status};
-use crate::ffi::{User, copy_out, null, required, whole_ms};
-use crate::options::{QUORLOCK_FOREVER, duration, millis};
-use core_::blocking::Lease;
+use crate::ffi::{Out, OutText, User, copy_out, null, required, whole_ms};
+use crate::options::{duration, timeout};
+use core_::bridge::SharedLease;
 use core_::{Error, ErrorKind, LostReason};
 use std::ffi::{c_char, c_int, c_void};
-use std::mem::MaybeUninit;
+use std::mem::{ManuallyDrop, MaybeUninit};
 
 /// The buffer size that fits any string from quorlock_lease_export, including its NUL.
 pub const QUORLOCK_EXPORT_SIZE: usize = 2048;
 const _: () = assert!(QUORLOCK_EXPORT_SIZE == core_::MAX_EXPORT_BYTES + 1);
 
 /// A held lock, valid until it is released, lost or freed.
-pub struct quorlock_lease(pub(crate) Lease, pub(crate) Request);
+pub struct quorlock_lease(pub(crate) SharedLease, pub(crate) Request);
+
+impl quorlock_lease {
+    /// Returns a reference to the lease for an operation to own, and the context to perform that in.
+    pub(crate) fn parts(&self) -> (SharedLease, &Request) {
+        (self.0.clone(), &self.1)
+    }
+}
 
 /// Why a lease was lost.
 #[repr(i32)]
@@ -52,7 +59,22 @@ impl From<Option<LostReason>> for quorlock_lost_reason {
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_lease_free(lease: Option<Box<quorlock_lease>>) {
     boundary((), || {
-        drop(lease);
+        lease.into_iter().for_each(|lease| lease.0.release_in_background());
+        Ok(())
+    })
+}
+
+/// Frees the lease without releasing it, and logs a warning if it was held. Call this instead of quorlock_lease_free from a
+/// finalizer, because the program may still be working under a lease that it no longer refers to. Renewal stops, and the lock
+/// expires with its TTL; neither exit nor quorlock_client_close releases it. For nested leases, renewal stops with the last one.
+///
+/// It never blocks. No loss callback starts after it returns, but it does not wait for one that has started.
+#[unsafe(no_mangle)]
+pub extern "C" fn quorlock_lease_abandon(lease: Option<Box<quorlock_lease>>) {
+    // A panic must leak the lease, because a drop would release it.
+    let lease = ManuallyDrop::new(lease);
+    boundary((), || {
+        ManuallyDrop::into_inner(lease).into_iter().for_each(|lease| lease.0.leave_to_expire());
         Ok(())
     })
 }
@@ -80,7 +102,7 @@ pub unsafe extern "C" fn quorlock_lease_name_at(
     len: usize,
 ) -> usize {
     boundary(lease, || {
-        let name = required("lease", lease)?.0.as_async().names().nth(index).unwrap_or_default();
+        let name = required("lease", lease)?.0.names().nth(index).unwrap_or_default();
         // SAFETY: the caller passes `len` writable bytes, or NULL.
         Ok(unsafe { copy_out(name, buf, len) })
     })
@@ -108,14 +130,17 @@ pub extern "C" fn quorlock_lease_ensure_held(lease: Option<&quorlock_lease>) -> 
 /// Returns why the lease was lost, or QUORLOCK_REASON_NONE if it was not.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_lease_lost_reason(lease: Option<&quorlock_lease>) -> quorlock_lost_reason {
-    boundary(lease, || Ok(required("lease", lease)?.0.as_async().lost_reason().into()))
+    boundary(lease, || Ok(required("lease", lease)?.0.lost_reason().into()))
 }
 
 /// Checks with the servers that the lease is still held, without extending it. Returns QUORLOCK_OK, QUORLOCK_LOST,
 /// QUORLOCK_UNAVAILABLE or QUORLOCK_CLOSED.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_lease_confirm(lease: Option<&quorlock_lease>) -> quorlock_status {
-    status(lease, || required("lease", lease)?.0.confirm())
+    boundary(lease, || {
+        let (lease, request) = required("lease", lease)?.parts();
+        request.perform(async move { lease.confirm().await }, Ok)
+    })
 }
 
 /// Resets the lease's remaining time to `ttl_ms` from now; it does not add to it. QUORLOCK_DEFAULT selects the lease's own TTL.
@@ -128,11 +153,10 @@ pub extern "C" fn quorlock_lease_extend(
     ttl_ms: u32,
     remaining_ms: Option<&mut MaybeUninit<u32>>,
 ) -> quorlock_status {
-    status(lease, || {
-        let mut ignored = MaybeUninit::uninit();
-        let out = remaining_ms.unwrap_or(&mut ignored).write(0);
-        *out = whole_ms(required("lease", lease)?.0.extend(duration("ttl_ms", ttl_ms)?)?);
-        Ok(())
+    boundary(lease, || {
+        let out = Out::optional(remaining_ms, 0);
+        let ((lease, request), ttl) = (required("lease", lease)?.parts(), duration("ttl_ms", ttl_ms)?);
+        request.perform_into(out, async move { lease.extend(ttl).await.map(whole_ms) })
     })
 }
 
@@ -142,13 +166,16 @@ pub extern "C" fn quorlock_lease_extend(
 /// The lock's current holder is never affected.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_lease_release(lease: Option<&quorlock_lease>) -> quorlock_status {
-    status(lease, || {
-        let lease = &required("lease", lease)?.0;
-        match lease.release()? {
-            true => Ok(()),
-            // OK must mean that this call released the lease, even if two threads release it concurrently. So `false` is an error.
-            false => Err(Error::new(ErrorKind::Closed, format!("{:?} was already released", lease.name()))),
-        }
+    boundary(lease, || {
+        let (lease, request) = required("lease", lease)?.parts();
+        let release = async move {
+            match lease.release().await? {
+                true => Ok(()),
+                // OK must mean that this call released the lease, even if two threads release it concurrently. So `false` is an error.
+                false => Err(Error::new(ErrorKind::Closed, format!("{:?} was already released", lease.name()))),
+            }
+        };
+        request.perform(release, Ok)
     })
 }
 
@@ -164,7 +191,7 @@ pub unsafe extern "C" fn quorlock_lease_export(
     buf: *mut c_char,
     len: usize,
 ) -> quorlock_status {
-    status(lease, || {
+    boundary(lease, || {
         if buf.is_null() {
             return Err(null("buf"));
         }
@@ -173,11 +200,12 @@ pub unsafe extern "C" fn quorlock_lease_export(
             return Err(Error::invalid("len", len, format_args!("must be at least {QUORLOCK_EXPORT_SIZE}")));
         }
         // SAFETY: the caller passes `len` writable bytes.
-        unsafe { buf.write(0) };
-        let text = required("lease", lease)?.0.export()?;
-        // SAFETY: as before.
-        unsafe { copy_out(&text, buf, len) };
-        Ok(())
+        let out = unsafe { OutText::new(buf, len) };
+        let (lease, request) = required("lease", lease)?.parts();
+        request.perform(async move { lease.export().await }, move |text| {
+            out.set(&text);
+            Ok(())
+        })
     })
 }
 
@@ -189,12 +217,10 @@ pub extern "C" fn quorlock_lease_wait_lost(
     timeout_ms: u32,
     reason: Option<&mut MaybeUninit<quorlock_lost_reason>>,
 ) -> quorlock_status {
-    status(lease, || {
-        let mut ignored = MaybeUninit::uninit();
-        let out = reason.unwrap_or(&mut ignored).write(QUORLOCK_REASON_NONE);
-        let timeout = (timeout_ms != QUORLOCK_FOREVER).then(|| millis("timeout_ms", timeout_ms)).transpose()?;
-        *out = required("lease", lease)?.0.wait_lost(timeout)?.into();
-        Ok(())
+    boundary(lease, || {
+        let (out, timeout) = (Out::optional(reason, QUORLOCK_REASON_NONE), timeout(timeout_ms)?);
+        let (lease, request) = required("lease", lease)?.parts();
+        request.perform_into(out, async move { lease.wait_lost(timeout).await.map(Into::into) })
     })
 }
 
@@ -222,7 +248,7 @@ pub extern "C" fn quorlock_lease_on_lost(
                 unsafe { callback(user.pointer(), quorlock_lost_reason::from(Some(reason)) as c_int) }
             })
         });
-        required("lease", lease)?.0.as_async().on_lost(callback);
+        required("lease", lease)?.0.on_lost(callback);
         Ok(())
     })
 }

@@ -1,6 +1,7 @@
 //! libquorlock: the C binding of quorlock.
 //!
-//! Every exported function converts its arguments, calls one function of the core's blocking API, and converts the result. It does so
+//! Every exported function converts its arguments, calls one function of the core, and converts the result. One that waits for a
+//! server passes the core's future to `perform.rs`, which makes the call blocking or non-blocking. All of that runs
 //! inside [`error::boundary`], so that no panic reaches C. The contract with callers is the header's first comment (`cbindgen.toml`). All
 //! `unsafe` code relies on that contract, to read the strings, options and buffers that the caller passes.
 //!
@@ -20,6 +21,7 @@ mod caller;
 mod cancel;
 mod client;
 mod client_options;
+mod completion;
 mod credentials;
 mod election;
 mod error;
@@ -31,6 +33,8 @@ mod lease;
 mod log;
 mod memory;
 mod options;
+mod perform;
+mod ping;
 mod rate_limit;
 mod reentrant;
 mod replacement;
@@ -43,6 +47,7 @@ mod signals;
 mod sql;
 mod start;
 mod stats;
+mod status;
 mod transaction;
 mod value;
 mod version;

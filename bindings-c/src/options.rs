@@ -136,6 +136,11 @@ pub(crate) fn duration_or_max(parameter: &str, ms: u32) -> Result<Duration> {
     if ms == QUORLOCK_FOREVER { Ok(MAX_DURATION) } else { millis(parameter, ms) }
 }
 
+/// Converts a `timeout_ms`. QUORLOCK_FOREVER becomes `None`.
+pub(crate) fn timeout(ms: u32) -> Result<Option<Duration>> {
+    (ms != QUORLOCK_FOREVER).then(|| millis("timeout_ms", ms)).transpose()
+}
+
 pub(crate) fn wait(ms: u32) -> Result<Option<Wait>> {
     match ms {
         QUORLOCK_DEFAULT => Ok(None),

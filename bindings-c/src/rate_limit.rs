@@ -3,16 +3,22 @@
 use crate::caller::Request;
 use crate::client::quorlock_client;
 use crate::error::{boundary, quorlock_status, status};
-use crate::ffi::{output, required, text};
+use crate::ffi::{Out, output, required, text};
 use crate::options::{duration, flag, read, wait};
-use core_::blocking::RateLimit;
-use core_::{Decision, Rate, Result};
+use core_::{Decision, Rate, RateLimit, Result};
 use std::ffi::c_char;
 use std::mem::{MaybeUninit, offset_of};
 use std::time::Duration;
 
 /// A rate limit, shared by all clients that use its name.
 pub struct quorlock_rate_limit(pub(crate) RateLimit, pub(crate) Request);
+
+impl quorlock_rate_limit {
+    /// Returns a copy of the limit for an operation to own, and the context to perform that in.
+    fn parts(&self) -> (RateLimit, &Request) {
+        (self.0.clone(), &self.1)
+    }
+}
 
 /// The rate of a rate limit. Initialize with QUORLOCK_RATE_INIT or quorlock_rate_init, then set limit and per_ms.
 #[repr(C)]
@@ -121,7 +127,7 @@ pub unsafe extern "C" fn quorlock_rate_limit_new(
         let name = unsafe { text("name", name) }?;
         // SAFETY: the caller passes NULL, or a struct that begins with its size.
         let (rate, strict) = unsafe { self::rate(rate) }?;
-        let quorlock_client(client, request) = required("client", client)?;
+        let quorlock_client(client, request, _) = required("client", client)?;
         let limit = client.rate_limit(name, rate)?;
         let limit = if strict { limit.strict()? } else { limit };
         *rate_limit = Some(Box::new(quorlock_rate_limit(limit, request.clone())));
@@ -165,10 +171,15 @@ pub extern "C" fn quorlock_rate_limit_take(
     n: u64,
     decision: Option<&mut MaybeUninit<quorlock_decision>>,
 ) -> quorlock_status {
-    status(rate_limit, || {
-        let decision = output("decision", decision, quorlock_decision::default())?;
-        *decision = required("rate_limit", rate_limit)?.0.take(n)?.into();
-        Ok(())
+    boundary(rate_limit, || {
+        let decision = Out::required("decision", decision, quorlock_decision::default())?;
+        let quorlock_rate_limit(limit, request) = required("rate_limit", rate_limit)?;
+        // Tokens from the batch need no wait, so they are available inside a callback too.
+        if let Some(local) = request.call.is_none().then(|| limit.take_local(n)).flatten() {
+            return decision.set(local.into()).map(|()| quorlock_status::QUORLOCK_OK);
+        }
+        let limit = limit.clone();
+        request.perform_into(decision, async move { limit.take(n).await.map(Into::into) })
     })
 }
 
@@ -186,18 +197,21 @@ pub extern "C" fn quorlock_rate_limit_acquire(
     wait_ms: u32,
     decision: Option<&mut MaybeUninit<quorlock_decision>>,
 ) -> quorlock_status {
-    status(rate_limit, || {
-        let mut ignored = MaybeUninit::uninit();
-        let decision = decision.unwrap_or(&mut ignored).write(quorlock_decision::default());
-        *decision = required("rate_limit", rate_limit)?.0.acquire(n, wait(wait_ms)?.unwrap_or_default())?.into();
-        Ok(())
+    boundary(rate_limit, || {
+        let decision = Out::optional(decision, quorlock_decision::default());
+        let (limit, request) = required("rate_limit", rate_limit)?.parts();
+        let wait = wait(wait_ms)?.unwrap_or_default();
+        request.perform_into(decision, async move { limit.acquire(n, wait).await.map(Into::into) })
     })
 }
 
 /// Gives back `n` tokens that were taken but not used. The errors are those of quorlock_rate_limit_take.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_rate_limit_give_back(rate_limit: Option<&quorlock_rate_limit>, n: u64) -> quorlock_status {
-    status(rate_limit, || required("rate_limit", rate_limit)?.0.give_back(n))
+    boundary(rate_limit, || {
+        let (limit, request) = required("rate_limit", rate_limit)?.parts();
+        request.perform(async move { limit.give_back(n).await }, Ok)
+    })
 }
 
 /// Stores the `decision` that taking one token would get, without taking it. The errors are those of quorlock_rate_limit_take.
@@ -206,17 +220,20 @@ pub extern "C" fn quorlock_rate_limit_peek(
     rate_limit: Option<&quorlock_rate_limit>,
     decision: Option<&mut MaybeUninit<quorlock_decision>>,
 ) -> quorlock_status {
-    status(rate_limit, || {
-        let decision = output("decision", decision, quorlock_decision::default())?;
-        *decision = required("rate_limit", rate_limit)?.0.peek()?.into();
-        Ok(())
+    boundary(rate_limit, || {
+        let decision = Out::required("decision", decision, quorlock_decision::default())?;
+        let (limit, request) = required("rate_limit", rate_limit)?.parts();
+        request.perform_into(decision, async move { limit.peek().await.map(Into::into) })
     })
 }
 
 /// Refills the limit for all clients. The errors are those of quorlock_rate_limit_take.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_rate_limit_reset(rate_limit: Option<&quorlock_rate_limit>) -> quorlock_status {
-    status(rate_limit, || required("rate_limit", rate_limit)?.0.reset())
+    boundary(rate_limit, || {
+        let (limit, request) = required("rate_limit", rate_limit)?.parts();
+        request.perform(async move { limit.reset().await }, Ok)
+    })
 }
 
 /// Frees the rate limit's handle. Its state on the servers is not affected.

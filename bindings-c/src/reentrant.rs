@@ -1,13 +1,40 @@
 //! Reentrant locks, which belong to the calling thread.
 
-use crate::client::{acquire, quorlock_client};
-use crate::error::quorlock_status;
-use crate::ffi::{text, texts};
+use crate::client::quorlock_client;
+use crate::error::{quorlock_status, status};
+use crate::ffi::{output, required, text, texts};
 use crate::lease::quorlock_lease;
-use crate::options::quorlock_lock_options;
-use core_::blocking::Client;
+use crate::options::{lock_options, quorlock_lock_options};
+use core_::{Client, Error, Lease, Lock, LockOptions, Result, blocking};
 use std::ffi::c_char;
 use std::mem::MaybeUninit;
+
+/// Like [`crate::client::acquire`], for a lock that the calling thread owns.
+///
+/// # Safety
+/// `options` is NULL, or a struct that begins with its size.
+unsafe fn acquire<N>(
+    client: Option<&quorlock_client>,
+    name: impl FnOnce() -> Result<N>,
+    options: *const quorlock_lock_options,
+    lease: Option<&mut MaybeUninit<Option<Box<quorlock_lease>>>>,
+    lock: impl FnOnce(&Client, N, LockOptions) -> Result<Lock>,
+) -> quorlock_status {
+    status(client, || {
+        let lease = output("lease", lease, None)?;
+        let name = name()?;
+        // SAFETY: guaranteed by the caller.
+        let options = unsafe { lock_options(options) }?;
+        let quorlock_client(client, request, _) = required("client", client)?;
+        if request.call.is_some() {
+            let why = "cannot acquire a reentrant lock, which belongs to a thread; use quorlock_client_acquire_within";
+            return Err(Error::invalid("client", "a non-blocking handle", why));
+        }
+        let acquired = blocking::Lock::from(lock(client, name, options)?).reentrant(true).acquire()?;
+        *lease = Some(Box::new(quorlock_lease(Lease::from(acquired).into(), request.clone())));
+        Ok(())
+    })
+}
 
 /// Acquires a reentrant lock. It behaves like quorlock_client_acquire, unless this thread already holds the lock through one of
 /// the _reentrant functions and the same client. It then returns another lease immediately, with the same fencing token and no
@@ -23,7 +50,7 @@ pub unsafe extern "C" fn quorlock_client_acquire_reentrant(
     options: *const quorlock_lock_options,
     lease: Option<&mut MaybeUninit<Option<Box<quorlock_lease>>>>,
 ) -> quorlock_status {
-    let lock = |client: &Client, name, options| Ok(client.lock_with(name, options)?.reentrant(true));
+    let lock = |client: &Client, name, options| client.lock_with(name, options);
     // SAFETY: the caller passes a NUL-terminated string, and NULL or a struct that begins with its size.
     unsafe { acquire(client, || text("name", name), options, lease, lock) }
 }
@@ -38,7 +65,7 @@ pub unsafe extern "C" fn quorlock_client_acquire_all_reentrant(
     options: *const quorlock_lock_options,
     lease: Option<&mut MaybeUninit<Option<Box<quorlock_lease>>>>,
 ) -> quorlock_status {
-    let lock = |client: &Client, names, options| Ok(client.lock_all(names, options)?.reentrant(true));
+    let lock = |client: &Client, names, options| client.lock_all(names, options);
     // SAFETY: the caller passes `n` NUL-terminated strings, and NULL or a struct that begins with its size.
     unsafe { acquire(client, || texts("names", names, n), options, lease, lock) }
 }
@@ -52,7 +79,7 @@ pub unsafe extern "C" fn quorlock_client_acquire_read_reentrant(
     options: *const quorlock_lock_options,
     lease: Option<&mut MaybeUninit<Option<Box<quorlock_lease>>>>,
 ) -> quorlock_status {
-    let lock = |client: &Client, name, options| Ok(client.rw_lock(name)?.read_with(options)?.reentrant(true));
+    let lock = |client: &Client, name, options| client.rw_lock(name)?.read_with(options);
     // SAFETY: the caller passes a NUL-terminated string, and NULL or a struct that begins with its size.
     unsafe { acquire(client, || text("name", name), options, lease, lock) }
 }
@@ -66,7 +93,7 @@ pub unsafe extern "C" fn quorlock_client_acquire_write_reentrant(
     options: *const quorlock_lock_options,
     lease: Option<&mut MaybeUninit<Option<Box<quorlock_lease>>>>,
 ) -> quorlock_status {
-    let lock = |client: &Client, name, options| Ok(client.rw_lock(name)?.write_with(options)?.reentrant(true));
+    let lock = |client: &Client, name, options| client.rw_lock(name)?.write_with(options);
     // SAFETY: the caller passes a NUL-terminated string, and NULL or a struct that begins with its size.
     unsafe { acquire(client, || text("name", name), options, lease, lock) }
 }

@@ -3,16 +3,23 @@
 use crate::caller::Request;
 use crate::client::quorlock_client;
 use crate::error::{boundary, quorlock_status, status};
-use crate::ffi::{byte_strings, output, required, text};
+use crate::ffi::{Out, byte_strings, output, owned, required, text};
 use crate::options::ttl;
-use core_::atomic::Kind;
-use core_::blocking::Replacement;
+use core_::atomic::{Kind, Replacement};
 use core_::{Error, Result};
 use std::ffi::{c_char, c_int};
 use std::mem::MaybeUninit;
+use std::sync::Arc;
 
 /// A new value under construction. The key keeps its old value until quorlock_replacement_commit.
-pub struct quorlock_replacement(Replacement, pub(crate) Request);
+pub struct quorlock_replacement(pub(crate) Arc<Replacement>, pub(crate) Request);
+
+impl quorlock_replacement {
+    /// Returns a copy of the replacement for an operation to own, and the context to perform that in.
+    fn parts(&self) -> (Arc<Replacement>, &Request) {
+        (self.0.clone(), &self.1)
+    }
+}
 
 /// The Redis type of a replaced key.
 #[repr(i32)]
@@ -66,9 +73,9 @@ pub unsafe extern "C" fn quorlock_replacement_begin(
         let replacement = output("replacement", replacement, None)?;
         // SAFETY: the caller passes a NUL-terminated string.
         let key = unsafe { text("key", key) }?;
-        let quorlock_client(client, request) = required("client", client)?;
+        let quorlock_client(client, request, _) = required("client", client)?;
         let begun = client.atomic().replace(key, self::kind(kind)?, ttl(ttl_ms)?)?;
-        *replacement = Some(Box::new(quorlock_replacement(begun, request.clone())));
+        *replacement = Some(Box::new(quorlock_replacement(Arc::new(begun), request.clone())));
         Ok(())
     })
 }
@@ -89,13 +96,12 @@ pub unsafe extern "C" fn quorlock_replacement_add(
     n: usize,
     size: Option<&mut MaybeUninit<u64>>,
 ) -> quorlock_status {
-    status(replacement, || {
-        let mut ignored = MaybeUninit::uninit();
-        let size = size.unwrap_or(&mut ignored).write(0);
+    boundary(replacement, || {
+        let size = Out::optional(size, 0);
         // SAFETY: the caller passes `n` strings, with their lengths or NUL-terminated.
-        let parts = unsafe { byte_strings("parts", n, parts, lens) }?;
-        *size = required("replacement", replacement)?.0.add(parts.into_iter().map(<[u8]>::to_vec).collect())?;
-        Ok(())
+        let parts = owned(unsafe { byte_strings("parts", n, parts, lens) }?);
+        let (replacement, request) = required("replacement", replacement)?.parts();
+        request.perform_into(size, async move { replacement.add(parts).await })
     })
 }
 
@@ -109,18 +115,24 @@ pub extern "C" fn quorlock_replacement_commit(
     replacement: Option<&quorlock_replacement>,
     size: Option<&mut MaybeUninit<u64>>,
 ) -> quorlock_status {
-    status(replacement, || {
-        let mut ignored = MaybeUninit::uninit();
-        let size = size.unwrap_or(&mut ignored).write(0);
-        *size = required("replacement", replacement)?.0.commit()?;
-        Ok(())
+    boundary(replacement, || {
+        let size = Out::optional(size, 0);
+        let (replacement, request) = required("replacement", replacement)?.parts();
+        request.perform_into(size, async move { replacement.commit().await })
     })
 }
 
 /// Aborts the replacement. The key keeps its old value.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_replacement_discard(replacement: Option<&quorlock_replacement>) -> quorlock_status {
-    status(replacement, || required("replacement", replacement)?.0.discard())
+    boundary(replacement, || {
+        let (replacement, request) = required("replacement", replacement)?.parts();
+        let discard = async move {
+            replacement.discard().await;
+            Ok(())
+        };
+        request.perform(discard, Ok)
+    })
 }
 
 /// Frees the replacement, and aborts it if it was not committed.

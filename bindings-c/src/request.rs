@@ -1,7 +1,7 @@
 //! A client handle for one request of a server. Its waits can be interrupted separately, and any thread can read its last error.
 
 use crate::call::quorlock_call;
-use crate::caller::{Caller, Request};
+use crate::caller::{Handle, Request};
 use crate::client::quorlock_client;
 use crate::election::quorlock_election;
 use crate::error::{last, quorlock_outcome, quorlock_status, set_last_error, status};
@@ -18,14 +18,14 @@ use std::ffi::c_char;
 use std::mem::{MaybeUninit, offset_of};
 use std::sync::Arc;
 
-macro_rules! impl_caller {
-    ($($t:ident),*) => { $(impl Caller for Option<&$t> {
-        fn failed(self, error: &Arc<Error>) {
-            self.map(|object| &object.1).failed(error);
+macro_rules! impl_handle {
+    ($($t:ident),*) => { $(impl Handle for $t {
+        fn request(&self) -> &Request {
+            &self.1
         }
     })* };
 }
-impl_caller!(
+impl_handle!(
     quorlock_call,
     quorlock_client,
     quorlock_lease,
@@ -73,7 +73,7 @@ unsafe fn fill<const N: usize>(text: &str, to: *mut [c_char; N]) {
 }
 
 /// Creates a handle to the same client for a single request. Free it with quorlock_client_free. It shares the client's
-/// connections, and closing it closes the client.
+/// connections and completion queue, and closing it closes the client.
 ///
 /// quorlock_last_error reports, on any thread, the last failure of a call made through `request` or through its leases, rate
 /// limits and other handles. quorlock_client_interrupt on `request` cancels only those calls' waits, including future ones.
@@ -84,8 +84,9 @@ pub extern "C" fn quorlock_client_for_request(
 ) -> quorlock_status {
     status(client, || {
         let request = output("request", request, None)?;
-        let same = required("client", client)?.0.for_request();
-        *request = Some(Box::new(quorlock_client(same, Request(Some(Arc::default())))));
+        let quorlock_client(client, shared, owner) = required("client", client)?;
+        let own = Request { last_error: Some(Arc::default()), ..shared.clone() };
+        *request = Some(Box::new(quorlock_client(client.for_request(), own, owner.clone())));
         Ok(())
     })
 }
@@ -105,7 +106,7 @@ pub unsafe extern "C" fn quorlock_last_error(
         unsafe { known_size("error", error, &[]) }?;
         let known = match request {
             None => Ok(last(|error| Some(error.clone()))),
-            Some(quorlock_client(_, Request(Some(last)))) => Ok(last.load_full()),
+            Some(quorlock_client(_, Request { last_error: Some(last), .. }, _)) => Ok(last.load_full()),
             Some(_) => {
                 let why = "does not record errors; create a request handle with quorlock_client_for_request";
                 Err(Error::invalid("request", "a shared client", why))

@@ -3,17 +3,23 @@
 use crate::caller::Request;
 use crate::client::quorlock_client;
 use crate::error::{boundary, quorlock_status, status};
-use crate::ffi::{optional_bytes, output, required, text};
+use crate::ffi::{Out, optional_bytes, output, required, text};
 use crate::lease::quorlock_lease;
 use crate::options::{duration, lock_options, quorlock_lock_options};
 use crate::value::quorlock_value;
-use core_::blocking::{Begun, RunOnce};
-use core_::{JobResult, RunOnceOptions, Value};
+use core_::{Begun, JobResult, RunOnce, RunOnceOptions, Value};
 use std::ffi::{c_char, c_void};
 use std::mem::MaybeUninit;
 
 /// A job that runs once across all workers.
 pub struct quorlock_run_once(pub(crate) RunOnce, pub(crate) Request);
+
+impl quorlock_run_once {
+    /// Returns a copy of the job for an operation to own, and the context to perform that in.
+    fn parts(&self) -> (RunOnce, &Request) {
+        (self.0.clone(), &self.1)
+    }
+}
 
 /// Converts a job's result to a value: bytes or nil. JSON is returned as its text.
 fn to_value(result: JobResult) -> Option<Box<quorlock_value>> {
@@ -50,7 +56,7 @@ pub unsafe extern "C" fn quorlock_run_once_new(
             retry_after: duration("retry_after_ms", retry_after_ms)?,
             at_least_for: duration("at_least_for_ms", at_least_for_ms)?,
         };
-        let quorlock_client(client, request) = required("client", client)?;
+        let quorlock_client(client, request, _) = required("client", client)?;
         *job = Some(Box::new(quorlock_run_once(client.run_once(name, keep, options)?, request.clone())));
         Ok(())
     })
@@ -85,19 +91,15 @@ pub extern "C" fn quorlock_run_once_begin(
     lease: Option<&mut MaybeUninit<Option<Box<quorlock_lease>>>>,
     result: Option<&mut MaybeUninit<Option<Box<quorlock_value>>>>,
 ) -> quorlock_status {
-    status(job, || {
-        let result = result.map(|result| result.write(None));
-        let lease = output("lease", lease, None)?;
-        let quorlock_run_once(job, request) = required("job", job)?;
-        match job.begin()? {
-            Begun::Ours(ours) => *lease = Some(Box::new(quorlock_lease(ours, request.clone()))),
-            Begun::Done(stored) => {
-                if let Some(result) = result {
-                    *result = to_value(stored);
-                }
-            }
-        }
-        Ok(())
+    boundary(job, || {
+        let result = Out::optional(result, None);
+        let lease = Out::required("lease", lease, None)?;
+        let (job, request) = required("job", job)?.parts();
+        let to_handle = request.lease_handle();
+        request.perform(async move { job.begin().await }, move |begun| match begun {
+            Begun::Ours(ours) => lease.set(Some(to_handle(ours)?)),
+            Begun::Done(stored) => result.set(to_value(stored)),
+        })
     })
 }
 
@@ -114,10 +116,11 @@ pub unsafe extern "C" fn quorlock_run_once_finish(
     result: *const c_void,
     len: usize,
 ) -> quorlock_status {
-    status(job, || {
+    boundary(job, || {
         // SAFETY: the caller passes `len` bytes, or NULL.
-        let result = unsafe { optional_bytes("result", result, len) }?;
-        required("job", job)?.0.finish(&required("lease", lease)?.0, result)
+        let result = unsafe { optional_bytes("result", result, len) }?.map(<[u8]>::to_vec);
+        let ((job, request), lease) = (required("job", job)?.parts(), required("lease", lease)?.0.clone());
+        request.perform(async move { job.finish(&lease, result.as_deref()).await }, Ok)
     })
 }
 
@@ -128,10 +131,10 @@ pub extern "C" fn quorlock_run_once_result(
     job: Option<&quorlock_run_once>,
     result: Option<&mut MaybeUninit<Option<Box<quorlock_value>>>>,
 ) -> quorlock_status {
-    status(job, || {
-        let result = output("result", result, None)?;
-        *result = required("job", job)?.0.result()?.and_then(to_value);
-        Ok(())
+    boundary(job, || {
+        let result = Out::required("result", result, None)?;
+        let (job, request) = required("job", job)?.parts();
+        request.perform_into(result, async move { Ok(job.result().await?.and_then(to_value)) })
     })
 }
 
@@ -139,7 +142,10 @@ pub extern "C" fn quorlock_run_once_result(
 /// QUORLOCK_UNAVAILABLE, QUORLOCK_REFUSED or QUORLOCK_CLOSED.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_run_once_forget(job: Option<&quorlock_run_once>) -> quorlock_status {
-    status(job, || required("job", job)?.0.forget())
+    boundary(job, || {
+        let (job, request) = required("job", job)?.parts();
+        request.perform(async move { job.forget().await }, Ok)
+    })
 }
 
 /// Frees the job's handle. Its leases and its state on the servers are not affected.

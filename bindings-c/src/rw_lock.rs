@@ -1,8 +1,8 @@
 //! The read-write lock.
 
 use crate::client::{acquire, quorlock_client};
-use crate::error::{quorlock_status, status};
-use crate::ffi::{output, required, text};
+use crate::error::{boundary, quorlock_status};
+use crate::ffi::{Out, required, text};
 use crate::lease::quorlock_lease;
 use crate::options::quorlock_lock_options;
 use std::ffi::c_char;
@@ -61,10 +61,9 @@ pub extern "C" fn quorlock_lease_downgrade(
     lease: Option<&quorlock_lease>,
     reader: Option<&mut MaybeUninit<Option<Box<quorlock_lease>>>>,
 ) -> quorlock_status {
-    status(lease, || {
-        let reader = output("reader", reader, None)?;
-        let quorlock_lease(lease, request) = required("lease", lease)?;
-        *reader = Some(Box::new(quorlock_lease(lease.downgrade()?, request.clone())));
-        Ok(())
+    boundary(lease, || {
+        let reader = Out::required("reader", reader, None)?;
+        let (lease, request) = required("lease", lease)?.parts();
+        request.perform_acquire(reader, async move { lease.downgrade().await })
     })
 }

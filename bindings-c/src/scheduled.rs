@@ -3,21 +3,20 @@
 use crate::caller::Request;
 use crate::client::quorlock_client;
 use crate::error::{boundary, quorlock_status, status};
-use crate::ffi::{optional_text, output, required, text};
+use crate::ffi::{Out, optional_text, output, required, text};
 use crate::job_record::{epoch_ms, unmapped};
 use crate::lease::quorlock_lease;
 use crate::options::{QUORLOCK_DEFAULT, duration, lock_options, quorlock_lock_options, read};
-use core_::blocking::{JobRun, ScheduledJob};
-use core_::{Error, JobFailure, Overlap, Result, SkipReason};
+use core_::{Error, JobFailure, JobRun, Overlap, Result, ScheduledJob, SkipReason};
 use std::ffi::c_char;
 use std::mem::MaybeUninit;
 use std::time::{Duration, UNIX_EPOCH};
 
 /// A job that runs once per tick, its scheduled time, across all machines.
-pub struct quorlock_scheduled_job(ScheduledJob, pub(crate) Request);
+pub struct quorlock_scheduled_job(pub(crate) ScheduledJob, pub(crate) Request);
 
 /// A run of a scheduled job that has started.
-pub struct quorlock_job_run(JobRun, pub(crate) Request);
+pub struct quorlock_job_run(pub(crate) JobRun, pub(crate) Request);
 
 /// While another tick is running, a call skips its own.
 pub const QUORLOCK_OVERLAP_SKIP: u32 = 0;
@@ -124,7 +123,7 @@ pub unsafe extern "C" fn quorlock_scheduled_job_new(
         // SAFETY: the caller passes NUL-terminated strings, or NULL.
         let (name, cron, tz) =
             unsafe { (text("name", name)?, optional_text("cron", s.cron)?, optional_text("tz", s.tz)?) };
-        let quorlock_client(client, request) = required("client", client)?;
+        let quorlock_client(client, request, _) = required("client", client)?;
         let built = client
             .scheduled(name)
             .every(duration("every_ms", s.every_ms)?)
@@ -160,24 +159,23 @@ pub extern "C" fn quorlock_scheduled_job_begin(
     lease: Option<&mut MaybeUninit<Option<Box<quorlock_lease>>>>,
     skip_reason: Option<&mut MaybeUninit<quorlock_skip_reason>>,
 ) -> quorlock_status {
-    status(job, || {
-        let skip_reason = skip_reason.map(|reason| reason.write(QUORLOCK_SKIP_NONE));
+    boundary(job, || {
+        let skip_reason = Out::optional(skip_reason, QUORLOCK_SKIP_NONE);
         // Both outputs are cleared, even if the other is NULL.
-        let (run, lease) = (output("run", run, None), output("lease", lease, None));
+        let (run, lease) = (Out::required("run", run, None), Out::required("lease", lease, None));
         let (run, lease) = (run?, lease?);
         let quorlock_scheduled_job(job, request) = required("job", job)?;
         let at = UNIX_EPOCH.checked_add(Duration::from_millis(at_ms));
         let at = at.ok_or_else(|| Error::invalid("at_ms", at_ms, "must be milliseconds since 1970; check the unit"))?;
-        let begun = if at_ms == 0 { job.begin() } else { job.at(at).begin() };
-        match (begun?.into_result(), skip_reason) {
-            (Ok((started, granted)), _) => {
-                *run = Some(Box::new(quorlock_job_run(started, request.clone())));
-                *lease = Some(Box::new(quorlock_lease(granted, request.clone())));
+        let job = if at_ms == 0 { job.clone() } else { job.at(at) };
+        let (to_handle, inherited) = (request.lease_handle(), request.clone());
+        request.perform(async move { job.begin().await }, move |begun| match begun.into_result() {
+            Ok((started, granted)) => {
+                lease.set(Some(to_handle(granted)?))?;
+                run.set(Some(Box::new(quorlock_job_run(started, inherited))))
             }
-            (Err(skip), Some(reason)) => *reason = to_skip_reason(skip.reason)?,
-            (Err(_), None) => {}
-        }
-        Ok(())
+            Err(skip) => skip_reason.set(to_skip_reason(skip.reason)?),
+        })
     })
 }
 
@@ -185,7 +183,11 @@ pub extern "C" fn quorlock_scheduled_job_begin(
 /// The statuses are those of quorlock_client_acquire, and QUORLOCK_LOST if the lease ended before the record was cleared.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_scheduled_job_forget(job: Option<&quorlock_scheduled_job>) -> quorlock_status {
-    status(job, || required("job", job)?.0.forget())
+    boundary(job, || {
+        let quorlock_scheduled_job(job, request) = required("job", job)?;
+        let job = job.clone();
+        request.perform(async move { job.forget().await }, Ok)
+    })
 }
 
 /// Frees the job's handle. Its runs, their leases and its record are not affected.
@@ -226,7 +228,11 @@ pub extern "C" fn quorlock_job_run_succeed(
     run: Option<&quorlock_job_run>,
     lease: Option<&quorlock_lease>,
 ) -> quorlock_status {
-    status(run, || required("run", run)?.0.succeed(&required("lease", lease)?.0))
+    boundary(run, || {
+        let quorlock_job_run(run, request) = required("run", run)?;
+        let (run, lease) = (run.clone(), required("lease", lease)?.0.clone());
+        request.perform(async move { run.succeed(&lease).await }, Ok)
+    })
 }
 
 /// Records that the attempt has failed with `exit_status`, which can be any error code of yours. It then releases `lease`, so
@@ -237,7 +243,11 @@ pub extern "C" fn quorlock_job_run_fail(
     lease: Option<&quorlock_lease>,
     exit_status: i32,
 ) -> quorlock_status {
-    status(run, || required("run", run)?.0.fail(&required("lease", lease)?.0, JobFailure::ExitStatus(exit_status)))
+    boundary(run, || {
+        let quorlock_job_run(run, request) = required("run", run)?;
+        let (run, lease) = (run.clone(), required("lease", lease)?.0.clone());
+        request.perform(async move { run.fail(&lease, JobFailure::ExitStatus(exit_status)).await }, Ok)
+    })
 }
 
 /// Frees the run's handle. Its lease is not affected. If that lease ends without a recorded outcome, the run counts as lost.

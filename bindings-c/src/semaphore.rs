@@ -1,8 +1,8 @@
 //! The semaphore.
 
 use crate::client::{acquire, quorlock_client};
-use crate::error::{quorlock_status, status};
-use crate::ffi::{output, required, text};
+use crate::error::{boundary, quorlock_status};
+use crate::ffi::{Out, User, required, text};
 use crate::inspect::{quorlock_inspect_fn, with_c_lock_info};
 use crate::lease::quorlock_lease;
 use crate::options::quorlock_lock_options;
@@ -64,12 +64,13 @@ pub unsafe extern "C" fn quorlock_client_available(
     permits: u32,
     available: Option<&mut MaybeUninit<u32>>,
 ) -> quorlock_status {
-    status(client, || {
-        let available = output("available", available, 0)?;
+    boundary(client, || {
+        let available = Out::required("available", available, 0)?;
         // SAFETY: the caller passes a NUL-terminated string.
         let name = unsafe { text("name", name) }?;
-        *available = required("client", client)?.0.semaphore(name, permits)?.available()?;
-        Ok(())
+        let quorlock_client(client, request, _) = required("client", client)?;
+        let semaphore = client.semaphore(name, permits)?;
+        request.perform_into(available, async move { semaphore.available().await })
     })
 }
 
@@ -82,17 +83,21 @@ pub unsafe extern "C" fn quorlock_client_holders(
     each: quorlock_inspect_fn,
     user: *mut c_void,
 ) -> quorlock_status {
-    status(client, || {
-        let each = required("each", each)?;
+    boundary(client, || {
+        let (each, user) = (required("each", each)?, User::new(user));
         // SAFETY: the caller passes a NUL-terminated string.
         let name = unsafe { text("name", name) }?;
+        let quorlock_client(client, request, _) = required("client", client)?;
         // Listing the holders does not depend on the number of permits.
-        for holder in required("client", client)?.0.semaphore(name, 1)?.holders()? {
-            let permit =
-                LockInfo { held: true, remaining: Duration::ZERO, holder: Some(holder), waiters: 0, fence: None };
-            // SAFETY: the caller guarantees the function's type; the struct and its strings outlive the call.
-            with_c_lock_info(permit, |info| unsafe { each(user, info) });
-        }
-        Ok(())
+        let semaphore = client.semaphore(name, 1)?;
+        request.perform(async move { semaphore.holders().await }, move |holders| {
+            for holder in holders {
+                let permit =
+                    LockInfo { held: true, remaining: Duration::ZERO, holder: Some(holder), waiters: 0, fence: None };
+                // SAFETY: the caller guarantees the function's type; the struct and its strings outlive the call.
+                with_c_lock_info(permit, |info| unsafe { each(user.pointer(), info) });
+            }
+            Ok(())
+        })
     })
 }

@@ -33,7 +33,7 @@ pub unsafe extern "C" fn quorlock_lease_claim_sql(
         unsafe { copy_out("", buf, len) };
         // SAFETY: the caller passes a NUL-terminated string, or NULL.
         let dialect = unsafe { text("dialect", dialect) }?.parse()?;
-        let statement = sql::claim_statement(required("lease", lease)?.0.as_async(), dialect)?;
+        let statement = sql::claim_statement(&required("lease", lease)?.0, dialect)?;
         if len <= statement.len() {
             return Err(Error::invalid("len", len, format_args!("must be at least {}", statement.len() + 1)));
         }

@@ -1,4 +1,4 @@
-//! The `_start` functions: non-blocking versions of the calls that wait.
+//! The `_start` functions: non-blocking calls whose only result is a lease, which `quorlock_call_finish` returns.
 
 use crate::call::quorlock_call;
 use crate::client::quorlock_client;
@@ -9,8 +9,7 @@ use crate::lease::quorlock_lease;
 use crate::options::{lock_options, quorlock_lock_options, wait};
 use crate::rate_limit::quorlock_rate_limit;
 use crate::run_once::quorlock_run_once;
-use core_::blocking::{Client, Lock};
-use core_::{Begun, Result};
+use core_::{Begun, Client, Lock, Result};
 use std::ffi::c_char;
 use std::mem::MaybeUninit;
 
@@ -21,16 +20,16 @@ fn acquire(
 ) -> quorlock_status {
     status(client, || {
         let call = output("call", call, None)?;
-        let quorlock_client(client, request) = required("client", client)?;
-        let acquire = lock(client)?.as_ref().acquire();
-        *call = Some(quorlock_call::start(request, async { acquire.await.map(Some) })?);
+        let quorlock_client(client, request, _) = required("client", client)?;
+        let lock = lock(client)?;
+        *call = Some(quorlock_call::start(request, || async move { lock.acquire().await.map(Some) })?);
         Ok(())
     })
 }
 
 /// Starts quorlock_client_acquire and returns immediately; see quorlock_call. It reports invalid arguments itself, and
 /// quorlock_call_finish reports everything else. The strings and options need not outlive this function, and the client's
-/// handle need not outlive the call.
+/// handle need not outlive the call. To learn when it has completed, use quorlock_call_enqueue or quorlock_call_fd.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn quorlock_client_acquire_start(
     client: Option<&quorlock_client>,
@@ -104,8 +103,8 @@ pub extern "C" fn quorlock_election_campaign_start(
     status(election, || {
         let call = output("call", call, None)?;
         let quorlock_election(election, request, ..) = required("election", election)?;
-        let election = election.as_ref().clone();
-        *call = Some(quorlock_call::start(request, async move { election.campaign().await.map(Some) })?);
+        let election = election.clone();
+        *call = Some(quorlock_call::start(request, || async move { election.campaign().await.map(Some) })?);
         Ok(())
     })
 }
@@ -120,8 +119,8 @@ pub extern "C" fn quorlock_run_once_begin_start(
     status(job, || {
         let call = output("call", call, None)?;
         let quorlock_run_once(job, request) = required("job", job)?;
-        let job = job.as_ref().clone();
-        let begin = async move { Ok(if let Begun::Ours(lease) = job.begin().await? { Some(lease) } else { None }) };
+        let job = job.clone();
+        let begin = || async move { Ok(if let Begun::Ours(lease) = job.begin().await? { Some(lease) } else { None }) };
         *call = Some(quorlock_call::start(request, begin)?);
         Ok(())
     })
@@ -138,8 +137,8 @@ pub extern "C" fn quorlock_rate_limit_acquire_start(
     status(rate_limit, || {
         let call = output("call", call, None)?;
         let quorlock_rate_limit(limit, request) = required("rate_limit", rate_limit)?;
-        let (limit, wait) = (limit.as_ref().clone(), wait(wait_ms)?.unwrap_or_default());
-        *call = Some(quorlock_call::start(request, async move { limit.acquire(n, wait).await.map(|_| None) })?);
+        let (limit, wait) = (limit.clone(), wait(wait_ms)?.unwrap_or_default());
+        *call = Some(quorlock_call::start(request, || async move { limit.acquire(n, wait).await.map(|_| None) })?);
         Ok(())
     })
 }
@@ -153,8 +152,8 @@ pub extern "C" fn quorlock_lease_wait_lost_start(
     status(lease, || {
         let call = output("call", call, None)?;
         let quorlock_lease(lease, request) = required("lease", lease)?;
-        let end = lease.as_ref().end();
-        *call = Some(quorlock_call::start(request, async { end.await.map(|()| None) })?);
+        let end = lease.end();
+        *call = Some(quorlock_call::start(request, || async { end.await.map(|()| None) })?);
         Ok(())
     })
 }
@@ -168,13 +167,19 @@ pub extern "C" fn quorlock_lease_release_start(
 ) -> quorlock_status {
     let request = lease.as_ref().map(|lease| lease.1.clone());
     status(request.as_ref(), || {
-        let call = output("call", call, None)?;
+        let call = match output("call", call, None) {
+            Ok(call) => call,
+            Err(error) => {
+                lease.into_iter().for_each(|lease| lease.0.release_in_background());
+                return Err(error);
+            }
+        };
         let quorlock_lease(lease, request) = *required("lease", lease)?;
         // Remove the callback here rather than when the lease is dropped, because the executor must not wait for a running callback.
-        lease.as_ref().on_lost(None);
-        let release = async move {
+        lease.on_lost(None);
+        let release = || async move {
             // If the lease was already released, `ensure_held` reports that.
-            if lease.as_ref().release().await? { Ok(None) } else { lease.ensure_held().map(|()| None) }
+            if lease.release().await? { Ok(None) } else { lease.ensure_held().map(|()| None) }
         };
         *call = Some(quorlock_call::start(&request, release)?);
         Ok(())

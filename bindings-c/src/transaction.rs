@@ -3,11 +3,10 @@
 use crate::caller::Request;
 use crate::client::quorlock_client;
 use crate::error::{boundary, quorlock_status, status};
-use crate::ffi::{byte_strings, output, required, text, texts};
+use crate::ffi::{Out, borrowed, byte_strings, output, owned, required, text, texts};
 use crate::options::{QUORLOCK_DEFAULT, duration_or_max, read};
 use crate::value::quorlock_value;
-use core_::atomic::TransactionOptions;
-use core_::blocking::Transaction;
+use core_::atomic::{Transaction, TransactionOptions};
 use core_::{Result, Value};
 use std::ffi::c_char;
 use std::mem::MaybeUninit;
@@ -53,7 +52,14 @@ unsafe fn transaction_options(options: *const quorlock_transaction_options) -> R
 }
 
 /// An optimistic transaction, whose writes take effect only if its keys have not changed.
-pub struct quorlock_transaction(Transaction, pub(crate) Request);
+pub struct quorlock_transaction(pub(crate) Transaction, pub(crate) Request);
+
+impl quorlock_transaction {
+    /// Returns a copy of the transaction for an operation to own, and the context to perform that in.
+    fn parts(&self) -> (Transaction, &Request) {
+        (self.0.clone(), &self.1)
+    }
+}
 
 /// Creates an optimistic transaction that watches `n` keys. This makes no network call. `options` may be NULL.
 ///
@@ -75,7 +81,7 @@ pub unsafe extern "C" fn quorlock_transaction_begin(
         let keys = unsafe { texts("keys", keys, n) }?;
         // SAFETY: the caller passes NULL, or a struct that begins with its size.
         let options = unsafe { transaction_options(options) }?;
-        let quorlock_client(client, request) = required("client", client)?;
+        let quorlock_client(client, request, _) = required("client", client)?;
         let begun = client.atomic().begin(keys, options)?;
         *transaction = Some(Box::new(quorlock_transaction(begun, request.clone())));
         Ok(())
@@ -89,7 +95,10 @@ pub unsafe extern "C" fn quorlock_transaction_begin(
 /// the count. Other errors are QUORLOCK_UNAVAILABLE, QUORLOCK_REFUSED or QUORLOCK_CLOSED.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_transaction_attempt(transaction: Option<&quorlock_transaction>) -> quorlock_status {
-    status(transaction, || required("transaction", transaction)?.0.attempt())
+    boundary(transaction, || {
+        let (transaction, request) = required("transaction", transaction)?.parts();
+        request.perform(async move { transaction.attempt().await }, Ok)
+    })
 }
 
 /// Reads the string at `key` into `value`, which you must free. Its type is QUORLOCK_TYPE_NIL if the key does not exist. The
@@ -100,12 +109,14 @@ pub unsafe extern "C" fn quorlock_transaction_get(
     key: *const c_char,
     value: Option<&mut MaybeUninit<Option<Box<quorlock_value>>>>,
 ) -> quorlock_status {
-    status(transaction, || {
-        let value = output("value", value, None)?;
+    boundary(transaction, || {
+        let value = Out::required("value", value, None)?;
+        let (transaction, request) = required("transaction", transaction)?.parts();
         // SAFETY: the caller passes a NUL-terminated string.
-        let bytes = required("transaction", transaction)?.0.get(unsafe { text("key", key) }?)?;
-        *value = Some(Box::new(bytes.map_or(Value::Nil, Value::Bytes).into()));
-        Ok(())
+        let key = unsafe { text("key", key) }?.to_owned();
+        request.perform(async move { transaction.get(&key).await }, move |bytes| {
+            value.set(Some(Box::new(bytes.map_or(Value::Nil, Value::Bytes).into())))
+        })
     })
 }
 
@@ -123,12 +134,13 @@ pub unsafe extern "C" fn quorlock_transaction_read(
     argvlen: *const usize,
     value: Option<&mut MaybeUninit<Option<Box<quorlock_value>>>>,
 ) -> quorlock_status {
-    status(transaction, || {
-        let value = output("value", value, None)?;
+    boundary(transaction, || {
+        let value = Out::required("value", value, None)?;
         // SAFETY: the caller passes `argc` strings, with their lengths or NUL-terminated.
-        let command = unsafe { byte_strings("argv", argc, argv, argvlen) }?;
-        *value = Some(Box::new(required("transaction", transaction)?.0.read(&command)?.into()));
-        Ok(())
+        let command = owned(unsafe { byte_strings("argv", argc, argv, argvlen) }?);
+        let (transaction, request) = required("transaction", transaction)?.parts();
+        let read = async move { transaction.read(&borrowed(&command)).await };
+        request.perform(read, move |reply| value.set(Some(Box::new(reply.into()))))
     })
 }
 
@@ -160,17 +172,24 @@ pub extern "C" fn quorlock_transaction_commit(
     transaction: Option<&quorlock_transaction>,
     committed: Option<&mut MaybeUninit<bool>>,
 ) -> quorlock_status {
-    status(transaction, || {
-        let committed = output("committed", committed, false)?;
-        *committed = required("transaction", transaction)?.0.commit()?;
-        Ok(())
+    boundary(transaction, || {
+        let committed = Out::required("committed", committed, false)?;
+        let (transaction, request) = required("transaction", transaction)?.parts();
+        request.perform_into(committed, async move { transaction.commit().await })
     })
 }
 
 /// Aborts the current attempt without running its queued commands. You can start another attempt.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_transaction_discard(transaction: Option<&quorlock_transaction>) -> quorlock_status {
-    status(transaction, || required("transaction", transaction)?.0.discard())
+    boundary(transaction, || {
+        let (transaction, request) = required("transaction", transaction)?.parts();
+        let discard = async move {
+            transaction.discard().await;
+            Ok(())
+        };
+        request.perform(discard, Ok)
+    })
 }
 
 /// Returns the number of attempts started so far, or 0 for NULL.

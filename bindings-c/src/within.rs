@@ -5,7 +5,7 @@ use crate::error::{quorlock_status, status};
 use crate::ffi::{output, required, text};
 use crate::lease::quorlock_lease;
 use crate::options::quorlock_lock_options;
-use core_::blocking::Client;
+use core_::Client;
 use std::ffi::c_char;
 use std::mem::MaybeUninit;
 
@@ -41,8 +41,9 @@ pub extern "C" fn quorlock_client_within(
 ) -> quorlock_status {
     status(client, || {
         let nested = output("nested", nested, None)?;
-        let quorlock_client(client, request) = required("client", client)?;
-        *nested = Some(Box::new(quorlock_client(client.within(&required("outer", outer)?.0), request.clone())));
+        let quorlock_client(client, request, owner) = required("client", client)?;
+        let client = client.within(&required("outer", outer)?.0);
+        *nested = Some(Box::new(quorlock_client(client, request.clone(), owner.clone())));
         Ok(())
     })
 }

@@ -5,15 +5,17 @@
 use std::path::Path;
 
 /// The sources with something for the header, in the order in which a reader wants it.
-const SOURCES: [&str; 30] = [
+const SOURCES: [&str; 33] = [
     "error.rs",
     "options.rs",
     "credentials.rs",
     "client_options.rs",
     "client.rs",
+    "ping.rs",
     "request.rs",
     "lease.rs",
     "inspect.rs",
+    "status.rs",
     "semaphore.rs",
     "rw_lock.rs",
     "within.rs",
@@ -29,8 +31,9 @@ const SOURCES: [&str; 30] = [
     "gate.rs",
     "sql.rs",
     "rate_limit.rs",
-    "start.rs",
+    "completion.rs",
     "call.rs",
+    "start.rs",
     "memory.rs",
     "stats.rs",
     "signals.rs",

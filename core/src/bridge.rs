@@ -8,6 +8,7 @@ use crate::options::LockOptions;
 use crate::primitives::admin::probe;
 use crate::primitives::job_lock;
 use crate::primitives::scheduled::{JobRun, Scheduled, ScheduledJob};
+use crate::quorum::context::Stage;
 use crate::quorum::votes::{self, Others};
 use crate::runtime::block_with_budget;
 use crate::runtime::sync::Locked;
@@ -18,12 +19,15 @@ use std::mem::ManuallyDrop;
 use std::sync::Mutex;
 use std::time::Duration;
 
+pub use crate::backend::registration::language;
+pub use crate::lease::shared::SharedLease;
 pub use crate::options::{DEFAULT_MAX_TTL, SOME_BLOCK, read_pipes_once, read_text};
 pub use crate::primitives::admin::listing::Listing;
 pub use crate::primitives::job_lock::{JobGrant, JobMode};
 pub use crate::primitives::plain_lock::{Grant, PlainLock};
 pub use crate::primitives::reentrant::{find_reentrant, make_reentrant, reenter};
 pub use crate::runtime::block_on::{block_on, wait};
+pub use crate::runtime::completion::{CompletionQueue, PendingCall, wait_for};
 pub use crate::runtime::event_loop::EventLoop;
 pub use crate::runtime::owner_thread::begin_exit;
 pub use crate::runtime::shutdown::{EXIT_BUDGET, at_end, close_all};
@@ -132,6 +136,17 @@ pub fn close_clients(clients: &[Client], budget: Duration) {
         let open = clients.iter().filter_map(|client| client.handle.mark_closed());
         join_all(open.map(|client| async move { client.close_at_exit().await })).await;
     });
+}
+
+/// Like [`Client::close`], for a caller that keeps working under its leases meanwhile. Their locks stay taken until it releases them.
+pub async fn close_while_working(client: &Client, drain: Duration) -> Result<()> {
+    let Some(state) = client.handle.mark_closed() else { return Ok(()) };
+    state.advance_to(if drain.is_zero() { Stage::Closed } else { Stage::Draining });
+    runtime::run_to_completion(Box::pin(async move {
+        state.close(drain, &owner_thread::OwnerThread::NOBODY).await;
+        Ok(())
+    }))
+    .await
 }
 
 /// Prepares [`Client::close`] with a `drain`, for a caller that cannot work under its `own` leases while it waits. If `is_interrupted`, as

@@ -5,9 +5,12 @@
 //! it. The value has one `key=value` per line, so it is readable with `redis-cli GET lock:client:…`.
 
 use crate::error::backend::BackendError;
+use crate::error::{self, Error};
 use crate::options::ClientSettings;
-use crate::runtime::{events, sys};
+use crate::runtime::{PerProcess, ProcessLocal, events, sync::Locked, sys};
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::sleep;
 
@@ -30,7 +33,7 @@ pub struct Holder {
     pub host: Option<String>,
     /// Its process ID.
     pub pid: Option<u32>,
-    /// `rust`, `python`, `node` or `c`.
+    /// `rust`, `python`, `node` or `c`, or the name that a program has passed to the C library, such as `go`.
     pub language: Option<String>,
     /// Its quorlock version.
     pub version: Option<String>,
@@ -102,6 +105,27 @@ pub(crate) fn parse(text: &str) -> Holder {
         since: since.and_then(|since| UNIX_EPOCH.checked_add(since)),
         label: None,
     }
+}
+
+/// Validates the language that a program reports, and returns it as [`ClientOptions::language`](crate::ClientOptions) needs it. Each
+/// distinct name is allocated once, and never freed.
+///
+/// # Errors
+/// Invalid unless it has 1 to 32 ASCII letters, digits or characters of `+#._-`.
+pub fn language(name: &str) -> error::Result<&'static str> {
+    #[derive(Default)]
+    struct Known(Mutex<BTreeSet<&'static str>>);
+    impl ProcessLocal for Known {}
+    static KNOWN: PerProcess<Known> = PerProcess::new();
+
+    if !(1..=32).contains(&name.len()) || !name.chars().all(|c| c.is_ascii_alphanumeric() || "+#._-".contains(c)) {
+        let reason = "must have 1 to 32 ASCII letters, digits or characters of +#._-";
+        return Err(Error::invalid("language", format_args!("{name:?}"), reason));
+    }
+    let mut known = KNOWN.get_or_init(|| Ok(Arc::default()))?.0.locked();
+    let name = known.get(name).copied().unwrap_or_else(|| name.to_owned().leak());
+    known.insert(name);
+    Ok(name)
 }
 
 /// The host name, without line breaks.

@@ -1,5 +1,5 @@
 //! Leases that have ended without a release: the program dropped them, or closed the client while their work was running. They expire with
-//! their TTL, unless the process ends first and releases them.
+//! their TTL, unless the process ends first and releases them. A lease that C's finalizer function has left to expire is not kept here.
 //!
 //! Only the data for that release is kept, so a client that is dropped too can close its connections. The exit then reconnects.
 

@@ -57,7 +57,7 @@ impl ClientState {
     /// and its waits leave their queues but do not return.
     async fn release_after_death(&self, cause: ShutdownCause) {
         self.advance_to(Stage::Draining);
-        let held = self.leases_where(HeldLock::held);
+        let held = self.leases_where(|lock| lock.held() && !lock.is_left_to_expire());
         held.iter().for_each(|lock| lock.stop_renewing());
         let releases = held.iter().map(|lock| lock.exit_release()).chain(self.abandoned.take(cause));
         join(join_all(releases.map(|release| release.send(self, cause))), self.wait_idle(usize::MAX)).await;
@@ -119,7 +119,8 @@ impl ClientState {
     /// running, which stay held.
     pub(crate) async fn close_at_exit(&self) {
         self.advance_to(Stage::Closed);
-        let ended = self.leases_where(|lock| !lock.owner.is_running() && lock.begin_release());
+        let ended =
+            self.leases_where(|lock| !lock.owner.is_running() && !lock.is_left_to_expire() && lock.begin_release());
         ended.iter().for_each(|lock| lock.set_release_delay(lock.exit_delay()));
         self.release_and_disconnect(ended, self.abandoned.take(ShutdownCause::Exit)).await;
     }

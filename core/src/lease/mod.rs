@@ -28,5 +28,6 @@ mod renewal;
 mod rivals;
 pub(crate) mod rollback;
 mod round;
+pub(crate) mod shared;
 mod wait_queue;
 mod wakeups;

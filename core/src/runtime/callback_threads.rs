@@ -1,9 +1,10 @@
-//! The threads that run the program's loss callbacks, so that none runs on the executor, where it could stop renewals.
+//! The threads that run the program's loss and completion callbacks, so that none runs on the executor, where it could stop renewals.
 //!
 //! One thread runs them in order. When a callback has waited for [`MAX_DELAY`] behind a slow one, another thread starts. Those extra
 //! threads end when the queue is empty.
 
-use crate::runtime::{sync::Locked, threads};
+use crate::error::{Error, ErrorKind, Result};
+use crate::runtime::{executor, sync::Locked, threads};
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -20,6 +21,15 @@ thread_local! {
 /// Returns whether this code runs inside a loss callback, a log hook or a subscriber that we called.
 pub(crate) fn in_user_code() -> bool {
     IN_USER_CODE.get()
+}
+
+/// Fails with Invalid inside a task or a callback, where a blocking call could deadlock.
+pub(crate) fn ensure_may_block() -> Result<()> {
+    if executor::in_task() || in_user_code() {
+        let message = "cannot make a blocking call inside a quorlock callback: make it on another thread";
+        return Err(Error::new(ErrorKind::Invalid, message));
+    }
+    Ok(())
 }
 
 /// Runs user code on a thread of ours, which survives its panic.

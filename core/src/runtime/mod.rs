@@ -7,6 +7,7 @@ pub(crate) mod block_on;
 mod call;
 pub(crate) mod callback_threads;
 pub(crate) mod clock;
+pub(crate) mod completion;
 mod entry;
 pub(crate) mod event_loop;
 pub(crate) mod events;

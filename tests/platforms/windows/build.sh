@@ -28,6 +28,8 @@ x86_64-w64-mingw32-strip "$scenarios" -o "$work/bin/scenarios.exe"
 
 c_flags=(-std=c11 -Wall -Wextra -Werror -Iinclude -static)
 $cc "${c_flags[@]}" -D__USE_MINGW_ANSI_STDIO bindings-c/tests/conformance.c "$built/libquorlock.dll.a" -pthread -o "$work/bin/conformance.exe"
+$cc "${c_flags[@]}" -D__USE_MINGW_ANSI_STDIO bindings-c/tests/completion_queue.c "$built/libquorlock.dll.a" -pthread -lws2_32 \
+    -o "$work/bin/completion_queue.exe"
 $cc "${c_flags[@]}" $here/holder.c "$built/libquorlock.dll.a" -o "$work/bin/c-holder.exe"
 
 # The published addon is built with MSVC. This one takes its place.

@@ -15,6 +15,7 @@ pytest() { windows "$work/conda/python.exe" -m pytest -q -c bindings-python/pypr
 # Repeating the scenarios on a cluster, and those for databases in each language, would run no further Windows code.
 suite_rust() { windows "$work/bin/scenarios.exe" --test-threads 2 --skip on_a_cluster:: --format terse; }
 suite_c() { windows "$work/bin/conformance.exe" tests/conformance/*.scenario; }
+suite_queue() { windows "$work/bin/completion_queue.exe"; }
 suite_node() { windows_node --test-reporter=tap bindings-node/tests/conformance.test.js; }
 suite_python() { pytest bindings-python/tests/test_conformance.py -k 'test_conformance[sync-'; }
 suite_asyncio() { pytest bindings-python/tests/test_conformance.py -k 'test_conformance[async-'; }
@@ -35,7 +36,7 @@ lane() {
 }
 
 # The scenarios mostly wait, so three lanes share the processor well.
-lanes=("rust system" "c node" "python asyncio")
+lanes=("rust system" "c queue node" "python asyncio")
 [ $# = 0 ] || lanes=("$@")
 start_wine
 running=()

@@ -67,6 +67,8 @@ pub(crate) struct HeldLock {
     in_use: AtomicBool,
     /// Whether closing the client has left the lock on the servers, for its holder to release.
     left_to_holder: AtomicBool,
+    /// Whether the program wants the lock to stay until its TTL expires, even if the process ends.
+    left_to_expire: AtomicBool,
     /// The request for which the lock was acquired, or 0 if that is unknown.
     request: usize,
     /// The thread that acquired the lock.
@@ -123,6 +125,7 @@ impl HeldLock {
             block: AtomicU64::new(0),
             in_use: AtomicBool::new(false),
             left_to_holder: AtomicBool::new(false),
+            left_to_expire: AtomicBool::new(false),
             request: settings.caller.request,
             owner: OwnerThread::current(),
             acquired_at: client.clock.now(),
@@ -262,6 +265,17 @@ impl HeldLock {
         self.in_use.store(true, Ordering::Release);
     }
 
+    /// Keeps `close`, an exit and a signal from releasing the lock.
+    pub(in crate::lease) fn leave_to_expire(&self) {
+        self.mark_in_use();
+        self.left_to_expire.store(true, Ordering::SeqCst);
+        self.client.abandoned.remove(self.id);
+    }
+
+    pub(in crate::lease) fn is_left_to_expire(&self) -> bool {
+        self.left_to_expire.load(Ordering::SeqCst)
+    }
+
     /// Whether work under the lease may be running while `caller` closes the client.
     pub(in crate::lease) fn is_in_use_beside(&self, caller: &OwnerThread) -> bool {
         self.in_use.load(Ordering::Acquire) || self.owner.runs_beside(caller)
@@ -386,6 +400,10 @@ impl HeldLock {
             }
         }
         client.abandoned.clone().insert(self.id, self.exit_release(), remaining, client.process);
+        // This follows the insert, so that a concurrent `leave_to_expire` cannot miss it.
+        if self.is_left_to_expire() {
+            client.abandoned.remove(self.id);
+        }
         self.detach();
     }
 

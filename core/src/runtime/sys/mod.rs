@@ -23,6 +23,7 @@ mod macos;
 mod non_linux;
 #[cfg(any(windows, quorlock_sim))]
 mod non_unix;
+mod ready_flag;
 #[cfg(all(unix, not(quorlock_sim)))]
 pub(crate) mod signals;
 #[cfg(quorlock_sim)]
@@ -38,6 +39,7 @@ pub(crate) use macos::*;
 pub(crate) use non_linux::*;
 #[cfg(any(windows, quorlock_sim))]
 pub(crate) use non_unix::*;
+pub(crate) use ready_flag::ReadyFlag;
 #[cfg(quorlock_sim)]
 pub use simulated::Machine;
 #[cfg(quorlock_sim)]

@@ -1,0 +1,93 @@
+/* What others see of a client: the names in use, their holders and waiters, and the holder's language. */
+#include "testbed.h"
+
+enum { LIMIT_MS = 60000 };
+
+static quorlock_client *client_in(const char *url, const char *language) {
+    quorlock_client_options options;
+    GIVES(OK, quorlock_client_options_init(&options));
+    options.server_timeout_ms = 5000, options.language = language, options.label = "worker";
+    return client_with(url, &options);
+}
+
+static void check_busy(void *visited, const quorlock_name_status *status) {
+    CHECK(status->lock->held && strcmp(status->lock->holder_language, "go") == 0 && status->since_ms > 0);
+    CHECK(status->permits_len == 2 && status->rw_len == 1 && status->waiters == 1 && status->queue_len == 1);
+    CHECK(strcmp(status->permits[1].label, "worker") == 0 && status->permits[1].pid == (uint32_t)getpid());
+    CHECK(status->rw[0].host && status->rw[0].since_ms > 0 && strcmp(status->rw[0].version, QUORLOCK_VERSION) == 0);
+    CHECK(strcmp(status->queue[0].language, "c") == 0);
+    *(bool *)visited = true;
+}
+
+static void check_unused(void *visited, const quorlock_name_status *status) {
+    CHECK(!status->lock->held && status->since_ms + status->waiters + status->permits_len + status->rw_len + status->queue_len == 0);
+    *(bool *)visited = true;
+}
+
+static void status_lists_holders_and_waiters_with_their_languages(void) {
+    char *url = strdup(ask("servers 1"));
+    quorlock_client *go = client_in(url, "go"), *c = client_in(url, NULL);
+    quorlock_lease *leases[4];
+    quorlock_call *waits;
+    GIVES(OK, quorlock_client_acquire(go, "a", NULL, &leases[0]));
+    GIVES(OK, quorlock_client_acquire_permit(go, "a", 5, NULL, &leases[1]));
+    GIVES(OK, quorlock_client_acquire_permit(c, "a", 5, NULL, &leases[2]));
+    GIVES(OK, quorlock_client_acquire_read(c, "a", NULL, &leases[3]));
+    GIVES(OK, quorlock_client_acquire_start(c, "a", NULL, &waits));
+    UNTIL(LIMIT_MS, ASK_NUMBER("cmd 0 ZCARD lock:{a}:queue") == 1);
+    bool busy = false, unused = false;
+    GIVES(OK, quorlock_client_status(c, "a", check_busy, &busy));
+    GIVES(OK, quorlock_client_status(c, "b", check_unused, &unused));
+    CHECK(busy && unused);
+    quorlock_call_cancel(waits);
+    for (int i = 0; i < 4; i++) quorlock_lease_free(leases[i]);
+    quorlock_client_free(go), quorlock_client_free(c), free(url);
+}
+
+static void append(void *list, const char *name) { strcat(strcat(list, name), " "); }
+
+static void names_are_sorted_and_filtered_by_prefix(void) {
+    quorlock_client *client = client_in(ask("servers 1"), NULL);
+    quorlock_lease *leases[3];
+    char all[100] = "", orders[100] = "";
+    GIVES(OK, quorlock_client_acquire(client, "orders/2", NULL, &leases[0]));
+    GIVES(OK, quorlock_client_acquire_permit(client, "orders/1", 5, NULL, &leases[1]));
+    GIVES(OK, quorlock_client_acquire_read(client, "cache", NULL, &leases[2]));
+    GIVES(OK, quorlock_client_names(client, "", append, all));
+    GIVES(OK, quorlock_client_names(client, "orders/", append, orders));
+    CHECK(strcmp(all, "cache orders/1 orders/2 ") == 0 && strcmp(orders, "orders/1 orders/2 ") == 0);
+    for (int i = 0; i < 3; i++) quorlock_lease_free(leases[i]);
+    quorlock_client_free(client);
+}
+
+static void a_malformed_language_is_refused(void) {
+    const char *url = "memory://language", *malformed[] = {"", "go\npid=1", "two words", "\xff", "123456789012345678901234567890123"};
+    quorlock_client_options options = QUORLOCK_CLIENT_OPTIONS_INIT;
+    quorlock_client *client;
+    for (size_t i = 0; i < sizeof malformed / sizeof *malformed; i++) {
+        options.language = malformed[i];
+        REFUSES(INVALID, "language = ", quorlock_client_new(&url, 1, &options, &client));
+    }
+    quorlock_client_free(client_in(url, "c++")), quorlock_client_free(client_in(url, "c#"));
+}
+
+static void a_program_from_before_the_language_option_works(void) {
+    quorlock_client_options options;
+    const char *beyond = (const char *)1;
+    options.language = beyond;
+    GIVES(OK, quorlock_client_options_init_credentials(&options));
+    CHECK(options.size == offsetof(quorlock_client_options, language) && options.language == beyond);
+    quorlock_client *client = client_with("memory://older", &options);
+    quorlock_lease_free(take(client, "a", lock_options(30000, LIMIT_MS)));
+    quorlock_client_free(client);
+}
+
+int main(int argc, char **argv) {
+    static const test_case cases[] = {
+        CASE(status_lists_holders_and_waiters_with_their_languages),
+        CASE(names_are_sorted_and_filtered_by_prefix),
+        CASE(a_malformed_language_is_refused),
+        CASE(a_program_from_before_the_language_option_works),
+    };
+    return RUN_CASES(argc, argv);
+}

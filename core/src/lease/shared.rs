@@ -1,0 +1,69 @@
+//! A lease that a binding's handle shares with its pending calls. The handle decides when it ends, and no drop blocks the executor.
+
+use super::handle::Lease;
+use crate::runtime::executor;
+use futures_util::FutureExt;
+use std::{ops::Deref, sync::Arc};
+
+/// A reference to a [`Lease`]. Dropping the last one releases it.
+#[derive(Clone)]
+pub struct SharedLease(Option<Arc<Lease>>);
+
+impl From<Lease> for SharedLease {
+    fn from(lease: Lease) -> SharedLease {
+        SharedLease(Some(Arc::new(lease)))
+    }
+}
+
+impl Deref for SharedLease {
+    type Target = Lease;
+
+    fn deref(&self) -> &Lease {
+        self.0.as_ref().expect("only a drop takes the lease")
+    }
+}
+
+impl SharedLease {
+    /// Does what dropping a [`Lease`] does, even if calls still refer to it: removes its callback, and releases it in the background.
+    pub fn release_in_background(self) {
+        if self.0.as_ref().is_some_and(|lease| Arc::strong_count(lease) > 1) {
+            // Dropping the future does not stop the release.
+            self.release().now_or_never();
+            self.on_lost(None);
+        }
+    }
+
+    /// Like [`Lease::abandon`], but nothing releases the lock afterwards: no exit, signal or `close`. It removes the loss callback, and
+    /// does not wait for one that is running.
+    pub fn leave_to_expire(mut self) {
+        if self.first_lock().client.process.is_current() {
+            match self.level() {
+                Some(level) => drop(level.callback.take()),
+                None => self.locks().for_each(|lock| drop(lock.callback.take())),
+            }
+            // A nested lease that was released has no say in how the lock ends.
+            if self.level().is_none_or(|level| level.is_open()) {
+                self.locks().for_each(|lock| lock.leave_to_expire());
+            }
+            self.abandon();
+        }
+        self.drop_without_waiting();
+    }
+
+    /// The drop of a lost lease waits for its running callback, so a callback thread does that.
+    fn drop_without_waiting(&mut self) {
+        let Some(lease) = self.0.take().and_then(Arc::into_inner) else { return };
+        let process = lease.first_lock().client.process;
+        if process.is_current() && lease.lost_reason().is_some() {
+            process.spawn(process.callbacks.run(Box::new(move || drop(lease))));
+        }
+    }
+}
+
+impl Drop for SharedLease {
+    fn drop(&mut self) {
+        if executor::in_task() {
+            self.drop_without_waiting();
+        }
+    }
+}
