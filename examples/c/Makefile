@@ -1,8 +1,12 @@
 # Needs quorlock installed (see README), and SQLite (libsqlite3-dev on Debian).
-CFLAGS = -std=c11 -D_DEFAULT_SOURCE -O2 -Wall -Wextra -Wpedantic -Werror -pthread $(shell pkg-config --cflags quorlock sqlite3)
-LDLIBS = $(shell pkg-config --libs quorlock sqlite3)
+PACKAGES = quorlock sqlite3
+CFLAGS = -std=c11 -D_DEFAULT_SOURCE -O2 -Wall -Wextra -Wpedantic -Werror -pthread $(shell pkg-config --cflags $(PACKAGES))
+LDLIBS = $(shell pkg-config --libs $(PACKAGES))
 
 all: cache configuration fenced_write http_handler long_work pipeline_finish
 
+# It needs libuv (libuv1-dev) instead of SQLite.
+libuv_daemon: PACKAGES = quorlock libuv
+
 clean:
-	rm -f cache configuration fenced_write http_handler long_work pipeline_finish
+	rm -f cache configuration fenced_write http_handler libuv_daemon long_work pipeline_finish
