@@ -82,7 +82,7 @@ pub struct Skip {
     pub record: JobRecord,
 }
 
-/// What a body is told about its run.
+/// The details of a run that its body receives.
 #[napi(object, use_nullable = true)]
 pub struct JobRun {
     pub tick: f64,

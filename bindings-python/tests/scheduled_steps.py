@@ -14,11 +14,11 @@ SCHEDULED = {"tick", "ticks", "succeed", "fail", "record", "metrics", "forget-ti
 
 
 class Fault(Exception):
-    """The error of a body that is told to fail."""
+    """The error that the `fail` step raises in a body."""
 
 
 class Call:
-    """A call of a job, from `tick` to `succeed` or `fail`. Its body waits to be told which."""
+    """A call of a job, from `tick` to `succeed` or `fail`. Its body waits for one of those steps."""
 
     def __init__(self, job: Any, finish: Callable[[Any], Any], pool: Executor) -> None:
         self.run: Future[quorlock.JobRun] = Future()

@@ -22,7 +22,7 @@ from quorlock import AsyncClient, Client, ClosedError, DeadlockError, InvalidArg
 
 TICK = datetime(2025, 6, 15, 12, tzinfo=UTC)
 NEXT = TICK + timedelta(minutes=1)
-PATIENCE = 60
+TIMEOUT = 60
 
 
 def last_attempt(client: Client) -> RunRecord:
@@ -70,7 +70,7 @@ def test_a_method_can_be_decorated(client: Client) -> None:
 def test_the_tick_is_taken_at_each_call(client: Client) -> None:
     report = client.scheduled("report", every=timedelta(milliseconds=1))(lambda: None)
     first = report.attempt().tick
-    until(lambda: report.attempt().tick > first, PATIENCE)
+    until(lambda: report.attempt().tick > first, TIMEOUT)
 
 
 def test_a_run_and_the_record_describe_the_tick(client: Client) -> None:
@@ -86,7 +86,7 @@ def test_a_run_and_the_record_describe_the_tick(client: Client) -> None:
     success = record.last_success
     assert success is not None and (success.tick, success.attempt, success.fence, success.outcome) == (NEXT, 1, run.fence, "succeeded")
     assert success.host and success.duration is not None and record.success_age is not None
-    assert abs(success.started.timestamp() - time.time()) < PATIENCE
+    assert abs(success.started.timestamp() - time.time()) < TIMEOUT
     assert pickle.loads(pickle.dumps(record)) == record
     with pytest.raises(dataclasses.FrozenInstanceError):
         record.success_age = 0  # type: ignore[misc]
@@ -240,7 +240,7 @@ def test_a_body_that_would_not_run_is_invalid(client: Client) -> None:
 
 
 def test_waiting_for_the_callers_own_lock_is_a_deadlock(client: Client) -> None:
-    job = client.scheduled("report", wait=PATIENCE).at(TICK)
+    job = client.scheduled("report", wait=TIMEOUT).at(TICK)
     for body in (lambda run: job.run(repr), lambda run: job.forget()):
         with pytest.raises(DeadlockError):
             job.run(body)
@@ -258,7 +258,7 @@ def test_the_blocking_client_does_not_wait_for_a_task_of_its_own_loop(client: Cl
         holder = asyncio.create_task(hold(held := asyncio.Event()))
         await held.wait()
         with pytest.raises(DeadlockError, match="use AsyncClient"):
-            client.scheduled("report", wait=PATIENCE).at(TICK).run(repr)
+            client.scheduled("report", wait=TIMEOUT).at(TICK).run(repr)
         holder.cancel()
 
     asyncio.run(main())
@@ -279,7 +279,7 @@ def test_a_drain_lets_a_run_finish_and_refuses_new_calls(client: Client, other: 
 
     def body(run: JobRun) -> object:
         started.set()
-        assert draining.wait(PATIENCE)
+        assert draining.wait(TIMEOUT)
         return client.scheduled("inner").at(TICK).run(lambda _: "inner")
 
     def is_refused() -> bool:
@@ -291,9 +291,9 @@ def test_a_drain_lets_a_run_finish_and_refuses_new_calls(client: Client, other: 
 
     with ThreadPoolExecutor(2) as pool:
         running = pool.submit(client.scheduled("report").at(TICK).run, body)
-        assert started.wait(PATIENCE)
-        closing = pool.submit(client.close, drain=PATIENCE)
-        until(is_refused, PATIENCE)
+        assert started.wait(TIMEOUT)
+        closing = pool.submit(client.close, drain=TIMEOUT)
+        until(is_refused, TIMEOUT)
         draining.set()
         assert running.result() == "inner"
         closing.result()
@@ -312,10 +312,10 @@ except KeyboardInterrupt:
 
     def body(run: JobRun) -> None:
         standby = python(code, url, str(TICK.timestamp()))
-        until(lambda: client.inspect("report").waiters, PATIENCE)
+        until(lambda: client.inspect("report").waiters, TIMEOUT)
         standby.send_signal(signal.SIGINT)
         assert line(standby) == "interrupted"
-        until(lambda: not client.inspect("report").waiters, PATIENCE)
+        until(lambda: not client.inspect("report").waiters, TIMEOUT)
         assert finish(standby) == ("", "")
 
     client.scheduled("report").at(TICK).run(body)
@@ -389,12 +389,12 @@ def test_cancelling_ends_a_standby_and_fails_a_run(url: str, other: Client) -> N
             runner = asyncio.create_task(job.run(body))
             await started.wait()
             standby = asyncio.create_task(job.run(body))
-            await asyncio.to_thread(until, lambda: other.inspect("report").waiters, PATIENCE)
+            await asyncio.to_thread(until, lambda: other.inspect("report").waiters, TIMEOUT)
             for task in (standby, runner):
                 task.cancel()
                 await asyncio.wait([task])
                 assert task.cancelled()
-                await asyncio.to_thread(until, lambda: not other.inspect("report").waiters, PATIENCE)
+                await asyncio.to_thread(until, lambda: not other.inspect("report").waiters, TIMEOUT)
             assert ending(other) == ("failed", None, "CancelledError") and not other.inspect("report").held
 
     asyncio.run(main())
@@ -403,7 +403,7 @@ def test_cancelling_ends_a_standby_and_fails_a_run(url: str, other: Client) -> N
 def test_a_lost_lease_cancels_an_async_body(url: str, other: Client) -> None:
     async def body(run: JobRun) -> None:
         other.break_lock("report")
-        await asyncio.sleep(PATIENCE)
+        await asyncio.sleep(TIMEOUT)
         raise AssertionError("the loss has not cancelled the body")
 
     async def main() -> None:
@@ -422,7 +422,7 @@ def test_an_async_bodys_exception_propagates(url: str, other: Client, is_lost: b
     async def body(run: JobRun) -> None:
         if is_lost:
             other.break_lock("report")
-            until(lambda: run.lease.lost, PATIENCE)
+            until(lambda: run.lease.lost, TIMEOUT)
         raise KeyError
 
     async def main() -> None:
@@ -452,7 +452,7 @@ def test_a_second_cancellation_does_not_wait_for_an_unreachable_server(bed: Bed,
             task.cancel()
             await stopped.wait()
             task.cancel()
-            await asyncio.wait([task], timeout=PATIENCE)
+            await asyncio.wait([task], timeout=TIMEOUT)
             bed.ask("thaw", 0)
             assert task.cancelled()
 

@@ -8,7 +8,7 @@ export async function scheduledJobs(client: Client, signal: AbortSignal): Promis
   await client.scheduled('nested').run(({ lease }) => job.run(() => lease.signal, { at: Date.now(), within: lease }), { at: 1 })
 
   const outcome = await job.attempt(({ fence }) => fence)
-  const told: number | SkipReason = outcome.ran ? outcome.value : outcome.skipped
+  const result: number | SkipReason = outcome.ran ? outcome.value : outcome.skipped
   const record: JobRecord = outcome.ran ? await job.record() : outcome.record
   const last: RunRecord | null = (await client.jobRecord(job.name)).lastAttempt
   const pages: string[] = [await client.jobMetrics('report'), await client.jobMetrics(['a', 'b'] as const)]
@@ -24,5 +24,5 @@ export async function scheduledJobs(client: Client, signal: AbortSignal): Promis
   await job.run(() => {}, { at: '03:00' })
   // @ts-expect-error Only a client creates jobs.
   const made = new ScheduledJob()
-  return [since, told, record, last, pages, always, unchecked, made]
+  return [since, result, record, last, pages, always, unchecked, made]
 }

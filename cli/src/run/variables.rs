@@ -3,7 +3,7 @@
 use crate::time::{format_time, from_ms};
 use std::process::Command;
 
-/// What the command is told about its run. Ticks are milliseconds since 1970, and 0 if there is none.
+/// The details of a run that the command receives. Ticks are milliseconds since 1970, and 0 if there is none.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Variables {
     pub fence: u64,

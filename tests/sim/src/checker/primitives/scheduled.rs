@@ -54,7 +54,7 @@ fn tick_selection(trace: &Trace) -> Verdict {
     Ok(())
 }
 
-/// After a success, only later ticks run, and they are told of it.
+/// After a success, only later ticks run, and they receive it as their last tick.
 fn succeeds_once(trace: &Trace) -> Verdict {
     let (fired, mut success) = (trace.fired(), None);
     for (at, report) in trace.reports() {
@@ -69,7 +69,7 @@ fn succeeds_once(trace: &Trace) -> Verdict {
                     at,
                     "duplicate tick: call {call} runs {tick} after the success of {done}"
                 );
-                ensure!(last_tick >= done || excused(), at, "last tick: call {call} is not told of {done}");
+                ensure!(last_tick >= done || excused(), at, "last tick: call {call} has not received {done}");
             }
             _ => {}
         }
