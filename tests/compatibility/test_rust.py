@@ -176,7 +176,7 @@ def test_breaks_are_reported_and_hiding_is_allowed(released, tmp_path):
         ("pub struct LockOptions {", "pub struct LockOptions { pub priority: u8,"),
         ("pub enum Wait {", "pub enum Wait { Never,"),
         ("impl From<Duration> for Wait", "#[cfg(any())] impl From<Duration> for Wait"),
-        ("pub enum Unit {", "#[doc(hidden)] #[deprecated] pub enum Unit {"),
+        ("pub enum Unit {", "#[deprecated] pub enum Unit {"),
     )
     edit(source / "bridge.rs", ("pub fn keep_until_exit(", "pub(crate) fn keep_until_exit("), ("(signal: i32)", "(signal: i64)"))
     edit(source / "log.rs", ("pub message: String", "pub message: Box<str>"), ("pub fn flush()", "pub fn flush(_all: bool)"))
