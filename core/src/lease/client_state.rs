@@ -41,11 +41,17 @@ impl ClientState {
     /// Whether this caller may not acquire locks, because the client is closing or a signal is ending the process.
     pub(crate) fn refuses(&self, caller: &Caller) -> bool {
         let stage = *self.stage.borrow();
-        let is_holder = || {
-            let thread = OwnerThread::current();
-            caller.is_holder || self.find_lease(|lock| lock.is_held_by(caller, &thread)).is_some()
-        };
+        let is_holder = || caller.is_holder || self.has_lease_of(caller);
         stage >= Stage::Closed || self.process.is_terminating() || stage == Stage::Draining && !is_holder()
+    }
+
+    fn has_lease_of(&self, caller: &Caller) -> bool {
+        let (thread, mut holders) = (OwnerThread::current(), self.holders.locked());
+        let new_leases = self.leases_from(holders.next_lease);
+        new_leases.iter().for_each(|lock| holders.add(lock.id, lock.request, &lock.owner));
+        let may_hold = holders.may_include(caller, &thread);
+        drop(holders);
+        may_hold && self.find_lease(|lock| lock.is_held_by(caller, &thread)).is_some()
     }
 
     pub(super) async fn wait_until_refused(&self, caller: &Caller) {

@@ -18,6 +18,7 @@ pub(crate) mod export;
 pub(crate) mod grant;
 pub(crate) mod handle;
 pub(crate) mod held_lock;
+mod holders;
 pub(crate) mod loss_callback;
 pub(crate) mod nesting;
 mod observer;

@@ -1,6 +1,6 @@
 //! Keeps track of a client's leases and waiters in one process.
 
-use super::{abandoned::Abandoned, contenders::Contenders, recheck::RecheckSignal, wakeups::Wakeups};
+use super::{abandoned::Abandoned, contenders::Contenders, holders::Holders, recheck::RecheckSignal, wakeups::Wakeups};
 use crate::quorum::context::ClientContext;
 use crate::runtime::{ProcessLocal, sync::Locked};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -17,6 +17,7 @@ pub(crate) struct Registry<L> {
     pub contenders: Contenders,
     pub(super) wakeups: Arc<Wakeups>,
     leases: Mutex<BTreeMap<u64, Weak<L>>>,
+    pub(super) holders: Mutex<Holders>,
     /// Notified when a lease is removed, and when an acquire ends during shutdown.
     pub(super) work_ended: Notify,
     pub(super) abandoned: Arc<Abandoned>,
@@ -34,6 +35,7 @@ impl<L> Registry<L> {
             contenders: Contenders::default(),
             wakeups: Arc::default(),
             leases: Mutex::default(),
+            holders: Mutex::default(),
             work_ended: Notify::new(),
             abandoned: Arc::new(abandoned),
             running_acquires: AtomicUsize::new(0),
@@ -44,9 +46,11 @@ impl<L> Registry<L> {
 
     /// Adds the lease that `create` builds from a new ID.
     pub(super) fn register(&self, create: impl FnOnce(u64) -> L) -> Arc<L> {
+        // The map is locked first, so that leases appear in the order of their IDs.
+        let mut leases = self.leases.locked();
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let lease = Arc::new(create(id));
-        self.leases.locked().insert(id, Arc::downgrade(&lease));
+        leases.insert(id, Arc::downgrade(&lease));
         lease
     }
 
@@ -65,9 +69,13 @@ impl<L> Registry<L> {
     }
 
     pub(crate) fn leases_where(&self, matches: impl Fn(&L) -> bool) -> Vec<Arc<L>> {
-        // Unlock the map before filtering. `matches` may end a lease, or its last reference may be dropped here, and that needs the map.
-        let leases: Vec<_> = self.leases.locked().values().filter_map(Weak::upgrade).collect();
-        leases.into_iter().filter(|lease| matches(lease)).collect()
+        // The map is unlocked before filtering. `matches` may end a lease, or its last reference may be dropped here, and that needs the map.
+        self.leases_from(0).into_iter().filter(|lease| matches(lease)).collect()
+    }
+
+    /// Returns the leases whose ID is at least `first`, in order.
+    pub(super) fn leases_from(&self, first: u64) -> Vec<Arc<L>> {
+        self.leases.locked().range(first..).filter_map(|(_, lease)| lease.upgrade()).collect()
     }
 
     /// Waits until no acquire is running, and at most `max_leases` leases are left.

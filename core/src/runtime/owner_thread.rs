@@ -29,6 +29,13 @@ enum Runs {
     EventLoop,
 }
 
+/// Identifies a tokio task or a thread. A later thread may get the ID of one that has ended.
+#[derive(PartialEq, Eq, Hash)]
+pub(crate) enum OwnerId {
+    Task(tokio::task::Id),
+    Thread(usize),
+}
+
 struct Thread {
     /// `None` if its first call came after [`begin_exit`], whose list therefore does not cover it.
     id: Option<usize>,
@@ -83,9 +90,13 @@ impl OwnerThread {
 
     /// Returns whether both are the same tokio task or, outside tasks, the same thread.
     pub(crate) fn is(&self, other: &OwnerThread) -> bool {
-        match (self.runs, other.runs) {
-            (Runs::Task(_), _) | (_, Runs::Task(_)) => self.runs == other.runs,
-            _ => self.thread.as_ref().zip(other.thread.as_ref()).is_some_and(|(a, b)| Arc::ptr_eq(a, b)),
+        self.id().is_some_and(|id| other.id() == Some(id))
+    }
+
+    pub(crate) fn id(&self) -> Option<OwnerId> {
+        match self.runs {
+            Runs::Task(id) => Some(OwnerId::Task(id)),
+            _ => self.thread.as_ref().map(|thread| OwnerId::Thread(Arc::as_ptr(thread).addr())),
         }
     }
 

@@ -70,7 +70,7 @@ pub(crate) struct HeldLock {
     /// Whether the program wants the lock to stay until its TTL expires, even if the process ends.
     left_to_expire: AtomicBool,
     /// The request for which the lock was acquired, or 0 if that is unknown.
-    request: usize,
+    pub(in crate::lease) request: usize,
     /// The thread that acquired the lock.
     pub(in crate::lease) owner: OwnerThread,
     pub(super) acquired_at: Moment,
