@@ -347,6 +347,30 @@ static void a_thread_with_a_small_stack_can_lock(void) {
 }
 
 #ifdef __GLIBC__ /* musl has no makecontext, and macOS has deprecated it */
+static void run_jobs(void) {
+    quorlock_lease *lease;
+    quorlock_run_once *once;
+    GIVES(OK, quorlock_run_once_new(coroutines_client, "once", NULL, 60000, QUORLOCK_DEFAULT, QUORLOCK_DEFAULT, &once));
+    GIVES(OK, quorlock_run_once_begin(once, &lease, NULL));
+    GIVES(OK, quorlock_run_once_finish(once, lease, NULL, 0));
+    quorlock_lease_free(lease);
+    GIVES(OK, quorlock_run_once_forget(once));
+
+    quorlock_scheduled_job *job;
+    quorlock_job_run *run;
+    quorlock_call *call;
+    quorlock_schedule_options schedule = QUORLOCK_SCHEDULE_OPTIONS_INIT;
+    schedule.cron = "0 3 * * *", schedule.tz = "UTC";
+    GIVES(OK, quorlock_scheduled_job_new(coroutines_client, "nightly", &schedule, NULL, &job));
+    GIVES(PENDING, quorlock_scheduled_job_begin(quorlock_scheduled_job_async(job, &call, &call), 0, &run, &lease, NULL));
+    GIVES(OK, quorlock_call_finish(call, NULL));
+    GIVES(OK, quorlock_job_run_succeed(run, lease));
+    GIVES(OK, quorlock_scheduled_job_forget(job));
+    quorlock_lease_free(lease), quorlock_job_run_free(run), quorlock_scheduled_job_free(job), quorlock_run_once_free(once);
+}
+
+static void (*coroutine_body)(void) = lock_in_coroutine;
+
 static void *run_coroutine(void *unused) {
     const size_t size = 32 * 1024, guard = 1024 * 1024;
     char *stack = mmap(NULL, guard + size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
@@ -355,7 +379,7 @@ static void *run_coroutine(void *unused) {
     CHECK(getcontext(&coroutine) == 0);
     coroutine.uc_stack = (stack_t){.ss_sp = stack + guard, .ss_size = size};
     coroutine.uc_link = &back;
-    makecontext(&coroutine, lock_in_coroutine, 0);
+    makecontext(&coroutine, coroutine_body, 0);
     CHECK(swapcontext(&back, &coroutine) == 0);
     return unused;
 }
@@ -370,6 +394,16 @@ static int use_coroutines(void *unused) {
     pthread_t thread;
     coroutines_client = patient_client(url);
     return pthread_create(&thread, NULL, run_coroutine, NULL) || pthread_join(thread, NULL);
+}
+
+static int use_jobs_in_a_coroutine(void *unused) {
+    coroutines_client = patient_client(url), coroutine_body = run_jobs;
+    return run_coroutine(unused) != NULL;
+}
+
+static void a_coroutine_with_32_kib_of_stack_can_run_jobs(void) {
+    new_server();
+    CHECK(child_wait(child_start(use_jobs_in_a_coroutine, NULL), 20000) == 0);
 }
 
 static void a_coroutine_with_32_kib_of_stack_can_lock(void) {
@@ -393,6 +427,7 @@ static const test_case cases[] = {
     CASE(a_thread_with_a_small_stack_can_lock),
 #ifdef __GLIBC__
     CASE(a_coroutine_with_32_kib_of_stack_can_lock),
+    CASE(a_coroutine_with_32_kib_of_stack_can_run_jobs),
 #endif
 };
 

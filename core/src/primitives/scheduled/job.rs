@@ -123,7 +123,8 @@ impl ScheduledJob {
                 let (_, settings) = lock.resolve()?;
                 let retry = Retry::new(&client, settings.wait, settings.ttl);
                 let start = Start { client: &client, lock, storage, policy, tick, retry, since: since.clone() };
-                client.cancellable(&since, start.run(prepare)).await
+                // Boxing keeps this large future off the caller's stack, which may be a coroutine's.
+                client.cancellable(&since, Box::pin(start.run(prepare))).await
             }
         };
         self.lock.handle.run(self.name(), start).await
