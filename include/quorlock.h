@@ -1344,7 +1344,7 @@ quorlock_status quorlock_client_adopt(const struct quorlock_client *client,
  * freed, or its TTL expires. The other locks are released. Handles stay valid until they are freed, and the
  * completion queue keeps working.
  *
- * An event loop goes on working while the client closes. So the lock of a lease from an _async call stays taken too, and a
+ * An event loop goes on working while the client closes. So the lock of a lease from the queue stays taken too, and a
  * non-blocking close also leaves the locks of its own thread.
  */
 quorlock_status quorlock_client_close(const struct quorlock_client *client,
@@ -2339,10 +2339,11 @@ void quorlock_rate_limit_free(struct quorlock_rate_limit *rate_limit);
  * must stay valid until you finish or cancel the call. With any other status than QUORLOCK_PENDING, nothing will be reported,
  * and you free the call with quorlock_call_cancel.
  *
- * `call` owns the returned handle, so do not free that. The handles that you pass in need not outlive the call. The _reentrant
- * functions have no non-blocking form; use quorlock_client_acquire_within.
+ * `user` must not be NULL. `call` owns the returned handle, so do not free that. The handles that you pass in need not outlive the
+ * call, but freeing a client's last handle cancels it. The _reentrant functions have no non-blocking form; use
+ * quorlock_client_acquire_within.
  *
- * Returns NULL, and sets the last error to QUORLOCK_INVALID, if an argument is NULL.
+ * Returns NULL, and sets the last error to QUORLOCK_INVALID, if `client` or `call` is NULL.
  */
 const struct quorlock_client *quorlock_client_async(const struct quorlock_client *client,
                                                     void *user,
@@ -2465,10 +2466,10 @@ quorlock_status quorlock_call_fd(const struct quorlock_call *call,
  * Returns the status of the started function, and frees the call.
  *
  * For a call from an _async function, this writes that function's outputs and runs its callback, on this thread. Pass NULL as
- * `lease`. If a lease was lost before you finished the call that acquired it, the status is QUORLOCK_LOST.
+ * `lease`. For a call from a _start function, `lease` receives the acquired lease or NULL. If `lease` itself is NULL, that lease
+ * is released.
  *
- * For a call from a _start function, `lease` receives the acquired lease or NULL. If `lease` itself is NULL, that lease is
- * released.
+ * If a call on the completion queue has acquired a lease that was lost meanwhile, the status is QUORLOCK_LOST.
  *
  * If the call has not completed, this waits for it. Where it cannot wait (in a callback, or if your event loop made the call's
  * own descriptor non-blocking), it cancels the call and returns QUORLOCK_CANCELLED.

@@ -2,15 +2,15 @@
 
 use crate::caller::Request;
 use crate::error::{boundary, quorlock_status, status};
-use crate::ffi::{null, output, required};
+use crate::ffi::{output, required};
 use crate::lease::quorlock_lease;
-use crate::perform::{Delivery, Slot, Work, with_delivery};
+use crate::perform::{Delivery, Slot, Work, tag, take_off_queue, with_delivery};
 use core_::bridge::PendingCall;
 use core_::{Error, Lease, Result};
 use std::any::Any;
 use std::ffi::{c_int, c_void};
 use std::mem::MaybeUninit;
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
 /// A non-blocking call, from a function whose name ends in _async or _start. End it exactly once, with quorlock_call_finish or
 /// quorlock_call_cancel. A lease that it has acquired is renewed until then. It uses no descriptor unless you call
@@ -54,13 +54,12 @@ pub extern "C" fn quorlock_call_enqueue(call: Option<&quorlock_call>, user: *mut
     let parts = call.map(|call| (call.0.clone(), call.1.clone()));
     status(parts.as_ref().map(|(_, request)| request), || {
         let (slot, request) = required("call", parts.clone())?;
-        quorlock_call(slot, request.clone(), None).pending()?.enqueue(&request.queue, tag(user)?)
+        let tag = tag(user.expose_provenance())?;
+        let call = quorlock_call(slot, request, None);
+        let pending = call.pending()?;
+        call.0.is_queued.store(true, Ordering::Release);
+        pending.enqueue(&call.1.queue, tag)
     })
-}
-
-/// Converts the program's pointer for a call. NULL is refused, because it stands for an empty queue.
-pub(crate) fn tag(user: *mut c_void) -> Result<usize> {
-    if user.is_null() { Err(null("user")) } else { Ok(user.expose_provenance()) }
 }
 
 /// Stores in `fd` a descriptor for this call alone, which becomes and stays readable when the call has completed. On Windows it
@@ -83,10 +82,10 @@ pub extern "C" fn quorlock_call_fd(
 /// Returns the status of the started function, and frees the call.
 ///
 /// For a call from an _async function, this writes that function's outputs and runs its callback, on this thread. Pass NULL as
-/// `lease`. If a lease was lost before you finished the call that acquired it, the status is QUORLOCK_LOST.
+/// `lease`. For a call from a _start function, `lease` receives the acquired lease or NULL. If `lease` itself is NULL, that lease
+/// is released.
 ///
-/// For a call from a _start function, `lease` receives the acquired lease or NULL. If `lease` itself is NULL, that lease is
-/// released.
+/// If a call on the completion queue has acquired a lease that was lost meanwhile, the status is QUORLOCK_LOST.
 ///
 /// If the call has not completed, this waits for it. Where it cannot wait (in a callback, or if your event loop made the call's
 /// own descriptor non-blocking), it cancels the call and returns QUORLOCK_CANCELLED.
@@ -103,6 +102,9 @@ pub unsafe extern "C" fn quorlock_call_finish(
         store(None);
         let call = required("call", call)?;
         if let Some(acquired) = call.pending()?.finish()?()? {
+            if call.0.is_queued.load(Ordering::Acquire) {
+                take_off_queue(&acquired)?;
+            }
             store(Some(Box::new(quorlock_lease(acquired.into(), call.1.clone()))));
         }
         Ok(())

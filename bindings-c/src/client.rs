@@ -199,7 +199,7 @@ pub unsafe extern "C" fn quorlock_client_adopt(
 /// freed, or its TTL expires. The other locks are released. Handles stay valid until they are freed, and the
 /// completion queue keeps working.
 ///
-/// An event loop goes on working while the client closes. So the lock of a lease from an _async call stays taken too, and a
+/// An event loop goes on working while the client closes. So the lock of a lease from the queue stays taken too, and a
 /// non-blocking close also leaves the locks of its own thread.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_client_close(client: Option<&quorlock_client>, drain_ms: u32) -> quorlock_status {

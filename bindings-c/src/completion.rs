@@ -1,6 +1,6 @@
 //! A client's completion queue, and the `_async` functions, whose handles start calls on it.
 
-use crate::call::{quorlock_call, tag};
+use crate::call::quorlock_call;
 use crate::caller::{Handle, Request};
 use crate::cancel;
 use crate::client::quorlock_client;
@@ -41,7 +41,8 @@ fn non_blocking<H: Handle + 'static>(
     boundary(handle, || {
         let call = output("call", call, None)?;
         let handle = required(parameter, handle)?;
-        let slot = Arc::new(Slot { tag: tag(user)?, ..Slot::default() });
+        // `user` is checked when the call starts, because that function's error would replace the one from here.
+        let slot = Arc::new(Slot { user: user.expose_provenance(), ..Slot::default() });
         let copy = Arc::new(copy(handle, Request { call: Some(slot.clone()), ..handle.request().clone() }));
         let pointer = Arc::as_ptr(&copy);
         *call = Some(Box::new(quorlock_call(slot, handle.request().clone(), Some(copy))));
@@ -58,10 +59,11 @@ fn non_blocking<H: Handle + 'static>(
 /// must stay valid until you finish or cancel the call. With any other status than QUORLOCK_PENDING, nothing will be reported,
 /// and you free the call with quorlock_call_cancel.
 ///
-/// `call` owns the returned handle, so do not free that. The handles that you pass in need not outlive the call. The _reentrant
-/// functions have no non-blocking form; use quorlock_client_acquire_within.
+/// `user` must not be NULL. `call` owns the returned handle, so do not free that. The handles that you pass in need not outlive the
+/// call, but freeing a client's last handle cancels it. The _reentrant functions have no non-blocking form; use
+/// quorlock_client_acquire_within.
 ///
-/// Returns NULL, and sets the last error to QUORLOCK_INVALID, if an argument is NULL.
+/// Returns NULL, and sets the last error to QUORLOCK_INVALID, if `client` or `call` is NULL.
 #[unsafe(no_mangle)]
 pub extern "C" fn quorlock_client_async(
     client: Option<&quorlock_client>,

@@ -3,7 +3,7 @@
 
 use crate::caller::Request;
 use crate::error::quorlock_status;
-use crate::ffi::Out;
+use crate::ffi::{Out, null};
 use crate::lease::quorlock_lease;
 use core_::bridge::{PendingCall, wait_for};
 use core_::{Error, Lease, Result};
@@ -17,9 +17,10 @@ pub(crate) type Delivery = Box<dyn FnOnce() -> Result<Option<Lease>> + Send>;
 /// Connects a `quorlock_call` with the handle through which the program starts it.
 #[derive(Default)]
 pub(crate) struct Slot {
-    /// The program's pointer, which the completion queue reports.
-    pub(crate) tag: usize,
-    pub(crate) is_used: AtomicBool,
+    /// The address of the program's pointer, which the completion queue reports.
+    pub(crate) user: usize,
+    /// Whether the call was put on the completion queue.
+    pub(crate) is_queued: AtomicBool,
     pub(crate) pending: OnceLock<PendingCall<Delivery>>,
 }
 
@@ -61,14 +62,25 @@ impl Request {
         let (request, is_non_blocking) = (self.clone(), self.call.is_some());
         move |lease| {
             if is_non_blocking {
-                // The lease may have been lost while its call was on the queue.
-                lease.ensure_held()?;
-                // Work in an event loop goes on whichever thread closes the client.
-                core_::bridge::mark_in_use(&lease);
+                take_off_queue(&lease)?;
             }
             Ok(Box::new(quorlock_lease(lease.into(), request)))
         }
     }
+}
+
+/// Prepares a lease from the completion queue for the program.
+pub(crate) fn take_off_queue(lease: &Lease) -> Result<()> {
+    // The lease may have been lost while its call was on the queue.
+    lease.ensure_held()?;
+    // Work in an event loop goes on whichever thread closes the client.
+    core_::bridge::mark_in_use(lease);
+    Ok(())
+}
+
+/// Checks the program's pointer for a call. NULL is refused, because it stands for an empty queue.
+pub(crate) fn tag(user: usize) -> Result<usize> {
+    if user == 0 { Err(null("user")) } else { Ok(user) }
 }
 
 pub(crate) type Work = Pin<Box<dyn Future<Output = Result<Delivery>> + Send>>;
@@ -85,13 +97,14 @@ pub(crate) fn with_delivery<T: Send + 'static>(
 
 /// The arguments are copies. Once the call is on the queue, another thread may finish it, which frees the handle that started it.
 fn start(request: Request, slot: Arc<Slot>, work: Work) -> Result<quorlock_status> {
+    let tag = tag(slot.user)?;
     request.queue.ensure_open()?;
-    if slot.is_used.swap(true, Ordering::AcqRel) {
+    if slot.is_queued.swap(true, Ordering::AcqRel) {
         let why = "has started its call already; get a new one from the _async function for each call";
         return Err(Error::invalid("handle", "a non-blocking handle", why));
     }
     let started = PendingCall::start(work)?;
     let pending = slot.pending.get_or_init(|| started);
-    pending.enqueue(&request.queue, slot.tag).inspect_err(|_| pending.cancel())?;
+    pending.enqueue(&request.queue, tag).inspect_err(|_| pending.cancel())?;
     Ok(quorlock_status::QUORLOCK_PENDING)
 }

@@ -83,11 +83,14 @@ static void abandoning_waits_for_neither_a_callback_nor_a_server(void) {
     quorlock_client *client = patient_client(ask("servers 1"));
     quorlock_lease *lost = hold(client, "a"), *held = hold(client, "b");
     GIVES(OK, quorlock_lease_on_lost(lost, hang, NULL));
+    quorlock_call *call;
+    GIVES(PENDING, quorlock_lease_wait_lost(quorlock_lease_async(lost, &call, &call), QUORLOCK_FOREVER, NULL));
     ask("cmd 0 DEL lock:{a}");
     GIVES(LOST, quorlock_lease_confirm(lost));
     UNTIL(LIMIT_MS, stage == 1);
     ask("freeze 0");
     quorlock_lease_abandon(lost), quorlock_lease_abandon(held);
+    GIVES(OK, quorlock_call_finish(call, NULL)); /* it has the last reference to the lease */
     ask("thaw 0");
     quorlock_lease_free(hold(client, "c")); /* the library's own thread is not waiting either */
     stage = 2;

@@ -182,6 +182,9 @@ static void a_call_that_does_not_start_is_not_reported(void) {
     GIVES(INVALID, quorlock_client_acquire(quorlock_client_async(client, &j, &j.call), "", NULL, &j.lease));
     GIVES(INVALID, quorlock_call_finish(j.call, NULL));
     CHECK(error_says("never started"));
+    GIVES(INVALID, quorlock_client_acquire(quorlock_client_async(client, NULL, &j.call), "a", NULL, &j.lease));
+    CHECK(error_says("user = NULL"));
+    quorlock_call_cancel(j.call);
     const quorlock_client *once = quorlock_client_async(client, &j, &j.call);
     GIVES(INVALID, quorlock_client_acquire_reentrant(once, "a", NULL, &j.lease));
     CHECK(error_says("quorlock_client_acquire_within") && next(client, 0) == NULL);
@@ -246,6 +249,45 @@ static void a_blocking_close_keeps_the_lock_of_an_async_lease(void) {
     UNTIL(LIMIT_MS, !is_taken("a"));
     quorlock_client_free(client);
 }
+
+static void a_queued_start_call_follows_the_rules_of_the_queue(void) {
+    quorlock_client *client = new_client(ask("servers 1"));
+    job taken, late;
+    GIVES(OK, quorlock_client_acquire_start(client, "a", NULL, &taken.call));
+    GIVES(OK, quorlock_call_enqueue(taken.call, &taken));
+    GIVES(OK, quorlock_call_finish(taken.call, &taken.lease));
+    GIVES(OK, quorlock_client_acquire_start(client, "b", NULL, &late.call));
+    GIVES(OK, quorlock_call_enqueue(late.call, &late));
+    CHECK(next(client, LIMIT_MS) == &late);
+    GIVES(OK, quorlock_client_close(client, 0));
+    GIVES(LOST, quorlock_call_finish(late.call, &late.lease));
+    CHECK(late.lease == NULL && is_taken("a"));
+    quorlock_lease_free(taken.lease), quorlock_client_free(client);
+}
+
+#ifndef _WIN32 /* where clock() is not processor time */
+static void a_drain_ends_waits_in_a_time_that_does_not_grow_with_the_leases(void) {
+    enum { COUNT = 5000 };
+    static job holders[COUNT], waiters[COUNT];
+    quorlock_client *client = new_client(ask("servers 1"));
+    char name[16];
+    job closing;
+    clock_t start = clock();
+    for (int i = 0; i < COUNT; i++) {
+        snprintf(name, sizeof name, "%d", i);
+        start_acquire(client, name, &holders[i]);
+        GIVES(OK, quorlock_call_finish(holders[i].call, NULL));
+        start_acquire(client, "0", &waiters[i]);
+    }
+    clock_t set_up = clock();
+    GIVES(PENDING, quorlock_client_close(quorlock_client_async(client, &closing, &closing.call), 600000));
+    for (int i = 0; i < COUNT; i++) GIVES(CLOSED, quorlock_call_finish(waiters[i].call, NULL));
+    CHECK(clock() - set_up < 2 * (set_up - start));
+    for (int i = 0; i < COUNT; i++) quorlock_lease_free(holders[i].lease);
+    GIVES(OK, quorlock_call_finish(closing.call, NULL));
+    quorlock_client_free(client);
+}
+#endif
 
 static void freeing_the_client_releases_the_leases_that_nobody_took(void) {
     quorlock_client *client = new_client(ask("servers 1")), *request;
@@ -404,12 +446,14 @@ int main(int argc, char **argv) {
         CASE(a_loss_arrives_through_the_queue),
         CASE(closing_completes_waits_and_keeps_the_locks_of_the_loop),
         CASE(a_blocking_close_keeps_the_lock_of_an_async_lease),
+        CASE(a_queued_start_call_follows_the_rules_of_the_queue),
         CASE(freeing_the_client_releases_the_leases_that_nobody_took),
         CASE(the_callback_can_finish_and_start_calls),
         CASE(a_hanging_callback_delays_no_renewal_loss_or_cancel),
 #ifndef _WIN32
         CASE(a_forked_child_has_its_own_queue),
         CASE(an_exit_undoes_pending_calls),
+        CASE(a_drain_ends_waits_in_a_time_that_does_not_grow_with_the_leases),
 #endif
         CASE(start_functions_use_no_descriptor_until_asked),
         CASE(ten_thousand_calls_are_pending_with_1024_descriptors),

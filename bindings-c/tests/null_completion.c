@@ -24,7 +24,6 @@ int main(int argc, char **argv) {
     void *user = &call;
     int fd;
     REPORTS("client", NULL, quorlock_client_async(NULL, user, &call));
-    REPORTS("user", NULL, quorlock_client_async(client, NULL, &call));
     REPORTS("call", NULL, quorlock_client_async(client, user, NULL));
     REPORTS("lease", NULL, quorlock_lease_async(NULL, user, &call));
     REPORTS("election", NULL, quorlock_election_async(NULL, user, &call));

@@ -6,12 +6,21 @@ use futures_util::FutureExt;
 use std::{ops::Deref, sync::Arc};
 
 /// A reference to a [`Lease`]. Dropping the last one releases it.
-#[derive(Clone)]
-pub struct SharedLease(Option<Arc<Lease>>);
+pub struct SharedLease {
+    lease: Option<Arc<Lease>>,
+    /// Whether this belongs to a call. Its drop never waits for a running loss callback.
+    is_copy: bool,
+}
+
+impl Clone for SharedLease {
+    fn clone(&self) -> SharedLease {
+        SharedLease { lease: self.lease.clone(), is_copy: true }
+    }
+}
 
 impl From<Lease> for SharedLease {
     fn from(lease: Lease) -> SharedLease {
-        SharedLease(Some(Arc::new(lease)))
+        SharedLease { lease: Some(Arc::new(lease)), is_copy: false }
     }
 }
 
@@ -19,14 +28,14 @@ impl Deref for SharedLease {
     type Target = Lease;
 
     fn deref(&self) -> &Lease {
-        self.0.as_ref().expect("only a drop takes the lease")
+        self.lease.as_ref().expect("only a drop takes the lease")
     }
 }
 
 impl SharedLease {
     /// Does what dropping a [`Lease`] does, even if calls still refer to it: removes its callback, and releases it in the background.
     pub fn release_in_background(self) {
-        if self.0.as_ref().is_some_and(|lease| Arc::strong_count(lease) > 1) {
+        if self.lease.as_ref().is_some_and(|lease| Arc::strong_count(lease) > 1) {
             // Dropping the future does not stop the release.
             self.release().now_or_never();
             self.on_lost(None);
@@ -52,7 +61,7 @@ impl SharedLease {
 
     /// The drop of a lost lease waits for its running callback, so a callback thread does that.
     fn drop_without_waiting(&mut self) {
-        let Some(lease) = self.0.take().and_then(Arc::into_inner) else { return };
+        let Some(lease) = self.lease.take().and_then(Arc::into_inner) else { return };
         let process = lease.first_lock().client.process;
         if process.is_current() && lease.lost_reason().is_some() {
             process.spawn(process.callbacks.run(Box::new(move || drop(lease))));
@@ -62,7 +71,7 @@ impl SharedLease {
 
 impl Drop for SharedLease {
     fn drop(&mut self) {
-        if executor::in_task() {
+        if self.is_copy || executor::in_task() {
             self.drop_without_waiting();
         }
     }
