@@ -5,7 +5,9 @@ use super::loss_callback::{LossFn, RunOn, with_callers_signal_mask};
 use super::reentrancy::{Exit, Level};
 use crate::error::{Error, ErrorKind, LostReason, Result};
 use crate::runtime::{self, ProcessLocal, events, executor, sync::Locked};
+use futures_util::FutureExt;
 use futures_util::future::{join_all, select, select_all, try_join_all};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::{fmt, mem::ManuallyDrop, pin::pin, time::Duration};
 
@@ -26,11 +28,18 @@ pub struct Lease {
     others: ManuallyDrop<Vec<Arc<HeldLock>>>,
     /// Set if the lease is one of several nested entries, or may become so. Its end sets it to `None`, after which nobody can enter.
     level: ManuallyDrop<OnceLock<Option<Arc<Level>>>>,
+    /// Whether the program has waited for the lease's loss.
+    is_watched: AtomicBool,
 }
 
 impl Lease {
     pub(crate) fn new(lock: Arc<HeldLock>) -> Lease {
-        Lease { lock: ManuallyDrop::new(lock), others: ManuallyDrop::default(), level: ManuallyDrop::default() }
+        Lease {
+            lock: ManuallyDrop::new(lock),
+            others: ManuallyDrop::default(),
+            level: ManuallyDrop::default(),
+            is_watched: AtomicBool::new(false),
+        }
     }
 
     /// Creates the lease for an inner level of a reentrant lock.
@@ -362,6 +371,19 @@ impl Lease {
         }
     }
 
+    /// Runs `work`, or drops it and fails with Lost. Work that waits for the loss itself is polled once more, so that it can react.
+    pub(crate) async fn until_lost<T>(&self, work: impl Future<Output = T>) -> Result<T> {
+        let mut work = pin!(work);
+        tokio::select! {
+            // The lease is checked before each step, because the work's timers also fire when a paused process resumes.
+            biased;
+            Some(_) = self.wait_for_end() => {}
+            output = work.as_mut() => return Ok(output),
+        }
+        let last_step = self.is_watched.load(Ordering::Relaxed).then(|| work.now_or_never());
+        last_step.flatten().ok_or_else(|| self.loss_error())
+    }
+
     /// Waits until the lease ends. Returns the reason for a loss, or `None` if it was released or abandoned.
     ///
     /// In another process, this completes immediately.
@@ -370,6 +392,11 @@ impl Lease {
     /// This method is cancel safe.
     #[doc(hidden)]
     pub async fn ended(&self) -> Option<LostReason> {
+        self.is_watched.store(true, Ordering::Relaxed);
+        self.wait_for_end().await
+    }
+
+    async fn wait_for_end(&self) -> Option<LostReason> {
         if self.is_inherited() { None } else { ended(self.locks(), self.level()).await }
     }
 
@@ -380,6 +407,7 @@ impl Lease {
     /// - [`Closed`](crate::ErrorKind::Closed): the lease belongs to another process.
     #[doc(hidden)]
     pub fn end(&self) -> impl Future<Output = Result<()>> + Send + use<> {
+        self.is_watched.store(true, Ordering::Relaxed);
         let locks = self.check_process().map(|()| self.locks().cloned().collect::<Vec<_>>());
         let level = self.level().cloned();
         async move {
@@ -400,6 +428,7 @@ impl Lease {
     #[doc(hidden)]
     pub async fn wait_lost(&self, timeout: Option<Duration>) -> Result<Option<LostReason>> {
         self.check_process()?;
+        self.is_watched.store(true, Ordering::Relaxed);
         let locks: Vec<_> = self.locks().cloned().collect();
         let level = self.level().cloned();
         let waited = runtime::run(Box::pin(async move {

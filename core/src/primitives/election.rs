@@ -104,7 +104,7 @@ impl Election {
 
     /// Runs `body` while this candidate is the leader, and campaigns again after each loss.
     ///
-    /// On a loss, the body's future is dropped. When the body completes, this resigns and returns its output.
+    /// On a loss, the body's future is dropped, as in [`Lock::run`]. When the body completes, this resigns and returns its output.
     ///
     /// An output produced after the lease was lost is discarded, even if it is an `Err`. To report such a failure, use
     /// state that outlives the term. A panic always propagates.
@@ -118,14 +118,10 @@ impl Election {
         loop {
             let lease = Arc::new(self.next_term().await?);
             lease.mark_in_use();
-            tokio::select! {
-                biased;
-                output = body(lease.clone()) => {
-                    if completed_in_term(lease.release().await)? {
-                        return Ok(output);
-                    }
-                }
-                _ = lease.lost() => {}
+            if let Ok(output) = lease.until_lost(body(lease.clone())).await
+                && completed_in_term(lease.release().await)?
+            {
+                return Ok(output);
             }
         }
     }

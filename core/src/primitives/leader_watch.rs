@@ -17,12 +17,13 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A [`Stream`] of an election's leaders. Created by [`Election::watch`].
 ///
 /// The first item is the current leader, and each later one a change of leader or term. `None` means that nobody leads. The watch polls
-/// once per second and retries through outages, so it may miss a term shorter than a second. The stream ends after an error.
+/// once per second and retries through outages, so it may miss a term shorter than a second. The stream ends after an error. If you
+/// cancel a read, it continues, and the next read returns the change that it has found.
 ///
 /// Clones share their position. For an independent watch, call [`Election::watch`] again.
 ///
 /// # Examples
-/// [`LeaderWatch::next`] takes precedence over `StreamExt::next`, so use `try_next` in a `while let` loop.
+/// [`LeaderWatch::next`] has the same name as `StreamExt::next`, so use `try_next` in a `while let` loop.
 /// ```no_run
 /// # async fn demo(election: quorlock::Election) -> quorlock::Result<()> {
 /// use futures_util::TryStreamExt;

@@ -7,11 +7,12 @@ use crate::lease::handle::Lease;
 impl Lock {
     /// Acquires the lock, runs `body`, releases the lock, and returns the body's output.
     ///
-    /// If the lease is lost, the body's future is dropped at the `await` where it is waiting. Tasks and threads that it has spawned keep
-    /// running, so keep the protected work in the body itself. The lock is also released if `body` panics.
+    /// If the lease is lost, the body's future is dropped at the `await` where it is waiting. Tasks, threads and child processes that it
+    /// has started keep running, so keep the protected work in the body itself. A body that awaits [`Lease::lost`] is polled once more, so
+    /// that it can react. The lock is also released if `body` panics.
     ///
-    /// `Ok` means that the lease lasted until `body` completed, or until `body` itself released it. A release that the servers do not
-    /// confirm continues in the background, and is not an error.
+    /// `Ok` means that the lease lasted until `body` completed, or until `body` itself released, exported or downgraded it. A release
+    /// that the servers do not confirm is not an error; the lock then becomes free when its TTL expires, at the latest.
     ///
     /// If `body` returns a `Result`, write `.await??`: the outer error is the lock's, and the inner one is yours.
     ///
@@ -46,25 +47,10 @@ impl Lock {
     }
 }
 
-impl Lease {
-    /// Runs `work`, or drops it and fails with Lost.
-    pub(crate) async fn until_lost<T>(&self, work: impl Future<Output = T>) -> Result<T> {
-        tokio::select! {
-            // The lease is checked before each step, because the work's timers also fire when a paused process resumes.
-            biased;
-            error = async {
-                self.lost().await;
-                self.loss_error()
-            } => Err(error),
-            output = work => Ok(output),
-        }
-    }
-}
-
 /// Checks that work has completed while its lease was held, judging by the result of the release that followed.
 pub(crate) fn ended_in_time(released: Result<bool>) -> Result<()> {
     match released {
-        // The lease lasted until the work completed, and the release continues in the background.
+        // The lease lasted until the work completed, and the lock expires by itself.
         Err(error) if error.kind() == ErrorKind::Unavailable => Ok(()),
         released => released.map(drop),
     }

@@ -2,11 +2,12 @@
 
 use crate::support::{LONG, async_client, client};
 use futures_util::FutureExt;
-use quorlock::{Client, ErrorKind, Lease, Lock, LockOptions, LostReason};
+use quorlock::{Client, ElectionOptions, ErrorKind, Lease, Lock, LockOptions, LostReason, RunOnceOptions};
 use quorlock_tests::{Server, eventually, leftover_keys, ms, run};
-use std::future::pending;
+use std::future::{pending, poll_fn};
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
 use tokio::sync::oneshot;
 
 /// Returns a lock of each kind, all of which exclude a second holder.
@@ -84,21 +85,70 @@ fn a_loss_drops_the_body_and_reports_the_reason() {
     eventually("the rest of the multi-lock is released", || !server.exists("lock:{stock}"));
 }
 
-#[test]
-fn a_body_that_is_ready_takes_no_step_after_a_loss() {
-    let server = Server::start();
-    let lock = async_client(server.url()).lock("orders").max_hold(ms(3000));
-    let (started, (resume, resumed)) = (AtomicBool::new(false), oneshot::channel());
-    let mut call = Box::pin(lock.run(async |_| {
-        started.store(true, Ordering::SeqCst);
-        resumed.await.unwrap();
-        unreachable!("the body continues without the lock");
-    }));
-    // Not polling the call is what a paused process does.
+/// Starts `call`, whose body sets `started`, and polls it again only after the lock has expired, as a paused process does.
+fn resume_after_expiry<T>(server: &Server, started: &AtomicBool, call: impl Future<Output = T>) -> T {
+    let mut call = Box::pin(call);
     eventually("the body starts", || call.as_mut().now_or_never().is_none() && started.load(Ordering::SeqCst));
     eventually("the lock expires", || !server.exists("lock:{orders}"));
-    resume.send(()).unwrap();
-    assert_eq!(run(call).unwrap_err().lost_reason(), Some(LostReason::MaxHold));
+    run(call)
+}
+
+/// Sets `started`, and is ready when it is next polled after the loss.
+async fn wait_until_not_held(lease: &Lease, started: &AtomicBool) {
+    started.store(true, Ordering::SeqCst);
+    poll_fn(|_| if lease.held() { Poll::Pending } else { Poll::Ready(()) }).await;
+}
+
+fn short_hold() -> LockOptions {
+    LockOptions { max_hold: Some(ms(3000)), ..LockOptions::default() }
+}
+
+#[test]
+fn a_body_that_is_ready_takes_no_step_after_a_loss() {
+    let (server, started) = (Server::start(), AtomicBool::new(false));
+    let call = async_client(server.url()).lock_with("orders", short_hold()).unwrap().run(async |lease| {
+        wait_until_not_held(lease, &started).await;
+        unreachable!("the body continues without the lock");
+    });
+    assert_eq!(resume_after_expiry(&server, &started, call).unwrap_err().lost_reason(), Some(LostReason::MaxHold));
+}
+
+#[test]
+fn the_body_of_a_run_once_job_takes_no_step_after_a_loss() {
+    let (server, started) = (Server::start(), &AtomicBool::new(false));
+    let options = RunOnceOptions { lock: short_hold(), ..RunOnceOptions::default() };
+    let job = async_client(server.url()).run_once("orders", LONG, options).unwrap();
+    let call = job.run::<quorlock::Error, _>(|lease| async move {
+        wait_until_not_held(&lease, started).await;
+        unreachable!("the body continues without the lock");
+    });
+    assert_eq!(resume_after_expiry(&server, started, call).unwrap_err().lost_reason(), Some(LostReason::MaxHold));
+}
+
+#[test]
+fn a_leader_takes_no_step_after_a_loss() {
+    let (server, started) = (Server::start(), &AtomicBool::new(false));
+    let options = ElectionOptions { lock: short_hold(), ..ElectionOptions::default() };
+    let election = async_client(server.url()).election("orders", options).unwrap();
+    let call = election.run(|term| async move {
+        if !started.load(Ordering::SeqCst) {
+            wait_until_not_held(&term, started).await;
+            unreachable!("the body continues after its term");
+        }
+    });
+    resume_after_expiry(&server, started, call).unwrap();
+}
+
+#[test]
+fn a_body_that_waits_for_the_loss_can_react_to_it() {
+    let (server, started, reacted) = (Server::start(), AtomicBool::new(false), AtomicBool::new(false));
+    let call = async_client(server.url()).lock_with("orders", short_hold()).unwrap().run(async |lease| {
+        started.store(true, Ordering::SeqCst);
+        lease.lost().await;
+        reacted.store(true, Ordering::SeqCst);
+    });
+    assert_eq!(resume_after_expiry(&server, &started, call).unwrap_err().lost_reason(), Some(LostReason::MaxHold));
+    assert!(reacted.load(Ordering::SeqCst));
 }
 
 #[test]

@@ -250,14 +250,7 @@ impl RunOnce {
             Begun::Ours(lease) => Arc::new(lease),
         };
         lease.mark_in_use();
-        let result = tokio::select! {
-            biased;
-            result = body(lease.clone()) => result?,
-            _ = lease.lost() => {
-                lease.ensure_held()?;
-                None
-            }
-        };
+        let result = lease.until_lost(body(lease.clone())).await??;
         self.finish(&lease, result.as_deref()).await?;
         Ok(result)
     }
