@@ -73,7 +73,9 @@ def test_released_typing_samples_pass_mypy(released, tmp_path):
 def test_breaks_are_reported(released, tmp_path):
     release, package = released("6549c9c"), extract("6549c9c", tmp_path) / SOURCES / "quorlock"
     edit(package / "__init__.py", ("    DeadlockError,\n", ""), ('    "DeadlockError",\n', ""))
-    edit(package / "_sync_lock.py", ("def confirm(", "def verify("), ("ttl: Duration | None = None) -> float", "time: Duration | None = None) -> str"))
+    edit(
+        package / "_sync_lock.py", ("def confirm(", "def verify("), ("ttl: Duration | None = None) -> float", "time: Duration | None = None) -> str")
+    )
     edit(package / "_async_lock.py", ("ttl: Duration | None = None", "ttl: Duration | None"), ("async def confirm(", "def confirm("))
     before, method, after = (package / "_sync.py").read_text().partition("def lock(")
     (package / "_sync.py").write_text(before + method + after.replace("max_hold:", "hold_limit:", 1))

@@ -14,7 +14,15 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(7200)]
 
 # A build folder of its own, because RUSTC_BOOTSTRAP makes cargo rebuild some dependencies.
 BUILD = ROOT / "target/compatibility"
-SYNTAX = {"borrowed_ref": "&{}", "raw_pointer": "*{}", "slice": "[{}]", "array": "[{}]", "tuple": "({})", "impl_trait": "impl {}", "dyn_trait": "dyn {}"}
+SYNTAX = {
+    "borrowed_ref": "&{}",
+    "raw_pointer": "*{}",
+    "slice": "[{}]",
+    "array": "[{}]",
+    "tuple": "({})",
+    "impl_trait": "impl {}",
+    "dyn_trait": "dyn {}",
+}
 
 
 def features(tree):
