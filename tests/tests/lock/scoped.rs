@@ -52,7 +52,7 @@ fn readers_run_concurrently() {
     let server = Server::start();
     let reader = async_client(server.url()).rw_lock("prices").unwrap().read().wait(LONG);
     let both = tokio::sync::Barrier::new(2);
-    let read = || reader.run(async |_| drop(both.wait().await));
+    let read = || reader.run(async |_| both.wait().await.is_leader());
     run(async { tokio::try_join!(read(), read()) }).unwrap();
 }
 
