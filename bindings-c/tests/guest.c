@@ -347,15 +347,9 @@ static void a_thread_with_a_small_stack_can_lock(void) {
 }
 
 #ifdef __GLIBC__ /* musl has no makecontext, and macOS has deprecated it */
+/* The largest call comes first, because a client's first call needs the most stack. */
 static void run_jobs(void) {
     quorlock_lease *lease;
-    quorlock_run_once *once;
-    GIVES(OK, quorlock_run_once_new(coroutines_client, "once", NULL, 60000, QUORLOCK_DEFAULT, QUORLOCK_DEFAULT, &once));
-    GIVES(OK, quorlock_run_once_begin(once, &lease, NULL));
-    GIVES(OK, quorlock_run_once_finish(once, lease, NULL, 0));
-    quorlock_lease_free(lease);
-    GIVES(OK, quorlock_run_once_forget(once));
-
     quorlock_scheduled_job *job;
     quorlock_job_run *run;
     quorlock_call *call;
@@ -366,7 +360,14 @@ static void run_jobs(void) {
     GIVES(OK, quorlock_call_finish(call, NULL));
     GIVES(OK, quorlock_job_run_succeed(run, lease));
     GIVES(OK, quorlock_scheduled_job_forget(job));
-    quorlock_lease_free(lease), quorlock_job_run_free(run), quorlock_scheduled_job_free(job), quorlock_run_once_free(once);
+    quorlock_lease_free(lease), quorlock_job_run_free(run), quorlock_scheduled_job_free(job);
+
+    quorlock_run_once *once;
+    GIVES(OK, quorlock_run_once_new(coroutines_client, "once", NULL, 60000, QUORLOCK_DEFAULT, QUORLOCK_DEFAULT, &once));
+    GIVES(OK, quorlock_run_once_begin(once, &lease, NULL));
+    GIVES(OK, quorlock_run_once_finish(once, lease, NULL, 0));
+    GIVES(OK, quorlock_run_once_forget(once));
+    quorlock_lease_free(lease), quorlock_run_once_free(once);
 }
 
 static void (*coroutine_body)(void) = lock_in_coroutine;

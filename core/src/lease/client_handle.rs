@@ -125,7 +125,9 @@ impl ClientHandle {
             return self.existing_state().filter(|state| !state.is_closed()).ok_or_else(closed_error);
         }
         self.inner.state.get_or_init(|| {
-            let state = self.inner.config.connect()?;
+            // The runtime starts first, because `on_large_stack` may use a thread that blocks all signals.
+            runtime::process()?;
+            let state = runtime::on_large_stack(|| self.inner.config.connect())?;
             // A process that a signal is ending refuses locks anyway, and an error must not end the program before the signal does.
             if !state.process.register(state.clone()) && !state.process.is_terminating() {
                 return Err(Error::new(ErrorKind::Closed, "the interpreter is shutting down"));

@@ -16,7 +16,8 @@ pub(crate) fn on_large_stack<T: Send>(work: impl Fn() -> T + Sync) -> T {
     fn here<T>(work: &impl Fn() -> T) -> T {
         work()
     }
-    if sys::stack_has_room() {
+    // A simulated process exists only on the thread that runs it.
+    if cfg!(quorlock_sim) || sys::stack_has_room() {
         return here(&work);
     }
     std::thread::scope(|scope| match with_signals_blocked(|| Builder::new().spawn_scoped(scope, &work)) {
