@@ -270,20 +270,24 @@ static void a_drain_ends_waits_in_a_time_that_does_not_grow_with_the_leases(void
     enum { COUNT = 5000 };
     static job holders[COUNT], waiters[COUNT];
     quorlock_client *client = new_client(ask("servers 1"));
+    static quorlock_client *requests[COUNT];
     char name[16];
     job closing;
     clock_t start = clock();
     for (int i = 0; i < COUNT; i++) {
         snprintf(name, sizeof name, "%d", i);
-        start_acquire(client, name, &holders[i]);
+        GIVES(OK, quorlock_client_for_request(client, &requests[i]));
+        start_acquire(requests[i], name, &holders[i]);
         GIVES(OK, quorlock_call_finish(holders[i].call, NULL));
-        start_acquire(client, "0", &waiters[i]);
+        start_acquire(i % 2 ? requests[i] : client, "0", &waiters[i]); /* every other waiter is a holder, which goes on waiting */
     }
     clock_t set_up = clock();
     GIVES(PENDING, quorlock_client_close(quorlock_client_async(client, &closing, &closing.call), 600000));
-    for (int i = 0; i < COUNT; i++) GIVES(CLOSED, quorlock_call_finish(waiters[i].call, NULL));
+    for (int i = 0; i < COUNT; i += 2) GIVES(CLOSED, quorlock_call_finish(waiters[i].call, NULL));
     CHECK(clock() - set_up < 2 * (set_up - start));
-    for (int i = 0; i < COUNT; i++) quorlock_lease_free(holders[i].lease);
+    UNTIL(LIMIT_MS, waiting(client) == COUNT / 2);
+    for (int i = 1; i < COUNT; i += 2) quorlock_call_cancel(waiters[i].call);
+    for (int i = 0; i < COUNT; i++) quorlock_lease_free(holders[i].lease), quorlock_client_free(requests[i]);
     GIVES(OK, quorlock_call_finish(closing.call, NULL));
     quorlock_client_free(client);
 }

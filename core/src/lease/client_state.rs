@@ -45,13 +45,14 @@ impl ClientState {
         stage >= Stage::Closed || self.process.is_terminating() || stage == Stage::Draining && !is_holder()
     }
 
+    /// Whether `caller` counts as a lease's holder during a drain. That may admit too much, which is harmless.
     fn has_lease_of(&self, caller: &Caller) -> bool {
         let (thread, mut holders) = (OwnerThread::current(), self.holders.locked());
-        let new_leases = self.leases_from(holders.next_lease);
-        new_leases.iter().for_each(|lock| holders.add(lock.id, lock.request, &lock.owner));
-        let may_hold = holders.may_include(caller, &thread);
-        drop(holders);
-        may_hold && self.find_lease(|lock| lock.is_held_by(caller, &thread)).is_some()
+        for lock in self.leases_from(holders.next_lease) {
+            lock.add_to(&mut holders);
+            holders.next_lease = lock.id + 1;
+        }
+        holders.of(caller, &thread).any(|lock| lock.id < caller.first_new_lease && lock.held())
     }
 
     pub(super) async fn wait_until_refused(&self, caller: &Caller) {

@@ -7,7 +7,7 @@ use crate::error::{Error, ErrorKind, LostReason, Result};
 use crate::runtime::{self, ProcessLocal, events, executor, sync::Locked};
 use futures_util::FutureExt;
 use futures_util::future::{join_all, select, select_all, try_join_all};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::{fmt, mem::ManuallyDrop, pin::pin, time::Duration};
 
@@ -28,18 +28,27 @@ pub struct Lease {
     others: ManuallyDrop<Vec<Arc<HeldLock>>>,
     /// Set if the lease is one of several nested entries, or may become so. Its end sets it to `None`, after which nobody can enter.
     level: ManuallyDrop<OnceLock<Option<Arc<Level>>>>,
-    /// Whether the program has waited for the lease's loss.
-    is_watched: AtomicBool,
+}
+
+/// Counts as one of a lock's `loss_watchers` while it lives.
+struct LossWatcher<'a>(&'a HeldLock);
+
+impl<'a> LossWatcher<'a> {
+    fn new(lock: &'a HeldLock) -> Self {
+        lock.loss_watchers.fetch_add(1, Ordering::Relaxed);
+        LossWatcher(lock)
+    }
+}
+
+impl Drop for LossWatcher<'_> {
+    fn drop(&mut self) {
+        self.0.loss_watchers.fetch_sub(1, Ordering::Relaxed);
+    }
 }
 
 impl Lease {
     pub(crate) fn new(lock: Arc<HeldLock>) -> Lease {
-        Lease {
-            lock: ManuallyDrop::new(lock),
-            others: ManuallyDrop::default(),
-            level: ManuallyDrop::default(),
-            is_watched: AtomicBool::new(false),
-        }
+        Lease { lock: ManuallyDrop::new(lock), others: ManuallyDrop::default(), level: ManuallyDrop::default() }
     }
 
     /// Creates the lease for an inner level of a reentrant lock.
@@ -371,17 +380,24 @@ impl Lease {
         }
     }
 
-    /// Runs `work`, or drops it and fails with Lost. Work that waits for the loss itself is polled once more, so that it can react.
+    /// Runs `work`, or drops it and fails with Lost.
     pub(crate) async fn until_lost<T>(&self, work: impl Future<Output = T>) -> Result<T> {
-        let mut work = pin!(work);
         tokio::select! {
             // The lease is checked before each step, because the work's timers also fire when a paused process resumes.
             biased;
-            Some(_) = self.wait_for_end() => {}
-            output = work.as_mut() => return Ok(output),
+            Some(_) = self.wait_for_end() => Err(self.loss_error()),
+            output = work => Ok(output),
         }
-        let last_step = self.is_watched.load(Ordering::Relaxed).then(|| work.now_or_never());
-        last_step.flatten().ok_or_else(|| self.loss_error())
+    }
+
+    /// Like [`Lease::until_lost`], but work that is itself waiting for the loss is polled once more. Released programs rely on that, for
+    /// example to clear an `is_leader` flag.
+    pub(crate) async fn until_lost_and_handled<T>(&self, work: impl Future<Output = T>) -> Result<T> {
+        let mut work = pin!(work);
+        self.until_lost(work.as_mut()).await.or_else(|error| {
+            let is_waiting = self.lock.loss_watchers.load(Ordering::Relaxed) > 0;
+            is_waiting.then(|| work.now_or_never()).flatten().ok_or(error)
+        })
     }
 
     /// Waits until the lease ends. Returns the reason for a loss, or `None` if it was released or abandoned.
@@ -392,7 +408,7 @@ impl Lease {
     /// This method is cancel safe.
     #[doc(hidden)]
     pub async fn ended(&self) -> Option<LostReason> {
-        self.is_watched.store(true, Ordering::Relaxed);
+        let _watcher = (!self.is_inherited()).then(|| LossWatcher::new(&self.lock));
         self.wait_for_end().await
     }
 
@@ -407,11 +423,11 @@ impl Lease {
     /// - [`Closed`](crate::ErrorKind::Closed): the lease belongs to another process.
     #[doc(hidden)]
     pub fn end(&self) -> impl Future<Output = Result<()>> + Send + use<> {
-        self.is_watched.store(true, Ordering::Relaxed);
         let locks = self.check_process().map(|()| self.locks().cloned().collect::<Vec<_>>());
         let level = self.level().cloned();
         async move {
             let locks = locks?;
+            let _watcher = LossWatcher::new(&locks[0]);
             ended(locks.iter(), level.as_ref()).await;
             loss_error(locks.iter(), level.as_ref()).map_or(Ok(()), Err)
         }
@@ -428,7 +444,7 @@ impl Lease {
     #[doc(hidden)]
     pub async fn wait_lost(&self, timeout: Option<Duration>) -> Result<Option<LostReason>> {
         self.check_process()?;
-        self.is_watched.store(true, Ordering::Relaxed);
+        let _watcher = LossWatcher::new(&self.lock);
         let locks: Vec<_> = self.locks().cloned().collect();
         let level = self.level().cloned();
         let waited = runtime::run(Box::pin(async move {

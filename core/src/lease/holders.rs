@@ -1,30 +1,50 @@
-//! Remembers who has acquired a client's leases, so that a drain can refuse all other callers without looking at each lease.
+//! Finds a caller's leases during a drain, which admits only the acquires of holders.
 //!
-//! Otherwise the start of a drain would take time in proportion to the waiters times the leases, and delay the renewals meanwhile.
+//! Looking at every lease for each waiter would take long enough to delay the renewals, if there are thousands of both.
 
-use crate::options::Caller;
+use crate::options::{Caller, SOME_BLOCK};
 use crate::runtime::owner_thread::{OwnerId, OwnerThread};
-use std::collections::HashSet;
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
 
-/// The requests, threads and tasks that have acquired a lease. It is filled only during a drain, and forgets nobody.
-#[derive(Default)]
-pub(super) struct Holders {
-    requests: HashSet<usize>,
-    owners: HashSet<OwnerId>,
+/// What a lease and its holder can have in common.
+#[derive(PartialEq, Eq, Hash)]
+enum Key {
+    Request(usize),
+    Owner(OwnerId),
+    Block(u64),
+}
+
+/// An index of a client's leases. It is filled only during a drain, and keeps the entries of leases that have ended.
+pub(super) struct Holders<L> {
+    leases: HashMap<Key, Vec<Weak<L>>>,
     /// The leases from this ID on have not been added.
     pub(super) next_lease: u64,
 }
 
-impl Holders {
-    pub(super) fn add(&mut self, lease: u64, request: usize, owner: &OwnerThread) {
-        self.requests.extend((request != 0).then_some(request));
-        self.owners.extend(owner.id());
-        self.next_lease = lease + 1;
+impl<L> Holders<L> {
+    pub(super) fn new() -> Self {
+        Holders { leases: HashMap::new(), next_lease: 0 }
     }
 
-    /// Returns false if `caller`, on `thread`, certainly holds none of the added leases.
-    pub(super) fn may_include(&self, caller: &Caller, thread: &OwnerThread) -> bool {
-        let is_owner = !thread.is_event_loop() && thread.id().is_some_and(|id| self.owners.contains(&id));
-        is_owner || self.requests.contains(&caller.request) || !caller.blocks.is_empty()
+    /// Adds a lease. A `request` or `block` of 0 stands for none. A caller in [`SOME_BLOCK`] may hold any lease.
+    pub(super) fn add(&mut self, lease: &Arc<L>, request: usize, owner: &OwnerThread, block: u64) {
+        for key in keys(request, owner.id(), &[block, SOME_BLOCK]) {
+            self.leases.entry(key).or_default().push(Arc::downgrade(lease));
+        }
     }
+
+    /// Returns the leases that were acquired for the same request as `caller`, on its `thread`, or for one of its blocks.
+    pub(super) fn of(&self, caller: &Caller, thread: &OwnerThread) -> impl Iterator<Item = Arc<L>> {
+        // An event loop's thread is shared by unrelated callers.
+        let owner = thread.id().filter(|_| !thread.is_event_loop());
+        let lists = keys(caller.request, owner, &caller.blocks).filter_map(|key| self.leases.get(&key));
+        lists.flatten().filter_map(Weak::upgrade)
+    }
+}
+
+fn keys(request: usize, owner: Option<OwnerId>, blocks: &[u64]) -> impl Iterator<Item = Key> {
+    let request = (request != 0).then_some(Key::Request(request));
+    let blocks = blocks.iter().filter(|block| **block != 0).map(|block| Key::Block(*block));
+    request.into_iter().chain(owner.map(Key::Owner)).chain(blocks)
 }

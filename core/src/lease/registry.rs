@@ -17,7 +17,7 @@ pub(crate) struct Registry<L> {
     pub contenders: Contenders,
     pub(super) wakeups: Arc<Wakeups>,
     leases: Mutex<BTreeMap<u64, Weak<L>>>,
-    pub(super) holders: Mutex<Holders>,
+    pub(super) holders: Mutex<Holders<L>>,
     /// Notified when a lease is removed, and when an acquire ends during shutdown.
     pub(super) work_ended: Notify,
     pub(super) abandoned: Arc<Abandoned>,
@@ -35,7 +35,7 @@ impl<L> Registry<L> {
             contenders: Contenders::default(),
             wakeups: Arc::default(),
             leases: Mutex::default(),
-            holders: Mutex::default(),
+            holders: Mutex::new(Holders::new()),
             work_ended: Notify::new(),
             abandoned: Arc::new(abandoned),
             running_acquires: AtomicUsize::new(0),

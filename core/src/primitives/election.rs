@@ -104,7 +104,8 @@ impl Election {
 
     /// Runs `body` while this candidate is the leader, and campaigns again after each loss.
     ///
-    /// On a loss, the body's future is dropped, as in [`Lock::run`]. When the body completes, this resigns and returns its output.
+    /// On a loss, the body's future is dropped. If it is awaiting [`Lease::lost`], it first runs up to its next `await`; in a `select!`,
+    /// use `biased` and put that branch first. When the body completes, this resigns and returns its output.
     ///
     /// An output produced after the lease was lost is discarded, even if it is an `Err`. To report such a failure, use
     /// state that outlives the term. A panic always propagates.
@@ -118,7 +119,7 @@ impl Election {
         loop {
             let lease = Arc::new(self.next_term().await?);
             lease.mark_in_use();
-            if let Ok(output) = lease.until_lost(body(lease.clone())).await
+            if let Ok(output) = lease.until_lost_and_handled(body(lease.clone())).await
                 && completed_in_term(lease.release().await)?
             {
                 return Ok(output);

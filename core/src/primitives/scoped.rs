@@ -8,8 +8,8 @@ impl Lock {
     /// Acquires the lock, runs `body`, releases the lock, and returns the body's output.
     ///
     /// If the lease is lost, the body's future is dropped at the `await` where it is waiting. Tasks, threads and child processes that it
-    /// has started keep running, so keep the protected work in the body itself. A body that awaits [`Lease::lost`] is polled once more, so
-    /// that it can react. The lock is also released if `body` panics.
+    /// has started keep running, so keep the protected work in the body itself. Put any cleanup in a `Drop`, or after
+    /// this call. The lock is also released if `body` panics.
     ///
     /// `Ok` means that the lease lasted until `body` completed, or until `body` itself released, exported or downgraded it. A release
     /// that the servers do not confirm is not an error; the lock then becomes free when its TTL expires, at the latest.

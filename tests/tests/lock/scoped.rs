@@ -93,8 +93,9 @@ fn resume_after_expiry<T>(server: &Server, started: &AtomicBool, call: impl Futu
     run(call)
 }
 
-/// Sets `started`, and is ready when it is next polled after the loss.
+/// Sets `started`, and is ready when it is next polled after the loss. Its earlier wait for the loss is over by then.
 async fn wait_until_not_held(lease: &Lease, started: &AtomicBool) {
+    lease.lost().now_or_never();
     started.store(true, Ordering::SeqCst);
     poll_fn(|_| if lease.held() { Poll::Pending } else { Poll::Ready(()) }).await;
 }
@@ -140,14 +141,17 @@ fn a_leader_takes_no_step_after_a_loss() {
 }
 
 #[test]
-fn a_body_that_waits_for_the_loss_can_react_to_it() {
-    let (server, started, reacted) = (Server::start(), AtomicBool::new(false), AtomicBool::new(false));
-    let call = async_client(server.url()).lock_with("orders", short_hold()).unwrap().run(async |lease| {
-        started.store(true, Ordering::SeqCst);
-        lease.lost().await;
-        reacted.store(true, Ordering::SeqCst);
+fn a_leader_that_is_waiting_for_the_loss_can_react_to_it() {
+    let (server, started, reacted) = (Server::start(), &AtomicBool::new(false), &AtomicBool::new(false));
+    let options = ElectionOptions { lock: short_hold(), ..ElectionOptions::default() };
+    let election = async_client(server.url()).election("orders", options).unwrap();
+    let call = election.run(|term| async move {
+        if !started.swap(true, Ordering::SeqCst) {
+            term.lost().await;
+            reacted.store(true, Ordering::SeqCst);
+        }
     });
-    assert_eq!(resume_after_expiry(&server, &started, call).unwrap_err().lost_reason(), Some(LostReason::MaxHold));
+    resume_after_expiry(&server, started, call).unwrap();
     assert!(reacted.load(Ordering::SeqCst));
 }
 

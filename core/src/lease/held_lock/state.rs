@@ -7,12 +7,13 @@ use super::expiry_cause::LastFailure;
 use super::quorum_view::QuorumView;
 use crate::backend::{keys::Keys, request::Grant};
 use crate::error::{Error, ErrorKind, LostReason, Result};
+use crate::lease::holders::Holders;
 use crate::lease::loss_callback::{Callback, RunOn};
 use crate::lease::{abandoned::ExitRelease, grant::Granted, registry::Registry};
-use crate::options::{Caller, LockSettings, SOME_BLOCK};
-use crate::quorum::votes;
-use crate::runtime::{Process, clock::Moment, events, owner_thread::OwnerThread};
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, Ordering};
+use crate::options::LockSettings;
+use crate::quorum::{context::Stage, votes};
+use crate::runtime::{Process, clock::Moment, events, owner_thread::OwnerThread, sync::Locked};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Mutex, Notify};
@@ -69,8 +70,10 @@ pub(crate) struct HeldLock {
     left_to_holder: AtomicBool,
     /// Whether the program wants the lock to stay until its TTL expires, even if the process ends.
     left_to_expire: AtomicBool,
+    /// How many of the program's futures are waiting for the lease's loss.
+    pub(in crate::lease) loss_watchers: AtomicUsize,
     /// The request for which the lock was acquired, or 0 if that is unknown.
-    pub(in crate::lease) request: usize,
+    request: usize,
     /// The thread that acquired the lock.
     pub(in crate::lease) owner: OwnerThread,
     pub(super) acquired_at: Moment,
@@ -126,6 +129,7 @@ impl HeldLock {
             in_use: AtomicBool::new(false),
             left_to_holder: AtomicBool::new(false),
             left_to_expire: AtomicBool::new(false),
+            loss_watchers: AtomicUsize::new(0),
             request: settings.caller.request,
             owner: OwnerThread::current(),
             acquired_at: client.clock.now(),
@@ -242,8 +246,12 @@ impl HeldLock {
         self.wake_watchdog.notify_one();
     }
 
-    pub(in crate::lease) fn set_block(&self, block: u64) {
-        self.block.store(block, Ordering::Release);
+    pub(in crate::lease) fn set_block(self: &Arc<Self>, block: u64) {
+        self.block.store(block, Ordering::SeqCst);
+        // A drain may have indexed the lease without its block.
+        if self.client.process.is_current_cached() && *self.client.stage.borrow() == Stage::Draining {
+            self.add_to(&mut self.client.holders.locked());
+        }
     }
 
     /// Whether the lock is held for one of these code blocks, and will not expire before that block ends.
@@ -252,13 +260,8 @@ impl HeldLock {
         blocks.contains(&block) && self.max_hold_end().is_none() && self.renews() && self.held()
     }
 
-    /// Whether `caller`, on `thread`, counts as this lease's holder during a drain. That may admit too much, which is harmless.
-    pub(in crate::lease) fn is_held_by(&self, caller: &Caller, thread: &OwnerThread) -> bool {
-        let same_request = caller.request != 0 && caller.request == self.request;
-        let same_thread = self.owner.is(thread) && !thread.is_event_loop();
-        let block = self.block.load(Ordering::Acquire);
-        let in_block = caller.blocks.iter().any(|it| *it == block || *it == SOME_BLOCK);
-        (same_request || same_thread || in_block) && self.id < caller.first_new_lease && self.held()
+    pub(in crate::lease) fn add_to(self: &Arc<Self>, holders: &mut Holders<HeldLock>) {
+        holders.add(self, self.request, &self.owner, self.block.load(Ordering::SeqCst));
     }
 
     pub(in crate::lease) fn mark_in_use(&self) {

@@ -250,7 +250,7 @@ impl RunOnce {
             Begun::Ours(lease) => Arc::new(lease),
         };
         lease.mark_in_use();
-        let result = lease.until_lost(body(lease.clone())).await??;
+        let result = lease.until_lost_and_handled(body(lease.clone())).await??;
         self.finish(&lease, result.as_deref()).await?;
         Ok(result)
     }
