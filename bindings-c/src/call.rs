@@ -1,10 +1,10 @@
 //! A non-blocking call, which the program finishes or cancels.
 
-use crate::caller::Request;
+use crate::caller::{Delivery, Request, Slot};
 use crate::error::{boundary, quorlock_status, status};
 use crate::ffi::{output, required};
 use crate::lease::quorlock_lease;
-use crate::perform::{Delivery, Slot, Work, tag, take_off_queue, with_delivery};
+use crate::perform::{Work, tag, take_off_queue, with_delivery};
 use core_::bridge::PendingCall;
 use core_::{Error, Lease, Result};
 use std::any::Any;

@@ -1,10 +1,9 @@
 //! What every handle carries besides its object: its request's last error, its client's completion queue, and the call that it starts.
 
-use crate::perform::Slot;
 use arc_swap::ArcSwapOption;
-use core_::Error;
-use core_::bridge::CompletionQueue;
-use std::sync::Arc;
+use core_::bridge::{CompletionQueue, PendingCall};
+use core_::{Error, Lease, Result};
+use std::sync::{Arc, OnceLock, atomic::AtomicBool};
 
 /// The context of a handle, which the objects created from it inherit.
 #[derive(Default)]
@@ -20,6 +19,28 @@ impl Clone for Request {
     /// The call is not inherited: a lease from a non-blocking acquire is an ordinary lease.
     fn clone(&self) -> Request {
         Request { last_error: self.last_error.clone(), queue: self.queue.clone(), call: None }
+    }
+}
+
+/// Writes a completed call's outputs, on the thread that finishes it. Only a `_start` function's delivery returns a lease.
+pub(crate) type Delivery = Box<dyn FnOnce() -> Result<Option<Lease>> + Send>;
+
+/// Connects a `quorlock_call` with the handle through which the program starts it.
+#[derive(Default)]
+pub(crate) struct Slot {
+    /// The address of the program's pointer, which the completion queue reports.
+    pub(crate) user: usize,
+    /// Whether the call was put on the completion queue.
+    pub(crate) is_queued: AtomicBool,
+    pub(crate) pending: OnceLock<PendingCall<Delivery>>,
+}
+
+/// Closes the queue when the last handle to its client is freed, because nobody can read it any more.
+pub(crate) struct QueueOwner(pub(crate) Arc<CompletionQueue>);
+
+impl Drop for QueueOwner {
+    fn drop(&mut self) {
+        self.0.close();
     }
 }
 

@@ -1,8 +1,7 @@
 //! The client: creating and closing it, and acquiring locks.
 
-use crate::caller::Request;
+use crate::caller::{QueueOwner, Request};
 use crate::client_options::{client_options, quorlock_client_options};
-use crate::completion::QueueOwner;
 use crate::error::{boundary, quorlock_status, signal_safe_boundary, status};
 use crate::ffi::{Out, output, required, text, text_n, texts};
 use crate::lease::quorlock_lease;

@@ -1,7 +1,7 @@
 //! A client's completion queue, and the `_async` functions, whose handles start calls on it.
 
 use crate::call::quorlock_call;
-use crate::caller::{Handle, Request};
+use crate::caller::{Handle, Request, Slot};
 use crate::cancel;
 use crate::client::quorlock_client;
 use crate::election::quorlock_election;
@@ -9,26 +9,15 @@ use crate::error::{boundary, quorlock_status, status};
 use crate::ffi::{User, output, required};
 use crate::lease::quorlock_lease;
 use crate::options::timeout;
-use crate::perform::Slot;
 use crate::rate_limit::quorlock_rate_limit;
 use crate::replacement::quorlock_replacement;
 use crate::run_once::quorlock_run_once;
 use crate::scheduled::{quorlock_job_run, quorlock_scheduled_job};
 use crate::transaction::quorlock_transaction;
-use core_::bridge::CompletionQueue;
 use std::ffi::{c_int, c_void};
 use std::mem::MaybeUninit;
 use std::ptr;
 use std::sync::Arc;
-
-/// Closes the queue when the last handle to its client is freed, because nobody can read it any more.
-pub(crate) struct QueueOwner(pub(crate) Arc<CompletionQueue>);
-
-impl Drop for QueueOwner {
-    fn drop(&mut self) {
-        self.0.close();
-    }
-}
 
 /// The common body of the `_async` functions. `copy` creates the handle that the call owns.
 fn non_blocking<H: Handle + 'static>(

@@ -1,28 +1,14 @@
 //! Runs an operation as a blocking or a non-blocking call, depending on its handle. Every function that waits for a server goes through
 //! here, so each has both forms.
 
-use crate::caller::Request;
+use crate::caller::{Delivery, Request, Slot};
 use crate::error::quorlock_status;
 use crate::ffi::{Out, null};
 use crate::lease::quorlock_lease;
 use core_::bridge::{PendingCall, wait_for};
 use core_::{Error, Lease, Result};
 use std::pin::{Pin, pin};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
-
-/// Writes a completed call's outputs, on the thread that finishes it. Only a `_start` function's delivery returns a lease.
-pub(crate) type Delivery = Box<dyn FnOnce() -> Result<Option<Lease>> + Send>;
-
-/// Connects a `quorlock_call` with the handle through which the program starts it.
-#[derive(Default)]
-pub(crate) struct Slot {
-    /// The address of the program's pointer, which the completion queue reports.
-    pub(crate) user: usize,
-    /// Whether the call was put on the completion queue.
-    pub(crate) is_queued: AtomicBool,
-    pub(crate) pending: OnceLock<PendingCall<Delivery>>,
-}
+use std::sync::{Arc, atomic::Ordering};
 
 impl Request {
     /// Runs `work`, and passes its result to `deliver`. A non-blocking call leaves `deliver` to `quorlock_call_finish`.

@@ -4,6 +4,7 @@
 //! only where a caller would act differently. The message has the details, and never contains a password or an owner token.
 
 pub(crate) mod backend;
+mod source;
 pub(crate) mod summary;
 
 use std::fmt;
@@ -381,18 +382,6 @@ impl Error {
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.render(|ttl, renew| format!("ttl={ttl:?}, renew={renew}")))
-    }
-}
-
-impl std::error::Error for Error {
-    /// Returns the cause: the [`ServerReport`] of a server that failed, or the [`io::Error`](std::io::Error) of an unreadable
-    /// `password_file`. `Display` includes it too, so that a log line is complete without it.
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match &self.0.source {
-            Some(source) => Some(&*source.0),
-            None if self.0.kind == ErrorKind::Busy => None,
-            None => Some(summary::first_failure(&self.0.servers)?),
-        }
     }
 }
 
