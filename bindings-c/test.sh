@@ -350,9 +350,11 @@ leaks() {
     program cycle
     timeout 300 valgrind --quiet --leak-check=full --show-leak-kinds=definite --errors-for-leak-kinds=definite \
         --undef-value-errors=no --error-exitcode=9 "$work/cycle" || fail "valgrind"
+    # A forked child never frees its parent's state, so these cases run only without valgrind.
+    forking="neither_exit_nor_close_releases_an_abandoned_lock abandoning_in_a_forked_child_leaves_the_lease_held"
     for name in non_blocking abandon monitoring; do
         program $name >/dev/null
-        timeout 300 valgrind --quiet --leak-check=full --show-leak-kinds=definite --errors-for-leak-kinds=definite \
+        QUORLOCK_NOT_APPLICABLE=$forking timeout 300 valgrind --quiet --leak-check=full --show-leak-kinds=definite --errors-for-leak-kinds=definite \
             --undef-value-errors=no --child-silent-after-fork=yes --error-exitcode=9 "$work/$name" >/dev/null || fail "valgrind $name"
     done
     echo "ok leaks: none by valgrind"
