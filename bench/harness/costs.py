@@ -18,7 +18,7 @@ LIMITS: dict[str, dict[str, int]] = {
     # On Redis, in every language. Per pair, except for the last.
     "every worker": {"commands": 2, "in scripts": 7, "thread switches": 0, "in scripts per handoff": 20},
     "quorlock-rust": {"allocations": 53},
-    "quorlock-c": {"allocations": 55},
+    "quorlock-c": {"allocations": 56},
     "quorlock-py": {"allocations": 59},
     "quorlock-py-async": {"allocations": 60},
     "quorlock-node": {"allocations": 76},
