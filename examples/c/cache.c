@@ -90,7 +90,7 @@ int main(int argc, char **argv) {
     quorlock_client *client = NULL;
     check(quorlock_client_new(urls, redis_urls(urls, 16), NULL, &client));
 
-    for (long long end = now_ms() + 1000 * (argc > 2 ? atoi(argv[2]) : 3); now_ms() < end; usleep(1000))
+    for (long long end = now_ms() + 1000 * (argc > 2 ? atoi(argv[2]) : 3); now_ms() < end || reads == 0; usleep(1000))
         read_fresh(client, argv[1]);
     printf("%d reads, %d refreshes, %d times half-written\n", reads, refreshes, halves);
     check(quorlock_client_close(client, 0));
