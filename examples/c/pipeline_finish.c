@@ -16,7 +16,9 @@ int main(void) {
     char name[1025], export[QUORLOCK_EXPORT_SIZE];
     size_t count = redis_urls(urls, 16);
     quorlock_client *client = NULL;
-    quorlock_status status = quorlock_client_new(urls, count, NULL, &client);
+    quorlock_client_options options = QUORLOCK_CLIENT_OPTIONS_INIT;
+    options.server_timeout_ms = 2000;
+    quorlock_status status = quorlock_client_new(urls, count, &options, &client);
     int failures = status == QUORLOCK_OK ? 0 : failed("client", status);
 
     while (client && scanf("%1024s %2047s", name, export) == 2) {

@@ -3,7 +3,7 @@ import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Client } from 'quorlock'
 
-const client = new Client((process.env.REDIS_URLS ?? 'redis://localhost').split(','))
+const client = new Client((process.env.REDIS_URLS ?? 'redis://localhost').split(','), { serverTimeout: 2000 })
 
 // The work that needs the lock. The lease is renewed meanwhile, however long it takes.
 async function weigh(lease) {

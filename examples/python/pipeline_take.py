@@ -13,7 +13,7 @@ import quorlock
 
 
 def main(parcels: int = 20) -> None:
-    with quorlock.Client(os.environ.get("REDIS_URLS", "redis://localhost").split(","), ttl=10) as client:
+    with quorlock.Client(os.environ.get("REDIS_URLS", "redis://localhost").split(","), ttl=10, server_timeout=2) as client:
         for number in range(parcels):
             # Waits while another pipeline has this parcel.
             lease = client.acquire(f"parcel/{number}", wait=60)
