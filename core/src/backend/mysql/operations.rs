@@ -208,7 +208,7 @@ impl DatabaseSession for MySql {
     }
 
     async fn server_id(&self) -> DbResult<Option<String>> {
-        self.pool.rows(SERVER_ID).await?.first().map(|row| row.get(0)).transpose()
+        self.pool.rows_for_check(SERVER_ID).await?.first().map(|row| row.get(0)).transpose()
     }
 
     async fn server_id_at(&self, node: Node) -> DbResult<Option<String>> {
@@ -218,8 +218,9 @@ impl DatabaseSession for MySql {
 
     async fn login_may_lock_account(&self) -> DbResult<bool> {
         // MariaDB has one limit for all accounts, and MySQL one for each.
-        let global = self.pool.rows("SELECT FALSE /*M!100402 OR @@max_password_errors < 4294967295 */").await?;
-        let own = ignore_server_error(self.pool.rows("SHOW CREATE USER CURRENT_USER()").await)?;
+        let global =
+            self.pool.rows_for_check("SELECT FALSE /*M!100402 OR @@max_password_errors < 4294967295 */").await?;
+        let own = ignore_server_error(self.pool.rows_for_check("SHOW CREATE USER CURRENT_USER()").await)?;
         let account_has = |words: &str| own.iter().any(|row| String::from_utf8_lossy(row.bytes(0)).contains(words));
         if !global.iter().any(|row| row.is_true(0)) && !account_has("FAILED_LOGIN_ATTEMPTS") {
             return Ok(false);

@@ -10,7 +10,7 @@ use crate::runtime::sync::Locked;
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::Semaphore;
+use tokio::sync::{AcquireError, Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep, timeout};
 
 /// Half of them serve all ordinary calls in flight. The other half is reserved for renewals.
@@ -34,6 +34,8 @@ struct State {
     /// Counts the connections that are idle, in use or being opened.
     count: usize,
     is_growing: bool,
+    /// A statement of the address check has a connection.
+    is_checking: bool,
     /// Each task opens one connection, and later closes an idle one.
     extras: Vec<Task<()>>,
     /// Writes that share the round trip of the first other write. Reads do not take them along, so that they work on a locked table.
@@ -44,6 +46,7 @@ struct State {
 struct PooledConnection<'a> {
     pool: &'a Pool,
     connection: Option<Connection>,
+    is_for_check: bool,
 }
 
 impl PooledConnection<'_> {
@@ -60,6 +63,9 @@ impl Drop for PooledConnection<'_> {
             Some(connection) => self.pool.checkin(connection),
             None => self.pool.close(),
         }
+        if self.is_for_check {
+            self.pool.state.locked().is_checking = false;
+        }
     }
 }
 
@@ -69,13 +75,21 @@ fn broken() -> BackendError {
 
 impl Pool {
     pub(super) fn new(database: Arc<Database>, node: Node, first: Connection, deferred: Vec<String>) -> Arc<Pool> {
-        let state =
-            State { idle: vec![(first, Instant::now())], count: 1, is_growing: false, extras: Vec::new(), deferred };
+        let idle = vec![(first, Instant::now())];
+        let state = State { idle, count: 1, is_growing: false, is_checking: false, extras: Vec::new(), deferred };
         Arc::new(Pool { database, node, available: Semaphore::new(1), state: Mutex::new(state) })
     }
 
     pub(super) async fn rows(self: &Arc<Self>, query: &str) -> DbResult<Vec<Row>> {
         let mut pooled = self.checkout().await?;
+        Ok(pooled.connection.as_mut().ok_or_else(broken)?.query(query).await?.rows)
+    }
+
+    /// Like `rows`, for the address check. The pool does not grow for this statement or for those that wait behind it: if the password
+    /// has changed, that login could lock the account. The statement must not wait for any lock.
+    pub(super) async fn rows_for_check(&self, query: &str) -> DbResult<Vec<Row>> {
+        let mut pooled = self.take_idle(self.available.acquire().await)?;
+        (pooled.is_for_check, self.state.locked().is_checking) = (true, true);
         Ok(pooled.connection.as_mut().ok_or_else(broken)?.query(query).await?.rows)
     }
 
@@ -146,14 +160,18 @@ impl Pool {
                 Err(_) => self.grow(),
             }
         };
+        self.take_idle(permit)
+    }
+
+    fn take_idle(&self, permit: Result<SemaphorePermit<'_>, AcquireError>) -> DbResult<PooledConnection<'_>> {
         permit.map_err(|_| broken())?.forget();
         let (connection, _) = self.state.locked().idle.pop().ok_or_else(broken)?;
-        Ok(PooledConnection { pool: self, connection: Some(connection) })
+        Ok(PooledConnection { pool: self, connection: Some(connection), is_for_check: false })
     }
 
     fn grow(self: &Arc<Self>) {
         let mut state = self.state.locked();
-        if state.is_growing || state.count == MAX_CONNECTIONS || self.available.is_closed() {
+        if state.is_growing || state.is_checking || state.count == MAX_CONNECTIONS || self.available.is_closed() {
             return;
         }
         (state.is_growing, state.count) = (true, state.count + 1);
