@@ -104,15 +104,25 @@ impl Process {
         let _ = self.child.wait();
     }
 
-    /// CPU time that its threads have used so far.
-    pub fn cpu_time(&self) -> Duration {
+    /// Returns the value of `field` in the status of each of its threads.
+    fn thread_status(&self, field: &str) -> Vec<String> {
         let threads = std::fs::read_dir(format!("/proc/{}/task", self.child.id())).expect("it runs");
         let of_thread = |thread: io::Result<std::fs::DirEntry>| {
-            // A thread that has just ended is skipped. The first field is in nanoseconds.
-            let stat = std::fs::read_to_string(thread.ok()?.path().join("schedstat")).ok()?;
-            stat.split(' ').next()?.parse().ok().map(Duration::from_nanos)
+            // A thread that has just ended is skipped.
+            let status = std::fs::read_to_string(thread.ok()?.path().join("status")).ok()?;
+            status.lines().find_map(|line| Some(line.strip_prefix(field)?.strip_prefix(':')?.trim().to_owned()))
         };
-        threads.filter_map(of_thread).sum()
+        threads.filter_map(of_thread).collect()
+    }
+
+    /// Whether all its threads are blocked. A thread that spins never is, however slow or busy the machine.
+    pub fn is_asleep(&self) -> bool {
+        self.thread_status("State").iter().all(|state| state.starts_with('S'))
+    }
+
+    /// Returns how often its threads have blocked. Unlike CPU time, this does not grow on a slow or busy machine.
+    pub fn sleeps(&self) -> u64 {
+        self.thread_status("voluntary_ctxt_switches").iter().map(|count| count.parse::<u64>().expect("a number")).sum()
     }
 
     /// Returns its resident anonymous memory, in bytes.

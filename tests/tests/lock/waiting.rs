@@ -168,7 +168,7 @@ async fn waiters_share_the_connections_of_their_client() {
 }
 
 #[test]
-fn a_hundred_waiters_cost_four_commands_each_and_little_cpu() {
+fn a_hundred_waiters_cost_four_commands_each_and_sleep_until_their_turn() {
     const BODY: Duration = ms(30);
     for (processes, each) in [(1, 100), (10, 10)] {
         let server = Server::start();
@@ -186,21 +186,20 @@ fn a_hundred_waiters_cost_four_commands_each_and_little_cpu() {
         let mut monitor = server.monitor();
         workers.iter_mut().for_each(|worker| worker.send_line("go"));
         eventually("all are queued", || queue_length(&server, "a") == 100);
-        let cpu_time =
-            |workers: &[PipedProcess]| workers.iter().map(|worker| worker.process.cpu_time()).sum::<Duration>();
-        let cpu_before = cpu_time(&workers);
+        let sleeps = |workers: &[PipedProcess]| workers.iter().map(|worker| worker.process.sleeps()).sum::<u64>();
+        workers.iter().for_each(|worker| eventually("it sleeps", || worker.process.is_asleep()));
+        let (sleeps_before, begin) = (sleeps(&workers), Instant::now());
         std::thread::sleep(ms(1000));
-        let cpu_waiting = cpu_time(&workers) - cpu_before;
-        assert!(cpu_waiting < ms(1000) / 20, "waiting: {cpu_waiting:?}");
+        let wakeups = sleeps(&workers).saturating_sub(sleeps_before) as f64 / begin.elapsed().as_secs_f64();
+        assert!(wakeups < 100.0 * processes as f64, "{wakeups} wake-ups a second in {processes} processes");
 
-        let cpu_before = cpu_time(&workers);
-        let begin = Instant::now();
+        let (sleeps_before, begin) = (sleeps(&workers), Instant::now());
         assert!(held.release().unwrap());
         let leases = leases(&mut workers, each);
         let took = begin.elapsed();
-        let cpu = cpu_time(&workers) - cpu_before;
-        // The waiters sleep until their handoff, so they use a fraction of the elapsed time.
-        assert!(cpu < took / 4, "{cpu:?} in {took:?}");
+        // The waiters sleep until their handoff. One handoff takes 10 to 15 wake-ups.
+        let wakeups = sleeps(&workers).saturating_sub(sleeps_before);
+        assert!(wakeups < 100 * 30, "{wakeups} wake-ups in {took:?}");
         assert_no_overlap(&leases);
         // Waiters that had to poll would take a second each.
         assert!(took >= 100 * BODY && took < 100 * BODY + LONG, "{took:?}");

@@ -30,14 +30,15 @@ fn ten_waiters(server: &Server) -> PipedProcess {
     worker
 }
 
-/// Asserts that the waiters send few commands and use little CPU while the server rejects them.
+/// Asserts that the waiters send few commands and sleep between them while the server rejects them.
 fn assert_backing_off(server: &Server, worker: &PipedProcess, what: &str) {
-    let (commands_before, cpu_before, begin) = (commands(server), worker.process.cpu_time(), Instant::now());
+    let (commands_before, sleeps_before, begin) = (commands(server), worker.process.sleeps(), Instant::now());
     std::thread::sleep(ms(2000));
     let asked = (commands(server) - commands_before) as f64 / begin.elapsed().as_secs_f64();
     assert!(asked <= 10.0 * 20.0, "{what}: {asked} commands a second");
-    let cpu = worker.process.cpu_time() - cpu_before;
-    assert!(cpu < begin.elapsed() / 10, "{what}: CPU {cpu:?}");
+    let wakeups = worker.process.sleeps().saturating_sub(sleeps_before) as f64 / begin.elapsed().as_secs_f64();
+    assert!(wakeups <= 10.0 * 80.0, "{what}: {wakeups} wake-ups a second");
+    eventually("the waiters sleep", || worker.process.is_asleep());
 }
 
 /// Asserts that the ten waiters are served sooner than one poll for each would allow.
