@@ -55,6 +55,11 @@ $(TARGET)/servers/.made: tools/servers.py tools/valkey_8.sh | $(TOOLS)/.made
 	tools/valkey_8.sh $(@D)
 	@touch $@
 
+# Debian 12 and conda-forge have only versions of etcd that can admit a second holder after a leader stalls.
+$(TARGET)/etcd-3.5/.made: tools/debian_packages.sh
+	$< trixie $(@D) etcd-server etcd-client
+	@touch $@
+
 # Debian has only MariaDB.
 MYSQL_8.4 := 8.4.2
 MYSQL_9 := 9.6.0

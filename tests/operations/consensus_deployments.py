@@ -41,6 +41,7 @@ class Consensus(Deployment):
 
 
 class AuthenticatedEtcd(stores.Etcd):
+    BIN = stores.PROGRAMS.parents[1] / "etcd-3.5/usr/bin"  # a supported version
     login = []
 
     def ctl(self, *words):
@@ -60,7 +61,7 @@ class Etcd(Consensus):
         return f"etcd://app@{','.join(hosts)}"
 
     def ask(self, member, *words, **options):
-        command = [stores.PROGRAMS / "bin/etcdctl", f"--endpoints={self.store.hosts[member]}", "-wjson", *self.store.login, *words]
+        command = [self.store.BIN / "etcdctl", f"--endpoints={self.store.hosts[member]}", "-wjson", *self.store.login, *words]
         return subprocess.run(command, capture_output=True, text=True, check=True, **options).stdout
 
     def is_replaced(self, member):

@@ -248,6 +248,8 @@ class MySQL(Sql):
 
 
 class Etcd(Store):
+    BIN = PROGRAMS / "bin"
+
     def __init__(self, *options, members=1):
         super().__init__()
         self.options, self.members = options, {}
@@ -266,7 +268,7 @@ class Etcd(Store):
             if self.with_tls:
                 given += [f"--listen-client-urls=http://{self.hosts[n]},https://{self.with_tls}"]
             # Builds write to the same disk, which would make each fsync take seconds.
-            command = ["setpriv", "--pdeathsig=KILL", PROGRAMS / "bin/etcd", *given, "--unsafe-no-fsync", *self.options]
+            command = ["setpriv", "--pdeathsig=KILL", self.BIN / "etcd", *given, "--unsafe-no-fsync", *self.options]
             self.members[n] = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         for _ in range(12):
             with contextlib.suppress(RuntimeError):
@@ -284,7 +286,7 @@ class Etcd(Store):
 
     def ctl(self, *words):
         endpoints = ",".join(self.hosts[n] for n in self.members)
-        printed = output([PROGRAMS / "bin/etcdctl", f"--endpoints={endpoints}", "-wjson", *words], {})
+        printed = output([self.BIN / "etcdctl", f"--endpoints={endpoints}", "-wjson", *words], {})
         return json.loads(printed) if printed.startswith(("{", "[")) else printed
 
     def add_users(self, password: str) -> None:
