@@ -41,16 +41,21 @@ class Consensus(Deployment):
 
 
 class AuthenticatedEtcd(stores.Etcd):
-    BIN = stores.PROGRAMS.parents[1] / "etcd-3.5/usr/bin"  # a supported version
     login = []
 
     def ctl(self, *words):
         return super().ctl(*self.login, *words)
 
 
+class SupportedEtcd(AuthenticatedEtcd):
+    BIN = stores.PROGRAMS.parents[1] / "etcd-3.5/usr/bin"
+
+
 class Etcd(Consensus):
+    STORE = SupportedEtcd
+
     def __init__(self):
-        super().__init__(AuthenticatedEtcd("--unsafe-no-fsync=false", "--bcrypt-cost=4", members=3))
+        super().__init__(self.STORE("--unsafe-no-fsync=false", "--bcrypt-cost=4", members=3))
         users = [f"user add root:{PASSWORD}", "user grant-role root root", f"user add app:{PASSWORD}"]
         role = ["role add locks", "role grant-permission locks readwrite lock: --prefix", "user grant-role app locks"]
         for command in [*users, *role, "auth enable"]:
@@ -75,6 +80,10 @@ class Etcd(Consensus):
 
     def set_password(self, password):
         self.ask(self.leader(), "user", "passwd", "app", "--interactive=false", input=f"{password}\n")
+
+
+class Etcd34(Etcd):
+    STORE = AuthenticatedEtcd
 
 
 class ZooKeeper(Consensus):

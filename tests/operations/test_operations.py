@@ -13,7 +13,7 @@ from databases import PASSWORD
 from events import EVENTS, SYNC_LATENCY
 from judge import judge
 from run import Run
-from table import read_table
+from table import Cell, read_table
 
 BACKENDS = {
     "Redis": redis_deployments.Redis,
@@ -48,8 +48,17 @@ def parameters(event, backend):
 
 
 @pytest.mark.parametrize("event, backend", [parameters(*cell) for cell in CELLS])
-def test_event(event, backend, disk, routes_library, idle_deployments, tmp_path, record_property):
-    kind, expected = BACKENDS[backend], read_table()[event, backend]
+def test_event(event, backend, request):
+    check_event(event, backend, BACKENDS[backend], read_table()[event, backend], request)
+
+
+def test_a_slow_disk_costs_no_lease_on_etcd_3_4(request):
+    check_event("Slow disk", "etcd 3.4", consensus_deployments.Etcd34, Cell(30, set()), request)
+
+
+def check_event(event, backend, kind, expected, request):
+    fixtures = ["disk", "routes_library", "idle_deployments", "tmp_path", "record_property"]
+    disk, routes_library, idle_deployments, tmp_path, record_property = map(request.getfixturevalue, fixtures)
     deployment = idle_deployments.pop(kind, None) or kind()
     run = Run(deployment, disk, routes_library, tmp_path)
     try:
