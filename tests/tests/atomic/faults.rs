@@ -6,6 +6,7 @@ use crate::support::async_client;
 use quorlock::atomic::{Kind, TransactionOptions};
 use quorlock::{Client, ClientOptions, ErrorKind, Outcome, Result};
 use quorlock_tests::{Server, eventually, ms};
+use std::time::Duration;
 
 /// Returns a client for calls that should time out. The timeout is still long enough for the calls before them.
 fn short_timeout_client(url: String) -> Client {
@@ -70,30 +71,31 @@ fn a_server_at_maxclients_reports_not_applied() {
 
 #[test]
 fn a_large_value_gets_a_longer_timeout() {
-    /// A loaded machine may need more than 10 ms for a small command, too.
-    async fn eventually_succeeds(attempt: impl AsyncFn() -> Result<bool>) {
-        for _ in 0..20 {
-            if attempt().await.is_ok_and(|done| done) {
-                return;
-            }
-        }
-        panic!("failed each time");
-    }
+    const TIMEOUT: Duration = ms(1000);
     let server = Server::start();
-    let options = ClientOptions { server_timeout: Some(ms(10)), ..Default::default() };
+    let options = ClientOptions { server_timeout: Some(TIMEOUT), ..Default::default() };
     let atomic = Client::with_options(server.url(), options).unwrap().atomic();
-    // No machine transfers this much within 10 ms.
-    let large = &vec![b'x'; 32 << 20];
-    block_on(eventually_succeeds(async || {
-        reset_data(&server);
-        atomic.compare_and_set("k", Some(b"10"), Some(large), None).await
-    }));
-    block_on(eventually_succeeds(async || {
-        let transaction = atomic.begin(["k"], TransactionOptions::default())?;
-        transaction.attempt().await?;
-        transaction.queue(&[b"SET", b"k", large])?;
-        transaction.commit().await
-    }));
+    let during_a_stall = |call: &dyn Fn() -> Result<bool>| {
+        server.freeze();
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                std::thread::sleep(2 * TIMEOUT);
+                server.thaw();
+            });
+            call()
+        })
+    };
+    // This adds 13 s to the timeout.
+    let large = &vec![b'x'; 64 << 20];
+
+    reset_data(&server);
+    assert!(block_on(atomic.compare_and_set("k", Some(b"10"), Some(b"10"), None)).unwrap());
+    assert!(during_a_stall(&|| block_on(atomic.compare_and_set("k", Some(b"10"), Some(large), None))).unwrap());
+
+    let transaction = atomic.begin(["k"], TransactionOptions::default()).unwrap();
+    block_on(transaction.attempt()).unwrap();
+    transaction.queue(&[b"SET", b"k", large]).unwrap();
+    assert!(during_a_stall(&|| block_on(transaction.commit())).unwrap());
 }
 
 #[test]
