@@ -45,17 +45,18 @@ eventually() {
     fail "in vain: $*"
 }
 
-# One Redis server, for programs that no testbed fits.
+# One Redis server, for programs that take a URL. The testbed stops it at the end of its input.
 server() {
-    redis-server --port 0 --unixsocket "$work/redis.sock" --save "" --dir "$work" >/dev/null &
-    server=$!
-    trap 'kill $server' EXIT
+    [ -p "$work/testbed.in" ] || mkfifo "$work/testbed.in"
+    "$QUORLOCK_TESTBED" <"$work/testbed.in" >"$work/testbed.out" &
+    testbed=$!
+    exec 8>"$work/testbed.in"
+    echo "server --unixsocket \"$work/redis.sock\"" >&8
     eventually redis-cli -s "$work/redis.sock" ping
 }
 end_server() {
-    trap - EXIT
-    kill $server
-    wait $server || true
+    exec 8>&-
+    wait $testbed
 }
 is_free() { [ "$(redis-cli -s "$work/redis.sock" exists "lock:{$1}")" = 0 ]; }
 
@@ -331,7 +332,7 @@ dead_page() {
     sed 's/^echo .*/&\nno_such_function();/' "$work/hosts/page.php" >"$work/hosts/dies.php"
     php -d ffi.enable=1 -S 127.0.0.1:0 -t "$work/hosts" >"$work/hosts/log" 2>&1 &
     web=$!
-    trap 'kill $server $web' EXIT
+    trap 'kill $web' EXIT
     eventually grep 'http://127.0.0.1:[1-9]' "$work/hosts/log"
     url=$(grep -o -m 1 'http://127.0.0.1:[0-9]*' "$work/hosts/log")
     said=$(php -r 'echo file_get_contents($argv[1], false, stream_context_create(["http" => ["ignore_errors" => true]]));' \
@@ -341,7 +342,7 @@ dead_page() {
     is_free invoice/42 || fail "a page that has died keeps its lock"
     kill $web || fail "the page has ended its process"
     wait $web 2>/dev/null || true
-    trap 'kill $server' EXIT
+    trap - EXIT
     echo "ok a page in PHP that dies"
 }
 
