@@ -23,7 +23,7 @@ def test_a_decorated_function_gets_its_lease(client: Client, url: str) -> None:
         current_lease()
 
     async def main() -> None:
-        async with AsyncClient(url, server_timeout=0.1) as client:
+        async with AsyncClient(url, server_timeout=1) as client:
 
             @client.locked(lambda name: name)
             async def name_of(name: str) -> str:

@@ -14,7 +14,7 @@ from quorlock import AsyncClient, Client, DeadlockError, LockBusyError, _blocks
 
 
 def test_waiting_for_a_lock_that_the_caller_holds_raises_immediately(url: str) -> None:
-    client = quorlock.Client(url, server_timeout=0.1, wait=60)
+    client = quorlock.Client(url, server_timeout=1, wait=60)
     writing, permits = client.rw_lock("prices").write, client.semaphore("pool", 2)
     nested: list[tuple[Any, Callable[[], Any]]] = [
         (client.lock("a"), client.lock("a").acquire),
@@ -75,7 +75,7 @@ def test_a_block_that_another_thread_or_task_can_end_is_no_deadlock(client: quor
         assert not isinstance(busy.value, DeadlockError)
 
     async def main() -> None:
-        async with AsyncClient(url, server_timeout=0.1) as client:
+        async with AsyncClient(url, server_timeout=1) as client:
             jobs = set()
             for _ in range(4):
                 stack = contextlib.AsyncExitStack()
@@ -119,7 +119,7 @@ def test_other_threads_expiring_leases_and_bare_leases_are_no_deadlock(client: q
 
 def test_a_task_that_waits_for_its_own_lock_raises_and_its_child_waits(url: str) -> None:
     async def main() -> None:
-        async with AsyncClient(url, server_timeout=0.1) as client:
+        async with AsyncClient(url, server_timeout=1) as client:
             async with client.lock("a"):
                 with pytest.raises(DeadlockError):
                     await client.acquire("a")
