@@ -19,7 +19,7 @@ def pairs(worker: Worker, tasks: int) -> int:
     return len(worker.ask(cmd="pairs", n=200_000, tasks=tasks, key="shares", ttl_ms=TTL, max_ms=LASTS_MS)["lat_us"])
 
 
-def hand_overs(worker: Worker) -> int:
+def handoffs(worker: Worker) -> int:
     return int(contend([worker], S[:1], "shares", 10, "loop", 0, duration_ms=LASTS_MS)["grants"])
 
 
@@ -27,7 +27,7 @@ def hand_overs(worker: Worker) -> int:
 WORK: dict[str, tuple[str, Callable[[Worker], int]]] = {
     "pair": ("M1", lambda worker: pairs(worker, 1)),
     "pair of 64": ("M1", lambda worker: pairs(worker, 64)),
-    "hand-over": ("M2", hand_overs),
+    "hand-over": ("M2", handoffs),
 }
 
 

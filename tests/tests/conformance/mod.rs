@@ -20,7 +20,7 @@ macro_rules! scenarios {
 
 scenarios! {
     []:
-    break_a_lock break_on_a_quorum break_readers_on_a_quorum break_what_several_hold causes_are_told
+    break_a_lock break_on_a_quorum break_readers_on_a_quorum break_what_several_hold error_lists_causes
     claim_window_invalid close_admits_holders close_drains close_ends_leases close_ends_waits confirm connection_cut
     connection_lost_and_found credentials_on_a_quorum credentials_options credentials_rotate database
     deleted_lock_is_lost election election_break_delay election_break_delay_ends election_lock_delay
@@ -28,13 +28,13 @@ scenarios! {
     export_on_a_quorum export_that_is_too_late extend_after_expiry_is_lost extend_sets_and_never_adds extend_shorter
     fence_exhausted fence_gate fence_reaches_the_data fence_rises fence_rises_on_a_quorum fenced_values inspect
     inspect_on_a_quorum inspect_what_is_not_ours label late_release_is_lost late_write_is_undone lock_all
-    lock_all_on_a_quorum locks_come_back majority_frozen majority_killed max_hold minority_frozen minority_killed
+    lock_all_on_a_quorum locks_are_restored majority_frozen majority_killed max_hold minority_frozen minority_killed
     mutual_exclusion names names_invalid not_reentrant options_invalid options_invalid_on_a_quorum out_of_memory ping
     plain_keys planned_failover prefix prefix_of_the_fence rate_limit rate_limit_batch rate_limit_in_order
     rate_limit_invalid rate_limit_on_a_quorum rate_limit_outlasts_an_outage rate_limit_strict rate_limit_together
     rate_limit_zero read_only reentrant reentrant_kinds reentrant_loss release_twice renewal_keeps replicas
     restart_guard restarted_servers_are_healed run_once run_once_after_a_failure run_once_attempts
-    run_once_attempts_outlast run_once_end_is_told run_once_forget_ends_delay
+    run_once_attempts_outlast run_once_finish_retries run_once_forget_ends_delay
     run_once_hangs run_once_on_a_quorum rw_lock rw_lock_invalid
     scheduled scheduled_attempts scheduled_clock_ahead scheduled_invalid scheduled_on_a_quorum
     scheduled_overlap scheduled_takeover scheduled_ticks
@@ -50,7 +50,7 @@ mod every_version {
     scenarios! {
         []:
         atomic_binary_values atomic_closed atomic_cluster atomic_compare_and_set atomic_counters atomic_counters_start
-        atomic_invalid atomic_no_rights atomic_out_of_memory atomic_read_only atomic_replace atomic_replace_large
+        atomic_invalid atomic_no_permission atomic_out_of_memory atomic_read_only atomic_replace atomic_replace_large
         atomic_reply_lost atomic_scripts_flushed atomic_server_frozen atomic_server_gone atomic_transaction
         atomic_transaction_commands atomic_transaction_conflict atomic_transfer atomic_ttl atomic_wrong_type_is_refused
         mutual_exclusion_one_server password wait_in_order wait_in_order_on_a_quorum
@@ -65,7 +65,7 @@ mod slow {
         scenarios! {
             ["cluster"]:
             atomic_binary_values atomic_closed atomic_compare_and_set atomic_counters atomic_counters_start
-            atomic_no_rights atomic_out_of_memory atomic_replace atomic_replace_large atomic_scripts_flushed
+            atomic_no_permission atomic_out_of_memory atomic_replace atomic_replace_large atomic_scripts_flushed
             atomic_server_frozen atomic_server_gone atomic_transaction atomic_transaction_commands
             atomic_transaction_conflict atomic_transfer atomic_ttl atomic_wrong_type_is_refused break_a_lock
             break_what_several_hold claim_window_invalid close_admits_holders close_drains close_ends_waits
@@ -73,7 +73,7 @@ mod slow {
             election_break_delay election_break_delay_ends election_lock_delay election_run exact_keys export_and_adopt
             export_that_is_too_late extend_after_expiry_is_lost extend_sets_and_never_adds extend_shorter
             fence_exhausted fence_gate fence_reaches_the_data fence_rises fenced_values inspect inspect_what_is_not_ours
-            label late_release_is_lost late_write_is_undone lock_all locks_come_back max_hold names names_invalid
+            label late_release_is_lost late_write_is_undone lock_all locks_are_restored max_hold names names_invalid
             not_reentrant out_of_memory plain_keys prefix prefix_of_the_fence rate_limit rate_limit_batch
             rate_limit_in_order rate_limit_invalid rate_limit_strict rate_limit_together rate_limit_zero reentrant
             reentrant_kinds reentrant_loss restart_guard run_once run_once_after_a_failure run_once_attempts

@@ -98,7 +98,7 @@ fn a_frozen_waiter_costs_only_one_claim_window() {
         let (lease, at) = second.join().unwrap();
         assert!(at > released + ms(1000 - 100) && at < released + ms(1000) + SOON, "{:?}", at - released);
         for monitor in &mut monitors {
-            // The second waiter is told when the window ends, and does not depend on its next poll.
+            // The second waiter is notified when the window ends, and does not depend on its next poll.
             eventually("the second waiter is notified", || messages(monitor, "look", &second_token) > 0);
             assert_eq!(messages(monitor, "granted", &frozen_token), 1);
         }

@@ -13,7 +13,7 @@ fn server_and_client(name: &str) -> (MemoryServer, Client) {
 
 #[test]
 fn clients_with_the_same_url_share_their_locks() {
-    let ((_, client), (_, separate)) = (server_and_client("shared"), server_and_client("apart"));
+    let ((_, client), (_, separate)) = (server_and_client("shared"), server_and_client("separate"));
     let other = Client::with_options(" MEMORY://Shared/\n", options_for_ttl(ms(2000))).unwrap();
     let lease = client.lock("a").label("me").acquire().unwrap();
     assert!(separate.lock("a").try_acquire().unwrap().is_some());

@@ -150,10 +150,10 @@ fn exactly_the_waiters_that_cannot_be_served_in_time_fail_immediately() {
         for (kind, in_time) in [(Bucket, 25), (Batched, 25), (Combined, 25), (Strict, 20), (CombinedStrict, 20)] {
             kind.exhaust(&client, shared).await;
             let mut calls = kind.start(&client, shared, 100, Wait::For(MINUTE * 153));
-            let patient = start(kind.limit(&client, shared, 0), 1, Wait::For(HOUR * 4));
+            let long_waiter = start(kind.limit(&client, shared, 0), 1, Wait::For(HOUR * 4));
             assert_eq!(errors(calls.split_off(in_time)).await, vec![ErrorKind::Busy; 100 - in_time], "{kind:?}");
             assert!(!calls.iter().any(Call::is_finished), "{kind:?}");
-            assert!(!patient.is_finished(), "{kind:?}: rejected waiters do not count");
+            assert!(!long_waiter.is_finished(), "{kind:?}: rejected waiters do not count");
         }
     });
 }
