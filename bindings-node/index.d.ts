@@ -41,7 +41,7 @@ export interface ClientOptions {
   confirmReplicas?: number | undefined
   /**
    * How long a fencing token is retained beyond the TTL, and therefore how far a server's clock may be set back. From `maxTtl` to
-   * 24 h. Default: 1 h.
+   * 24 h. Only Redis uses it. Default: 1 h, or `maxTtl` if that is longer.
    */
   keepFence?: number | undefined
   /** The CA or server certificates to trust for TLS, as a path or PEM content. Default: the system's CAs. */

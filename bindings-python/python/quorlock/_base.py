@@ -100,7 +100,7 @@ class BaseClient(ProcessBound):
         max_ttl: How long the restart guard lasts. Defaults to 60 s. On a quorum, a lease is lost if no majority confirms
             it for this long, whatever its TTL. Elsewhere, longer TTLs are rejected if you set it.
         keep_fence: How long a fencing token is retained beyond the TTL, and therefore how far a server's clock may be
-            set back. Defaults to 1 h.
+            set back. Only Redis uses it. Defaults to 1 h, or `max_ttl` if that is longer, up to 24 h.
         restart_guard: If True, a restarted server does not vote until any lock that it forgot has expired. If False, it
             votes immediately. By default, a quorum is guarded against a minority restarting, and a single server is not
             guarded.
