@@ -6,8 +6,10 @@ use quorlock::{Client, ElectionOptions, ErrorKind, Lease, Lock, LockOptions, Los
 use quorlock_tests::{Server, eventually, leftover_keys, ms, run};
 use std::future::{pending, poll_fn};
 use std::panic::AssertUnwindSafe;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
+use std::time::{Duration, Instant};
 use tokio::sync::oneshot;
 
 /// Returns a lock of each kind, all of which exclude a second holder.
@@ -112,6 +114,28 @@ fn a_body_that_is_ready_takes_no_step_after_a_loss() {
         unreachable!("the body continues without the lock");
     });
     assert_eq!(resume_after_expiry(&server, &started, call).unwrap_err().lost_reason(), Some(LostReason::MaxHold));
+}
+
+/// The deadline has only just passed, so the watchdog has not run yet.
+#[test]
+fn the_first_poll_after_the_deadline_finds_the_loss() {
+    let (server, deadline) = (Server::start(), OnceLock::new());
+    let lock = async_client(server.url()).lock_with("orders", short_hold()).unwrap();
+    let has_stepped = AtomicBool::new(false);
+    let mut call = Box::pin(lock.run(async |lease| {
+        let remaining = lease.remaining();
+        deadline.set(Instant::now() + remaining + Duration::from_micros(20)).unwrap();
+        let mut is_first_poll = true;
+        poll_fn(|_| if std::mem::take(&mut is_first_poll) { Poll::Pending } else { Poll::Ready(()) }).await;
+        has_stepped.store(true, Ordering::SeqCst);
+    }));
+    eventually("the body starts", || call.as_mut().now_or_never().is_none() && deadline.get().is_some());
+    let remaining = || deadline.wait().saturating_duration_since(Instant::now());
+    std::thread::sleep(remaining().saturating_sub(ms(20)));
+    while !remaining().is_zero() {}
+    let result = call.as_mut().now_or_never().unwrap_or_else(|| run(call));
+    assert!(!has_stepped.load(Ordering::SeqCst), "the body continues without the lock");
+    assert_eq!(result.unwrap_err().lost_reason(), Some(LostReason::MaxHold));
 }
 
 #[test]

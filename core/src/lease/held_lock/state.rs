@@ -16,6 +16,7 @@ use crate::runtime::{Process, clock::Moment, events, owner_thread::OwnerThread, 
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use std::{future::poll_fn, pin::pin, task::Poll};
 use tokio::sync::{Mutex, Notify};
 
 /// The longest time that a handoff notification is expected to be delayed.
@@ -301,11 +302,12 @@ impl HeldLock {
     /// Waits until the lease ends. Returns the reason if it was lost.
     pub(crate) async fn ended(&self) -> Option<LostReason> {
         loop {
-            let ended = self.on_end.notified();
+            let mut ended = pin!(self.on_end.notified());
+            // Every poll reads the clock. When a paused process resumes, the caller's timers may fire before the watchdog's.
+            poll_fn(|cx| if self.held() { ended.as_mut().poll(cx) } else { Poll::Ready(()) }).await;
             if !self.held() {
                 return self.lost_reason();
             }
-            ended.await;
         }
     }
 
