@@ -3,9 +3,11 @@
 use super::{abandoned::Abandoned, contenders::Contenders, holders::Holders, recheck::RecheckSignal, wakeups::Wakeups};
 use crate::quorum::context::ClientContext;
 use crate::runtime::{ProcessLocal, sync::Locked};
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hasher};
+use std::ops::Deref;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, Weak};
-use std::{collections::BTreeMap, ops::Deref};
 use tokio::sync::Notify;
 
 /// Owns a client's connections, and closes them when it is dropped. Each lease keeps it alive.
@@ -17,6 +19,8 @@ pub(crate) struct Registry<L> {
     pub contenders: Contenders,
     pub(super) wakeups: Arc<Wakeups>,
     leases: Mutex<BTreeMap<u64, Weak<L>>>,
+    /// The hash of each lease's key, and its ID. Every waiter looks up its key, and a scan of all leases would delay their renewals.
+    ids_by_key: Mutex<BTreeSet<(u64, u64)>>,
     pub(super) holders: Mutex<Holders<L>>,
     /// Notified when a lease is removed, and when an acquire ends during shutdown.
     pub(super) work_ended: Notify,
@@ -35,6 +39,7 @@ impl<L> Registry<L> {
             contenders: Contenders::default(),
             wakeups: Arc::default(),
             leases: Mutex::default(),
+            ids_by_key: Mutex::default(),
             holders: Mutex::new(Holders::new()),
             work_ended: Notify::new(),
             abandoned: Arc::new(abandoned),
@@ -45,12 +50,13 @@ impl<L> Registry<L> {
     }
 
     /// Adds the lease that `create` builds from a new ID.
-    pub(super) fn register(&self, create: impl FnOnce(u64) -> L) -> Arc<L> {
+    pub(super) fn register(&self, key: &str, create: impl FnOnce(u64) -> L) -> Arc<L> {
         // The map is locked first, so that leases appear in the order of their IDs.
         let mut leases = self.leases.locked();
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let lease = Arc::new(create(id));
         leases.insert(id, Arc::downgrade(&lease));
+        self.ids_by_key.locked().insert((hash(key), id));
         lease
     }
 
@@ -59,9 +65,17 @@ impl<L> Registry<L> {
         self.next_id.load(Ordering::Relaxed)
     }
 
-    pub(super) fn unregister(&self, id: u64) {
+    pub(super) fn unregister(&self, key: &str, id: u64) {
+        self.ids_by_key.locked().remove(&(hash(key), id));
         self.leases.locked().remove(&id);
         self.work_ended.notify_waiters();
+    }
+
+    /// Returns the latest lease whose key has the same hash as `key`.
+    pub(super) fn latest_lease_like(&self, key: &str) -> Option<Arc<L>> {
+        let hash = hash(key);
+        let &(_, id) = self.ids_by_key.locked().range((hash, 0)..=(hash, u64::MAX)).next_back()?;
+        self.leases.locked().get(&id)?.upgrade()
     }
 
     pub(super) fn find_lease(&self, matches: impl Fn(&L) -> bool) -> Option<Arc<L>> {
@@ -88,6 +102,12 @@ impl<L> Registry<L> {
             work_ended.await;
         }
     }
+}
+
+fn hash(key: &str) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    hasher.write(key.as_bytes());
+    hasher.finish()
 }
 
 impl<L> Deref for Registry<L> {

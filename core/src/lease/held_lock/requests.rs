@@ -189,12 +189,12 @@ impl HeldLock {
         };
         // The lease stays registered until every server has replied, so that closing the client does not cut off the release.
         if ballot.is_complete() {
-            client.unregister(self.id);
+            client.unregister(self.key(), self.id);
         } else {
             let lock = self.clone();
             client.process.spawn(async move {
                 while ballot.next().await {}
-                lock.client.unregister(lock.id);
+                lock.client.unregister(lock.key(), lock.id);
             });
         }
         // If the lock was handed to a waiter in this process, let it send its claim before our caller is woken.
@@ -214,7 +214,7 @@ impl HeldLock {
             release_in_background(&lock.client, lock.release_request(), lock.server_ttl(lock.ttl()), |server| {
                 lock.may_hold(server)
             });
-            lock.client.unregister(lock.id);
+            lock.client.unregister(lock.key(), lock.id);
             lock.client.contenders.notify_released(&lock.keys.lock);
         });
     }

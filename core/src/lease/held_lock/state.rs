@@ -104,7 +104,7 @@ impl HeldLock {
         let max_hold_end = settings.max_hold.map(|max_hold| granted.started + max_hold);
         let full_deadline = granted.started + votes::validity(settings.ttl, client.settings.drift);
         let expiry = earlier(granted.deadline, max_hold_end);
-        let lock = client.register(|id| HeldLock {
+        let lock = client.register(&keys.lock, |id| HeldLock {
             client: client.clone(),
             id,
             name: name.to_owned(),
@@ -424,7 +424,7 @@ impl HeldLock {
         self.on_end.notify_waiters();
         // This mailbox swallows a delayed handoff notification. Otherwise the client would assume a cancelled wait, and release the lock.
         let (mailbox, remaining) = (self.client.wakeups.register(&self.token, &self.keys), self.remaining());
-        self.client.unregister(self.id);
+        self.client.unregister(self.key(), self.id);
         self.client.process.spawn(async move {
             tokio::time::sleep(remaining.min(MAX_NOTIFICATION_DELAY)).await;
             drop(mailbox);
@@ -457,7 +457,7 @@ impl HeldLock {
             // A release that still follows must not shorten the lock delay.
             self.set_release_delay(self.lock_delay);
             self.on_end.notify_waiters();
-            self.client.unregister(self.id);
+            self.client.unregister(self.key(), self.id);
         }
         lost
     }
