@@ -354,12 +354,16 @@ static void run_jobs(void) {
     quorlock_job_run *run;
     quorlock_call *call;
     quorlock_schedule_options schedule = QUORLOCK_SCHEDULE_OPTIONS_INIT;
-    schedule.cron = "0 3 * * *", schedule.tz = "UTC";
+    schedule.cron = "0 3 * * *", schedule.tz = "Europe/Berlin";
     GIVES(OK, quorlock_scheduled_job_new(coroutines_client, "nightly", &schedule, NULL, &job));
     GIVES(PENDING, quorlock_scheduled_job_begin(quorlock_scheduled_job_async(job, &call, &call), 0, &run, &lease, NULL));
     GIVES(OK, quorlock_call_finish(call, NULL));
     GIVES(OK, quorlock_job_run_succeed(run, lease));
     GIVES(OK, quorlock_scheduled_job_forget(job));
+    quorlock_lease_free(lease), quorlock_job_run_free(run);
+    GIVES(OK, quorlock_scheduled_job_begin(job, 0, &run, &lease, NULL));
+    GIVES(PENDING, quorlock_job_run_fail(quorlock_job_run_async(run, &call, &call), lease, 1));
+    GIVES(OK, quorlock_call_finish(call, NULL));
     quorlock_lease_free(lease), quorlock_job_run_free(run), quorlock_scheduled_job_free(job);
 
     quorlock_run_once *once;

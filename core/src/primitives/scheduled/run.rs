@@ -186,7 +186,8 @@ impl JobRun {
                 Ok(())
             }
         };
-        match completion::record_and_release(lease, record).await? {
+        // Boxing keeps this large future off the caller's stack, which may be a coroutine's.
+        match Box::pin(completion::record_and_release(lease, record)).await? {
             // The lease ended after the outcome was stored.
             Err(error) if error.kind() == ErrorKind::Lost => Ok(()),
             released => released,

@@ -49,7 +49,8 @@ impl Schedule {
         let parser = CronParser::builder().year(Year::Disallowed).sloppy_ranges(true);
         let cron = parser.fixed_time_rule(FixedTimeRule::NoWildcard).build().parse(&normalized);
         let cron = cron.map_err(|error| invalid(&crate::error::excerpt(error)))?;
-        let schedule = Schedule::Cron(Box::new(cron), zone.map_or_else(|| Ok(TimeZone::system()), time_zone)?);
+        let zone = crate::runtime::on_large_stack(|| zone.map_or_else(|| Ok(TimeZone::system()), time_zone))?;
+        let schedule = Schedule::Cron(Box::new(cron), zone);
         schedule.latest(VALID_TIMES.start).ok_or_else(|| invalid(&"matches no date"))?;
         Ok(schedule)
     }
