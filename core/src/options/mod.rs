@@ -69,7 +69,7 @@ pub struct ClientOptions {
     /// How many replicas must confirm an acquire or renewal. Defaults to 0. Not available on a quorum.
     pub confirm_replicas: Option<u32>,
     /// How long a fencing token is retained beyond the TTL, and therefore how far a server's clock may be set back. From `max_ttl` to
-    /// 24 h. Defaults to 1 h, or `max_ttl` if that is longer.
+    /// 24 h. Only Redis uses it. Defaults to 1 h, or `max_ttl` if that is longer.
     pub keep_fence: Option<Duration>,
     /// The CA or server certificates to trust for TLS, as a path or PEM content. Defaults to the system's CAs. Certificate files are
     /// read again for each new connection.

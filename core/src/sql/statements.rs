@@ -1,6 +1,8 @@
 //! The SQL of the fence table. Only numbers and hex digits are ever interpolated.
 //!
-//! `claimed_at` is the database's time in microseconds. Every claim raises it, even with an equal token, so it is also the row's version.
+//! - `id` is the SHA-256 hash of a lock's key, in hex.
+//! - `fence` is the highest fencing token that a transaction has claimed for that lock.
+//! - `claimed_at` is the database's time in microseconds. Every claim raises it, even with an equal token, so it is also the row's version.
 
 use super::dialect::Dialect;
 use super::rows::{DAY, MIN_RETENTION};
