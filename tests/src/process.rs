@@ -199,6 +199,7 @@ pub fn boot_time() -> Duration {
 }
 
 /// Polls `condition` every 5 ms, and panics if it is still false after 10 s.
+#[track_caller]
 pub fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(10);
     while !condition() {

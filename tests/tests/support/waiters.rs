@@ -4,7 +4,7 @@ use crate::support::{LONG, SOON, WORKER, urls};
 use quorlock::ClientOptions;
 use quorlock::blocking::{Client, Lease};
 use quorlock_tests::{
-    Monitor, PipedProcess, Proxy, Server, Source, eventually, ms, options_for_ttl, queue_length, wait_until_held_on_all,
+    Monitor, PipedProcess, Proxy, Server, Source, eventually, ms, options_for_ttl, wait_until_held_on_all,
 };
 use std::thread::JoinHandle;
 use std::time::Instant;
@@ -22,9 +22,19 @@ pub fn client_with_long_window(urls: Vec<String>) -> Client {
     Client::with_options(urls, ClientOptions { claim_window: Some(LONG), ..options_for_ttl(ms(2000)) }).unwrap()
 }
 
-/// Waits until the queue of the lock `name` has `count` entries on every server.
+/// Returns the tokens that wait for the lock `name`. A holder that has restored its lock on a server stays queued there until it releases.
+fn waiting_tokens(server: &Server, name: &str) -> Vec<String> {
+    let queue = server.cmd(&["ZRANGE", &format!("lock:{{{name}}}:queue"), "0", "-1"]);
+    let holder = server.cmd(&["MGET", &format!("lock:{{{name}}}")]);
+    let waiting = queue.as_array().expect("a list").iter().filter(|token| **token != holder[0]);
+    waiting.map(|token| token.as_str().expect("a token").to_owned()).collect()
+}
+
+/// Waits until the lock `name` has `count` waiters on every server.
+#[track_caller]
 pub fn eventually_waiting(servers: &[Server], name: &str, count: i64) {
-    eventually(&format!("{count} are queued"), || servers.iter().all(|server| queue_length(server, name) == count));
+    let has_count = |server| waiting_tokens(server, name).len() as i64 == count;
+    eventually(&format!("{count} are queued"), || servers.iter().all(has_count));
 }
 
 /// Acquires the lock, and waits until every server has it.
@@ -48,8 +58,7 @@ pub fn queue_up(servers: &[Server], client: &Client, name: &str, place: i64) -> 
 
 /// Returns the token of the waiter at index `place` in the queue of `a`.
 pub fn token_at(server: &Server, place: usize) -> String {
-    let place = place.to_string();
-    server.cmd(&["ZRANGE", "lock:{a}:queue", &place, &place])[0].as_str().expect("somebody waits").to_owned()
+    waiting_tokens(server, "a").into_iter().nth(place).expect("somebody waits")
 }
 
 /// Returns how many messages of this kind were published to the waiter with `token`: `granted`, or `look` if it is to check the lock.
