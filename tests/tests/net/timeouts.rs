@@ -164,7 +164,7 @@ fn the_ttl_and_the_wait_bound_the_timeout() {
 /// A worker that has sent an extend to a frozen server, and has then been frozen itself.
 struct StalledCall {
     worker: PipedProcess,
-    proxy: Proxy,
+    _proxy: Proxy,
     server: Server,
 }
 
@@ -183,13 +183,11 @@ impl StalledCall {
         // No reply arrives in the few milliseconds that a request gets after its deadline.
         proxy.delay(ms(50));
         server.freeze();
-        // After this idle time, the client checks the connection when a reply is overdue.
-        std::thread::sleep(ms(200));
         let before = proxy.requests();
         worker.send_line("extend 600000");
         eventually("the request is in flight", || proxy.requests() > before);
         worker.process.freeze();
-        StalledCall { worker, proxy, server }
+        StalledCall { worker, _proxy: proxy, server }
     }
 
     fn resume_after_the_timeout(&self) {
@@ -222,9 +220,10 @@ fn a_stall_of_the_client_leaves_time_to_send_a_missing_script() {
 #[test]
 fn a_stall_of_the_client_does_not_shorten_the_timeout() {
     let call = StalledCall::start(true);
-    let before = call.proxy.requests();
+    let before = call.worker.process.sleeps();
     call.resume_after_the_timeout();
-    eventually("half of the timeout is over, and the health check has begun", || call.proxy.requests() > before);
+    // Its timer ticks every 5 ms while a request is in flight.
+    eventually("the client has gone on waiting", || call.worker.process.sleeps() > before + 100);
     call.server.thaw();
     call.assert_succeeds();
 }
