@@ -162,8 +162,7 @@ def test_a_collected_client_disconnects_and_the_exit_releases_its_forgotten_leas
 import gc, logging, sys, warnings, quorlock
 warnings.simplefilter("ignore", ResourceWarning)
 logging.disable()
-for number in range(12):
-    quorlock.Client(sys.argv[1], server_timeout=2).acquire(str(number))
+quorlock.Client(sys.argv[1], server_timeout=2).acquire("a")
 gc.collect()
 print("forgotten", flush=True)
 sys.stdin.readline()
@@ -174,7 +173,7 @@ sys.stdin.readline()
         process = python(code, url)
         assert line(process) == "forgotten"
         until(lambda: len(plain.client_list()) == before)
-    assert len(keys()) == 12
+    assert keys() == ["lock:{a}"]
     assert (*finish(process), process.returncode) == ("", "", 0)
     assert keys() == []
 

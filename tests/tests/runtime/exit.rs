@@ -125,6 +125,24 @@ fn a_dropped_client_disconnects_although_a_lease_was_abandoned() {
     assert!(server.pttl("lock:{a}") > 30_000);
 }
 
+/// Only eight of them reconnect at a time. On a loaded machine, that takes longer than a real exit waits.
+#[test]
+fn the_exit_releases_the_abandoned_leases_of_many_dropped_clients() {
+    in_subprocess(|url| {
+        let count_locks = || {
+            let keys = Command::new("redis-cli").args(["-u", url, "KEYS", "lock:{job*}"]).output().unwrap();
+            String::from_utf8_lossy(&keys.stdout).split_whitespace().count()
+        };
+        for number in 0..12 {
+            let client = Client::with_options(url, options_for_ttl(ms(2000))).unwrap();
+            client.lock(format!("job{number}")).ttl(ms(60_000)).acquire().unwrap().as_async().abandon();
+        }
+        assert_eq!(count_locks(), 12);
+        quorlock::bridge::close_all(ms(30_000));
+        assert_eq!(count_locks(), 0);
+    });
+}
+
 #[test]
 fn a_frozen_server_does_not_delay_the_exit() {
     let server = Server::start();
