@@ -33,7 +33,7 @@ program() {
     shift
     # shellcheck disable=SC2086
     gcc -std=c11 -g $strict "$tests/$name.c" -o "$work/$name" $flags -lm
-    timeout 240 "$work/$name" "$@"
+    timeout --verbose 240 "$work/$name" "$@"
 }
 
 # Waits until the command succeeds, for 20 seconds.
@@ -135,6 +135,7 @@ cancel() { program cancel; }
 request() { program request; }
 daemon() { program daemon; }
 completion_queue() { program completion_queue; }
+ten_thousand_calls() { (flags="$flags -DSLOW" && program completion_queue); }
 abandon() { program abandon; }
 monitoring() { program monitoring; }
 
@@ -380,7 +381,7 @@ fast() {
     beside scenarios exports header readme behaviour atomic transaction rate_limit uses memory request cancel faults process guest daemon \
         loops scopes ending scheduled completion_queue non_blocking abandon monitoring libuv_daemon
 }
-slow() { beside scenarios_on_backends null static install archive hosts leaks; }
+slow() { beside scenarios_on_backends null static install archive hosts leaks; ten_thousand_calls; }
 
 [ $# -gt 0 ] || set -- fast slow
 steps "$@"

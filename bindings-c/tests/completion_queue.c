@@ -11,8 +11,10 @@
 enum { LIMIT_MS = 60000, LOCKS = 100 };
 #ifdef _WIN32
 enum { MANY = 1000 }; /* Wine is slow, and has no limit to exceed */
-#else
+#elif defined(SLOW) /* set by the slow step of test.sh */
 enum { MANY = 10000 };
+#else
+enum { MANY = 2000 };
 #endif
 
 typedef struct {
@@ -73,7 +75,7 @@ static void limit_open_files(void) {
 #endif
 }
 
-static void ten_thousand_calls_are_pending_with_1024_descriptors(void) {
+static void thousands_of_calls_are_pending_with_1024_descriptors(void) {
     quorlock_client *client = new_client(ask("servers 1"));
     limit_open_files();
     static job jobs[MANY];
@@ -265,7 +267,7 @@ static void a_queued_start_call_follows_the_rules_of_the_queue(void) {
     quorlock_lease_free(taken.lease), quorlock_client_free(client);
 }
 
-#ifndef _WIN32 /* where clock() is not processor time */
+#ifdef SLOW
 static void a_drain_ends_waits_in_a_time_that_does_not_grow_with_the_leases(void) {
     enum { COUNT = 5000 };
     static job holders[COUNT], waiters[COUNT];
@@ -457,10 +459,12 @@ int main(int argc, char **argv) {
 #ifndef _WIN32
         CASE(a_forked_child_has_its_own_queue),
         CASE(an_exit_undoes_pending_calls),
+#endif
+#ifdef SLOW
         CASE(a_drain_ends_waits_in_a_time_that_does_not_grow_with_the_leases),
 #endif
         CASE(start_functions_use_no_descriptor_until_asked),
-        CASE(ten_thousand_calls_are_pending_with_1024_descriptors),
+        CASE(thousands_of_calls_are_pending_with_1024_descriptors),
     };
     return RUN_CASES(argc, argv);
 }
