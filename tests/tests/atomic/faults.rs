@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// Returns a client for calls that should time out. The timeout is still long enough for the calls before them.
 fn short_timeout_client(url: String) -> Client {
-    Client::with_options(url, ClientOptions { server_timeout: Some(ms(300)), ..Default::default() }).unwrap()
+    Client::with_options(url, ClientOptions { server_timeout: Some(ms(500)), ..Default::default() }).unwrap()
 }
 
 /// Lets the client load its scripts and probe the server, so that the next request is the write itself.
@@ -24,11 +24,10 @@ fn warm_up(server: &Server, client: &Client, call: Operation) {
     reset_data(server);
 }
 
-/// After 20 idle round trips, a PING would go first and the call would never be sent. This proxy stretches that to 400
-/// ms.
+/// After 20 idle round trips, a PING would go first and the call would never be sent. This proxy stretches that to 2 s.
 fn distant(server: &Server) -> quorlock_tests::Proxy {
     let proxy = server.proxy();
-    proxy.delay(ms(10));
+    proxy.delay(ms(50));
     proxy
 }
 
