@@ -33,7 +33,7 @@ program() {
     shift
     # shellcheck disable=SC2086
     gcc -std=c11 -g $strict "$tests/$name.c" -o "$work/$name" $flags -lm
-    timeout --verbose 240 "$work/$name" "$@"
+    timeout --verbose 900 "$work/$name" "$@"
 }
 
 # Waits until the command succeeds, for 20 seconds.

@@ -1,6 +1,7 @@
 # The tests of the Node.js package.
 
-NODE_TESTS := cd bindings-node && node --test --test-timeout=300000 --test-concurrency=3
+# Node.js 20 applies the timeout to a whole file, and the scenarios take five minutes on a busy machine.
+NODE_TESTS := cd bindings-node && node --test --test-timeout=900000 --test-concurrency=3
 
 # Slow test files go into tests/slow. These three must stay where they are.
 NODE_SLOW_OLDER := tests/atomic.test.js tests/process.test.js tests/sql.test.js
