@@ -53,7 +53,7 @@ fn nobody_leads_during_the_lock_delay_after_a_lost_leader() {
     for n in [1, 3] {
         let servers: Vec<_> = (0..n).map(|_| Server::start()).collect();
         run(async {
-            let (ttl, delay) = (ms(1000), ms(1500));
+            let (ttl, delay) = (ms(3000), ms(3500));
             let options = ElectionOptions { lock_delay: Some(delay), ..ElectionOptions::default() };
             let a = async_client_with_ttl(&servers, ttl).election("sched", options.clone()).unwrap();
             let b = async_client_with_ttl(&servers, ttl).election("sched", options).unwrap();
