@@ -84,8 +84,8 @@ fn a_large_value_gets_a_longer_timeout() {
             call()
         })
     };
-    // This adds 13 s to the timeout.
-    let large = &vec![b'x'; 64 << 20];
+    // This adds almost 7 s to the timeout.
+    let large = &vec![b'x'; 32 << 20];
 
     reset_data(&server);
     assert!(block_on(atomic.compare_and_set("k", Some(b"10"), Some(b"10"), None)).unwrap());
