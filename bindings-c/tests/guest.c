@@ -329,9 +329,9 @@ static void *run_on_this_stack(void *unused) {
     return unused;
 }
 
-/* musl gives a thread 128 KiB by default. 512 KiB is just enough for the library to run its tasks there. */
+/* musl gives a thread 128 KiB by default. 512 KiB, or 1 MiB in a debug build, is just enough for the library to run its tasks there. */
 static int use_small_threads(void *unused) {
-    for (size_t kib = 128; kib <= 512; kib *= 2) {
+    for (size_t kib = 128; kib <= 1024; kib *= 2) {
         pthread_t thread;
         pthread_attr_t attributes;
         coroutines_client = patient_client(url);

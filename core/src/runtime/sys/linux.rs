@@ -65,8 +65,8 @@ fn total_suspended() -> Duration {
 /// Returns whether the current stack has room for any of our tasks, such as a TLS handshake. Returns false on a coroutine's stack, which
 /// lies outside the thread's own and has an unknown size.
 pub(crate) fn stack_has_room() -> bool {
-    /// The free stack that a thread needs to run tasks.
-    const MIN_FREE_STACK: usize = 448 * 1024;
+    /// The free stack that a thread needs to run tasks. An unoptimized build uses over 500 KiB to connect.
+    const MIN_FREE_STACK: usize = if cfg!(debug_assertions) { 896 * 1024 } else { 448 * 1024 };
     thread_local! {
         static BOUNDS: Cell<Option<(usize, usize)>> = const { Cell::new(None) };
     }
