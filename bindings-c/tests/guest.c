@@ -375,9 +375,10 @@ static void run_jobs(void) {
 }
 
 static void (*coroutine_body)(void) = lock_in_coroutine;
+static size_t coroutine_kib = 32;
 
 static void *run_coroutine(void *unused) {
-    const size_t size = 32 * 1024, guard = 1024 * 1024;
+    const size_t size = coroutine_kib * 1024, guard = 1024 * 1024;
     char *stack = mmap(NULL, guard + size, PROT_READ | PROT_WRITE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
     CHECK(stack != MAP_FAILED && mprotect(stack, guard, PROT_NONE) == 0);
     ucontext_t back, coroutine;
@@ -403,6 +404,9 @@ static int use_coroutines(void *unused) {
 
 static int use_jobs_in_a_coroutine(void *unused) {
     coroutines_client = patient_client(url), coroutine_body = run_jobs;
+#ifdef UNOPTIMIZED_CORE /* as in the tests of other platforms. Its frames are larger than those of any package. */
+    coroutine_kib = 48;
+#endif
     return run_coroutine(unused) != NULL;
 }
 

@@ -43,7 +43,7 @@ pip_install() { # DIRECTORY ARGUMENT...
 # --- C ----------------------------------------------------------------------------------------------------------------
 
 compile() { # NAME FLAG...
-    target/tools/bin/python -m ziglang cc "${cc_flags[@]}" -std=c11 -O0 -fno-sanitize=undefined -w \
+    target/tools/bin/python -m ziglang cc "${cc_flags[@]}" -std=c11 -DUNOPTIMIZED_CORE -O0 -fno-sanitize=undefined -w \
         "bindings-c/tests/$1.c" -o "$work/$1" "${@:2}"
 }
 

@@ -62,7 +62,7 @@ command_line() {
 c_process() {
     cp "$built/libquorlock.so" "$work/libquorlock.so.0"
     for name in process guest cancel daemon request completion_queue; do
-        gcc -std=c11 -Iinclude "bindings-c/tests/$name.c" "$work/libquorlock.so.0" -Wl,-rpath,"$work" -pthread -lm -o "$work/$name"
+        gcc -std=c11 -DUNOPTIMIZED_CORE -Iinclude "bindings-c/tests/$name.c" "$work/libquorlock.so.0" -Wl,-rpath,"$work" -pthread -lm -o "$work/$name"
         timeout 240 "$work/$name"
     done
 }
