@@ -56,8 +56,8 @@ $(TARGET)/servers/.made: tools/servers.py tools/valkey_8.sh | $(TOOLS)/.made
 	@touch $@
 
 # Debian 12 and conda-forge have only versions of etcd that can admit a second holder after a leader stalls.
-$(TARGET)/etcd-3.5/.made: tools/debian_packages.sh
-	$< trixie $(@D) etcd-server etcd-client
+$(TARGET)/etcd-3.5/.made: tools/debian.sh
+	$< $(@D) trixie "$$(dpkg --print-architecture)" etcd-server etcd-client
 	@touch $@
 
 # Debian has only MariaDB.
