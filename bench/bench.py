@@ -13,9 +13,11 @@ from harness.costs import costs
 from harness.faults import m3, m5, m6
 from harness.latency import latency
 from harness.machine import log, unlock
+from harness.many_leases import many_leases
 from harness.options import PEERS, TESTS, A
 from harness.servers import S, Server, free_base_port
 from harness.shares import shares
+from harness.startup import startup
 from harness.table import table
 from harness.time_limit import start_clock
 from harness.uncontended import m1
@@ -42,7 +44,7 @@ def measure():
             unlock()
             start_clock(test)
             {"M1": m1, "M2": m2, "M3": m3, "M4": m4, "M5": m5, "M6": m6, "M7": m7, "article": article, "atomic": atomic, "costs": costs,
-             "shares": shares, "latency": latency}[test]()
+             "shares": shares, "latency": latency, "startup": startup, "many-leases": many_leases}[test]()
     finally:
         for s in S:
             s.kill()

@@ -56,6 +56,7 @@ prepare() {
       packages npm
       rm -rf "$cache/env/$1"
       node_project "$1" "$dist"/quorlock-*.tgz ;;
+    ours-cli) packages cli DIST="$cache/bin" ;;
     ours-c)
       packages install PREFIX="$cache/ours-c" DESTDIR=
       # shellcheck disable=SC2046

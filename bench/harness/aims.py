@@ -7,12 +7,21 @@ SIGN = {AT_MOST: "<=", AT_LEAST: ">="}
 CORRECT = (("failed", "failed", AT_MOST, 0), ("violations", "violations", AT_MOST, 0))
 NOBODY_STARVES = ("starved", "starved", AT_MOST, 0)
 FOUR_COMMANDS = ("commands/handoff", "sent_per_handover", AT_MOST, 4.0)
+PAIR = ("x baseline", "p50_x", AT_MOST, 1.35)
 DRAIN = (("in scripts", "inner_rounded", AT_MOST, 12), FOUR_COMMANDS, ("tau", "tau", AT_LEAST, 0.995), *CORRECT)
 
 # By metric, or by metric and peer: the label, the figure's key, and the bound.
 AIMS = {
     "round_trips": (("pair", "pair", AT_MOST, 2), ("new name", "new name", AT_MOST, 2), ("first pair after login", "after login", AT_MOST, 3)),
-    "M1 quorlock-py": (("x C", "c_x", AT_MOST, 1.25),),
+    "M1 quorlock-rust": (PAIR, ("64 tasks x baseline", "c64_x", AT_LEAST, 0.6), ("server x baseline", "srv_x", AT_MOST, 2.5)),
+    "M1 quorlock-c": (PAIR,),
+    "M1 quorlock-py": (("x C", "c_x", AT_MOST, 1.2),),
+    "M1 quorlock-py-async": (("x C", "c_x", AT_MOST, 1.35),),
+    "M1 quorlock-node": (("x redlock", "redlock_x", AT_MOST, 1),),
+    # The cost of one lease, as a multiple of that with a tenth as many leases. Linear growth is 1, and quadratic growth is 10.
+    "many-leases": (("failed releases", "failed", AT_MOST, 0), *(
+        (label, f"{key}_growth", AT_MOST, 1.5) for label, key in (
+            ("client CPU", "client_cores"), ("memory", "memory_mb"), ("commands", "commands_s"), ("server CPU", "server_cores")))),
     "M2drain": DRAIN,
     "M2drain quorlock-rust": (("handoffs/s x baseline", "handovers_s_x", AT_LEAST, 0.5), *DRAIN),
     "M2loop": (NOBODY_STARVES, ("Jain", "jain", AT_LEAST, 0.98), *CORRECT),

@@ -72,10 +72,11 @@ class Waiting:
             return
         keys, args = words[3:3 + int(words[2])], words[3 + int(words[2]):]
         # try.lua is recognised by its arguments, because its hash differs between the versions that --before compares.
-        if len(keys) == 4 and keys[3].endswith(":queue") and len(args) >= 10:
+        # Its second is a TTL and its third a number. The other scripts with these keys have a fence, a ticket or a prefix there.
+        if len(keys) == 4 and keys[3].endswith(":queue") and re.fullmatch(r"\d{1,12} \d+", " ".join(args[1:3])):
             self.tries += 1
-            token, enqueue = args[0], args[4]
-            if enqueue == "1":
+            token = args[0]
+            if args[4:5] == ["1"]:
                 self.looks += t - self.queued.get(token, t) >= LOOK_AFTER
                 self.queued[token] = t
         elif args:

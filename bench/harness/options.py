@@ -10,11 +10,12 @@ from .names import code_of, label
 
 BENCH = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 TARGET = os.path.join(os.path.dirname(BENCH), "target")
-METRICS = ("M1", "M2", "M3", "M4", "M5", "M6", "M7", "article", "atomic", "costs", "shares", "latency")
+METRICS = ("M1", "M2", "M3", "M4", "M5", "M6", "M7", "article", "atomic", "costs", "shares", "latency", "startup", "many-leases")
 CLIENTS = ("default", "tuned")
 # The tests of a run without arguments, and the seconds after which each starts no further run. With on_stores.py, they must fit in 15 minutes.
-TIME_LIMITS = {"M1": 160, "M2": 190, "M3": 90, "M4": 65, "M5": 65, "M6": 55, "latency": 50, "atomic": 15, "costs": 50}
-DEFAULT_PEERS = "quorlock-*,rslock,redis-py,redis-py-async,python-redis-lock,redlock5,redsync,rueidislock,redislock"
+TIME_LIMITS = {"M1": 160, "M2": 190, "M3": 90, "M4": 65, "M5": 65, "M6": 55, "latency": 50, "atomic": 15, "costs": 50,
+               "startup": 20, "many-leases": 100}
+DEFAULT_PEERS = "quorlock-*,threads-*,unattached-rust,rslock,redis-py,redis-py-async,python-redis-lock,redlock5,redsync,rueidislock,redislock"
 
 ap = argparse.ArgumentParser()
 ap.add_argument("--cache", default=os.environ.get("BENCH_CACHE", os.path.join(TARGET, "bench-cache")))
@@ -49,7 +50,8 @@ QUICK_CFG = {"server_timeout_ms": 300} if A.quick else {}
 
 
 def selected_tests():
-    default = ["M1", "M2", "M4", "M5", "atomic", "costs", "shares", "latency"] if A.quick else list(TIME_LIMITS) if SHORT else METRICS
+    quick = ["M1", "M2", "M4", "M5", "atomic", "costs", "shares", "latency", "startup", "many-leases"]
+    default = quick if A.quick else list(TIME_LIMITS) if SHORT else METRICS
     tests = [code_of(test) for test in A.tests.split(",")] if A.tests else default
     for test in tests:
         if test not in METRICS:
@@ -80,13 +82,13 @@ def earlier_peers(chosen: dict) -> dict:
             program = peer["run"][0].format(CACHE=cache) if "{CACHE}" in peer["run"][0] else os.path.join(cache, "env", peer["needs"])
             if not os.path.exists(program):
                 sys.exit(f"--before: {program} does not exist; run the benchmark for {name} in that checkout first")
-            tests = [test for test in peer["tests"] if test not in ("costs", "atomic")]
+            tests = [test for test in peer["tests"] if test not in ("costs", "atomic", "many-leases")]
             earlier[f"{name}-before"] = {**peer, "ours": False, "before": cache, "tests": tests, "cfg": {"peer": name}}
     return earlier
 
 
 def is_other_library(peer: str) -> bool:
-    return not (PEERS[peer].get("ours") or PEERS[peer].get("before") or peer == "floor-blpop")
+    return not (PEERS[peer].get("ours") or PEERS[peer].get("before") or peer in ("floor-blpop", "threads-rust"))
 
 
 def variants(peer):

@@ -39,11 +39,11 @@ def m1(results):
     yield from tab(
         "Uncontended acquire+release, one server",
         "peer | p50 us | x baseline | cores awake: p50 us | x baseline | p99 us | pairs/s | client CPU us/pair | x baseline | server us/pair | x baseline"
-        " | 64 tasks: pairs/s | x baseline | 64: CPU us/pair | p50 x C | aim",
+        " | 64 tasks: pairs/s | x baseline | 64: CPU us/pair | p50 x C | x redlock | x one thread | aim",
         [[p, fmt(d["p50"]), fmt(d["p50_x"], 2), fmt(d.get("awake_p50")), fmt(d.get("awake_x"), 2), fmt(d["p99"]), fmt(d["pairs_s"]),
           fmt(d["cpu_us"]), fmt(d["cpu_x"], 1), fmt(d["srv_us"], 1), fmt(d.get("srv_x"), 1),
           fmt(d["c64_pairs_s"]), fmt(d["c64_x"], 2), fmt(d["c64_cpu_us"]), fmt(d.get("c_x"), 2),
-          aim(p, "M1", d)[1] if d.get("c_x") else ""] for _, p, d in found])
+          fmt(d.get("redlock_x"), 2), fmt(d.get("default_x"), 2), aim(p, "M1", d)[1]] for _, p, d in found])
 
 
 def aim(p, metric, figures):
@@ -222,7 +222,8 @@ def costs(results):
 
 def before_and_after(results: dict) -> list[str]:
     compared = {
-        "M1": {"p50": "pair p50 us", "c_x": "pair p50 x C", "c64_pairs_s": "64 tasks: pairs/s"},
+        "M1": {"p50": "pair p50 us", "c_x": "pair p50 x C", "c64_pairs_s": "64 tasks: pairs/s", "srv_us": "server us/pair"},
+        "startup": {"held_ms": "ms until it holds the lock"},
         "M2drain": {"handovers_s": "handoffs/s", "handovers_s_x": "handoffs/s x baseline", "inner_per_handover": "in scripts per handoff"},
         "M2one": {"gap_p50": "handoff p50 us"},
         "latency": {"pair_p50": "pair p50 us", "gap_p50": "handoff p50 us"},
@@ -240,10 +241,22 @@ def shares(results: dict) -> list[str]:
                sorted([what.replace("hand-over", "handoff"), p, *(fmt(d[share]) for share in SHARES)] for p, (what,), d in found(results, "shares")))
 
 
+def startup(results: dict) -> list[str]:
+    return tab("From the start of a process, ms", "peer | until it holds the lock | until it has exited",
+               [[p, fmt(d["held_ms"], 1), fmt(d["exit_ms"], 1)] for p, _, d in found(results, "startup")])
+
+
+def many_leases(results: dict) -> list[str]:
+    return tab(
+        "One process that holds many leases", "peer | leases | client CPU, cores | memory MB | commands/s | server CPU, cores | aim",
+        [[p, f"{row['leases']:,}", fmt(row["client_cores"], 3), fmt(row["memory_mb"], 1), fmt(row["commands_s"]), fmt(row["server_cores"], 3),
+          aim(p, "many-leases", d)[1] if row is d["rows"][-1] else ""] for p, _, d in found(results, "many-leases") for row in d.get("rows", [])])
+
+
 def table():
     """Writes table.md, and prints it."""
     results = load()
-    parts = (m1, m2, latency, m3, m4, m5, m6, m7, article, atomic, costs, shares, before_and_after, given_up)
+    parts = (m1, m2, latency, m3, m4, m5, m6, m7, article, atomic, costs, shares, startup, many_leases, before_and_after, given_up)
     text = "\n".join(line for part in parts for line in label_headings(part.__name__.upper(), part(results))) + "\n"
     with open(os.path.join(A.out, "table.md"), "w") as file:
         file.write(text)

@@ -34,6 +34,15 @@ def outer_share(w, srv):
     return {c: n / (n + seen["inner"].get(c, 0)) for c, n in seen["sent"].items()}
 
 
+def references(peer: str) -> dict[str, str]:
+    """Return the peers that this one is compared with, apart from the baseline, by the key of the ratio."""
+    if peer.startswith("quorlock-py"):
+        return {"c_x": "quorlock-c-before" if PEERS[peer].get("before") else "quorlock-c"}
+    if peer.startswith("threads-"):
+        return {"default_x": peer.replace("threads-", "quorlock-")}
+    return {"redlock_x": "redlock5"} if peer.startswith("quorlock-node") else {}
+
+
 def m1():
     names = [p for p in PEERS if "M1" in PEERS[p]["tests"]]
     acc = collections.defaultdict(list)
@@ -82,9 +91,9 @@ def m1():
             d[k + "_range"] = [min(x[k] for _, x in ok), max(x[k] for _, x in ok)] if ok else None
         for k, src in (("p50_x", "p50"), ("c64_x", "c64_pairs_s"), ("cpu_x", "cpu_us"), ("awake_x", "awake_p50"), ("srv_x", "srv_us")):
             d[k] = med([x[src] / fl[i][src] for i, x in ok if i < len(fl) and src in fl[i]])
-        if peer.startswith("quorlock-py"):
-            c = acc.get("quorlock-c-before" if PEERS[peer].get("before") else "quorlock-c", [])
-            d["c_x"] = med([x["p50"] / c[i]["p50"] for i, x in ok if i < len(c) and "p50" in c[i]])
+        for k, other in references(peer).items():
+            c = acc.get(other, [])
+            d[k] = med([x["p50"] / c[i]["p50"] for i, x in ok if i < len(c) and "p50" in c[i]])
         save(peer, "M1", d)
     if rb:
         save("redis-benchmark", "M1", {"runs": rb, "c1_pair_us": med([x["c1"]["pair_us"] for x in rb]),

@@ -21,7 +21,7 @@ class Worker:
         argv = [x.format(CACHE=cache, BENCH=BENCH) for x in d["run"]]
         cfg = {"peer": peer, "ports": ports, "variant": variant, **d.get("cfg", {}), **QUICK_CFG, **cfg}
         env = dict(os.environ, NODE_PATH=os.path.join(cache, "env", d["needs"], "node_modules"),
-                   PYTHONDONTWRITEBYTECODE="1", **env or {})
+                   PYTHONDONTWRITEBYTECODE="1", **d.get("env", {}), **env or {})
         self.err = open(os.path.join(A.tmp, f"{peer}.stderr"), "ab")
         self.p = subprocess.Popen(argv + [json.dumps(cfg)], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                                   stderr=self.err, env=env)

@@ -76,11 +76,26 @@ async function watched(ad, c) {
   return res;
 }
 
+const held = [];
+const in64Tasks = (task) => Promise.all(Array.from({ length: 64 }, task));
+
+async function hold(ad, c) {
+  let next = 0;
+  await in64Tasks(async () => { while (next < c.n) held.push(await ad.acquire(`${c.key}:${next++}`, c.ttl_ms)); });
+  return { process_cpu_us: cpu() };
+}
+
+async function releaseHeld(ad) {
+  const errors = [];
+  await in64Tasks(async () => { while (held.length > 0) await ad.release(held.pop()).catch((e) => errors.push(err(e))); });
+  return { errors };
+}
+
 exports.main = async (makers) => {
   const cfg = JSON.parse(process.argv[2]);
   const ad = await makers[cfg.peer](cfg);
   out({ event: 'ready', info: ad.info || '' });
-  const fns = { pairs, contend, watched };
+  const fns = { pairs, contend, watched, hold, release_held: releaseHeld };
   for await (const line of readline.createInterface({ input: process.stdin })) {
     const c = JSON.parse(line);
     if (c.cmd === 'exit') break;

@@ -7,11 +7,12 @@ use std::future::Future;
 use std::io::{BufRead, Write};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tokio::task::JoinSet;
 
 /// The interface to one lock library. Errors are strings.
 pub trait Adapter: Clone + Send + Sync + 'static {
     /// A lock that is held.
-    type Held: Send;
+    type Held: Send + 'static;
     /// Acquires the lock, with the library's own way of waiting.
     fn acquire(&self, key: &str, ttl_ms: u64) -> impl Future<Output = Result<Self::Held, String>> + Send;
     /// Releases the lock, and returns the library's result.
@@ -184,6 +185,43 @@ async fn watched<A: Adapter>(a: &A, c: &Value) -> Value {
     json!({"lost_ns": t.lost, "end_ns": t.end.unwrap_or(done), "release": release, "done_ns": done})
 }
 
+/// The locks that `hold` has acquired, with their keys. Each list belongs to one task.
+type HeldLocks<A> = Vec<Vec<(String, <A as Adapter>::Held)>>;
+
+async fn hold<A: Adapter>(a: &A, c: &Value, held: &mut HeldLocks<A>) -> Value {
+    const TASKS: usize = 64;
+    let (n, ttl) = (c["n"].as_u64().unwrap() as usize, c["ttl_ms"].as_u64().unwrap());
+    let mut tasks = JoinSet::new();
+    for first in 0..TASKS.min(n) {
+        let (a, prefix) = (a.clone(), c["key"].as_str().unwrap().to_owned());
+        tasks.spawn(async move {
+            let mut locks = Vec::new();
+            for key in (first..n).step_by(TASKS).map(|i| format!("{prefix}:{i}")) {
+                let lock = a.acquire(&key, ttl).await.unwrap();
+                locks.push((key, lock));
+            }
+            locks
+        });
+    }
+    held.extend(tasks.join_all().await);
+    json!({"process_cpu_us": cpu_us()})
+}
+
+async fn release_held<A: Adapter>(a: &A, held: HeldLocks<A>) -> Value {
+    let mut tasks = JoinSet::new();
+    for locks in held {
+        let a = a.clone();
+        tasks.spawn(async move {
+            let mut errors = Vec::new();
+            for (key, lock) in locks {
+                errors.extend(a.release(&key, lock).await.err());
+            }
+            errors
+        });
+    }
+    json!({"errors": tasks.join_all().await.concat()})
+}
+
 /// The configuration from the harness.
 pub fn config() -> Value {
     serde_json::from_str(&std::env::args().nth(1).expect("usage: worker CONFIG")).expect("CONFIG is JSON")
@@ -202,12 +240,15 @@ pub fn main(
     other: impl Fn(&tokio::runtime::Runtime, &Value) -> Option<Value>,
 ) {
     out(json!({"event": "ready", "info": info}));
+    let mut held = Vec::new();
     for line in std::io::stdin().lock().lines() {
         let c: Value = serde_json::from_str(&line.unwrap()).unwrap();
         out(match c["cmd"].as_str().unwrap() {
             "pairs" => rt.block_on(pairs(&adapter, &c)),
             "contend" => rt.block_on(contend(&adapter, &c)),
             "watched" => rt.block_on(watched(&adapter, &c)),
+            "hold" => rt.block_on(hold(&adapter, &c, &mut held)),
+            "release_held" => rt.block_on(release_held(&adapter, std::mem::take(&mut held))),
             _ => other(&rt, &c).unwrap_or_else(|| panic!("unknown command {c}")),
         });
     }

@@ -25,6 +25,9 @@ class Sync:
     def acquire(self, key, ttl):
         return self.client.acquire(key, ttl=ttl / 1000)
 
+    def block(self, key: str, ttl: int) -> quorlock.Lock:
+        return self.client.lock(key, ttl=ttl / 1000)
+
     def release(self, lease):
         return lease.release()
 
@@ -46,6 +49,9 @@ class Async:
 
     async def acquire(self, key, ttl):
         return await self.client.acquire(key, ttl=ttl / 1000)
+
+    def block(self, key: str, ttl: int) -> quorlock.AsyncLock:
+        return self.client.lock(key, ttl=ttl / 1000)
 
     async def release(self, lease):
         return await lease.release()

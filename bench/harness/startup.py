@@ -1,0 +1,47 @@
+"""The time from the start of a process until it holds a lock, which a cron job or a short script pays on every run."""
+import collections
+import os
+import random
+import subprocess
+import threading
+import time
+
+from .machine import measured, med
+from .options import BENCH, PEERS, A
+from .results import save
+from .servers import S
+from .time_limit import until_time_limit
+
+RUNS_PER_ROUND = 4
+TIMEOUT_S = 30
+
+
+def run(peer: str) -> dict[str, float | str]:
+    """Run the peer's program, which prints a line once it holds the lock, and then releases it."""
+    cache = PEERS[peer].get("before", A.cache)
+    argv = [word.format(CACHE=cache, BENCH=BENCH, TMP=A.tmp, URL=f"redis://127.0.0.1:{S[0].port}") for word in PEERS[peer]["startup"]]
+    env = {**os.environ, "NODE_PATH": os.path.join(cache, "env", PEERS[peer]["needs"], "node_modules")}
+    # `wait` with a timeout would poll, which is too coarse.
+    killer = threading.Timer(TIMEOUT_S, lambda: process.kill())
+    killer.daemon = True
+    killer.start()
+    started = time.perf_counter()
+    with subprocess.Popen(argv, stdout=subprocess.PIPE, env=env) as process:
+        assert process.stdout is not None
+        line, held = process.stdout.readline(), time.perf_counter()
+        status, ended = process.wait(), time.perf_counter()
+    killer.cancel()
+    if line != b"held\n" or status != 0:
+        return {"error": f"printed {line!r} and exited with {status}"}
+    return {"held_ms": (held - started) * 1000, "exit_ms": (ended - started) * 1000}
+
+
+def startup() -> None:
+    peers = [peer for peer in PEERS if "startup" in PEERS[peer]["tests"]]
+    runs = collections.defaultdict(list)
+    for _ in until_time_limit(range(A.rounds * RUNS_PER_ROUND)):
+        for peer in random.sample(peers, len(peers)):
+            with measured():
+                runs[peer].append(run(peer))
+    for peer, own in runs.items():
+        save(peer, "startup", {"runs": own, **{figure: med([each.get(figure) for each in own]) for figure in ("held_ms", "exit_ms")}})
