@@ -143,7 +143,8 @@ impl Proxy {
         self.shared.close_at.lock().unwrap().insert(name.to_ascii_uppercase(), times);
     }
 
-    /// Replaces `old` with `new` in all replies from now on, wherever it arrives in one piece.
+    /// Replaces `old` with `new` in all replies from now on, wherever it arrives in one piece. If both begin with a
+    /// line feed, `old` matches at the start of any line.
     pub fn rewrite_replies(&self, old: &str, new: &str) {
         *self.shared.rewriting.lock().unwrap() = Some((old.to_owned(), new.to_owned()));
     }
@@ -284,7 +285,7 @@ impl Shared {
                     mode.store(MUTE, Ordering::SeqCst);
                 }
                 if let Some((old, new)) = self.rewriting.lock().unwrap().as_ref().filter(|_| !commands) {
-                    pending = String::from_utf8_lossy(&pending).replace(old, new).into_bytes();
+                    pending = format!("\n{}", String::from_utf8_lossy(&pending)).replace(old, new)[1..].into();
                 }
                 let now = Instant::now() + *self.delay.lock().unwrap();
                 if let Some((name, delay)) = &late {

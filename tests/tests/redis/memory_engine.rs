@@ -57,8 +57,9 @@ const KEYS: &str = "lock fence label queue x y z w";
 /// Each step is a command, or a script with its number of keys. In a word, `|` separates choices and `_` is the empty
 /// string. [`Engines::word`] expands the words with `$`.
 const LOCKS: &[&str] = &[
-    "try 4 lock fence label queue $token $ms 0|$fence _|me 0|1|1|2 0|$now 1000 p: 0|1 3600000",
-    "try 4 lock fence label queue $token $ms 0 _ 1 0 1000 p: 0",
+    "try 4 lock fence label queue $token $ms 3600000 _|me 0|1|1|2 0|$now 1000 p: 0|1 0|$fence",
+    "try 4 lock fence label queue $token $ms 86440000 _ 1 0 1000 p:",
+    "try 4 lock fence label queue $token $ms 86440000",
     "release 4 lock fence label queue $token 1000 p: 0|0|500",
     "claim 3 lock fence label $token $ms $fence _|me",
     "extend 3 lock fence label $token $ms $fence 0|1 _|me",

@@ -6,8 +6,10 @@ use quorlock::blocking::Client;
 use quorlock::{ClientOptions, ErrorKind, Outcome};
 use quorlock_tests::{Proxy, Server, eventually, ms, options_for_ttl};
 
-/// How the reply to a successful try begins. The fence follows.
-const GRANTED: &str = "*2\r\n:1\r\n:";
+/// How the reply to an uncontended acquire begins: with the first digits of its fence, which is the time.
+fn granted() -> String {
+    format!("\n:{:.2}", std::time::UNIX_EPOCH.elapsed().unwrap().as_micros().to_string())
+}
 
 /// Hands a lock to a waiter behind this proxy. The waiter cannot rely on messages, so it must not enter the queue.
 fn assert_waiter_polls(server: &Server, proxy: &Proxy) {
@@ -51,7 +53,7 @@ fn a_malformed_reply_closes_the_connection_and_the_grant_is_undone() {
     let connections = || server.cmd(&["INFO", "stats"]).as_str().unwrap().lines().nth(1).unwrap().to_owned();
     let before = connections();
     // After an extra reply, each later reply would be matched with the wrong request.
-    proxy.rewrite_replies(GRANTED, "+secret\r\n*2\r\n:1\r\n:");
+    proxy.rewrite_replies(&granted(), &format!("\n+secret\r{}", granted()));
     let error = client.lock("a").try_acquire().unwrap_err();
     assert_eq!((error.kind(), error.outcome()), (ErrorKind::Unavailable, Some(Outcome::Unknown)), "{error}");
     assert!(error.to_string().contains("unexpected reply") && !error.to_string().contains("secret"), "{error}");
@@ -66,7 +68,7 @@ fn after_a_proxy_error_the_outcome_is_unknown_and_the_grant_is_undone() {
         let server = Server::start();
         let proxy = server.proxy();
         let client = client(proxy.url());
-        proxy.rewrite_replies(GRANTED, error_reply);
+        proxy.rewrite_replies(&granted(), &format!("\n{error_reply}"));
         let error = client.lock("a").try_acquire().unwrap_err();
         assert_eq!((error.kind(), error.outcome()), (ErrorKind::Unavailable, Some(Outcome::Unknown)), "{error}");
         assert!(server.exists("lock:{a}:fence"), "the server had granted it");

@@ -32,8 +32,7 @@ const VERBS: [&str; 8] = [
 /// The keys and arguments for the scripts of a semaphore with ten permits.
 const PERMIT_KEYS: [&str; 4] =
     ["lock:{raw}:semaphore", "lock:{raw}:semaphore:fence", "lock:{raw}:semaphore:label", "lock:{raw}:semaphore:queue"];
-const TAKE_ARGS: [&str; 8] = ["30000", "0", "", "0", "0", "1000", "lock:", "0"];
-const RELEASE_ARGS: [&str; 3] = ["1000", "lock:", "0"];
+const TAKE_ARGS: [&str; 2] = ["30000", "86430000"];
 const BLOCK: usize = 50;
 
 fn fields() -> Vec<Vec<u8>> {
@@ -60,7 +59,6 @@ impl Scripts {
             call.key(&PERMIT_KEYS[..]).arg(&token);
         }
         calls[0].arg(&TAKE_ARGS[..]);
-        calls[1].arg(&RELEASE_ARGS[..]);
         calls
     }
 }

@@ -1,6 +1,7 @@
 //! Converts the replies and messages of the scripts to their typed form. The comment at the top of each script describes its reply.
 
 use super::reply::Reply;
+use super::reply_shape::MIN_FENCE;
 use crate::backend::binary_key;
 use crate::backend::interface::Observer;
 use crate::backend::reply::{
@@ -25,7 +26,9 @@ pub(super) fn released(reply: Reply) -> Decoded<bool> {
 
 pub(super) fn acquire(reply: Reply) -> Decoded<AcquireReply> {
     match [0, 1, 2, 3].map(|index| reply.integer(index)) {
-        [Some(1), Some(fence @ 1..), ..] => Ok(AcquireReply::Granted { fence: fence as u64 }),
+        [Some(fence @ MIN_FENCE..), None, ..] | [Some(1), Some(fence @ 1..), ..] => {
+            Ok(AcquireReply::Granted { fence: fence as u64 })
+        }
         [Some(0), Some(pttl), Some(rank), Some(ticket)] => Ok(AcquireReply::Busy(Busy {
             expiry: expiry(pttl),
             rank: (rank >= 0).then(|| u32::try_from(rank).unwrap_or_default()),

@@ -58,15 +58,26 @@ fn claim(grant @ Grant { keys, token, fence, label }: Grant<'_>, ttl: Duration) 
     call.with((token, ttl.as_millis(), fence, label))
 }
 
+/// What `handoff_defaults.lua` assumes for [`Redis::handoff`].
+const HANDOFF_DEFAULTS: (u128, &str) = (1000, "lock:");
+
 impl Redis {
     /// The arguments of every script that may hand the lock off.
     fn handoff(&self) -> (u128, &str) {
         (self.setup.settings.claim_window.as_millis(), &self.setup.settings.prefix)
     }
 
+    /// Whether an acquire and a release can omit the arguments that describe this client. Each costs the server 1% of a pair.
+    fn has_defaults(&self) -> bool {
+        !self.in_quorum && self.handoff() == HANDOFF_DEFAULTS
+    }
+
     pub(super) fn release_call(&self, Release { keys, token, delay }: Release<'_>) -> Call {
-        let call = fenced(by_mode(keys, &lua::RELEASE, &lua::SHARED_RELEASE), keys, keys.all());
-        call.with((token, self.handoff(), delay.as_millis(), self.quorum_time_us()))
+        let call = fenced(by_mode(keys, &lua::RELEASE, &lua::SHARED_RELEASE), keys, keys.all()).with(token);
+        if self.has_defaults() && delay.is_zero() {
+            return call;
+        }
+        call.with((self.handoff(), delay.as_millis(), self.quorum_time_us()))
     }
 }
 
@@ -78,11 +89,18 @@ impl Backend for Redis {
             IfBusy::Queue(ticket) => (1, ticket),
             IfBusy::Poll => (2, 0),
         };
-        // Only on a quorum can the lock have gone to a later ticket than the one that arrives.
-        let inquire = self.in_quorum;
-        let mut call = fenced(by_mode(keys, &lua::TRY, &lua::SHARED_TRY), keys, keys.all())
-            .with((token, ttl.as_millis(), proposal_us, label, enqueue))
-            .with((self.handoff(), inquire, (ttl + self.setup.settings.keep_fence).as_millis(), self.quorum_time_us()));
+        let [ttl_ms, fence_ttl_ms] = [ttl, ttl + self.setup.settings.keep_fence].map(|ttl| ttl.as_millis() as u64);
+        let call = fenced(by_mode(keys, &lua::TRY, &lua::SHARED_TRY), keys, keys.all());
+        let call = call.with((token, ttl_ms, fence_ttl_ms));
+        let mut call = if !self.has_defaults() || proposal_us != 0 {
+            // Only on a quorum can the lock have gone to a later ticket than the one that arrives.
+            let inquire = self.in_quorum;
+            call.with((label, enqueue, self.handoff(), inquire, proposal_us, self.quorum_time_us()))
+        } else if matches!(if_busy, IfBusy::Return) {
+            call.with(Some(label).filter(|label| !label.is_empty()))
+        } else {
+            call.with((label, enqueue))
+        };
         (call.new_lease_ttl, call.background) = (new_lease_ttl, background);
         self.send(call, decode::acquire)
     }

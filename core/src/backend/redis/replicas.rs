@@ -31,7 +31,7 @@ pub(super) fn run_confirmed(primary: Arc<dyn Link>, call: Arc<Call>, settings: &
     let (required, is_default_timeout) = (settings.confirm_replicas, settings.waits_out_stalls());
     Box::pin(async move {
         let reply = primary.run(call.clone()).await?;
-        if let Some(key) = call.granted_key().filter(|_| reply.code() == 1) {
+        if let Some(key) = call.granted_key().filter(|_| reply.is_grant()) {
             // The primary's round trip says nothing about how far away its replicas are.
             let min_timeout = if is_default_timeout {
                 SINGLE_SERVER_TIMEOUT.min(call.new_lease_ttl.unwrap_or(SINGLE_SERVER_TIMEOUT))

@@ -1,6 +1,7 @@
 //! A successful reply from Redis, and access to its elements.
 
 use super::info::RunId;
+use super::reply_shape::MIN_FENCE;
 use crate::error::backend::BackendError;
 use redis::Value;
 
@@ -26,6 +27,11 @@ impl Reply {
     /// Returns a script's result code, which is its first element. If that is no integer, returns a code that no script uses.
     pub(crate) fn code(&self) -> i64 {
         self.integer(0).unwrap_or(i64::MIN)
+    }
+
+    /// Whether a script that can grant or extend a lock has done so.
+    pub(crate) fn is_grant(&self) -> bool {
+        matches!(self.code(), 1 | MIN_FENCE..)
     }
 
     pub(crate) fn integer(&self, index: usize) -> Option<i64> {

@@ -3,11 +3,17 @@
 
 use redis::Value;
 
+/// A fence is a time in µs since 1970, so it is at least this. A result code or a count of keys is less.
+pub(super) const MIN_FENCE: i64 = 1_000_000;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Shape {
-    Integer,
+    /// An integer below [`MIN_FENCE`].
+    Code,
     /// An array that begins with an integer.
     CodeAndValues,
+    /// The same, or a fence alone.
+    FenceOrValues,
     /// An integer or an array.
     ScriptResult,
     /// A string or nil.
@@ -19,7 +25,8 @@ pub(crate) enum Shape {
 impl Shape {
     pub(crate) fn of_script(file: &str) -> Shape {
         match file.trim_start_matches("shared/").trim_end_matches(".lua") {
-            "release" | "check" | "raise" => Shape::Integer,
+            _ if file == "try.lua" => Shape::FenceOrValues,
+            "release" | "check" | "raise" => Shape::Code,
             "try" | "take_all" | "claim" | "yield" | "extend" | "adopt" => Shape::CodeAndValues,
             _ => Shape::ScriptResult,
         }
@@ -27,7 +34,7 @@ impl Shape {
 
     pub(crate) fn of_command(name: &str) -> Shape {
         match name {
-            "DEL" | "UNLINK" | "EXISTS" => Shape::Integer,
+            "DEL" | "UNLINK" | "EXISTS" => Shape::Code,
             "GET" | "SET" | "PING" => Shape::OptionalString,
             _ => Shape::Any,
         }
@@ -36,9 +43,11 @@ impl Shape {
     pub(super) fn fits(self, reply: &Value) -> bool {
         match (self, reply) {
             (_, Value::Push { .. }) => false,
-            (Shape::Any, _) | (Shape::Integer | Shape::ScriptResult, Value::Int(_)) => true,
-            (Shape::ScriptResult, Value::Array(_)) => true,
-            (Shape::CodeAndValues, Value::Array(values)) => matches!(values.first(), Some(Value::Int(_))),
+            (Shape::Any, _) | (Shape::ScriptResult, Value::Int(_) | Value::Array(_)) => true,
+            (Shape::Code, Value::Int(..MIN_FENCE)) | (Shape::FenceOrValues, Value::Int(MIN_FENCE..)) => true,
+            (Shape::CodeAndValues | Shape::FenceOrValues, Value::Array(values)) => {
+                matches!(values.first(), Some(Value::Int(_)))
+            }
             (Shape::OptionalString, Value::Nil | Value::Okay | Value::SimpleString(_) | Value::BulkString(_)) => true,
             _ => false,
         }
@@ -54,5 +63,22 @@ pub(super) fn describe(reply: &Value) -> &'static str {
         Value::Push { .. } => "a push message",
         Value::Okay | Value::SimpleString(_) | Value::BulkString(_) | Value::VerbatimString { .. } => "a string",
         _ => "another type",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_replies_to_an_acquire_and_a_release_cannot_be_confused() {
+        let [acquire, release] = ["try.lua", "release.lua"].map(Shape::of_script);
+        let fence = Value::Int(1_798_523_275_097_012);
+        for reply in [Value::Array(vec![Value::Int(1), fence.clone()]), Value::Array(vec![Value::Int(0)]), fence] {
+            assert!(acquire.fits(&reply) && !release.fits(&reply), "{reply:?}");
+        }
+        for reply in [0, 1].map(Value::Int) {
+            assert!(release.fits(&reply) && !acquire.fits(&reply), "{reply:?}");
+        }
     }
 }

@@ -12,7 +12,7 @@ pub(crate) struct Script {
     pub text: String,
     pub sha: String,
     file: &'static str,
-    /// Whether it grants or extends a lock, or stores what replaces one. It then replies 1 first, and has written its second key.
+    /// Whether it grants or extends a lock, or stores what replaces one. Its reply then is a grant, and it has written its second key.
     grants: bool,
     shape: Shape,
     /// The variant for exact keys, once that has been used.
@@ -29,6 +29,7 @@ impl Script {
             .replace("-- include window.lua\n", include_str!("scripts/window.lua"))
             .replace("-- include fence.lua\n", include_str!("scripts/fence.lua"))
             .replace("-- include hand_over.lua\n", include_str!("scripts/hand_over.lua"))
+            .replace("-- include handoff_defaults.lua\n", include_str!("scripts/handoff_defaults.lua"))
             .replace("-- include queue.lua\n", include_str!("scripts/queue.lua"))
             .replace("-- include admit.lua\n", include_str!("scripts/admit.lua"))
             .replace("-- include integer.lua\n", include_str!("scripts/integer.lua"))
@@ -252,7 +253,7 @@ impl Call {
         self.keys().next()
     }
 
-    /// For a script that grants a lock: the key that it has written if it replies 1, usually the fence key.
+    /// For a script that grants a lock: the key that it has written if its reply is a grant, usually the fence key.
     pub(crate) fn granted_key(&self) -> Option<&str> {
         self.keys().nth(1).filter(|_| self.operation.script().is_ok_and(|script| script.grants))
     }

@@ -1,10 +1,13 @@
 -- Releases the lock and hands it off to the first waiter. If the token does not hold the lock, removes it from the queue instead. With a
--- delay_ms other than 0, the lock is not deleted but expires after that time. Replies 1 if the token held the lock, or 0.
+-- delay_ms other than 0, the lock is not deleted but expires after that time. Replies 1 if the token held the lock, or 0. The arguments
+-- after the first are optional.
 local lock_key, fence_key, label_key, queue_key = unpack(KEYS)
 local token, window_ms, prefix, delay_ms, quorum_us = unpack(ARGV)
+delay_ms = delay_ms or '0'
+-- include handoff_defaults.lua
 local is_owner = redis.pcall('GET', lock_key) == token
 local second_is_dead
--- The fast paths come before the includes, as in try.lua.
+-- The fast paths come before the functions that are included, as in try.lua.
 if is_owner and delay_ms == '0' then
   redis.call('DEL', lock_key, label_key)
   local waiters = redis.pcall('ZRANGE', queue_key, '0', '1')

@@ -1,19 +1,20 @@
 -- Acquires the lock if it is free and no live waiter is ahead. Otherwise, with if_busy = 1, queues the token at `ticket`, or at the end
--- if that is 0. Replies {1, fence}, or {0, the lock's PTTL, rank in the queue or -1, ticket, the server's time}.
+-- if that is 0. Replies {1, fence}, or {0, the lock's PTTL, rank in the queue or -1, ticket, the server's time}. The first fast path
+-- replies with the fence alone, which is cheaper than an array. The arguments after the third are optional.
 -- With inquire = 1 (a quorum), the holder is notified when a waiter enters at the head of the queue, and the busy reply ends with a
 -- fingerprint of the holder's token.
 local lock_key, fence_key, label_key, queue_key = unpack(KEYS)
-local token, ttl_ms, proposal_us, label, if_busy, ticket, window_ms, prefix, inquire, fence_ttl_ms, quorum_us = unpack(ARGV)
+local token, ttl_ms, fence_ttl_ms, label, if_busy, ticket, window_ms, prefix, inquire, proposal_us, quorum_us = unpack(ARGV)
 
 -- Fast path: the lock is free, nobody waits, and the clock is past the last fence. It comes before the includes, because every command,
--- function definition and number-to-string conversion costs server time.
-local key_count = fence_ttl_ms and redis.pcall('EXISTS', lock_key, label_key, queue_key)
+-- argument, function definition and number-to-string conversion costs server time.
+local key_count = redis.pcall('EXISTS', lock_key, label_key, queue_key)
 if key_count == 0 then
   local time, fence_string = redis.call('TIME'), proposal_us
   local fence = time[1] * 1000000 + time[2]
   local is_ahead = quorum_us and fence > quorum_us + 500000
   if is_ahead then fence = quorum_us + 0 end
-  if fence_string ~= '0' and math.abs(fence_string - fence) <= 500000 then
+  if fence_string and fence_string ~= '0' and math.abs(fence_string - fence) <= 500000 then
     fence = fence_string + 0
   elseif is_ahead then
     fence_string = quorum_us
@@ -22,9 +23,9 @@ if key_count == 0 then
   end
   local previous = redis.pcall('SET', fence_key, fence_string, 'PX', fence_ttl_ms, 'GET')
   if not previous or (tonumber(previous) or fence) < fence then
-    if label ~= '' then redis.pcall('SET', label_key, label, 'PX', ttl_ms) end
+    if label and label ~= '' then redis.pcall('SET', label_key, label, 'PX', ttl_ms) end
     redis.call('SET', lock_key, token, 'PX', ttl_ms)
-    return {1, fence}
+    return fence
   end
   -- Restore the old value without a TTL. If it is a fence, it gets one below. If it is not, it must not expire like one.
   if type(previous) == 'string' then redis.call('SET', fence_key, previous) end
@@ -49,6 +50,8 @@ if joins_at_end and not (may_have_queue and redis.pcall('ZSCORE', queue_key, tok
   end
 end
 
+label, proposal_us = label or '', proposal_us or '0'
+-- include handoff_defaults.lua
 -- include fence.lua
 -- include hand_over.lua
 local function store_label()
@@ -68,7 +71,7 @@ end
 
 local head = not owner and first_waiter(prefix, token)
 if not owner and (not head or head == token) then
-  local fence = next_fence(fence_key, proposal_us, ttl_ms, fence_ttl_ms and fence_ttl_ms - ttl_ms)
+  local fence = next_fence(fence_key, proposal_us, ttl_ms, fence_ttl_ms - ttl_ms)
   if type(fence) == 'table' then return fence end
   store_label()
   if head then redis.call('ZREM', queue_key, token) end

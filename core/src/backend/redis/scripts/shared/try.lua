@@ -1,8 +1,9 @@
 -- Like ../try.lua, for a shared lock: admits the token if there is room and no live waiter is ahead. With if_busy = 2 the client cannot
 -- receive notifications, so it polls instead of queueing.
 local lock_key, fence_key, metadata_key, queue_key = unpack(KEYS)
-local token, ttl_ms, proposal_us, label, if_busy, ticket, window_ms, prefix, inquire, _, quorum_us = unpack(ARGV)
-ttl_ms = tonumber(ttl_ms)
+local token, ttl_ms, _, label, if_busy, ticket, window_ms, prefix, inquire, proposal_us, quorum_us = unpack(ARGV)
+ttl_ms, label, proposal_us = tonumber(ttl_ms), label or '', proposal_us or '0'
+-- include handoff_defaults.lua
 -- include shared/holders.lua
 local err = remove_expired()
 if err then return err end
