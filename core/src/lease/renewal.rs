@@ -15,6 +15,9 @@ use tokio::time::sleep;
 /// A lease that starts on an unclaimed handoff claims the lock after this delay. Most short jobs are over by then, and save the request.
 const CLAIM_DELAY: Duration = Duration::from_millis(1);
 
+/// The watchdog starts a tick late only if it has nothing to do for this long.
+const MIN_SLACK: Duration = Duration::from_millis(20);
+
 /// The delay before a lock is restored on the reachable servers of a quorum that lack it. It doubles while that fails.
 const RESTORE_DELAY: Duration = Duration::from_millis(250);
 
@@ -31,9 +34,16 @@ impl HeldLock {
         let held = HeldLock::register(client, name, keys, settings, granted);
         let grant_deadline = grant_expiry.min(held.reliable_until(grant_started));
         watch_suspend(client.process);
-        let lock = held.clone();
+        let (lock, started) = (held.clone(), client.clock.now());
+        let renew_in = grant_deadline.since(started).saturating_sub(lock.reliable_ttl() * 2 / 3).max(CLAIM_DELAY);
         client.process.spawn(async move {
-            watchdog(&lock, grant_deadline).await;
+            // Many leases end within one tick, and then need no timer.
+            if renew_in.min(lock.deadline().since(started)) > MIN_SLACK {
+                lock.until_ended(lock.client.process.next_tick()).await;
+            }
+            if lock.held() {
+                Box::pin(watchdog(&lock, started, started + renew_in)).await;
+            }
             lock.clean_up_after_expiry();
             lock.run_callback(lock.client.process).await;
         });
@@ -42,16 +52,13 @@ impl HeldLock {
 }
 
 /// Runs until the lease ends.
-async fn watchdog(lock: &HeldLock, grant_deadline: Moment) {
+async fn watchdog(lock: &HeldLock, started: Moment, mut renew_at: Moment) {
     let (client, clock) = (&lock.client, &lock.client.clock);
-    let started = clock.now();
     // When we last asked the servers about the lock.
     let mut checked_at = started;
     // When a lease without renewal repeats a check that failed, such as one after a restart.
     let mut retry_at = None;
     let (mut restore_at, mut restore_delay) = (started + RESTORE_DELAY, RESTORE_DELAY);
-    let mut renew_at =
-        started + grant_deadline.since(started).saturating_sub(lock.reliable_ttl() * 2 / 3).max(CLAIM_DELAY);
     loop {
         let ended = lock.on_end.notified();
         let resumed = client.process.resumed.notified();

@@ -192,6 +192,11 @@ impl Process {
         self.ticker.timeout_at(end, work, move || self.start_ticker())
     }
 
+    /// Waits for the ticker's next tick, which costs less than a timer.
+    pub(crate) async fn next_tick(&'static self) {
+        self.ticker.next_tick(move || self.start_ticker()).await;
+    }
+
     pub(super) fn start_ticker(&'static self) {
         if self.ticker.claim_start() {
             self.spawn(self.ticker.run(&self.reactor));

@@ -63,6 +63,14 @@ impl Ticker {
         }
     }
 
+    /// Waits for the next tick. `start` is as for [`Ticker::timeout_at`].
+    pub(super) async fn next_tick(&self, start: impl Fn()) {
+        self.in_flight.fetch_add(1, Ordering::SeqCst);
+        let _in_flight = DecrementOnDrop(&self.in_flight);
+        start();
+        self.wait_for_tick(0).await;
+    }
+
     /// Waits for the tick in which the active time reaches `due_us`, or for the next tick if that one has passed. May return early.
     async fn wait_for_tick(&self, due_us: u64) {
         loop {

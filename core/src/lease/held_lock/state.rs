@@ -312,7 +312,7 @@ impl HeldLock {
     }
 
     /// Runs `work`. Returns `None` if the lease ends first.
-    pub(super) async fn until_ended<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+    pub(in crate::lease) async fn until_ended<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         let ended = self.on_end.notified();
         if self.state.load(Ordering::Acquire) != HELD {
             return None;
