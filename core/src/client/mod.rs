@@ -12,7 +12,7 @@ use crate::error::backend::BackendError;
 use crate::lease::{client_handle::ClientHandle, handle::Lease};
 use crate::options::{self, ClientOptions};
 use crate::quorum::context::Stage;
-use crate::runtime::{self, block_on, owner_thread::OwnerThread};
+use crate::runtime::{self, executor, owner_thread::OwnerThread};
 use crate::stats::{ServerStats, Stats};
 use futures_util::future::join_all;
 use std::fmt;
@@ -144,7 +144,7 @@ impl Client {
         client.advance_to(if drain.is_zero() { Stage::Closed } else { Stage::Draining });
         let caller = OwnerThread::current();
         // With `join!` or `select!`, a task can work under its leases while it awaits the drain.
-        let is_async = !block_on::is_blocking() && !caller.is_event_loop();
+        let is_async = !executor::is_blocking() && !caller.is_event_loop();
         let caller = if is_async && !drain.is_zero() { OwnerThread::NOBODY } else { caller };
         runtime::run_to_completion(Box::pin(async move {
             client.close(drain, &caller).await;

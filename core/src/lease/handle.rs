@@ -557,8 +557,8 @@ async fn release(lock: &Arc<HeldLock>) -> Result<bool> {
             // Dropping the callback here saves a switch to a callback thread.
             lock.callback.set(None);
         }
-        let lock = Arc::clone(lock);
-        return runtime::run_to_completion(Box::pin(async move { lock.release().await })).await;
+        let (process, lock) = (lock.client.process, Arc::clone(lock));
+        return process.run_to_completion(Box::pin(async move { lock.release().await })).await;
     }
     lock.release_if_lost_early();
     match lock.lost_reason() {

@@ -252,7 +252,8 @@ impl Lock {
             true => tracing::Span::none(),
             false => tracing::info_span!(target: "quorlock", "quorlock.acquire", quorlock.name = self.name()),
         };
-        runtime::run(Box::pin(async move {
+        let process = client.process;
+        let work = Box::pin(async move {
             match locks.pop() {
                 Some((name, keys)) if locks.is_empty() => acquire::acquire(&client, name, keys, settings, &since).await,
                 last => {
@@ -260,8 +261,7 @@ impl Lock {
                     Box::pin(multi_lock::acquire(&client, locks, &settings, &since)).await
                 }
             }
-        }))
-        .instrument(span)
-        .await
+        });
+        process.run(work).instrument(span).await
     }
 }

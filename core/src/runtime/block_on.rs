@@ -1,9 +1,9 @@
 //! Blocks a thread on a future. The thread polls the sockets for its reply itself, unless another blocked thread already does.
 
+use crate::runtime::Process;
+use crate::runtime::executor::{self, IS_BLOCKING};
 use crate::runtime::sync::Locked;
 use crate::runtime::sys::{Parker, Poller};
-use crate::runtime::{Process, executor};
-use std::cell::Cell;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
@@ -12,15 +12,6 @@ use std::time::{Duration, Instant};
 /// for them at an interval that doubles from the first value to the second.
 const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(25);
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-
-thread_local! {
-    static IS_BLOCKING: Cell<bool> = const { Cell::new(false) };
-}
-
-/// Returns whether this thread is in a blocking call. Its event loop, if it has one, is then stalled.
-pub(crate) fn is_blocking() -> bool {
-    IS_BLOCKING.get()
-}
 
 /// Blocks the current thread until `future` completes.
 pub fn block_on<F: Future>(future: F) -> F::Output {

@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 /// An operation to run. The caller boxes it, because such a future takes kilobytes and would be copied at every step into a task.
-pub(super) type Work<T> = Pin<Box<dyn Future<Output = Result<T>> + Send>>;
+pub(crate) type Work<T> = Pin<Box<dyn Future<Output = Result<T>> + Send>>;
 
 /// Runs `work` as a task of the runtime that `process` returns, or inline if this already is a task.
 pub(super) async fn run_on<T: Send + 'static>(
@@ -19,6 +19,26 @@ pub(super) async fn run_on<T: Send + 'static>(
     let result = if executor::in_task() { work.await } else { Call::start(process()?, work, false).await };
     unless_dying().await;
     result
+}
+
+/// The forms of [`run`](super::run) and [`run_to_completion`](super::run_to_completion) for a caller that has just checked that the process
+/// is current, which takes a system call.
+impl Process {
+    pub(crate) fn run<T: Send + 'static>(&'static self, work: Work<T>) -> impl Future<Output = Result<T>> {
+        run_on(move || Ok(self), work)
+    }
+
+    pub(crate) fn run_to_completion<T: Send + 'static>(
+        &'static self,
+        work: Work<T>,
+    ) -> impl Future<Output = Result<T>> {
+        let guard = self.background.enter();
+        let work = async move {
+            let _guard = guard;
+            work.await
+        };
+        Call::start(self, work, true)
+    }
 }
 
 /// Blocks on [`run_on`] for at most `budget`. Does nothing inside a task, where blocking is forbidden.
@@ -42,14 +62,14 @@ pub async fn unless_dying() {
 }
 
 /// A task that a caller awaits. If the runtime becomes stale, the task is leaked and the caller gets an error.
-pub(super) struct Call<T> {
+struct Call<T> {
     process: &'static Process,
     task: Option<Task<Result<T>>>,
     detach_on_drop: bool,
 }
 
 impl<T: Send + 'static> Call<T> {
-    pub(super) fn start(
+    fn start(
         process: &'static Process,
         work: impl Future<Output = Result<T>> + Send + 'static,
         detach_on_drop: bool,
@@ -58,7 +78,7 @@ impl<T: Send + 'static> Call<T> {
         let task = if executor::in_task() {
             process.executor.spawn(work)
         } else {
-            let caller = if block_on::is_blocking() { None } else { event_loop::of_current_tokio_runtime() };
+            let caller = if executor::is_blocking() { None } else { event_loop::of_current_tokio_runtime() };
             event_loop::start_call(process, caller.as_deref(), work)
         };
         Call { process, task: Some(task), detach_on_drop }

@@ -1,7 +1,7 @@
 //! The entry points that create and start the runtime on first use, and again after a fork.
 
 use crate::error::Result;
-use crate::runtime::call::{self, Call, Work};
+use crate::runtime::call::{self, Work};
 use crate::runtime::event_loop::{self, EventLoop};
 use crate::runtime::shutdown::{exit, signal};
 use crate::runtime::{Process, on_large_stack, startup, sys};
@@ -36,13 +36,7 @@ pub(crate) fn run<T: Send + 'static>(work: Work<T>) -> impl Future<Output = Resu
 
 /// Runs `work` as a task that completes even if the returned future is dropped. Shutdown waits for it.
 pub(crate) async fn run_to_completion<T: Send + 'static>(work: Work<T>) -> Result<T> {
-    let process = process()?;
-    let guard = process.background.enter();
-    let work = async move {
-        let _guard = guard;
-        work.await
-    };
-    Call::start(process, work, true).await
+    process()?.run_to_completion(work).await
 }
 
 /// Blocks on `work` for at most `budget`. Does nothing inside a task, where blocking is forbidden.

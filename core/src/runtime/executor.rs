@@ -39,6 +39,7 @@ struct Queue {
 thread_local! {
     static IS_RUNTIME_THREAD: Cell<bool> = const { Cell::new(false) };
     static IS_RUNNING_TASKS: Cell<bool> = const { Cell::new(false) };
+    pub(super) static IS_BLOCKING: Cell<bool> = const { Cell::new(false) };
 }
 
 pub(crate) fn mark_runtime_thread() {
@@ -48,6 +49,11 @@ pub(crate) fn mark_runtime_thread() {
 /// Returns whether this code runs inside one of our tasks, where nothing may block.
 pub(crate) fn in_task() -> bool {
     IS_RUNNING_TASKS.get() || IS_RUNTIME_THREAD.get()
+}
+
+/// Returns whether this thread is in a blocking call. Its event loop, if it has one, is then stalled.
+pub(crate) fn is_blocking() -> bool {
+    IS_BLOCKING.get()
 }
 
 impl Executor {

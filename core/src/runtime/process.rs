@@ -159,8 +159,12 @@ impl Process {
     /// Returns false in a forked child, and after the program has closed all descriptors. Nothing that belongs to this state may then be
     /// used, dropped or closed.
     pub(crate) fn is_current(&self) -> bool {
-        // A thread checks the descriptors before it runs tasks, so a task can skip the system call.
-        self.pid == sys::pid() && if executor::in_task() { !self.canary.known_closed() } else { self.canary.is_open() }
+        // A thread checks the descriptors before it runs tasks or starts a blocking call, so those can skip the system call.
+        match self.pid == sys::pid() {
+            true if executor::in_task() => !self.canary.known_closed(),
+            true if executor::is_blocking() => self.canary.is_open_cached(),
+            is_same_process => is_same_process && self.canary.is_open(),
+        }
     }
 
     /// Like [`Process::is_current`], but accepts a result up to a millisecond old. Meant for the middle of a call.
