@@ -46,8 +46,7 @@ pub(crate) async fn acquire(
     let run = pin!(state.run());
     let result = tokio::select! {
         biased;
-        () = client.wait_until_refused(&settings.caller) => Err(client.refusal()),
-        interrupted = client.interrupts.wait(since) => Err(interrupted),
+        error = client.wait_until_stopped(&settings.caller, since) => Err(error),
         result = run => result,
     };
     waiting.finish(result.as_ref().err().map(Error::kind));

@@ -92,7 +92,7 @@ impl ClientConfig {
             uuid,
             process,
             interrupts: Arc::new(Interrupts::new()?),
-            stage: tokio::sync::watch::Sender::new(Stage::Open),
+            stage: (Stage::Open as usize).into(),
             rate_limit_state: Slot::default(),
             atomic_state: Slot::default(),
         };

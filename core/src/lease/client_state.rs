@@ -2,9 +2,9 @@
 
 use super::{abandoned::ExitRelease, held_lock::HeldLock, registry::Registry};
 use crate::options::{Caller, MAX_DURATION};
-use crate::runtime::{Process, events, owner_thread::OwnerThread, sync::Locked};
+use crate::runtime::{Process, events, interrupt::InterruptMark, owner_thread::OwnerThread, sync::Locked};
 use crate::runtime::{ShutdownCause, ShutdownHook};
-use crate::{error::LostReason, quorum::context::Stage};
+use crate::{error::Error, error::LostReason, quorum::context::Stage};
 use futures_util::future::{BoxFuture, join, join_all};
 use std::sync::{Arc, atomic::Ordering};
 use std::{mem::ManuallyDrop, ops::Deref, time::Duration};
@@ -19,7 +19,7 @@ impl ShutdownHook for ClientState {
     fn on_shutdown(self: Arc<Self>, cause: ShutdownCause) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             match cause {
-                _ if *self.stage.borrow() == Stage::Disconnected => self.abandoned.clone().on_shutdown(cause).await,
+                _ if self.stage() == Stage::Disconnected => self.abandoned.clone().on_shutdown(cause).await,
                 ShutdownCause::Exit => self.close_at_exit().await,
                 ShutdownCause::Signal { .. } => self.release_after_death(cause).await,
             }
@@ -40,7 +40,7 @@ impl ShutdownHook for ClientState {
 impl ClientState {
     /// Whether this caller may not acquire locks, because the client is closing or a signal is ending the process.
     pub(crate) fn refuses(&self, caller: &Caller) -> bool {
-        let stage = *self.stage.borrow();
+        let stage = self.stage();
         let is_holder = || caller.is_holder || self.has_lease_of(caller);
         stage >= Stage::Closed || self.process.is_terminating() || stage == Stage::Draining && !is_holder()
     }
@@ -55,9 +55,10 @@ impl ClientState {
         holders.of(caller, &thread).any(|lock| lock.id < caller.first_new_lease && lock.held())
     }
 
-    pub(super) async fn wait_until_refused(&self, caller: &Caller) {
-        let mut stage = self.stage.subscribe();
-        while !self.refuses(caller) && stage.changed().await.is_ok() {}
+    /// Waits until the shutdown refuses `caller`, or an interrupt after `since` cancels its call. Returns the error to report.
+    pub(super) async fn wait_until_stopped(&self, caller: &Caller, since: &InterruptMark) -> Error {
+        let stop = || self.refuses(caller).then(|| self.refusal()).or_else(|| self.interrupts.since(since));
+        self.interrupts.wait_for(stop).await
     }
 
     /// Makes every lock expire just after the process has died. Until then the program runs on and notices nothing: its leases stay held,
@@ -175,15 +176,15 @@ pub(crate) struct AcquireGuard<S: Deref<Target = ClientState>>(S);
 
 impl<S: Deref<Target = ClientState>> AcquireGuard<S> {
     pub(crate) fn new(client: S) -> Self {
-        client.running_acquires.fetch_add(1, Ordering::AcqRel);
+        client.running_acquires.fetch_add(1, Ordering::SeqCst);
         Self(client)
     }
 }
 
 impl<S: Deref<Target = ClientState>> Drop for AcquireGuard<S> {
     fn drop(&mut self) {
-        self.0.running_acquires.fetch_sub(1, Ordering::AcqRel);
-        if *self.0.stage.borrow() > Stage::Open {
+        self.0.running_acquires.fetch_sub(1, Ordering::SeqCst);
+        if self.0.stage() > Stage::Open {
             self.0.work_ended.notify_waiters();
         }
     }

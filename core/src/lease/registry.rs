@@ -96,7 +96,7 @@ impl<L> Registry<L> {
     pub(super) async fn wait_idle(&self, max_leases: usize) {
         loop {
             let work_ended = self.work_ended.notified();
-            if self.leases.locked().len() <= max_leases && self.running_acquires.load(Ordering::Acquire) == 0 {
+            if self.leases.locked().len() <= max_leases && self.running_acquires.load(Ordering::SeqCst) == 0 {
                 break;
             }
             work_ended.await;

@@ -6,8 +6,8 @@ use crate::runtime::interrupt::{InterruptMark, Interrupts};
 use crate::runtime::{self, Process, ProcessLocal, clock::Clock, clock::Moment, rng::Rng};
 use crate::{options::ClientSettings, stats::Counters};
 use std::any::Any;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
-use tokio::sync::watch;
 
 /// How far the scripts let a fence differ from the clock.
 const FENCE_TOLERANCE_US: u64 = 500_000;
@@ -24,7 +24,8 @@ pub(crate) struct ClientContext {
     pub uuid: uuid::Uuid,
     pub process: &'static Process,
     pub interrupts: Arc<Interrupts>,
-    pub stage: watch::Sender<Stage>,
+    /// The index of the [`Stage`].
+    pub stage: AtomicUsize,
     pub rate_limit_state: Slot,
     pub atomic_state: Slot,
 }
@@ -70,22 +71,28 @@ impl ClientContext {
         Err(Error::new(ErrorKind::Closed, message))
     }
 
+    pub(crate) fn stage(&self) -> Stage {
+        [Stage::Open, Stage::Draining, Stage::Closed, Stage::Disconnected][self.stage.load(Ordering::SeqCst)]
+    }
+
     /// Advances the shutdown to `stage`. It never goes back.
     pub(crate) fn advance_to(&self, stage: Stage) {
-        self.stage.send_if_modified(|current| std::mem::replace(current, stage.max(*current)) < stage);
+        if self.stage.fetch_max(stage as usize, Ordering::SeqCst) < stage as usize {
+            self.interrupts.notify();
+        }
     }
 
     pub(crate) async fn wait_closed(&self) {
-        let _ = self.stage.subscribe().wait_for(|stage| *stage >= Stage::Closed).await;
+        self.interrupts.wait_for(|| self.is_closed().then_some(())).await;
     }
 
     pub(crate) fn is_closed(&self) -> bool {
-        *self.stage.borrow() >= Stage::Closed
+        self.stage() >= Stage::Closed
     }
 
     /// Returns the error for an acquire that the shutdown refuses.
     pub(crate) fn refusal(&self) -> Error {
-        if *self.stage.borrow() != Stage::Draining {
+        if self.stage() != Stage::Draining {
             return closed_error();
         }
         let message =
@@ -99,10 +106,10 @@ impl ClientContext {
         since: &InterruptMark,
         work: impl Future<Output = Result<T>>,
     ) -> Result<T> {
+        let stop = || self.is_closed().then(closed_error).or_else(|| self.interrupts.since(since));
         tokio::select! {
             biased;
-            () = self.wait_closed() => Err(closed_error()),
-            interrupted = self.interrupts.wait(since) => Err(interrupted),
+            error = self.interrupts.wait_for(stop) => Err(error),
             result = work => result,
         }
     }

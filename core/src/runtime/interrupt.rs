@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 /// The interrupt state of one client in one process.
 pub(crate) struct Interrupts {
     count: AtomicU64,
-    /// Makes the waiters check whether they were interrupted.
+    /// Makes the waiters check whether they have to stop.
     changed: Notify,
     flag: WakeFlag,
 }
@@ -29,17 +29,28 @@ impl Interrupts {
         Ok(Interrupts { count: AtomicU64::new(0), changed: Notify::new(), flag })
     }
 
-    /// Waits for an interrupt after `mark`, and returns the error to report.
-    pub(crate) async fn wait(&self, mark: &InterruptMark) -> Error {
+    /// Returns the error to report if there was an interrupt after `mark`.
+    pub(crate) fn since(&self, mark: &InterruptMark) -> Option<Error> {
+        let cancelled = mark.cancelled.as_ref().is_some_and(|flag| flag.load(Ordering::Acquire));
+        let is_interrupted = cancelled || self.count.load(Ordering::Acquire) != mark.count;
+        is_interrupted.then(|| Error::new(ErrorKind::Cancelled, "the wait was interrupted"))
+    }
+
+    /// Waits until `check` returns a value. It is called now, after each interrupt, and after [`Interrupts::notify`].
+    pub(crate) async fn wait_for<T>(&self, check: impl Fn() -> Option<T>) -> T {
         // The state decides, not the notification: an interrupt may precede this wait, and a notification may be old or someone else's.
         loop {
             let changed = self.changed.notified();
-            let cancelled = mark.cancelled.as_ref().is_some_and(|flag| flag.load(Ordering::Acquire));
-            if cancelled || self.count.load(Ordering::Acquire) != mark.count {
-                return Error::new(ErrorKind::Cancelled, "the wait was interrupted");
+            if let Some(value) = check() {
+                return value;
             }
             changed.await;
         }
+    }
+
+    /// Makes the waiters check again.
+    pub(crate) fn notify(&self) {
+        self.changed.notify_waiters();
     }
 
     /// Spawns the task that forwards the flag to the waiters.

@@ -250,7 +250,7 @@ impl HeldLock {
     pub(in crate::lease) fn set_block(self: &Arc<Self>, block: u64) {
         self.block.store(block, Ordering::SeqCst);
         // A drain may have indexed the lease without its block.
-        if self.client.process.is_current_cached() && *self.client.stage.borrow() == Stage::Draining {
+        if self.client.process.is_current_cached() && self.client.stage() == Stage::Draining {
             self.add_to(&mut self.client.holders.locked());
         }
     }
