@@ -1,36 +1,39 @@
 //! Orders the callers of one client that want the same lock. If waiting falls back to polling, one of them polls and the others queue here.
 
 use crate::runtime::{clock::Moment, sync::Locked};
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
-use tokio::sync::{Notify, OwnedMutexGuard, OwnedRwLockWriteGuard, RwLock};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
-/// The queue of each lock that has contenders, by key.
+/// The number of contenders and the queue of each lock that has any, by key.
 #[derive(Default)]
-pub(crate) struct Contenders(Mutex<HashMap<String, Arc<ContenderQueue>>>);
+pub(crate) struct Contenders(Mutex<BTreeMap<String, (usize, Arc<ContenderQueue>)>>);
 
 /// What the contenders for one lock share.
-#[derive(Default)]
 pub(super) struct ContenderQueue {
     /// The right to poll, which is granted in FIFO order.
-    turn: Arc<tokio::sync::Mutex<()>>,
-    /// Locked by a caller that found no other contender, until it knows whether it has to wait. This keeps later callers behind it.
-    first_attempt: Arc<RwLock<()>>,
+    turn: Semaphore,
+    /// Has no permits, and is closed when the first contender knows whether it has to wait. This keeps later callers behind it.
+    first_attempt: Semaphore,
     /// Notified when this client releases the lock.
     pub released: Notify,
     last_round: Mutex<LastRound>,
 }
 
 /// Whether enough servers replied to the last round of any contender.
-#[derive(Default, Clone, Copy)]
+#[derive(Clone, Copy)]
 enum LastRound {
-    #[default]
     None,
     Reachable,
     OutageSince(Moment),
 }
 
 impl ContenderQueue {
+    fn new() -> ContenderQueue {
+        let (turn, first_attempt) = (Semaphore::new(1), Semaphore::new(0));
+        ContenderQueue { turn, first_attempt, released: Notify::new(), last_round: Mutex::new(LastRound::None) }
+    }
+
     pub(super) fn record_reachable(&self) {
         *self.last_round.locked() = LastRound::Reachable;
     }
@@ -54,57 +57,57 @@ pub(crate) struct Contender<'a> {
     contenders: &'a Contenders,
     key: &'a str,
     pub(super) queue: Arc<ContenderQueue>,
-    turn: Option<OwnedMutexGuard<()>>,
-    first_attempt: Option<OwnedRwLockWriteGuard<()>>,
+    has_turn: bool,
+    /// Whether it found no other contender, and does not know yet whether it has to wait.
+    is_first_attempt: bool,
 }
 
 impl Contenders {
     pub(crate) fn enter<'a>(&'a self, key: &'a str) -> Contender<'a> {
         let mut queues = self.0.locked();
-        let existing = queues.get(key).cloned();
-        let queue = existing.unwrap_or_else(|| queues.entry(key.to_owned()).or_default().clone());
-        // One reference is the map's, and one is ours.
-        let alone = Arc::strong_count(&queue) == 2;
-        let first_attempt = alone.then(|| queue.first_attempt.clone().try_write_owned().ok()).flatten();
-        Contender { contenders: self, key, queue, turn: None, first_attempt }
+        let (count, queue) = queues.entry(key.to_owned()).or_insert_with(|| (0, Arc::new(ContenderQueue::new())));
+        *count += 1;
+        Contender { contenders: self, key, queue: queue.clone(), has_turn: false, is_first_attempt: *count == 1 }
     }
 
     /// Wakes the contender that polls for this lock, if there is one.
     pub(crate) fn notify_released(&self, key: &str) {
-        self.0.locked().get(key).inspect(|queue| queue.released.notify_one());
+        self.0.locked().get(key).inspect(|(_, queue)| queue.released.notify_one());
     }
 }
 
 impl Contender<'_> {
     /// Whether other callers of this client wanted the lock earlier.
     pub(super) fn is_contended(&self) -> bool {
-        self.first_attempt.is_none()
+        !self.is_first_attempt
     }
 
     /// Waits until the caller that came first knows whether it has to wait.
     pub(super) async fn wait_for_first_attempt(&self) {
         if self.is_contended() {
-            drop(self.queue.first_attempt.read().await);
+            drop(self.queue.first_attempt.acquire().await);
         }
     }
 
     pub(super) fn end_first_attempt(&mut self) {
-        self.first_attempt = None;
+        if std::mem::take(&mut self.is_first_attempt) {
+            self.queue.first_attempt.close();
+        }
     }
 
     pub(crate) async fn wait_turn(&mut self) {
-        self.turn = Some(self.queue.turn.clone().lock_owned().await);
+        self.has_turn = self.queue.turn.acquire().await.map(SemaphorePermit::forget).is_ok();
     }
 }
 
 impl Drop for Contender<'_> {
     fn drop(&mut self) {
-        self.turn = None;
-        self.first_attempt = None;
+        self.queue.turn.add_permits(self.has_turn.into());
+        self.end_first_attempt();
         let mut queues = self.contenders.0.locked();
-        // Only the map's reference and ours are left.
-        if Arc::strong_count(&self.queue) == 2 {
-            queues.remove(self.key);
+        match queues.get_mut(self.key) {
+            Some((count @ 2.., _)) => *count -= 1,
+            _ => drop(queues.remove(self.key)),
         }
     }
 }
@@ -133,5 +136,22 @@ mod tests {
         assert_eq!(contenders.0.locked().len(), 1);
         drop(second);
         assert!(contenders.0.locked().is_empty());
+    }
+
+    #[test]
+    fn later_callers_wait_until_the_first_attempt_ends_or_is_cancelled() {
+        let contenders = Contenders::default();
+        for is_cancelled in [false, true] {
+            let [mut first, second] = std::array::from_fn(|_| contenders.enter("a"));
+            assert!(first.wait_for_first_attempt().now_or_never().is_some());
+            let mut waiting = Box::pin(second.wait_for_first_attempt());
+            assert!(waiting.as_mut().now_or_never().is_none());
+            match is_cancelled {
+                true => drop(first),
+                false => first.end_first_attempt(),
+            }
+            assert!(waiting.now_or_never().is_some());
+            assert!(contenders.enter("a").wait_for_first_attempt().now_or_never().is_some());
+        }
     }
 }
