@@ -209,7 +209,8 @@ impl AcquireState<'_> {
         if blocks.iter().all(|block| *block == SOME_BLOCK) {
             return None;
         }
-        let held = self.client.leases_where(|lock| lock.key() == key && lock.is_held_throughout(blocks));
+        let mut held = self.client.leases_like(key, usize::MAX);
+        held.retain(|lock| lock.key() == key && lock.is_held_throughout(blocks));
         if held.is_empty() {
             return None;
         }

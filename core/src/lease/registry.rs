@@ -71,11 +71,11 @@ impl<L> Registry<L> {
         self.work_ended.notify_waiters();
     }
 
-    /// Returns the latest lease whose key has the same hash as `key`.
-    pub(super) fn latest_lease_like(&self, key: &str) -> Option<Arc<L>> {
-        let hash = hash(key);
-        let &(_, id) = self.ids_by_key.locked().range((hash, 0)..=(hash, u64::MAX)).next_back()?;
-        self.leases.locked().get(&id)?.upgrade()
+    /// Returns the latest `count` leases whose key has the same hash as `key`.
+    pub(super) fn leases_like(&self, key: &str, count: usize) -> Vec<Arc<L>> {
+        let (hash, leases, ids) = (hash(key), self.leases.locked(), self.ids_by_key.locked());
+        let latest = ids.range((hash, 0)..=(hash, u64::MAX)).rev().take(count);
+        latest.filter_map(|(_, id)| leases.get(id)?.upgrade()).collect()
     }
 
     pub(super) fn find_lease(&self, matches: impl Fn(&L) -> bool) -> Option<Arc<L>> {
