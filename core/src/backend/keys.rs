@@ -86,7 +86,7 @@ fn has_reserved_suffix(name: &str) -> bool {
 pub(crate) fn for_mode(name: &str, settings: &ClientSettings, mode: Mode) -> Result<Keys> {
     match mode.key_suffix() {
         None => for_lock(name, settings),
-        Some(suffix) => Ok(Keys::new(&side_key(name, settings, suffix)?, None, mode)),
+        Some(suffix) => Ok(Keys::new(side_key(name, settings, suffix)?, None, mode)),
     }
 }
 
@@ -95,7 +95,7 @@ pub(crate) fn from_lock_key(key: &str, settings: &ClientSettings, mode: Mode) ->
     if settings.exact_keys && mode == Mode::Exclusive {
         Some(Keys::exclusive(key, settings))
     } else {
-        key.strip_prefix(&settings.prefix).and_then(hash_tag).map(|_| Keys::new(key, None, mode))
+        key.strip_prefix(&settings.prefix).and_then(hash_tag).map(|_| Keys::new(key.to_owned(), None, mode))
     }
 }
 
@@ -119,26 +119,27 @@ impl Keys {
     }
 
     fn exclusive(name: &str, settings: &ClientSettings) -> Keys {
-        Keys::new(&base(name, settings), settings.exact_keys.then_some(name), Mode::Exclusive)
+        Keys::new(base(name, settings), settings.exact_keys.then_some(name), Mode::Exclusive)
     }
 
-    fn new(base: &str, exact: Option<&str>, mode: Mode) -> Keys {
-        let key_names = |lock: &str, base: &str| KeyNames {
-            lock: lock.to_owned(),
-            fence: [base, ":fence"].concat(),
-            label: [base, ":label"].concat(),
-            queue: [base, ":queue"].concat(),
-            mode,
-            default_keys: None,
+    fn new(base: String, exact: Option<&str>, mode: Mode) -> Keys {
+        let key_names = |base: String| {
+            let [fence, label, queue] = [":fence", ":label", ":queue"].map(|suffix| [base.as_str(), suffix].concat());
+            KeyNames { lock: base, fence, label, queue, mode, default_keys: None }
         };
-        let default = key_names(base, base);
-        let Some(name) = exact.filter(|name| *name != base) else { return Keys(Arc::new(default)) };
+        let default = key_names(base);
+        let Some(name) = exact.filter(|name| *name != default.lock) else { return Keys(Arc::new(default)) };
         // These side keys collide with no lock, because a name with a hash tag must not end in these suffixes. `a` and `{a}` share their
         // default keys but are two locks here, so their suffixes differ.
-        let own = key_names(name, &[base, if hash_tag(name).is_some() { ":label" } else { ":fence" }].concat());
+        let own =
+            key_names([default.lock.as_str(), if hash_tag(name).is_some() { ":label" } else { ":fence" }].concat());
         let is_only_a_tag = hash_tag(name).is_some_and(|tag| tag.len() + 2 == name.len());
         let queue = if is_only_a_tag { own.queue.clone() } else { default.queue };
-        Keys(Arc::new(KeyNames { default_keys: Some([default.fence, default.lock, queue]), ..own }))
+        Keys(Arc::new(KeyNames {
+            lock: name.to_owned(),
+            default_keys: Some([default.fence, default.lock, queue]),
+            ..own
+        }))
     }
 }
 

@@ -16,14 +16,12 @@ pub(crate) fn generate(rng: &dyn Rng, client: &uuid::Uuid, keys: &Keys) -> Strin
     if keys.default_keys.is_some() {
         bytes[..EXACT_KEYS_MARKER.len()].copy_from_slice(&EXACT_KEYS_MARKER);
     }
-    let mut token = String::with_capacity(73);
-    token.push_str(client.simple().encode_lower(&mut [0; 32]));
-    token.push('.');
-    for byte in bytes {
-        for digit in [byte >> 4, byte & 15] {
-            token.push(char::from(b"0123456789abcdef"[usize::from(digit)]));
-        }
+    let mut text = [b'.'; 73];
+    client.simple().encode_lower(&mut text);
+    for (digits, byte) in text[33..].chunks_exact_mut(2).zip(bytes) {
+        digits.copy_from_slice(&[byte >> 4, byte & 15].map(|digit| b"0123456789abcdef"[usize::from(digit)]));
     }
+    let mut token = str::from_utf8(&text).expect("hex digits are ASCII").to_owned();
     keys.mode.append_to(&mut token);
     token
 }

@@ -13,7 +13,7 @@ use crate::backend::{keys::Keys, mode::Mode, request::IfBusy, subscriptions::Sub
 use crate::error::{Error, ErrorKind, Result};
 use crate::options::{LockSettings, SOME_BLOCK};
 use crate::quorum::retry::{INITIAL_BACKOFF, MAX_BACKOFF, timeout_at};
-use crate::quorum::votes;
+use crate::quorum::{per_server::PerServer, votes};
 use crate::runtime::{events, executor, interrupt::InterruptMark};
 use futures_util::future::join_all;
 use std::{pin::pin, sync::Arc, time::Duration};
@@ -235,7 +235,7 @@ impl AcquireState<'_> {
     /// Subscribes to each server's notifications, if the lock is `contended` or the client is already subscribed on a majority.
     fn subscribe(&self, contended: bool) -> Option<Vec<Subscription>> {
         let (key, backends) = (&self.keys.lock, &self.client.backends);
-        let existing: Vec<_> = backends.iter().map(|backend| backend.join_subscription(key)).collect();
+        let existing: PerServer<_> = backends.iter().map(|backend| backend.join_subscription(key)).collect();
         let subscribed = existing.iter().flatten().count() >= votes::majority(backends.len());
         let all = existing.into_iter().zip(backends).map(|(it, backend)| it.unwrap_or_else(|| backend.subscribe(key)));
         (contended || subscribed).then(|| all.collect())

@@ -3,7 +3,9 @@
 use super::{client_state::ClientState, held_lock::HeldLock};
 use crate::backend::{keys::Keys, mode::Mode};
 use crate::options::{LockSettings, Wait};
+use crate::quorum::per_server::PerServer;
 use crate::runtime::{clock::Moment, events};
+use smallvec::smallvec;
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
@@ -36,7 +38,7 @@ pub(super) struct AcquireState<'a> {
     pub ticket: i64,
     pub attempts: u32,
     /// Each server's last reply, worded for an error.
-    pub causes: Vec<Option<String>>,
+    pub causes: PerServer<Option<String>>,
     /// Whether a server may still grant the lock, until the rollback reaches it.
     pub outcome_unknown: bool,
     /// The result of the last round that was not cancelled by the end of the wait.
@@ -69,7 +71,7 @@ impl<'a> AcquireState<'a> {
             // All servers of a quorum must order waiters alike, so the client picks the ticket. A single server assigns it.
             ticket: if client.backends.len() == 1 { 0 } else { client.clock.wall_us() as i64 },
             attempts: 0,
-            causes: vec![None; client.backends.len()],
+            causes: smallvec![None; client.backends.len()],
             outcome_unknown: false,
             last_failure: AttemptFailure::NoQuorum,
             saw_holder: client.backends.len() == 1,

@@ -1,7 +1,8 @@
 //! A confirmed grant, from which a lease starts, and the times that a grant must respect.
 
 use crate::options::{ClientSettings, LockSettings};
-use crate::{quorum::votes, runtime::clock::Moment};
+use crate::quorum::{per_server::PerServer, votes};
+use crate::runtime::clock::Moment;
 use futures_util::future::BoxFuture;
 use std::sync::{Arc, atomic::AtomicBool};
 use std::time::Duration;
@@ -17,7 +18,7 @@ pub(crate) struct Granted {
     /// When the grant expires on the servers. The lease may have to be confirmed again before that.
     pub deadline: Moment,
     /// For each server, whether it may have granted the lock.
-    pub may_hold: Vec<bool>,
+    pub may_hold: PerServer<bool>,
     /// For each server of a quorum, whether it has confirmed the grant. `pending_replies` may set more.
     pub present: Arc<[AtomicBool]>,
 }

@@ -13,9 +13,10 @@ use crate::backend::reply::{AcquireReply, Expiry, Ownership};
 use crate::backend::request::{Acquire, Grant, IfBusy};
 use crate::backend::{interface::Backend, keys::Keys, mode::Mode, token};
 use crate::quorum::fence_agreement::{FenceAgreement, Step};
-use crate::quorum::{in_flight::InFlight, retry::timeout_at, votes};
+use crate::quorum::{in_flight::InFlight, per_server::PerServer, retry::timeout_at, votes};
 use crate::runtime::{clock::Moment, events};
 use crate::{error::backend::BackendError, options::LockSettings};
+use smallvec::smallvec;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
@@ -47,7 +48,7 @@ pub(super) struct Round {
     started: Moment,
     agreement: FenceAgreement,
     /// Each server's last result, or `None` before its first.
-    results: Vec<Option<Result<(), BackendError>>>,
+    results: PerServer<Option<Result<(), BackendError>>>,
     pub rivals: Rivals,
     /// When a busy server handled the request, by its own clock. It is 0 if none has reported that.
     pub server_time_us: i64,
@@ -85,7 +86,7 @@ impl Round {
             token,
             started,
             agreement: FenceAgreement::new(n),
-            results: vec![None; n],
+            results: smallvec![None; n],
             rivals: Rivals::new(n),
             server_time_us: 0,
             acquires,
@@ -123,10 +124,11 @@ impl Round {
 
     fn into_grant(mut self, fence: u64, deadline: Moment) -> Granted {
         self.needs_rollback = false;
-        let (token, started, n) = (self.token.clone(), self.started, self.results.len());
+        let (started, n) = (self.started, self.results.len());
         let may_hold = (0..n).map(|server| self.may_hold(server)).collect();
         let present = presence_flags(n, |server| self.agreement.confirms(server));
         let pending = !self.acquires.is_empty() || !self.raises.is_empty();
+        let token = if pending { self.token.clone() } else { std::mem::take(&mut self.token) };
         let pending_replies = pending.then(|| Box::pin(self.finish(present.clone())) as _);
         Granted { pending_replies, token, fence, started, deadline, may_hold, present }
     }

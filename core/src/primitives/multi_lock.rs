@@ -156,7 +156,7 @@ async fn try_acquire_atomically(
         return Ok(None);
     }
     let mut leases = locks.iter().zip(attempts).map(|((name, keys), attempt)| {
-        let (token, may_hold, present) = (attempt.into_token(), vec![true], Arc::default());
+        let (token, may_hold, present) = (attempt.into_token(), [true].into(), Arc::default());
         let granted = Granted { pending_replies: None, token, fence, started, deadline, may_hold, present };
         Lease::new(HeldLock::start(client, name, keys, settings, granted))
     });

@@ -3,7 +3,7 @@
 use crate::backend::{interface::Backend, reply::Response};
 use crate::error::{self, Error, ErrorKind, Outcome, backend::BackendError, summary};
 use crate::quorum::votes::{Others, Tally, Verdict, elected, majority, upheld};
-use crate::quorum::{context::ClientContext, in_flight::InFlight};
+use crate::quorum::{context::ClientContext, in_flight::InFlight, per_server::PerServer};
 use crate::runtime::clock::Moment;
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 pub(crate) struct Ballot<R> {
     pub tally: Tally,
     /// Each server's result, or `None` while it is pending.
-    pub results: Vec<Option<Result<R, BackendError>>>,
+    pub results: PerServer<Option<Result<R, BackendError>>>,
     in_flight: InFlight<Result<R, BackendError>>,
     is_yes: fn(&R) -> bool,
     guard: Option<RestartGuard>,

@@ -5,7 +5,9 @@
 //! otherwise two leases could complete in the opposite order of their fences.
 
 use crate::backend::vote::Vote;
+use crate::quorum::per_server::PerServer;
 use crate::quorum::votes::{Others, elected, majority};
+use smallvec::smallvec;
 use std::time::Duration;
 
 /// One server's state, from its reply to the acquire or to the raise that followed.
@@ -34,9 +36,9 @@ impl State {
 
 #[derive(Debug)]
 pub(crate) struct FenceAgreement {
-    servers: Vec<State>,
+    servers: PerServer<State>,
     /// How much each server's grant counts.
-    votes: Vec<Vote>,
+    votes: PerServer<Vote>,
     /// F, once a majority has granted the lock.
     fence: Option<u64>,
     /// The smallest fence that a server refused as too high. Only smaller ones can be confirmed.
@@ -63,8 +65,8 @@ pub(crate) enum Step {
 impl FenceAgreement {
     pub(crate) fn new(n: usize) -> Self {
         Self {
-            servers: vec![State::Pending; n],
-            votes: vec![Vote::default(); n],
+            servers: smallvec![State::Pending; n],
+            votes: smallvec![Vote::default(); n],
             fence: None,
             fence_limit: u64::MAX,
             min_fence: 0,

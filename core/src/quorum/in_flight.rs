@@ -1,15 +1,16 @@
 //! Requests in flight to several servers.
 
+use crate::quorum::per_server::PerServer;
 use futures_util::future::BoxFuture;
 use std::{future::poll_fn, task::Poll};
 
 /// The requests, each with its server's index. There are few, so all are polled each time: `FuturesUnordered` is made for thousands, and
 /// costs its task one more wake-up.
-pub(crate) struct InFlight<T>(Vec<(usize, BoxFuture<'static, T>)>);
+pub(crate) struct InFlight<T>(PerServer<(usize, BoxFuture<'static, T>)>);
 
 impl<T: Send + 'static> InFlight<T> {
     pub(crate) fn new() -> InFlight<T> {
-        InFlight(Vec::new())
+        InFlight(PerServer::new())
     }
 
     /// Adds a request. It starts when [`InFlight::next`] is awaited.

@@ -4,5 +4,6 @@ pub(crate) mod ballot;
 pub(crate) mod context;
 pub(crate) mod fence_agreement;
 pub(crate) mod in_flight;
+pub(crate) mod per_server;
 pub(crate) mod retry;
 pub(crate) mod votes;

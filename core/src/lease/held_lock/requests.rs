@@ -251,8 +251,12 @@ impl HeldLock {
 
     /// Waits until nothing else is being sent for this lock. The end of the lease cancels such work, and what was already sent stays ahead
     /// on its connection.
-    async fn send_exclusively(&self) -> (MutexGuard<'_, ()>, MutexGuard<'_, ()>) {
-        (self.sending.lock().await, self.pending_acquire.lock().await)
+    async fn send_exclusively(&self) -> MutexGuard<'_, ()> {
+        let sending = self.sending.lock().await;
+        if let Some(pending_acquire) = &self.pending_acquire {
+            drop(pending_acquire.lock().await);
+        }
+        sending
     }
 
     /// Waits for the requests that are being sent for this lock.

@@ -11,7 +11,7 @@ use crate::lease::holders::Holders;
 use crate::lease::loss_callback::{Callback, RunOn};
 use crate::lease::{abandoned::ExitRelease, grant::Granted, registry::Registry};
 use crate::options::LockSettings;
-use crate::quorum::{context::Stage, votes};
+use crate::quorum::{context::Stage, per_server::PerServer, votes};
 use crate::runtime::{Process, clock::Moment, events, owner_thread::OwnerThread, sync::Locked};
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -41,7 +41,7 @@ pub(crate) struct HeldLock {
     pub(super) fence: AtomicU64,
     pub(super) label: String,
     /// For each server, whether it may hold our lock, so that the release must reach it.
-    pub(super) may_hold: Arc<[AtomicBool]>,
+    pub(super) may_hold: PerServer<AtomicBool>,
     pub(super) quorum: QuorumView,
     renew: AtomicBool,
     /// An extension may change the TTL, which then applies to renewals too.
@@ -85,8 +85,8 @@ pub(crate) struct HeldLock {
     pub on_end: Notify,
     /// Notified when the deadline or the watchdog's schedule changes.
     pub(in crate::lease) wake_watchdog: Notify,
-    /// Locked while requests of the acquire are still in flight, because a release must not overtake them.
-    pub(super) pending_acquire: Arc<Mutex<()>>,
+    /// Locked while requests of the acquire are still in flight, because a release must not overtake them. `None` if there were none.
+    pub(super) pending_acquire: Option<Arc<Mutex<()>>>,
     /// Serializes the extensions of this lock, and the release after them.
     pub(super) sending: Arc<Mutex<()>>,
     pub(in crate::lease) callback: Callback,
@@ -139,12 +139,12 @@ impl HeldLock {
             last_failure: LastFailure::default(),
             on_end: Notify::new(),
             wake_watchdog: Notify::new(),
-            pending_acquire: Arc::default(),
+            pending_acquire: granted.pending_replies.is_some().then(Arc::default),
             sending: Arc::default(),
             callback: Callback::default(),
         });
         if let Some(pending_replies) = granted.pending_replies
-            && let Ok(guard) = lock.pending_acquire.clone().try_lock_owned()
+            && let Some(Ok(guard)) = lock.pending_acquire.clone().map(Mutex::try_lock_owned)
         {
             let lock = lock.clone();
             client.process.spawn(async move {
