@@ -80,12 +80,12 @@ class AsyncLock(BaseLock["asyncio.Task[Any] | None", "AsyncLease"], _habits.Asyn
         lease = await acquire_lease(self._native, self._reentrant)
         lease._begin_block(block)
         self._leases[block.number] = task, lease
-        return lease._enter(sys._getframe(1))
+        return lease._enter(sys._getframe(1), task)
 
     async def __aexit__(
         self, exc_type: type[BaseException] | None, exc: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        await self._left(asyncio.current_task()).__aexit__(exc_type, exc, traceback)
+        await self._left(asyncio.current_task).__aexit__(exc_type, exc, traceback)
 
 
 class AsyncSemaphore(AsyncLock):
@@ -293,12 +293,12 @@ class AsyncLease(BaseLease, _habits.AsyncOnly):
         return await run(self._native.wait_lost(timeout))
 
     async def __aenter__(self) -> Self:
-        return self._enter(sys._getframe(1))
+        return self._enter(sys._getframe(1), asyncio.current_task())
 
-    def _enter(self, frame: FrameType) -> Self:
-        self._scope = Scope(self._native, frame)
+    def _enter(self, frame: FrameType, task: "asyncio.Task[Any] | None") -> Self:
+        self._scope = Scope(self._native, frame, task)
         if self._block is None:
-            self._begin_block(_blocks.Block(frame, asyncio.current_task()))
+            self._begin_block(_blocks.Block(frame, task))
             _blocks.remember(self)
         enter_block(self)
         return self

@@ -1,7 +1,7 @@
 """What the blocking and the asyncio half share: all that neither blocks nor awaits."""
 
 import sys
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from datetime import timedelta
 from os import PathLike
 from types import EllipsisType
@@ -48,11 +48,16 @@ class ProcessBound:
         )
 
 
-class Settled(Protocol):
-    """What is told of a call's end: the future of an event loop, or what a greenlet waits for."""
+class Notified(Protocol):
+    """Receives an event from a queue, unless it is done."""
 
     def done(self) -> bool: ...
     def set_result(self, result: Any, /) -> None: ...
+
+
+class Settled(Notified, Protocol):
+    """What is told of a call's end: the future of an event loop, or what a greenlet waits for."""
+
     def set_exception(self, exception: BaseException, /) -> None: ...
 
 
@@ -256,10 +261,12 @@ class BaseLock(Named[_quorlock.Lock], Generic[Owner, L]):
     if not TYPE_CHECKING:
         __getattr__ = _habits.missing_lock_attribute
 
-    def _left(self, owner: Owner) -> L:
+    def _left(self, current_owner: Callable[[], Owner]) -> L:
         """Remove and return the lease of the block that ends. Call it directly from `__exit__` or `__aexit__`."""
+        numbers = [*self._leases.copy()]
         try:
-            numbers = around(sys._getframe(2))
+            # Usually the lock has only one block.
+            numbers = numbers if len(numbers) == 1 else around(sys._getframe(2))
         except ValueError:  # The caller is not Python code, for example atexit.
             numbers = []
         # A `with` statement is identified by its frame, because any thread may resume or finalize a generator.
@@ -267,6 +274,7 @@ class BaseLock(Named[_quorlock.Lock], Generic[Owner, L]):
             if (entry := self._leases.pop(number, None)) is not None:
                 return entry[1]
         # A helper such as ExitStack enters and exits in different frames. Take the owner's newest lease, or else anybody's.
+        owner = current_owner()
         while entries := self._leases.copy():
             number = next((number for number in reversed(entries) if entries[number][0] == owner), next(reversed(entries)))
             if (entry := self._leases.pop(number, None)) is not None:

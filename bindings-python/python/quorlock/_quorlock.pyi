@@ -1,13 +1,12 @@
 """The native module. It makes no promises: use the package around it."""
 
-from asyncio import Future
 from collections.abc import Callable, Iterable
 from os import PathLike
 from types import EllipsisType, GenericAlias
 from typing import Any, ClassVar, Generic, TypeAlias, TypeVar, final
 
 from ._atomic import Keys, Reply, Value, Word
-from ._base import Duration, LockOptions, Settled, UrlObject
+from ._base import Duration, LockOptions, Notified, Settled, UrlObject
 from ._info import HolderRow, LockRow
 from ._job_record import RecordRow
 from ._scheduled import SkipRow
@@ -211,7 +210,7 @@ class Lease:
     def export(self) -> Call[str]: ...
     def downgrade(self) -> Call[Lease]: ...
     def wait_lost(self, timeout: Duration | None) -> Call[bool]: ...
-    def watch(self, queue: Queue, future: Future[str]) -> None: ...
+    def watch(self, queue: Queue, future: Notified) -> None: ...
     @property
     def nested(self) -> bool: ...
     def make_reentrant(self) -> None: ...

@@ -24,10 +24,9 @@ class Scope:
     """From entering a block to leaving it, in one task. Cancels as asyncio.timeout does: a cancellation by somebody
     else is told apart by the task's count of them, and goes on."""
 
-    __slots__ = ("_cancelled", "_cancelling", "_generator", "_lost", "_native", "_task")
+    __slots__ = ("_cancelled", "_cancelling", "_generator", "_left", "_native", "_task")
 
-    def __init__(self, native: _quorlock.Lease, frame: FrameType) -> None:
-        task = asyncio.current_task()
+    def __init__(self, native: _quorlock.Lease, frame: FrameType, task: "asyncio.Task[Any] | None") -> None:
         if task is None:
             raise RuntimeError("a lease can only be entered inside a task")
         self._native = native
@@ -36,12 +35,18 @@ class Scope:
         self._cancelled = False
         loop = task.get_loop()
         self._generator = _iterated(frame, loop)
-        self._lost: asyncio.Future[str] | None = loop.create_future()
-        self._lost.add_done_callback(self._on_lost)
-        native.watch(queue_of(loop), self._lost)
+        self._left = False
+        # Few leases are lost, so the scope takes the place of a future, which would cost more than all else here.
+        native.watch(queue_of(loop), self)
+
+    def done(self) -> bool:
+        return self._left
+
+    def set_result(self, _reason: str) -> None:
+        self._task.get_loop().call_soon(self._on_lost)
 
     def _on_lost(self, _: object = None) -> None:
-        if self._lost is None:
+        if self._left:
             return
         if self._generator is not None:
             generator, task = self._generator(), self._task
@@ -60,7 +65,7 @@ class Scope:
 
     async def leave(self, exc: BaseException | None) -> None:
         """Releases the lease, whatever cancels this task; then raises what must be raised."""
-        self._lost = None
+        self._left = True
         self._native.unwatch()
         loss: QuorlockError | None = None
         late: asyncio.CancelledError | None = None

@@ -85,7 +85,7 @@ class Lock(BaseLock[int, "Lease"]):
     def __exit__(
         self, exc_type: type[BaseException] | None, exc: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        self._left(_greenlets.current()).__exit__(exc_type, exc, traceback)
+        self._left(_greenlets.current).__exit__(exc_type, exc, traceback)
 
 
 class Semaphore(Lock):
