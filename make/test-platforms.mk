@@ -37,6 +37,15 @@ test-windows-build: setup-windows $(TOOLS)/.made ## cross-compile for Windows
 test-windows-run: setup-windows setup-redis setup-tls setup-databases testbed ## run the Windows build under Wine
 	tests/platforms/windows/test.sh
 
+# In this mode no caller runs the tasks, and they run in parallel.
+ON_WORKERS := export QUORLOCK_WORKER_THREADS=2;
+.PHONY: test-worker-threads
+test-worker-threads: $(PYTEST_NEEDS) setup-databases npm ## run the scenarios in every language with QUORLOCK_WORKER_THREADS=2
+	$(ON_WORKERS) $(RUST_TESTS) --test servers -- $(THREADS) conformance:: $(addprefix --skip ,$(RUST_SLOW))
+	$(ON_WORKERS) $(PYTEST) bindings-python/tests/test_conformance.py -k 'test_conformance[sync-'
+	$(ON_WORKERS) $(NODE_TESTS) tests/conformance.test.js
+	$(ON_WORKERS) bindings-c/test.sh scenarios
+
 .PHONY: test-free-threaded test-runtimes
 test-free-threaded: setup-redis setup-tls wheel-free-threaded testbed ## run the Python tests on Python 3.14t, without the GIL
 	tests/platforms/free_threaded.sh $(DIST)/free-threaded/*.whl

@@ -1,13 +1,13 @@
 # `make test` and `make test-all`: which parts they run, and in which order.
 
 # tools/parts.sh runs the lanes concurrently, and the parts of a lane in order. The BEHIND lanes have idle priority, for parts without
-# deadlines. c, examples, demo, faults and bench must share a lane, because they replace or install the C library in target/ci.
+# deadlines. c, examples, demo, faults, bench and worker-threads must share a lane, because they replace or install the C library in target/ci.
 # free-threaded belongs there too, because it replaces the Python module that the demo builds.
 LANES := "rust-fast outside-fast" "node-fast c-fast python-fast compatibility-fast"
 BEHIND := "lint header sim-fast"
 # The other lanes start when the first two have ended, and operations runs alone: dozens of servers, an emulator, Wine or an unoptimized core
 # would break the time bounds of other tests. The first idle lane compiles for them in advance, and the second may continue beside them.
-SLOW_LANES := "python-slow node-slow outside-slow rust-slow model" "faults c-slow compatibility-slow demo examples bench free-threaded runtimes" \
+SLOW_LANES := "python-slow node-slow outside-slow rust-slow model" "faults c-slow compatibility-slow demo examples bench worker-threads free-threaded runtimes" \
   "@model @runtimes operations @cross-build portable @windows-build windows-run" "@operations @cross-build musl arm64"
 SLOW_BEHIND := "cross-build windows-build" "sim mutants platforms docs git-url workflows @cross-build packages compatibility-rust"
 
