@@ -16,12 +16,12 @@ from .worker import Worker, workers
 # The smoke test fails if a count rounds to more than its limit. Raise one only on purpose.
 LIMITS: dict[str, dict[str, int]] = {
     # On Redis, in every language. Per pair, except for the last.
-    "every worker": {"commands": 2, "in scripts": 7, "thread switches": 0, "in scripts per handoff": 20},
-    "quorlock-rust": {"allocations": 53},
-    "quorlock-c": {"allocations": 56},
-    "quorlock-py": {"allocations": 59},
-    "quorlock-py-async": {"allocations": 60},
-    "quorlock-node": {"allocations": 76},
+    "every worker": {"commands": 2, "arguments": 16, "in scripts": 7, "thread switches": 0, "in scripts per handoff": 20},
+    "quorlock-rust": {"allocations": 37},
+    "quorlock-c": {"allocations": 40},
+    "quorlock-py": {"allocations": 43},
+    "quorlock-py-async": {"allocations": 45},
+    "quorlock-node": {"allocations": 59},
     # Round trips, as counted by round_trips.py.
     "redis": {"pair": 2, "new name": 2, "first pair": 3},
     "postgresql": {"pair": 2, "new name": 2, "first pair": 7},
@@ -49,7 +49,9 @@ def count(worker: Worker, counter: Path) -> dict[str, float]:
     took = worker.ask(cmd="pairs", n=PAIRS, tasks=1, key="costs", ttl_ms=TTL)["wall_us"]
     # It also wakes for each tick of the request timeouts.
     found = {"thread switches": max(0, sleeps(worker) - slept - took / TICK_US), "allocations": allocations() - allocated}
-    seen = commands.count(commands.parse(monitor.end()))
+    lines = list(commands.parse(monitor.end()))
+    seen = commands.count(lines)
+    found["arguments"] = sum(len(words) - 1 for _, in_script, words in lines if not in_script)
     found |= {"commands": sum(seen["sent"].values()), "in scripts": sum(seen["inner"].values())}
     return {what: total / PAIRS for what, total in found.items()}
 

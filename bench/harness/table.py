@@ -6,6 +6,7 @@ from .names import label_headings
 from .options import ALL_PEERS, CLIENTS, A
 from .results import load
 from .shares import SHARES
+from .uncontended import references
 
 FAULTS = ("up", "hung1", "killed1", "killed2", "killed3", "hung3")
 
@@ -43,7 +44,8 @@ def m1(results):
         [[p, fmt(d["p50"]), fmt(d["p50_x"], 2), fmt(d.get("awake_p50")), fmt(d.get("awake_x"), 2), fmt(d["p99"]), fmt(d["pairs_s"]),
           fmt(d["cpu_us"]), fmt(d["cpu_x"], 1), fmt(d["srv_us"], 1), fmt(d.get("srv_x"), 1),
           fmt(d["c64_pairs_s"]), fmt(d["c64_x"], 2), fmt(d["c64_cpu_us"]), fmt(d.get("c_x"), 2),
-          fmt(d.get("redlock_x"), 2), fmt(d.get("default_x"), 2), aim(p, "M1", d)[1]] for _, p, d in found])
+          fmt(d.get("redlock_x"), 2), fmt(d.get("default_x"), 2),
+          aim(p, "M1", d)[1] if all(d.get(ratio) for ratio in references(p)) else ""] for _, p, d in found])
 
 
 def aim(p, metric, figures):
@@ -211,7 +213,7 @@ def latency(results: dict) -> list[str]:
 
 
 def costs(results):
-    counted = ("commands", "in scripts", "thread switches", "allocations", "in scripts per handoff")
+    counted = ("commands", "arguments", "in scripts", "thread switches", "allocations", "in scripts per handoff")
     yield from tab("Operation counts on Redis, per pair unless noted", " | ".join(("peer", *counted)),
                    [[p, *(fmt(d.get(what), 1) for what in counted)] for p, _, d in found(results, "costs")])
     yield from tab(

@@ -37,7 +37,7 @@ def outer_share(w, srv):
 def references(peer: str) -> dict[str, str]:
     """Return the peers that this one is compared with, apart from the baseline, by the key of the ratio."""
     if peer.startswith("quorlock-py"):
-        return {"c_x": "quorlock-c-before" if PEERS[peer].get("before") else "quorlock-c"}
+        return {"c_x": "quorlock-c-before" if peer.endswith("-before") else "quorlock-c"}
     if peer.startswith("threads-"):
         return {"default_x": peer.replace("threads-", "quorlock-")}
     return {"redlock_x": "redlock5"} if peer.startswith("quorlock-node") else {}
