@@ -224,7 +224,7 @@ def costs(results):
 
 def before_and_after(results: dict) -> list[str]:
     compared = {
-        "M1": {"p50": "pair p50 us", "c_x": "pair p50 x C", "c64_pairs_s": "64 tasks: pairs/s", "srv_us": "server us/pair"},
+        "M1": {"p50_x": "pair p50 x baseline", "c_x": "pair p50 x C", "c64_x": "64 tasks x baseline", "srv_x": "server x baseline"},
         "startup": {"held_ms": "ms until it holds the lock"},
         "M2drain": {"handovers_s": "handoffs/s", "handovers_s_x": "handoffs/s x baseline", "inner_per_handover": "in scripts per handoff"},
         "M2one": {"gap_p50": "handoff p50 us"},

@@ -3,14 +3,20 @@ import collections
 import contextlib
 import random
 import subprocess
+from collections.abc import Callable
 
 from . import commands
-from .machine import QUIET, awake, busy_ticks, log, measured, med, pct
+from .machine import awake, log, measured, med, pct
 from .options import PEERS, SHORT, TTL, A
 from .results import save
 from .servers import Monitor, S
 from .time_limit import until_time_limit
-from .worker import Hung, workers
+from .worker import Hung, Worker, workers
+
+BURSTS = 1 if A.quick else 10
+FIGURES = ("p50", "awake_p50", "p99", "pairs_s", "cpu_us", "srv_us", "c64_pairs_s", "c64_cpu_us", "c64_p99")
+# The multiples of the baseline, and the figure of each.
+RATIOS = {"p50_x": "p50", "c64_x": "c64_pairs_s", "cpu_x": "cpu_us", "awake_x": "awake_p50", "srv_x": "srv_us"}
 
 
 def redis_benchmark(port, c, n):
@@ -43,6 +49,63 @@ def references(peer: str) -> dict[str, str]:
     return {"redlock_x": "redlock5"} if peer.startswith("quorlock-node") else {}
 
 
+def alone(w: Worker, share: dict[str, float]) -> dict:
+    S[0].cmd("CONFIG", "RESETSTAT")
+    a = w.ask(cmd="pairs", n=A.pairs // BURSTS, tasks=1, key="m1", ttl_ms=TTL, max_ms=400)
+    n = len(a["lat_us"])
+    if not n:
+        raise Hung(f"no pair succeeded: {a['errors'][:1]}")
+    server_us = sum(us * share.get(c.split("|")[0], 0) for c, us in S[0].stats("usec").items())
+    return {"p50": pct(a["lat_us"], 50), "p99": pct(a["lat_us"], 99), "pairs_s": n / a["wall_us"] * 1e6, "cpu_us": a["cpu_us"] / n,
+            "srv_us": server_us / n, "errors": a["errors"][:3]}
+
+
+def alone_on_awake_cores(w: Worker, share: dict[str, float]) -> dict:
+    burst = alone(w, share)
+    return {"awake_p50": burst["p50"], "errors": burst["errors"]}
+
+
+def together(w: Worker, _: dict[str, float]) -> dict:
+    b = w.ask(cmd="pairs", n=64 * max(10, A.pairs // 64), tasks=64, key="m1c", ttl_ms=TTL, max_ms=4000)
+    n = len(b["lat_us"])
+    return {"c64_pairs_s": n / b["wall_us"] * 1e6, "c64_cpu_us": b["cpu_us"] / max(1, n), "c64_p99": pct(b["lat_us"], 99),
+            "errors": b["errors"][:3]}
+
+
+def run_round(names: list[str], runs: dict[str, list[dict]]) -> None:
+    """Start every peer's worker, and let them take turns.
+
+    A shared machine changes its speed within seconds. So a turn is a short burst, and is compared with one of the baseline just before it.
+    """
+    ready: dict[str, tuple[Worker, dict[str, float]]] = {}
+
+    def take_turns(measure: Callable[..., dict], times: int) -> None:
+        for peer in (peer for _ in range(times) for peer in random.sample(list(ready), len(ready))):
+            try:
+                floor = measure(*ready["floor-rust"]) if "floor-rust" in ready else {}
+                own = floor if peer == "floor-rust" else measure(*ready[peer])
+                ratios = {ratio: own[figure] / floor[figure] for ratio, figure in RATIOS.items() if floor.get(figure)}
+                runs[peer].append({**own, **ratios, "info": ready[peer][0].info})
+            except Hung as e:
+                runs[peer].append({"error": str(e)})
+                del ready[peer]
+
+    with measured(), contextlib.ExitStack() as stack:
+        for peer in names:
+            try:
+                (w,) = stack.enter_context(workers(1, peer, [S[0].port]))
+                w.ask(cmd="pairs", n=600, tasks=1, key="warm", ttl_ms=TTL, max_ms=2000)
+                ready[peer] = w, outer_share(w, S[0])
+            except Hung as e:
+                runs[peer].append({"error": str(e)})
+        take_turns(alone, BURSTS)
+        with contextlib.nullcontext() if A.quick else awake():
+            take_turns(alone_on_awake_cores, BURSTS)
+        # The first turn opens the connections of the peers that have a pool, and is not counted.
+        take_turns(lambda w, _: {"errors": w.ask(cmd="pairs", n=640, tasks=64, key="warm", ttl_ms=TTL)["errors"][:3]}, 1)
+        take_turns(together, 1 if A.quick else 2)
+
+
 def m1():
     names = [p for p in PEERS if "M1" in PEERS[p]["tests"]]
     acc = collections.defaultdict(list)
@@ -51,49 +114,13 @@ def m1():
         if not A.quick:
             with measured():
                 rb.append({"c1": redis_benchmark(S[0].port, 1, 2000 if SHORT else 20000), "c64": redis_benchmark(S[0].port, 64, 20000 if SHORT else 50000)})
-        order = names[:]
-        random.shuffle(order)
-        for peer in until_time_limit(order):
-            try:
-                with measured(), workers(1, peer, [S[0].port]) as (w,):
-                    w.ask(cmd="pairs", n=600, tasks=1, key="warm", ttl_ms=TTL, max_ms=2000)
-                    share = outer_share(w, S[0])
-                    S[0].cmd("CONFIG", "RESETSTAT")
-                    s0, b0 = S[0].cpu_us(), busy_ticks()
-                    a = w.ask(cmd="pairs", n=A.pairs, tasks=1, key="m1", ttl_ms=TTL, max_ms=4000)
-                    s1, usec = S[0].cpu_us(), S[0].stats("usec")
-                    other = (busy_ticks() - b0 - (a["cpu_us"] + s1 - s0) / 1e6) / a["wall_us"] * 1e6
-                    with contextlib.nullcontext() if A.quick else awake():
-                        spun = w.ask(cmd="pairs", n=A.pairs, tasks=1, key="m1", ttl_ms=TTL, max_ms=4000)
-                    w.ask(cmd="pairs", n=640, tasks=64, key="warm", ttl_ms=TTL)
-                    b = w.ask(cmd="pairs", n=64 * max(10, A.pairs // 64), tasks=64, key="m1c", ttl_ms=TTL, max_ms=4000)
-                    info = w.info
-                n = len(a["lat_us"])
-                if not n:
-                    raise Hung(f"no pair succeeded: {a['errors'][:1]}")
-                acc[peer].append({
-                    "p50": pct(a["lat_us"], 50), "p99": pct(a["lat_us"], 99), "pairs_s": n / a["wall_us"] * 1e6,
-                    "awake_p50": pct(spun["lat_us"], 50), "cpu_us": a["cpu_us"] / n, "srv_cpu_us": (s1 - s0) / n,
-                    "srv_us": sum(us * share.get(c.split("|")[0], 0) for c, us in usec.items()) / n,
-                    "c64_pairs_s": len(b["lat_us"]) / b["wall_us"] * 1e6, "c64_cpu_us": b["cpu_us"] / max(1, len(b["lat_us"])),
-                    "c64_p99": pct(b["lat_us"], 99), "other_cores_busy": round(other, 2), "errors": (a["errors"] + b["errors"])[:3], "info": info})
-            except Hung as e:
-                acc[peer].append({"error": str(e)})
+        run_round(names, acc)
         log("M1 round", r + 1)
-    fl = acc.get("floor-rust", [])
+    medians = {peer: {k: med([x.get(k) for x in runs]) for k in (*FIGURES, *RATIOS)} for peer, runs in acc.items()}
     for peer, runs in acc.items():
-        ok = [(i, x) for i, x in enumerate(runs) if "p50" in x]
-        quiet = [(i, x) for i, x in ok if x["other_cores_busy"] < QUIET]
-        ok = quiet or ok
-        d = {"runs": runs, "info": ok[0][1]["info"] if ok else None, "quiet_runs": len(quiet)}
-        for k in ("p50", "awake_p50", "p99", "pairs_s", "cpu_us", "srv_us", "srv_cpu_us", "c64_pairs_s", "c64_cpu_us", "c64_p99"):
-            d[k] = med([x[k] for _, x in ok])
-            d[k + "_range"] = [min(x[k] for _, x in ok), max(x[k] for _, x in ok)] if ok else None
-        for k, src in (("p50_x", "p50"), ("c64_x", "c64_pairs_s"), ("cpu_x", "cpu_us"), ("awake_x", "awake_p50"), ("srv_x", "srv_us")):
-            d[k] = med([x[src] / fl[i][src] for i, x in ok if i < len(fl) and src in fl[i]])
+        d = {"runs": runs, "info": next((x["info"] for x in runs if "info" in x), None), **medians[peer]}
         for k, other in references(peer).items():
-            c = acc.get(other, [])
-            d[k] = med([x["p50"] / c[i]["p50"] for i, x in ok if i < len(c) and "p50" in c[i]])
+            d[k] = d["p50_x"] / theirs if d["p50_x"] and (theirs := medians.get(other, {}).get("p50_x")) else None
         save(peer, "M1", d)
     if rb:
         save("redis-benchmark", "M1", {"runs": rb, "c1_pair_us": med([x["c1"]["pair_us"] for x in rb]),
