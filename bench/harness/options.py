@@ -14,7 +14,7 @@ METRICS = ("M1", "M2", "M3", "M4", "M5", "M6", "M7", "article", "atomic", "costs
 CLIENTS = ("default", "tuned")
 # The tests of a run without arguments, and the seconds after which each starts no further run. With on_stores.py, they must fit in 20 minutes.
 TIME_LIMITS = {"M1": 160, "M2": 190, "M3": 90, "M4": 65, "M5": 65, "M6": 55, "latency": 50, "atomic": 15, "costs": 50,
-               "startup": 20, "many-leases": 100}
+               "startup": 60, "many-leases": 120}
 DEFAULT_PEERS = "quorlock-*,threads-*,unattached-rust,rslock,redis-py,redis-py-async,python-redis-lock,redlock5,redsync,rueidislock,redislock"
 
 ap = argparse.ArgumentParser()

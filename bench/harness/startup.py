@@ -2,8 +2,9 @@
 import collections
 import os
 import random
+import select
+import signal
 import subprocess
-import threading
 import time
 
 from .machine import measured, med
@@ -21,16 +22,16 @@ def run(peer: str) -> dict[str, float | str]:
     cache = PEERS[peer].get("before", A.cache)
     argv = [word.format(CACHE=cache, BENCH=BENCH, TMP=A.tmp, URL=f"redis://127.0.0.1:{S[0].port}") for word in PEERS[peer]["startup"]]
     env = {**os.environ, "NODE_PATH": os.path.join(cache, "env", PEERS[peer]["needs"], "node_modules")}
-    # `wait` with a timeout would poll, which is too coarse.
-    killer = threading.Timer(TIMEOUT_S, lambda: process.kill())
-    killer.daemon = True
-    killer.start()
     started = time.perf_counter()
-    with subprocess.Popen(argv, stdout=subprocess.PIPE, env=env) as process:
+    # In its own process group, so that a timeout also ends the child of `flock` or `quorlock run`.
+    with subprocess.Popen(argv, stdout=subprocess.PIPE, env=env, process_group=0) as process:
         assert process.stdout is not None
-        line, held = process.stdout.readline(), time.perf_counter()
+        line, held = process.stdout.readline() if select.select([process.stdout], [], [], TIMEOUT_S)[0] else b"", time.perf_counter()
+        # `wait` with a timeout would poll, which is too coarse.
+        with open(os.pidfd_open(process.pid), "rb") as exited:
+            if not (line and select.select([exited], [], [], TIMEOUT_S)[0]):
+                os.killpg(process.pid, signal.SIGKILL)
         status, ended = process.wait(), time.perf_counter()
-    killer.cancel()
     if line != b"held\n" or status != 0:
         return {"error": f"printed {line!r} and exited with {status}"}
     return {"held_ms": (held - started) * 1000, "exit_ms": (ended - started) * 1000}

@@ -45,7 +45,7 @@ def m1(results):
           fmt(d["cpu_us"]), fmt(d["cpu_x"], 1), fmt(d["srv_us"], 1), fmt(d.get("srv_x"), 1),
           fmt(d["c64_pairs_s"]), fmt(d["c64_x"], 2), fmt(d["c64_cpu_us"]), fmt(d.get("c_x"), 2),
           fmt(d.get("redlock_x"), 2), fmt(d.get("default_x"), 2),
-          aim(p, "M1", d)[1] if all(d.get(ratio) for ratio in references(p)) else ""] for _, p, d in found])
+          aim(p, "M1", d)[1] if all(d.get(ratio) for ratio in ("p50_x", *references(p))) else ""] for _, p, d in found])
 
 
 def aim(p, metric, figures):

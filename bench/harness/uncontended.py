@@ -79,16 +79,20 @@ def run_round(names: list[str], runs: dict[str, list[dict]]) -> None:
     """
     ready: dict[str, tuple[Worker, dict[str, float]]] = {}
 
+    def turn(measure: Callable[..., dict], peer: str) -> dict:
+        """Return the peer's figures, or none if it has failed, now or earlier in this round."""
+        try:
+            return {**measure(*ready[peer]), "info": ready[peer][0].info} if peer in ready else {}
+        except Hung as e:
+            runs[peer].append({"error": str(e)})
+            del ready[peer]
+            return {}
+
     def take_turns(measure: Callable[..., dict], times: int) -> None:
         for peer in (peer for _ in range(times) for peer in random.sample(list(ready), len(ready))):
-            try:
-                floor = measure(*ready["floor-rust"]) if "floor-rust" in ready else {}
-                own = floor if peer == "floor-rust" else measure(*ready[peer])
-                ratios = {ratio: own[figure] / floor[figure] for ratio, figure in RATIOS.items() if floor.get(figure)}
-                runs[peer].append({**own, **ratios, "info": ready[peer][0].info})
-            except Hung as e:
-                runs[peer].append({"error": str(e)})
-                del ready[peer]
+            floor = turn(measure, "floor-rust")
+            if own := floor if peer == "floor-rust" else turn(measure, peer):
+                runs[peer].append({**own, **{ratio: own[figure] / floor[figure] for ratio, figure in RATIOS.items() if floor.get(figure)}})
 
     with measured(), contextlib.ExitStack() as stack:
         for peer in names:
@@ -122,6 +126,8 @@ def m1():
         for k, other in references(peer).items():
             d[k] = d["p50_x"] / theirs if d["p50_x"] and (theirs := medians.get(other, {}).get("p50_x")) else None
         save(peer, "M1", d)
+        if errors := [x["error"] for x in runs if "error" in x]:
+            save(peer, "M1note", {"errors": errors})
     if rb:
         save("redis-benchmark", "M1", {"runs": rb, "c1_pair_us": med([x["c1"]["pair_us"] for x in rb]),
                                        "c64_pairs_s": med([1e6 / x["c64"]["pair_us"] for x in rb])})
