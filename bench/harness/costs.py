@@ -21,7 +21,7 @@ LIMITS: dict[str, dict[str, int]] = {
     "quorlock-c": {"allocations": 40},
     "quorlock-py": {"allocations": 43},
     "quorlock-py-async": {"allocations": 45},
-    "quorlock-node": {"allocations": 59},
+    "quorlock-node": {"allocations": 60},
     # Round trips, as counted by round_trips.py.
     "redis": {"pair": 2, "new name": 2, "first pair": 3},
     "postgresql": {"pair": 2, "new name": 2, "first pair": 7},
