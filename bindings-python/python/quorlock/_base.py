@@ -56,7 +56,7 @@ class Notified(Protocol):
 
 
 class Settled(Notified, Protocol):
-    """What is told of a call's end: the future of an event loop, or what a greenlet waits for."""
+    """Receives a call's result or error: an event loop's future, or a greenlet's waiter."""
 
     def set_exception(self, exception: BaseException, /) -> None: ...
 
