@@ -8,7 +8,6 @@ use crate::environment::blocks;
 use crate::error::{Failure, or_failure};
 use crate::inspect::LockInfo;
 use crate::lease::{Lease, nest};
-use crate::option_names::camel_case_options;
 use crate::options::{self, ClientOptions, millis};
 use crate::plain::PlainLock;
 use crate::port::{Attempt, Port};
@@ -46,7 +45,7 @@ impl From<quorlock::ServerStatus> for ServerState {
             address: status.address,
             up: status.answer.is_ok(),
             round_trip: status.answer.as_ref().ok().map(|round_trip| round_trip.as_secs_f64() * 1000.0),
-            cause: status.answer.err().map(|cause| camel_case_options(&cause)),
+            cause: status.answer.err().map(|cause| bridge::camel_case_options(&cause)),
             role: status.role.map(str::to_owned),
             guarded: status.guarded.map(|time| time.as_secs_f64() * 1000.0),
         }

@@ -1,8 +1,8 @@
 //! Converts a core error to the data from which JavaScript builds a `QuorlockError`.
 
-use crate::option_names::camel_case_options;
 use napi::bindgen_prelude::Either;
 use napi_derive::napi;
+use quorlock::bridge::camel_case_options;
 use quorlock::{Error, ErrorKind, Result};
 
 /// The parts of an error: plain data, because only JavaScript can make an instance of a JavaScript class.

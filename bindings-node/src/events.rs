@@ -3,11 +3,11 @@
 //! The core has one hook per process, and every subscribed JavaScript environment gets every event. The references are weak, so a
 //! subscription keeps no process alive, and an environment that has ended drops out of the list.
 
-use crate::option_names::camel_case_options;
 use crate::wake::Wake;
 use napi::bindgen_prelude::{FnArgs, Function};
 use napi::{Env, Error, bindgen_prelude::External};
 use napi_derive::napi;
+use quorlock::bridge::camel_case_options;
 use quorlock::log::{self, Event, Level};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Once, PoisonError, Weak, mpsc};

@@ -18,7 +18,6 @@ mod inspect;
 mod lease;
 mod libuv;
 mod memory;
-mod option_names;
 mod options;
 mod plain;
 mod port;

@@ -20,6 +20,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 pub use crate::backend::registration::language;
+pub use crate::error::option_names::camel_case_options;
 pub use crate::lease::shared::SharedLease;
 pub use crate::options::{DEFAULT_MAX_TTL, SOME_BLOCK, read_pipes_once, read_text};
 pub use crate::primitives::admin::listing::Listing;

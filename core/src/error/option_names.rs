@@ -1,4 +1,4 @@
-//! Rewrites option names in the core's messages to their JavaScript spelling: `max_hold` becomes `maxHold`.
+//! Rewrites option names in the core's messages to their spelling in JavaScript and Java: `max_hold` becomes `maxHold`.
 
 /// The options whose names have more than one word.
 const OPTIONS: [&str; 19] = [
