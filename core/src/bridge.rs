@@ -30,7 +30,7 @@ pub use crate::primitives::reentrant::{find_reentrant, make_reentrant, reenter};
 pub use crate::runtime::block_on::{block_on, wait};
 pub use crate::runtime::completion::{CompletionQueue, PendingCall, wait_for};
 pub use crate::runtime::event_loop::EventLoop;
-pub use crate::runtime::owner_thread::begin_exit;
+pub use crate::runtime::owner_thread::{begin_exit, end_host_threads, on_host_thread};
 pub use crate::runtime::shutdown::{EXIT_BUDGET, at_end, close_all};
 pub use crate::runtime::unless_dying;
 

@@ -6,6 +6,7 @@
 
 use crate::runtime::sys;
 use std::cell::Cell;
+use std::collections::HashSet;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -27,12 +28,15 @@ enum Runs {
     Task(tokio::task::Id),
     /// A binding's event loop, whose callers we cannot tell apart.
     EventLoop,
+    /// A thread of a host that has its own, such as the JVM. It can move to another system thread. `None` if the holder is unknown.
+    HostThread(Option<u64>),
 }
 
-/// Identifies a tokio task or a thread. A later thread may get the ID of one that has ended.
+/// Identifies a tokio task, a host's thread or a system thread. A later thread may get the ID of one that has ended.
 #[derive(PartialEq, Eq, Hash)]
 pub(crate) enum OwnerId {
     Task(tokio::task::Id),
+    HostThread(u64),
     Thread(usize),
 }
 
@@ -44,6 +48,9 @@ struct Thread {
 
 /// Set by [`begin_exit`], to the ids of the threads that were still working then, if the host knows them.
 static WORKING_AT_EXIT: OnceLock<Option<Vec<usize>>> = OnceLock::new();
+
+/// Set by [`end_host_threads`].
+static ENDED_HOST_THREADS: OnceLock<HashSet<u64>> = OnceLock::new();
 
 /// Marks its thread as ended when it is dropped.
 struct ThisThread(Arc<Thread>);
@@ -96,6 +103,7 @@ impl OwnerThread {
     pub(crate) fn id(&self) -> Option<OwnerId> {
         match self.runs {
             Runs::Task(id) => Some(OwnerId::Task(id)),
+            Runs::HostThread(id) => id.map(OwnerId::HostThread),
             _ => self.thread.as_ref().map(|thread| OwnerId::Thread(Arc::as_ptr(thread).addr())),
         }
     }
@@ -112,6 +120,9 @@ impl OwnerThread {
 
     /// Returns whether the thread may still be working.
     pub(crate) fn is_running(&self) -> bool {
+        if let Runs::HostThread(id) = self.runs {
+            return id.zip(ENDED_HOST_THREADS.get()).is_none_or(|(id, ended)| !ended.contains(&id));
+        }
         let at_work = |id| WORKING_AT_EXIT.get().and_then(Option::as_ref).is_none_or(|ids| ids.contains(&id));
         let thread = self.thread.as_ref();
         thread.is_some_and(|thread| thread.running.load(Ordering::Acquire) && thread.id.is_none_or(at_work))
@@ -138,6 +149,20 @@ pub(crate) fn end_this_thread() {
 pub fn begin_exit(at_work: Option<Vec<usize>>) {
     exit_from_this_thread();
     let _ = WORKING_AT_EXIT.set(at_work);
+}
+
+/// Records that the host is exiting, and that the work of these of its threads is over. The exit releases only their leases.
+///
+/// Until then, every thread that was passed to [`on_host_thread`] counts as running.
+pub fn end_host_threads(ids: impl IntoIterator<Item = u64>) {
+    let _ = ENDED_HOST_THREADS.set(ids.into_iter().collect());
+}
+
+/// Makes `work` a call of the host's thread `id`, for a host whose threads are not the system's. IDs must never be reused.
+///
+/// Pass `None` if any thread may receive the result. Neither `close` nor an exit then frees the lock of a lease that `work` acquires.
+pub fn on_host_thread<F: Future>(id: Option<u64>, work: F) -> impl Future<Output = F::Output> {
+    WithOwner { caller: Some(OwnerThread { thread: None, runs: Runs::HostThread(id) }), work }
 }
 
 /// Attributes the leases that `work` acquires to the current owner, whichever thread polls it.
