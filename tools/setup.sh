@@ -41,6 +41,10 @@ for group in "$@"; do
         need default-jdk-headless javac -version
         need libcurator-recipes-java test -e /usr/share/java/curator-recipes.jar
         ;;
+    java)
+        need default-jdk-headless javac -version
+        need maven mvn --version
+        ;;
     cxx) need g++ g++ --version ;;
     libuv) need libuv1-dev pkg-config --exists libuv ;;
     cmake) need cmake cmake --version ;;

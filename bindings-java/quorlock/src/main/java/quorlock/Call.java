@@ -1,0 +1,137 @@
+package quorlock;
+
+import java.lang.ref.Reference;
+import java.util.List;
+import java.util.concurrent.atomic.AtomicLong;
+import java.util.concurrent.locks.LockSupport;
+import java.util.function.Consumer;
+import java.util.function.Function;
+import org.jspecify.annotations.Nullable;
+
+/** One operation that needs a server. Run it once, by {@link #await} or {@link #start}. */
+final class Call<T extends @Nullable Object> {
+    private static final AtomicLong LAST_ID = new AtomicLong();
+
+    private final long id = LAST_ID.incrementAndGet();
+    private final String operation;
+    private final Function<Fields, T> convert;
+    private final @Nullable Object[] arguments;
+
+    private boolean cancellable = true;
+    private Consumer<T> discard = value -> {};
+    private Consumer<QuorlockException> onError = error -> {};
+    private volatile @Nullable Object result;
+
+    /** {@code convert} always runs after a success, even if nobody wants the result any more. */
+    Call(String operation, Function<Fields, T> convert, @Nullable Object... arguments) {
+        this.operation = operation;
+        this.convert = convert;
+        this.arguments = arguments;
+    }
+
+    static Call<@Nullable Void> withoutResult(String operation, @Nullable Object... arguments) {
+        return new Call<@Nullable Void>(operation, fields -> null, arguments);
+    }
+
+    /** Creates a call that returns a lease of {@code client}. */
+    static Call<Lease> forLease(String operation, Handle client, @Nullable Object... arguments) {
+        return new Call<>(operation, fields -> new Lease(client, fields), arguments).discardBy(Lease::discard);
+    }
+
+    /** Makes the call finish despite an interrupt or a cancelled future. */
+    Call<T> toCompletion() {
+        cancellable = false;
+        return this;
+    }
+
+    /** Sets how to undo a result that arrives after its future was cancelled. */
+    Call<T> discardBy(Consumer<T> discard) {
+        this.discard = discard;
+        return this;
+    }
+
+    Call<T> onError(Consumer<QuorlockException> onError) {
+        this.onError = onError;
+        return this;
+    }
+
+    /** Runs the call on behalf of this thread, which parks until it has ended. A cancelled call ends immediately. */
+    T await() {
+        Thread caller = Thread.currentThread();
+        if (cancellable && caller.isInterrupted()) {
+            throw CancelledException.interrupted();
+        }
+        send(Threads.id(caller), ThreadLeases.BLOCKS.get(), received -> {
+            result = received;
+            LockSupport.unpark(caller);
+        });
+        boolean interrupted = false;
+        while (result == null) {
+            LockSupport.park(this);
+            if (Thread.interrupted()) {
+                interrupted = true;
+                cancel();
+            }
+        }
+        if (interrupted) {
+            caller.interrupt();
+        }
+        try {
+            return read(result, caller);
+        } catch (CancelledException cancelled) {
+            throw CancelledException.interrupted();
+        }
+    }
+
+    /** Starts the call on behalf of no thread. */
+    CallFuture<T> start() {
+        CallFuture<T> future = new CallFuture<>(this::cancel);
+        listen(received -> Threads.CALLBACKS.execute(() -> {
+            try {
+                T value = read(received, null);
+                if (!future.succeed(value)) {
+                    discard.accept(value);
+                }
+            } catch (RuntimeException | Error error) {
+                future.fail(error);
+            }
+        }));
+        return future;
+    }
+
+    /** Starts the call, and passes its unchecked result to {@code receiver} on the dispatcher's thread. */
+    void listen(Consumer<@Nullable Object> receiver) {
+        send(null, List.of(), receiver);
+    }
+
+    private void send(@Nullable Long thread, List<Long> blocks, Consumer<@Nullable Object> receiver) {
+        Dispatcher.expect(id, received -> {
+            try {
+                receiver.accept(received);
+            } finally {
+                // A lease that is collected before its release has started would be left to expire.
+                Reference.reachabilityFence(arguments);
+            }
+        });
+        Object started = Native.send("start", id, thread, blocks, operation, arguments);
+        if (!new Fields(started, null).bool()) {
+            Dispatcher.deliver(id, started);
+        }
+    }
+
+    private void cancel() {
+        if (cancellable) {
+            Native.call("cancel", id);
+        }
+    }
+
+    private T read(@Nullable Object received, @Nullable Thread caller) {
+        Fields fields = new Fields(received, caller);
+        if (fields.bool()) {
+            return convert.apply(fields);
+        }
+        QuorlockException error = Errors.read(fields);
+        onError.accept(error);
+        throw error;
+    }
+}

@@ -1,0 +1,131 @@
+package quorlock;
+
+import java.time.Duration;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionStage;
+import java.util.function.Function;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * A leader election, which keeps one instance active while the others stand by. It is immutable, and threads can share it.
+ *
+ * <p>The leader holds a {@link Lease}, whose fencing token is the term number. A lost lease is a demotion. Releasing the lease resigns,
+ * and the next candidate leads immediately. The {@linkplain #label label} identifies the leader to others.
+ */
+public final class Election extends LockOptions<Election> {
+    private final String name;
+    private final @Nullable Duration lockDelay;
+    private final @Nullable Handle within;
+
+    Election(Handle client, String name) {
+        this(client, Values.DEFAULT, name, null, null);
+    }
+
+    private Election(Handle client, Values options, String name, @Nullable Duration lockDelay, @Nullable Handle within) {
+        super(client, options);
+        this.name = name;
+        this.lockDelay = lockDelay;
+        this.within = within;
+    }
+
+    @Override
+    Election with(Values options) {
+        return new Election(client, options, name, lockDelay, within);
+    }
+
+    /** Sets how long nobody may lead after a leader is lost without resigning, so that its work in flight can finish. Defaults to none. */
+    public Election lockDelay(@Nullable Duration lockDelay) {
+        return new Election(client, options, name, lockDelay, within);
+    }
+
+    /** Makes a campaign part of the work that holds {@code lease}, so that a closing client admits it. See {@link Lock#within}. */
+    public Election within(@Nullable Lease lease) {
+        return new Election(client, options, name, lockDelay, Lease.handleOf(lease));
+    }
+
+    /** Waits until this candidate is the leader, and returns its lease. The errors are those of {@link Lock#acquire}. */
+    public Lease campaign() {
+        return Call.forLease("election.campaign", client, arguments()).await();
+    }
+
+    /** The asynchronous form of {@link #campaign}. */
+    public CompletableFuture<Lease> campaignAsync() {
+        return Call.forLease("election.campaign", client, arguments()).start();
+    }
+
+    /**
+     * Runs {@code body} on this thread while this candidate is the leader, and campaigns again after each loss. When {@code body} ends
+     * within its term, this resigns and returns its value.
+     *
+     * <p>The campaign ignores {@link #waitTime}, and retries through outages. A loss interrupts the thread, as in {@link Lock#call}.
+     *
+     * @throws E if {@code body} throws it, unless it only reports the interrupt or the loss
+     * @throws ClosedException if the client is closed
+     * @throws CancelledException if the thread is interrupted during a campaign
+     */
+    public <T extends @Nullable Object, E extends Exception> T call(Body<Lease, T, E> body) throws E {
+        Errors.notNull("body", body);
+        while (true) {
+            Lease lease = nextTerm().await();
+            Scope.Outcome<T> term = Scope.run(lease, body, Scope.<T>release(lease));
+            if (term.loss() == null) {
+                return term.get();
+            }
+        }
+    }
+
+    /** Like {@link #call}, for work that returns nothing. */
+    public <E extends Exception> void run(Task<Lease, E> task) throws E {
+        call(Scope.asBody(task));
+    }
+
+    /**
+     * The asynchronous form of {@link #call}. A term's work is over when its stage has completed, so complete that after
+     * {@link Lease#lost}. Cancelling the result ends the campaign, but not a term that has begun.
+     */
+    public <T extends @Nullable Object> CompletableFuture<T> callAsync(Function<Lease, ? extends CompletionStage<T>> body) {
+        CompletableFuture<Boolean> cancelled = new CompletableFuture<>();
+        CallFuture<T> result = new CallFuture<>(() -> cancelled.complete(true));
+        return Errors.<T>ifNotNull("body", body, () -> {
+            result.follow(lead(body, cancelled));
+            return result;
+        });
+    }
+
+    @SuppressWarnings("FutureReturnValueIgnored")
+    private <T extends @Nullable Object> CompletionStage<T> lead(
+            Function<Lease, ? extends CompletionStage<T>> body, CompletableFuture<Boolean> cancelled) {
+        CallFuture<Scope.Outcome<T>> term = nextTerm().start().andThen(lease -> Scope.<T>runAsync(lease, body, Scope.<T>release(lease)));
+        cancelled.thenRun(() -> term.cancel(false));
+        return term.<T>thenCompose(ended -> ended.loss() == null ? CompletableFuture.<T>completedFuture(ended.get()) : lead(body, cancelled));
+    }
+
+    private Call<Lease> nextTerm() {
+        return Call.forLease("election.nextTerm", client, arguments());
+    }
+
+    /** Returns the current leader, whose fencing token is the term. The result is empty if nobody leads, as during the lock delay. */
+    public Optional<LockInfo> leader() {
+        return new Call<>("election.leader", LockInfo::readOptional, arguments()).await();
+    }
+
+    /** The asynchronous form of {@link #leader}. */
+    public CompletableFuture<Optional<LockInfo>> leaderAsync() {
+        return new Call<>("election.leader", LockInfo::readOptional, arguments()).start();
+    }
+
+    /** Returns a watch that reports the current leader, and then each change. */
+    public LeaderWatch watch() {
+        return new LeaderWatch(new Handle(Native.call("election.watch", arguments()).number(), client));
+    }
+
+    /** Returns the election's name. */
+    public String name() {
+        return name;
+    }
+
+    private @Nullable Object[] arguments() {
+        return new @Nullable Object[] {clientAndOptions(), name, lockDelay, within};
+    }
+}

@@ -1,0 +1,175 @@
+package quorlock;
+
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionStage;
+import java.util.function.Function;
+import org.jspecify.annotations.Nullable;
+
+/**
+ * A lock's name and options. It is immutable and reusable, and threads can share it. Waiters are served in FIFO order.
+ *
+ * <p>{@link #acquire} returns a {@link Lease}, which holds the lock until you close it. {@link #run} holds the lock while a function runs.
+ * A holder that acquires its lock again waits like any other caller, unless it uses {@link #within} or {@link #reentrant}.
+ */
+public final class Lock extends LockOptions<Lock> {
+    /** The kind of lock, and then its name and whatever else describes it. */
+    private final @Nullable Object[] target;
+
+    private final @Nullable Handle within;
+    private final boolean reentrant;
+
+    Lock(Handle client, @Nullable Object... target) {
+        this(client, Values.DEFAULT, target, null, false);
+    }
+
+    private Lock(Handle client, Values options, @Nullable Object[] target, @Nullable Handle within, boolean reentrant) {
+        super(client, options);
+        this.target = target;
+        this.within = within;
+        this.reentrant = reentrant;
+    }
+
+    @Override
+    Lock with(Values options) {
+        return new Lock(client, options, target, within, reentrant);
+    }
+
+    /**
+     * Makes the acquire part of the work that holds {@code lease}, on any thread. This is how locks nest. Null has no effect.
+     *
+     * <p>If {@code lease} holds this lock, the acquire immediately returns another lease with the same fencing token, and the last one to
+     * end releases the lock. For any other lock it is an ordinary acquire, which a {@linkplain Client#close(Duration) closing} client
+     * still admits.
+     */
+    public Lock within(@Nullable Lease lease) {
+        return new Lock(client, options, target, Lease.handleOf(lease), reentrant);
+    }
+
+    /**
+     * Sets whether the thread that holds this lock can acquire it again. Both acquires must opt in. Defaults to false.
+     *
+     * <p>The owner is the thread, so release the lease before a pooled thread starts other work. The asynchronous methods and semaphores
+     * refuse this option; use {@link #within} there.
+     */
+    public Lock reentrant(boolean reentrant) {
+        return new Lock(client, options, target, within, reentrant);
+    }
+
+    /**
+     * Acquires the lock, waiting up to {@link #waitTime}.
+     *
+     * @throws LockBusyException if the lock was still held when the wait expired
+     * @throws UnavailableException if the servers were unavailable until then or, without a timeout, for longer than one TTL
+     * @throws CancelledException if the thread was interrupted
+     */
+    public Lease acquire() {
+        return acquire(acquireCall());
+    }
+
+    /** Like {@link #acquire}, but an interrupt does not end the wait. The thread keeps its interrupt status. */
+    public Lease acquireUninterruptibly() {
+        return acquire(acquireCall().toCompletion());
+    }
+
+    private Lease acquire(Call<Lease> call) {
+        return own(reenter().orElseGet(call::await));
+    }
+
+    /** The asynchronous form of {@link #acquire}. Prefer {@link #callAsync}, which cannot miss the release. */
+    public CompletableFuture<Lease> acquireAsync() {
+        return start(acquireCall());
+    }
+
+    private Call<Lease> acquireCall() {
+        return Call.forLease("lock.acquire", client, arguments(), reentrant);
+    }
+
+    /** Acquires the lock without waiting, and returns an empty result if it is held. This never jumps the queue. */
+    public Optional<Lease> tryAcquire() {
+        try {
+            return reenter().or(tryAcquireCall()::await).map(this::own);
+        } catch (DeadlockException heldInPart) {
+            return Optional.empty();
+        }
+    }
+
+    /** The asynchronous form of {@link #tryAcquire}. */
+    public CompletableFuture<Optional<Lease>> tryAcquireAsync() {
+        return start(tryAcquireCall());
+    }
+
+    private Call<Optional<Lease>> tryAcquireCall() {
+        Function<Fields, Optional<Lease>> convert = result -> result.optional(fields -> new Lease(client, fields));
+        return new Call<>("lock.tryAcquire", convert, arguments(), reentrant).discardBy(lease -> lease.ifPresent(Lease::discard));
+    }
+
+    /**
+     * Acquires the lock, runs {@code body} on this thread, releases the lock, and returns the body's value.
+     *
+     * <p>If the lease is lost, the thread is interrupted. That interrupt is cleared when {@code body} ends. Work that {@code body} has
+     * passed to other threads is not stopped.
+     *
+     * @throws LockLostException if the lease was lost before {@code body} ended. An exception of the body's own takes precedence, unless
+     *     it reports the interrupt or the loss.
+     * @throws E if {@code body} throws it
+     * @see #acquire
+     */
+    public <T extends @Nullable Object, E extends Exception> T call(Body<Lease, T, E> body) throws E {
+        Errors.notNull("body", body);
+        Lease lease = acquire();
+        return Scope.run(lease, body, Scope.<T>release(lease)).get();
+    }
+
+    /** Like {@link #call}, for work that returns nothing. */
+    public <E extends Exception> void run(Task<Lease, E> task) throws E {
+        call(Scope.asBody(task));
+    }
+
+    /**
+     * Acquires the lock, calls {@code body}, and releases the lock when the stage that it returns has completed.
+     *
+     * <p>Cancelling the result ends only the wait. Nothing stops the work, so watch {@link Lease#lost} in it. If the lease was lost, the
+     * result fails with {@link LockLostException}.
+     */
+    public <T extends @Nullable Object> CompletableFuture<T> callAsync(Function<Lease, ? extends CompletionStage<T>> body) {
+        return Errors.<T>ifNotNull("body", body, () -> start(acquireCall())
+                .<T>andThen(lease -> Scope.<T>runAsync(lease, body, Scope.<T>release(lease)).thenApply(Scope.Outcome::get)));
+    }
+
+    private <T> CallFuture<T> start(Call<T> call) {
+        if (!reentrant) {
+            return call.start();
+        }
+        CallFuture<T> refused = new CallFuture<>(() -> {});
+        refused.fail(Errors.invalid("reentrant", "true", "an asynchronous call has no thread as its owner; use within"));
+        return refused;
+    }
+
+    /** Enters a lease of this thread that covers the lock, if there is one. */
+    private Optional<Lease> reenter() {
+        if (!reentrant) {
+            return Optional.empty();
+        }
+        Object result = Native.send("lock.reenter", arguments(), ThreadLeases.REENTRANT.get());
+        Fields fields = Errors.check(new Fields(result, Thread.currentThread())).fields();
+        ThreadLeases.REENTRANT.set(fields.list(Fields::number));
+        return fields.optional(lease -> new Lease(client, lease));
+    }
+
+    private Lease own(Lease lease) {
+        if (reentrant) {
+            ThreadLeases.REENTRANT.add(lease.handle);
+        }
+        return lease;
+    }
+
+    private @Nullable Object[] arguments() {
+        return new @Nullable Object[] {clientAndOptions(), target, within};
+    }
+
+    @Override
+    public String toString() {
+        return "Lock[" + target[1] + "]";
+    }
+}

@@ -1,0 +1,34 @@
+package quorlock;
+
+import java.util.concurrent.ArrayBlockingQueue;
+import java.util.concurrent.Executor;
+import java.util.concurrent.ThreadPoolExecutor;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicLong;
+
+/** Writes the core's events to the {@code System.Logger} named {@code quorlock}, on a thread of its own because a handler may block. */
+final class Log {
+    private static final System.Logger LOGGER = System.getLogger("quorlock");
+    private static final AtomicLong DROPPED = new AtomicLong();
+    private static final Executor WRITER = new ThreadPoolExecutor(
+            0, 1, 10, TimeUnit.SECONDS, new ArrayBlockingQueue<>(1024),
+            task -> Threads.create("quorlock-log", task),
+            (task, executor) -> DROPPED.incrementAndGet());
+
+    private Log() {}
+
+    /** Starts the core's events. Debug events are costly, so they are sent only if the logger wants them now. */
+    static void subscribe() {
+        Native.call("events.forwardLogs", LOGGER.isLoggable(System.Logger.Level.DEBUG));
+    }
+
+    static void write(System.Logger.Level level, String message) {
+        WRITER.execute(() -> {
+            LOGGER.log(level, message);
+            long dropped = DROPPED.getAndSet(0);
+            if (dropped > 0) {
+                LOGGER.log(System.Logger.Level.WARNING, "log events were dropped because the handler is too slow count=" + dropped);
+            }
+        });
+    }
+}

@@ -1,0 +1,137 @@
+package quorlock;
+
+import java.io.InterruptedIOException;
+import java.nio.channels.ClosedByInterruptException;
+import java.util.Optional;
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.CompletionStage;
+import java.util.function.Function;
+import java.util.stream.Stream;
+import org.jspecify.annotations.Nullable;
+
+/** Runs the program's function under a lease, and ends the lease afterwards. */
+final class Scope {
+    private static final int MAX_CAUSES = 20;
+
+    private Scope() {}
+
+    /** Creates the call that ends a lease, given what its function has returned or thrown. */
+    interface Ending<T extends @Nullable Object> {
+        Call<?> create(@Nullable T value, @Nullable Throwable error);
+    }
+
+    /** What a function has returned, which is void if there is a {@code loss}. */
+    record Outcome<T extends @Nullable Object>(@Nullable T value, @Nullable LockLostException loss) {
+        @SuppressWarnings("NullAway") // Without a loss, the value is what the function has returned.
+        T get() {
+            if (loss != null) {
+                throw loss;
+            }
+            return value;
+        }
+    }
+
+    static <T extends @Nullable Object> Ending<T> release(Lease lease) {
+        return (value, error) -> lease.releaseCall();
+    }
+
+    @SuppressWarnings("NullAway") // The callers expect no value.
+    static <A, T extends @Nullable Object, E extends Exception> Body<A, T, E> asBody(Task<A, E> task) {
+        Errors.notNull("task", task);
+        return argument -> {
+            task.run(argument);
+            return null;
+        };
+    }
+
+    /** Runs {@code body} on this thread, which is interrupted if the lease is lost. */
+    static <T extends @Nullable Object, E extends Exception> Outcome<T> run(Lease lease, Body<Lease, T, E> body, Ending<T> ending)
+            throws E {
+        T value;
+        try (Block block = new Block()) {
+            block.enter(lease);
+            value = body.call(lease);
+        } catch (Throwable error) {
+            LockLostException loss = lossBehind(error, end(lease, ending.create(null, error)));
+            if (loss == null) {
+                throw error;
+            }
+            return new Outcome<>(null, loss);
+        }
+        return outcome(value, end(lease, ending.create(value, null)));
+    }
+
+    /** Ends the lease when the stage that {@code body} returns has completed. */
+    static <T extends @Nullable Object> CompletionStage<Outcome<T>> runAsync(
+            Lease lease, Function<Lease, ? extends CompletionStage<T>> body, Ending<T> ending) {
+        CompletionStage<T> work = CompletableFuture.completedFuture(lease).thenCompose(body);
+        return work.handle((value, wrapped) -> {
+            Throwable error = wrapped == null ? null : CallFuture.unwrap(wrapped);
+            return endAsync(lease, ending.create(value, error)).thenApply(ended -> {
+                if (error == null) {
+                    return outcome(value, ended);
+                }
+                LockLostException loss = lossBehind(error, ended);
+                if (loss == null) {
+                    throw new CompletionException(error);
+                }
+                return new Outcome<T>(null, loss);
+            });
+        }).thenCompose(Function.identity());
+    }
+
+    /** Returns the failure of {@code ending}, if any. The lease is released in either case. */
+    private static Optional<Throwable> end(Lease lease, Call<?> ending) {
+        try {
+            ending.await();
+            return Optional.empty();
+        } catch (QuorlockException failure) {
+            try {
+                lease.release();
+            } catch (QuorlockException sameFailure) {
+                // The first one is reported.
+            }
+            return unlessHarmless(failure);
+        }
+    }
+
+    private static CompletionStage<Optional<Throwable>> endAsync(Lease lease, Call<?> ending) {
+        return ending.start().thenApply(ended -> Optional.<Throwable>empty()).exceptionallyCompose(
+                failure -> lease.releaseAsync().handle((released, sameFailure) -> unlessHarmless(CallFuture.unwrap(failure))));
+    }
+
+    /** If the servers do not confirm a release, the function has still run under the lock, which expires by itself. */
+    private static Optional<Throwable> unlessHarmless(Throwable failure) {
+        return failure instanceof UnavailableException ? Optional.empty() : Optional.of(failure);
+    }
+
+    private static <T extends @Nullable Object> Outcome<T> outcome(T value, Optional<Throwable> failure) {
+        if (failure.isPresent() && !(failure.get() instanceof LockLostException)) {
+            throw failure.get() instanceof RuntimeException unchecked ? unchecked : new CompletionException(failure.get());
+        }
+        return new Outcome<>(value, (LockLostException) failure.orElse(null));
+    }
+
+    /** Returns the loss if it explains the function's {@code error}. Otherwise that error counts, and carries the {@code failure}. */
+    private static @Nullable LockLostException lossBehind(Throwable error, Optional<Throwable> failure) {
+        if (failure.orElse(null) instanceof LockLostException loss && isReactionToLoss(error)) {
+            loss.addSuppressed(error);
+            return loss;
+        }
+        failure.ifPresent(error::addSuppressed);
+        return null;
+    }
+
+    private static boolean isReactionToLoss(Throwable error) {
+        Stream<Throwable> causes = Stream.iterate(error, cause -> cause != null, Throwable::getCause).limit(MAX_CAUSES);
+        return causes.anyMatch(cause -> cause instanceof LockLostException
+                || cause instanceof StaleFenceException
+                || cause instanceof CancelledException
+                || cause instanceof CancellationException
+                || cause instanceof InterruptedException
+                || cause instanceof InterruptedIOException
+                || cause instanceof ClosedByInterruptException);
+    }
+}

@@ -1,0 +1,27 @@
+package quorlock;
+
+import java.util.concurrent.Executor;
+import java.util.concurrent.Executors;
+
+/** The library's Java threads. All are daemons, so they never keep the JVM alive. */
+final class Threads {
+    /** Runs the program's callbacks. It has no limit, so that callbacks that block cannot delay the report of a lost lease. */
+    static final Executor CALLBACKS = Executors.newCachedThreadPool(task -> create("quorlock-callback", task));
+
+    private Threads() {}
+
+    /** The thread inherits nothing from the request that happens to start it. */
+    static Thread create(String name, Runnable task) {
+        Thread thread = new Thread(null, task, name, 0, false);
+        thread.setDaemon(true);
+        thread.setPriority(Thread.NORM_PRIORITY);
+        thread.setContextClassLoader(Threads.class.getClassLoader());
+        return thread;
+    }
+
+    /** Returns the number by which the core knows a thread. */
+    @SuppressWarnings("deprecation") // Thread.threadId needs Java 19.
+    static long id(Thread thread) {
+        return thread.getId();
+    }
+}

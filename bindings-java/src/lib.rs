@@ -1,0 +1,48 @@
+//! The native half of the Java package. It converts arguments, calls the core, and converts the result.
+//!
+//! Java calls one JNI function with the name of an operation and its arguments, and gets the result. Both are byte arrays ([`value`]),
+//! because each JNI access to an object costs more than copying them. An operation that waits only starts here, and Java fetches its
+//! result later ([`events`]).
+//!
+//! Native code never calls Java. A thread that enters the JVM stops during garbage collection, which would stop the renewals too.
+
+mod args;
+mod calls;
+mod client;
+mod credentials;
+mod election;
+mod error;
+mod events;
+mod fence_gate;
+mod handles;
+mod inspect;
+mod lease;
+mod lock;
+mod operations;
+mod rate_limit;
+mod run_once;
+mod scheduled;
+mod stats;
+mod value;
+
+use jni::EnvUnowned;
+use jni::errors::ThrowRuntimeExAndDefault;
+use jni::objects::{JByteArray, JClass};
+use std::panic::catch_unwind;
+use value::Value;
+
+/// Implements `Native.invoke`.
+#[allow(unsafe_code, reason = "the JVM finds the function by its name")]
+#[unsafe(no_mangle)]
+pub extern "system" fn Java_quorlock_Native_invoke<'local>(
+    mut env: EnvUnowned<'local>,
+    _: JClass<'local>,
+    request: JByteArray<'local>,
+) -> JByteArray<'local> {
+    env.with_env(|env| {
+        let request = env.convert_byte_array(&request)?;
+        let result = catch_unwind(|| operations::invoke(args::Args::new(Value::decode(&request))?));
+        env.byte_array_from_slice(&Value::from(result.unwrap_or_else(|_| Err(error::panicked()))).encode())
+    })
+    .resolve::<ThrowRuntimeExAndDefault>()
+}

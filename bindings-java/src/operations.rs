@@ -1,0 +1,91 @@
+//! The names by which Java calls the operations.
+
+use crate::args::{Args, mismatch};
+use crate::calls::{self, Work};
+use crate::value::{Value, list};
+use crate::{client, credentials, election, events, fence_gate, handles, inspect, lease, lock};
+use crate::{rate_limit, run_once, scheduled, stats};
+use quorlock::{Result, bridge};
+
+/// Runs an operation that needs no server, or starts one that does.
+pub fn invoke(mut args: Args) -> Result<Value> {
+    let args = &mut args;
+    Ok(match args.get::<String>("operation")?.as_str() {
+        "start" => start(args)?.into(),
+        "cancel" => calls::cancel(args.get("call")?).into(),
+        "free" => handles::free(args.get("handle")?).into(),
+        "version" => quorlock::VERSION.into(),
+        "events.take" => events::take(args.get("wait")?),
+        "events.wake" => events::push(list!["wake"]).into(),
+        "events.forwardLogs" => events::forward_logs(args.get("debug")?).into(),
+        "exit" => bridge::end_host_threads(args.get::<Vec<u64>>("threads")?).into(),
+        "client.create" => client::create(args)?,
+        "client.closed" => args.object::<quorlock::Client>()?.closed().into(),
+        "client.stats" => stats::snapshot(args)?,
+        "client.prometheus" => stats::prometheus(args)?,
+        "credentials.resolve" => credentials::resolve(args)?.into(),
+        "credentials.reject" => credentials::reject(args)?.into(),
+        "lock.reenter" => lock::reenter(args)?,
+        "lease.state" => lease::state(args)?,
+        "lease.ensureHeld" => lease::get(args)?.ensure_held()?.into(),
+        "lease.enterBlock" => lease::enter_block(args)?.into(),
+        "election.watch" => election::watch(args)?,
+        "scheduled.validate" => scheduled::validate(args)?.into(),
+        "rateLimit.create" => rate_limit::create(args)?,
+        "rateLimit.plus" => rate_limit::plus(args)?,
+        "rateLimit.takeLocal" => rate_limit::take_local(args)?,
+        "fenceGate.create" => fence_gate::create(args)?,
+        "fenceGate.admit" => fence_gate::admit(args)?.into(),
+        _ => return Err(mismatch("operation")),
+    })
+}
+
+fn start(args: &mut Args) -> Result<()> {
+    let (id, thread) = (args.get("call")?, args.get("thread")?);
+    args.blocks = args.get("blocks")?;
+    calls::start(id, thread, prepare(args)?);
+    Ok(())
+}
+
+fn prepare(args: &mut Args) -> Result<Work> {
+    let operation = match args.get::<String>("operation")?.as_str() {
+        "client.ping" => client::ping,
+        "client.close" => client::close,
+        "client.adopt" => client::adopt,
+        "client.breakLock" => inspect::break_lock,
+        "client.inspect" => inspect::inspect,
+        "client.status" => inspect::status,
+        "client.names" => inspect::names,
+        "client.jobRecord" => scheduled::record,
+        "client.jobMetrics" => scheduled::metrics,
+        "lock.acquire" => lock::acquire,
+        "lock.tryAcquire" => lock::try_acquire,
+        "semaphore.available" => lock::available_permits,
+        "semaphore.holders" => lock::permit_holders,
+        "lease.release" => lease::release,
+        "lease.confirm" => lease::confirm,
+        "lease.extend" => lease::extend,
+        "lease.export" => lease::export,
+        "lease.downgrade" => lease::downgrade,
+        "lease.awaitLost" => lease::await_lost,
+        "lease.end" => lease::end,
+        "election.campaign" => election::campaign,
+        "election.nextTerm" => election::next_term,
+        "election.leader" => election::leader,
+        "leaderWatch.next" => election::next_leader,
+        "runOnce.begin" => run_once::begin,
+        "runOnce.finish" => run_once::finish,
+        "runOnce.result" => run_once::result,
+        "runOnce.forget" => run_once::forget,
+        "scheduled.begin" => scheduled::begin,
+        "scheduled.end" => scheduled::end,
+        "scheduled.forget" => scheduled::forget,
+        "rateLimit.take" => rate_limit::take,
+        "rateLimit.acquire" => rate_limit::acquire,
+        "rateLimit.giveBack" => rate_limit::give_back,
+        "rateLimit.peek" => rate_limit::peek,
+        "rateLimit.reset" => rate_limit::reset,
+        _ => return Err(mismatch("operation")),
+    };
+    operation(args)
+}

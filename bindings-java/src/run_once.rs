@@ -1,0 +1,48 @@
+//! Run-once jobs. The job's body runs in Java.
+
+use crate::args::Args;
+use crate::calls::{Work, work};
+use crate::lease;
+use crate::value::{Value, list};
+use quorlock::{Begun, Client, JobResult, Result, RunOnce, RunOnceOptions};
+
+fn job(args: &mut Args) -> Result<RunOnce> {
+    let (client, lock, name) = (args.object::<Client>()?, args.lock_options()?, args.get::<String>("name")?);
+    let (keep, retry_after, at_least_for) = (args.get("keep")?, args.get("retryAfter")?, args.get("atLeastFor")?);
+    let job = client.run_once(name, keep, RunOnceOptions { lock, retry_after, at_least_for })?;
+    match args.get("maxAttempts")? {
+        Some(max) => job.max_attempts(max),
+        None => Ok(job),
+    }
+}
+
+fn stored(result: JobResult) -> Value {
+    list![result.map(Value::Bytes)]
+}
+
+/// Returns a lease or a stored result.
+pub fn begin(args: &mut Args) -> Result<Work> {
+    let job = job(args)?.inside(args.blocks.clone());
+    let job = lease::nest(args, job, RunOnce::within)?;
+    work(async move {
+        Ok(match job.begin().await? {
+            Begun::Ours(lease) => list![true, lease::register(lease)],
+            Begun::Done(result) => list![false, stored(result)],
+        })
+    })
+}
+
+pub fn finish(args: &mut Args) -> Result<Work> {
+    let (job, lease, result) = (job(args)?, lease::get(args)?, args.get::<Option<Box<[u8]>>>("result")?);
+    work(async move { job.finish(&lease, result.as_deref()).await })
+}
+
+pub fn result(args: &mut Args) -> Result<Work> {
+    let job = job(args)?;
+    work(async move { Ok(job.result().await?.map(stored)) })
+}
+
+pub fn forget(args: &mut Args) -> Result<Work> {
+    let job = job(args)?;
+    work(async move { job.forget().await })
+}
