@@ -8,10 +8,11 @@ import subprocess
 import time
 
 from .machine import measured, med
-from .options import BENCH, PEERS, A
+from .options import PEERS, A
 from .results import save
 from .servers import S
 from .time_limit import until_time_limit
+from .worker import launch_settings
 
 RUNS_PER_ROUND = 4
 TIMEOUT_S = 30
@@ -19,9 +20,7 @@ TIMEOUT_S = 30
 
 def run(peer: str) -> dict[str, float | str]:
     """Run the peer's program, which prints a line once it holds the lock, and then releases it."""
-    cache = PEERS[peer].get("before", A.cache)
-    argv = [word.format(CACHE=cache, BENCH=BENCH, TMP=A.tmp, URL=f"redis://127.0.0.1:{S[0].port}") for word in PEERS[peer]["startup"]]
-    env = {**os.environ, "NODE_PATH": os.path.join(cache, "env", PEERS[peer]["needs"], "node_modules")}
+    argv, env = launch_settings(peer, "startup", TMP=A.tmp, URL=f"redis://127.0.0.1:{S[0].port}")
     started = time.perf_counter()
     # In its own process group, so that a timeout also ends the child of `flock` or `quorlock run`.
     with subprocess.Popen(argv, stdout=subprocess.PIPE, env=env, process_group=0) as process:

@@ -14,14 +14,20 @@ class Hung(Exception):
     pass
 
 
+def launch_settings(peer: str, program: str, **placeholders: str) -> tuple[list[str], dict[str, str]]:
+    """Return the command line and the environment of a peer's program, which is `run` or `startup` in peers.json."""
+    entry = PEERS[peer]
+    cache = entry.get("before", A.cache)
+    argv = [word.format(CACHE=cache, BENCH=BENCH, **placeholders) for word in entry[program]]
+    return argv, {**os.environ, "NODE_PATH": os.path.join(cache, "env", entry["needs"], "node_modules"), **entry.get("env", {})}
+
+
 class Worker:
     def __init__(self, peer, ports, variant="default", env=None, **cfg):
         self.peer, d = peer, PEERS[peer]
-        cache = d.get("before", A.cache)
-        argv = [x.format(CACHE=cache, BENCH=BENCH) for x in d["run"]]
+        argv, peer_env = launch_settings(peer, "run")
         cfg = {"peer": peer, "ports": ports, "variant": variant, **d.get("cfg", {}), **QUICK_CFG, **cfg}
-        env = dict(os.environ, NODE_PATH=os.path.join(cache, "env", d["needs"], "node_modules"),
-                   PYTHONDONTWRITEBYTECODE="1", **d.get("env", {}), **env or {})
+        env = dict(peer_env, PYTHONDONTWRITEBYTECODE="1", **env or {})
         self.err = open(os.path.join(A.tmp, f"{peer}.stderr"), "ab")
         self.p = subprocess.Popen(argv + [json.dumps(cfg)], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                                   stderr=self.err, env=env)
