@@ -243,9 +243,15 @@ def shares(results: dict) -> list[str]:
                sorted([what.replace("hand-over", "handoff"), p, *(fmt(d[share]) for share in SHARES)] for p, (what,), d in found(results, "shares")))
 
 
+def failed_runs(runs: list[dict]) -> str:
+    """Return the table cell with the number of failed runs and their distinct errors, which is empty if none failed."""
+    errors = [run["error"] for run in runs if "error" in run]
+    return f"{len(errors)} of {len(runs)} runs: {'; '.join(sorted(set(errors)))}" if errors else ""
+
+
 def startup(results: dict) -> list[str]:
-    return tab("From the start of a process, ms", "peer | until it holds the lock | until it has exited",
-               [[p, fmt(d["held_ms"], 1), fmt(d["exit_ms"], 1)] for p, _, d in found(results, "startup")])
+    return tab("From the start of a process, ms", "peer | until it holds the lock | until it has exited | errors",
+               [[p, fmt(d["held_ms"], 1), fmt(d["exit_ms"], 1), failed_runs(d["runs"])] for p, _, d in found(results, "startup")])
 
 
 def many_leases(results: dict) -> list[str]:
