@@ -88,7 +88,7 @@ def earlier_peers(chosen: dict) -> dict:
 
 
 def is_other_library(peer: str) -> bool:
-    return not (PEERS[peer].get("ours") or PEERS[peer].get("before") or peer in ("floor-blpop", "threads-rust"))
+    return not (PEERS[peer].get("ours") or PEERS[peer].get("before") or PEERS[peer].get("all_rounds"))
 
 
 def variants(peer):
