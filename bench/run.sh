@@ -36,6 +36,18 @@ rust_worker() { # project, binary, cargo options...: in the workspace's target f
 
 packages() { make -C "$root" --no-print-directory PROFILE="$profile" "$@"; }
 
+java_worker() { # name, main class, Maven options...: compiled against its dependencies and any quorlock.jar in its lib folder
+  local dir=$cache/env/$1 sources=$here/workers/java main=$2; shift 2
+  mkdir -p "$dir/lib"
+  if ! cmp -s "$sources/pom.xml" "$dir/.have"; then
+    find "$dir/lib" -name '*.jar' ! -name quorlock.jar -delete
+    mvn --batch-mode --quiet -f "$sources/pom.xml" "$@" dependency:copy-dependencies -DoutputDirectory="$dir/lib"
+    cp "$sources/pom.xml" "$dir/.have"
+  fi
+  rm -rf "$dir/classes"
+  javac --release 17 -Xlint:all -Werror -cp "$dir/lib/*" -d "$dir/classes" "$sources"/driver/*.java "$sources/$main.java"
+}
+
 prepare() {
   case $1 in
     peers-py) venv "$1" redis==8.1.0 hiredis==3.5.0 python-redis-lock==4.0.1 pottery==3.0.1 ;;
@@ -47,6 +59,9 @@ prepare() {
     peers-rust) rust_worker peers-rust bench-peers --locked ;;
     # If Go is too old for these peers, they count as workers that do not start.
     peers-go) (cd "$here/workers/peers-go" && go build -o "$cache/bin/bench-peers-go") || cp /bin/false "$cache/bin/bench-peers-go" ;;
+    peers-java)
+      packages setup-java
+      java_worker "$1" Peers -Ppeers ;;
     allocations) cc -std=c11 -O2 -Wall -Wextra -Werror -shared -fPIC -o "$cache/bin/allocations.so" "$here/workers/allocations.c" ;;
     ours-rust) rust_worker ours-rust bench-ours ;;
     ours-py)
@@ -56,6 +71,10 @@ prepare() {
       packages npm
       rm -rf "$cache/env/$1"
       node_project "$1" "$dist"/quorlock-*.tgz ;;
+    ours-java)
+      packages jar
+      install -D -m 644 "$dist"/quorlock-[0-9]*.jar "$cache/env/$1/lib/quorlock.jar"
+      java_worker "$1" Ours ;;
     ours-cli) packages cli DIST="$cache/bin" ;;
     ours-c)
       packages install PREFIX="$cache/ours-c" DESTDIR=
