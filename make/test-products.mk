@@ -19,7 +19,7 @@ test-demo: demo ## run the demos
 	DIST=$(DIST) demo/fencing.sh 15
 
 .PHONY: test-faults
-test-faults: setup-redis setup-databases wheel npm clib testbed ## kill, pause and partition 20 processes in four languages for a minute
+test-faults: setup-redis setup-databases wheel npm clib jar testbed ## kill, pause and partition 20 processes in five languages for a minute
 	DIST=$(DIST) PROFILE=$(PROFILE) tests/install.sh $(TARGET)/killrun
 	tests/killrun/run.sh
 	tests/workers.sh interop

@@ -1,4 +1,4 @@
-"""The kill run: 20 processes in four languages take one lock in turn, while they are killed, stopped and cut off.
+"""The kill run: 20 processes in five languages take one lock in turn, while they are killed, stopped and cut off.
 
     run.py FOLDER [--seconds 60] [--seed N]      FOLDER is where run.sh has installed the packages and built the workers
     run.py FOLDER --servers 3 [...]              on a quorum, whose servers are stopped, too, one at a time
@@ -25,8 +25,8 @@ from processes import HERE, PATIENCE, ROOT, Clock, Cluster, Servers, Stored, Wor
 
 NAME = "kill"
 KEY = f"lock:{{{NAME}}}"
-LANGUAGES = ["python", "node", "c", "rust"]
-EACH = 5
+LANGUAGES = ["python", "node", "c", "rust", "java"]
+EACH = 4
 TTL = 1.0
 SERVER_TIMEOUT = 0.5
 """As long as the TTL allows: 20 processes and their servers share a loaded machine, where even one that is well may
@@ -51,6 +51,7 @@ class Run:
             "node": ["node", str(folder / "node/worker.mjs")],
             "c": [str(folder / "worker-c")],
             "rust": [str(ROOT / "target/ci/quorlock-killrun")],
+            "java": ["java", f"@{folder / 'java/arguments'}"],
             "saboteur": [sys.executable, str(HERE / "saboteur.py")],
         }
         self.clock = Clock()

@@ -13,6 +13,12 @@ export PKG_CONFIG_PATH=$out/prefix/lib/pkgconfig
 # shellcheck disable=SC2046
 cc -std=c11 -O2 -Wall -Wextra -Werror -o "$out/worker-c" "$here/worker.c" \
   $(pkg-config --cflags --libs quorlock) -Wl,-rpath,"$out/prefix/lib"
+javac -Xlint:all -Werror -cp "$out/java/quorlock.jar" -d "$out/java" "$here/Worker.java"
+# Workers restart all the time, so these options make a JVM start quickly, stay small, and leave no files when it is killed.
+cat >"$out/java/arguments" <<EOF
+-XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xmx32m -XX:-UsePerfData --enable-native-access=ALL-UNNAMED
+"-Djava.io.tmpdir=$out/java" -cp "$out/java:$out/java/quorlock.jar" Worker
+EOF
 
 if [ $# -gt 0 ]; then
   exec "$python" -B "$here/run.py" "$out" "$@"
