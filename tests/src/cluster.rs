@@ -10,6 +10,8 @@ use std::time::Instant;
 /// The number of hash slots.
 const SLOTS: usize = 16384;
 
+const NODE_TIMEOUT_MS: &str = "500";
+
 /// The primaries in slot order, followed by the replicas. All nodes stop when this is dropped.
 pub struct Cluster(pub Vec<Server>);
 
@@ -27,7 +29,7 @@ struct Node {
 impl Cluster {
     /// Starts a cluster with these extra server arguments. With replicas, a primary fails over after 0.5 s of silence.
     pub fn start(primaries: usize, replicas_each: usize, args: &[&str]) -> Cluster {
-        let mut all = vec!["--cluster-enabled", "yes", "--cluster-node-timeout", "500"];
+        let mut all = vec!["--cluster-enabled", "yes", "--cluster-node-timeout", NODE_TIMEOUT_MS];
         all.extend(["--cluster-replica-validity-factor", "0"]);
         all.extend(["--repl-ping-replica-period", "1", "--repl-diskless-sync-delay", "0"]);
         all.extend(args);
@@ -67,14 +69,13 @@ impl Cluster {
             }
         }
         self.wait_for_agreement();
-        if self.0.len() == primaries {
-            // Without replicas, a node that is marked as failed only stops all locks, and load alone can cause that.
-            self.cmd(&["CONFIG", "SET", "cluster-node-timeout", "15000"]);
-        }
         for server in &self.0 {
             for i in 0..primaries {
                 server.cmd(&["CLUSTER", "FORGET", &phantom(i)]);
             }
+        }
+        if self.0.len() == primaries {
+            self.lengthen_node_timeout();
         }
         for replica in &self.0[primaries..] {
             eventually("the replica has synced", || {
@@ -84,6 +85,21 @@ impl Cluster {
                     .is_some_and(|info| info.contains("master_link_status:up"))
             });
         }
+    }
+
+    /// Without replicas, a node that is marked as failed only stops all locks, and load alone can cause that.
+    ///
+    /// A mark lasts for two node timeouts. So if a node was marked just before the change, it must first recover under the short timeout.
+    fn lengthen_node_timeout(&self) {
+        eventually("no node is marked as failed", || {
+            self.cmd(&["CONFIG", "SET", "cluster-node-timeout", "15000"]);
+            let is_healthy = self.0.iter().all(|server| !cluster_nodes(server).contains("fail") && is_ok(server));
+            if !is_healthy {
+                self.cmd(&["CONFIG", "SET", "cluster-node-timeout", NODE_TIMEOUT_MS]);
+                self.wait_for_agreement();
+            }
+            is_healthy
+        });
     }
 
     /// The URL of one node.
