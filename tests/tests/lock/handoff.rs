@@ -83,6 +83,30 @@ fn a_slow_link_makes_the_waiter_claim_first() {
 }
 
 #[test]
+fn a_client_with_hundreds_of_waiters_claims_first() {
+    let servers = Server::several::<1>();
+    let (proxies, through_proxies) = start_proxies(&servers);
+    let window = LONG / 2;
+    let holder = Client::builder(urls(&servers)).claim_window(window).build().unwrap();
+    let crowded = client(through_proxies);
+    let held = hold_on_all(&servers, &holder, "a");
+    let lock = crowded.lock("a").ttl(LONG);
+    let first = std::thread::spawn(move || lock.acquire().unwrap().remaining());
+    eventually_waiting(&servers, "a", 1);
+    for _ in 0..300 {
+        let lock = crowded.lock("a");
+        std::thread::spawn(move || lock.acquire());
+    }
+    eventually_waiting(&servers, "a", 301);
+    // A lease that started on the handoff would have only the window until its claim is answered.
+    proxies[0].delay(ms(150));
+    assert!(held.release().unwrap());
+    let remaining = first.join().unwrap();
+    crowded.interrupt();
+    assert!(remaining > window, "{remaining:?}");
+}
+
+#[test]
 fn a_lease_that_expires_before_its_claim_is_answered_frees_the_lock() {
     let servers = Server::several::<1>();
     let (proxies, through_proxies) = start_proxies(&servers);

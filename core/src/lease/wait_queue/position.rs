@@ -6,7 +6,7 @@ use crate::backend::reply::{AcquireReply, Busy, Expiry};
 use crate::backend::request::{Acquire, IfBusy};
 use crate::backend::{mode::Mode, subscriptions::SubscriptionState};
 use crate::quorum::retry::{INITIAL_BACKOFF, MAX_BACKOFF};
-use crate::{lease::wakeups::Message, runtime::clock::ClockReading};
+use crate::{lease::wakeups::Message, runtime::clock::ClockReading, runtime::sync::Locked};
 use futures_util::TryFutureExt;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -20,6 +20,9 @@ const STAGGER: Duration = Duration::from_millis(50);
 const MAX_STAGGERED: u32 = 20;
 /// How long a restored queue is kept at least. The next acquire that reaches the server extends it.
 const REQUEUE_TTL: Duration = Duration::from_secs(5);
+/// The claim shares a connection with the checks of the client's other waiters. Behind more of them it could miss its window, and a lease
+/// that had already started would be lost.
+const MAX_WAITERS_FOR_UNCLAIMED_START: usize = 256;
 
 impl Waiter<'_> {
     /// Sends an acquire to each server whose check is due, or that is newly subscribed on its connection. Returns whether it sent any.
@@ -196,5 +199,6 @@ impl Waiter<'_> {
             && !matches!(self.keys.mode, Mode::Permits { count: 2.., .. })
             && self.settings.label.is_none()
             && !self.claim_is_guarded()
+            && self.client.wakeups.waiters.locked().len() <= MAX_WAITERS_FOR_UNCLAIMED_START
     }
 }
