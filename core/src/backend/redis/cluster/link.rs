@@ -43,7 +43,7 @@ impl Link for Cluster {
     fn run(&self, call: Arc<Call>) -> Response<Reply> {
         let inner = self.0.clone();
         inner.calls.add(1);
-        let node = inner.owner_by(|| call.first_key());
+        let node = inner.owner(call.first_key());
         Box::pin(async move {
             let mut result = node.server.call(&call).await;
             if let Err(error) = result {

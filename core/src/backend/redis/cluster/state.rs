@@ -123,13 +123,8 @@ impl Inner {
 
     /// Returns the node that is believed to own `key`, or else the seed.
     pub(super) fn owner(&self, key: Option<&str>) -> Arc<Node> {
-        self.owner_by(|| key)
-    }
-
-    /// Like [`Inner::owner`], but calls `key` only on a cluster.
-    pub(super) fn owner_by<'a>(&self, key: impl FnOnce() -> Option<&'a str>) -> Arc<Node> {
         let table = self.table();
-        let owner = if table.is_empty() { None } else { key().and_then(|key| table.owner_or_seed(hash_slot(key))) };
+        let owner = if table.is_empty() { None } else { key.and_then(|key| table.owner_or_seed(hash_slot(key))) };
         owner.or(table.seed.as_ref()).expect("there is always a seed").clone()
     }
 
