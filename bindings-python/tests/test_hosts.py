@@ -359,10 +359,12 @@ def app(environ, start_response):
 @pytest.mark.parametrize("worker", ["gevent", "gthread"])
 def test_gunicorn_workers_can_lock(url: str, tmp_path: Path, worker: str, preload: list[str]) -> None:
     (tmp_path / "page.py").write_text(APP)
+    (tmp_path / "gunicorn.conf.py").write_text("def post_worker_init(worker): worker.log.info('worker is ready')")
     command = [sys.executable, "-m", "gunicorn", "-k", worker, "-w", "2", "-b", "127.0.0.1:0", *preload, "page:app"]
     server, log = serve(command, url, tmp_path)
     try:
-        until(lambda: "Listening at" in log.read_text(), 30)
+        # A worker misses a SIGTERM that arrives before it has installed its handlers.
+        until(lambda: log.read_text().count("worker is ready") == 2, 60)
         address = log.read_text().split("Listening at: ")[1].split()[0]
 
         from concurrent.futures import ThreadPoolExecutor
