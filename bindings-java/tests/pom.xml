@@ -1,0 +1,34 @@
+<?xml version="1.0" encoding="UTF-8"?>
+<project xmlns="http://maven.apache.org/POM/4.0.0" xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"
+         xsi:schemaLocation="http://maven.apache.org/POM/4.0.0 https://maven.apache.org/xsd/maven-4.0.0.xsd">
+  <modelVersion>4.0.0</modelVersion>
+
+  <parent>
+    <groupId>quorlock</groupId>
+    <artifactId>quorlock-parent</artifactId>
+    <version>0.1.0</version>
+  </parent>
+  <artifactId>quorlock-tests</artifactId>
+  <description>Tests of what only Java has: interrupts, futures, garbage collection, exits and class loaders</description>
+
+  <dependencies>
+    <dependency>
+      <groupId>quorlock</groupId>
+      <artifactId>quorlock</artifactId>
+      <version>${project.version}</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>quorlock</groupId>
+      <artifactId>quorlock-testbed</artifactId>
+      <version>${project.version}</version>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.junit.jupiter</groupId>
+      <artifactId>junit-jupiter</artifactId>
+      <version>${junit.version}</version>
+      <scope>test</scope>
+    </dependency>
+  </dependencies>
+</project>

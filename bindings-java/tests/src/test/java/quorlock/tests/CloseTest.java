@@ -1,0 +1,64 @@
+package quorlock.tests;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+import static quorlock.testbed.Await.until;
+
+import java.time.Duration;
+import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import org.junit.jupiter.api.Test;
+import quorlock.ClosedException;
+import quorlock.Lease;
+import quorlock.LockLostException;
+import quorlock.LostReason;
+
+class CloseTest extends ServerTest {
+    @Test
+    void closeReleasesOnlyTheCallersOwnLeases() throws InterruptedException {
+        Lease own = client.lock("own").acquire();
+        Lease passedOn = new Worker<>(client.lock("passed-on")::acquire).join();
+        Lease async = client.lock("async").acquireAsync().join();
+        client.close();
+        assertFalse(isHeld("own"));
+        for (Lease lease : List.of(passedOn, async)) {
+            assertTrue(isHeld(lease.name()), lease::name);
+            assertEquals(Optional.of(LostReason.CLOSED), lease.lostReason());
+            assertThrows(LockLostException.class, lease::close);
+            assertFalse(isHeld(lease.name()), lease::name);
+        }
+        assertEquals(Optional.of(LostReason.CLOSED), own.lostReason());
+    }
+
+    @Test
+    void closeInsideAFunctionKeepsItsLockUntilItEnds() {
+        assertThrows(LockLostException.class, () -> client.lock("job").run(lease -> {
+            client.close();
+            assertTrue(isHeld("job"));
+        }));
+        assertFalse(isHeld("job"));
+    }
+
+    @Test
+    void aDrainThatExpiresKeepsTheCallersLock() {
+        Lease lease = client.lock("job").acquire();
+        client.close(Duration.ofMillis(10));
+        assertEquals(Optional.of(LostReason.CLOSED), lease.lostReason());
+        assertTrue(isHeld("job"));
+    }
+
+    @Test
+    void aDrainAdmitsOnlyThreadsThatHoldALease() throws InterruptedException {
+        Lease lease = client.lock("job").acquire();
+        CompletableFuture<Void> closed = client.closeAsync(TTL);
+        until("the client drains", client::closed);
+        assertTrue(client.lock("nested").acquire().release());
+        new Worker<>(() -> assertThrows(ClosedException.class, client.lock("new")::acquire)).join();
+        assertFalse(closed.isDone());
+        assertTrue(lease.release());
+        closed.join();
+    }
+}

@@ -1,0 +1,76 @@
+package quorlock.tests;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.io.File;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Objects;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.Future;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import quorlock.Client;
+import quorlock.Lease;
+import quorlock.Lock;
+
+class VirtualThreadTest extends ServerTest {
+    /** Runs on Java 21 or later, which this module does not compile for. */
+    static final class Program {
+        private static int counter;
+        private static long lastFence;
+
+        private Program() {}
+
+        public static void main(String[] args) throws Exception {
+            ExecutorService threads = (ExecutorService) Executors.class.getMethod("newVirtualThreadPerTaskExecutor").invoke(null);
+            Client client = Client.create(args[0]);
+            Lock lock = client.lock("job");
+            List<Future<?>> results = new ArrayList<>();
+            for (int i = 0; i < 10_000; i++) {
+                results.add(threads.submit(() -> lock.call(Program::increment)));
+            }
+            for (Future<?> result : results) {
+                result.get();
+            }
+            System.out.println("counter " + counter);
+
+            // The threads share one carrier, which must not make one the owner of another's lease.
+            Lock reentrant = client.lock("owned").reentrant(true);
+            Lease lease = threads.submit(reentrant::acquire).get();
+            System.out.println("entered " + threads.submit(reentrant::tryAcquire).get().isPresent());
+            threads.submit(() -> client.close()).get();
+            System.out.println("lost " + lease.lostReason().orElseThrow());
+            Runtime.getRuntime().halt(0); // an exit would release the lease, whose thread has ended
+        }
+
+        private static int increment(Lease lease) throws InterruptedException {
+            if (lease.fence() <= lastFence) {
+                throw new AssertionError("the fencing token did not increase");
+            }
+            lastFence = lease.fence();
+            int read = counter;
+            // The holder gives up its carrier, and needs it back while all others wait.
+            Thread.sleep(1);
+            counter = read + 1;
+            return counter;
+        }
+    }
+
+    @Test
+    @Timeout(900)
+    void tenThousandVirtualThreadsShareOneLockOnOneCarrier() throws Exception {
+        String java = Objects.requireNonNull(System.getProperty("quorlock.newJava"), "set quorlock.newJava to a java command of 21 or later");
+        String classPath = Jvm.JAR + File.pathSeparator + Jvm.locationOf(Program.class);
+        try (Jvm jvm = new Jvm(java, List.of("-Djdk.virtualThreadScheduler.parallelism=1", "-Djdk.virtualThreadScheduler.maxPoolSize=1",
+                "-cp", classPath, Program.class.getName(), url))) {
+            assertEquals("10000", jvm.awaitLine("counter "));
+            assertEquals("false", jvm.awaitLine("entered "));
+            assertEquals("CLOSED", jvm.awaitLine("lost "));
+            jvm.awaitExit(0);
+            assertTrue(isHeld("owned"));
+        }
+    }
+}
