@@ -1,20 +1,46 @@
 # The Java package and its tests. Only these targets need Maven.
 
-MAVEN := mvn --batch-mode -Dorg.slf4j.simpleLogger.defaultLogLevel=warn --no-transfer-progress -f bindings-java/pom.xml
-NATIVES = $(TARGET)/java/natives/$(PROFILE)
+MAVEN := mvn --batch-mode --no-transfer-progress -f bindings-java/pom.xml
+QUIET_MAVEN := $(MAVEN) -Dorg.slf4j.simpleLogger.defaultLogLevel=warn
+JAVA_BUILD := $(TARGET)/java/build
 JAVA_SOURCES := $(shell find bindings-java -type f -not -path '*/src/test/*')
+
+# Packs the native libraries in the folder $(1), and copies the jars to $(2). Maven would keep the libraries of an earlier build.
+define pack_jars
+rm -rf $(JAVA_BUILD)/quorlock/classes/quorlock/native $(JAVA_BUILD)/*/*.jar
+$(QUIET_MAVEN) -Dquorlock.natives=$(abspath $(1)) package javadoc:jar $(3)
+@mkdir -p $(2) && cp $(JAVA_BUILD)/*/*.jar $(2)
+endef
 
 .PHONY: jar
 jar: setup-java $(DIST)/.jar ## build the jars into target/dist/PROFILE, and install them in the local Maven repository
 $(DIST)/.jar: $(CORE) $(JAVA_SOURCES)
 	@echo "== jars ($(PROFILE))"
 	cargo build --profile $(PROFILE) -p quorlock-java
-	bindings-java/add_native.sh $(TRIPLE) $(BUILT) $(NATIVES)
-	rm -rf $(TARGET)/java/build/quorlock/classes/quorlock/native
-	$(MAVEN) -Dquorlock.profile=$(PROFILE) -Dmaven.test.skip install
-	@mkdir -p $(DIST) && cp $(TARGET)/java/build/*/quorlock*.jar $(DIST)
+	bindings-java/add_native.sh $(TRIPLE) $(BUILT) $(TARGET)/java/natives/$(PROFILE)
+	$(call pack_jars,$(TARGET)/java/natives/$(PROFILE),$(DIST),install)
 	@touch $@
 
+# This includes the libraries that were built on other machines.
+.PHONY: java-packages
+java-packages: setup-java ## pack the jars with the libraries of the platforms that `make linux` has built
+	rm -rf $(TARGET)/java/natives/all
+	cd $(or $(CARGO_TARGET_DIR),$(TARGET)) && for triple in $$(ls -d *-*-*/$(PROFILE)/*quorlock_java.* | cut -d / -f 1 | uniq); do \
+	  $(CURDIR)/bindings-java/add_native.sh $$triple $$triple/$(PROFILE) $(abspath $(TARGET))/java/natives/all; \
+	done
+	$(call pack_jars,$(TARGET)/java/natives/all,$(PACKAGES)/java)
+
 .PHONY: lint-java
-lint-java: setup-java ## lint the Java with Error Prone and NullAway, and check its Javadoc
-	$(MAVEN) -Plint test-compile
+lint-java: setup-java ## lint the Java with Error Prone and NullAway
+	$(QUIET_MAVEN) -Plint,tests test-compile
+
+# Virtual threads need Java 21 or later, and Debian 12 has 17.
+NEW_JDK := $(TARGET)/jdk-25
+.PHONY: $(NEW_JDK)
+$(NEW_JDK): setup-build
+	tools/conda.sh $@ 'openjdk 25.*'
+
+# The tests run on the installed jars, as users' programs do.
+.PHONY: test-java
+test-java: setup-redis setup-databases testbed jar lint-java $(NEW_JDK) ## lint and test the Java package and its modules
+	$(MAVEN) -Ptests --fail-at-end -pl tests,conformance,spring-boot-tests,testbed -Dquorlock.newJava=$(abspath $(NEW_JDK))/bin/java test

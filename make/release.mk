@@ -16,14 +16,14 @@ $(TOOLS)/.zig: $(TOOLS)/.made
 # Both calls name the same linker, so that the second one compiles nothing again. The oldest glibc that Rust supports is 2.17, and
 # pip calls it manylinux2014.
 .PHONY: linux
-linux: $(TOOLS)/.zig ## cross-compile the wheel, C archive and Node.js addon: make linux TRIPLE=aarch64-unknown-linux-musl
+linux: $(TOOLS)/.zig ## cross-compile the wheel, C archive, Node.js addon and Java library: make linux TRIPLE=aarch64-unknown-linux-musl
 	@echo "== $(TRIPLE)"
 	@! command -v rustup >/dev/null || rustup --quiet target add $(TRIPLE)
 	export PATH=$(abspath $(TOOLS))/bin:$$PATH && \
 	maturin build --quiet --profile $(PROFILE) $(CARGO_FLAGS) --zig --target $(TRIPLE) --compatibility $(if $(GNU),manylinux2014,musllinux_1_2) \
 	  --manifest-path bindings-python/Cargo.toml --out $(PACKAGES)/python && \
 	env CARGO_BIN_EXE_cargo-zigbuild=$(abspath $(TOOLS))/bin/maturin cargo-zigbuild zigbuild --quiet --profile $(PROFILE) $(CARGO_FLAGS) \
-	  --target $(TRIPLE)$(if $(GNU),.2.17) -p quorlock-node -p quorlock-c
+	  --target $(TRIPLE)$(if $(GNU),.2.17) -p quorlock-node -p quorlock-c -p quorlock-java
 	bindings-c/archive.sh $(TRIPLE) $(or $(CARGO_TARGET_DIR),$(TARGET))/$(TRIPLE)/$(PROFILE) $(PACKAGES)/c
 	$(if $(FREE_THREADED),PATH=$(abspath $(TOOLS))/bin:$$PATH $(FREE_THREADED_BUILD) --quiet --profile $(PROFILE) $(CARGO_FLAGS) \
 	  --zig --target $(TRIPLE) --compatibility $(if $(GNU),manylinux2014,musllinux_1_2) \
@@ -52,5 +52,5 @@ dist: setup-build wheel npm clib cli ## build all packages for this machine into
 .PHONY: dist-all
 dist-all: setup-arm ## build the release packages for every Linux target into target/packages
 	for triple in $(LINUX); do $(MAKE) linux TRIPLE=$$triple; done
-	$(MAKE) sources npm-packages
+	$(MAKE) sources npm-packages java-packages
 	@cd $(PACKAGES) && du -h --apparent-size */*

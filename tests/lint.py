@@ -21,7 +21,7 @@ def check(condition, message):
 
 core = sum(lines("core/src").values())
 print(f"ok core: {core} lines of Rust")
-for binding in ("bindings-python", "bindings-node", "bindings-c"):
+for binding in ("bindings-python", "bindings-node", "bindings-c", "bindings-java"):
     files = lines(f"{binding}/src")
     total, longest = sum(files.values()), max(files, key=files.get)
     for path, n in files.items():
@@ -35,12 +35,12 @@ for binding in ("bindings-python", "bindings-node", "bindings-c"):
 
 tracked = subprocess.run(["git", "ls-files"], cwd=ROOT, text=True, capture_output=True, check=True).stdout.splitlines()
 for path in tracked:
-    check(not re.search(r"(^|/)(target|node_modules|\.venv|__pycache__)/|\.(so|node|whl|tgz|o|a)$", path), f"build output in git: {path}")
+    check(not re.search(r"(^|/)(target|node_modules|\.venv|__pycache__)/|\.(so|node|whl|tgz|jar|class|o|a)$", path), f"build output in git: {path}")
 print(f"ok git: {len(tracked)} files, no build output")
 
 # What differs is compiled once for each of them (workspace-hack/Cargo.toml).
 features = {}
-for package in ("quorlock-python", "quorlock-node", "quorlock-c", "quorlock-cli", "quorlock-tests", "quorlock-demo", "bench-ours"):
+for package in ("quorlock-python", "quorlock-node", "quorlock-c", "quorlock-java", "quorlock-cli", "quorlock-tests", "quorlock-demo", "bench-ours"):
     command = ["cargo", "tree", "-p", package, "-e", "normal,build", "--prefix", "none", "-f", "{p}|{f}"]
     for line in subprocess.run(command, cwd=ROOT, text=True, capture_output=True, check=True).stdout.splitlines():
         crate, used = line.removesuffix(" (*)").split("|")
@@ -53,6 +53,8 @@ version = re.search(r'^version = "(.+)"', (ROOT / "Cargo.toml").read_text(), re.
 for path, pattern in {
     "package.json": r'"version": "(.+?)"',
     "bindings-node/package.json": r'"version": "(.+?)"',
+    "bindings-java/pom.xml": r"<version>(.+?)</version>",
+    "bindings-java/quorlock/src/main/java/quorlock/Client.java": r'VERSION = "(.+?)"',
     "include/quorlock.h": r'#define QUORLOCK_VERSION "(.+?)"',
     "CHANGELOG.md": r"^## (\S+)",
 }.items():

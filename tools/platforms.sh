@@ -12,5 +12,5 @@ mkdir -p "$SDKROOT"
 
 echo "== core and bindings for macOS; the first time this takes some minutes"
 cargo clippy --quiet --profile ci --target $target \
-    -p quorlock -p quorlock-cli -p quorlock-python -p quorlock-node -p quorlock-c -p quorlock-tests --no-default-features -- -D warnings
+    -p quorlock -p quorlock-cli -p quorlock-python -p quorlock-node -p quorlock-c -p quorlock-java -p quorlock-tests --no-default-features -- -D warnings
 echo "ok $target: compiled, not tested"

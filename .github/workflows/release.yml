@@ -20,7 +20,7 @@ jobs:
     needs: version
     uses: ./.github/workflows/platforms.yml
 
-  # The wheels and Node's library for what Linux cannot link for.
+  # The wheels, and the libraries of Node.js and Java, for what Linux cannot link for.
   elsewhere:
     needs: version
     strategy:
@@ -36,7 +36,7 @@ jobs:
       - uses: actions/setup-python@v6
         with: { python-version: "3.11" }
       - run: pip wheel --no-deps --wheel-dir target/packages/python ./bindings-python
-      - run: cargo build --release --target ${{ matrix.triple }} -p quorlock-node
+      - run: cargo build --release --target ${{ matrix.triple }} -p quorlock-node -p quorlock-java
         env: # unlike Python, Node does not ship VCRUNTIME140.dll
           CARGO_TARGET_X86_64_PC_WINDOWS_MSVC_RUSTFLAGS: -C target-feature=+crt-static
       - uses: actions/setup-python@v6
@@ -55,6 +55,8 @@ jobs:
             target/packages/python/*.whl
             target/*/release/libquorlock_node.dylib
             target/*/release/quorlock_node.dll
+            target/*/release/libquorlock_java.dylib
+            target/*/release/quorlock_java.dll
 
   packages:
     needs: elsewhere
@@ -92,5 +94,5 @@ jobs:
         id: crates
       - run: cargo publish -p quorlock
         env: { CARGO_REGISTRY_TOKEN: "${{ steps.crates.outputs.token }}" }
-      - run: gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes packages/c/*
+      - run: gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes packages/c/* packages/java/*
         env: { GH_TOKEN: "${{ github.token }}" }

@@ -19,8 +19,8 @@ export LIBNODE_PATH=$work/link PYO3_CONFIG_FILE=$PWD/$here/pyo3.txt
 # Running clippy as the compiler saves checking all dependencies a second time.
 export RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings
 options=(--profile ci --config profile.ci.package.quorlock.opt-level=0 --target "$triple")
-scenarios=$(cargo build "${options[@]}" -p quorlock-c -p quorlock-cli -p quorlock-node -p quorlock-windows-tests --lib --bins --test scenarios \
-    --message-format json-render-diagnostics | sed -n 's/.*"executable":"\([^"]*scenarios-[^"]*\)".*/\1/p')
+scenarios=$(cargo build "${options[@]}" -p quorlock-c -p quorlock-cli -p quorlock-node -p quorlock-java -p quorlock-windows-tests \
+    --lib --bins --test scenarios --message-format json-render-diagnostics | sed -n 's/.*"executable":"\([^"]*scenarios-[^"]*\)".*/\1/p')
 target/tools/bin/maturin build --quiet "${options[@]}" --manifest-path bindings-python/Cargo.toml --out "$work/packages"
 # Without their symbols, the files load faster under Wine.
 for file in quorlock.dll quorlock.exe testbed-relay.exe windows-holder.exe; do x86_64-w64-mingw32-strip "$built/$file" -o "$work/bin/$file"; done
