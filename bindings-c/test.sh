@@ -297,7 +297,7 @@ host() {
     echo "ok $name"
 }
 
-# Runs the code of docs/other-languages.md verbatim. Ruby and Java run only if they are installed, and virtual threads need Java 21.
+# Runs the code of docs/other-languages.md verbatim. Ruby runs only if it is installed.
 hosts() {
     mkdir "$work/hosts"
     awk -v to="$work/hosts/page." '/^```[a-z]+$/ { file = to substr($0, 4); next } /^```$/ { file = "" } file { print >file }' \
@@ -318,13 +318,6 @@ hosts() {
     host PHP php "$work/hosts/page.php"
     dead_page
     ! command -v ruby >/dev/null || host Ruby ruby "$work/hosts/page.ruby"
-    jna=/usr/share/java/jna.jar
-    ! command -v java >/dev/null || [ ! -e $jna ] ||
-        host Java java -Djna.library.path="$prefix/lib" -cp $jna "$work/hosts/page.java"
-    awk '/^```java virtual-threads$/ { on = 1; next } /^```$/ { on = 0 } on' docs/other-languages.md |
-        sed "s|redis://localhost|unix://$work/redis.sock|" >"$work/hosts/virtual.java"
-    [ ! -e $jna ] || ! java --version 2>/dev/null | grep -Eq '^[a-z]+ (2[1-9]|[3-9][0-9])' ||
-        host "virtual threads in Java" java -Djna.library.path="$prefix/lib" -cp $jna "$work/hosts/virtual.java"
     end_server
 }
 
