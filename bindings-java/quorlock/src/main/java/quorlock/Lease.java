@@ -183,12 +183,21 @@ public final class Lease implements AutoCloseable {
      * @throws InvalidArgumentException if it covers several locks, or other leases are nested in it
      */
     public String export() {
-        return ending("lease.export", Fields::string, handle).await();
+        return exportCall().await();
     }
 
     /** The asynchronous form of {@link #export}. If it is cancelled, nobody gets the string, and the lock expires with its TTL. */
     public CompletableFuture<String> exportAsync() {
-        return ending("lease.export", Fields::string, handle).start();
+        return exportCall().start();
+    }
+
+    /** An exported lease keeps its native object, so that later errors can say that it was exported. */
+    private Call<String> exportCall() {
+        Function<Fields, String> endAndConvert = fields -> {
+            registration.end();
+            return fields.string();
+        };
+        return new Call<>("lease.export", endAndConvert, handle).toCompletion();
     }
 
     /**
