@@ -16,6 +16,7 @@
 
   <modules>
     <module>quorlock</module>
+    <module>conformance</module>
   </modules>
 
   <properties>
