@@ -1,0 +1,5 @@
+/** A reentrant java.util.concurrent.locks.Lock on quorlock. Start with {@link quorlock.locks.QuorlockReentrantLock}. */
+@NullMarked
+package quorlock.locks;
+
+import org.jspecify.annotations.NullMarked;
