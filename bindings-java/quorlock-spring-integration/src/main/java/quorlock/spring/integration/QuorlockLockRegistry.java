@@ -1,0 +1,42 @@
+package quorlock.spring.integration;
+
+import static java.util.Objects.requireNonNull;
+
+import java.util.UUID;
+import org.springframework.integration.support.locks.LockRegistry;
+import quorlock.Client;
+
+/**
+ * A {@link LockRegistry} whose locks are reentrant and fair (FIFO), and have a fencing token. It needs Spring Integration 7.0 or later.
+ *
+ * <pre>{@code
+ * registry.executeLocked("orders/42", () -> store.write(order, registry.obtain("orders/42").fence()));
+ * }</pre>
+ *
+ * <p>The registry is thread-safe. It caches nothing, so there are no unused locks to expire, and a watchdog renews the held ones. See
+ * {@link quorlock.locks.QuorlockReentrantLock} for errors and lost leases.
+ */
+public final class QuorlockLockRegistry implements LockRegistry<QuorlockDistributedLock> {
+    private final Client client;
+
+    /** Creates a registry with the client's TTL and key prefix. It never closes the client. */
+    public QuorlockLockRegistry(Client client) {
+        this.client = requireNonNull(client, "client must not be null");
+    }
+
+    /**
+     * Returns the lock whose name is {@code lockKey.toString()}. This makes no network call.
+     *
+     * @param lockKey a {@link String}, {@link UUID}, {@link Integer} or {@link Long}
+     * @throws IllegalArgumentException if the key has another type. Its string might differ between processes, which would then not
+     *     exclude each other.
+     */
+    @Override
+    public QuorlockDistributedLock obtain(Object lockKey) {
+        requireNonNull(lockKey, "lockKey must not be null");
+        if (lockKey instanceof String || lockKey instanceof UUID || lockKey instanceof Integer || lockKey instanceof Long) {
+            return new QuorlockDistributedLock(client, lockKey.toString());
+        }
+        throw new IllegalArgumentException("lockKey must be a String, UUID, Integer or Long, not " + lockKey.getClass().getName());
+    }
+}
