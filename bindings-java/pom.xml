@@ -16,6 +16,9 @@
 
   <modules>
     <module>quorlock</module>
+    <module>quorlock-locks</module>
+    <module>quorlock-spring-integration</module>
+    <module>quorlock-shedlock</module>
     <module>conformance</module>
   </modules>
 
@@ -92,6 +95,14 @@
   </build>
 
   <profiles>
+    <!-- The modules that only test. A build of the jars does not need their dependencies. -->
+    <profile>
+      <id>tests</id>
+      <modules>
+        <module>testbed</module>
+        <module>spring-boot-tests</module>
+      </modules>
+    </profile>
     <!-- Error Prone checks all code, and NullAway the nullness annotations of the main code. -->
     <profile>
       <id>lint</id>
