@@ -56,6 +56,8 @@ def test_each_dashboard_panel_has_data_when_a_server_dies_and_leases_are_lost(be
     def shows(target, moments):
         return any(sum(float(value) > 0 for _, value in series["values"]) >= moments for series in ask(target))
 
+    # On a busy machine, few scrapes see one of the short leases above.
+    steady = client.acquire("steady")
     page = http.server.HTTPServer(("127.0.0.1", 0), Page)
     request.addfinalizer(page.shutdown)
     for task in (page.serve_forever, work, work, work, work):
@@ -68,5 +70,6 @@ def test_each_dashboard_panel_has_data_when_a_server_dies_and_leases_are_lost(be
     bed.ask("kill", 3)
     for target in (target for panel in PANELS for target in panel["targets"]):
         eventually(lambda target=target: shows(target, 16), target.__repr__)
+    steady.ensure_held()
     (ROOT / "target/integrations/dashboard.svg").write_text(draw(PANELS, ask))
     assert all(panel["title"] in (ROOT / "docs/dashboard.svg").read_text() for panel in PANELS), "copy target/integrations/dashboard.svg there"
