@@ -23,6 +23,10 @@ final class Block implements AutoCloseable {
         }
     }
 
+    synchronized boolean hasInterrupted() {
+        return interrupted;
+    }
+
     @Override
     public synchronized void close() {
         closed = true;

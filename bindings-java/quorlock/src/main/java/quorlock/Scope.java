@@ -50,13 +50,18 @@ final class Scope {
     static <T extends @Nullable Object, E extends Exception> Outcome<T> run(Lease lease, Body<Lease, T, E> body, Ending<T> ending)
             throws E {
         T value;
-        try (Block block = new Block()) {
+        Block block = new Block();
+        try (block) {
             block.enter(lease);
             value = body.call(lease);
         } catch (Throwable error) {
             LockLostException loss = lossBehind(error, end(lease, ending.create(null, error)));
             if (loss == null) {
                 throw error;
+            }
+            if (!block.hasInterrupted() && causes(error).anyMatch(InterruptedException.class::isInstance)) {
+                // Somebody else wants the thread to stop, so an election must not campaign again.
+                Thread.currentThread().interrupt();
             }
             return new Outcome<>(null, loss);
         }
@@ -124,9 +129,12 @@ final class Scope {
         return null;
     }
 
+    private static Stream<Throwable> causes(Throwable error) {
+        return Stream.iterate(error, cause -> cause != null, Throwable::getCause).limit(MAX_CAUSES);
+    }
+
     private static boolean isReactionToLoss(Throwable error) {
-        Stream<Throwable> causes = Stream.iterate(error, cause -> cause != null, Throwable::getCause).limit(MAX_CAUSES);
-        return causes.anyMatch(cause -> cause instanceof LockLostException
+        return causes(error).anyMatch(cause -> cause instanceof LockLostException
                 || cause instanceof StaleFenceException
                 || cause instanceof CancelledException
                 || cause instanceof CancellationException

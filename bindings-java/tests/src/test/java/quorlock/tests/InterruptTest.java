@@ -80,6 +80,17 @@ class InterruptTest extends ServerTest {
     }
 
     @Test
+    void aLossDoesNotHideAnInterruptFromAnElection() {
+        assertThrows(CancelledException.class, () -> client.election("job").run(term -> {
+            assertEquals(1, client.stats().acquired(), "a second term has begun");
+            testbed.ask("delete 0 lock:{job}");
+            Thread.currentThread().interrupt();
+            new CountDownLatch(1).await();
+        }));
+        assertTrue(Thread.interrupted());
+    }
+
+    @Test
     void anInterruptEndsAnElection() throws InterruptedException {
         CountDownLatch leading = new CountDownLatch(1);
         Worker<InterruptedException> leader = new Worker<>(() -> assertThrows(InterruptedException.class, () -> client.election("job").run(term -> {
