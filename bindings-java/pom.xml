@@ -19,7 +19,6 @@
     <module>quorlock-locks</module>
     <module>quorlock-spring-integration</module>
     <module>quorlock-shedlock</module>
-    <module>conformance</module>
   </modules>
 
   <properties>
@@ -100,6 +99,8 @@
       <id>tests</id>
       <modules>
         <module>testbed</module>
+        <module>tests</module>
+        <module>conformance</module>
         <module>spring-boot-tests</module>
       </modules>
     </profile>

@@ -1,4 +1,4 @@
-# Tests of what users get: the packages, examples, demos and benchmark, and all four languages together under faults.
+# Tests of what users get: the packages, examples, demos and benchmark, and all languages together under faults.
 
 .PHONY: test-packages
 test-packages: setup-build $(TOOLS)/.twine wheel sources ## check the metadata and contents of the packages

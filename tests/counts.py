@@ -3,12 +3,13 @@ import pathlib
 import re
 import sys
 
-# How each runner says it: cargo, pytest, node --test, bun test, deno test, `ok NAME` lines of shell and C programs, demo, kill run, limiter and sharing.
+# How each runner says it: cargo, pytest, node --test, Maven, bun test, deno test, `ok NAME` lines of shell and C programs, demo, kill run, limiter and sharing.
 PATTERNS = [
     (r"^test result: \w+\. (\d+) passed; (\d+) failed", None),
     (r"^(?:(\d+) failed, )?(\d+) passed.* in [\d.]+", "swap"),
     (r"^(?:#|ℹ) pass (\d+)", None),
     (r"^(?:#|ℹ) fail (\d+)", "fail"),
+    (r"^\[\w+\] Tests run: (\d+), Failures: (\d+), Errors: (\d+), Skipped: \d+$", "surefire"),
     (r"^ (\d+) pass$", None),
     (r"^ (\d+) fail$", "fail"),
     (r"^(?:ok|FAILED) \| (\d+) passed \| (\d+) failed", None),
@@ -31,6 +32,9 @@ def count(text):
                 failed += 1
             elif how == "fail":
                 failed += int(m[1])
+            elif how == "surefire":
+                bad = int(m[2]) + int(m[3])
+                passed, failed = passed + int(m[1]) - bad, failed + bad
             elif how == "swap":
                 failed, passed = failed + int(m[1] or 0), passed + int(m[2])
             else:

@@ -10,6 +10,7 @@ import java.util.List;
 import quorlock.Client;
 import quorlock.ClientBuilder;
 import quorlock.Credentials;
+import quorlock.testbed.Testbed;
 
 /** The servers and proxies of one scenario. It runs the testbed steps, and creates the clients. */
 final class Deployment {

@@ -9,11 +9,11 @@ import java.util.Comparator;
 import java.util.List;
 import java.util.Map;
 import java.util.stream.Collectors;
+import quorlock.testbed.Testbed;
 
 /** A file in tests/conformance. {@code name} has no extension. */
 record ScenarioFile(String name, List<String> lines) {
-    static final Path ROOT = Path.of(System.getProperty("quorlock.root"));
-    private static final Path FOLDER = ROOT.resolve("tests/conformance");
+    private static final Path FOLDER = Testbed.ROOT.resolve("tests/conformance");
     private static final String EXTENSION = ".scenario";
 
     static List<ScenarioFile> all() throws IOException {

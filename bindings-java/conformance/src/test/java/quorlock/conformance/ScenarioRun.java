@@ -11,6 +11,7 @@ import java.util.Set;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.regex.Pattern;
+import quorlock.testbed.Testbed;
 
 /**
  * Runs the lines of one scenario in order.
