@@ -11,6 +11,7 @@ from harness.cluster import m7
 from harness.contended import article, m2, m4
 from harness.costs import costs
 from harness.faults import m3, m5, m6
+from harness.java import java
 from harness.latency import latency
 from harness.machine import log, unlock
 from harness.many_leases import many_leases
@@ -44,7 +45,7 @@ def measure():
             unlock()
             start_clock(test)
             {"M1": m1, "M2": m2, "M3": m3, "M4": m4, "M5": m5, "M6": m6, "M7": m7, "article": article, "atomic": atomic, "costs": costs,
-             "shares": shares, "latency": latency, "startup": startup, "many-leases": many_leases}[test]()
+             "shares": shares, "latency": latency, "startup": startup, "many-leases": many_leases, "java": java}[test]()
     finally:
         for s in S:
             s.kill()

@@ -1,9 +1,11 @@
 # The benchmarks.
 
 COMMA := ,
+# The Java comparison needs none of these.
+BENCH_SETUP := $(if $(filter-out java,$(or $(TESTS),all)),setup-go setup-databases testbed)
 
 .PHONY: bench
-bench: setup-redis setup-go setup-databases testbed ## benchmark against other lock libraries in 20 minutes (TESTS, PEERS, ROUNDS, FULL, BEFORE: see bench/README.md)
+bench: setup-redis $(BENCH_SETUP) ## benchmark against other lock libraries in 25 minutes (TESTS, PEERS, ROUNDS, FULL, BEFORE: see bench/README.md)
 	BENCH_CACHE=$(TARGET)/bench-cache BENCH_OUT=$(TARGET)/bench PROFILE=$(PROFILE) bench/run.sh \
 	  $(if $(TESTS),--tests $(TESTS)) $(if $(PEERS),--peers $(PEERS)) $(if $(ROUNDS),--rounds $(ROUNDS)) \
 	  $(if $(filter-out 0,$(FULL)),--full) $(if $(BEFORE),--before $(BEFORE))

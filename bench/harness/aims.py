@@ -1,14 +1,15 @@
 """What quorlock has to reach."""
 import operator
 
-AT_MOST, AT_LEAST = operator.le, operator.ge
-SIGN = {AT_MOST: "<=", AT_LEAST: ">="}
+AT_MOST, AT_LEAST, BELOW = operator.le, operator.ge, operator.lt
+SIGN = {AT_MOST: "<=", AT_LEAST: ">=", BELOW: "<"}
 
 CORRECT = (("failed", "failed", AT_MOST, 0), ("violations", "violations", AT_MOST, 0))
 NOBODY_STARVES = ("starved", "starved", AT_MOST, 0)
 FOUR_COMMANDS = ("commands/handoff", "sent_per_handover", AT_MOST, 4.0)
 PAIR = ("x baseline", "p50_x", AT_MOST, 1.35)
 DRAIN = (("in scripts", "inner_rounded", AT_MOST, 12), FOUR_COMMANDS, ("tau", "tau", AT_LEAST, 0.995), *CORRECT)
+VALID_JAVA_RUN = (("JVMs not warmed up", "cold_jvms", AT_MOST, 0), *CORRECT)
 
 # By metric, or by metric and peer: the label, the figure's key, and the bound.
 AIMS = {
@@ -30,6 +31,11 @@ AIMS = {
     "M4": (NOBODY_STARVES, *CORRECT),
     "article": CORRECT,
     "latency": CORRECT,
+    # As multiples of the best of Redisson's three locks.
+    "java pair": (("x Redisson", "pair_us_x", AT_MOST, 1), *VALID_JAVA_RUN),
+    "java handoff": (("one waiter x Redisson", "handoff_us_x", AT_MOST, 1), ("100 waiters x Redisson", "queue_handoff_us_x", AT_MOST, 1),
+                     *VALID_JAVA_RUN),
+    "java commands": (("x Redisson", "commands_x", BELOW, 1), *CORRECT),
     # on_stores.py without added latency, as multiples of the backend's native lock.
     "PostgreSQL": (("handoff", "handoff", AT_MOST, 3),),
     "MariaDB": (("handoff", "handoff", AT_MOST, 3),),

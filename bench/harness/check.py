@@ -1,4 +1,5 @@
 """The wire check: what is wrong with the results of a --quick run."""
+from .java import TIMES
 from .options import PEERS, A
 from .results import SAVED
 
@@ -28,6 +29,8 @@ def wrong(peer, metric, result):
         yield from contended(peer, metric, result)
     if metric == "latency" and not (result["gap_p50"] and (result["pair_p50"] or 0) >= 2000):
         yield "no handoff was measured, or a pair took less than its two round trips"
+    if metric.startswith("java.") and not all(result[figure] for figure in (*TIMES, "commands")):
+        yield "a pair, a handoff or the commands were not measured"
     if metric.startswith("M3"):
         if majority_down(metric) and result.get("ok"):
             yield "a pair succeeded without a majority"

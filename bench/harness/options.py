@@ -10,19 +10,19 @@ from .names import code_of, label
 
 BENCH = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 TARGET = os.path.join(os.path.dirname(BENCH), "target")
-METRICS = ("M1", "M2", "M3", "M4", "M5", "M6", "M7", "article", "atomic", "costs", "shares", "latency", "startup", "many-leases")
+METRICS = ("M1", "M2", "M3", "M4", "M5", "M6", "M7", "article", "atomic", "costs", "shares", "latency", "startup", "many-leases", "java")
 CLIENTS = ("default", "tuned")
-# The tests of a run without arguments, and the seconds after which each starts no further run. With on_stores.py, they must fit in 20 minutes.
+# The tests of a run without arguments, and the seconds after which each starts no further run. With on_stores.py, they must fit in 25 minutes.
 TIME_LIMITS = {"M1": 160, "M2": 190, "M3": 90, "M4": 65, "M5": 65, "M6": 55, "latency": 50, "atomic": 15, "costs": 50,
-               "startup": 60, "many-leases": 120}
-DEFAULT_PEERS = "quorlock-*,threads-*,unattached-rust,rslock,redis-py,redis-py-async,python-redis-lock,redlock5,redsync,rueidislock,redislock"
+               "startup": 60, "many-leases": 120, "java": 300}
+DEFAULT_PEERS = "quorlock-*,threads-*,unattached-rust,rslock,redis-py,redis-py-async,python-redis-lock,redlock5,redsync,rueidislock,redislock,redisson*"
 
 ap = argparse.ArgumentParser()
 ap.add_argument("--cache", default=os.environ.get("BENCH_CACHE", os.path.join(TARGET, "bench-cache")))
 ap.add_argument("--out", default=os.environ.get("BENCH_OUT", os.path.join(TARGET, "bench")))
 ap.add_argument("--base-port", type=int, default=int(os.environ.get("BENCH_PORT", "0")), help="first of five ports; default: five free ones")
 ap.add_argument("--lock", default=os.environ.get("BENCH_LOCK"), help="file to flock around each measured run")
-ap.add_argument("--peers", help="names or patterns (quorlock-*), comma-separated; default: a selection, all with --full, quorlock-* with --quick")
+ap.add_argument("--peers", help="names or patterns (quorlock-*), comma-separated; default: a selection, all with --full, quorlock-*,redisson* with --quick")
 ap.add_argument("--tests", help="identifiers from bench/README.md, separated by commas; default: a selection, all with --full")
 ap.add_argument("--rounds", type=int, help="rounds of the uncontended test (5); the contended tests run 3/5 or 1/5 as many")
 ap.add_argument("--pairs", type=int, help="pairs per uncontended run (1000; 3000 with --full)")
@@ -50,7 +50,7 @@ QUICK_CFG = {"server_timeout_ms": 300} if A.quick else {}
 
 
 def selected_tests():
-    quick = ["M1", "M2", "M4", "M5", "atomic", "costs", "shares", "latency", "startup", "many-leases"]
+    quick = ["M1", "M2", "M4", "M5", "atomic", "costs", "shares", "latency", "startup", "many-leases", "java"]
     default = quick if A.quick else list(TIME_LIMITS) if SHORT else METRICS
     tests = [code_of(test) for test in A.tests.split(",")] if A.tests else default
     for test in tests:
@@ -60,7 +60,7 @@ def selected_tests():
 
 
 def selected_peers():
-    patterns = (A.peers or ("quorlock-*" if A.quick else DEFAULT_PEERS if SHORT else "*")).split(",")
+    patterns = (A.peers or ("quorlock-*,redisson*" if A.quick else DEFAULT_PEERS if SHORT else "*")).split(",")
     for pattern in patterns:
         if not fnmatch.filter(ALL_PEERS, pattern):
             sys.exit(f"no peer is called {pattern}; there are {', '.join(ALL_PEERS)}")
@@ -78,7 +78,7 @@ def earlier_peers(chosen: dict) -> dict:
     """Return the quorlock workers of --before. They have no aims or cost limits."""
     cache, earlier = os.path.abspath(A.before), {}
     for name, peer in chosen.items():
-        if peer.get("ours"):
+        if peer.get("ours") and set(peer["tests"]) & set(TESTS):
             program = peer["run"][0].format(CACHE=cache) if "{CACHE}" in peer["run"][0] else os.path.join(cache, "env", peer["needs"])
             if not os.path.exists(program):
                 sys.exit(f"--before: {program} does not exist; run the benchmark for {name} in that checkout first")

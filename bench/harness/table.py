@@ -2,6 +2,7 @@
 import os
 
 from .aims import AIMS, verdict
+from .java import TIMES
 from .names import label_headings
 from .options import ALL_PEERS, CLIENTS, A
 from .results import load
@@ -227,6 +228,7 @@ def before_and_after(results: dict) -> list[str]:
         "M1": {"p50_x": "pair p50 x baseline", "c_x": "pair p50 x C", "c64_x": "64 tasks x baseline", "srv_x": "server x baseline"},
         "startup": {"held_ms": "ms until it holds the lock"},
         "M2drain": {"handovers_s": "handoffs/s", "handovers_s_x": "handoffs/s x baseline", "inner_per_handover": "in scripts per handoff"},
+        "java": {"pair_us": "pair p50 us", "handoff_us": "handoff p50 us", "queue_handoff_us": "handoff p50 us, 100 waiters"},
         "M2one": {"gap_p50": "handoff p50 us"},
         "latency": {"pair_p50": "pair p50 us", "gap_p50": "handoff p50 us"},
     }
@@ -261,10 +263,28 @@ def many_leases(results: dict) -> list[str]:
           aim(p, "many-leases", d)[1] if row is d["rows"][-1] else ""] for p, _, d in found(results, "many-leases") for row in d.get("rows", [])])
 
 
+def java(results: dict) -> list[str]:
+    rows = sorted(((place, p, d) for p, (place,), d in found(results, "java")), key=lambda row: row[:2])
+    ours = [(place, d) for place, p, d in rows if ALL_PEERS.get(p, {}).get("ours") and not A.quick]
+    return [
+        *tab("Java, with the client and the server on a shared core or on separate cores (x: multiple of the best of Redisson's locks)",
+             "cores | peer | pair p50 us | x | handoff p50 us, one waiter | x | handoff p50 us, 100 waiters | x"
+             " | commands/waiter | x | in scripts | violations | errors",
+             [[place, p, *(cell for k in TIMES for cell in (fmt(d[k]), fmt(d[f"{k}_x"], 2))), fmt(d["commands"], 2),
+               fmt(d["commands_x"], 2), fmt(d["in_scripts"], 1), fmt(d["violations"]), "; ".join(d["errors"])[:200]] for place, p, d in rows]),
+        *tab("Java: warm-up and noise (trend: the later half of the turns as a multiple of the earlier half)",
+             "cores | peer | warm-up pairs | warm-up handoffs | warm | compiling, % of a turn | trend: pair | one waiter | 100 waiters"
+             " | other work, cores",
+             [[place, p, fmt(d["warm_up_pairs"]), fmt(d["warm_up_handoffs"]), fmt(d["warm"]), fmt(d["jit_share"] and d["jit_share"] * 100, 1),
+               *(fmt(d[f"{k}_trend"], 2) for k in TIMES), fmt(d["other_cores_busy"], 2)] for place, p, d in rows]),
+        *tab("Java: aims against the best of Redisson's locks", "cores | pair no slower | handoff no slower | fewer commands",
+             [[place, *(verdict(f"java {what}", d) for what in ("pair", "handoff", "commands"))] for place, d in ours])]
+
+
 def table():
     """Writes table.md, and prints it."""
     results = load()
-    parts = (m1, m2, latency, m3, m4, m5, m6, m7, article, atomic, costs, shares, startup, many_leases, before_and_after, given_up)
+    parts = (m1, m2, latency, m3, m4, m5, m6, m7, article, atomic, costs, shares, startup, many_leases, java, before_and_after, given_up)
     text = "\n".join(line for part in parts for line in label_headings(part.__name__.upper(), part(results))) + "\n"
     with open(os.path.join(A.out, "table.md"), "w") as file:
         file.write(text)
