@@ -27,5 +27,5 @@ test-faults: setup-redis setup-databases wheel npm clib jar testbed ## kill, pau
 	$(TARGET)/ci/quorlock-sharing
 
 .PHONY: test-bench
-test-bench: setup-redis setup-databases testbed wheel npm clib ## run a short benchmark, and check its cost limits
+test-bench: setup-redis setup-databases testbed wheel npm clib jar ## run a short benchmark, and check its cost limits
 	BENCH_CACHE=$(TARGET)/bench-ci PROFILE=ci bench/run.sh --quick
