@@ -23,6 +23,9 @@ RIVALS = [peer for peer, entry in ALL_PEERS.items() if "java" in entry["tests"] 
 WAITERS = 10 if A.quick else 100
 HANDOFFS = 3 if A.quick else 15
 TURNS = 1 if A.quick else 2 * A.rounds
+# Redisson's watchdog timers outlive a release by up to 10 s, and then renew whichever locks are held. Those of the warm-up must expire
+# first, or their commands would count against Redisson.
+SETTLE_S = 0 if A.quick else 11
 TIMES = ("pair_us", "handoff_us", "queue_handoff_us")
 
 
@@ -74,12 +77,11 @@ def summary(peer: str, timed: dict[str, list[Figures]], counted: dict[str, list[
 
 def compare(workers: Sequence[Worker]) -> None:
     warm_ups = warm_up(workers, WAITERS)
+    time.sleep(SETTLE_S)
+    counted = {w.peer: [count_commands(w)] for w in workers}
     for placement in CLIENT_CORES:
-        timed, counted = collections.defaultdict(list), collections.defaultdict(list)
+        timed: dict[str, list[Figures]] = collections.defaultdict(list)
         with placed(placement, S[0].p.pid, [w.p.pid for w in workers]):
-            # The counted run comes first, so that code which the new placement deoptimizes is compiled again before the timed runs.
-            for w in workers:
-                counted[w.peer].append(count_commands(w))
             for _ in until_time_limit(range(TURNS)):
                 for w in random.sample(workers, len(workers)):
                     timed[w.peer].append(turn(w))
