@@ -13,7 +13,7 @@ MIN_CALLS = 15_000
 BATCH = 32 if A.quick else 2000
 # A JVM is warm once it spends less than this share of a batch's time compiling.
 MAX_JIT_SHARE = 0.05
-TIME_LIMIT_S = 210
+TIME_LIMIT_S = 900 if A.full else 230
 
 
 def jit_ms(worker: Worker) -> int:
