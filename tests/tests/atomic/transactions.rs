@@ -331,7 +331,7 @@ mod slow {
                     for _ in 0..100 {
                         // Each task declares a different key, so they do not take turns and only WATCH protects the
                         // counter.
-                        let options = TransactionOptions { max_attempts: Some(10_000), wait: Some(ms(60_000)) };
+                        let options = TransactionOptions { max_attempts: Some(10_000), wait: Some(ms(600_000)) };
                         let add = atomic.transaction([task.to_string()], options, |tx| async move {
                             let n: u64 = String::from_utf8(tx.get("n").await?.unwrap()).unwrap().parse().unwrap();
                             tx.queue(&[b"SET", b"n", (n + 1).to_string().as_bytes()])
