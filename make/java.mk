@@ -5,10 +5,11 @@ QUIET_MAVEN := $(MAVEN) -Dorg.slf4j.simpleLogger.defaultLogLevel=warn
 JAVA_BUILD := $(TARGET)/java/build
 JAVA_SOURCES := $(shell find bindings-java -type f -not -path '*/src/test/*')
 
-# Packs the native libraries in the folder $(1), and copies the jars to $(2). Maven would keep the libraries of an earlier build.
+# Packs the native libraries in the folder $(1), runs the Maven phase $(3), and copies the jars to $(2).
+# Maven would keep the libraries of an earlier build.
 define pack_jars
 rm -rf $(JAVA_BUILD)/quorlock/classes/quorlock/native $(JAVA_BUILD)/*/*.jar
-$(QUIET_MAVEN) -Dquorlock.natives=$(abspath $(1)) package javadoc:jar $(3)
+$(QUIET_MAVEN) -Dquorlock.natives=$(abspath $(1)) javadoc:jar $(3)
 @mkdir -p $(2) && cp $(JAVA_BUILD)/*/*.jar $(2)
 endef
 
@@ -28,7 +29,7 @@ java-packages: setup-java ## pack the jars with the libraries of the platforms t
 	cd $(or $(CARGO_TARGET_DIR),$(TARGET)) && for triple in $$(ls -d *-*-*/$(PROFILE)/*quorlock_java.* | cut -d / -f 1 | uniq); do \
 	  $(CURDIR)/bindings-java/add_native.sh $$triple $$triple/$(PROFILE) $(abspath $(TARGET))/java/natives/all; \
 	done
-	$(call pack_jars,$(TARGET)/java/natives/all,$(PACKAGES)/java)
+	$(call pack_jars,$(TARGET)/java/natives/all,$(PACKAGES)/java,package)
 
 .PHONY: lint-java
 lint-java: setup-java ## lint the Java with Error Prone and NullAway
