@@ -73,7 +73,7 @@ prepare() {
       node_project "$1" "$dist"/quorlock-*.tgz ;;
     ours-java)
       packages jar
-      install -D -m 644 "$dist"/quorlock-[0-9]*.jar "$cache/env/$1/lib/quorlock.jar"
+      install -D -m 644 "$dist"/quorlock-[0-9]*[0-9].jar "$cache/env/$1/lib/quorlock.jar"
       java_worker "$1" Ours ;;
     ours-cli) packages cli DIST="$cache/bin" ;;
     ours-c)

@@ -14,6 +14,6 @@ echo '{"private": true}' >"$out/node/package.json"
 (cd "$out/node" && npm install --silent --no-audit --no-fund "$dist"/quorlock-*.tgz)
 
 rm -rf "$out/java" && mkdir "$out/java"
-cp "$dist"/quorlock-[0-9]*.jar "$out/java/quorlock.jar"
+cp "$dist"/quorlock-[0-9]*[0-9].jar "$out/java/quorlock.jar"
 
 PREFIX=$out/prefix "$root/bindings-c/install.sh" "$root/target/${PROFILE:-ci}"
