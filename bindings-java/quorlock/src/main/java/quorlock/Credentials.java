@@ -25,4 +25,9 @@ public final class Credentials {
     @Nullable Object[] arguments() {
         return new @Nullable Object[] {username, password};
     }
+
+    @Override
+    public String toString() {
+        return "Credentials[not shown]";
+    }
 }

@@ -121,6 +121,7 @@ public final class RunOnce extends LockOptions<RunOnce> {
     }
 
     /** Like {@link #callBytes}, for a job that returns a string, such as JSON. */
+    @SuppressWarnings("NullAway") // It does not see that a type argument is nullable.
     public <E extends Exception> Result call(Body<Lease, @Nullable String, E> body) throws E {
         Errors.notNull("body", body);
         return callBytes(lease -> encode(body.call(lease)));

@@ -12,6 +12,7 @@ final class ThreadLeases {
     /** The leases that the thread may enter again. */
     static final ThreadLeases REENTRANT = new ThreadLeases();
 
+    @SuppressWarnings("ThreadLocalUsage") // Both instances are static.
     private final ThreadLocal<@Nullable List<Long>> leases = new ThreadLocal<>();
 
     private ThreadLeases() {}

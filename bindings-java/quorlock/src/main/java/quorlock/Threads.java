@@ -10,11 +10,10 @@ final class Threads {
 
     private Threads() {}
 
-    /** The thread inherits nothing from the request that happens to start it. */
+    /** The thread inherits no class loader or thread-local variable from the request that happens to start it. */
     static Thread create(String name, Runnable task) {
         Thread thread = new Thread(null, task, name, 0, false);
         thread.setDaemon(true);
-        thread.setPriority(Thread.NORM_PRIORITY);
         thread.setContextClassLoader(Threads.class.getClassLoader());
         return thread;
     }
