@@ -8,14 +8,16 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 pub struct Args {
     values: std::vec::IntoIter<Value>,
-    /// The leases whose `run` or `call` the calling thread is inside.
+    /// The Java thread that waits for the call, unless it is asynchronous.
+    pub thread: Option<u64>,
+    /// The leases whose `run` or `call` that thread is inside.
     pub blocks: Vec<u64>,
 }
 
 impl Args {
     pub fn new(request: Option<Value>) -> Result<Args> {
         match request {
-            Some(Value::List(values)) => Ok(Args { values: values.into_iter(), blocks: Vec::new() }),
+            Some(Value::List(values)) => Ok(Args { values: values.into_iter(), thread: None, blocks: Vec::new() }),
             _ => Err(mismatch("request")),
         }
     }

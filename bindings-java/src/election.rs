@@ -28,7 +28,7 @@ pub fn leader(args: &mut Args) -> Result<Work> {
 }
 
 pub fn watch(args: &mut Args) -> Result<Value> {
-    Ok(handles::insert(election(args)?.watch()).into())
+    Ok(handles::insert(election(args)?.watch()))
 }
 
 pub fn next_leader(args: &mut Args) -> Result<Work> {

@@ -1,36 +1,57 @@
-//! The queue of results, log events and requests for credentials, which `Dispatcher.java` empties.
+//! The queue of results, log events and requests for credentials, which `Dispatcher.java` reads.
 
 use crate::handles::locked;
 use crate::value::{Value, list};
 use quorlock::bridge::{self, camel_case_options};
 use quorlock::log::{self, Event, Level};
+use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::sync::Mutex;
 use std::task::{Poll, Waker};
 
-static QUEUE: Mutex<(Vec<Value>, Option<Waker>)> = Mutex::new((Vec::new(), None));
+/// Bounds what Java must allocate for one batch.
+const MAX_BATCH: usize = 256;
+
+struct Queue {
+    /// The encoded events, from number `first` on. Each stays until Java has handled it, which can fail while its heap is full.
+    events: VecDeque<Vec<u8>>,
+    first: u64,
+    reader: Option<Waker>,
+}
+
+static QUEUE: Mutex<Queue> = Mutex::new(Queue { events: VecDeque::new(), first: 0, reader: None });
 
 /// Queues an event: its kind, and then its fields. Any thread may call this.
 pub fn push(event: Value) {
-    let mut queue = locked(&QUEUE);
-    queue.0.push(event);
-    let waker = queue.1.take();
+    let (event, mut queue) = (event.encode(), locked(&QUEUE));
+    queue.events.push_back(event);
+    let reader = queue.reader.take();
     drop(queue);
-    waker.into_iter().for_each(Waker::wake);
+    reader.into_iter().for_each(Waker::wake);
 }
 
-/// Takes all events. While it waits for one, this thread reads the servers' replies, which saves a thread switch per call.
-pub fn take(wait: bool) -> Value {
-    if !wait {
-        return Value::List(std::mem::take(&mut locked(&QUEUE).0));
-    }
-    bridge::block_on(std::future::poll_fn(|context| {
+/// Drops the events before number `next`, and returns the following ones.
+///
+/// While it waits for one, this thread reads the servers' replies, which saves a thread switch per call.
+pub fn read(next: u64, wait: bool) -> Value {
+    let batch = |reader: Option<&Waker>| {
         let mut queue = locked(&QUEUE);
-        if queue.0.is_empty() {
-            queue.1 = Some(context.waker().clone());
-            return Poll::Pending;
+        while queue.first < next && queue.events.pop_front().is_some() {
+            queue.first += 1;
         }
-        Poll::Ready(Value::List(std::mem::take(&mut queue.0)))
-    }))
+        if queue.events.is_empty() {
+            queue.reader = reader.cloned();
+            return None;
+        }
+        Some(queue.events.iter().take(MAX_BATCH).cloned().map(Value::Bytes).collect())
+    };
+    match batch(None) {
+        Some(events) => events,
+        None if wait => {
+            bridge::block_on(poll_fn(|context| batch(Some(context.waker())).map_or(Poll::Pending, Poll::Ready)))
+        }
+        None => Value::List(Vec::new()),
+    }
 }
 
 /// Queues the core's log events from now on.

@@ -6,7 +6,7 @@ use crate::value::Value;
 use quorlock::{FenceGate, Result};
 
 pub fn create(args: &mut Args) -> Result<Value> {
-    Ok(handles::insert(FenceGate::new(args.get::<u32>("capacity")? as usize)?).into())
+    Ok(handles::insert(FenceGate::new(args.get::<u32>("capacity")? as usize)?))
 }
 
 pub fn admit(args: &mut Args) -> Result<()> {

@@ -1,5 +1,6 @@
 //! The objects that Java refers to by number. Numbers are never reused, so a call that races with `free` finds nothing.
 
+use crate::value::Value;
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,12 +13,12 @@ struct Table {
 static TABLE: Mutex<Table> = Mutex::new(Table { last: 0, objects: BTreeMap::new() });
 
 /// Stores `object`, and returns its number.
-pub fn insert(object: impl Any + Send + Sync) -> u64 {
+pub fn insert(object: impl Any + Send + Sync) -> Value {
     let (object, mut table) = (Arc::new(object), locked(&TABLE));
     table.last += 1;
     let id = table.last;
     table.objects.insert(id, object);
-    id
+    Value::Handle(id)
 }
 
 pub fn get<T: Any + Send + Sync>(id: u64) -> Option<Arc<T>> {

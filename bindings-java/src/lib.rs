@@ -31,7 +31,7 @@ use jni::objects::{JByteArray, JClass};
 use std::panic::catch_unwind;
 use value::Value;
 
-/// Implements `Native.invoke`.
+/// Implements `Native.invoke`. A success without a value is null, so a full Java heap cannot hide that a call has started.
 #[allow(unsafe_code, reason = "the JVM finds the function by its name")]
 #[unsafe(no_mangle)]
 pub extern "system" fn Java_quorlock_Native_invoke<'local>(
@@ -42,7 +42,10 @@ pub extern "system" fn Java_quorlock_Native_invoke<'local>(
     env.with_env(|env| {
         let request = env.convert_byte_array(&request)?;
         let result = catch_unwind(|| operations::invoke(args::Args::new(Value::decode(&request))?));
-        env.byte_array_from_slice(&Value::from(result.unwrap_or_else(|_| Err(error::panicked()))).encode())
+        match result.unwrap_or_else(|_| Err(error::panicked())) {
+            Ok(Value::Null) => Ok(JByteArray::default()),
+            result => env.byte_array_from_slice(&Value::from(result).encode()),
+        }
     })
     .resolve::<ThrowRuntimeExAndDefault>()
 }

@@ -5,7 +5,7 @@ use crate::calls::{Work, work};
 use crate::handles;
 use crate::lease::{self, Held};
 use crate::value::{Value, list};
-use quorlock::{Client, Lease, Lock, Result, Semaphore, bridge};
+use quorlock::{Client, Error, Lease, Lock, Result, Semaphore, bridge};
 use std::sync::Arc;
 
 fn lock(args: &mut Args) -> Result<Lock> {
@@ -25,6 +25,15 @@ fn semaphore(client: &Client, args: &mut Args) -> Result<Semaphore> {
     client.semaphore(args.get::<String>("name")?, args.get("permits")?)
 }
 
+fn reentrant(args: &mut Args) -> Result<bool> {
+    match args.get("reentrant")? {
+        true if args.thread.is_none() => {
+            Err(Error::invalid("reentrant", true, "an asynchronous call has no thread as its owner; use within"))
+        }
+        reentrant => Ok(reentrant),
+    }
+}
+
 fn register(lease: Lease, reentrant: bool) -> Value {
     if reentrant {
         bridge::make_reentrant(&lease);
@@ -33,12 +42,12 @@ fn register(lease: Lease, reentrant: bool) -> Value {
 }
 
 pub fn acquire(args: &mut Args) -> Result<Work> {
-    let (lock, reentrant) = (lock(args)?, args.get("reentrant")?);
+    let (lock, reentrant) = (lock(args)?, reentrant(args)?);
     work(async move { Ok(register(lock.acquire().await?, reentrant)) })
 }
 
 pub fn try_acquire(args: &mut Args) -> Result<Work> {
-    let (lock, reentrant) = (lock(args)?, args.get("reentrant")?);
+    let (lock, reentrant) = (lock(args)?, reentrant(args)?);
     work(async move { Ok(lock.try_acquire().await?.map(|lease| register(lease, reentrant))) })
 }
 

@@ -15,7 +15,7 @@ pub fn invoke(mut args: Args) -> Result<Value> {
         "cancel" => calls::cancel(args.get("call")?).into(),
         "free" => handles::free(args.get("handle")?).into(),
         "version" => quorlock::VERSION.into(),
-        "events.take" => events::take(args.get("wait")?),
+        "events.read" => events::read(args.get("next")?, args.get("wait")?),
         "events.wake" => events::push(list!["wake"]).into(),
         "events.forwardLogs" => events::forward_logs(args.get("debug")?).into(),
         "exit" => bridge::end_host_threads(args.get::<Vec<u64>>("threads")?).into(),
@@ -41,9 +41,9 @@ pub fn invoke(mut args: Args) -> Result<Value> {
 }
 
 fn start(args: &mut Args) -> Result<()> {
-    let (id, thread) = (args.get("call")?, args.get("thread")?);
-    args.blocks = args.get("blocks")?;
-    calls::start(id, thread, prepare(args)?);
+    let id = args.get("call")?;
+    (args.thread, args.blocks) = (args.get("thread")?, args.get("blocks")?);
+    calls::start(id, args.thread, prepare(args)?);
     Ok(())
 }
 

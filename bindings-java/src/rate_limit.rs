@@ -10,12 +10,12 @@ pub fn create(args: &mut Args) -> Result<Value> {
     let (client, name) = (args.object::<Client>()?, args.get::<String>("name")?);
     let (limit, per) = (args.get("limit")?, args.get("per")?);
     let limiter = client.rate_limit(name, Rate { limit, per, burst: args.get("burst")?, batch: args.get("batch")? })?;
-    Ok(handles::insert(if args.get("strict")? { limiter.strict()? } else { limiter }).into())
+    Ok(handles::insert(if args.get("strict")? { limiter.strict()? } else { limiter }))
 }
 
 pub fn plus(args: &mut Args) -> Result<Value> {
     let (limiter, other) = (args.object::<RateLimit>()?, args.object::<RateLimit>()?);
-    Ok(handles::insert(limiter.plus(&other, args.get("each")?)?).into())
+    Ok(handles::insert(limiter.plus(&other, args.get("each")?)?))
 }
 
 pub fn take_local(args: &mut Args) -> Result<Value> {

@@ -10,6 +10,7 @@ const STRING: u8 = 4;
 const BYTES: u8 = 5;
 const LIST: u8 = 6;
 const MALFORMED_STRING: u8 = 7;
+const HANDLE: u8 = 8;
 
 pub enum Value {
     Null,
@@ -21,6 +22,8 @@ pub enum Value {
     List(Vec<Value>),
     /// A Java string with an unpaired surrogate, which `?` replaces here.
     MalformedString(String),
+    /// The number of a new object, which Java must free.
+    Handle(u64),
 }
 
 /// Builds a [`Value::List`] from values of different types.
@@ -71,6 +74,7 @@ impl Value {
             Value::Null => put(NULL, &[], &[]),
             Value::Boolean(value) => put(BOOLEAN, &[u8::from(*value)], &[]),
             Value::Long(value) => put(LONG, &value.to_be_bytes(), &[]),
+            Value::Handle(id) => put(HANDLE, &id.to_be_bytes(), &[]),
             Value::Double(value) => put(DOUBLE, &value.to_be_bytes(), &[]),
             Value::String(text) | Value::MalformedString(text) => put(STRING, &length(text.len()), text.as_bytes()),
             Value::Bytes(bytes) => put(BYTES, &length(bytes.len()), bytes),

@@ -1,23 +1,47 @@
 package quorlock;
 
+import java.util.ArrayList;
 import java.util.List;
+import org.jspecify.annotations.Nullable;
 
 /** Marks the current thread as working under a lease, and interrupts it if the lease is lost. The interrupt ends with the block. */
 final class Block implements AutoCloseable {
+    private static final ThreadLocal<@Nullable Block> INNERMOST = new ThreadLocal<>();
+
     private final Thread thread = Thread.currentThread();
-    private final List<Long> outerBlocks = ThreadLeases.BLOCKS.get();
+    private final @Nullable Block outer = INNERMOST.get();
+    private final long lease;
+    private boolean lost;
     private boolean closed;
     private boolean interrupted;
 
-    void enter(Lease lease) {
-        Native.call("lease.enterBlock", lease.handle);
-        ThreadLeases.BLOCKS.add(lease.handle);
-        lease.watch(reason -> interrupt());
+    Block(Lease lease) {
+        this.lease = lease.handle.id;
     }
 
-    /** An interrupt that is already pending is somebody else's, so it must outlast the block. */
-    private synchronized void interrupt() {
-        if (!closed && !thread.isInterrupted()) {
+    /** Returns the handles of the leases whose blocks this thread is in, by which the core detects that it would wait for itself. */
+    static List<Long> leases() {
+        List<Long> leases = new ArrayList<>();
+        for (Block block = INNERMOST.get(); block != null; block = block.outer) {
+            leases.add(block.lease);
+        }
+        return leases;
+    }
+
+    void enter(Lease held) {
+        Native.call("lease.enterBlock", held.handle);
+        INNERMOST.set(this);
+        held.watch(reason -> onLoss());
+    }
+
+    private synchronized void onLoss() {
+        lost = true;
+        interruptIfLost();
+    }
+
+    /** An interrupt that is already pending is somebody else's, so this block must not clear it. */
+    private synchronized void interruptIfLost() {
+        if (lost && !closed && !thread.isInterrupted()) {
             interrupted = true;
             thread.interrupt();
         }
@@ -28,11 +52,17 @@ final class Block implements AutoCloseable {
     }
 
     @Override
-    public synchronized void close() {
-        closed = true;
-        ThreadLeases.BLOCKS.set(outerBlocks);
-        if (interrupted) {
-            Thread.interrupted();
+    public void close() {
+        synchronized (this) {
+            closed = true;
+            if (interrupted) {
+                Thread.interrupted();
+            }
+        }
+        INNERMOST.set(outer);
+        // An outage loses the outer leases too, and one interrupt may have stood for all.
+        for (Block block = outer; block != null; block = block.outer) {
+            block.interruptIfLost();
         }
     }
 }

@@ -2,7 +2,11 @@ package quorlock;
 
 import java.lang.ref.Reference;
 import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletionStage;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.Consumer;
 import java.util.function.Function;
@@ -61,7 +65,7 @@ final class Call<T extends @Nullable Object> {
         if (cancellable && caller.isInterrupted()) {
             throw CancelledException.interrupted();
         }
-        send(Threads.id(caller), ThreadLeases.BLOCKS.get(), received -> {
+        send(Threads.id(caller), Block.leases(), received -> {
             result = received;
             LockSupport.unpark(caller);
         });
@@ -85,7 +89,29 @@ final class Call<T extends @Nullable Object> {
 
     /** Starts the call on behalf of no thread. */
     CallFuture<T> start() {
-        CallFuture<T> future = new CallFuture<>(this::cancel);
+        return start(Function.identity());
+    }
+
+    /** Starts the call, and passes its value to {@code next} on a pooled thread. Cancelling the result does not stop {@code next}. */
+    <U extends @Nullable Object> CallFuture<U> startThen(Function<T, CompletionStage<U>> next) {
+        return start(call -> {
+            CallFuture<U> composed = call.newIncompleteFuture();
+            composed.follow(call.thenCompose(next));
+            return composed;
+        });
+    }
+
+    private <U extends @Nullable Object> CallFuture<U> start(Function<CallFuture<T>, CallFuture<U>> addStages) {
+        // This is empty once the call has ended, so that derived stages keep neither its arguments nor its value alive.
+        AtomicReference<@Nullable Runnable> whilePending = new AtomicReference<>();
+        CallFuture<T> future = new CallFuture<>(() -> Optional.ofNullable(whilePending.getAndSet(null)).ifPresent(Runnable::run));
+        if (cancellable) {
+            whilePending.set(() -> {
+                future.fail(new CancellationException("the call was cancelled"));
+                cancel();
+            });
+        }
+        CallFuture<U> last = addStages.apply(future);
         listen(received -> Threads.CALLBACKS.execute(() -> {
             try {
                 T value = read(received, null);
@@ -94,9 +120,11 @@ final class Call<T extends @Nullable Object> {
                 }
             } catch (RuntimeException | Error error) {
                 future.fail(error);
+            } finally {
+                whilePending.set(null);
             }
         }));
-        return future;
+        return last;
     }
 
     /** Starts the call, and passes its unchecked result to {@code receiver} on the dispatcher's thread. */
@@ -114,24 +142,40 @@ final class Call<T extends @Nullable Object> {
             }
         });
         Object started = Native.send("start", id, thread, blocks, operation, arguments);
-        if (!new Fields(started, null).bool()) {
+        if (!Native.DONE.equals(started)) {
             Dispatcher.deliver(id, started);
         }
     }
 
     private void cancel() {
         if (cancellable) {
-            Native.call("cancel", id);
+            Native.callDespiteFullHeap("cancel", id);
         }
     }
 
     private T read(@Nullable Object received, @Nullable Thread caller) {
-        Fields fields = new Fields(received, caller);
-        if (fields.bool()) {
-            return convert.apply(fields);
+        try {
+            Fields fields = new Fields(received, caller);
+            if (fields.bool()) {
+                return convert.apply(fields);
+            }
+            QuorlockException error = Errors.read(fields);
+            onError.accept(error);
+            throw error;
+        } catch (VirtualMachineError error) {
+            // A lease that has no Java object would be renewed forever.
+            freeObjects(received);
+            throw error;
         }
-        QuorlockException error = Errors.read(fields);
-        onError.accept(error);
-        throw error;
+    }
+
+    private static void freeObjects(@Nullable Object value) {
+        if (value instanceof Wire.NewObject object) {
+            Native.callDespiteFullHeap("free", object.id());
+        } else if (value instanceof Object[] items) {
+            for (Object item : items) {
+                freeObjects(item);
+            }
+        }
     }
 }

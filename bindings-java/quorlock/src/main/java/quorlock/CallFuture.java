@@ -3,19 +3,20 @@ package quorlock;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.CompletionStage;
-import java.util.function.Function;
 import org.jspecify.annotations.Nullable;
 
 /**
  * A future that cancels its call if the program completes it first.
  *
  * <p>A derived stage does so too. Otherwise {@code acquireAsync().thenApply(f).orTimeout(…)} would leave a lease that nobody receives.
+ * It never cancels the stages in between, whose work may be running under the lock.
  */
 final class CallFuture<T extends @Nullable Object> extends CompletableFuture<T> {
-    private final Runnable onAbandon;
+    /** Cancels the call if it is still pending. */
+    final Runnable cancelCall;
 
-    CallFuture(Runnable onAbandon) {
-        this.onAbandon = onAbandon;
+    CallFuture(Runnable cancelCall) {
+        this.cancelCall = cancelCall;
     }
 
     boolean succeed(T value) {
@@ -38,20 +39,13 @@ final class CallFuture<T extends @Nullable Object> extends CompletableFuture<T> 
         });
     }
 
-    /** Like {@code thenCompose}, but cancelling the result only cancels this call, and never keeps {@code next} from getting its value. */
-    <U extends @Nullable Object> CallFuture<U> andThen(Function<T, CompletionStage<U>> next) {
-        CallFuture<U> result = newIncompleteFuture();
-        result.follow(thenCompose(next));
-        return result;
-    }
-
     static Throwable unwrap(Throwable error) {
         return error instanceof CompletionException && error.getCause() != null ? error.getCause() : error;
     }
 
     @Override
     public <U extends @Nullable Object> CallFuture<U> newIncompleteFuture() {
-        return new CallFuture<>(() -> cancel(false));
+        return new CallFuture<>(cancelCall);
     }
 
     @Override
@@ -71,7 +65,7 @@ final class CallFuture<T extends @Nullable Object> extends CompletableFuture<T> 
 
     private boolean abandonIf(boolean completed) {
         if (completed) {
-            onAbandon.run();
+            cancelCall.run();
         }
         return completed;
     }

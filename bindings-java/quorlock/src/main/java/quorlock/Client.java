@@ -25,7 +25,7 @@ public final class Client implements AutoCloseable {
     private final Runnable releaseDispatcher = Dispatcher.retain();
 
     Client(Fields created, @Nullable Callable<Credentials> credentials) {
-        handle = new Handle(created.number(), credentials, releaseDispatcher);
+        handle = new Handle(created.id(), credentials, releaseDispatcher);
         addresses = created.list(Fields::string);
     }
 

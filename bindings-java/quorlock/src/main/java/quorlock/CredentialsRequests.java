@@ -24,8 +24,7 @@ final class CredentialsRequests {
     }
 
     /** A failure is reported only by its class, because its message may contain a secret. */
-    static void answer(long functionId, long requestId) {
-        Handle request = new Handle(requestId, null);
+    static void answer(long functionId, long request) {
         Threads.CALLBACKS.execute(() -> {
             WeakReference<Callable<Credentials>> reference = FUNCTIONS.get(functionId);
             Callable<Credentials> function = reference == null ? null : reference.get();
@@ -39,7 +38,7 @@ final class CredentialsRequests {
             } catch (Throwable error) {
                 Native.call("credentials.reject", request, "failed with " + error.getClass().getName());
             } finally {
-                request.free();
+                Native.callDespiteFullHeap("free", request);
             }
         });
     }

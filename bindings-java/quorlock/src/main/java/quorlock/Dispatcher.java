@@ -2,10 +2,8 @@ package quorlock;
 
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
-import java.util.concurrent.locks.LockSupport;
 import java.util.function.Consumer;
 import org.jspecify.annotations.Nullable;
 
@@ -15,12 +13,13 @@ import org.jspecify.annotations.Nullable;
  * <p>It runs only while a client, lease or call is open, so that a server can unload an application that has closed its clients.
  */
 final class Dispatcher {
-    private static final long POLL_INTERVAL_AT_EXIT = TimeUnit.MILLISECONDS.toNanos(1);
-
     private static final Map<Long, Consumer<@Nullable Object>> RECEIVERS = new ConcurrentHashMap<>();
     private static final AtomicInteger USERS = new AtomicInteger();
     private static volatile boolean running;
     private static volatile boolean exiting;
+
+    /** The number of the first event that has not been handled. */
+    private static long nextEvent;
 
     private Dispatcher() {}
 
@@ -42,10 +41,12 @@ final class Dispatcher {
     }
 
     static void deliver(long call, @Nullable Object result) {
-        Consumer<@Nullable Object> receiver = RECEIVERS.remove(call);
+        Long key = call;
+        Consumer<@Nullable Object> receiver = RECEIVERS.get(key);
         if (receiver != null) {
-            removeUser();
             receiver.accept(result);
+            RECEIVERS.remove(key);
+            removeUser();
         }
     }
 
@@ -65,6 +66,7 @@ final class Dispatcher {
         if (!running) {
             Threads.create("quorlock-dispatcher", Dispatcher::run).start();
             running = true;
+            Handle.startCleaner();
             ExitHook.install(Dispatcher::beginExit);
         }
     }
@@ -72,6 +74,7 @@ final class Dispatcher {
     private static synchronized boolean stopIfUnused() {
         if (USERS.get() == 0) {
             running = false;
+            Handle.stopCleaner();
             ExitHook.uninstall();
         }
         return !running;
@@ -87,28 +90,34 @@ final class Dispatcher {
         while (USERS.get() > 0 || !stopIfUnused()) {
             try {
                 dispatchEvents();
-            } catch (RuntimeException | Error error) {
-                // Every caller depends on this thread, so it outlives an OutOfMemoryError.
-                Log.write(System.Logger.Level.ERROR, "cannot dispatch an event: " + error);
+            } catch (OutOfMemoryError full) {
+                // Callers wait for these events, so the next pass reads them again.
+                Threads.pause();
             }
         }
     }
 
     private static void dispatchEvents() {
         boolean polls = exiting;
-        Fields events = Native.call("events.take", !polls).fields();
+        Fields events = Native.call("events.read", nextEvent, !polls).fields();
         if (polls && !events.hasNext()) {
-            Thread.interrupted();
-            LockSupport.parkNanos(POLL_INTERVAL_AT_EXIT);
+            Threads.pause();
         }
-        while (events.hasNext()) {
-            Fields event = events.fields();
-            switch (event.string()) {
-                case "result" -> deliver(event.number(), event.next());
-                case "log" -> Log.write(event.constant(System.Logger.Level.class), event.string());
-                case "credentials" -> CredentialsRequests.answer(event.number(), event.number());
-                default -> {} // A wake-up.
+        for (; events.hasNext(); nextEvent++) {
+            try {
+                dispatch(new Fields(Wire.decode(events.bytes()), null));
+            } catch (RuntimeException bug) {
+                Log.write(System.Logger.Level.ERROR, "cannot dispatch an event; please report this bug: " + bug);
             }
+        }
+    }
+
+    private static void dispatch(Fields event) {
+        switch (event.string()) {
+            case "result" -> deliver(event.number(), event.next());
+            case "log" -> Log.write(event.constant(System.Logger.Level.class), event.string());
+            case "credentials" -> CredentialsRequests.answer(event.number(), event.id());
+            default -> {} // A wake-up.
         }
     }
 }

@@ -59,6 +59,7 @@ public final class Election extends LockOptions<Election> {
      * within its term, this resigns and returns its value.
      *
      * <p>The campaign ignores {@link #waitTime}, and retries through outages. A loss interrupts the thread, as in {@link Lock#call}.
+     * Another interrupt in the same term cannot always be told from that one, so close the client to stop the election reliably.
      *
      * @throws E if {@code body} throws it, unless it only reports the interrupt or the loss
      * @throws ClosedException if the client is closed
@@ -96,8 +97,8 @@ public final class Election extends LockOptions<Election> {
     @SuppressWarnings("FutureReturnValueIgnored")
     private <T extends @Nullable Object> CompletionStage<T> lead(
             Function<Lease, ? extends CompletionStage<T>> body, CompletableFuture<Boolean> cancelled) {
-        CallFuture<Scope.Outcome<T>> term = nextTerm().start().andThen(lease -> Scope.<T>runAsync(lease, body, Scope.<T>release(lease)));
-        cancelled.thenRun(() -> term.cancel(false));
+        CallFuture<Scope.Outcome<T>> term = nextTerm().startThen(lease -> Scope.<T>runAsync(lease, body, Scope.<T>release(lease)));
+        cancelled.thenRun(term.cancelCall);
         return term.<T>thenCompose(ended -> ended.loss() == null ? CompletableFuture.<T>completedFuture(ended.get()) : lead(body, cancelled));
     }
 
@@ -117,7 +118,7 @@ public final class Election extends LockOptions<Election> {
 
     /** Returns a watch that reports the current leader, and then each change. */
     public LeaderWatch watch() {
-        return new LeaderWatch(new Handle(Native.call("election.watch", arguments()).number(), client));
+        return new LeaderWatch(new Handle(Native.call("election.watch", arguments()).id(), client));
     }
 
     /** Returns the election's name. */

@@ -9,7 +9,7 @@ public final class FenceGate {
      * than admitting one, so set it above the number of resources in concurrent use.
      */
     public FenceGate(int capacity) {
-        handle = new Handle(Native.call("fenceGate.create", capacity).number(), null);
+        handle = new Handle(Native.call("fenceGate.create", capacity).id(), null);
     }
 
     /**

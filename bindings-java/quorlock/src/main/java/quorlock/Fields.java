@@ -46,6 +46,11 @@ final class Fields {
         return (Long) present(next());
     }
 
+    /** Reads the number of a new native object. */
+    long id() {
+        return ((Wire.NewObject) present(next())).id();
+    }
+
     int integer() {
         return (int) Math.min(number(), Integer.MAX_VALUE);
     }

@@ -23,7 +23,7 @@ public final class JobRun implements ScheduledJob.Begun {
         tick = fields.instant();
         lastTick = fields.optional(Fields::instant);
         attempt = fields.integer();
-        handle = new Handle(fields.number(), client);
+        handle = new Handle(fields.id(), client);
     }
 
     /** Returns the run's lease, which has its fencing token. */

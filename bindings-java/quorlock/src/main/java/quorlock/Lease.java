@@ -55,7 +55,7 @@ public final class Lease implements AutoCloseable {
         this.client = client;
         fence = fields.number();
         names = fields.list(Fields::string);
-        registration = new Registration(fields.number(), fields.caller);
+        registration = new Registration(fields.id(), fields.caller);
         handle = new Handle(registration.id, client, registration::beforeFree);
     }
 
@@ -118,7 +118,7 @@ public final class Lease implements AutoCloseable {
      * Returns a future that completes when the lease is lost: by its deadline at the latest, even if the servers hang.
      *
      * <p>It never completes if the lease is released first. If the lease is garbage-collected, it completes with
-     * {@link LostReason#EXPIRED}.
+     * {@link LostReason#EXPIRED}. Each call creates a future that lives as long as the lease, so poll with {@link #held} instead.
      */
     public synchronized CompletableFuture<LostReason> lost() {
         if (lost == null) {

@@ -76,9 +76,12 @@ public final class Lock extends LockOptions<Lock> {
         return own(reenter().orElseGet(call::await));
     }
 
-    /** The asynchronous form of {@link #acquire}. Prefer {@link #callAsync}, which cannot miss the release. */
+    /**
+     * The asynchronous form of {@link #acquire}. Once the future has its lease, only your code can release it, and a stage that has timed
+     * out or was cancelled never runs. So prefer {@link #callAsync}, which always releases.
+     */
     public CompletableFuture<Lease> acquireAsync() {
-        return start(acquireCall());
+        return acquireCall().start();
     }
 
     private Call<Lease> acquireCall() {
@@ -96,7 +99,7 @@ public final class Lock extends LockOptions<Lock> {
 
     /** The asynchronous form of {@link #tryAcquire}. */
     public CompletableFuture<Optional<Lease>> tryAcquireAsync() {
-        return start(tryAcquireCall());
+        return tryAcquireCall().start();
     }
 
     private Call<Optional<Lease>> tryAcquireCall() {
@@ -133,17 +136,8 @@ public final class Lock extends LockOptions<Lock> {
      * result fails with {@link LockLostException}.
      */
     public <T extends @Nullable Object> CompletableFuture<T> callAsync(Function<Lease, ? extends CompletionStage<T>> body) {
-        return Errors.<T>ifNotNull("body", body, () -> start(acquireCall())
-                .<T>andThen(lease -> Scope.<T>runAsync(lease, body, Scope.<T>release(lease)).thenApply(Scope.Outcome::get)));
-    }
-
-    private <T> CallFuture<T> start(Call<T> call) {
-        if (!reentrant) {
-            return call.start();
-        }
-        CallFuture<T> refused = new CallFuture<>(() -> {});
-        refused.fail(Errors.invalid("reentrant", "true", "an asynchronous call has no thread as its owner; use within"));
-        return refused;
+        return Errors.<T>ifNotNull("body", body, () -> acquireCall()
+                .<T>startThen(lease -> Scope.<T>runAsync(lease, body, Scope.<T>release(lease)).thenApply(Scope.Outcome::get)));
     }
 
     /** Enters a lease of this thread that covers the lock, if there is one. */
@@ -151,15 +145,15 @@ public final class Lock extends LockOptions<Lock> {
         if (!reentrant) {
             return Optional.empty();
         }
-        Object result = Native.send("lock.reenter", arguments(), ThreadLeases.REENTRANT.get());
+        Object result = Native.send("lock.reenter", arguments(), ReentrantLeases.get());
         Fields fields = Errors.check(new Fields(result, Thread.currentThread())).fields();
-        ThreadLeases.REENTRANT.set(fields.list(Fields::number));
+        ReentrantLeases.set(fields.list(Fields::number));
         return fields.optional(lease -> new Lease(client, lease));
     }
 
     private Lease own(Lease lease) {
         if (reentrant) {
-            ThreadLeases.REENTRANT.add(lease.handle);
+            ReentrantLeases.add(lease.handle);
         }
         return lease;
     }

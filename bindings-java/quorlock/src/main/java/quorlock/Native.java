@@ -1,20 +1,34 @@
 package quorlock;
 
 import java.lang.ref.Reference;
-import java.nio.ByteBuffer;
 import org.jspecify.annotations.Nullable;
 
 /** The entry to the native library. {@code operations.rs} lists the operations. */
 final class Native {
+    /** The result of an operation that has succeeded without a value. */
+    static final Object DONE = new @Nullable Object[] {true, null};
+
     private static volatile boolean loaded;
 
     private Native() {}
 
-    private static native byte[] invoke(byte[] request);
+    private static native byte @Nullable [] invoke(byte[] request);
 
     /** Runs an operation that needs no server, and returns fields that are positioned at its value. */
     static Fields call(String operation, @Nullable Object... arguments) {
         return Errors.check(new Fields(send(operation, arguments), null));
+    }
+
+    /** Runs an idempotent operation that must not be skipped, and waits for memory if necessary. */
+    static void callDespiteFullHeap(String operation, long id) {
+        while (true) {
+            try {
+                call(operation, id);
+                return;
+            } catch (OutOfMemoryError full) {
+                Threads.pause();
+            }
+        }
     }
 
     /** Like {@link #call}, but returns the result unchecked: whether it has succeeded, and its value or error. */
@@ -22,8 +36,13 @@ final class Native {
         if (!loaded) {
             load();
         }
+        return exchange(operation, arguments);
+    }
+
+    private static @Nullable Object exchange(String operation, @Nullable Object... arguments) {
         try {
-            return Wire.decode(ByteBuffer.wrap(invoke(Wire.encode(new Object[] {operation, arguments}))));
+            byte[] result = invoke(Wire.encode(new Object[] {operation, arguments}));
+            return result == null ? DONE : Wire.decode(result);
         } finally {
             // The request has only the numbers of the handles.
             Reference.reachabilityFence(arguments);
@@ -34,8 +53,7 @@ final class Native {
     private static synchronized void load() {
         if (!loaded) {
             NativeLibrary.load();
-            Object result = Wire.decode(ByteBuffer.wrap(invoke(Wire.encode(new Object[] {"version"}))));
-            String version = Errors.check(new Fields(result, null)).string();
+            String version = Errors.check(new Fields(exchange("version"), null)).string();
             if (!version.equals(Client.VERSION)) {
                 throw new UnsatisfiedLinkError("quorlock's native library has version " + version + ", but the jar has "
                         + Client.VERSION + ": correct or remove the system property " + NativeLibrary.PROPERTY);

@@ -12,7 +12,7 @@ public final class RateLimit {
     private final String name;
 
     RateLimit(Fields created, Handle client, String name) {
-        this.handle = new Handle(created.number(), client);
+        this.handle = new Handle(created.id(), client);
         this.client = client;
         this.name = name;
     }

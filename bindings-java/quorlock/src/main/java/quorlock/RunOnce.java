@@ -135,7 +135,7 @@ public final class RunOnce extends LockOptions<RunOnce> {
     /** The asynchronous form of {@link #call}. See {@link Lock#callAsync} for losses and cancellation. */
     public CompletableFuture<Result> callAsync(Function<Lease, ? extends CompletionStage<@Nullable String>> body) {
         Function<Lease, CompletionStage<byte @Nullable []>> encoded = lease -> body.apply(lease).thenApply(RunOnce::encode);
-        return Errors.ifNotNull("body", body, () -> beginCall().start().andThen(begun -> begun instanceof Started started
+        return Errors.ifNotNull("body", body, () -> beginCall().startThen(begun -> begun instanceof Started started
                 ? Scope.runAsync(started.lease, encoded, ending(started.lease)).thenApply(ended -> new Result(true, ended.get()))
                 : CompletableFuture.completedFuture((Result) begun)));
     }

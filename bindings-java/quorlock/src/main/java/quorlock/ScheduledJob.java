@@ -74,7 +74,7 @@ public final class ScheduledJob {
 
     /** The asynchronous form of {@link #run}. See {@link Lock#callAsync} for losses and cancellation. */
     public CompletableFuture<Optional<Skip>> runAsync(Function<JobRun, ? extends CompletionStage<?>> task) {
-        return Errors.ifNotNull("task", task, () -> beginCall().start().andThen(begun -> begun instanceof JobRun run
+        return Errors.ifNotNull("task", task, () -> beginCall().startThen(begun -> begun instanceof JobRun run
                 ? Scope.runAsync(run.lease(), lease -> task.apply(run).thenApply(done -> Optional.<Skip>empty()),
                         (value, error) -> run.endCall(error)).thenApply(Scope.Outcome::get)
                 : CompletableFuture.completedFuture(Optional.of((Skip) begun))));

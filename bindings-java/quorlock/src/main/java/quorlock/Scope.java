@@ -50,7 +50,7 @@ final class Scope {
     static <T extends @Nullable Object, E extends Exception> Outcome<T> run(Lease lease, Body<Lease, T, E> body, Ending<T> ending)
             throws E {
         T value;
-        Block block = new Block();
+        Block block = new Block(lease);
         try (block) {
             block.enter(lease);
             value = body.call(lease);

@@ -2,6 +2,7 @@ package quorlock;
 
 import java.util.concurrent.Executor;
 import java.util.concurrent.Executors;
+import java.util.concurrent.locks.LockSupport;
 
 /** The library's Java threads. All are daemons, so they never keep the JVM alive. */
 final class Threads {
@@ -16,6 +17,11 @@ final class Threads {
         thread.setDaemon(true);
         thread.setContextClassLoader(Threads.class.getClassLoader());
         return thread;
+    }
+
+    /** Sleeps for about a millisecond, without allocating. */
+    static void pause() {
+        LockSupport.parkNanos(1_000_000);
     }
 
     /** Returns the number by which the core knows a thread. */

@@ -18,6 +18,10 @@ final class Wire {
     private static final byte BYTES = 5;
     private static final byte LIST = 6;
     private static final byte MALFORMED_STRING = 7;
+    private static final byte HANDLE = 8;
+
+    /** The number of a new native object, which no {@link Handle} owns yet. */
+    record NewObject(long id) {}
 
     private ByteBuffer output = ByteBuffer.allocate(192);
 
@@ -93,12 +97,17 @@ final class Wire {
     }
 
     /** Decodes one value. A list becomes an array. */
-    static @Nullable Object decode(ByteBuffer input) {
+    static @Nullable Object decode(byte[] input) {
+        return decode(ByteBuffer.wrap(input));
+    }
+
+    private static @Nullable Object decode(ByteBuffer input) {
         byte tag = input.get();
         return switch (tag) {
             case NULL -> null;
             case BOOLEAN -> input.get() != 0;
             case LONG -> input.getLong();
+            case HANDLE -> new NewObject(input.getLong());
             case STRING -> new String(readBytes(input), StandardCharsets.UTF_8);
             case BYTES -> readBytes(input);
             case LIST -> {

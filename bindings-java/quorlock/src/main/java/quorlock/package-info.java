@@ -18,7 +18,8 @@
  *
  * A method whose name ends in {@code Async} returns a {@link java.util.concurrent.CompletableFuture}, and reports every error through it.
  * The future completes on a pooled thread of the library, where a callback may block. If you cancel or complete the future first, as
- * {@code orTimeout} does, the call is cancelled and leaves nothing locked. The same goes for a stage that you have derived from it.
+ * {@code orTimeout} does, the call is cancelled and leaves nothing locked. Doing that to a derived stage also cancels a call that is still
+ * waiting. A {@code get} that times out cancels nothing.
  *
  * <h2>Errors</h2>
  *

@@ -20,6 +20,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 import quorlock.Lease;
+import quorlock.Lock;
 import quorlock.LockLostException;
 import quorlock.LostReason;
 
@@ -71,6 +72,36 @@ class FutureTest extends ServerTest {
         lease.confirm();
         work.complete("done");
         until("the lock is free", () -> !isHeld("job"));
+    }
+
+    @Test
+    void aTimeoutOnALaterStageLeavesTheEarlierOnesAlone() {
+        CompletableFuture<Lease> started = new CompletableFuture<>();
+        CompletableFuture<String> work = new CompletableFuture<>();
+        CompletableFuture<String> paid = client.lock("job").acquireAsync().thenCompose(lease -> {
+            started.complete(lease);
+            return work;
+        });
+        Lease lease = started.join();
+        CompletableFuture<String> released = paid.whenComplete((receipt, error) -> lease.close());
+        assertThrows(TimeoutException.class, () -> joinOrThrow(released.thenApply(String::length).orTimeout(1, TimeUnit.MILLISECONDS)));
+        assertTrue(paid.thenApply(String::length).cancel(false));
+        assertFalse(paid.isDone());
+        lease.confirm();
+        work.complete("receipt");
+        assertEquals("receipt", released.join());
+        assertFalse(isHeld("job"));
+    }
+
+    @Test
+    void theFunctionOfCallAsyncNeverRunsOnTheCallersThread() {
+        Lease outer = client.lock("job").acquire();
+        Lock nested = client.lock("job").within(outer);
+        for (int round = 0; round < 2000; round++) {
+            String thread = nested.callAsync(lease -> CompletableFuture.completedFuture(Thread.currentThread().getName())).join();
+            assertEquals("quorlock-callback", thread);
+        }
+        outer.close();
     }
 
     @Test

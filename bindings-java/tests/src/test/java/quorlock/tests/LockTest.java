@@ -85,6 +85,20 @@ class LockTest extends ServerTest {
     }
 
     @Test
+    void anInnerFunctionDoesNotSwallowTheInterruptOfAnOuterLoss() {
+        assertThrows(LockLostException.class, () -> client.lock("outer").run(outer -> {
+            assertThrows(LockLostException.class, () -> client.lock("inner").run(inner -> {
+                lose(inner);
+                until("the thread is interrupted", Thread.currentThread()::isInterrupted);
+                lose(outer);
+                outer.lost().join();
+            }));
+            until("the thread is interrupted again", Thread.currentThread()::isInterrupted);
+        }));
+        assertFalse(Thread.interrupted());
+    }
+
+    @Test
     void aFunctionsOwnExceptionCarriesTheLoss() {
         IOException own = assertThrows(IOException.class, () -> client.lock("job").run(lease -> {
             lose(lease);

@@ -9,6 +9,7 @@ import java.net.URL;
 import java.net.URLClassLoader;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
 import java.util.jar.JarFile;
@@ -22,11 +23,15 @@ import quorlock.Lease;
 class NativeLibraryTest extends ServerTest {
     /** Runs in a class loader of its own. It holds a lock until it is closed. */
     public static final class Application implements AutoCloseable {
+        /** This makes the class loader refer to the client, as a singleton does. */
+        static final List<Client> CLIENTS = new ArrayList<>();
+
         private final Client client;
         private final Optional<Lease> lease;
 
         public Application(String url) {
             client = Client.create(url);
+            CLIENTS.add(client);
             lease = client.lock("job").tryAcquire();
             System.out.println("acquired " + lease.isPresent());
         }
