@@ -29,8 +29,12 @@ pub fn start(id: u64, thread: Option<u64>, work: Work) {
             Ok(result) => result.unwrap_or_else(|_| Err(error::panicked())),
             Err(_) => Err(Error::new(ErrorKind::Cancelled, "the call was cancelled")),
         };
-        events::push(list!["result", id, result]);
+        report(id, result);
     });
+}
+
+pub fn report(id: u64, result: Result<Value>) {
+    events::push(list!["result", id, result]);
 }
 
 /// Drops the future of call `id`, which undoes its work, unless it has completed.

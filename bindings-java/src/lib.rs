@@ -26,12 +26,15 @@ mod stats;
 mod value;
 
 use jni::EnvUnowned;
-use jni::errors::ThrowRuntimeExAndDefault;
+use jni::errors::{Error, JniError, ThrowRuntimeExAndDefault};
 use jni::objects::{JByteArray, JClass};
 use std::panic::catch_unwind;
 use value::Value;
 
-/// Implements `Native.invoke`. A success without a value is null, so a full Java heap cannot hide that a call has started.
+/// Implements `Native.invoke`.
+///
+/// A success without a value is null, so a full Java heap cannot hide that a call has started. If there is no memory for another result,
+/// this returns `request`.
 #[allow(unsafe_code, reason = "the JVM finds the function by its name")]
 #[unsafe(no_mangle)]
 pub extern "system" fn Java_quorlock_Native_invoke<'local>(
@@ -40,11 +43,14 @@ pub extern "system" fn Java_quorlock_Native_invoke<'local>(
     request: JByteArray<'local>,
 ) -> JByteArray<'local> {
     env.with_env(|env| {
-        let request = env.convert_byte_array(&request)?;
-        let result = catch_unwind(|| operations::invoke(args::Args::new(Value::decode(&request))?));
+        let bytes = env.convert_byte_array(&request)?;
+        let result = catch_unwind(|| operations::invoke(args::Args::new(Value::decode(&bytes))?));
         match result.unwrap_or_else(|_| Err(error::panicked())) {
             Ok(Value::Null) => Ok(JByteArray::default()),
-            result => env.byte_array_from_slice(&Value::from(result).encode()),
+            result => match env.byte_array_from_slice(&Value::from(result).encode()) {
+                Err(Error::JniCall(JniError::NoMemory)) => Ok(request),
+                array => array,
+            },
         }
     })
     .resolve::<ThrowRuntimeExAndDefault>()

@@ -52,12 +52,12 @@ pub fn try_acquire(args: &mut Args) -> Result<Work> {
 }
 
 /// Enters one of the calling thread's reentrant leases, if one covers the lock. Also returns those of them that are not released.
-pub fn reenter(args: &mut Args) -> Result<Value> {
+pub fn reenter(args: &mut Args) -> Result<Work> {
     let (lock, ids) = (lock(args)?, args.get::<Vec<u64>>("leases")?);
     let (ids, held): (Vec<_>, Vec<Arc<Held>>) = ids.into_iter().filter_map(|id| Some((id, handles::get(id)?))).unzip();
     let leases: Vec<&Lease> = held.iter().map(|held| &***held).collect();
     let entered = bridge::find_reentrant(&lock, &leases)?.and_then(|index| bridge::reenter(&lock, leases[index]));
-    Ok(list![ids, entered.map(lease::register)])
+    work(async move { Ok(list![ids, entered.map(lease::register)]) })
 }
 
 pub fn available_permits(args: &mut Args) -> Result<Work> {

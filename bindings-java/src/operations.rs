@@ -12,20 +12,22 @@ pub fn invoke(mut args: Args) -> Result<Value> {
     let args = &mut args;
     Ok(match args.get::<String>("operation")?.as_str() {
         "start" => start(args)?.into(),
-        "cancel" => calls::cancel(args.get("call")?).into(),
-        "free" => handles::free(args.get("handle")?).into(),
+        "cancel" => args.get("call").map(calls::cancel)?.into(),
+        "free" => args.get("handle").map(handles::free)?.into(),
         "version" => quorlock::VERSION.into(),
         "events.read" => events::read(args.get("next")?, args.get("wait")?),
-        "events.wake" => events::push(list!["wake"]).into(),
-        "events.forwardLogs" => events::forward_logs(args.get("debug")?).into(),
-        "exit" => bridge::end_host_threads(args.get::<Vec<u64>>("threads")?).into(),
+        "events.wake" => {
+            events::push(list!["wake"]);
+            Value::Null
+        }
+        "events.forwardLogs" => args.get("debug").map(events::forward_logs)?.into(),
+        "exit" => args.get::<Vec<u64>>("threads").map(bridge::end_host_threads)?.into(),
         "client.create" => client::create(args)?,
         "client.closed" => args.object::<quorlock::Client>()?.closed().into(),
         "client.stats" => stats::snapshot(args)?,
         "client.prometheus" => stats::prometheus(args)?,
         "credentials.resolve" => credentials::resolve(args)?.into(),
         "credentials.reject" => credentials::reject(args)?.into(),
-        "lock.reenter" => lock::reenter(args)?,
         "lease.state" => lease::state(args)?,
         "lease.ensureHeld" => lease::get(args)?.ensure_held()?.into(),
         "lease.enterBlock" => lease::enter_block(args)?.into(),
@@ -43,7 +45,10 @@ pub fn invoke(mut args: Args) -> Result<Value> {
 fn start(args: &mut Args) -> Result<()> {
     let id = args.get("call")?;
     (args.thread, args.blocks) = (args.get("thread")?, args.get("blocks")?);
-    calls::start(id, args.thread, prepare(args)?);
+    match prepare(args) {
+        Ok(work) => calls::start(id, args.thread, work),
+        Err(error) => calls::report(id, Err(error)),
+    }
     Ok(())
 }
 
@@ -60,6 +65,7 @@ fn prepare(args: &mut Args) -> Result<Work> {
         "client.jobMetrics" => scheduled::metrics,
         "lock.acquire" => lock::acquire,
         "lock.tryAcquire" => lock::try_acquire,
+        "lock.reenter" => lock::reenter,
         "semaphore.available" => lock::available_permits,
         "semaphore.holders" => lock::permit_holders,
         "lease.release" => lease::release,

@@ -31,7 +31,14 @@ final class Block implements AutoCloseable {
     void enter(Lease held) {
         Native.call("lease.enterBlock", held.handle);
         INNERMOST.set(this);
-        held.watch(reason -> onLoss());
+        held.watch(reason -> {
+            try {
+                // An interrupt closes the channel that the thread is using, which may block.
+                Threads.CALLBACKS.execute(this::onLoss);
+            } catch (OutOfMemoryError noThread) {
+                onLoss();
+            }
+        });
     }
 
     private synchronized void onLoss() {
@@ -60,8 +67,8 @@ final class Block implements AutoCloseable {
             }
         }
         INNERMOST.set(outer);
-        // An outage loses the outer leases too, and one interrupt may have stood for all.
-        for (Block block = outer; block != null; block = block.outer) {
+        // An outage loses the outer leases too, and this block's interrupt may have stood for all.
+        for (Block block = outer; block != null && hasInterrupted(); block = block.outer) {
             block.interruptIfLost();
         }
     }

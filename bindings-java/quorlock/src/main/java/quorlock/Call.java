@@ -16,7 +16,7 @@ import org.jspecify.annotations.Nullable;
 final class Call<T extends @Nullable Object> {
     private static final AtomicLong LAST_ID = new AtomicLong();
 
-    private final long id = LAST_ID.incrementAndGet();
+    private final Long id = LAST_ID.incrementAndGet();
     private final String operation;
     private final Function<Fields, T> convert;
     private final @Nullable Object[] arguments;
@@ -102,29 +102,32 @@ final class Call<T extends @Nullable Object> {
     }
 
     private <U extends @Nullable Object> CallFuture<U> start(Function<CallFuture<T>, CallFuture<U>> addStages) {
-        // This is empty once the call has ended, so that derived stages keep neither its arguments nor its value alive.
-        AtomicReference<@Nullable Runnable> whilePending = new AtomicReference<>();
-        CallFuture<T> future = new CallFuture<>(() -> Optional.ofNullable(whilePending.getAndSet(null)).ifPresent(Runnable::run));
+        // Either the result or a cancellation takes this. Afterwards, derived stages keep neither the arguments nor the value alive.
+        AtomicReference<@Nullable Consumer<CallFuture<?>>> pending = new AtomicReference<>();
+        CallFuture<T> future = new CallFuture<>(stage -> Optional.ofNullable(pending.getAndSet(null)).ifPresent(it -> it.accept(stage)));
         if (cancellable) {
-            whilePending.set(() -> {
-                future.fail(new CancellationException("the call was cancelled"));
+            pending.set(stage -> {
                 cancel();
+                // Failing the future now would complete that stage with the wrong error.
+                stage.afterwards(() -> future.fail(new CancellationException("the call was cancelled")));
             });
         }
         CallFuture<U> last = addStages.apply(future);
-        listen(received -> Threads.CALLBACKS.execute(() -> {
-            try {
-                T value = read(received, null);
-                if (!future.succeed(value)) {
-                    discard.accept(value);
-                }
-            } catch (RuntimeException | Error error) {
-                future.fail(error);
-            } finally {
-                whilePending.set(null);
-            }
-        }));
+        listen(received -> Dispatcher.runCallback(() -> complete(future, received, !cancellable || pending.getAndSet(null) != null)));
         return last;
+    }
+
+    private void complete(CallFuture<T> future, @Nullable Object received, boolean isWanted) {
+        try {
+            T value = read(received, null);
+            if (!isWanted || !future.succeed(value)) {
+                discard.accept(value);
+            }
+        } catch (RuntimeException | Error error) {
+            if (isWanted) {
+                future.fail(error);
+            }
+        }
     }
 
     /** Starts the call, and passes its unchecked result to {@code receiver} on the dispatcher's thread. */
@@ -133,17 +136,20 @@ final class Call<T extends @Nullable Object> {
     }
 
     private void send(@Nullable Long thread, List<Long> blocks, Consumer<@Nullable Object> receiver) {
-        Dispatcher.expect(id, received -> {
+        Consumer<@Nullable Object> keepingArguments = received -> {
             try {
                 receiver.accept(received);
             } finally {
                 // A lease that is collected before its release has started would be left to expire.
                 Reference.reachabilityFence(arguments);
             }
-        });
-        Object started = Native.send("start", id, thread, blocks, operation, arguments);
-        if (!Native.DONE.equals(started)) {
-            Dispatcher.deliver(id, started);
+        };
+        try {
+            Dispatcher.expect(id, keepingArguments);
+            Native.start(id, thread, blocks, operation, arguments);
+        } catch (RuntimeException | Error notStarted) {
+            Dispatcher.forget(id);
+            throw notStarted;
         }
     }
 

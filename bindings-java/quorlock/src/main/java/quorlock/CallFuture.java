@@ -3,6 +3,7 @@ package quorlock;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.CompletionStage;
+import java.util.function.Consumer;
 import org.jspecify.annotations.Nullable;
 
 /**
@@ -12,10 +13,10 @@ import org.jspecify.annotations.Nullable;
  * It never cancels the stages in between, whose work may be running under the lock.
  */
 final class CallFuture<T extends @Nullable Object> extends CompletableFuture<T> {
-    /** Cancels the call if it is still pending. */
-    final Runnable cancelCall;
+    /** Cancels the call if it is still pending. It gets the stage that the program is about to complete. */
+    final Consumer<CallFuture<?>> cancelCall;
 
-    CallFuture(Runnable cancelCall) {
+    CallFuture(Consumer<CallFuture<?>> cancelCall) {
         this.cancelCall = cancelCall;
     }
 
@@ -39,6 +40,11 @@ final class CallFuture<T extends @Nullable Object> extends CompletableFuture<T> 
         });
     }
 
+    @SuppressWarnings("FutureReturnValueIgnored")
+    void afterwards(Runnable action) {
+        whenComplete((value, error) -> action.run());
+    }
+
     static Throwable unwrap(Throwable error) {
         return error instanceof CompletionException && error.getCause() != null ? error.getCause() : error;
     }
@@ -50,23 +56,26 @@ final class CallFuture<T extends @Nullable Object> extends CompletableFuture<T> 
 
     @Override
     public boolean cancel(boolean mayInterruptIfRunning) {
-        return abandonIf(super.cancel(mayInterruptIfRunning));
+        abandon();
+        return super.cancel(mayInterruptIfRunning);
     }
 
     @Override
     public boolean complete(T value) {
-        return abandonIf(super.complete(value));
+        abandon();
+        return super.complete(value);
     }
 
     @Override
     public boolean completeExceptionally(Throwable error) {
-        return abandonIf(super.completeExceptionally(error));
+        abandon();
+        return super.completeExceptionally(error);
     }
 
-    private boolean abandonIf(boolean completed) {
-        if (completed) {
-            cancelCall.run();
+    /** This comes before the completion, which runs the program's callbacks. The call could get its lock while a slow one runs. */
+    private void abandon() {
+        if (!isDone()) {
+            cancelCall.accept(this);
         }
-        return completed;
     }
 }

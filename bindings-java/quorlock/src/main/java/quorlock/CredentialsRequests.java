@@ -25,7 +25,7 @@ final class CredentialsRequests {
 
     /** A failure is reported only by its class, because its message may contain a secret. */
     static void answer(long functionId, long request) {
-        Threads.CALLBACKS.execute(() -> {
+        Dispatcher.runCallback(() -> {
             WeakReference<Callable<Credentials>> reference = FUNCTIONS.get(functionId);
             Callable<Credentials> function = reference == null ? null : reference.get();
             try {

@@ -1,9 +1,11 @@
 package quorlock;
 
 import java.time.Duration;
+import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Function;
 import org.jspecify.annotations.Nullable;
 
@@ -86,20 +88,25 @@ public final class Election extends LockOptions<Election> {
      * {@link Lease#lost}. Cancelling the result ends the campaign, but not a term that has begun.
      */
     public <T extends @Nullable Object> CompletableFuture<T> callAsync(Function<Lease, ? extends CompletionStage<T>> body) {
-        CompletableFuture<Boolean> cancelled = new CompletableFuture<>();
-        CallFuture<T> result = new CallFuture<>(() -> cancelled.complete(true));
+        AtomicReference<CallFuture<?>> term = new AtomicReference<>(new CallFuture<>(stage -> {}));
+        CallFuture<T> result = new CallFuture<>(stage -> Objects.requireNonNull(term.get()).cancelCall.accept(stage));
+        result.afterwards(() -> Objects.requireNonNull(term.get()).cancel(false));
         return Errors.<T>ifNotNull("body", body, () -> {
-            result.follow(lead(body, cancelled));
+            result.follow(lead(body, term, result));
             return result;
         });
     }
 
-    @SuppressWarnings("FutureReturnValueIgnored")
+    /** Campaigns, runs one term, and repeats that after a loss. {@code current} gets each term's future. */
     private <T extends @Nullable Object> CompletionStage<T> lead(
-            Function<Lease, ? extends CompletionStage<T>> body, CompletableFuture<Boolean> cancelled) {
+            Function<Lease, ? extends CompletionStage<T>> body, AtomicReference<CallFuture<?>> current, CallFuture<T> result) {
         CallFuture<Scope.Outcome<T>> term = nextTerm().startThen(lease -> Scope.<T>runAsync(lease, body, Scope.<T>release(lease)));
-        cancelled.thenRun(term.cancelCall);
-        return term.<T>thenCompose(ended -> ended.loss() == null ? CompletableFuture.<T>completedFuture(ended.get()) : lead(body, cancelled));
+        current.set(term);
+        if (result.isDone()) {
+            term.cancel(false);
+        }
+        return term.<T>thenCompose(
+                ended -> ended.loss() == null ? CompletableFuture.<T>completedFuture(ended.get()) : lead(body, current, result));
     }
 
     private Call<Lease> nextTerm() {

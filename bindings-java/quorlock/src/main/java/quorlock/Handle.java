@@ -65,8 +65,11 @@ final class Handle {
     }
 
     static synchronized void startCleaner() {
-        cleaner = Threads.create("quorlock-cleaner", Handle::freeCollected);
-        cleaner.start();
+        if (cleaner == null) {
+            Thread thread = Threads.create("quorlock-cleaner", Handle::freeCollected);
+            thread.start();
+            cleaner = thread;
+        }
     }
 
     static synchronized void stopCleaner() {

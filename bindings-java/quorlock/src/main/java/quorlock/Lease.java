@@ -122,21 +122,22 @@ public final class Lease implements AutoCloseable {
      */
     public synchronized CompletableFuture<LostReason> lost() {
         if (lost == null) {
-            lost = new CompletableFuture<>();
-            watch(lost::complete);
+            CompletableFuture<LostReason> future = new CompletableFuture<>();
+            watch(reason -> Dispatcher.runCallback(() -> future.complete(reason)));
+            lost = future;
         }
         return lost.copy();
     }
 
-    /** Calls {@code onLoss} on a pooled thread. The watch does not keep the lease alive. */
+    /** Calls {@code onLoss} on the dispatcher's thread. The watch does not keep the lease alive. */
     void watch(Consumer<LostReason> onLoss) {
         Registration watched = registration;
         Call.withoutResult("lease.end", handle.id).listen(result -> {
             Fields fields = new Fields(result, null);
             if (!fields.bool() && Errors.read(fields) instanceof LockLostException loss) {
-                Threads.CALLBACKS.execute(() -> onLoss.accept(loss.reason()));
+                onLoss.accept(loss.reason());
             } else if (watched.collected) {
-                Threads.CALLBACKS.execute(() -> onLoss.accept(LostReason.EXPIRED));
+                onLoss.accept(LostReason.EXPIRED);
             }
         });
     }

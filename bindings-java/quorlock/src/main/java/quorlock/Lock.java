@@ -145,10 +145,12 @@ public final class Lock extends LockOptions<Lock> {
         if (!reentrant) {
             return Optional.empty();
         }
-        Object result = Native.send("lock.reenter", arguments(), ReentrantLeases.get());
-        Fields fields = Errors.check(new Fields(result, Thread.currentThread())).fields();
-        ReentrantLeases.set(fields.list(Fields::number));
-        return fields.optional(lease -> new Lease(client, lease));
+        Function<Fields, Optional<Lease>> convert = result -> {
+            Fields fields = result.fields();
+            ReentrantLeases.set(fields.list(Fields::number));
+            return fields.optional(lease -> new Lease(client, lease));
+        };
+        return new Call<>("lock.reenter", convert, arguments(), ReentrantLeases.get()).toCompletion().await();
     }
 
     private Lease own(Lease lease) {

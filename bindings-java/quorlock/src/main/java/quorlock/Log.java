@@ -23,12 +23,18 @@ final class Log {
     }
 
     static void write(System.Logger.Level level, String message) {
-        WRITER.execute(() -> {
-            LOGGER.log(level, message);
-            long dropped = DROPPED.getAndSet(0);
-            if (dropped > 0) {
-                LOGGER.log(System.Logger.Level.WARNING, "log events were dropped because the handler is too slow count=" + dropped);
-            }
-        });
+        try {
+            WRITER.execute(() -> log(level, message));
+        } catch (OutOfMemoryError noThread) {
+            DROPPED.incrementAndGet();
+        }
+    }
+
+    private static void log(System.Logger.Level level, String message) {
+        LOGGER.log(level, message);
+        long dropped = DROPPED.getAndSet(0);
+        if (dropped > 0) {
+            LOGGER.log(System.Logger.Level.WARNING, "log events were dropped because the handler is too slow count=" + dropped);
+        }
     }
 }

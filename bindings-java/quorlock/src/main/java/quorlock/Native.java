@@ -6,7 +6,7 @@ import org.jspecify.annotations.Nullable;
 /** The entry to the native library. {@code operations.rs} lists the operations. */
 final class Native {
     /** The result of an operation that has succeeded without a value. */
-    static final Object DONE = new @Nullable Object[] {true, null};
+    private static final Object DONE = new @Nullable Object[] {true, null};
 
     private static volatile boolean loaded;
 
@@ -17,6 +17,14 @@ final class Native {
     /** Runs an operation that needs no server, and returns fields that are positioned at its value. */
     static Fields call(String operation, @Nullable Object... arguments) {
         return Errors.check(new Fields(send(operation, arguments), null));
+    }
+
+    /** Starts a call, whose result arrives as an event. If this throws, the call has not started. */
+    static void start(@Nullable Object... arguments) {
+        Object result = send("start", arguments);
+        if (!DONE.equals(result)) {
+            Errors.check(new Fields(result, null));
+        }
     }
 
     /** Runs an idempotent operation that must not be skipped, and waits for memory if necessary. */
@@ -31,8 +39,7 @@ final class Native {
         }
     }
 
-    /** Like {@link #call}, but returns the result unchecked: whether it has succeeded, and its value or error. */
-    static @Nullable Object send(String operation, @Nullable Object... arguments) {
+    private static @Nullable Object send(String operation, @Nullable Object... arguments) {
         if (!loaded) {
             load();
         }
@@ -41,7 +48,11 @@ final class Native {
 
     private static @Nullable Object exchange(String operation, @Nullable Object... arguments) {
         try {
-            byte[] result = invoke(Wire.encode(new Object[] {operation, arguments}));
+            byte[] request = Wire.encode(new Object[] {operation, arguments});
+            byte[] result = invoke(request);
+            if (result == request) {
+                throw new OutOfMemoryError("no heap space for a result of quorlock's native library");
+            }
             return result == null ? DONE : Wire.decode(result);
         } finally {
             // The request has only the numbers of the handles.

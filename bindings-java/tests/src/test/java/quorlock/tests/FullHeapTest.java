@@ -11,7 +11,7 @@ import quorlock.Lock;
 import quorlock.QuorlockException;
 
 class FullHeapTest extends ServerTest {
-    /** Four threads take their locks in a loop, while the main thread fills the heap ten times. */
+    /** Four threads take their locks in a loop, while the main thread fills the heap 30 times. */
     static final class Program {
         private static final int WORKERS = 4;
 
@@ -24,7 +24,7 @@ class FullHeapTest extends ServerTest {
                 counts.add(startWorker(client.lock("job" + i)));
             }
             awaitProgress(counts);
-            for (int i = 0; i < 10; i++) {
+            for (int i = 0; i < 30; i++) {
                 fillHeap();
             }
             awaitProgress(counts);

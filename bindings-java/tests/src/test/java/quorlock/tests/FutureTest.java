@@ -10,8 +10,10 @@ import static quorlock.testbed.Await.until;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicInteger;
@@ -91,6 +93,36 @@ class FutureTest extends ServerTest {
         work.complete("receipt");
         assertEquals("receipt", released.join());
         assertFalse(isHeld("job"));
+    }
+
+    @Test
+    void aTimeoutEndsTheWaitBeforeItsFallbackRuns() {
+        Lease held = other.lock("job").acquire();
+        CompletableFuture<Long> paid = client.lock("job").callAsync(lease -> CompletableFuture.completedFuture(lease.fence()));
+        CompletableFuture<Long> fallback = paid.exceptionally(timeout -> {
+            awaitWaiters("job", 0);
+            held.close();
+            return timeout instanceof TimeoutException ? 0L : -1L;
+        });
+        awaitWaiters("job", 1);
+        assertTrue(paid.completeExceptionally(new TimeoutException()));
+        assertEquals(0L, fallback.join());
+        assertEquals(0, client.stats().acquired());
+    }
+
+    @Test
+    void aTimeoutOnADerivedStageDoesNotEndAnElectionDuringItsTerm() throws InterruptedException {
+        BlockingQueue<Lease> terms = new LinkedBlockingQueue<>();
+        CompletableFuture<LostReason> election = client.election("job").callAsync(term -> {
+            terms.add(term);
+            return term.lost();
+        });
+        Lease first = terms.take();
+        assertTrue(election.thenApply(String::valueOf).complete("still leading"));
+        lose(first);
+        Lease second = terms.take();
+        assertTrue(election.cancel(false));
+        second.confirm();
     }
 
     @Test

@@ -11,6 +11,8 @@ import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
 import quorlock.Client;
 
 /** A child JVM. Its errors are part of its output. */
@@ -27,6 +29,8 @@ final class Jvm implements AutoCloseable {
         List<String> command = new ArrayList<>(List.of(java, "--enable-native-access=ALL-UNNAMED", "-XX:+UseSerialGC"));
         command.addAll(arguments);
         process = new ProcessBuilder(command).redirectErrorStream(true).start();
+        // A test's timeout cannot interrupt a read from the process.
+        CompletableFuture.delayedExecutor(10, TimeUnit.MINUTES).execute(process::destroyForcibly);
     }
 
     /** Runs a class of this module, with only the jar beside it. */

@@ -99,6 +99,17 @@ class LockTest extends ServerTest {
     }
 
     @Test
+    void aFunctionThatHasHandledItsLossCanCleanUpUnderOtherLocks() {
+        assertThrows(LockLostException.class, () -> client.lock("job").run(lease -> {
+            lose(lease);
+            until("the thread is interrupted", Thread::interrupted);
+            client.lock("undo-1").run(Lease::confirm);
+            client.lock("undo-2").run(Lease::confirm);
+        }));
+        assertEquals(2, client.stats().released());
+    }
+
+    @Test
     void aFunctionsOwnExceptionCarriesTheLoss() {
         IOException own = assertThrows(IOException.class, () -> client.lock("job").run(lease -> {
             lose(lease);
