@@ -67,8 +67,14 @@ final class Block implements AutoCloseable {
             }
         }
         INNERMOST.set(outer);
-        // An outage loses the outer leases too, and this block's interrupt may have stood for all.
-        for (Block block = outer; block != null && hasInterrupted(); block = block.outer) {
+        if (hasInterrupted()) {
+            interruptIfOuterIsLost();
+        }
+    }
+
+    /** An outage loses the outer leases too, and the one interrupt that has ended this block may have stood for all. */
+    void interruptIfOuterIsLost() {
+        for (Block block = outer; block != null; block = block.outer) {
             block.interruptIfLost();
         }
     }

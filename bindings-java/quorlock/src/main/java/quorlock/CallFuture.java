@@ -1,5 +1,6 @@
 package quorlock;
 
+import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.CompletionStage;
@@ -68,6 +69,7 @@ final class CallFuture<T extends @Nullable Object> extends CompletableFuture<T> 
 
     @Override
     public boolean completeExceptionally(Throwable error) {
+        Objects.requireNonNull(error);
         abandon();
         return super.completeExceptionally(error);
     }

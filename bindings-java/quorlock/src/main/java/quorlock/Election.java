@@ -1,11 +1,9 @@
 package quorlock;
 
 import java.time.Duration;
-import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionStage;
-import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Function;
 import org.jspecify.annotations.Nullable;
 
@@ -85,28 +83,10 @@ public final class Election extends LockOptions<Election> {
 
     /**
      * The asynchronous form of {@link #call}. A term's work is over when its stage has completed, so complete that after
-     * {@link Lease#lost}. Cancelling the result ends the campaign, but not a term that has begun.
+     * {@link Lease#lost}. Cancelling the result or a derived stage ends the candidacy, but not a term that has begun.
      */
     public <T extends @Nullable Object> CompletableFuture<T> callAsync(Function<Lease, ? extends CompletionStage<T>> body) {
-        AtomicReference<CallFuture<?>> term = new AtomicReference<>(new CallFuture<>(stage -> {}));
-        CallFuture<T> result = new CallFuture<>(stage -> Objects.requireNonNull(term.get()).cancelCall.accept(stage));
-        result.afterwards(() -> Objects.requireNonNull(term.get()).cancel(false));
-        return Errors.<T>ifNotNull("body", body, () -> {
-            result.follow(lead(body, term, result));
-            return result;
-        });
-    }
-
-    /** Campaigns, runs one term, and repeats that after a loss. {@code current} gets each term's future. */
-    private <T extends @Nullable Object> CompletionStage<T> lead(
-            Function<Lease, ? extends CompletionStage<T>> body, AtomicReference<CallFuture<?>> current, CallFuture<T> result) {
-        CallFuture<Scope.Outcome<T>> term = nextTerm().startThen(lease -> Scope.<T>runAsync(lease, body, Scope.<T>release(lease)));
-        current.set(term);
-        if (result.isDone()) {
-            term.cancel(false);
-        }
-        return term.<T>thenCompose(
-                ended -> ended.loss() == null ? CompletableFuture.<T>completedFuture(ended.get()) : lead(body, current, result));
+        return Errors.<T>ifNotNull("body", body, () -> new AsyncCandidate<T>(this::nextTerm, body).start());
     }
 
     private Call<Lease> nextTerm() {

@@ -63,9 +63,14 @@ final class Scope {
                 // Somebody else wants the thread to stop, so an election must not campaign again.
                 Thread.currentThread().interrupt();
             }
+            block.interruptIfOuterIsLost();
             return new Outcome<>(null, loss);
         }
-        return outcome(value, end(lease, ending.create(value, null)));
+        Outcome<T> outcome = outcome(value, end(lease, ending.create(value, null)));
+        if (outcome.loss() != null) {
+            block.interruptIfOuterIsLost();
+        }
+        return outcome;
     }
 
     /** Ends the lease when the stage that {@code body} returns has completed. */

@@ -126,6 +126,20 @@ class FutureTest extends ServerTest {
     }
 
     @Test
+    void cancellingADerivedStageEndsAnElectionAfterItsTerm() throws InterruptedException {
+        BlockingQueue<Lease> terms = new LinkedBlockingQueue<>();
+        CompletableFuture<LostReason> election = client.election("job").callAsync(term -> {
+            terms.add(term);
+            return term.lost();
+        });
+        Lease first = terms.take();
+        assertTrue(election.thenApply(String::valueOf).cancel(false));
+        lose(first);
+        until("the election has ended", election::isCompletedExceptionally);
+        assertEquals(1, client.stats().acquired());
+    }
+
+    @Test
     void theFunctionOfCallAsyncNeverRunsOnTheCallersThread() {
         Lease outer = client.lock("job").acquire();
         Lock nested = client.lock("job").within(outer);

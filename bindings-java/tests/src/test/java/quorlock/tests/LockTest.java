@@ -9,6 +9,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import static quorlock.testbed.Await.until;
 
 import java.io.IOException;
+import java.io.InterruptedIOException;
 import java.time.Duration;
 import java.util.List;
 import java.util.Map;
@@ -96,6 +97,19 @@ class LockTest extends ServerTest {
             until("the thread is interrupted again", Thread.currentThread()::isInterrupted);
         }));
         assertFalse(Thread.interrupted());
+    }
+
+    @Test
+    void anOuterLossInterruptsAgainAfterAnInnerFunctionHasConsumedTheInterrupt() {
+        assertThrows(LockLostException.class, () -> client.lock("outer").run(outer -> {
+            assertThrows(LockLostException.class, () -> client.lock("inner").run(inner -> {
+                lose(outer);
+                until("the thread is interrupted", Thread::interrupted);
+                testbed.ask("delete 0 lock:{inner}");
+                throw new InterruptedIOException();
+            }));
+            assertTrue(Thread.currentThread().isInterrupted());
+        }));
     }
 
     @Test
