@@ -32,7 +32,8 @@ java-packages: setup-java ## pack the jars with the libraries of the platforms t
 	$(call pack_jars,$(TARGET)/java/natives/all,$(PACKAGES)/java,package)
 
 .PHONY: lint-java
-lint-java: setup-java ## lint the Java with Error Prone and NullAway
+lint-java: setup-java ## lint the Java package with clippy, Error Prone and NullAway
+	cargo clippy --quiet --profile ci -p quorlock-java -- -D warnings
 	$(QUIET_MAVEN) -Plint,tests test-compile
 
 # Virtual threads need Java 21 or later, and Debian 12 has 17.
