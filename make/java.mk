@@ -1,4 +1,4 @@
-# The Java package and its tests. Only these targets need Maven.
+# The Java package and its tests. They need Maven, so `make demo` and `make test` must not depend on them.
 
 MAVEN := mvn --batch-mode --no-transfer-progress -f bindings-java/pom.xml
 QUIET_MAVEN := $(MAVEN) -Dorg.slf4j.simpleLogger.defaultLogLevel=warn

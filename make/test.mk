@@ -12,7 +12,7 @@ SLOW_LANES := "python-slow node-slow outside-slow rust-slow model" "faults c-slo
 SLOW_BEHIND := "cross-build windows-build" "sim mutants platforms docs git-url workflows @cross-build packages compatibility-rust"
 
 .PHONY: test
-test: ## run the tests required for every change (at most 15 minutes) and print the counts
+test: ## run the tests required for every change, and print the counts
 	@rm -rf $(LOGS) && mkdir -p $(LOGS)
 	@$(MAKE) test-build PROFILE=ci
 	@BEFORE=test-install tools/parts.sh $(LANES) -- $(BEHIND)
