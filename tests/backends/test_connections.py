@@ -106,3 +106,15 @@ def test_a_release_that_a_crash_undid_is_repeated(server, url, connect_with_defa
     server.add_holder(KEY, holder.token, 600_000)
     server.cut()
     assert client.acquire("job").release()
+
+
+@on_backends("postgresql", "mysql")
+def test_a_release_that_waits_for_a_new_connection_reports_no_loss(connect_with_defaults, proxy_url, count_sessions, bed):
+    """On PostgreSQL, the repetition of recent releases must not overtake it."""
+    client = connect_with_defaults(proxy_url, ttl=600, wait=30, server_timeout=30)
+    for _ in range(5):
+        lease = client.acquire("job")
+        bed.ask("proxy-set", 0, "login-delay=200")
+        bed.ask("proxy-set", 0, "cut")
+        eventually(lambda: not count_sessions())
+        assert lease.release()

@@ -170,12 +170,13 @@ impl HeldLock {
         self.on_end.notify_waiters();
         let _exclusive = self.send_exclusively().await;
         self.record_delayed_release().await;
-        self.remember_release();
         let majority = votes::majority(client.backends.len());
         let retry_for = |server| self.may_hold(server).then(|| self.server_ttl(self.ttl()));
         let release = |server, backend: &dyn Backend| backend.release(self.release_request(), retry_for(server));
         let mut ballot = Ballot::send_each(client, release, |released| *released);
         while ballot.tally.yes < majority && ballot.next().await {}
+        // Any earlier, a repetition could overtake the release, which would then find no lock and report a loss.
+        self.remember_release();
         client.contenders.notify_released(&self.keys.lock);
         let result = match ballot.tally.verdict() {
             Verdict::Yes => Ok(true),
