@@ -52,7 +52,7 @@ OUTSIDE := tests/backends tests/cli tests/integrations
 test-outside: lint-python test-outside-fast test-outside-slow ## run test-backends, test-cli and test-integrations
 
 test-outside-fast: $(OUTSIDE_NEEDS) ## the part of test-outside that is in `make test`
-	$(PYTEST_SUITES) $(OUTSIDE) -m 'not slow'
+	$(PYTEST_SUITES) $(OUTSIDE) tests/tools -m 'not slow'
 	$(PYTHON) tests/backends/mutants.py --check
 
 test-outside-slow: $(BACKENDS_NEED) $(INTEGRATIONS_NEED) ## the rest of test-outside

@@ -13,6 +13,8 @@ trap 'trap - TERM; kill 0' INT TERM
 
 lane() {
     local failed=0
+    # `timeout` moves a part into its own process group, and forwards the signals that it receives.
+    trap 'kill $(jobs -p) 2>/dev/null; exit 1' INT TERM
     for part in "$@"; do
         if [[ $part == @* ]]; then
             until [ -e "$logs/${part#@}.end" ]; do sleep 1; done
@@ -20,7 +22,7 @@ lane() {
         fi
         local began=$SECONDS ended=0
         # shellcheck disable=SC2086
-        { time timeout "${limit:-1200}" ${rank:-} make PROFILE=ci "test-$part" >"$logs/$part.log" 2>&1; } 2>"$logs/$part.cpu" || ended=$?
+        { time { timeout "${limit:-1200}" ${rank:-} make PROFILE=ci "test-$part" >"$logs/$part.log" 2>&1 & wait $!; }; } 2>"$logs/$part.cpu" || ended=$?
         echo "=== $part took $((SECONDS - began)) s ($(<"$logs/$part.cpu") of processor) and ended with $ended" >"$logs/$part.end"
         flock "$logs" cat <(echo "=== $part") "$logs/$part.log" "$logs/$part.end"
         failed=$((failed | ended))
