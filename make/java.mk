@@ -13,9 +13,12 @@ $(QUIET_MAVEN) -Dquorlock.natives=$(abspath $(1)) javadoc:jar $(3)
 @mkdir -p $(2) && cp $(JAVA_BUILD)/*/*.jar $(2)
 endef
 
+# Every installation rewrites this file. If it is newer than ours, the repository has the jars of another profile or checkout.
+LAST_INSTALLATION := $(wildcard $(HOME)/.m2/repository/quorlock/quorlock/maven-metadata-local.xml)
+
 .PHONY: jar
 jar: setup-java $(DIST)/.jar ## build the jars into target/dist/PROFILE, and install them in the local Maven repository
-$(DIST)/.jar: $(CORE) $(JAVA_SOURCES)
+$(DIST)/.jar: $(CORE) $(JAVA_SOURCES) $(LAST_INSTALLATION)
 	@echo "== jars ($(PROFILE))"
 	cargo build --profile $(PROFILE) -p quorlock-java
 	bindings-java/add_native.sh $(TRIPLE) $(BUILT) $(TARGET)/java/natives/$(PROFILE)
