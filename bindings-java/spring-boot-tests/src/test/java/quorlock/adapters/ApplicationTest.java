@@ -85,14 +85,14 @@ class ApplicationTest extends WithRedis {
         Background<Void> holder = Background.run(() -> request.send(first));
         long fence = first.store.fences.take();
         Background<Void> waiter = Background.run(() -> request.send(second));
-        awaitWaiters(name, 1);
+        bed.awaitWaiters(name, 1);
         assertTrue(second.store.fences.isEmpty());
         first.store.resume.release();
         assertTrue(second.store.fences.take() > fence);
         second.store.resume.release();
         holder.get();
         waiter.get();
-        assertFalse(isHeld(name));
+        assertFalse(bed.isHeld(name));
     }
 
     @Test
@@ -134,12 +134,12 @@ class ApplicationTest extends WithRedis {
         instance.store.fences.take();
         Background<Void> shutdown = Background.run(instance.context::close);
         Await.until("the drain begins", draining::closed);
-        assertTrue(isHeld("stock/tea"));
+        assertTrue(bed.isHeld("stock/tea"));
         instance.store.resume.release();
         holder.get();
         shutdown.get();
         assertTrue(instance.store.destroyed);
-        assertFalse(isHeld("stock/tea"));
+        assertFalse(bed.isHeld("stock/tea"));
     }
 
     @Test
@@ -155,7 +155,7 @@ class ApplicationTest extends WithRedis {
 
         BlockingQueue<Long> secondTerms = new LinkedBlockingQueue<>();
         startCandidate(secondTerms);
-        awaitWaiters("leader", 1);
+        bed.awaitWaiters("leader", 1);
         assertTrue(secondTerms.isEmpty());
         first.context.close();
         assertEquals(REVOKED, firstTerms.take());

@@ -65,7 +65,7 @@ class LockProviderTest extends WithRedis {
         SimpleLock lock = lock(Duration.ofSeconds(6), ZERO);
         assertThrows(LockBusyException.class, other.lock("job").waitTime(Duration.ofSeconds(7))::acquire);
         lock.unlock();
-        assertFalse(isHeld("job"));
+        assertFalse(bed.isHeld("job"));
     }
 
     @Test
@@ -82,7 +82,7 @@ class LockProviderTest extends WithRedis {
     void theLockIsFreeAfterLockAtLeastFor() throws Exception {
         long start = System.nanoTime();
         lock(LONG, Duration.ofSeconds(1)).unlock();
-        Await.until("the lock expires", () -> !isHeld("job"));
+        Await.until("the lock expires", () -> !bed.isHeld("job"));
         assertTrue(System.nanoTime() - start > Duration.ofMillis(990).toNanos());
     }
 
@@ -104,9 +104,9 @@ class LockProviderTest extends WithRedis {
         SimpleLock second = first.extend(LONG, ZERO).orElseThrow();
         assertThrows(IllegalStateException.class, first::unlock);
         assertThrows(IllegalStateException.class, () -> first.extend(LONG, ZERO));
-        assertTrue(isHeld("job"));
+        assertTrue(bed.isHeld("job"));
         second.unlock();
-        assertFalse(isHeld("job"));
+        assertFalse(bed.isHeld("job"));
     }
 
     @Test
@@ -117,7 +117,7 @@ class LockProviderTest extends WithRedis {
             Thread.currentThread().interrupt();
             lock.unlock();
         }).get();
-        assertFalse(isHeld("job"));
+        assertFalse(bed.isHeld("job"));
         assertThrows(IllegalStateException.class, () -> provider.fence("job"));
     }
 
@@ -156,6 +156,6 @@ class LockProviderTest extends WithRedis {
         assertThrowsNaming(IllegalArgumentException.class, "lockAtLeastFor", () -> lock.extend(LONG, LONG.negated()));
         assertThrowsNaming(LockException.class, "lockAtMostFor=PT0S", () -> lock.extend(ZERO, ZERO));
         lock.unlock();
-        assertFalse(isHeld("job"));
+        assertFalse(bed.isHeld("job"));
     }
 }

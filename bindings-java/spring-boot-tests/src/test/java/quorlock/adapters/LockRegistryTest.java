@@ -33,7 +33,7 @@ class LockRegistryTest extends WithRedis {
             registry.obtain(key).lock();
             assertTrue(other.lock(key.toString()).tryAcquire().isEmpty());
             registry.obtain(key.toString()).unlock();
-            assertFalse(isHeld(key.toString()));
+            assertFalse(bed.isHeld(key.toString()));
         }
     }
 
@@ -76,11 +76,11 @@ class LockRegistryTest extends WithRedis {
     @Test
     void executeLockedReleasesAfterAFailure() {
         CheckedRunnable<IOException> failing = () -> {
-            assertTrue(isHeld("a"));
+            assertTrue(bed.isHeld("a"));
             throw new IOException();
         };
         assertThrows(IOException.class, () -> registry.executeLocked("a", failing));
-        assertFalse(isHeld("a"));
+        assertFalse(bed.isHeld("a"));
     }
 
     @Test

@@ -46,10 +46,10 @@ class ReentrantLockTest extends WithRedis {
         assertEquals(fence, second.fence());
         for (int count = 5; count > 0; count--) {
             assertEquals(count, lock.getHoldCount());
-            assertTrue(isHeld("a"));
+            assertTrue(bed.isHeld("a"));
             second.unlock();
         }
-        assertFalse(isHeld("a"));
+        assertFalse(bed.isHeld("a"));
         assertThrows(IllegalMonitorStateException.class, lock::unlock);
     }
 
@@ -67,7 +67,7 @@ class ReentrantLockTest extends WithRedis {
             assertTrue(lock.tryLock());
             assertEquals(lease.fence(), lock.fence());
             lock.unlock();
-            assertTrue(isHeld("a"));
+            assertTrue(bed.isHeld("a"));
         }
     }
 
@@ -80,7 +80,7 @@ class ReentrantLockTest extends WithRedis {
             assertThrowsNaming(IllegalMonitorStateException.class, "\"a\"", lock::unlock);
             assertThrows(IllegalMonitorStateException.class, lock::fence);
         }).get();
-        assertTrue(isHeld("a"));
+        assertTrue(bed.isHeld("a"));
         lock.unlock();
     }
 
@@ -101,7 +101,7 @@ class ReentrantLockTest extends WithRedis {
                 contended.unlock();
             }));
         }
-        awaitWaiters("a", 40);
+        bed.awaitWaiters("a", 40);
         lock.unlock();
         for (Background<Void> thread : threads) {
             thread.get();
@@ -120,7 +120,7 @@ class ReentrantLockTest extends WithRedis {
                 waiting.unlock();
                 return Thread.interrupted();
             });
-            awaitWaiters("a", 1);
+            bed.awaitWaiters("a", 1);
             waiter.interrupt();
             lock.unlock();
             assertTrue(waiter.get());
@@ -137,7 +137,7 @@ class ReentrantLockTest extends WithRedis {
             lock.unlock();
             assertTrue(Thread.interrupted());
         }).get();
-        assertFalse(isHeld("a"));
+        assertFalse(bed.isHeld("a"));
     }
 
     @Test
@@ -161,13 +161,13 @@ class ReentrantLockTest extends WithRedis {
                 assertThrows(InterruptedException.class, acquire);
                 return Thread.interrupted();
             });
-            awaitWaiters("a", 1);
+            bed.awaitWaiters("a", 1);
             waiter.interrupt();
             assertFalse(waiter.get());
-            awaitWaiters("a", 0);
+            bed.awaitWaiters("a", 0);
         }
         lock.unlock();
-        assertFalse(isHeld("a"));
+        assertFalse(bed.isHeld("a"));
     }
 
     @ParameterizedTest
@@ -179,7 +179,7 @@ class ReentrantLockTest extends WithRedis {
             QuorlockReentrantLock slow = new QuorlockReentrantLock(distant, "a");
             lock.lock();
             assertFalse(slow.tryLock(nanos, NANOSECONDS));
-            awaitWaiters("a", 0);
+            bed.awaitWaiters("a", 0);
             lock.unlock();
             assertTrue(slow.tryLock(nanos, NANOSECONDS));
             slow.unlock();

@@ -39,17 +39,9 @@ abstract class WithRedis {
         bed.close();
     }
 
-    final boolean isHeld(String name) {
-        return Boolean.parseBoolean(bed.ask("is-held 0 lock:{" + name + "}"));
-    }
-
     final void assertExpiresWithin(String name, Duration above, Duration atMost) {
         long millis = Long.parseLong(bed.ask("remaining 0 lock:{" + name + "}"));
         assertTrue(above.toMillis() < millis && millis <= atMost.toMillis(), name + " expires in " + millis + " ms");
-    }
-
-    final void awaitWaiters(String name, int count) {
-        Await.until("the queue has " + count + " waiters", () -> Integer.parseInt(bed.ask("waiters 0 lock:{" + name + "}")) == count);
     }
 
     /** Breaks the lock, and lets its holder notice. */

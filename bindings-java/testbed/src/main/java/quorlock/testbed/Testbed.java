@@ -59,6 +59,16 @@ public final class Testbed implements AutoCloseable {
         return reply.substring("ok".length()).strip();
     }
 
+    /** Returns whether the first server has a holder for this lock. */
+    public boolean isHeld(String name) {
+        return Boolean.parseBoolean(ask("is-held 0 lock:{" + name + "}"));
+    }
+
+    /** Waits until this lock has exactly {@code count} waiters on the first server. */
+    public void awaitWaiters(String name, int count) {
+        Await.until(name + " has " + count + " waiters", () -> Integer.parseInt(ask("waiters 0 lock:{" + name + "}")) == count);
+    }
+
     /** Stops the testbed and its servers. */
     @Override
     public void close() {

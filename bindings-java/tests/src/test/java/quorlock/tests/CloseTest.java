@@ -23,12 +23,12 @@ class CloseTest extends ServerTest {
         Lease passedOn = new Worker<>(client.lock("passed-on")::acquire).join();
         Lease async = client.lock("async").acquireAsync().join();
         client.close();
-        assertFalse(isHeld("own"));
+        assertFalse(testbed.isHeld("own"));
         for (Lease lease : List.of(passedOn, async)) {
-            assertTrue(isHeld(lease.name()), lease::name);
+            assertTrue(testbed.isHeld(lease.name()), lease::name);
             assertEquals(Optional.of(LostReason.CLOSED), lease.lostReason());
             assertThrows(LockLostException.class, lease::close);
-            assertFalse(isHeld(lease.name()), lease::name);
+            assertFalse(testbed.isHeld(lease.name()), lease::name);
         }
         assertEquals(Optional.of(LostReason.CLOSED), own.lostReason());
     }
@@ -37,9 +37,9 @@ class CloseTest extends ServerTest {
     void closeInsideAFunctionKeepsItsLockUntilItEnds() {
         assertThrows(LockLostException.class, () -> client.lock("job").run(lease -> {
             client.close();
-            assertTrue(isHeld("job"));
+            assertTrue(testbed.isHeld("job"));
         }));
-        assertFalse(isHeld("job"));
+        assertFalse(testbed.isHeld("job"));
     }
 
     @Test
@@ -47,7 +47,7 @@ class CloseTest extends ServerTest {
         Lease lease = client.lock("job").acquire();
         client.close(Duration.ofMillis(10));
         assertEquals(Optional.of(LostReason.CLOSED), lease.lostReason());
-        assertTrue(isHeld("job"));
+        assertTrue(testbed.isHeld("job"));
     }
 
     @Test

@@ -71,9 +71,9 @@ class ExitTest extends ServerTest {
             assertEquals(!how.equals("halt"), jvm.awaitExit(status).contains("the hook has used the locks"));
         }
         if (staysHeld) {
-            assertTrue(isHeld("job"));
+            assertTrue(testbed.isHeld("job"));
         } else {
-            until("the lock is free", () -> !isHeld("job"));
+            until("the lock is free", () -> !testbed.isHeld("job"));
         }
     }
 }

@@ -37,15 +37,15 @@ class FutureTest extends ServerTest {
             case "election" -> client.election("job").callAsync(CompletableFuture::completedFuture);
             default -> client.lock("job").acquireAsync().thenApply(Lease::fence).thenApply(String::valueOf);
         };
-        awaitWaiters("job", 1);
+        testbed.awaitWaiters("job", 1);
         if (how.endsWith("timeout")) {
             assertThrows(TimeoutException.class, () -> joinOrThrow(future.orTimeout(1, TimeUnit.MILLISECONDS)));
         } else {
             assertTrue(future.cancel(false));
         }
-        awaitWaiters("job", 0);
+        testbed.awaitWaiters("job", 0);
         held.close();
-        assertFalse(isHeld("job"));
+        assertFalse(testbed.isHeld("job"));
     }
 
     @Test
@@ -57,7 +57,7 @@ class FutureTest extends ServerTest {
                 future.join().close();
             }
         }
-        until("the lock is free", () -> !isHeld("job") && client.stats().holding() == 0);
+        until("the lock is free", () -> !testbed.isHeld("job") && client.stats().holding() == 0);
         assertEquals(0, client.stats().abandoned());
     }
 
@@ -73,7 +73,7 @@ class FutureTest extends ServerTest {
         assertTrue(result.cancel(true));
         lease.confirm();
         work.complete("done");
-        until("the lock is free", () -> !isHeld("job"));
+        until("the lock is free", () -> !testbed.isHeld("job"));
     }
 
     @Test
@@ -92,7 +92,7 @@ class FutureTest extends ServerTest {
         lease.confirm();
         work.complete("receipt");
         assertEquals("receipt", released.join());
-        assertFalse(isHeld("job"));
+        assertFalse(testbed.isHeld("job"));
     }
 
     @Test
@@ -100,11 +100,11 @@ class FutureTest extends ServerTest {
         Lease held = other.lock("job").acquire();
         CompletableFuture<Long> paid = client.lock("job").callAsync(lease -> CompletableFuture.completedFuture(lease.fence()));
         CompletableFuture<Long> fallback = paid.exceptionally(timeout -> {
-            awaitWaiters("job", 0);
+            testbed.awaitWaiters("job", 0);
             held.close();
             return timeout instanceof TimeoutException ? 0L : -1L;
         });
-        awaitWaiters("job", 1);
+        testbed.awaitWaiters("job", 1);
         assertTrue(paid.completeExceptionally(new TimeoutException()));
         assertEquals(0L, fallback.join());
         assertEquals(0, client.stats().acquired());
@@ -156,7 +156,7 @@ class FutureTest extends ServerTest {
         assertSame(own, assertThrows(IllegalStateException.class, () -> joinOrThrow(client.lock("job").callAsync(lease -> {
             throw own;
         }))));
-        assertFalse(isHeld("job"));
+        assertFalse(testbed.isHeld("job"));
         assertThrows(LockLostException.class, () -> joinOrThrow(client.lock("job").callAsync(lease -> {
             lose(lease);
             return lease.lost();
@@ -193,6 +193,6 @@ class FutureTest extends ServerTest {
         });
         assertEquals("term 2", result.join());
         assertTrue(terms.get(0) < terms.get(1));
-        assertFalse(isHeld("job"));
+        assertFalse(testbed.isHeld("job"));
     }
 }

@@ -29,14 +29,14 @@ class GarbageCollectionTest extends ServerTest {
         assertEquals(LostReason.EXPIRED, lost.join());
         assertEquals(1, client.stats().abandoned());
         client.close();
-        assertTrue(isHeld("job"));
+        assertTrue(testbed.isHeld("job"));
     }
 
     @Test
     void aCollectedLeaseExpires() {
         assertTrue(client.lock("job").ttl(Duration.ofSeconds(5)).acquire().held());
         collectUntil("the lease is collected", () -> client.stats().abandoned() == 1);
-        until("the lock expires", () -> !isHeld("job"));
+        until("the lock expires", () -> !testbed.isHeld("job"));
         assertEquals(0, client.stats().released());
     }
 
@@ -47,7 +47,7 @@ class GarbageCollectionTest extends ServerTest {
             collectUntil("a collection has run", () -> witness.refersTo(null));
         });
         assertEquals(1, client.stats().released());
-        assertFalse(isHeld("job"));
+        assertFalse(testbed.isHeld("job"));
     }
 
     @Test

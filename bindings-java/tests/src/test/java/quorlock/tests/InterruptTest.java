@@ -21,13 +21,13 @@ class InterruptTest extends ServerTest {
             assertThrows(CancelledException.class, client.lock("job")::acquire);
             return Thread.interrupted();
         });
-        awaitWaiters("job", 1);
+        testbed.awaitWaiters("job", 1);
         until("the waiter is parked in Java", () -> waiter.thread.getState() == Thread.State.WAITING);
         waiter.thread.interrupt();
         assertTrue(waiter.join());
-        awaitWaiters("job", 0);
+        testbed.awaitWaiters("job", 0);
         held.close();
-        assertFalse(isHeld("job"));
+        assertFalse(testbed.isHeld("job"));
     }
 
     @Test
@@ -44,14 +44,14 @@ class InterruptTest extends ServerTest {
         Thread.currentThread().interrupt();
         assertTrue(lease.release());
         assertTrue(Thread.interrupted());
-        assertFalse(isHeld("job"));
+        assertFalse(testbed.isHeld("job"));
     }
 
     @Test
     void anUninterruptibleWaitGetsTheLockAndKeepsTheInterrupt() throws InterruptedException {
         Lease held = other.lock("job").acquire();
         Worker<Boolean> waiter = new Worker<>(() -> client.lock("job").acquireUninterruptibly().release() && Thread.interrupted());
-        awaitWaiters("job", 1);
+        testbed.awaitWaiters("job", 1);
         waiter.thread.interrupt();
         until("the waiter has noticed", () -> !waiter.thread.isInterrupted());
         held.close();
@@ -75,7 +75,7 @@ class InterruptTest extends ServerTest {
             waiter.join();
             assertTrue(released.join());
         }
-        until("the lock is free", () -> !isHeld("job"));
+        until("the lock is free", () -> !testbed.isHeld("job"));
         assertEquals(0, client.stats().holding() + client.stats().abandoned());
     }
 
@@ -100,6 +100,6 @@ class InterruptTest extends ServerTest {
         leading.await();
         leader.thread.interrupt();
         leader.join();
-        assertFalse(isHeld("job"));
+        assertFalse(testbed.isHeld("job"));
     }
 }

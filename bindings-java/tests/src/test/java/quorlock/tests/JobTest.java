@@ -30,7 +30,7 @@ class JobTest extends ServerTest {
         RunOnce.Result stored = other.runOnce("report", TTL).call(lease -> "again");
         assertFalse(stored.ran());
         assertEquals("größe", stored.text().orElseThrow());
-        assertFalse(isHeld("report"));
+        assertFalse(testbed.isHeld("report"));
     }
 
     @Test

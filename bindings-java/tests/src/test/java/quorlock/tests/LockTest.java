@@ -36,7 +36,7 @@ class LockTest extends ServerTest {
             assertEquals(ProcessHandle.current().pid(), holder.pid().orElseThrow());
             assertEquals(List.of("job"), other.names("j"));
         }
-        assertFalse(isHeld("job"));
+        assertFalse(testbed.isHeld("job"));
     }
 
     @Test
@@ -63,7 +63,7 @@ class LockTest extends ServerTest {
         assertSame(own, assertThrows(IOException.class, () -> client.lock("job").run(lease -> {
             throw own;
         })));
-        assertFalse(isHeld("job"));
+        assertFalse(testbed.isHeld("job"));
     }
 
     @Test
@@ -151,9 +151,9 @@ class LockTest extends ServerTest {
             assertEquals(outer.fence(), lock.call(Lease::fence));
             assertEquals(Optional.empty(), new Worker<>(lock::tryAcquire).join());
             assertThrows(InvalidArgumentException.class, () -> joinOrThrow(lock.acquireAsync()));
-            assertTrue(isHeld("job"));
+            assertTrue(testbed.isHeld("job"));
         }
-        assertFalse(isHeld("job"));
+        assertFalse(testbed.isHeld("job"));
     }
 
     @Test

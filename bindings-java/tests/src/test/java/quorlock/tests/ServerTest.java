@@ -2,7 +2,6 @@ package quorlock.tests;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
-import static quorlock.testbed.Await.until;
 
 import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
@@ -40,14 +39,6 @@ abstract class ServerTest {
         client.close();
         other.close();
         testbed.close();
-    }
-
-    boolean isHeld(String name) {
-        return Boolean.parseBoolean(testbed.ask("is-held 0 lock:{" + name + "}"));
-    }
-
-    void awaitWaiters(String name, int count) {
-        until(count + " wait for " + name, () -> testbed.ask("waiters 0 lock:{" + name + "}").equals(String.valueOf(count)));
     }
 
     /** Takes the lock away, and makes its holder notice now instead of at its next renewal. */

@@ -70,7 +70,7 @@ class VirtualThreadTest extends ServerTest {
             assertEquals("false", jvm.awaitLine("entered "));
             assertEquals("CLOSED", jvm.awaitLine("lost "));
             jvm.awaitExit(0);
-            assertTrue(isHeld("owned"));
+            assertTrue(testbed.isHeld("owned"));
         }
     }
 }
