@@ -183,8 +183,9 @@ fn a_server_that_is_out_of_memory_reports_it_and_keeps_existing_leases() {
     let lease = hand_off(std::slice::from_ref(&server), &held, 0, wait);
     assert!(lease.release().unwrap());
     assert!(!server.exists("lock:{a}"));
-    let wait = spawn_waiter(&other, "b");
-    std::thread::sleep(ms(500));
+    let failures = || other.stats().servers[0].failures;
+    let (before, wait) = (failures(), spawn_waiter(&other, "b"));
+    eventually("the waiter has been refused twice", || failures() >= before + 2);
     server.cmd(&["CONFIG", "SET", "maxmemory", "0"]);
     let begin = Instant::now();
     let (lease, at) = wait.join().unwrap();

@@ -123,14 +123,14 @@ mod tests {
     use std::net::{TcpListener, TcpStream};
     use std::process::{Child, Command, Stdio};
     use std::sync::{Arc, LazyLock, Mutex};
-    use std::time::Duration;
+    use std::time::{Duration, Instant};
 
     /// A real server. The integration tests cannot choose what a name resolves to.
     struct Server(Child, SocketAddr);
 
     impl Server {
         fn start(args: &[&str]) -> Server {
-            loop {
+            for _ in 0..10 {
                 let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
                 let mut command = Command::new("redis-server");
                 command.args(["--bind", "127.0.0.1", "--save", "", "--port", &address.port().to_string()]).args(args);
@@ -143,6 +143,7 @@ mod tests {
                     std::thread::sleep(Duration::from_millis(5));
                 }
             }
+            panic!("redis-server does not start with {args:?}");
         }
 
         /// Starts a replica of a primary that never answers.
@@ -169,12 +170,15 @@ mod tests {
         Connector { resolver: HostResolver::new(resolve), ..Connector::new(endpoint, Arc::new(|_, _| ())) }
     }
 
-    /// Retries for as long as a slow machine makes the DNS lookup time out.
-    async fn patiently<T>(attempt: impl AsyncFn() -> Result<T, BackendError>) -> T {
+    /// Waits for the result of a DNS lookup, which can outlast one attempt on a slow machine.
+    async fn once_resolved<T>(attempt: impl AsyncFn() -> Result<T, BackendError>) -> T {
+        let deadline = Instant::now() + Duration::from_secs(60);
         loop {
             match attempt().await {
                 Ok(result) => return result,
-                Err(error) => assert!(error.cause.contains("without an answer"), "{error:?}"),
+                Err(error) => {
+                    assert!(error.cause.contains("without an answer") && Instant::now() < deadline, "{error:?}")
+                }
             }
         }
     }
@@ -186,10 +190,10 @@ mod tests {
         *ADDRESSES.locked() = vec![replicas[0].1, replicas[1].1, primary.1];
         let connector = connector(|_, _| Ok(ADDRESSES.locked().clone()));
         let role = async || connector.connect_to_primary().await?.fetch_role().await.map(|info| info.role);
-        assert_eq!(patiently(role).await, "master");
+        assert_eq!(once_resolved(role).await, "master");
         assert_eq!(connector.resolver.last_good(), Some(primary.1));
         drop(primary);
-        assert_eq!(patiently(role).await, "slave");
+        assert_eq!(once_resolved(role).await, "slave");
     }
 
     #[tokio::test]
@@ -198,7 +202,8 @@ mod tests {
         let (old, new, replica) = (Server::start(&[]), Server::start(&[]), Server::replica());
         *ADDRESSES.locked() = vec![old.1];
         let connector = connector(|_, _| Ok(ADDRESSES.locked().clone()));
-        let current = RunId::of(&patiently(async || connector.connect_to_primary().await?.fetch_role().await).await);
+        let current =
+            RunId::of(&once_resolved(async || connector.connect_to_primary().await?.fetch_role().await).await);
         let other = Destination::Other(ServerId::Run(connector.primary_at(Some(new.1)).await.unwrap()));
         for (addresses, with_info, without_info) in [
             (vec![replica.1, old.1], Destination::Current, Destination::Current),
@@ -207,10 +212,10 @@ mod tests {
             (vec![replica.1, new.1], other, Destination::Other(ServerId::Address(new.1.min(replica.1)))),
         ] {
             *ADDRESSES.locked() = addresses;
-            let found = patiently(async || connector.destination(Some(current)).await).await;
+            let found = once_resolved(async || connector.destination(Some(current)).await).await;
             // On a slow machine, the second address may answer first.
             assert!(found == with_info || (with_info, found) == (Destination::Several, Destination::Current));
-            assert_eq!(patiently(async || connector.destination(None).await).await, without_info);
+            assert_eq!(once_resolved(async || connector.destination(None).await).await, without_info);
         }
         assert_eq!(connector.resolver.last_good(), Some(old.1), "dedicated connections stay with the shared one");
     }
