@@ -4,7 +4,7 @@ SETUP := @tools/setup.sh build
 
 .PHONY: setup
 setup: ## install the Debian packages for all targets (otherwise each target installs its own)
-	$(SETUP) redis sqlite tls databases curator java cxx libuv cmake go php valgrind doxygen arm qemu musl debian
+	$(SETUP) redis sqlite tls databases curator java cxx libuv cmake go php valgrind doxygen windows arm qemu musl debian
 
 # As a prerequisite, setup-GROUP installs one group of tools/setup.sh. It must come before the prerequisites that use it.
 setup-%:
