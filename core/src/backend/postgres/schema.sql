@@ -17,7 +17,8 @@
 --   enter, fits, wake, lift, sweep    Helpers: serialize on a key, check admission, notify waiters, raise a fence, delete old rows.
 --   Parameters: k is the key, t the token, `weighs` the weight, `knows` the capacity, `what` a label or value, `claim` the claim window,
 --     `stay` the ticket to queue with (0 for a new one, NULL not to queue), `rest` the lock delay, `giver` the previous owner's token,
---     and `under` the lock that must be held.
+--     `under` the lock that must be held, `lowest` the least fence to set, `below` the fence under which holders are removed,
+--     and `tell_next` whether to notify a waiter that cannot be admitted yet.
 --   Results: `got` and `has` are a fence, `ahead` the number of earlier waiters, `number` the ticket, `ask_in` the time until the next
 --     attempt, `ours` whether the token holds the lock, `who` a token, and `lasts` the remaining time.
 --
