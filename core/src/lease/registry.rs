@@ -94,9 +94,14 @@ impl<L> Registry<L> {
 
     /// Waits until no acquire is running, and at most `max_leases` leases are left.
     pub(super) async fn wait_idle(&self, max_leases: usize) {
+        // The leases stay locked for both checks, or an acquire could become a lease between them.
+        let is_idle = || {
+            let leases = self.leases.locked();
+            leases.len() <= max_leases && self.running_acquires.load(Ordering::SeqCst) == 0
+        };
         loop {
             let work_ended = self.work_ended.notified();
-            if self.leases.locked().len() <= max_leases && self.running_acquires.load(Ordering::SeqCst) == 0 {
+            if is_idle() {
                 break;
             }
             work_ended.await;

@@ -92,6 +92,8 @@ impl Lease {
         // lease is dropped, which releases it.
         runtime::run_to_completion(Box::pin(async move {
             let client = &held.client;
+            // Without this, a drain could end between the two leases.
+            let _in_progress = client.track_acquire();
             let export = held.export().await?;
             let keys = keys::for_mode(&export.name, &client.settings, Mode::Read)?;
             let lease = replace_token(client, &export, keys, &Caller { is_holder: true, ..Caller::default() }).await;
