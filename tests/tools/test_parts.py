@@ -15,7 +15,7 @@ test-passing:
 test-failing:
 \techo ok one; false
 test-endless-%:
-\ttrap 'touch $*.stopped' TERM; touch $*.started; sleep 120 & wait
+\ttrap 'touch $*.stopped' TERM; sleep 120 & touch $*.started; wait
 """
 
 
