@@ -141,6 +141,7 @@ impl Etcd {
         self.recycle(&waiter_key, queued.map(|entry| entry.lease));
         let own = Entry { key, mod_revision: response.revision, value, lease: lease.id };
         let held = match keep_alive {
+            Some(_) if lease.term != response.term => self.move_to(&own, self.grant_lease(ttl).await?, 0).await?,
             Some(keep_alive) => self.confirm_lease(&own, keep_alive, ttl).await?,
             None => true,
         };
@@ -174,7 +175,7 @@ impl Etcd {
             Ok(_) => {}
             Err(_) => _ = self.slow_keep_alives.fetch_add(1, Ordering::Relaxed),
         }
-        self.rewrite(own, &own.key, self.grpc.grant_any(ttl).await?.lease, 0).await
+        self.move_to(own, self.grant_lease(ttl).await?, 0).await
     }
 
     /// Returns a lease for `key`, and whether it is reused. A reused lease has less than `ttl` left, and may even be gone.
@@ -182,7 +183,7 @@ impl Etcd {
         let reused = self.leases.locked().reuse(key, ttl);
         match reused {
             Some(lease) => Ok((lease, true)),
-            None => Ok((Lease::new(self.grpc.grant_any(ttl).await?.lease, ttl), false)),
+            None => Ok((self.grant_lease(ttl).await?, false)),
         }
     }
 

@@ -5,7 +5,7 @@
 //! after that the key moves to a shorter lease.
 
 use super::grpc::Entry;
-use super::leases::whole_seconds;
+use super::leases::{Lease, whole_seconds};
 use super::session::Etcd;
 use crate::backend::database::{Contender, DbResult, ignore_server_error};
 use crate::runtime::sync::Locked;
@@ -13,9 +13,16 @@ use std::time::Duration;
 
 /// What it takes for a key to last for a TTL.
 enum Renewal {
-    Unnecessary,
+    /// The lease has enough time left, and at most this much.
+    Unnecessary(Duration),
     KeepAlive,
     ShorterLease,
+}
+
+/// The lease with which a key lasts for a TTL.
+enum Lasting {
+    Own,
+    New(Lease),
 }
 
 impl Etcd {
@@ -24,27 +31,25 @@ impl Etcd {
             // Read the key first, because the lease of an evicted holder can still be renewed.
             let Some(own) = self.get(&self.holder_key(holder)).await? else { return Ok(false) };
             let Some(lease) = self.lease_lasting(&own, ttl).await? else { return Ok(false) };
-            if lease == own.lease && fence <= own.fence() {
-                return Ok(true);
-            }
-            // This also fails if an earlier extension that timed out has just arrived, so only the read decides that the lock is lost.
-            if self.rewrite(&own, &own.key, lease, fence).await? {
-                if lease != own.lease {
-                    self.leases.locked().record_ttl(&own.key, lease, ttl);
-                }
+            // A write also fails if an earlier extension that timed out has just arrived, so only the read decides that the lock is lost.
+            let is_extended = match lease {
+                Lasting::New(lease) => self.move_to(&own, lease, fence).await?,
+                Lasting::Own => fence <= own.fence() || self.rewrite(&own, &own.key, own.lease, fence).await?,
+            };
+            if is_extended {
                 return Ok(true);
             }
         }
     }
 
     /// Returns a lease that lasts for at least `ttl`, and no shorter than the entry's. Returns `None` if the entry's lease has expired.
-    async fn lease_lasting(&self, own: &Entry, ttl: Duration) -> DbResult<Option<u64>> {
+    async fn lease_lasting(&self, own: &Entry, ttl: Duration) -> DbResult<Option<Lasting>> {
         match self.renewal(own, ttl).await? {
-            Renewal::Unnecessary => return Ok(Some(own.lease)),
+            Renewal::Unnecessary(at_most) => return self.lease_of_this_term(own, at_most).await.map(Some),
             // A cluster that has reached its quota grants no lease, but still accepts keep-alives.
             Renewal::ShorterLease => {
-                if let Some(granted) = ignore_server_error(self.grpc.grant_any(ttl).await.map(Some))? {
-                    return Ok(Some(granted.lease));
+                if let Some(lease) = ignore_server_error(self.grant_lease(ttl).await.map(Some))? {
+                    return Ok(Some(Lasting::New(lease)));
                 }
             }
             Renewal::KeepAlive => {}
@@ -53,9 +58,21 @@ impl Etcd {
         self.leases.locked().renewed(&own.key);
         Ok(match renewed_for {
             Duration::ZERO => None,
-            time if time < ttl => Some(self.grpc.grant_any(ttl).await?.lease),
-            _ => Some(own.lease),
+            time if time < ttl => Some(Lasting::New(self.grant_lease(ttl).await?)),
+            time => Some(self.lease_of_this_term(own, time).await?),
         })
+    }
+
+    /// Replaces the entry's lease, which has at most `remaining` left, if a [former leader](super::leases) may know it.
+    async fn lease_of_this_term(&self, own: &Entry, remaining: Duration) -> DbResult<Lasting> {
+        if self.leases.locked().recorded_term(&own.key, own.lease) == self.grpc.term() {
+            return Ok(Lasting::Own);
+        }
+        match self.grant_lease(remaining).await {
+            // The cluster has reached its quota, so nobody else can acquire the lock either.
+            Err(error) if error.cause.contains("space exceeded") => Ok(Lasting::Own),
+            granted => granted.map(Lasting::New),
+        }
     }
 
     async fn renewal(&self, own: &Entry, ttl: Duration) -> DbResult<Renewal> {
@@ -66,13 +83,15 @@ impl Etcd {
         // If the lease is gone, the keep-alive reports that.
         let Some(time) = self.grpc.lease_time(own.lease).await? else { return Ok(Renewal::KeepAlive) };
         if time.granted <= whole_seconds(ttl) {
-            self.leases.locked().record_ttl(&own.key, own.lease, time.granted);
+            let mut leases = self.leases.locked();
+            let term = leases.recorded_term(&own.key, own.lease);
+            leases.record(&own.key, Lease::new(own.lease, term, time.granted));
             return Ok(Renewal::KeepAlive);
         }
         Ok(match time.remaining {
             // During and after an election, etcd reports more than the TTL, which is not a promise.
             remaining if remaining >= time.granted => Renewal::KeepAlive,
-            remaining if remaining >= ttl => Renewal::Unnecessary,
+            remaining if remaining >= ttl => Renewal::Unnecessary(remaining + Duration::from_secs(1)),
             // `remaining` is rounded down and the new lease's TTL is rounded up, so the new lease ends later.
             _ => Renewal::ShorterLease,
         })

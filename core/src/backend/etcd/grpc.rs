@@ -161,12 +161,14 @@ pub(super) struct Grpc {
     transport: Transport,
     watches: Arc<Watches>,
     revision: Arc<AtomicU64>,
+    term: Arc<AtomicU64>,
 }
 
 impl Grpc {
     pub(super) async fn connect(database: &Arc<Database>, node: Node) -> DbResult<(Grpc, Driver)> {
         let (transport, driver) = Transport::connect(database, node).await?;
-        Ok((Grpc { database: database.clone(), transport, watches: Arc::default(), revision: Arc::default() }, driver))
+        let (watches, revision, term) = Default::default();
+        Ok((Grpc { database: database.clone(), transport, watches, revision, term }, driver))
     }
 
     /// The latest revision that this connection has seen.
@@ -174,10 +176,16 @@ impl Grpc {
         self.revision.load(Ordering::Relaxed)
     }
 
-    /// Records the revision of a response. A response without a header is malformed.
+    /// The latest Raft term that this connection has seen.
+    pub(super) fn term(&self) -> u64 {
+        self.term.load(Ordering::Relaxed)
+    }
+
+    /// Records the revision and the term of a response. A response without a header is malformed.
     fn observe(&self, header: Option<ResponseHeader>) -> DbResult<ResponseHeader> {
         let header = header.ok_or_else(not_etcd)?;
         self.revision.fetch_max(header.revision, Ordering::Relaxed);
+        self.term.fetch_max(header.raft_term, Ordering::Relaxed);
         Ok(header)
     }
 

@@ -4,6 +4,9 @@
 //! deleted that key itself and every write with the lease was answered. Any other lease is revoked: a late write then fails, and a client
 //! that has adopted the lock can revoke the lease without harming a later lock. Idle leases expire by themselves.
 //!
+//! A lock leaves its lease after an election. A former leader that resumes after a stall has missed the later keep-alives, and can revoke
+//! every lease that it knows.
+//!
 //! Safety does not depend on the expiry times in this file. An acquire renews a reused lease and waits for the reply.
 
 use std::collections::{HashMap, VecDeque};
@@ -19,6 +22,8 @@ const MIN_REMAINING: Duration = Duration::from_millis(500);
 #[derive(Clone, Copy)]
 pub(super) struct Lease {
     pub id: u64,
+    /// The Raft term in which it was granted, or 0 if that is unknown.
+    pub term: u64,
     ttl: Duration,
     renewed: Instant,
     unanswered_writes: u32,
@@ -26,8 +31,8 @@ pub(super) struct Lease {
 
 impl Lease {
     /// Describes a lease that was just granted for `ttl`.
-    pub(super) fn new(id: u64, ttl: Duration) -> Lease {
-        Lease { id, ttl: whole_seconds(ttl), renewed: Instant::now(), unanswered_writes: 0 }
+    pub(super) fn new(id: u64, term: u64, ttl: Duration) -> Lease {
+        Lease { id, term, ttl: whole_seconds(ttl), renewed: Instant::now(), unanswered_writes: 0 }
     }
 
     /// The time since its last renewal.
@@ -57,7 +62,7 @@ fn insert(leases: &mut HashMap<String, Lease>, key: &str, lease: Lease) {
 pub(super) struct Leases {
     /// By the etcd key that was written with the lease.
     in_use: HashMap<String, Lease>,
-    /// The latest lease of each key, for its TTL only. It saves a renewal the question, also after a reconnect or a move to a new lease.
+    /// The latest lease of each key, for its TTL and term only. It saves a renewal the question, also after a reconnect or a move to a new lease.
     ttls: HashMap<String, Lease>,
     /// Oldest first.
     idle: VecDeque<Lease>,
@@ -87,12 +92,16 @@ impl Leases {
     /// Records that `key` is about to be written with `lease`.
     pub(super) fn begin_write(&mut self, key: &str, lease: Lease) {
         insert(&mut self.in_use, key, Lease { unanswered_writes: lease.unanswered_writes + 1, ..lease });
-        self.record_ttl(key, lease.id, lease.ttl);
+        self.record(key, Lease::new(lease.id, lease.term, lease.ttl));
     }
 
-    /// Records the TTL that was requested for the lease of `key`. etcd may have raised it to its minimum.
-    pub(super) fn record_ttl(&mut self, key: &str, id: u64, ttl: Duration) {
-        insert(&mut self.ttls, key, Lease::new(id, ttl));
+    /// Records the lease of `key`. etcd may have raised its TTL to the minimum.
+    pub(super) fn record(&mut self, key: &str, lease: Lease) {
+        insert(&mut self.ttls, key, lease);
+    }
+
+    pub(super) fn recorded_term(&self, key: &str, id: u64) -> u64 {
+        self.ttls.get(key).filter(|lease| lease.id == id).map_or(0, |lease| lease.term)
     }
 
     pub(super) fn recorded_ttl(&self, key: &str, id: u64) -> Option<Duration> {

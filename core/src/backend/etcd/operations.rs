@@ -98,7 +98,7 @@ impl DatabaseSession for Etcd {
         while let Some(entry) = self.get(&self.holder_key(old)).await? {
             // The write is never marked as answered: a repeated adopt derives the same ID, so the lease must not be reused.
             let lease = lease_id(&format!("{key}{}", entry.mod_revision));
-            self.leases.locked().begin_write(&key, Lease::new(lease, ttl));
+            self.leases.locked().begin_write(&key, Lease::new(lease, self.grpc.term(), ttl));
             if self.rewrite(&entry, &key, self.grpc.grant(lease, ttl).await?, 0).await? {
                 return Ok(true);
             }

@@ -15,6 +15,7 @@ use crate::backend::mode::Mode;
 use crate::runtime::sync::Locked;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 /// A connection stops reusing leases after this many slow keep-alives in a row. The gRPC proxy forwards them only twice a second.
 const MAX_SLOW_KEEP_ALIVES: u32 = 3;
@@ -165,13 +166,26 @@ impl Etcd {
         self.slow_keep_alives.load(Ordering::Relaxed) < MAX_SLOW_KEEP_ALIVES
     }
 
+    pub(super) async fn grant_lease(&self, ttl: Duration) -> DbResult<Lease> {
+        self.grpc.grant_any(ttl).await.map(|granted| Lease::new(granted.lease, granted.term, ttl))
+    }
+
+    /// Moves a holder's entry to a new lease, with at least `fence`. Returns false if the entry has changed or is gone.
+    pub(super) async fn move_to(&self, own: &Entry, lease: Lease, fence: u64) -> DbResult<bool> {
+        let moved = self.rewrite(own, &own.key, lease.id, fence).await?;
+        if moved {
+            self.leases.locked().record(&own.key, lease);
+        }
+        Ok(moved)
+    }
+
     /// Grants the lease that the acquire which is waiting for this connection will need. If that fails, the acquire reports the error.
     pub(super) async fn grant_ahead(&self) {
         let expected_ttl = self.leases.locked().begin_connection();
         if let Some(ttl) = expected_ttl
-            && let Ok(granted) = self.grpc.grant_any(ttl).await
+            && let Ok(lease) = self.grant_lease(ttl).await
         {
-            let unused = self.leases.locked().add_idle(Lease::new(granted.lease, ttl));
+            let unused = self.leases.locked().add_idle(lease);
             unused.into_iter().for_each(|lease| self.revoke_later(lease));
         }
     }
