@@ -301,6 +301,11 @@ class Etcd(Store):
                 if each["Status"].get("leader") == each["Status"]["header"]["member_id"]:
                     return self.hosts.index(each["Endpoint"])
 
+    def elect_another_leader(self) -> None:
+        successor = self.hosts[(self.leader() + 1) % len(self.hosts)]
+        (status,) = (each["Status"] for each in self.ctl("endpoint", "status") if each["Endpoint"] == successor)
+        self.ctl("move-leader", f"{status['header']['member_id']:x}")
+
     def keys(self):
         return [base64.b64decode(entry["key"]).decode() for entry in self.ctl("get", "", "--from-key").get("kvs", [])]
 

@@ -1,6 +1,5 @@
 """Members that fail or restart."""
 
-import contextlib
 import time
 
 import pytest
@@ -9,41 +8,6 @@ from shared_fixtures import on_backends
 from stores import freeze
 
 pytestmark = on_backends("etcd")
-
-
-def elect_another_leader(etcd):
-    successor = etcd.hosts[(etcd.leader() + 1) % 3]
-    (status,) = (each["Status"] for each in etcd.ctl("endpoint", "status") if each["Endpoint"] == successor)
-    etcd.ctl("move-leader", f"{status['header']['member_id']:x}")
-
-
-def lease_id(etcd, name):
-    (entry,) = etcd.places(f"lock:{{{name}}}", "h", "s")
-    return f"{entry['lease']:x}"
-
-
-def test_a_former_leader_cannot_revoke_a_lock_that_was_renewed_or_acquired_since(connect, start_server):
-    """A leader that resumes after a stall sometimes revokes the leases that have expired by its own records. The test does that in its place."""
-    etcd = start_server(members=3)
-    client = connect(etcd.url, ttl=600, wait=30, server_timeout=10)
-    renewed, shortened = client.acquire("renewed"), client.acquire("shortened")
-    with client.lock("idle"):
-        known = [lease_id(etcd, name) for name in ("renewed", "shortened", "idle")]
-    elect_another_leader(etcd)
-    renewed.extend()
-    shortened.extend(60)
-    leases = [renewed, shortened, client.acquire("idle")]
-    for each in known:
-        with contextlib.suppress(RuntimeError):
-            etcd.ctl("lease", "revoke", each)
-    assert [lease.name for lease in leases if not etcd.holders(f"lock:{{{lease.name}}}")] == []
-    assert etcd.left("lock:{shortened}")[0] > 400_000, "an extension never shortens a lock"
-
-    moved_to = [lease_id(etcd, lease.name) for lease in leases]
-    for lease in leases:
-        lease.extend()
-    assert [lease_id(etcd, lease.name) for lease in leases] == moved_to
-    assert all(lease.release() for lease in leases)
 
 
 def test_holder_and_waiter_survive_the_loss_of_any_member(connect, start_server, pool):

@@ -140,11 +140,12 @@ impl Etcd {
         self.contention.locked().stop_waiting(contender.token);
         self.recycle(&waiter_key, queued.map(|entry| entry.lease));
         let own = Entry { key, mod_revision: response.revision, value, lease: lease.id };
-        let held = match keep_alive {
-            Some(_) if lease.term != response.term => self.move_to(&own, self.grant_lease(ttl).await?, 0).await?,
-            Some(keep_alive) => self.confirm_lease(&own, keep_alive, ttl).await?,
+        let lasts = match keep_alive {
+            Some(keep_alive) if lease.term == response.term => self.is_renewed(&own.key, keep_alive, ttl).await,
+            Some(_) => false,
             None => true,
         };
+        let held = lasts || self.move_to(&own, self.grant_lease(ttl).await?, 0).await?;
         Ok(if held { Outcome::Admitted { fence: own.fence() } } else { Outcome::NotAdmitted(None) })
     }
 
@@ -159,23 +160,18 @@ impl Etcd {
         receiver
     }
 
-    /// Waits for the keep-alive of a reused lease. If that fails or is slow, moves the key to a new lease. Returns whether the key is held.
-    async fn confirm_lease(
-        &self,
-        own: &Entry,
-        keep_alive: oneshot::Receiver<Duration>,
-        ttl: Duration,
-    ) -> DbResult<bool> {
+    /// Waits for the keep-alive of a reused lease. Returns false if that fails or is slow.
+    async fn is_renewed(&self, key: &str, keep_alive: oneshot::Receiver<Duration>, ttl: Duration) -> bool {
         match timeout(KEEP_ALIVE_TIMEOUT, keep_alive).await {
             Ok(Ok(renewed_for)) if !renewed_for.is_zero() && renewed_for >= ttl => {
                 self.slow_keep_alives.store(0, Ordering::Relaxed);
-                self.leases.locked().renewed(&own.key);
-                return Ok(true);
+                self.leases.locked().renewed(key);
+                return true;
             }
             Ok(_) => {}
             Err(_) => _ = self.slow_keep_alives.fetch_add(1, Ordering::Relaxed),
         }
-        self.move_to(own, self.grant_lease(ttl).await?, 0).await
+        false
     }
 
     /// Returns a lease for `key`, and whether it is reused. A reused lease has less than `ttl` left, and may even be gone.

@@ -4,9 +4,10 @@
 //! end of `max_hold`, a keep-alive would block the lock for too long. The lease is then left alone while it has enough time left, and
 //! after that the key moves to a shorter lease.
 
-use super::grpc::Entry;
+use super::grpc::{Entry, Txn, single_key};
 use super::leases::{Lease, whole_seconds};
 use super::session::Etcd;
+use super::transport::QUOTA_REACHED;
 use crate::backend::database::{Contender, DbResult, ignore_server_error};
 use crate::runtime::sync::Locked;
 use std::time::Duration;
@@ -65,33 +66,34 @@ impl Etcd {
 
     /// Replaces the entry's lease, which has at most `remaining` left, if a [former leader](super::leases) may know it.
     async fn lease_of_this_term(&self, own: &Entry, remaining: Duration) -> DbResult<Lasting> {
-        if self.leases.locked().recorded_term(&own.key, own.lease) == self.grpc.term() {
+        // Only a read after the keep-alive shows which leader has answered it. The keep-alive's reply has the term of its arrival.
+        let term = self.grpc.run(Txn::default().list(&single_key(&own.key))).await?.term;
+        if self.leases.locked().recorded(&own.key, own.lease).is_some_and(|lease| lease.term == term) {
             return Ok(Lasting::Own);
         }
         match self.grant_lease(remaining).await {
             // The cluster has reached its quota, so nobody else can acquire the lock either.
-            Err(error) if error.cause.contains("space exceeded") => Ok(Lasting::Own),
+            Err(error) if error.cause.contains(QUOTA_REACHED) => Ok(Lasting::Own),
             granted => granted.map(Lasting::New),
         }
     }
 
     async fn renewal(&self, own: &Entry, ttl: Duration) -> DbResult<Renewal> {
-        let recorded = self.leases.locked().recorded_ttl(&own.key, own.lease);
-        if recorded.is_some_and(|recorded| recorded <= whole_seconds(ttl)) {
+        let recorded = self.leases.locked().recorded(&own.key, own.lease);
+        if recorded.is_some_and(|recorded| recorded.ttl <= whole_seconds(ttl)) {
             return Ok(Renewal::KeepAlive);
         }
         // If the lease is gone, the keep-alive reports that.
         let Some(time) = self.grpc.lease_time(own.lease).await? else { return Ok(Renewal::KeepAlive) };
         if time.granted <= whole_seconds(ttl) {
-            let mut leases = self.leases.locked();
-            let term = leases.recorded_term(&own.key, own.lease);
-            leases.record(&own.key, Lease::new(own.lease, term, time.granted));
+            let term = recorded.map_or(0, |recorded| recorded.term);
+            self.leases.locked().record(&own.key, Lease::new(own.lease, term, time.granted));
             return Ok(Renewal::KeepAlive);
         }
         Ok(match time.remaining {
             // During and after an election, etcd reports more than the TTL, which is not a promise.
             remaining if remaining >= time.granted => Renewal::KeepAlive,
-            remaining if remaining >= ttl => Renewal::Unnecessary(remaining + Duration::from_secs(1)),
+            remaining if remaining >= ttl => Renewal::Unnecessary(time.rounded_up()),
             // `remaining` is rounded down and the new lease's TTL is rounded up, so the new lease ends later.
             _ => Renewal::ShorterLease,
         })

@@ -176,7 +176,7 @@ impl Grpc {
         self.revision.load(Ordering::Relaxed)
     }
 
-    /// The latest Raft term that this connection has seen.
+    /// The Raft term of this connection's last response, or 0 before the first.
     pub(super) fn term(&self) -> u64 {
         self.term.load(Ordering::Relaxed)
     }
@@ -185,7 +185,8 @@ impl Grpc {
     fn observe(&self, header: Option<ResponseHeader>) -> DbResult<ResponseHeader> {
         let header = header.ok_or_else(not_etcd)?;
         self.revision.fetch_max(header.revision, Ordering::Relaxed);
-        self.term.fetch_max(header.raft_term, Ordering::Relaxed);
+        // Not the maximum: a cluster behind a proxy starts with a low term again when it is rebuilt.
+        self.term.store(header.raft_term, Ordering::Relaxed);
         Ok(header)
     }
 
@@ -202,9 +203,9 @@ impl Grpc {
         Ok(TxnResponse { succeeded, revision, term, entries: entries.map(entry).collect() })
     }
 
-    /// Returns the member's version, such as `3.5.13`.
-    pub(super) async fn version(&self) -> DbResult<String> {
-        Ok(self.transport.call::<StatusResponse>("Maintenance/Status", Empty {}).await?.version)
+    /// Returns what the member reports without asking the others.
+    pub(super) async fn status(&self) -> DbResult<StatusResponse> {
+        self.transport.call("Maintenance/Status", Empty {}).await
     }
 
     /// Creates or renews the lease with this ID, so that it lasts for at least `ttl`. Returns the ID.

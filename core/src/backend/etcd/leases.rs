@@ -22,9 +22,9 @@ const MIN_REMAINING: Duration = Duration::from_millis(500);
 #[derive(Clone, Copy)]
 pub(super) struct Lease {
     pub id: u64,
-    /// The Raft term in which it was granted, or 0 if that is unknown.
+    /// No leader of an earlier Raft term knows it. 0 if that is unknown.
     pub term: u64,
-    ttl: Duration,
+    pub ttl: Duration,
     renewed: Instant,
     unanswered_writes: u32,
 }
@@ -33,6 +33,11 @@ impl Lease {
     /// Describes a lease that was just granted for `ttl`.
     pub(super) fn new(id: u64, term: u64, ttl: Duration) -> Lease {
         Lease { id, term, ttl: whole_seconds(ttl), renewed: Instant::now(), unanswered_writes: 0 }
+    }
+
+    /// Takes the term from before the request, unless that is 0. The reply can carry a later term than that of the leader which granted it.
+    pub(super) fn requested_in(self, term: u64) -> Lease {
+        if term == 0 { self } else { Lease { term: term.min(self.term), ..self } }
     }
 
     /// The time since its last renewal.
@@ -100,12 +105,8 @@ impl Leases {
         insert(&mut self.ttls, key, lease);
     }
 
-    pub(super) fn recorded_term(&self, key: &str, id: u64) -> u64 {
-        self.ttls.get(key).filter(|lease| lease.id == id).map_or(0, |lease| lease.term)
-    }
-
-    pub(super) fn recorded_ttl(&self, key: &str, id: u64) -> Option<Duration> {
-        self.ttls.get(key).filter(|lease| lease.id == id).map(|lease| lease.ttl)
+    pub(super) fn recorded(&self, key: &str, id: u64) -> Option<Lease> {
+        self.ttls.get(key).copied().filter(|lease| lease.id == id)
     }
 
     /// Records that the server has answered a write of `key`.

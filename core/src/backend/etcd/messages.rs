@@ -230,6 +230,9 @@ pub(super) struct LeaseTimeToLiveResponse {
 
 #[derive(Message)]
 pub(super) struct StatusResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: Option<ResponseHeader>,
+    /// Such as `3.5.13`.
     #[prost(string, tag = "2")]
     pub version: String,
 }

@@ -3,6 +3,7 @@
 use super::clock::MemberClock;
 use super::grpc::{Grpc, LeaseTime, Txn, TxnResponse, single_key, with_prefix};
 use super::leases::Lease;
+use super::messages::StatusResponse;
 use super::session::{Etcd, Shared, lease_id};
 use super::{expiry, transport, version};
 use crate::backend::database::{
@@ -32,12 +33,15 @@ impl DatabaseSession for Etcd {
             let clock = MemberClock::new(node);
             let etcd = Etcd { database: database.clone(), grpc, leases, contention, epoch, slow_keep_alives, clock };
             // Only a member that is part of a majority answers this read.
-            let (epoch, reported, ()) =
-                join3(etcd.get(&etcd.epoch_key()), etcd.grpc.version(), etcd.grant_ahead()).await;
-            // A proxy or a missing permission may hide the version.
-            if let Ok(reported) = reported {
-                version::check(&reported, &database.endpoint.address.location.to_string(), &shared.warned_of_version)?;
+            let (epoch, status, mut lease) =
+                join3(etcd.get(&etcd.epoch_key()), etcd.grpc.status(), etcd.grant_ahead()).await;
+            // A proxy or a missing permission may hide the status.
+            if let Ok(StatusResponse { header, version }) = status {
+                version::check(&version, &database.endpoint.address.location.to_string(), &shared.warned_of_version)?;
+                lease = lease.map(|lease| lease.requested_in(header.map_or(0, |header| header.raft_term)));
             }
+            let unused = lease.and_then(|lease| etcd.leases.locked().add_idle(lease));
+            unused.into_iter().for_each(|lease| etcd.revoke_later(lease));
             etcd.epoch.store(epoch?.unwrap_or_default().fence(), Ordering::Relaxed);
             DbResult::Ok((etcd, driver))
         };

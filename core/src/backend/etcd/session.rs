@@ -167,7 +167,8 @@ impl Etcd {
     }
 
     pub(super) async fn grant_lease(&self, ttl: Duration) -> DbResult<Lease> {
-        self.grpc.grant_any(ttl).await.map(|granted| Lease::new(granted.lease, granted.term, ttl))
+        let term = self.grpc.term();
+        self.grpc.grant_any(ttl).await.map(|granted| Lease::new(granted.lease, granted.term, ttl).requested_in(term))
     }
 
     /// Moves a holder's entry to a new lease, with at least `fence`. Returns false if the entry has changed or is gone.
@@ -180,14 +181,9 @@ impl Etcd {
     }
 
     /// Grants the lease that the acquire which is waiting for this connection will need. If that fails, the acquire reports the error.
-    pub(super) async fn grant_ahead(&self) {
-        let expected_ttl = self.leases.locked().begin_connection();
-        if let Some(ttl) = expected_ttl
-            && let Ok(lease) = self.grant_lease(ttl).await
-        {
-            let unused = self.leases.locked().add_idle(lease);
-            unused.into_iter().for_each(|lease| self.revoke_later(lease));
-        }
+    pub(super) async fn grant_ahead(&self) -> Option<Lease> {
+        let expected_ttl = self.leases.locked().begin_connection()?;
+        self.grant_lease(expected_ttl).await.ok()
     }
 
     /// Revokes an unused lease in the background, because etcd limits how many leases expire per second.

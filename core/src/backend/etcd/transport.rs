@@ -184,10 +184,13 @@ fn http_status(status: StatusCode) -> DbResult<()> {
     }
 }
 
+/// A part of etcd's message. Its status code also stands for other errors.
+pub(super) const QUOTA_REACHED: &str = "space exceeded";
+
 /// Returns the server's message, or else the name of its status code. Adds what an operator must do if the cluster is out of order.
 fn describe_status(code: &str, message: String) -> String {
     let advice = match code {
-        _ if message.contains("space exceeded") => {
+        _ if message.contains(QUOTA_REACHED) => {
             ": etcd has reached its quota; run etcdctl compact, defrag and alarm disarm"
         }
         _ if message.contains("no leader") => ": a majority of the etcd members must be running and reach each other",
