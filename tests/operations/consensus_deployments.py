@@ -1,7 +1,6 @@
 """An etcd cluster and a ZooKeeper ensemble of three members each, with authentication and with every write flushed to disk."""
 
 import contextlib
-import json
 import subprocess
 import time
 
@@ -74,12 +73,15 @@ class Etcd(Consensus):
             return self.ask((member + 1) % 3, "--dial-timeout=500ms", "--command-timeout=500ms", "put", "probe", "")
 
     def switch_over(self):
-        old = self.leader()
-        (status,) = json.loads(self.ask((old + 1) % 3, "endpoint", "status"))
-        self.ask(old, "move-leader", f"{status['Status']['header']['member_id']:x}")
+        self.store.elect_another_leader()
 
     def set_password(self, password):
         self.ask(self.leader(), "user", "passwd", "app", "--interactive=false", input=f"{password}\n")
+
+    def rotate_password(self, password, file):
+        """Follows the manual's recipe."""
+        write_password(file, password)
+        self.set_password(password)
 
 
 class Etcd34(Etcd):

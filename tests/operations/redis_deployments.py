@@ -7,7 +7,7 @@ import quorlock
 import redis
 from bed import ROOT, Bed
 from databases import HOST, PASSWORD
-from deployment import Deployment, until
+from deployment import Deployment, until, write_password
 
 FAILURE_TIMEOUT_MS = 3000
 """Sentinel's `down-after-milliseconds` and the cluster's `cluster-node-timeout`."""
@@ -62,9 +62,15 @@ class Redis(Deployment):
             self.command(member, "CONFIG", "SET", "appendfsync", "always")
             self.command(member, "CONFIG", "SET", "appendonly", "yes")
 
-    def set_password(self, password):
+    def set_password(self, *passwords):
         for member in range(self.MEMBERS):
-            self.command(member, "ACL", "SETUSER", "app", "resetpass", f">{password}")
+            self.command(member, "ACL", "SETUSER", "app", "resetpass", *(f">{password}" for password in passwords))
+
+    def rotate_password(self, password, file):
+        """Follows the manual's recipe."""
+        self.set_password(PASSWORD, password)
+        write_password(file, password)
+        self.set_password(password)
 
     def writable(self):
         return [member for member in range(self.MEMBERS) if self.info(member, "role") == "master"]
