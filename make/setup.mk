@@ -1,10 +1,11 @@
 # Installs what the other targets need: Debian packages, tools and servers.
 
 SETUP := @tools/setup.sh build
+ALL_GROUPS := redis sqlite tls databases curator java cxx libuv cmake go php valgrind doxygen windows arm qemu musl debian
 
 .PHONY: setup
 setup: ## install the Debian packages for all targets (otherwise each target installs its own)
-	$(SETUP) redis sqlite tls databases curator java cxx libuv cmake go php valgrind doxygen windows arm qemu musl debian
+	$(SETUP) $(ALL_GROUPS)
 
 # As a prerequisite, setup-GROUP installs one group of tools/setup.sh. It must come before the prerequisites that use it.
 setup-%:

@@ -25,7 +25,7 @@ test-all: ## run `make test`, then the slow and rarely affected tests, and print
 # What `make test-all` adds. The counts include the logs of the last `make test`.
 .PHONY: test-slow
 test-slow: ## run what `make test-all` adds to `make test`
-	$(SETUP) redis sqlite tls databases curator java cxx libuv cmake go php valgrind doxygen windows arm qemu musl debian
+	$(SETUP) $(ALL_GROUPS)
 	@mkdir -p $(LOGS)
 	@$(MAKE) test-build test-install PROFILE=ci
 	@limit=2400 tools/parts.sh $(SLOW_LANES) -- $(SLOW_BEHIND)
