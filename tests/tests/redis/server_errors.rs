@@ -185,7 +185,7 @@ fn a_server_that_is_out_of_memory_reports_it_and_keeps_existing_leases() {
     assert!(!server.exists("lock:{a}"));
     let failures = || other.stats().servers[0].failures;
     let (before, wait) = (failures(), spawn_waiter(&other, "b"));
-    eventually("the waiter has been refused twice", || failures() >= before + 2);
+    eventually("the waiter's backoff has reached its maximum", || failures() >= before + 10);
     server.cmd(&["CONFIG", "SET", "maxmemory", "0"]);
     let begin = Instant::now();
     let (lease, at) = wait.join().unwrap();
