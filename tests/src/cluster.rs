@@ -78,12 +78,7 @@ impl Cluster {
             self.lengthen_node_timeout();
         }
         for replica in &self.0[primaries..] {
-            eventually("the replica has synced", || {
-                replica
-                    .cmd(&["INFO", "replication"])
-                    .as_str()
-                    .is_some_and(|info| info.contains("master_link_status:up"))
-            });
+            eventually("the replica has synced", || replica.has_synced());
         }
     }
 

@@ -272,6 +272,22 @@ impl Server {
         self.cmd(&["PTTL", key]).as_i64().expect("PTTL returns a number")
     }
 
+    /// The value of a field in `section` of INFO.
+    pub fn info(&self, section: &str, field: &str) -> Option<String> {
+        let info = self.cmd(&["INFO", section]);
+        info.as_str()?.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':')).map(str::to_owned)
+    }
+
+    /// The value of a numeric field in `section` of INFO.
+    pub fn info_number(&self, section: &str, field: &str) -> i64 {
+        self.info(section, field).and_then(|value| value.parse().ok()).expect("INFO has the number")
+    }
+
+    /// Whether it is a replica that has synced with its primary.
+    pub fn has_synced(&self) -> bool {
+        self.info("replication", "master_link_status").is_some_and(|status| status == "up")
+    }
+
     /// Every key that matches `pattern`, sorted.
     pub fn keys(&self, pattern: &str) -> Vec<String> {
         let keys = self.cmd(&["KEYS", pattern]);

@@ -35,15 +35,7 @@ fn a_server_at_maxclients_is_reported_and_retried() {
     let error = acquire_error(server.url(), ms(1000));
     assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
     assert!(error.to_string().contains("max number of clients reached"), "{error}");
-    let rejected = || -> u64 {
-        let stats = server.cmd(&["INFO", "stats"]);
-        stats
-            .as_str()
-            .unwrap()
-            .lines()
-            .find_map(|line| line.strip_prefix("rejected_connections:")?.parse().ok())
-            .unwrap()
-    };
+    let rejected = || server.info_number("stats", "rejected_connections");
     let (before, waiter) = (rejected(), client(server.url()));
     let wait = std::thread::spawn(move || waiter.lock("a").wait(ms(20_000)).acquire().unwrap().release().unwrap());
     eventually("the waiter has been rejected twice", || rejected() >= before + 2);

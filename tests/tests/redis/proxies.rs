@@ -50,7 +50,7 @@ fn a_malformed_reply_closes_the_connection_and_the_grant_is_undone() {
     let proxy = server.proxy();
     let client = client(proxy.url());
     client.lock("warm").wait(ms(10_000)).acquire().unwrap().release().unwrap();
-    let connections = || server.cmd(&["INFO", "stats"]).as_str().unwrap().lines().nth(1).unwrap().to_owned();
+    let connections = || server.info_number("stats", "total_connections_received");
     let before = connections();
     // After an extra reply, each later reply would be matched with the wrong request.
     proxy.rewrite_replies(&granted(), &format!("\n+secret\r{}", granted()));

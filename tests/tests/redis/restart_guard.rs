@@ -12,17 +12,12 @@ fn client(urls: [String; 3], max_ttl_ms: u64) -> Client {
     Client::with_options(urls, options).unwrap()
 }
 
-fn info(server: &Server, field: &str) -> String {
-    let info = server.cmd(&["INFO"]);
-    info.as_str().unwrap().lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':')).unwrap().to_owned()
-}
-
 fn wait_for_uptime(server: &Server, seconds: u32) {
-    eventually("it is old enough", || info(server, "uptime_in_seconds").parse::<u32>().unwrap() >= seconds);
+    eventually("it is old enough", || server.info_number("server", "uptime_in_seconds") >= seconds.into());
 }
 
 fn wait_for_roster(witness: &Server, of: &Server) {
-    let run = info(of, "run_id");
+    let run = of.info("server", "run_id").unwrap();
     eventually("it is in the roster", || witness.get(ROSTER).is_some_and(|roster| roster.contains(&run)));
 }
 

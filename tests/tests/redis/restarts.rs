@@ -21,12 +21,7 @@ fn hold(client: &Client, ttl: Duration) -> Lease {
 fn old_servers() -> ([Server; 3], impl Fn(&[&Server], Option<bool>) -> Client) {
     let servers = Server::several::<3>();
     eventually("they are old enough", || {
-        servers.iter().all(|server| {
-            let info = server.cmd(&["INFO", "server"]);
-            let info = info.as_str().unwrap().to_owned();
-            let up = info.lines().find_map(|line| line.strip_prefix("uptime_in_seconds:")).unwrap();
-            up.parse::<u32>().unwrap() >= 4
-        })
+        servers.iter().all(|server| server.info_number("server", "uptime_in_seconds") >= 4)
     });
     let client = |servers: &[&Server], restart_guard| {
         let options = ClientOptions {
@@ -287,8 +282,7 @@ fn an_invalid_promotion_time_keeps_the_server_guarded() {
     let primary = Server::start();
     let promoted = primary.replica();
     promoted.cmd(&["REPLICAOF", "NO", "ONE"]);
-    let info = promoted.cmd(&["INFO", "replication"]);
-    let history = info.as_str().unwrap().lines().find_map(|line| line.strip_prefix("master_replid:")).unwrap();
+    let history = promoted.info("replication", "master_replid").unwrap();
     promoted.cmd(&["SET", &format!("lock:boot:{history}"), &u64::MAX.to_string()]);
     let options = ClientOptions { restart_guard: Some(true), ..Default::default() };
     let client = Client::with_options(promoted.url(), options).unwrap();
@@ -304,9 +298,7 @@ mod every_version {
         let [primary, replica] = Server::several::<2>();
         let address = primary.address();
         replica.cmd(&["REPLICAOF", "127.0.0.1", &address.port().to_string()]);
-        eventually("it replicates", || {
-            replica.cmd(&["INFO", "replication"]).as_str().unwrap().contains("master_link_status:up")
-        });
+        eventually("it replicates", || replica.has_synced());
         let before = hold(&connected_client(&primary), ms(600));
         assert!(before.release().unwrap());
         let fence = || replica.get("lock:{a}:fence");

@@ -17,14 +17,7 @@ fn up_to(worker: &mut PipedProcess, number: usize) -> (usize, usize) {
 
 /// Returns the server's memory use in bytes.
 fn used_memory(server: &Server) -> i64 {
-    let info = server.cmd(&["INFO", "memory"]);
-    let line = info
-        .as_str()
-        .unwrap()
-        .lines()
-        .find_map(|line| line.strip_prefix("used_memory:"))
-        .expect("INFO has used_memory");
-    line.parse().unwrap()
+    server.info_number("memory", "used_memory")
 }
 
 mod slow {

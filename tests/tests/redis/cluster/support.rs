@@ -11,9 +11,8 @@ use std::time::{Duration, Instant};
 /// Returns how many MOVED redirects the cluster has sent.
 pub fn redirects(cluster: &Cluster) -> i64 {
     let count = |node: &Server| {
-        let stats = node.cmd(&["INFO", "errorstats"]);
-        let line = stats.as_str().unwrap().lines().find_map(|line| line.strip_prefix("errorstat_MOVED:count="));
-        line.map_or(0, |count| count.parse().unwrap())
+        node.info("errorstats", "errorstat_MOVED")
+            .map_or(0, |value| value.trim_start_matches("count=").parse().unwrap())
     };
     cluster.0.iter().map(count).sum()
 }
