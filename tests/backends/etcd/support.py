@@ -1,13 +1,13 @@
 """What the tests of etcd leases share."""
 
-import socket
 import threading
 from collections.abc import Callable
+from io import BufferedReader
 
 from protocol_proxy import Link, ProtocolProxy
 from stores import Etcd
 
-from ..helpers import KEY
+FRAME_HEADER = 9
 
 
 def lease_of(etcd: Etcd, name: str = "job") -> str:
@@ -16,42 +16,33 @@ def lease_of(etcd: Etcd, name: str = "job") -> str:
     return f"{holder['lease']:x}"
 
 
-class DelayingProxy(ProtocolProxy):
-    """A proxy that can withhold one request, and deliver it after the client has given up on its connection."""
+def first_field(number):
+    """Encodes a number as field 1 of a protobuf message, which is a keep-alive's lease and a grant's TTL."""
+    digits = [number >> shift & 0x7F for shift in range(0, number.bit_length(), 7)]
+    return bytes([0x08, *(digit | 0x80 for digit in digits[:-1]), digits[-1]])
+
+
+class FrameProxy(ProtocolProxy):
+    """Forwards HTTP/2 frame by frame, and records them."""
 
     def __init__(self, etcd: Etcd) -> None:
-        self.withhold_next = False
-        self.withheld: Link | None = None
-        # Each action runs once, before the first request that contains its key is forwarded.
+        self.requests, self.replies = bytearray(), bytearray()
+        # The first request that contains a key waits until its action has returned. Other requests overtake it.
         self.before: dict[bytes, Callable[[], object]] = {}
-        self.deliver, self.answered = threading.Event(), threading.Event()
         super().__init__(etcd)
 
+    def read_message(self, stream: BufferedReader) -> bytes:
+        head = stream.read(FRAME_HEADER)
+        return head + stream.read(24 - FRAME_HEADER if head.startswith(b"PRI") else int.from_bytes(head[:3]))
+
     def on_request(self, link: Link, message: bytes) -> None:
-        for part in [part for part in self.before if part in message]:
-            self.before.pop(part)()
-        if self.withhold_next and KEY.encode() in message:
-            self.withhold_next, self.withheld = False, link
-            link.client.shutdown(socket.SHUT_RDWR)
-            self.deliver.wait()
-            link.server.sendall(message)
-            self.answered.wait()
+        self.requests += message
+        if part := next((part for part in list(self.before) if part in message), None):
+            action = self.before.pop(part)
+            threading.Thread(target=lambda: (action(), link.server.sendall(message)), daemon=True).start()
         else:
             link.server.sendall(message)
 
     def on_reply(self, link: Link, message: bytes) -> None:
-        if link is not self.withheld:
-            link.client.sendall(message)
-        # The answer is a transaction's response or an error. Both are longer than any control frame.
-        elif self.deliver.is_set() and len(message) >= 40:
-            self.answered.set()
-
-    def deliver_late(self) -> None:
-        assert self.withheld, "no request was withheld"
-        self.deliver.set()
-        assert self.answered.wait(30)
-
-    def close(self) -> None:
-        self.deliver.set()
-        self.answered.set()
-        super().close()
+        link.client.sendall(message)
+        self.replies += message

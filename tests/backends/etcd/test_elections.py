@@ -5,10 +5,11 @@ import shutil
 
 import pytest
 from databases import HOST
+from programs import eventually
 from shared_fixtures import on_backends
 
 from ..helpers import KEY
-from .support import DelayingProxy, lease_of
+from .support import FrameProxy, first_field, lease_of
 
 pytestmark = on_backends("etcd")
 
@@ -19,17 +20,11 @@ def revoke(etcd, *leases):
             etcd.ctl("lease", "revoke", lease)
 
 
-def first_field(number):
-    """Encodes a number as field 1 of a protobuf message, which is a keep-alive's lease and a grant's TTL."""
-    digits = [number >> shift & 0x7F for shift in range(0, number.bit_length(), 7)]
-    return bytes([0x08, *(digit | 0x80 for digit in digits[:-1]), digits[-1]])
-
-
 @pytest.fixture
 def cluster(connect, start_server, stack):
     """Three members, a proxy in front of the first, and a client that is connected through the proxy."""
     etcd = start_server(members=3)
-    proxy = stack.enter_context(contextlib.closing(DelayingProxy(etcd)))
+    proxy = stack.enter_context(contextlib.closing(FrameProxy(etcd)))
     client = connect(f"etcd://{HOST}:{proxy.port}", ttl=600, wait=30, server_timeout=30)
     client.acquire("warm-up", ttl=60).release()
     return etcd, proxy, client
@@ -60,7 +55,13 @@ def test_a_former_leader_cannot_revoke_a_lock_whose_renewal_was_in_flight_during
     etcd, proxy, client = cluster
     lease = client.acquire("job")
     known = lease_of(etcd)
-    proxy.before[first_field(int(known, 16))] = etcd.elect_another_leader
+    proxy.replies.clear()
+
+    def elect_after_the_read():
+        eventually(lambda: KEY.encode() in proxy.replies)
+        etcd.elect_another_leader()
+
+    proxy.before[first_field(int(known, 16))] = elect_after_the_read
     lease.extend()
     assert not proxy.before, "the proxy has seen the keep-alive"
     revoke(etcd, known)

@@ -3,7 +3,9 @@
 import base64
 import contextlib
 import shutil
+import socket
 import subprocess
+import threading
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -11,11 +13,12 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import quorlock
 from programs import eventually
+from protocol_proxy import Link, ProtocolProxy
 from shared_fixtures import on_backends
 from stores import PROGRAMS, Etcd
 
 from ..helpers import KEY
-from .support import DelayingProxy, lease_of
+from .support import lease_of
 
 pytestmark = [on_backends("etcd"), pytest.mark.slow]
 
@@ -34,6 +37,47 @@ def seconds_left(etcd: Etcd, lease: str) -> int:
 
 def proposals(etcd: Etcd) -> int:
     return int(etcd.ctl("endpoint", "status")[0]["Status"]["raftIndex"])
+
+
+class DelayingProxy(ProtocolProxy):
+    """A proxy that can withhold one request, and deliver it after the client has given up on its connection."""
+
+    def __init__(self, etcd: Etcd) -> None:
+        self.withhold_next = False
+        self.withheld: Link | None = None
+        # Each action runs once, before the first request that contains its key is forwarded.
+        self.before: dict[bytes, Callable[[], object]] = {}
+        self.deliver, self.answered = threading.Event(), threading.Event()
+        super().__init__(etcd)
+
+    def on_request(self, link: Link, message: bytes) -> None:
+        for part in [part for part in self.before if part in message]:
+            self.before.pop(part)()
+        if self.withhold_next and KEY.encode() in message:
+            self.withhold_next, self.withheld = False, link
+            link.client.shutdown(socket.SHUT_RDWR)
+            self.deliver.wait()
+            link.server.sendall(message)
+            self.answered.wait()
+        else:
+            link.server.sendall(message)
+
+    def on_reply(self, link: Link, message: bytes) -> None:
+        if link is not self.withheld:
+            link.client.sendall(message)
+        # The answer is a transaction's response or an error. Both are longer than any control frame.
+        elif self.deliver.is_set() and len(message) >= 40:
+            self.answered.set()
+
+    def deliver_late(self) -> None:
+        assert self.withheld, "no request was withheld"
+        self.deliver.set()
+        assert self.answered.wait(30)
+
+    def close(self) -> None:
+        self.deliver.set()
+        self.answered.set()
+        super().close()
 
 
 @pytest.fixture

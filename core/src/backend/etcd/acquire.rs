@@ -150,7 +150,7 @@ impl Etcd {
     }
 
     /// Renews a lease in a task of its own, so that the stream ends properly even if nobody waits for the reply.
-    fn start_keep_alive(&self, lease: u64) -> oneshot::Receiver<Duration> {
+    pub(super) fn start_keep_alive(&self, lease: u64) -> oneshot::Receiver<Duration> {
         let (grpc, limit, (sender, receiver)) = (self.grpc.clone(), self.database.abandon_after(), oneshot::channel());
         self.database.endpoint.process.spawn(async move {
             if let Ok(Ok(ttl)) = timeout(limit, grpc.renew(lease)).await {

@@ -4,13 +4,14 @@
 //! end of `max_hold`, a keep-alive would block the lock for too long. The lease is then left alone while it has enough time left, and
 //! after that the key moves to a shorter lease.
 
-use super::grpc::{Entry, Txn, single_key};
+use super::grpc::{Entry, Txn, TxnResponse, single_key};
 use super::leases::{Lease, whole_seconds};
 use super::session::Etcd;
 use super::transport::QUOTA_REACHED;
 use crate::backend::database::{Contender, DbResult, ignore_server_error};
 use crate::runtime::sync::Locked;
 use std::time::Duration;
+use tokio::sync::oneshot;
 
 /// What it takes for a key to last for a TTL.
 enum Renewal {
@@ -28,10 +29,18 @@ enum Lasting {
 
 impl Etcd {
     pub(super) async fn extend_holder(&self, holder: Contender<'_>, ttl: Duration, fence: u64) -> DbResult<bool> {
+        let key = self.holder_key(holder);
         loop {
-            // Read the key first, because the lease of an evicted holder can still be renewed.
-            let Some(own) = self.get(&self.holder_key(holder)).await? else { return Ok(false) };
-            let Some(lease) = self.lease_lasting(&own, ttl).await? else { return Ok(false) };
+            let recorded = self.leases.locked().recorded(&key);
+            // This saves a round trip. The read still decides, because the lease of an evicted holder can be renewed.
+            let keep_alive =
+                recorded.filter(|lease| lease.ttl <= whole_seconds(ttl)).map(|lease| self.start_keep_alive(lease.id));
+            let TxnResponse { mut entries, term, .. } = self.grpc.run(Txn::default().read(&single_key(&key))).await?;
+            let Some(own) = entries.pop() else { return Ok(false) };
+            let term = recorded.filter(|lease| lease.id == own.lease && lease.term == term).map(|_| term);
+            // After an election, the keep-alive may be waiting for a frozen leader.
+            let keep_alive = keep_alive.filter(|_| term.is_some());
+            let Some(lease) = self.lease_lasting(&own, ttl, term, keep_alive).await? else { return Ok(false) };
             // A write also fails if an earlier extension that timed out has just arrived, so only the read decides that the lock is lost.
             let is_extended = match lease {
                 Lasting::New(lease) => self.move_to(&own, lease, fence).await?,
@@ -44,9 +53,17 @@ impl Etcd {
     }
 
     /// Returns a lease that lasts for at least `ttl`, and no shorter than the entry's. Returns `None` if the entry's lease has expired.
-    async fn lease_lasting(&self, own: &Entry, ttl: Duration) -> DbResult<Option<Lasting>> {
+    ///
+    /// `term` is the term in which the entry was read, if its lease was granted in that term too.
+    async fn lease_lasting(
+        &self,
+        own: &Entry,
+        ttl: Duration,
+        term: Option<u64>,
+        keep_alive: Option<oneshot::Receiver<Duration>>,
+    ) -> DbResult<Option<Lasting>> {
         match self.renewal(own, ttl).await? {
-            Renewal::Unnecessary(at_most) => return self.lease_of_this_term(own, at_most).await.map(Some),
+            Renewal::Unnecessary(at_most) => return self.lease_of_this_term(own, term, at_most).await.map(Some),
             // A cluster that has reached its quota grants no lease, but still accepts keep-alives.
             Renewal::ShorterLease => {
                 if let Some(lease) = ignore_server_error(self.grant_lease(ttl).await.map(Some))? {
@@ -55,20 +72,27 @@ impl Etcd {
             }
             Renewal::KeepAlive => {}
         }
-        let renewed_for = self.grpc.renew(own.lease).await?;
+        let renewed_for = if let Some(keep_alive) = keep_alive
+            && let Ok(time) = keep_alive.await
+        {
+            time
+        } else {
+            self.grpc.renew(own.lease).await?
+        };
         self.leases.locked().renewed(&own.key);
         Ok(match renewed_for {
             Duration::ZERO => None,
             time if time < ttl => Some(Lasting::New(self.grant_lease(ttl).await?)),
-            time => Some(self.lease_of_this_term(own, time).await?),
+            time => Some(self.lease_of_this_term(own, term, time).await?),
         })
     }
 
     /// Replaces the entry's lease, which has at most `remaining` left, if a [former leader](super::leases) may know it.
-    async fn lease_of_this_term(&self, own: &Entry, remaining: Duration) -> DbResult<Lasting> {
+    async fn lease_of_this_term(&self, own: &Entry, term: Option<u64>, remaining: Duration) -> DbResult<Lasting> {
         // Only a read after the keep-alive shows which leader has answered it. The keep-alive's reply has the term of its arrival.
-        let term = self.grpc.run(Txn::default().list(&single_key(&own.key))).await?.term;
-        if self.leases.locked().recorded(&own.key, own.lease).is_some_and(|lease| lease.term == term) {
+        if let Some(term) = term
+            && self.grpc.run(Txn::default().list(&single_key(&own.key))).await?.term == term
+        {
             return Ok(Lasting::Own);
         }
         match self.grant_lease(remaining).await {
@@ -79,7 +103,7 @@ impl Etcd {
     }
 
     async fn renewal(&self, own: &Entry, ttl: Duration) -> DbResult<Renewal> {
-        let recorded = self.leases.locked().recorded(&own.key, own.lease);
+        let recorded = self.leases.locked().recorded(&own.key).filter(|lease| lease.id == own.lease);
         if recorded.is_some_and(|recorded| recorded.ttl <= whole_seconds(ttl)) {
             return Ok(Renewal::KeepAlive);
         }

@@ -105,8 +105,8 @@ impl Leases {
         insert(&mut self.ttls, key, lease);
     }
 
-    pub(super) fn recorded(&self, key: &str, id: u64) -> Option<Lease> {
-        self.ttls.get(key).copied().filter(|lease| lease.id == id)
+    pub(super) fn recorded(&self, key: &str) -> Option<Lease> {
+        self.ttls.get(key).copied()
     }
 
     /// Records that the server has answered a write of `key`.
