@@ -1,0 +1,52 @@
+"""What a renewal sends, and many renewals on one connection."""
+
+import asyncio
+import contextlib
+
+import quorlock
+from programs import eventually
+from shared_fixtures import on_backends
+
+from ..helpers import KEY
+from .fake_server import DATA
+from .support import FrameProxy, first_field, lease_of
+
+pytestmark = on_backends("etcd")
+
+
+class BatchingProxy(FrameProxy):
+    """Collects the next `count` replies to keep-alives, which are the short ones, and delivers them together."""
+
+    def __init__(self, etcd):
+        self.count, self.batch = 0, b""
+        super().__init__(etcd)
+
+    def on_reply(self, link, message):
+        if self.count and message[3] == DATA and len(message) < 70:
+            self.count, self.batch = self.count - 1, self.batch + message
+            message = b"" if self.count else self.batch
+        link.client.sendall(message)
+
+
+def test_a_renewal_sends_its_keep_alive_without_waiting_for_its_read(server, connect, stack):
+    proxy = stack.enter_context(contextlib.closing(FrameProxy(server)))
+    lease = connect(proxy.url, ttl=600, wait=30, server_timeout=30).acquire("job")
+    keep_alive = first_field(int(lease_of(server), 16))
+    proxy.requests.clear()
+    proxy.before[KEY.encode()] = lambda: eventually(lambda: keep_alive in proxy.requests)
+    lease.extend()
+    assert not proxy.before, "the proxy has seen the read"
+
+
+def test_hundreds_of_replies_that_arrive_together_do_not_close_the_connection(server, stack):
+    """That happens after a pause of the client, the server or the network."""
+    proxy = stack.enter_context(contextlib.closing(BatchingProxy(server)))
+
+    async def main():
+        async with quorlock.AsyncClient(proxy.url, ttl=600, wait=60, server_timeout=30) as client:
+            leases = await asyncio.gather(*(client.acquire(f"orders/{number}") for number in range(240)))
+            proxy.count, connections = len(leases), proxy.connections
+            await asyncio.gather(*(lease.extend() for lease in leases))
+            assert (proxy.count, proxy.connections) == (0, connections)
+
+    asyncio.run(main())
