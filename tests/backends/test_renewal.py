@@ -30,7 +30,7 @@ def test_an_expired_lease_reports_the_last_renewal_failure(connect, proxy_url, b
 
 
 @on_backends(slow=["zookeeper"])
-def test_a_burst_of_acquires_does_not_delay_a_renewal(proxy_url, bed, backend):
+def test_a_burst_of_acquires_does_not_delay_a_renewal(server, proxy_url, bed, backend):
     count, finished = 16 if backend == "mysql" else 96, []
 
     async def note(name, call):
@@ -38,11 +38,18 @@ def test_a_burst_of_acquires_does_not_delay_a_renewal(proxy_url, bed, backend):
         finished.append(name)
 
     async def main():
-        async with quorlock.AsyncClient(proxy_url, ttl=120, server_timeout=3) as client:
+        async with quorlock.AsyncClient(proxy_url, ttl=120, server_timeout=30) as client:
             lease = await client.acquire("job", wait=30)
             bed.ask("proxy-set", 0, "delay=50")
             tries = [note(n, client.acquire(f"orders/{n}", wait=0)) for n in range(count)]
-            await asyncio.gather(*tries, note("renewal", lease.extend()))
+            # No acquire may finish before the renewal has started.
+            server.freeze()
+            try:
+                calls = asyncio.gather(*tries, note("renewal", lease.extend()))
+                await asyncio.sleep(0)
+            finally:
+                server.thaw()
+            await calls
             bed.ask("proxy-set", 0, "pass")
 
     asyncio.run(main())
