@@ -53,7 +53,7 @@ MUTANTS = {
     ),
     "renewal succeeds without the key": (
         "backend/etcd/extend.rs",
-        {"return Ok(false) };\n            let Some(lease)": "return Ok(true) };\n            let Some(lease)"},
+        {"entries.pop() else { return Ok(false)": "entries.pop() else { return Ok(true)"},
         "a_break_gets_a_fence_between_holder_and_waiter[etcd]",
     ),
     "names are not escaped": ("backend/etcd/session.rs", {""".replace('/', "%2F")""": ""}, "lock_names_are_stored_verbatim[etcd]"),
