@@ -1,5 +1,6 @@
 """What the tests of etcd leases share."""
 
+import contextlib
 import threading
 from collections.abc import Callable
 from io import BufferedReader
@@ -38,9 +39,13 @@ class FrameProxy(ProtocolProxy):
     def on_request(self, link: Link, message: bytes) -> None:
         self.requests += message
         if part := next((part for part in list(self.before) if part in message), None):
-            action = self.before.pop(part)
-            threading.Thread(target=lambda: (action(), link.server.sendall(message)), daemon=True).start()
+            threading.Thread(target=self._send_after, args=(self.before.pop(part), link, message), daemon=True).start()
         else:
+            link.server.sendall(message)
+
+    def _send_after(self, action: Callable[[], object], link: Link, message: bytes) -> None:
+        action()
+        with contextlib.suppress(OSError):
             link.server.sendall(message)
 
     def on_reply(self, link: Link, message: bytes) -> None:

@@ -2,13 +2,15 @@
 
 import asyncio
 import contextlib
+import time
+from types import SimpleNamespace
 
 import quorlock
 from programs import eventually
 from shared_fixtures import on_backends
 
 from ..helpers import KEY
-from .fake_server import DATA
+from .fake_server import DATA, END_STREAM
 from .support import FrameProxy, first_field, lease_of
 
 pytestmark = on_backends("etcd")
@@ -26,6 +28,24 @@ class BatchingProxy(FrameProxy):
             self.count, self.batch = self.count - 1, self.batch + message
             message = b"" if self.count else self.batch
         link.client.sendall(message)
+
+
+class LateEndProxy(FrameProxy):
+    """Lets other requests overtake the empty frame that ends a keep-alive stream."""
+
+    def on_request(self, link, message):
+        if message.startswith(bytes([0, 0, 0, DATA, END_STREAM])):
+            self.before[message] = lambda: time.sleep(0.3)
+        super().on_request(link, message)
+
+
+def test_a_renewal_right_after_another_is_answered_behind_the_grpc_proxy(server, connect, grpc_proxy, stack):
+    address = grpc_proxy(server)
+    behind = SimpleNamespace(url=f"etcd://{address}", port=int(address.rpartition(":")[2]))
+    proxy = stack.enter_context(contextlib.closing(LateEndProxy(behind)))
+    lease = connect(proxy.url, ttl=600, wait=30, server_timeout=30).acquire("job")
+    for _ in range(2):
+        assert lease.extend() > 500
 
 
 def test_a_renewal_sends_its_keep_alive_without_waiting_for_its_read(server, connect, stack):

@@ -5,6 +5,7 @@
 
 use super::connector::{Connected, Connector};
 use super::login_backoff::AFTER_FAILURE;
+use super::weak_map::WeakMap;
 use super::{CALL_TIMEOUT, Contender, Database, DatabaseSession, DbFuture, DbResult};
 use crate::backend::recent_releases::RecentReleases;
 use crate::backend::registration;
@@ -18,8 +19,7 @@ use crate::runtime::wait_group::WaitGroup;
 use crate::stats::{Counter, ServerStats};
 use futures_util::TryFutureExt;
 use std::any::Any;
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout};
@@ -84,23 +84,6 @@ impl<S: DatabaseSession> Job<S> {
         let body: ErasedBody<S> =
             Box::new(move |session, op| Box::pin(body.clone()(session, op).map_ok(|value| Box::new(value) as Output)));
         Arc::new(Job { operation: op, body })
-    }
-}
-
-/// Holds one value for each name, for as long as the value is in use.
-#[derive(Default)]
-struct WeakMap<T>(Mutex<HashMap<String, Weak<T>>>);
-
-impl<T: Default> WeakMap<T> {
-    fn get_or_default(&self, name: &str) -> Arc<T> {
-        let mut map = self.0.locked();
-        if map.len() == map.capacity() {
-            map.retain(|_, weak| weak.strong_count() > 0);
-        }
-        let weak = map.entry(name.to_owned()).or_default();
-        let value = weak.upgrade().unwrap_or_default();
-        *weak = Arc::downgrade(&value);
-        value
     }
 }
 

@@ -15,6 +15,7 @@ mod move_watch;
 mod nodes;
 mod session;
 mod streams;
+pub(super) mod weak_map;
 
 pub(super) use adapter::Adapter;
 pub(super) use call_timeout::CALL_TIMEOUT;

@@ -18,7 +18,7 @@ enum Renewal {
     /// The lease has enough time left, and at most this much.
     Unnecessary(Duration),
     KeepAlive,
-    ShorterLease,
+    NewLease,
 }
 
 /// The lease with which a key lasts for a TTL.
@@ -62,10 +62,10 @@ impl Etcd {
         term: Option<u64>,
         keep_alive: Option<oneshot::Receiver<Duration>>,
     ) -> DbResult<Option<Lasting>> {
-        match self.renewal(own, ttl).await? {
+        match self.renewal(own, ttl, term).await? {
             Renewal::Unnecessary(at_most) => return self.lease_of_this_term(own, term, at_most).await.map(Some),
             // A cluster that has reached its quota grants no lease, but still accepts keep-alives.
-            Renewal::ShorterLease => {
+            Renewal::NewLease => {
                 if let Some(lease) = ignore_server_error(self.grant_lease(ttl).await.map(Some))? {
                     return Ok(Some(Lasting::New(lease)));
                 }
@@ -102,10 +102,10 @@ impl Etcd {
         }
     }
 
-    async fn renewal(&self, own: &Entry, ttl: Duration) -> DbResult<Renewal> {
+    async fn renewal(&self, own: &Entry, ttl: Duration, term: Option<u64>) -> DbResult<Renewal> {
         let recorded = self.leases.locked().recorded(&own.key).filter(|lease| lease.id == own.lease);
         if recorded.is_some_and(|recorded| recorded.ttl <= whole_seconds(ttl)) {
-            return Ok(Renewal::KeepAlive);
+            return Ok(if term.is_some() { Renewal::KeepAlive } else { Renewal::NewLease });
         }
         // If the lease is gone, the keep-alive reports that.
         let Some(time) = self.grpc.lease_time(own.lease).await? else { return Ok(Renewal::KeepAlive) };
@@ -119,7 +119,7 @@ impl Etcd {
             remaining if remaining >= time.granted => Renewal::KeepAlive,
             remaining if remaining >= ttl => Renewal::Unnecessary(time.rounded_up()),
             // `remaining` is rounded down and the new lease's TTL is rounded up, so the new lease ends later.
-            _ => Renewal::ShorterLease,
+            _ => Renewal::NewLease,
         })
     }
 }

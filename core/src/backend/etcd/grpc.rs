@@ -8,7 +8,9 @@ use super::messages::{
 };
 use super::transport::{Transport, not_etcd};
 use super::watches::{Watch, Watches};
+use crate::backend::database::weak_map::WeakMap;
 use crate::backend::database::{Database, DbResult, Driver, Node};
+use crate::runtime::wait_group::WaitGroup;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -162,13 +164,15 @@ pub(super) struct Grpc {
     watches: Arc<Watches>,
     revision: Arc<AtomicU64>,
     term: Arc<AtomicU64>,
+    /// For each lease, the keep-alive streams that have been answered and are still ending.
+    ending_streams: Arc<WeakMap<WaitGroup>>,
 }
 
 impl Grpc {
     pub(super) async fn connect(database: &Arc<Database>, node: Node) -> DbResult<(Grpc, Driver)> {
         let (transport, driver) = Transport::connect(database, node).await?;
-        let (watches, revision, term) = Default::default();
-        Ok((Grpc { database: database.clone(), transport, watches, revision, term }, driver))
+        let (watches, revision, term, ending_streams) = Default::default();
+        Ok((Grpc { database: database.clone(), transport, watches, revision, term, ending_streams }, driver))
     }
 
     /// The latest revision that this connection has seen.
@@ -229,11 +233,18 @@ impl Grpc {
 
     /// Renews a lease and returns its TTL, or zero if it has expired.
     pub(super) async fn renew(&self, lease: u64) -> DbResult<Duration> {
-        // The gRPC proxy cancels a keep-alive stream that ends before it has answered.
+        // While an answered stream for this lease is open, the gRPC proxy answers only after a third of the TTL.
+        let ending = self.ending_streams.get_or_default(&lease.to_string());
+        ending.wait().await;
+        // The proxy also cancels a keep-alive stream that ends before it has answered.
         let mut stream = self.transport.open("Lease/LeaseKeepAlive").await?;
         stream.send(&LeaseRequest { id: lease }, false)?;
         let response: LeaseResponse = stream.next().await?;
-        self.database.endpoint.process.spawn(stream.finish());
+        let guard = ending.enter();
+        self.database.endpoint.process.spawn(async move {
+            stream.finish().await;
+            drop((guard, ending));
+        });
         Ok(seconds(response.ttl))
     }
 
