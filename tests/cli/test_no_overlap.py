@@ -31,7 +31,8 @@ flock --nonblock 9 || touch overlap
 echo "fence $QUORLOCK_FENCE"
 (./work orphan &)
 timeout 1h ./work own-group &
-setsid --wait sh -c './work own-session; true' &
+# Without the subshell that waits for it, this would be a daemon, which holds no lock after a normal exit.
+(setsid --wait sh -c './work own-session; true'; true) &
 until [ -e "exit.$QUORLOCK_FENCE" ]; do sleep 0.05; done
 """
 
