@@ -71,7 +71,7 @@ static void release_on_signal_frees_the_lock_only_when_the_process_is_dead(void)
     pid_t child = child_start(opt_in_and_work, urls);
     UNTIL(20000, shared->ready);
     quorlock_client *client = patient_client(urls);
-    CHECK(servers_up(client) == 3);
+    UNTIL(20000, servers_up(client) == 3);
     ask("freeze 2");
     CHECK(kill(child, SIGTERM) == 0);
     quorlock_lease *next = take(client, "a", lock_options(60000, 20000));
