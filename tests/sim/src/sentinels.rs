@@ -99,7 +99,15 @@ impl World {
             b"GET-MASTER-ADDR-BY-NAME" if blank => Reply::Nil,
             _ if blank => Reply::Error("ERR No such master with that name".to_owned()),
             b"GET-MASTER-ADDR-BY-NAME" => list(&[&format!("n{primary}"), "6379"]),
-            b"MASTER" => list(&["config-epoch", &epoch.to_string(), "num-other-sentinels", "2"]),
+            b"MASTER" => {
+                let (ip, epoch) = (format!("n{primary}"), epoch.to_string());
+                let age = ((now() - self.nodes[primary].promoted) / MS).to_string();
+                let address = ["ip", &ip, "port", "6379"];
+                list(
+                    &[&address[..], &["config-epoch", &epoch, "role-reported-time", &age, "num-other-sentinels", "2"]]
+                        .concat(),
+                )
+            }
             _ => {
                 let peer = |peer| list(&["ip", &format!("n{peer}"), "port", "26379", "runid", &format!("id{peer}")]);
                 Reply::List(NODES.filter(|peer| *peer != node).map(peer).collect())

@@ -4,7 +4,7 @@ use crate::support::client;
 use quorlock::atomic::TransactionOptions;
 use quorlock::blocking::Client;
 use quorlock::{Error, ErrorKind, Outcome};
-use quorlock_tests::{Sentinels, Server, eventually, ms};
+use quorlock_tests::{Sentinels, Server, events, eventually, ms};
 use std::time::Instant;
 
 /// Starts a primary, its replica, and three sentinels.
@@ -144,6 +144,24 @@ fn misconfigured_sentinel_urls_are_explained() {
     );
 }
 
+#[test]
+fn sentinels_that_do_not_report_failovers_are_used_with_one_warning() {
+    let server = Server::start();
+    let sentinels = Sentinels::watch(&server, 1, &[]);
+    let port = server.address().port().to_string();
+    sentinels.0[0].cmd(&["SENTINEL", "MONITOR", "restricted", "127.0.0.1", &port, "1"]);
+    let permissions = ["-sentinel", "+sentinel|get-master-addr-by-name"];
+    sentinels.0[0].cmd(&[&["ACL", "SETUSER", "default"][..], &permissions].concat());
+    assert!(events("primary", "restricted").is_empty());
+    let client = client(format!("redis+sentinel://{}/restricted", sentinels.hosts()));
+    for _ in 0..2 {
+        client.lock("a").wait(ms(10_000)).acquire().unwrap().release().unwrap();
+        server.kill_clients();
+    }
+    let warnings = events("primary", "restricted");
+    assert!(warnings.len() == 1 && warnings[0].message.ends_with("allow SENTINEL MASTER"), "{}", warnings.len());
+}
+
 mod every_version {
     use super::*;
 
@@ -176,6 +194,75 @@ mod every_version {
 
 mod slow {
     use super::*;
+
+    /// Returns for how many milliseconds each sentinel has named the primary.
+    fn named_for(sentinels: &Sentinels) -> Vec<u64> {
+        let age = |sentinel: &Server| {
+            let details = sentinel.cmd(&["SENTINEL", "MASTER", "mymaster"]);
+            let mut fields = details.as_array().unwrap().chunks(2);
+            fields.find(|field| field[0] == "role-reported-time").unwrap()[1].as_str().unwrap().parse().unwrap()
+        };
+        sentinels.0.iter().map(age).collect()
+    }
+
+    #[test]
+    fn a_new_client_does_not_get_a_lock_that_the_old_primary_has_granted() {
+        let (old, new, sentinels) = watched();
+        // The replica misses the grant, as it does between its promotion and the clients' move.
+        new.cmd(&["CONFIG", "SET", "masterauth", "wrong"]);
+        old.cmd(&["CLIENT", "KILL", "TYPE", "replica"]);
+        let holder = client(sentinels.url());
+        let lease = holder.lock("a").acquire().unwrap();
+        assert!(!new.exists("lock:{a}"));
+        sentinels.failover();
+        let rival = client(sentinels.url());
+        eventually("the lock is busy on the new primary", || {
+            rival.lock("a").wait(ms(0)).acquire().expect_err("two holders").kind() == ErrorKind::Busy
+        });
+        assert!(lease.release().unwrap());
+    }
+
+    /// The old primary grants locks for as long as any client stays there, so a short TTL must not shorten the wait.
+    #[test]
+    fn no_client_acquires_on_a_new_primary_within_4_s_of_its_announcement() {
+        let (_old, new, sentinels) = watched();
+        let running = client(sentinels.url());
+        running.lock("a").acquire().unwrap().release().unwrap();
+        sentinels.failover();
+        eventually("the running client has moved", || {
+            let _ = running.atomic().compare_and_set("moved", None, Some(b"yes"), None);
+            new.exists("moved")
+        });
+        std::thread::scope(|scope| {
+            for (name, client) in [("running", running), ("new", client(sentinels.url()))] {
+                let sentinels = &sentinels;
+                scope.spawn(move || {
+                    let _lease = client.lock(name).ttl(ms(2000)).wait(ms(20_000)).acquire().unwrap();
+                    let ages = named_for(sentinels);
+                    assert!(ages.iter().any(|age| *age >= 3990), "the {name} client: {ages:?}");
+                });
+            }
+        });
+    }
+
+    #[test]
+    fn an_earlier_failover_delays_no_client() {
+        let (_old, _new, sentinels) = watched();
+        sentinels.failover();
+        eventually("the grace period is over", || named_for(&sentinels).iter().all(|age| *age > 4000));
+        let client = client(sentinels.url());
+        client.ping(ms(10_000)).unwrap();
+        client.lock("a").wait(ms(0)).acquire().unwrap().release().unwrap();
+
+        // As after a restart, the sentinels count from zero again.
+        for sentinel in &sentinels.0 {
+            sentinel.cmd(&["SENTINEL", "RESET", "mymaster"]);
+        }
+        eventually("the client has polled them since", || {
+            client.lock("a").wait(ms(0)).acquire().unwrap().release().unwrap();
+            named_for(&sentinels).iter().all(|age| *age > 2000)
+        });
+    }
 
     /// The first sentinel was partitioned while the others chose a new primary.
     #[test]

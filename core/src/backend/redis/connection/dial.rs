@@ -56,6 +56,11 @@ impl Route {
         self.sentinels.destination(&self.connector, name, self.hosts.connectors(&self.connector, sentinels)).await
     }
 
+    /// Whether the URL's sentinels have only just announced their primary.
+    pub(crate) fn is_in_grace_period(&self) -> bool {
+        matches!(self.address.location, Location::Sentinel { .. }) && self.sentinels.is_in_grace_period()
+    }
+
     /// Forgets the learned sentinels and the primary that they chose.
     pub(crate) fn reset_sentinels(&self) {
         self.sentinels.reset();

@@ -349,7 +349,7 @@ impl RestartGuard {
     }
 
     /// Fails if a request that may acquire a free lock must not be sent yet. Other requests have no `new_lease_ttl`.
-    pub(crate) fn check_acquire(&self, new_lease_ttl: Option<Duration>) -> Result<(), BackendError> {
+    pub(crate) fn check_acquire(&self, new_lease_ttl: Option<Duration>, route: &Route) -> Result<(), BackendError> {
         let Some(ttl) = new_lease_ttl else { return Ok(()) };
         if self.members.strict
             && !self.members.is_quorum()
@@ -359,6 +359,9 @@ impl RestartGuard {
                 "restarted recently, perhaps without its locks: it grants locks again in {} s (restart_guard)",
                 left.as_secs_f64().ceil()
             )));
+        }
+        if route.is_in_grace_period() {
+            return Err(BackendError::not_sent(IN_GRACE_PERIOD));
         }
         if self.restarted_at().0 == 0 {
             return Ok(());

@@ -36,6 +36,7 @@ impl Sentinels {
         self.0.locked().restart(hosts.connectors(url, sentinels));
         let mut watch = Watch::new(name, self.0.clone());
         let location = watch.primary().await?;
+        self.0.locked().warn_without_details(name);
         let connector = hosts.current().filter(|current| current.address.location == location).unwrap_or_else(|| {
             let connector = Arc::new(url.with_location(location.clone()));
             hosts.set_current(connector.clone());
@@ -90,6 +91,11 @@ impl Sentinels {
         }
         let id = BuildHasherDefault::<DefaultHasher>::new().hash_one(location.to_string());
         Ok(Destination::Other(ServerId::Reported(id)))
+    }
+
+    /// Whether the sentinels have announced their primary so recently that no free lock may be acquired on it.
+    pub(crate) fn is_in_grace_period(&self) -> bool {
+        self.0.locked().is_in_grace_period()
     }
 
     /// Starts again from the sentinels in the URL. A dial that is in progress does so too.

@@ -6,6 +6,7 @@ use crate::backend::redis::connection::Connector;
 use crate::error::backend::BackendError;
 use crate::net::url::Location;
 use crate::net::{dns, tcp};
+use crate::runtime::events;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +14,9 @@ use tokio::time::Instant;
 
 /// A sentinel that has been silent for this long, while the others report a primary, is taken to be decommissioned.
 const RETIRE_AFTER: Duration = Duration::from_secs(30);
+/// For this long after the sentinels announce a new primary, no free lock is acquired on it. Other clients need up to 2 s to leave the old
+/// one, which may still grant locks, and then as long as after a restart to restore those.
+const GRACE_PERIOD: Duration = Duration::from_secs(4);
 /// No more sentinels are learned once this many are known.
 const MAX_SENTINELS: usize = 32;
 
@@ -22,8 +26,11 @@ pub(super) struct Roster {
     members: Vec<Member>,
     /// The primary that they last agreed on.
     chosen: Option<Primary>,
+    /// When the grace period of that primary ends, if it was promoted in a failover.
+    grace_ends: Option<Instant>,
     /// The IDs of the sentinels that reported it then, and of their peers.
     deployment: BTreeSet<String>,
+    warned: bool,
 }
 
 struct Member {
@@ -37,13 +44,16 @@ struct Member {
     last_reply: Instant,
     /// `None` until it answers or times out.
     answer: Option<Result<Option<Primary>, BackendError>>,
+    /// When the grace period ends, counted from when this sentinel began to name its primary.
+    grace_ends: Option<Instant>,
     peers: Vec<Peer>,
 }
 
 impl Member {
     fn new(connector: Arc<Connector>, announced_id: Option<String>) -> Member {
-        let (in_url, last_reply) = (announced_id.is_none(), Instant::now());
-        Member { connector, in_url, id: announced_id, awaited: in_url, last_reply, answer: None, peers: Vec::new() }
+        let (in_url, last_reply, peers) = (announced_id.is_none(), Instant::now(), Vec::new());
+        let id = announced_id;
+        Member { connector, in_url, id, awaited: in_url, last_reply, answer: None, grace_ends: None, peers }
     }
 
     fn location(&self) -> &Location {
@@ -52,6 +62,10 @@ impl Member {
 
     fn primary(&self) -> Option<&Primary> {
         self.answer.as_ref()?.as_ref().ok()?.as_ref()
+    }
+
+    fn reports(&self, primary: &Location) -> bool {
+        self.primary().is_some_and(|reported| reported.location == *primary)
     }
 
     fn opinion(&self) -> Opinion<'_> {
@@ -92,6 +106,23 @@ impl Roster {
         self.chosen.as_ref().map(|primary| &primary.location)
     }
 
+    /// Whether the chosen primary is so new that other clients may still use the old one, or be restoring their locks.
+    pub(super) fn is_in_grace_period(&self) -> bool {
+        self.grace_ends.is_some_and(|end| Instant::now() < end)
+    }
+
+    /// Warns once if the sentinels do not report their failovers.
+    pub(super) fn warn_without_details(&mut self, name: &str) {
+        if self.chosen.as_ref().is_some_and(|primary| primary.epoch.is_none())
+            && !std::mem::replace(&mut self.warned, true)
+        {
+            events::warn!(
+                primary = name,
+                "cannot detect a recent failover: a client that starts during one may acquire a lock that is held; allow SENTINEL MASTER"
+            );
+        }
+    }
+
     /// Returns the IDs of the sentinels behind the last decision.
     pub(super) fn deployment(&self) -> &BTreeSet<String> {
         &self.deployment
@@ -112,12 +143,13 @@ impl Roster {
         let Some(member) = self.members.iter_mut().find(|member| Arc::ptr_eq(&member.connector, connector)) else {
             return;
         };
-        member.answer = Some(answer.and_then(|Report { primary, id, peers }| {
+        member.answer = Some(answer.and_then(|Report { primary, named_for, id, peers }| {
             // An announced address may lead to another deployment, whose primary has the same name.
             if !member.in_url && id != member.id {
                 return Err(BackendError::refused("it is not the sentinel that the others announce at this address"));
             }
             (member.id, member.awaited, member.last_reply) = (id, true, Instant::now());
+            member.grace_ends = named_for.map(|age| Instant::now() + GRACE_PERIOD.saturating_sub(age));
             if let Some(peers) = peers {
                 member.peers = peers;
             }
@@ -132,8 +164,10 @@ impl Roster {
         members.sort_by_key(|member| member.primary().is_none());
         let is_repeated =
             |i: usize| members[i].id.is_some() && members[..i].iter().any(|other| other.id == members[i].id);
-        let opinions: Vec<_> = (0..members.len()).filter(|i| !is_repeated(*i)).map(|i| members[i].opinion()).collect();
+        let voters: Vec<_> = (0..members.len()).filter(|i| !is_repeated(*i)).map(|i| members[i]).collect();
+        let opinions: Vec<_> = voters.iter().map(|member| member.opinion()).collect();
         let winner = tally::decide(&opinions, self.chosen.as_ref())?.clone();
+        self.grace_ends = self.next_grace_end(&winner, &voters);
 
         for member in &mut self.members {
             member.awaited &= member.last_reply.elapsed() < RETIRE_AFTER || !matches!(member.answer, Some(Err(_)));
@@ -142,16 +176,33 @@ impl Roster {
         if self.members.iter().all(|member| !member.in_url || member.answer.is_some()) {
             self.learn(&winner.location);
         }
-        let agrees = |member: &&Member| member.primary().is_some_and(|reported| reported.location == winner.location);
-        self.deployment = (self.members.iter().filter(agrees))
+        self.deployment = (self.members.iter().filter(|member| member.reports(&winner.location)))
             .flat_map(|member| member.id.iter().chain(member.peers.iter().map(|peer| &peer.id)).cloned())
             .collect();
         Some(self.chosen.insert(winner).location.clone())
     }
 
+    /// Returns when the grace period of `winner` ends. It counts from when a majority named it, because only then do other clients move.
+    fn next_grace_end(&self, winner: &Primary, voters: &[&Member]) -> Option<Instant> {
+        let agreeing = voters.iter().filter(|member| member.reports(&winner.location));
+        let mut ends: Vec<_> = agreeing.map(|member| member.grace_ends).collect();
+        // A sentinel without a time sorts first, which is right for the one that leads the failover.
+        ends.sort_unstable();
+        ends.truncate(voters.len() / 2 + 1);
+        let end = ends.pop().flatten().unwrap_or_else(|| Instant::now() + GRACE_PERIOD);
+        match &self.chosen {
+            // A sentinel also resets its time when it restarts, which must not start another grace period.
+            Some(chosen) if chosen.location == winner.location && winner.epoch <= chosen.epoch => {
+                self.grace_ends.map(|known| known.min(end))
+            }
+            Some(_) => Some(end),
+            None => (winner.epoch > Some(0)).then_some(end),
+        }
+    }
+
     /// Updates the learned sentinels from the peers of those that report this primary.
     fn learn(&mut self, primary: &Location) {
-        let agrees = |member: &Member| member.primary().is_some_and(|reported| reported.location == *primary);
+        let agrees = |member: &Member| member.reports(primary);
         let mut peers: Vec<Peer> =
             self.members.iter().filter(|member| agrees(member)).flat_map(|member| member.peers.clone()).collect();
         let in_url = self.members.iter().filter(|member| member.in_url && agrees(member));

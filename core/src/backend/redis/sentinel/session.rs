@@ -21,6 +21,8 @@ const LIST_PEERS_EVERY: Duration = Duration::from_secs(30);
 pub(super) struct Report {
     /// `None` if it does not know the primary.
     pub primary: Option<Primary>,
+    /// For how long it has named that primary, if it reports that. The sentinel that leads a failover does not, until the failover is over.
+    pub named_for: Option<Duration>,
     /// Its own ID, if it reports one.
     pub id: Option<String>,
     /// The other sentinels that watch the primary, if they were listed this time.
@@ -121,7 +123,16 @@ impl Session {
             }
         }
         let epoch = field(&details, "config-epoch").and_then(|epoch| epoch.parse().ok());
-        Ok(Report { primary: location.map(|location| Primary { location, epoch }), id: open.id.clone(), peers })
+        let named_for = location.as_ref().and_then(|location| self.named_for(location, &details));
+        let primary = location.map(|location| Primary { location, epoch });
+        Ok(Report { primary, named_for, id: open.id.clone(), peers })
+    }
+
+    /// A sentinel resets the role's age when it switches to a new primary. During its own failover, `details` still describe the old one.
+    fn named_for(&self, location: &Location, details: &Value) -> Option<Duration> {
+        let described = self.tcp_location(field(details, "ip")?, &field(details, "port")?)?;
+        let age_ms = field(details, "role-reported-time")?.parse().ok()?;
+        (described == *location).then(|| Duration::from_millis(age_ms))
     }
 
     async fn list_peers(&self, open: &mut OpenConnection) -> Result<Vec<Peer>, BackendError> {

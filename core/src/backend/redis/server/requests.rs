@@ -61,7 +61,7 @@ impl Inner {
             let mut session =
                 ready.map_err(|error| BackendError { maybe_applied: error.maybe_applied || sent, ..error })?;
             self.guard
-                .check_acquire(call.new_lease_ttl)
+                .check_acquire(call.new_lease_ttl, &self.route)
                 .map_err(|error| BackendError { maybe_applied: sent, ..error })?;
             let replies = session.health.replies();
             let is_ping = !is_verified && session.is_stale(&self.timeouts);
@@ -121,7 +121,7 @@ impl Inner {
 
     pub(super) async fn run_asking(&self, call: &Call) -> Result<Reply, BackendError> {
         let mut session = self.wait_for_session(Instant::now(), self.timeouts.connect()).await?;
-        self.guard.check_acquire(call.new_lease_ttl)?;
+        self.guard.check_acquire(call.new_lease_ttl, &self.route)?;
         let timeout = self.timeouts.request() + transfer_time(call.payload_size());
         // Both go in one write, because ASKING applies to the next command on the connection, whoever sends it.
         let mut pipeline = Pipeline::with_capacity(2);
