@@ -49,8 +49,10 @@ class Worker:
         first = last = time.monotonic()
         deadline, is_done = first + lease.remaining, False
         self.report("granted", role=role, name=lease.name, fence=lease.fence, deadline=deadline)
-        while (now := time.monotonic()) and lease.held and not is_done:
+        while (now := time.monotonic()) and lease.held:
             last = now
+            if is_done:
+                break
             if now + lease.remaining > deadline + 1:
                 deadline = now + lease.remaining
                 self.report("renewed", role=role, name=lease.name, deadline=deadline)
