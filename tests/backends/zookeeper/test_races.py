@@ -126,3 +126,20 @@ def test_an_extension_never_shortens_a_lock(connect, server):
     with pytest.raises(quorlock.LockBusyError):
         connect().acquire("job", wait=7)
     assert max(server.left(KEY)) > 500_000
+
+
+def test_a_waiter_that_keeps_losing_an_unused_lock_joins_the_queue(fixed_base, server, stack, connect):
+    """The lock is unused whenever the distant client reads it, and taken whenever its transaction arrives."""
+    near, leases = connect(), []
+
+    class Overtaking(ZooKeeperProxy):
+        def on_request(self, link, message):
+            if leases and leases[-1].held:
+                leases[-1].release()
+            if b"/h_" in message and len(leases) < 20 and (lease := near.try_acquire("job")):
+                leases.append(lease)
+            super().on_request(link, message)
+
+    far = connect(stack.enter_context(contextlib.closing(Overtaking(server))).url, server_timeout=15)
+    assert far.acquire("job", wait=50).release()
+    assert 1 <= len(leases) <= 5

@@ -26,6 +26,8 @@ use std::time::Duration;
 const LAST_WRITER_TTL: Duration = Duration::from_secs(3600);
 /// Sequence numbers have 31 bits, and no longer give the order once they overflow.
 const MAX_POSITION: i64 = 2_000_000_000;
+/// How often a contender tries to take an unused lock without joining the queue. A distant client can lose that race to near ones every time.
+const MAX_UNQUEUED_TRIES: u32 = 2;
 
 impl Session {
     pub(super) async fn admit_or_queue(&self, attempt: &Attempt<'_>) -> DbResult<AcquireReply> {
@@ -38,12 +40,16 @@ impl Session {
         own.require_room()?;
         own.waits |= ticket.is_some();
         let mut next = self.first_listing(attempt, &mut own).await?;
+        let mut tries = 0;
         loop {
             let listing = match next.take() {
                 Some(listing) => listing,
                 None => self.list_for_admission(key).await?,
             };
             let (entry, admits) = (listing.find(token), listing.admits(token));
+            // A queue node needs the lock's node, which only an admission creates.
+            let skips_queue =
+                listing.is_unused && !is_exact && (tries < MAX_UNQUEUED_TRIES || listing.version.is_none());
             let fence = if entry.is_some_and(|entry| entry.holder.is_some()) {
                 self.resume(&mut own, &listing, ttl).await?
             } else if entry.is_some_and(|entry| !(0..MAX_POSITION).contains(&entry.position)) {
@@ -51,7 +57,8 @@ impl Session {
                 let cause =
                     format!("the sequence numbers of {} are used up: delete it once it is unused", listing.lock);
                 return Err(BackendError { code: "SEQUENCE".into(), ..BackendError::not_sent(cause) });
-            } else if admits && (entry.is_some() || (listing.is_unused && !is_exact)) {
+            } else if admits && (entry.is_some() || skips_queue) {
+                tries += 1;
                 self.admit(attempt, &mut own, &listing).await?
             } else if entry.is_none() && (admits || ticket.is_some()) {
                 if is_exact && listing.version.is_none() {
