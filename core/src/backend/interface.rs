@@ -108,6 +108,10 @@ pub(crate) trait Backend: Send + Sync {
     fn restarted_at(&self) -> Moment {
         Moment(0)
     }
+    /// How much longer other clients may be acquiring locks on the primary that this one has replaced.
+    fn old_primary_in_use_for(&self) -> Duration {
+        Duration::ZERO
+    }
     /// How much its reply counts in a quorum, for a request that was sent after `sent`.
     fn vote(&self, _sent: Moment) -> Vote {
         Vote::Full

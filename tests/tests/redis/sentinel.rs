@@ -1,6 +1,6 @@
 //! Redis Sentinel: finding the primary, and leaving the old one after a failover.
 
-use crate::support::client;
+use crate::support::{client, client_with_long_timeout};
 use quorlock::atomic::TransactionOptions;
 use quorlock::blocking::Client;
 use quorlock::{Error, ErrorKind, Outcome};
@@ -243,6 +243,39 @@ mod slow {
                 });
             }
         });
+    }
+
+    /// A client that has not moved yet could acquire the lock as soon as it expires on the old primary.
+    #[test]
+    fn a_lease_that_expires_on_the_old_primary_while_clients_move_is_lost() {
+        let [old, new] = Server::several::<2>();
+        let sentinels = Sentinels::watch(&old, 1, &[]);
+        // Without SENTINEL MASTER, the 2 s count from when this client notices the move, so they always outlast the short lease.
+        let acl = "ACL SETUSER app on >secret +@all -sentinel +sentinel|get-master-addr-by-name";
+        sentinels.0[0].cmd(&acl.split(' ').collect::<Vec<_>>());
+        let client = client(format!("{}?sentinel_user=app&sentinel_pass=secret", sentinels.url()));
+        let long = client.lock("long").acquire().unwrap();
+        let short = client.lock("short").ttl(ms(2000)).acquire().unwrap();
+        sentinels.0[0].cmd(&["SENTINEL", "REMOVE", "mymaster"]);
+        sentinels.0[0].cmd(&["SENTINEL", "MONITOR", "mymaster", "127.0.0.1", &new.address().port().to_string(), "1"]);
+        eventually("the short lease is lost", || !short.held());
+        eventually("the long lease is restored", || new.exists("lock:{long}"));
+        long.extend(None).unwrap();
+        assert!(long.release().unwrap());
+    }
+
+    #[test]
+    fn one_sentinel_that_was_reset_delays_no_new_client() {
+        let (_old, _new, sentinels) = watched();
+        sentinels.failover();
+        eventually("the grace period is over", || named_for(&sentinels).iter().all(|age| *age > 4000));
+        sentinels.0[0].cmd(&["SENTINEL", "RESET", "mymaster"]);
+        // The answer that shows the reset to be no failover comes last.
+        let last = sentinels.0[2].proxy();
+        last.delay(ms(10));
+        let hosts = [sentinels.0[0].address(), sentinels.0[1].address(), last.address()].map(|it| it.to_string());
+        let client = client_with_long_timeout(format!("redis+sentinel://{}/mymaster", hosts.join(",")));
+        client.lock("a").wait(ms(0)).acquire().unwrap().release().unwrap();
     }
 
     #[test]

@@ -46,6 +46,7 @@ pub(crate) trait Link: Send + Sync {
     fn unregister(&self) -> BoxFuture<'static, ()>;
     fn close(&self);
     fn restarted_at(&self) -> Moment;
+    fn old_primary_in_use_for(&self) -> Duration;
     fn vote(&self, sent: Moment) -> Vote;
     fn is_reachable(&self) -> bool;
 }

@@ -273,6 +273,10 @@ impl Backend for Redis {
         self.link.restarted_at()
     }
 
+    fn old_primary_in_use_for(&self) -> Duration {
+        self.link.old_primary_in_use_for()
+    }
+
     fn vote(&self, sent: Moment) -> Vote {
         self.link.vote(sent)
     }

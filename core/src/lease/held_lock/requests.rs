@@ -6,7 +6,7 @@
 use super::state::{EXPORTED, HeldLock, earlier};
 use crate::backend::request::{Grant, LockDelay, Release};
 use crate::backend::{interface::Backend, reply::Ownership};
-use crate::error::{ErrorKind, LostReason, Result};
+use crate::error::{Error, ErrorKind, LostReason, Result};
 use crate::lease::export::Export;
 use crate::lease::rollback::{release_in_background, remember_release};
 use crate::quorum::ballot::Ballot;
@@ -81,6 +81,7 @@ impl HeldLock {
             self.shorten_to(new_expiry);
             self.wake_watchdog.notify_one();
         }
+        self.ensure_outlasts_old_primary()?;
         let server_ttl = self.server_ttl(ttl);
         self.kept_until.fetch_max((started + server_ttl).0, Ordering::AcqRel);
         self.expiry_unknown.store(true, Ordering::Release);
@@ -98,11 +99,25 @@ impl HeldLock {
         }
         // The extension counts only if the current deadline has not passed yet.
         self.ensure_held()?;
+        self.ensure_outlasts_old_primary()?;
         self.expiry_unknown.store(false, Ordering::Release);
         self.last_failure.clear();
         self.ttl_ms.store(ttl.as_millis() as u64, Ordering::Release);
         self.on_extended(started, new_expiry);
         Ok((ballot, server_ttl))
+    }
+
+    /// Fails if the lock expires on an old primary that other clients may still use. An extension on the new one does not keep them out.
+    fn ensure_outlasts_old_primary(&self) -> Result<()> {
+        let [only] = &self.client.backends[..] else { return Ok(()) };
+        let in_use_for = only.old_primary_in_use_for();
+        if in_use_for.is_zero() || self.remaining() >= in_use_for {
+            return Ok(());
+        }
+        let cause = "it expires during a failover, while other clients may still acquire locks on the old primary";
+        let error = Error::cannot(ErrorKind::Unavailable, "extend the lease on", cause);
+        let error = error.with_servers(self.client.server_reports(|_| Some(cause.to_owned())));
+        Err(self.last_failure.record(self.named(error)))
     }
 
     /// Ends the lease because a request sent at `sent` found that the lock is no longer ours.

@@ -159,6 +159,10 @@ impl Link for Cluster {
         self.0.nodes().iter().map(|node| node.server.restarted_at()).max().unwrap_or(Moment(0))
     }
 
+    fn old_primary_in_use_for(&self) -> Duration {
+        self.0.owner(None).server.old_primary_in_use_for()
+    }
+
     fn vote(&self, _sent: Moment) -> Vote {
         // A cluster is never a member of a quorum.
         Vote::Full

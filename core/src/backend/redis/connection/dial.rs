@@ -6,6 +6,7 @@ use super::primary::Destination;
 use crate::backend::redis::sentinel::Sentinels;
 use crate::error::backend::BackendError;
 use crate::net::url::{Address, Location};
+use std::time::Duration;
 
 /// Finds the server behind a URL and connects to it. It remembers the URL's hosts and sentinels between dials.
 pub(crate) struct Route {
@@ -56,9 +57,12 @@ impl Route {
         self.sentinels.destination(&self.connector, name, self.hosts.connectors(&self.connector, sentinels)).await
     }
 
-    /// Whether the URL's sentinels have only just announced their primary.
-    pub(crate) fn is_in_grace_period(&self) -> bool {
-        matches!(self.address.location, Location::Sentinel { .. }) && self.sentinels.is_in_grace_period()
+    /// Returns the rest of the grace period, if the URL's sentinels have only just announced their primary.
+    pub(crate) fn grace_period_left(&self) -> Duration {
+        match self.address.location {
+            Location::Sentinel { .. } => self.sentinels.grace_period_left(),
+            _ => Duration::ZERO,
+        }
     }
 
     /// Forgets the learned sentinels and the primary that they chose.

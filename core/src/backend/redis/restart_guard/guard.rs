@@ -360,7 +360,7 @@ impl RestartGuard {
                 left.as_secs_f64().ceil()
             )));
         }
-        if route.is_in_grace_period() {
+        if !route.grace_period_left().is_zero() {
             return Err(BackendError::not_sent(IN_GRACE_PERIOD));
         }
         if self.restarted_at().0 == 0 {

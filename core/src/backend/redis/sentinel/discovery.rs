@@ -14,11 +14,13 @@ use futures_util::stream::FuturesUnordered;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval for a learned sentinel that does not answer. Sentinels announce a dead peer until they are reset.
 const DORMANT_POLL_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a new client waits for the remaining sentinels if the first ones report a recent failover.
+const OTHER_SENTINELS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The known sentinels of one URL.
 #[derive(Default)]
@@ -35,8 +37,12 @@ impl Sentinels {
     ) -> Result<Connected, BackendError> {
         self.0.locked().restart(hosts.connectors(url, sentinels));
         let mut watch = Watch::new(name, self.0.clone());
+        let is_first = self.0.locked().chosen().is_none();
         let location = watch.primary().await?;
         self.0.locked().warn_without_details(name);
+        if is_first {
+            let _ = timeout(OTHER_SENTINELS_TIMEOUT, watch.confirm_grace_period()).await;
+        }
         let connector = hosts.current().filter(|current| current.address.location == location).unwrap_or_else(|| {
             let connector = Arc::new(url.with_location(location.clone()));
             hosts.set_current(connector.clone());
@@ -93,9 +99,9 @@ impl Sentinels {
         Ok(Destination::Other(ServerId::Reported(id)))
     }
 
-    /// Whether the sentinels have announced their primary so recently that no free lock may be acquired on it.
-    pub(crate) fn is_in_grace_period(&self) -> bool {
-        self.0.locked().is_in_grace_period()
+    /// See [`Roster::grace_period_left`].
+    pub(crate) fn grace_period_left(&self) -> Duration {
+        self.0.locked().grace_period_left()
     }
 
     /// Starts again from the sentinels in the URL. A dial that is in progress does so too.
@@ -136,6 +142,15 @@ impl Watch {
             if let Some(error) = self.roster.locked().explain_undecided(&self.name) {
                 return Err(error);
             }
+        }
+    }
+
+    /// Waits for the answers that could end the grace period. A sentinel that has restarted, or has led a long failover, reports a time
+    /// that is too recent.
+    async fn confirm_grace_period(&mut self) {
+        let is_open = |roster: &Roster| !roster.grace_period_left().is_zero() && roster.awaits_answer();
+        while is_open(&self.roster.locked()) {
+            self.next_decision().await;
         }
     }
 

@@ -13,4 +13,5 @@ mod session;
 mod tally;
 
 pub(super) use discovery::Sentinels;
+pub(super) use roster::RESTORE_TIME;
 pub(super) use session::{detect_sentinel, not_a_data_server};

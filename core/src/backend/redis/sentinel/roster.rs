@@ -14,9 +14,12 @@ use tokio::time::Instant;
 
 /// A sentinel that has been silent for this long, while the others report a primary, is taken to be decommissioned.
 const RETIRE_AFTER: Duration = Duration::from_secs(30);
-/// For this long after the sentinels announce a new primary, no free lock is acquired on it. Other clients need up to 2 s to leave the old
-/// one, which may still grant locks, and then as long as after a restart to restore those.
-const GRACE_PERIOD: Duration = Duration::from_secs(4);
+/// How long clients need to leave an old primary after the sentinels have announced a new one. It may grant locks meanwhile.
+const MOVE_TIME: Duration = Duration::from_secs(2);
+/// How long they then have to restore those locks on the new primary.
+pub(crate) const RESTORE_TIME: Duration = Duration::from_secs(2);
+/// For this long after the announcement, no free lock is acquired on the new primary.
+const GRACE_PERIOD: Duration = MOVE_TIME.saturating_add(RESTORE_TIME);
 /// No more sentinels are learned once this many are known.
 const MAX_SENTINELS: usize = 32;
 
@@ -106,9 +109,14 @@ impl Roster {
         self.chosen.as_ref().map(|primary| &primary.location)
     }
 
-    /// Whether the chosen primary is so new that other clients may still use the old one, or be restoring their locks.
-    pub(super) fn is_in_grace_period(&self) -> bool {
-        self.grace_ends.is_some_and(|end| Instant::now() < end)
+    /// How much longer other clients may use the old primary, or be restoring their locks on the chosen one.
+    pub(super) fn grace_period_left(&self) -> Duration {
+        self.grace_ends.map_or(Duration::ZERO, |end| end.saturating_duration_since(Instant::now()))
+    }
+
+    /// Whether a sentinel has neither answered nor timed out yet.
+    pub(super) fn awaits_answer(&self) -> bool {
+        self.members.iter().any(|member| member.answer.is_none())
     }
 
     /// Warns once if the sentinels do not report their failovers.

@@ -3,6 +3,7 @@
 use super::state::{Inner, State};
 use crate::backend::redis::connection::{Connector, dedicated::DedicatedConnection};
 use crate::backend::redis::info::RunId;
+use crate::backend::redis::sentinel::RESTORE_TIME;
 use crate::backend::redis::{link::Link, reply::Reply, restart_guard::RestartGuard, scan::scan, script::Call};
 use crate::backend::reply::{Pong, Response, Scanned};
 use crate::backend::setup::Setup;
@@ -164,6 +165,10 @@ impl Link for Server {
 
     fn restarted_at(&self) -> Moment {
         self.0.guard.restarted_at()
+    }
+
+    fn old_primary_in_use_for(&self) -> Duration {
+        self.0.route.grace_period_left().saturating_sub(RESTORE_TIME)
     }
 
     fn vote(&self, sent: Moment) -> Vote {
