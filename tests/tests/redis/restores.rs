@@ -85,6 +85,19 @@ fn a_release_does_not_hand_the_lock_back_to_its_own_queue_entry() {
 }
 
 #[test]
+fn an_extension_that_a_snapshot_lacks_is_restored() {
+    let server = Server::start();
+    let client = connected_client(&[server.url()]);
+    let lease = client.lock("a").ttl(ms(30_000)).renew(false).acquire().unwrap();
+    server.cmd(&["SAVE"]);
+    lease.extend(Some(ms(600_000))).unwrap();
+    server.kill();
+    server.start_with_data();
+    eventually("the key lasts as long as the lease", || server.pttl("lock:{a}") > 500_000);
+    assert!(lease.release().unwrap());
+}
+
+#[test]
 fn the_current_holder_replaces_one_from_an_older_snapshot() {
     let server = Server::start();
     let client = connected_client(&[server.url()]);

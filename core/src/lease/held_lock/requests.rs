@@ -36,7 +36,9 @@ impl HeldLock {
     pub(in crate::lease) async fn confirm_and_restore(&self) -> Result<()> {
         let work = async {
             let _sending = self.sending.lock().await;
-            let mut ballot = self.confirm().await?;
+            // After a restart or a failover, the only server may have the lock but not its last extension.
+            let may_be_short = matches!(&self.client.backends[..], [only] if only.restarted_at() > self.acquired_at);
+            let mut ballot = if may_be_short { self.revalidate().await?.0 } else { self.confirm().await? };
             self.restore(&mut ballot, self.server_ttl_until_deadline()).await;
             Ok(())
         };
