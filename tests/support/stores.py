@@ -429,10 +429,12 @@ class ZooKeeper(Store):
         return [Holder(token.rstrip("_"), node[0].decode().split(" ", 4)[4]) for token, node in held.items() if node]
 
     def add_holder(self, key: str, token: str, ms: int) -> None:
+        holder = f"{self.path(key)}/h_{token.ljust(self.TOKEN_LENGTH, '_')}"
         with self.admin() as nodes:
-            for path in (self.path(key), f"{self.path(key)}/h_{token.ljust(self.TOKEN_LENGTH, '_')}"):
+            # An existing lock node is an empty container, which the server may delete between the two requests. A new one stays.
+            for path in (self.path(key), holder) * 2:
                 nodes.create(path, ["world:anyone:cdrwa"])
-            nodes.set(path, f"{ms} held 1 0 ")
+            nodes.set(holder, f"{ms} held 1 0 ")
 
     def waiting(self, key):
         with self.admin() as nodes:
