@@ -86,6 +86,11 @@ impl AdaptiveTimeout {
         }
     }
 
+    /// How long connecting may take before requests stop waiting for it.
+    pub(crate) fn until_down(&self) -> Duration {
+        if self.fixed { self.configured.max(FIRST_CONNECT_TIMEOUT) } else { FIRST_CONNECT_TIMEOUT }
+    }
+
     /// The timeout for a request that has waited `elapsed` for its connection. A fixed timeout covers both steps.
     pub(crate) fn after_connect(&self, elapsed: Duration) -> Duration {
         if self.fixed { self.configured.saturating_sub(elapsed) } else { self.request() }

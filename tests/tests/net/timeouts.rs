@@ -1,6 +1,6 @@
 //! Request timeouts: distant servers, servers that stall, and stalls of the client's own process.
 
-use crate::support::{SOON, WORKER, assert_fastest_is_about, timed};
+use crate::support::{SOON, WORKER, assert_fastest_is_about, client_with_long_timeout, timed};
 use quorlock::blocking::Client;
 use quorlock::{ClientOptions, ErrorKind, Rate};
 use quorlock_tests::{PipedProcess, Proxy, Server, eventually, ms};
@@ -46,6 +46,15 @@ fn the_first_attempt_succeeds_on_a_distant_server() {
         client.close(Duration::ZERO).unwrap();
         assert!(server.keys("lock:client:*").is_empty(), "closing waits for its answer, too");
     }
+}
+
+#[test]
+fn a_long_server_timeout_allows_a_slow_first_connection() {
+    let server = Server::start();
+    let slow = server.proxy();
+    slow.delay_logins(ms(1200));
+    let lease = client_with_long_timeout(slow.url()).lock("a").try_acquire().unwrap().expect("it is free");
+    assert!(lease.release().unwrap());
 }
 
 #[test]

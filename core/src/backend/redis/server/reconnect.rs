@@ -6,7 +6,6 @@ use crate::backend::redis::{errors::send_command, restart_guard::Identification,
 use crate::backend::registration;
 use crate::backend::subscriptions::next_generation;
 use crate::error::backend::BackendError;
-use crate::net::adaptive_timeout::FIRST_CONNECT_TIMEOUT;
 use crate::net::url::Location;
 use crate::runtime::events;
 use crate::runtime::executor::Task;
@@ -87,10 +86,11 @@ impl Inner {
             cache.get().await?;
         }
         let mut dialling = pin!(self.dial_and_identify());
-        if let Ok(dialled) = timeout(FIRST_CONNECT_TIMEOUT, &mut dialling).await {
+        let limit = self.timeouts.until_down();
+        if let Ok(dialled) = timeout(limit, &mut dialling).await {
             return dialled;
         }
-        self.mark_down(down_since, self.connect_timeout_error(FIRST_CONNECT_TIMEOUT));
+        self.mark_down(down_since, self.connect_timeout_error(limit));
         dialling.await
     }
 
