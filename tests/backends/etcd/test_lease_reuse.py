@@ -12,13 +12,14 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import quorlock
+from databases import HOST
 from programs import eventually
 from protocol_proxy import Link, ProtocolProxy
 from shared_fixtures import on_backends
 from stores import PROGRAMS, Etcd
 
 from ..helpers import KEY
-from .support import lease_of
+from .support import FrameProxy, first_field, lease_of
 
 pytestmark = [on_backends("etcd"), pytest.mark.slow]
 
@@ -285,3 +286,26 @@ def test_reuse_stops_behind_the_grpc_proxy(server: Etcd, connect: Connect, grpc_
 
     eventually(has_stopped)
     eventually(lambda: seconds_left(server, leases[-1]) < 0)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_election", [False, True])
+def test_a_late_keep_alive_after_a_slow_write_counts_unless_the_leader_has_changed(has_election, start_server, connect, stack):
+    """The write takes 6 s, and the client waits as long again for the keep-alive."""
+
+    def delay_keep_alive():
+        eventually(lambda: etcd.places(KEY, "h", "s"))
+        if has_election:
+            etcd.elect_another_leader()
+        time.sleep(0.2)
+
+    etcd = start_server(members=3 if has_election else 1)
+    proxy = stack.enter_context(contextlib.closing(FrameProxy(etcd)))
+    client = connect(f"etcd://{HOST}:{proxy.port}", server_timeout=30, ttl=120)
+    with client.acquire("other"):
+        reused = lease_of(etcd, "other")
+    keep_alive = first_field(int(reused, 16))
+    proxy.before = {KEY.encode(): lambda: time.sleep(6), len(keep_alive).to_bytes(5) + keep_alive: delay_keep_alive}
+    with client.acquire("job"):
+        assert not proxy.before
+        assert (lease_of(etcd) == reused) != has_election

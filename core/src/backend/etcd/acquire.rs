@@ -17,14 +17,14 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::oneshot;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// The TTL of a waiter's lease. A crashed waiter blocks those behind it for this long.
 const WAITER_TTL: Duration = Duration::from_secs(5);
 /// A waiter checks the lock this often if nothing wakes it.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 const HOUR: Duration = Duration::from_secs(3600);
-/// How long a new holder waits for the keep-alive of a reused lease after its write, before it moves to a new lease.
+/// How long a new holder waits at least for the keep-alive of a reused lease after its write, before it moves to a new lease.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_millis(50);
 
 #[allow(clippy::large_enum_variant, reason = "it is only returned, never stored")]
@@ -128,7 +128,7 @@ impl Etcd {
         let (key, waiter_key) = (self.holder_key(contender), self.waiter_key(contender));
         let txn = if queued.is_some() { txn.delete(&waiter_key) } else { txn };
         let txn = self.state_ranges(contender.key).iter().fold(txn.put(&key, &value, lease.id), Txn::else_read);
-        let keep_alive = is_reused.then(|| self.start_keep_alive(lease.id));
+        let (keep_alive, sent) = (is_reused.then(|| self.start_keep_alive(lease.id)), Instant::now());
         let Some(response) = self.write_with(lease, &key, txn).await? else { return Ok(Outcome::NotAdmitted(None)) };
         if !response.succeeded {
             // After an earlier write without a reply, the key may exist with this lease.
@@ -141,7 +141,9 @@ impl Etcd {
         self.recycle(&waiter_key, queued.map(|entry| entry.lease));
         let own = Entry { key, mod_revision: response.revision, value, lease: lease.id };
         let lasts = match keep_alive {
-            Some(keep_alive) if lease.term == response.term => self.is_renewed(&own.key, keep_alive, ttl).await,
+            Some(keep_alive) if lease.term == response.term => {
+                self.is_renewed(&own.key, keep_alive, ttl, lease.term, sent.elapsed()).await?
+            }
             Some(_) => false,
             None => true,
         };
@@ -161,17 +163,29 @@ impl Etcd {
     }
 
     /// Waits for the keep-alive of a reused lease. Returns false if that fails or is slow.
-    async fn is_renewed(&self, key: &str, keep_alive: oneshot::Receiver<Duration>, ttl: Duration) -> bool {
-        match timeout(KEEP_ALIVE_TIMEOUT, keep_alive).await {
-            Ok(Ok(renewed_for)) if !renewed_for.is_zero() && renewed_for >= ttl => {
-                self.slow_keep_alives.store(0, Ordering::Relaxed);
-                self.leases.locked().renewed(key);
-                return true;
-            }
-            Ok(_) => {}
-            Err(_) => _ = self.slow_keep_alives.fetch_add(1, Ordering::Relaxed),
+    ///
+    /// Moving to a new lease takes two writes, so it is worth waiting for as long as one write has taken.
+    async fn is_renewed(
+        &self,
+        key: &str,
+        keep_alive: oneshot::Receiver<Duration>,
+        ttl: Duration,
+        term: u64,
+        write_time: Duration,
+    ) -> DbResult<bool> {
+        let began = Instant::now();
+        let Ok(reply) = timeout(write_time.max(KEEP_ALIVE_TIMEOUT), keep_alive).await else {
+            self.slow_keep_alives.fetch_add(1, Ordering::Relaxed);
+            return Ok(false);
+        };
+        // A longer wait leaves time for an election.
+        let is_renewed = reply.is_ok_and(|renewed_for| !renewed_for.is_zero() && renewed_for >= ttl)
+            && (began.elapsed() <= KEEP_ALIVE_TIMEOUT || self.is_in_term(key, term).await?);
+        if is_renewed {
+            self.slow_keep_alives.store(0, Ordering::Relaxed);
+            self.leases.locked().renewed(key);
         }
-        false
+        Ok(is_renewed)
     }
 
     /// Returns a lease for `key`, and whether it is reused. A reused lease has less than `ttl` left, and may even be gone.

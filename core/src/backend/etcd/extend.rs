@@ -89,9 +89,8 @@ impl Etcd {
 
     /// Replaces the entry's lease, which has at most `remaining` left, if a [former leader](super::leases) may know it.
     async fn lease_of_this_term(&self, own: &Entry, term: Option<u64>, remaining: Duration) -> DbResult<Lasting> {
-        // Only a read after the keep-alive shows which leader has answered it. The keep-alive's reply has the term of its arrival.
         if let Some(term) = term
-            && self.grpc.run(Txn::default().list(&single_key(&own.key))).await?.term == term
+            && self.is_in_term(&own.key, term).await?
         {
             return Ok(Lasting::Own);
         }

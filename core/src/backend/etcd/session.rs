@@ -92,6 +92,13 @@ impl Etcd {
         Ok(self.grpc.run(Txn::default().read(&single_key(key))).await?.entries.pop())
     }
 
+    /// Whether the Raft term is still `term`, by a read of `key`.
+    ///
+    /// Only a read after a keep-alive shows which leader has answered it. The keep-alive's reply has the term of its arrival.
+    pub(super) async fn is_in_term(&self, key: &str, term: u64) -> DbResult<bool> {
+        Ok(self.grpc.run(Txn::default().list(&single_key(key))).await?.term == term)
+    }
+
     pub(super) async fn state(&self, key: &str) -> DbResult<LockEntries> {
         loop {
             let response = self.grpc.run(self.state_ranges(key).iter().fold(Txn::default(), Txn::read)).await?;
