@@ -80,7 +80,8 @@ impl<S: DatabaseSession> Backend for Adapter<S> {
         S::expect_acquire(&self.0.database, ttl);
         let ticket = if let IfBusy::Queue(ticket) = request.if_busy { Some(ticket.max(0) as u64) } else { None };
         let priority = if request.new_lease_ttl.is_some() { Priority::NewLease } else { Priority::Normal };
-        let operation = Operation { priority, ..Operation::on_token(&request.keys.lock, request.token) };
+        let operation = Operation::on_token(&request.keys.lock, request.token);
+        let operation = Operation { priority, accepts_late_result: request.background, ..operation };
         self.run(operation, move |session, op| async move {
             match session.acquire(Attempt { contender: op.contender(), ttl, label: label.as_bytes(), ticket }).await? {
                 AcquireReply::Granted { fence } if fence > MAX_FENCE => {

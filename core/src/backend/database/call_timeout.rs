@@ -18,7 +18,7 @@ const REMEMBER_FOR: Duration = Duration::from_secs(30);
 
 pub(super) struct CallTimeout {
     pub configured: Duration,
-    is_fixed: bool,
+    pub is_fixed: bool,
     /// No acquire has shown yet how fast the database writes.
     is_unmeasured: AtomicBool,
     /// A longer timeout, and until when it applies.

@@ -3,11 +3,13 @@
 use super::login_backoff::{AFTER_FAILURE, LOGIN_TIMEOUT, not_connected};
 use super::login_race::{self, AllFailed, Previous};
 use super::move_watch::MoveWatch;
+use super::replacement::Overdue;
 use super::{CALL_TIMEOUT, Database, DatabaseSession, DbResult};
 use crate::backend::subscriptions::{SubscriptionState, Subscriptions, next_generation};
 use crate::error::backend::BackendError;
 use crate::net::credentials::Login;
 use crate::runtime::events;
+use futures_util::FutureExt;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
@@ -37,6 +39,7 @@ pub(super) struct Connected<S> {
     /// Set when the connection is given up: whether a call timed out on it.
     timed_out: OnceLock<bool>,
     given_up: Notify,
+    pub overdue: Overdue,
     pub move_watch: MoveWatch,
 }
 
@@ -168,9 +171,12 @@ impl<S: DatabaseSession> Connector<S> {
     /// Connects and reconnects as needed, forever. `register` runs on each connection.
     pub(super) async fn run<F: Future<Output = ()>>(&self, register: impl Fn() -> F) {
         let (mut previous, mut backoff, mut warned) = (None, AFTER_FAILURE.0, false);
+        let (log_in, mut replacement) = (|previous| login_race::log_in::<S>(&self.database, previous).boxed(), None);
         loop {
-            self.needed().await;
-            let (node, session, mut driver) = match login_race::log_in::<S>(&self.database, previous).await {
+            if replacement.is_none() {
+                self.needed().await;
+            }
+            let (node, session, mut driver) = match replacement.take().unwrap_or_else(|| log_in(previous)).await {
                 Ok(connected) => connected,
                 Err(AllFailed { error, retry_at }) => {
                     if !std::mem::replace(&mut warned, true) {
@@ -186,12 +192,16 @@ impl<S: DatabaseSession> Connector<S> {
                 }
             };
             let (login, move_watch, since) = (self.database.login(), MoveWatch::new(node), Instant::now());
-            let session =
-                Arc::new(Connected { session, login, timed_out: OnceLock::new(), given_up: Notify::new(), move_watch });
+            let (timed_out, given_up, overdue) = Default::default();
+            let session = Arc::new(Connected { session, login, timed_out, given_up, overdue, move_watch });
             self.set(State::Connected(session.clone()));
+            let log_in_elsewhere = || log_in(Some(Previous { node, is_suspect: true }));
             tokio::select! {
+                // An operation that is abandoned must not cancel the login of the replacement.
+                biased;
                 () = &mut driver => {}
                 () = session.given_up.notified() => {}
+                () = session.overdue.race(&mut replacement, log_in_elsewhere) => self.give_up(&session, true),
                 () = register() => {}
                 () = self.wake_waiters(&session) => {}
                 () = session.move_watch.run(&self.database, &session.session) => {}

@@ -15,7 +15,7 @@ use crate::error::backend::BackendError;
 use crate::runtime::clock::{Clock, SystemClock};
 use crate::runtime::executor::Task;
 use crate::runtime::sync::Locked;
-use crate::runtime::wait_group::WaitGroup;
+use crate::runtime::wait_group::{WaitGroup, WaitGuard};
 use crate::stats::{Counter, ServerStats};
 use futures_util::TryFutureExt;
 use std::any::Any;
@@ -35,6 +35,8 @@ pub(super) struct Operation {
     pub priority: Priority,
     /// Whether an earlier run lost its connection, and may have taken effect.
     pub resent: bool,
+    /// The caller would repeat the operation after a timeout, so a late result is still useful.
+    pub accepts_late_result: bool,
 }
 
 impl Operation {
@@ -43,7 +45,8 @@ impl Operation {
     }
 
     pub(super) fn on_token(key: &str, token: &str) -> Operation {
-        Operation { key: key.to_owned(), token: token.to_owned(), priority: Priority::Normal, resent: false }
+        let (key, token) = (key.to_owned(), token.to_owned());
+        Operation { key, token, priority: Priority::Normal, resent: false, accepts_late_result: false }
     }
 
     pub(super) fn contender(&self) -> Contender<'_> {
@@ -261,11 +264,15 @@ impl<S: DatabaseSession> Executor<S> {
             return Ok(Err(BackendError::not_sent("connection lost")));
         }
         let (this, process, began) = (self.clone(), self.database.endpoint.process, Instant::now());
-        let ((sender, receiver), call_timeout) = (oneshot::channel(), self.database.timeout.for_call(began));
+        let ((sender, mut receiver), call_timeout) = (oneshot::channel(), self.database.timeout.for_call(began));
         let is_lock_write = !operation.token.is_empty();
-        let (running, used) = (body(session.clone(), Operation { resent, ..operation.clone() }), session.clone());
+        let (mut running, used) = (body(session.clone(), Operation { resent, ..operation.clone() }), session.clone());
         process.spawn(async move {
-            let result = process.timeout_at(began + call_timeout + CALL_TIMEOUT, running).await;
+            let (result, overdue) = match process.timeout_at(began + call_timeout / 2, &mut running).await {
+                None => Box::pin(this.finish_slowly(&session, &mut running, began, call_timeout)).await,
+                result => (result, None),
+            };
+            drop(running);
             let timed_out = result.is_none();
             this.database.timeout.record(began, Instant::now());
             if is_lock_write {
@@ -275,14 +282,46 @@ impl<S: DatabaseSession> Executor<S> {
             if result.as_ref().is_err_and(|error| error.code.is_empty()) {
                 this.connector.give_up(&session, timed_out);
             }
-            drop((turn, sender.send(result)));
+            drop((overdue, turn, sender.send(result)));
         });
-        let result = process.timeout_at(began + call_timeout, receiver).await.and_then(Result::ok);
-        match result.ok_or_else(|| BackendError::timed_out(call_timeout))? {
+        let mut result = process.timeout_at(began + call_timeout, &mut receiver).await;
+        if result.is_none() && operation.accepts_late_result && used.overdue.was_responsive_since(began) {
+            result = Some(receiver.await);
+        }
+        match result.and_then(Result::ok).ok_or_else(|| BackendError::timed_out(call_timeout))? {
             Err(refusal) if refusal.permanent && Box::pin(self.connector.give_up_if_login_changed(&used)).await => {
                 Ok(Err(BackendError::not_sent(refusal.cause)))
             }
             result => Ok(result),
         }
+    }
+
+    /// Waits for an operation that has used half its timeout. Returns `None` if it is to be abandoned.
+    ///
+    /// If it became overdue, its guard is returned too. Drop that after giving up the connection, or the next login starts again.
+    async fn finish_slowly(
+        &self,
+        session: &Connected<S>,
+        running: &mut Response<Output>,
+        began: Instant,
+        call_timeout: Duration,
+    ) -> (Option<DbResult<Output>>, Option<WaitGuard>) {
+        let (process, timeouts) = (self.database.endpoint.process, &self.database.timeout);
+        let probe = async {
+            if !timeouts.is_fixed && session.is_responsive().await {
+                session.overdue.mark_responsive();
+            }
+            std::future::pending().await
+        };
+        let result = tokio::select! {
+            result = process.timeout_at(began + call_timeout + CALL_TIMEOUT, &mut *running) => result,
+            never = probe => never,
+        };
+        if result.is_some() || !session.overdue.was_responsive_since(began) {
+            return (result, None);
+        }
+        let (overdue, now) = (session.overdue.add(), Instant::now());
+        timeouts.record(began, now);
+        (process.timeout_at(now + timeouts.at(now), running).await, Some(overdue))
     }
 }

@@ -76,13 +76,12 @@ pub(super) struct Leases {
 }
 
 impl Leases {
-    /// Forgets the leases of earlier connections, unless they are in doubt. Returns the TTL to grant a lease for, if an acquire may need one.
+    /// Forgets the leases of earlier connections, unless they are in doubt.
     ///
     /// The cluster may have been restored from a snapshot in which a lease still has an earlier key. Reuse would keep that key alive.
-    pub(super) fn begin_connection(&mut self) -> Option<Duration> {
+    pub(super) fn begin_connection(&mut self) {
         self.idle.clear();
         self.in_use.retain(|_, lease| lease.unanswered_writes > 0);
-        self.expected_ttl.take()
     }
 
     fn find_idle(&self, ttl: Duration) -> Option<usize> {

@@ -40,6 +40,8 @@ impl DatabaseSession for Etcd {
                 version::check(&version, &database.endpoint.address.location.to_string(), &shared.warned_of_version)?;
                 lease = lease.map(|lease| lease.requested_in(header.map_or(0, |header| header.raft_term)));
             }
+            // This comes last, because the previous connection may be in use until the login has ended.
+            etcd.leases.locked().begin_connection();
             let unused = lease.and_then(|lease| etcd.leases.locked().add_idle(lease));
             unused.into_iter().for_each(|lease| etcd.revoke_later(lease));
             etcd.epoch.store(epoch?.unwrap_or_default().fence(), Ordering::Relaxed);
@@ -51,6 +53,10 @@ impl DatabaseSession for Etcd {
             }
             connected => connected,
         }
+    }
+
+    async fn is_responsive(&self) -> bool {
+        self.grpc.status().await.is_ok()
     }
 
     fn expect_acquire(database: &Database, ttl: Duration) {

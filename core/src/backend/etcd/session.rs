@@ -189,7 +189,7 @@ impl Etcd {
 
     /// Grants the lease that the acquire which is waiting for this connection will need. If that fails, the acquire reports the error.
     pub(super) async fn grant_ahead(&self) -> Option<Lease> {
-        let expected_ttl = self.leases.locked().begin_connection()?;
+        let expected_ttl = self.leases.locked().expected_ttl.take()?;
         self.grant_lease(expected_ttl).await.ok()
     }
 

@@ -1,0 +1,92 @@
+"""Calls that outlast their timeout."""
+
+import contextlib
+import threading
+
+import pytest
+import quorlock
+from programs import eventually
+from shared_fixtures import on_backends
+from stores import freeze
+
+from ..helpers import KEY
+from .support import FrameProxy
+
+pytestmark = on_backends("etcd")
+
+
+class SlowMember(FrameProxy):
+    """Connections after the first wait for `accepts_logins`."""
+
+    def __init__(self, etcd):
+        self.accepts_logins, self.first_has_closed = threading.Event(), threading.Event()
+        super().__init__(etcd)
+
+    def serve(self, client):
+        if self.connections > 1:
+            self.accepts_logins.wait()
+        try:
+            super().serve(client)
+        finally:
+            self.first_has_closed.set()
+
+
+@pytest.fixture
+def member(server, stack):
+    member = stack.enter_context(contextlib.closing(SlowMember(server)))
+    stack.callback(member.accepts_logins.set)
+    return member
+
+
+@pytest.fixture
+def client(member, connect_with_defaults):
+    """A client that has found the member to be fast."""
+    client = connect_with_defaults(member.url)
+    client.acquire("other", wait=40).release()
+    return client
+
+
+def test_an_overdue_call_that_ends_before_the_login_keeps_its_connection(member, client):
+    lease = client.acquire("job", ttl=300, wait=40)
+    member.before[KEY.encode()] = lambda: eventually(lambda: member.connections > 1)
+    with pytest.raises(quorlock.UnavailableError):
+        lease.extend()
+    lease.release()
+    assert member.connections > 1 and not member.first_has_closed.is_set()
+
+
+@pytest.mark.slow
+def test_the_login_continues_when_the_overdue_call_is_abandoned(member, client):
+    lease = client.acquire("job", ttl=300, wait=40)
+    member.before[KEY.encode()] = member.first_has_closed.wait
+    with pytest.raises(quorlock.UnavailableError):
+        lease.extend()
+    eventually(lambda: member.connections > 1)
+    assert not member.first_has_closed.is_set()
+    eventually(member.first_has_closed.is_set)
+    member.accepts_logins.set()
+    assert client.acquire("other", wait=40).held
+    assert member.connections == 2
+
+
+def test_a_waiter_uses_the_late_result_of_its_call(server, member, client, connect, pool):
+    holder = connect().acquire("job")
+    waiter = pool.submit(client.acquire, "job", wait=40)
+    eventually(lambda: server.places(KEY, "w", "x"))
+    member.before[f"{KEY}/h".encode()] = lambda: eventually(lambda: member.connections > 1)
+    holder.release()
+    assert waiter.result().held
+    assert member.connections > 1 and [it.failures for it in client.stats().servers] == [0]
+
+
+def test_a_call_to_a_frozen_member_is_abandoned_without_waiting_for_a_login(start_server, stack, connect_with_defaults):
+    etcd = start_server()
+    member = stack.enter_context(contextlib.closing(SlowMember(etcd)))
+    stack.callback(member.accepts_logins.set)
+    client = connect_with_defaults(member.url)
+    client.acquire("other", wait=40).release()
+    freeze(etcd.members[0].pid)
+    with pytest.raises(quorlock.UnavailableError):
+        client.inspect("job")
+    eventually(member.first_has_closed.is_set)
+    assert member.connections == 1
