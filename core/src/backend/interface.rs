@@ -104,6 +104,10 @@ pub(crate) trait Backend: Send + Sync {
     /// Closes the connection once everything that was sent has been answered.
     fn close(&self);
 
+    /// Whether a `background` request is past its timeout, and still waits for a late reply.
+    fn awaits_late_reply(&self) -> bool {
+        false
+    }
     /// When a restart or failover that may have lost locks was last noticed; 0 for never.
     fn restarted_at(&self) -> Moment {
         Moment(0)

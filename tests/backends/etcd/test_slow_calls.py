@@ -2,6 +2,7 @@
 
 import contextlib
 import threading
+import time
 
 import pytest
 import quorlock
@@ -72,11 +73,24 @@ def test_the_login_continues_when_the_overdue_call_is_abandoned(member, client):
 def test_a_waiter_uses_the_late_result_of_its_call(server, member, client, connect, pool):
     holder = connect().acquire("job")
     waiter = pool.submit(client.acquire, "job", wait=40)
-    eventually(lambda: server.places(KEY, "w", "x"))
+    eventually(lambda: server.waiting(KEY))
     member.before[f"{KEY}/h".encode()] = lambda: eventually(lambda: member.connections > 1)
     holder.release()
     assert waiter.result().held
     assert member.connections > 1 and [it.failures for it in client.stats().servers] == [0]
+
+
+@pytest.mark.slow
+def test_a_wait_that_ends_during_a_late_call_is_unavailable(server, member, client, connect, pool):
+    holder, began = connect().acquire("job"), time.monotonic()
+    waiter = pool.submit(client.acquire, "job", wait=12)
+    eventually(lambda: server.waiting(KEY))
+    # The call that the release causes is late for the last 4 s of the wait.
+    eventually(lambda: time.monotonic() > began + 7)
+    member.before[KEY.encode()] = member.accepts_logins.wait
+    holder.release()
+    with pytest.raises(quorlock.UnavailableError):
+        waiter.result()
 
 
 def test_a_call_to_a_frozen_member_is_abandoned_without_waiting_for_a_login(start_server, stack, connect_with_defaults):

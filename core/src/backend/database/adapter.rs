@@ -289,6 +289,10 @@ impl<S: DatabaseSession> Backend for Adapter<S> {
         self.0.stats()
     }
 
+    fn awaits_late_reply(&self) -> bool {
+        self.0.late_calls.count() > 0
+    }
+
     fn flushed(&self) -> BoxFuture<'static, ()> {
         let executor = self.0.clone();
         Box::pin(async move { executor.background.wait().await })

@@ -102,6 +102,8 @@ pub(super) struct Executor<S> {
     renewal_permits: Arc<Semaphore>,
     pub background: WaitGroup,
     background_by_key: WeakMap<WaitGroup>,
+    /// The calls that are past their timeout, and wait for a late result.
+    pub late_calls: WaitGroup,
     pub recent_releases: Mutex<RecentReleases>,
     calls: Counter,
     failures: Counter,
@@ -119,6 +121,7 @@ impl<S: DatabaseSession> Executor<S> {
             renewal_permits: Arc::new(Semaphore::new(S::RENEWALS_IN_FLIGHT)),
             background: WaitGroup::default(),
             background_by_key: WeakMap::default(),
+            late_calls: WaitGroup::default(),
             recent_releases: Mutex::new(RecentReleases::new(1)),
             calls: Counter::default(),
             failures: Counter::default(),
@@ -286,6 +289,7 @@ impl<S: DatabaseSession> Executor<S> {
         });
         let mut result = process.timeout_at(began + call_timeout, &mut receiver).await;
         if result.is_none() && operation.accepts_late_result && used.overdue.was_responsive_since(began) {
+            let _late = self.late_calls.enter();
             result = Some(receiver.await);
         }
         match result.and_then(Result::ok).ok_or_else(|| BackendError::timed_out(call_timeout))? {

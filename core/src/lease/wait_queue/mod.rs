@@ -68,7 +68,10 @@ pub(super) async fn wait(acquire: &mut AcquireState<'_>, subscriptions: Vec<Subs
         };
         tokio::select! {
             biased;
-            () = expired(acquire.wait_deadline) => break waiter.timeout_reason(acquire.last_failure),
+            () = expired(acquire.wait_deadline) => {
+                waiter.time_out_late_requests();
+                break waiter.timeout_reason(acquire.last_failure);
+            }
             Some((server, (request, result))) = waiter.in_flight.next() => waiter.on_result(server, request, result),
             (server, message) = waiter.mailbox.recv() => waiter.on_message(server, message),
             () = subscription_changed => {}

@@ -107,6 +107,15 @@ impl<'a> Waiter<'a> {
         self.in_flight.push(server, Box::pin(async move { (request, response.await) }));
     }
 
+    /// Counts a request that is past its timeout as failed, so that an outage is not reported as a busy lock.
+    pub(super) fn time_out_late_requests(&mut self) {
+        for (entry, backend) in self.entries.iter_mut().zip(&self.client.backends) {
+            if entry.in_flight.is_some() && backend.awaits_late_reply() {
+                entry.last_result = Some(Err(BackendError::timed_out(backend.timeout())));
+            }
+        }
+    }
+
     /// Returns why the wait expired without a lease. The failure from `before` the wait stands for servers that have not replied since.
     pub(super) fn timeout_reason(&self, before: AttemptFailure) -> AttemptFailure {
         let (was_busy, need) = (matches!(before, AttemptFailure::Busy { .. }), votes::majority(self.entries.len()));
