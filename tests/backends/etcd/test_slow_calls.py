@@ -81,11 +81,12 @@ def test_a_waiter_uses_the_late_result_of_its_call(server, member, client, conne
 
 
 @pytest.mark.slow
-def test_a_wait_that_ends_during_a_late_call_is_unavailable(server, member, client, connect, pool):
+@pytest.mark.parametrize("wait", [12, 13.5], ids=["while it runs", "after it is abandoned"])
+def test_a_wait_that_ends_after_a_call_became_late_is_unavailable(wait, server, member, client, connect, pool):
     holder, began = connect().acquire("job"), time.monotonic()
-    waiter = pool.submit(client.acquire, "job", wait=12)
+    waiter = pool.submit(client.acquire, "job", wait=wait)
     eventually(lambda: server.waiting(KEY))
-    # The call that the release causes is late for the last 4 s of the wait.
+    # The call that the release causes is late 1 s after it, and is abandoned 6 s after it.
     eventually(lambda: time.monotonic() > began + 7)
     member.before[KEY.encode()] = member.accepts_logins.wait
     holder.release()

@@ -290,7 +290,11 @@ impl<S: DatabaseSession> Executor<S> {
         let mut result = process.timeout_at(began + call_timeout, &mut receiver).await;
         if result.is_none() && operation.accepts_late_result && used.overdue.was_responsive_since(began) {
             let _late = self.late_calls.enter();
-            result = Some(receiver.await);
+            match receiver.await {
+                // A resend would hide the failure from the caller for even longer.
+                Ok(Err(error)) if !error.permanent => return Err(error),
+                late => result = Some(late),
+            }
         }
         match result.and_then(Result::ok).ok_or_else(|| BackendError::timed_out(call_timeout))? {
             Err(refusal) if refusal.permanent && Box::pin(self.connector.give_up_if_login_changed(&used)).await => {
