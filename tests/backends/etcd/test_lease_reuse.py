@@ -288,7 +288,6 @@ def test_reuse_stops_behind_the_grpc_proxy(server: Etcd, connect: Connect, grpc_
     eventually(lambda: seconds_left(server, leases[-1]) < 0)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("has_election", [False, True])
 def test_a_late_keep_alive_after_a_slow_write_counts_unless_the_leader_has_changed(has_election, start_server, connect, stack):
     """The write takes 6 s, and the client waits as long again for the keep-alive."""
