@@ -369,13 +369,13 @@ beside() {
     [ $failed = 0 ] || fail "a step above"
 }
 
-# `make test` runs the fast half, and `make test-all` both.
+# `make test` runs the fast half, and `make test-all` both and `leaks`.
 fast() {
     beside scenarios exports header readme behaviour atomic transaction rate_limit uses memory request cancel faults process guest daemon \
         loops scopes ending scheduled completion_queue non_blocking abandon monitoring libuv_daemon
 }
-slow() { beside scenarios_on_backends null static install archive hosts leaks; ten_thousand_calls; }
+slow() { beside scenarios_on_backends null static install archive hosts; ten_thousand_calls; }
 
-[ $# -gt 0 ] || set -- fast slow
+[ $# -gt 0 ] || set -- fast slow leaks
 steps "$@"
 echo "bindings-c: all steps passed"

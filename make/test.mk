@@ -5,10 +5,10 @@
 # free-threaded belongs there too, because it replaces the Python module that the demo builds.
 LANES := "rust-fast outside-fast" "node-fast c-fast python-fast compatibility-fast"
 BEHIND := "lint header sim-fast"
-# The other lanes start when the first two have ended, and operations runs alone: dozens of servers, an emulator, Wine or an unoptimized core
-# would break the time bounds of other tests. The first idle lane compiles for them in advance, and the second may continue beside them.
+# The other lanes start when the first two have ended, and c-leaks and operations run alone: valgrind, dozens of servers, an emulator, Wine
+# or an unoptimized core would break time bounds. The first idle lane compiles for them in advance, and the second may continue beside them.
 SLOW_LANES := "python-slow node-slow outside-slow rust-slow model" "faults c-slow compatibility-slow java demo examples bench worker-threads free-threaded runtimes" \
-  "@model @runtimes operations @cross-build portable @windows-build windows-run" "@operations @cross-build musl arm64"
+  "@model @runtimes c-leaks operations @cross-build portable @windows-build windows-run" "@operations @cross-build musl arm64"
 SLOW_BEHIND := "cross-build windows-build" "sim mutants platforms docs git-url workflows @cross-build packages compatibility-rust"
 
 .PHONY: test
