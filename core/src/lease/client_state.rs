@@ -1,6 +1,7 @@
 //! A client's state in one process, and its graceful shutdown: on `close`, at exit, and on a signal.
 
 use super::{abandoned::ExitRelease, held_lock::HeldLock, registry::Registry};
+use crate::net::adaptive_timeout::SINGLE_SERVER_TIMEOUT;
 use crate::options::{Caller, MAX_DURATION};
 use crate::runtime::{Process, events, interrupt::InterruptMark, owner_thread::OwnerThread, sync::Locked};
 use crate::runtime::{ShutdownCause, ShutdownHook};
@@ -11,6 +12,9 @@ use std::{mem::ManuallyDrop, ops::Deref, time::Duration};
 
 /// Of the leases that are lost when the client closes, this many get a warning of their own.
 const MAX_LOSS_WARNINGS: usize = 10;
+
+/// The least time that `close` allows for running calls to end. A cancelled call may need its reply, and then a second request to undo it.
+const MIN_TIME_TO_UNDO: Duration = SINGLE_SERVER_TIMEOUT.saturating_mul(2);
 
 /// A client's connections, leases and waiters. It dereferences to its `ClientContext`.
 pub(crate) type ClientState = Registry<HeldLock>;
@@ -141,17 +145,17 @@ impl ClientState {
             .await;
         drop(guard);
         let still_held = self.leases_where(HeldLock::held).len();
+        // Background requests are already on their way, so they get only as long as a healthy server takes.
+        let timeout = self.backends.iter().map(|backend| backend.timeout()).max().unwrap_or_default();
         let flushed = async {
-            self.wait_idle(still_held).await;
-            join_all(self.backends.iter().map(|backend| backend.flushed())).await;
+            let _ = tokio::time::timeout(timeout.max(MIN_TIME_TO_UNDO), self.wait_idle(still_held)).await;
+            let _ = tokio::time::timeout(timeout, join_all(self.backends.iter().map(|it| it.flushed()))).await;
         };
         // A lock that stays taken still needs its connection, and the registration that names its holder.
         let disconnects = still_held == 0 && !self.abandoned.awaits_holder();
         let unused = || self.backends.iter().filter(|_| disconnects);
         let unregistered = join_all(unused().map(|backend| backend.unregister()));
-        // The releases and rollbacks in flight get as long as one request may take.
-        let timeout = self.backends.iter().map(|backend| backend.timeout()).max().unwrap_or_default();
-        let _ = tokio::time::timeout(timeout, join(flushed, unregistered)).await;
+        let _ = join(flushed, tokio::time::timeout(timeout, unregistered)).await;
         if disconnects {
             self.advance_to(Stage::Disconnected);
             self.backends.iter().for_each(|backend| backend.close());
