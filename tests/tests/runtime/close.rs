@@ -5,7 +5,7 @@ use futures_util::future::try_join_all;
 use quorlock::blocking::Client;
 use quorlock::{ErrorKind, LostReason, Rate, RunOnceOptions, Wait};
 use quorlock_tests::{
-    Proxy, Server, events, eventually, in_subprocess, leftover_keys, ms, options_for_ttl, queue_length, run,
+    Server, events, eventually, in_subprocess, leftover_keys, ms, options_for_ttl, queue_length, run,
     wait_until_held_on_all,
 };
 use std::sync::mpsc;
@@ -240,7 +240,7 @@ fn an_awaited_drain_leaves_the_lock_of_a_future_in_the_same_task() {
 #[test]
 fn a_release_after_close_is_retried_through_an_outage() {
     let server = Server::start();
-    let proxy = Proxy::start(server.address(), &[]);
+    let proxy = server.proxy();
     let client = Client::new(proxy.url()).unwrap();
     let lease = client.lock("order").ttl(ms(600_000)).acquire().unwrap();
     on_another_thread(|| client.close(ms(0))).unwrap();

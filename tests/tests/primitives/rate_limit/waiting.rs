@@ -6,7 +6,7 @@ use crate::primitives::rate_limit::support::{
 use crate::support::client;
 use futures_util::future::join_all;
 use quorlock::{Client, ErrorKind, Rate, RateLimit, Wait};
-use quorlock_tests::{Proxy, Server, eventually, in_subprocess, ms, run};
+use quorlock_tests::{Server, eventually, in_subprocess, ms, run};
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 
@@ -151,6 +151,25 @@ fn refilled_gaps_never_exceed_the_limit() {
     }
 }
 
+#[test]
+fn close_returns_a_reservation_whose_reply_is_still_on_its_way() {
+    let server = Server::start();
+    let proxy = server.proxy();
+    let client = Client::new([proxy.url()]).unwrap();
+    let observer = limiter(std::slice::from_ref(&server), per_hour(10), false);
+    run(async {
+        let closing = client.rate_limit("api", per_hour(10)).unwrap();
+        assert!(closing.take(10).await.unwrap().allowed);
+        // Slower than the round trip that the client has measured, but within its request timeout.
+        proxy.delay(ms(150));
+        let wait = async move { closing.acquire(10, Wait::Forever).await };
+        let wait = observe(std::slice::from_ref(&server), false, || tokio::spawn(wait));
+        client.close(ms(0)).await.unwrap();
+        assert_eq!(wait.await.unwrap().unwrap_err().kind(), ErrorKind::Closed);
+        assert!(retry_after(&observer).await <= 6 * MINUTE, "the next token is still behind the reservation");
+    });
+}
+
 mod slow {
     use super::*;
 
@@ -209,23 +228,4 @@ mod slow {
             assert!(began.elapsed() + CLOCKS >= ms(5 * (admitted - 1)), "{admitted} in {:?}", began.elapsed());
         });
     }
-}
-
-#[test]
-fn close_returns_a_reservation_whose_reply_is_still_on_its_way() {
-    let server = Server::start();
-    let proxy = Proxy::start(server.address(), &[]);
-    let client = Client::new([proxy.url()]).unwrap();
-    let observer = limiter(std::slice::from_ref(&server), per_hour(10), false);
-    run(async {
-        let closing = client.rate_limit("api", per_hour(10)).unwrap();
-        assert!(closing.take(10).await.unwrap().allowed);
-        // Slower than the round trip that the client has measured, but within its request timeout.
-        proxy.delay(ms(150));
-        let wait = async move { closing.acquire(10, Wait::Forever).await };
-        let wait = observe(std::slice::from_ref(&server), false, || tokio::spawn(wait));
-        client.close(ms(0)).await.unwrap();
-        assert_eq!(wait.await.unwrap().unwrap_err().kind(), ErrorKind::Closed);
-        assert!(retry_after(&observer).await <= 6 * MINUTE, "the next token is still behind the reservation");
-    });
 }
