@@ -45,19 +45,22 @@ test-cli: $(CLI_NEEDS) ## test the `quorlock` command: the static binary, and th
 test-integrations: $(INTEGRATIONS_NEED) ## test quorlock with redis-py's own lock tests, frameworks, OpenTelemetry and Prometheus
 	$(PYTEST_SUITES) tests/integrations
 
-# One pytest run for all three, so that their tests fill each other's waits.
-OUTSIDE := tests/backends tests/cli tests/integrations
-
-.PHONY: test-outside test-outside-fast test-outside-slow
+.PHONY: test-outside test-outside-fast test-backends-fast test-cli-fast test-outside-slow
 test-outside: lint-python test-outside-fast test-outside-slow ## run test-backends, test-cli and test-integrations
 
-test-outside-fast: $(OUTSIDE_NEEDS) ## the part of test-outside that is in `make test`
-	$(PYTEST_SUITES) $(OUTSIDE) tests/tools -m 'not slow'
+test-outside-fast: test-backends-fast test-cli-fast ## the part of test-outside that is in `make test`
+
+test-backends-fast: $(OUTSIDE_NEEDS) ## the parts of test-backends and test-integrations that are in `make test`
+	$(PYTEST_SUITES) tests/backends tests/integrations -m 'not slow'
 	$(PYTHON) tests/backends/mutants.py --check
 
+test-cli-fast: $(OUTSIDE_NEEDS) ## the part of test-cli that is in `make test`, and the tests of tools/
+	$(PYTEST_SUITES) tests/cli tests/tools -m 'not slow'
+
+# One pytest run for all three, so that their tests fill each other's waits.
 test-outside-slow: $(BACKENDS_NEED) $(INTEGRATIONS_NEED) ## the rest of test-outside
 	@$(MAKE) cli PROFILE=ci
-	$(PYTEST_SUITES) $(OUTSIDE) -m slow
+	$(PYTEST_SUITES) tests/backends tests/cli tests/integrations -m slow
 	$(TARGET)/test-python/bin/python -B bench/on_stores.py $(if $(BEFORE),--before $(BEFORE)/env/ours-py/bin/python) 2
 
 # The events mostly wait, so several backends run at a time.

@@ -3,7 +3,9 @@
 # tools/parts.sh runs the lanes concurrently, and the parts of a lane in order. The BEHIND lanes have idle priority, for parts without
 # deadlines. c, examples, demo, faults, bench and worker-threads must share a lane, because they replace or install the C library in target/ci.
 # free-threaded belongs there too, because it replaces the Python module that the demo builds.
-LANES := "rust-fast outside-fast" "node-fast c-fast python-fast compatibility-fast"
+# cli-fast waits for the bindings, whose tests have time bounds. It starts each program in a session of its own, and Linux (autogroup
+# scheduling) gives each session as much processor time as all other tests together.
+LANES := "rust-fast backends-fast @python-fast cli-fast" "node-fast c-fast python-fast compatibility-fast"
 BEHIND := "lint header sim-fast"
 # The other lanes start when the first two have ended, and c-leaks and operations run alone: valgrind, dozens of servers, an emulator, Wine
 # or an unoptimized core would break time bounds. The first idle lane compiles for them in advance, and the second may continue beside them.
