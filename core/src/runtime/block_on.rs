@@ -4,6 +4,7 @@ use crate::runtime::Process;
 use crate::runtime::executor::{self, IS_BLOCKING};
 use crate::runtime::sync::Locked;
 use crate::runtime::sys::{Parker, Poller};
+use std::cell::Cell;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
@@ -40,6 +41,7 @@ fn block_with_checks<F: Future, E>(
         loop {
             *thread.state.locked() = State::Awake;
             if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
+                blocking.ensure_polled();
                 return Ok(output);
             }
             if !blocking.sleep_until_woken(&thread, next_check) {
@@ -96,13 +98,25 @@ impl Wake for ThreadWaker {
 struct BlockingGuard {
     driving: Option<(&'static Process, &'static Poller)>,
     was_blocking: bool,
+    has_polled: Cell<bool>,
 }
 
 impl BlockingGuard {
     fn enter() -> BlockingGuard {
         let process = Process::existing().filter(|p| p.executor.can_run_on_this_thread() && !executor::in_task());
         let driving = process.and_then(|process| Some((process, process.reactor.begin_blocking()?)));
-        BlockingGuard { driving, was_blocking: IS_BLOCKING.replace(true) }
+        BlockingGuard { driving, was_blocking: IS_BLOCKING.replace(true), has_polled: Cell::new(false) }
+    }
+
+    /// Polls the sockets if the call has ended without doing so. A loop of such calls, like retries during an outage, is the driver almost
+    /// all the time, and would keep every other thread from reading them.
+    fn ensure_polled(&self) {
+        if let Some((process, _)) = self.driving
+            && !self.has_polled.get()
+            && process.is_current_cached()
+        {
+            process.poll_io();
+        }
     }
 
     /// Sleeps until `thread` is woken. Returns false if a signal or the deadline comes first.
@@ -121,6 +135,7 @@ impl BlockingGuard {
                 }
                 poller.reset();
                 process.poll_io();
+                self.has_polled.set(true);
             }
         }
         true

@@ -1,5 +1,6 @@
 //! The library inside its host process.
 
+mod blocking_calls;
 mod callbacks;
 mod close;
 mod event_loops;
