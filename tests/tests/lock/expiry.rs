@@ -6,9 +6,10 @@ use quorlock::blocking::{Client, Lease};
 use quorlock::log::Level;
 use quorlock::{ErrorKind, LostReason, MemoryServer};
 use quorlock_tests::{
-    Monitor, PipedProcess, RecordedCommand, Server, Source, as_lock_user, boot_time, events, eventually, leftover_keys,
-    ms, options_for_ttl, wait_until_held_on_all,
+    Monitor, PipedProcess, RecordedCommand, Server, Source, as_lock_user, boot_time, events, eventually, in_subprocess,
+    leftover_keys, ms, options_for_ttl, wait_until_held_on_all,
 };
+use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 /// Expires these locks now. A real server's clock cannot be set, so the test of a clock jump uses `memory://`.
@@ -21,6 +22,18 @@ fn expire(server: &Server, names: &[&str]) {
 
 fn take(client: &Client, name: &str, ttl: Duration, renew: bool) -> Lease {
     client.lock(name).ttl(ttl).renew(renew).acquire().unwrap()
+}
+
+/// Blocks the thread that runs the timers, as a loaded machine can, until the result is dropped. Blocking calls still get their replies.
+fn stall_timers() -> mpsc::Sender<()> {
+    let ((resume, resumed), (stall, stalled)) = (mpsc::channel(), mpsc::channel());
+    let block = async move {
+        stall.send(()).unwrap();
+        let _ = resumed.recv_timeout(ms(10_000));
+    };
+    let _task = quorlock::bridge::spawn(async { drop(tokio::spawn(block)) }, drop);
+    stalled.recv().unwrap();
+    resume
 }
 
 /// Returns the clients' commands that mention `key`.
@@ -98,6 +111,30 @@ fn a_process_suspended_past_its_ttl_reports_the_loss_on_resume() {
     worker.send_line("release");
     assert!(worker.read_line().unwrap().ends_with(" lost"));
     assert!(worker.finish());
+}
+
+#[test]
+fn a_reply_after_the_deadline_does_not_report_an_expired_lock_as_taken() {
+    in_subprocess(|_| {
+        let server = Server::start();
+        let client = Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap();
+        for (lock, reason) in [
+            (client.lock("a").ttl(ms(2000)), LostReason::Expired),
+            (client.lock("b").max_hold(ms(2000)).ttl(ms(60_000)), LostReason::MaxHold),
+        ] {
+            let lease = lock.wait(ms(10_000)).acquire().unwrap();
+            let _timers = stall_timers();
+            server.freeze();
+            let error = std::thread::scope(|scope| {
+                scope.spawn(|| {
+                    std::thread::sleep(ms(2100));
+                    server.thaw();
+                });
+                lease.confirm().unwrap_err()
+            });
+            assert_eq!(lease.lost_reason(), Some(reason), "{error}");
+        }
+    });
 }
 
 #[test]

@@ -124,7 +124,10 @@ impl HeldLock {
 
     /// Ends the lease because a request sent at `sent` found that the lock is no longer ours.
     pub(super) fn on_missing(&self, sent: Moment) {
-        self.lose(LostReason::Taken);
+        // After the deadline the lock may just have expired, so `held` records the reason.
+        if self.held() {
+            self.lose(LostReason::Taken);
+        }
         self.client.recheck.lock_missing(sent);
     }
 
