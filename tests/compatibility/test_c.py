@@ -75,7 +75,7 @@ def symbol_breaks(release, library):
 
 
 def cxx_breaks(tree):
-    return compiler_errors(tree, "g++", "-std=c++17", Path(__file__).with_name("released.cc"))
+    return compiler_errors(tree, "g++", "-std=c++17", Path(__file__).with_name("released_10eea2c9.cc"))
 
 
 @pytest.mark.parametrize("release", RELEASES)
@@ -118,7 +118,7 @@ def test_a_missing_symbol_and_a_new_soname_are_reported(released, tmp_path):
 
 @pytest.mark.slow
 def test_cxx_breaks_are_reported(tmp_path):
-    assert cxx_breaks(extract("6549c9c", tmp_path)) == []
+    assert cxx_breaks(extract("10eea2c9", tmp_path)) == []
     edit(
         tmp_path / "include/quorlock.hpp",
         ("void confirm()", "void verify()"),
