@@ -7,6 +7,11 @@ $(SEMVER_CHECKS): | setup-build
 	env -u CARGO_TARGET_DIR cargo install --quiet --locked --debug --root $(dir $(@D)) cargo-semver-checks@$(SEMVER_CHECKS_VERSION) \
 	  --config profile.dev.debug=false --config profile.dev.incremental=false --config 'profile.dev.package."*".opt-level=0'
 
+$(TARGET)/japicmp/.made: tests/compatibility/pom.xml | setup-java
+	rm -rf $(@D)
+	mvn --batch-mode --quiet -f $< org.apache.maven.plugins:maven-dependency-plugin:3.9.0:copy-dependencies -DoutputDirectory=$(abspath $(@D))
+	@touch $@
+
 COMPATIBILITY_NEEDS := setup-cxx $(TARGET)/test-python/.$(PROFILE) $(BUILT)/libquorlock.so npm bindings-node/node_modules/.made
 COMPATIBILITY := QUORLOCK_BUILT=$(BUILT) $(TARGET)/test-python/bin/python -m pytest -q
 RUST_API := tests/compatibility/test_rust.py
@@ -17,7 +22,7 @@ test-compatibility: test-compatibility-fast test-compatibility-slow test-compati
 test-compatibility-fast: $(COMPATIBILITY_NEEDS) ## the part of test-compatibility that is in `make test`
 	$(COMPATIBILITY) tests/compatibility -m 'not slow'
 
-test-compatibility-slow: $(COMPATIBILITY_NEEDS) ## the rest of test-compatibility, except Rust
+test-compatibility-slow: $(COMPATIBILITY_NEEDS) $(TARGET)/japicmp/.made ## the rest of test-compatibility, except Rust
 	$(COMPATIBILITY) tests/compatibility -m slow --ignore $(RUST_API)
 
 # This needs no package of quorlock, so it has its own pytest and can run in an idle lane.
