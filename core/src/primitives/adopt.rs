@@ -16,7 +16,7 @@ use crate::lease::grant::{Granted, presence_flags};
 use crate::lease::handle::Lease;
 use crate::lease::held_lock::HeldLock;
 use crate::lease::rollback::TentativeToken;
-use crate::options::{Caller, LockOptions};
+use crate::options::{Caller, LockOptions, Wait};
 use crate::primitives::lock_delay;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::context::closed_error;
@@ -37,7 +37,7 @@ pub(crate) async fn adopt(handle: &ClientHandle, export: &str) -> Result<Lease> 
     let adopt = |client: Arc<ClientState>| async move {
         let lease = replace_token(&client, &export, keys, &Caller::default()).await?;
         if export.mode == Mode::Exclusive && !export.lock_delay.is_zero() {
-            lock_delay::record(lease.first_lock(), export.lock_delay).await?;
+            lock_delay::record(lease.first_lock(), export.lock_delay, Wait::Forever).await?;
         }
         Ok(lease)
     };

@@ -15,6 +15,7 @@ use crate::primitives::{lock_delay, scoped};
 use crate::runtime::events;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// Options for a leader election. `None` selects the default.
 #[derive(Debug, Clone, Default)]
@@ -69,17 +70,24 @@ impl Election {
     async fn campaign_with(&self, lock: &Lock) -> Result<Lease> {
         let delay = lock.release_delay;
         lock.refuse_reentry()?;
+        let started = Instant::now();
+        let mut lease = lock.acquire().await?;
+        if delay.is_zero() {
+            return Ok(lease);
+        }
+        let (_, settings) = lock.resolve()?;
+        let remaining_wait = || match settings.wait {
+            Wait::For(timeout) => Wait::For(timeout.saturating_sub(started.elapsed())),
+            Wait::Forever => Wait::Forever,
+        };
         loop {
-            let lease = lock.acquire().await?;
-            if delay.is_zero() {
-                return Ok(lease);
-            }
-            let held = lease.first_lock().clone();
-            match lock.handle.run(self.name(), |_| async move { lock_delay::record(&held, delay).await }).await {
+            let (held, wait) = (lease.first_lock().clone(), remaining_wait());
+            match lock.handle.run(self.name(), |_| async move { lock_delay::record(&held, delay, wait).await }).await {
                 // The lease was lost before the term began, so campaign again.
-                Err(error) if error.kind() == ErrorKind::Lost => {}
+                Err(error) if error.kind() == ErrorKind::Lost => drop(lease),
                 recorded => return recorded.map(|()| lease),
             }
+            lease = lock.clone().wait(remaining_wait()).acquire().await?;
         }
     }
 

@@ -28,7 +28,8 @@ pub(super) fn placeholder(fence: u64) -> String {
 }
 
 /// Records `delay` on a majority of the servers, and keeps it there while the lease is held. Fails as Lost if the lease ends first.
-pub(super) async fn record(lock: &Arc<HeldLock>, delay: Duration) -> Result<()> {
+/// It retries during an outage, for `wait` at most.
+pub(super) async fn record(lock: &Arc<HeldLock>, delay: Duration, wait: Wait) -> Result<()> {
     let (client, started) = (&lock.client, lock.client.clock.now());
     let send = move |lock: &HeldLock, backend: &dyn Backend| {
         // The delay begins when the holder learns of the break: at its next renewal, or else at its deadline.
@@ -48,7 +49,8 @@ pub(super) async fn record(lock: &Arc<HeldLock>, delay: Duration) -> Result<()> 
         }
     };
     let remaining = lock.deadline().since(started);
-    Retry::new(client, Wait::For(remaining), remaining).run(write).await?;
+    let timeout = if let Wait::For(timeout) = wait { timeout.min(remaining) } else { remaining };
+    Retry::new(client, Wait::For(timeout), remaining).run(write).await?;
     side_key::refresh_while_held(lock, send);
     lock.ensure_held()
 }

@@ -19,10 +19,11 @@ use crate::lease::handle::Lease;
 use crate::lease::held_lock::HeldLock;
 use crate::lease::rollback::TentativeToken;
 use crate::options::{LockSettings, Wait};
+use crate::quorum::retry::Retry;
 use crate::quorum::votes;
 use crate::runtime::executor;
 use crate::runtime::interrupt::InterruptMark;
-use futures_util::future::{join_all, try_join_all};
+use futures_util::future::{FutureExt, join_all, try_join_all};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -41,7 +42,9 @@ pub(super) async fn acquire(
     let keys: Vec<_> = locks.iter().map(|(_, keys)| keys.lock.as_str()).collect();
     if let [backend] = &client.backends[..]
         && backend.multi_lock(&keys).is_some()
-        && let Some(lease) = try_acquire_atomically(client, &locks, &keys, settings).await?
+        && let Some(lease) = within_wait(client, settings, try_acquire_atomically(client, &locks, &keys, settings))
+            .await
+            .map_err(|error| error.with_name(&locks[0].0))??
     {
         return Ok(lease);
     }
@@ -87,6 +90,16 @@ pub(super) async fn acquire(
             return result.map(|()| lease);
         }
     }
+}
+
+/// Runs `attempt`, but waits for a server that stalls only until the wait expires. That counts as a failed acquire.
+async fn within_wait<T>(client: &ClientState, settings: &LockSettings, attempt: impl Future<Output = T>) -> Result<T> {
+    let started = client.clock.now();
+    let result = Retry::new(client, settings.wait, settings.ttl).run_attempt(attempt.map(Ok)).await;
+    result.map_err(|error| {
+        client.counters.start_acquire(|| client.clock.now().since(started)).finish(Some(error.kind()));
+        error.with_label(settings.label.as_deref())
+    })
 }
 
 /// Raises locks that were acquired one by one to a common fence, and starts their TTL and `max_hold`.

@@ -54,7 +54,7 @@ impl<'a> Retry<'a> {
     }
 
     /// Runs one attempt. A single server that stalls is awaited only until the deadline, but a healthy one always has time to reply.
-    async fn run_attempt<T>(&self, attempt: impl Future<Output = Result<T>>) -> Result<T> {
+    pub(crate) async fn run_attempt<T>(&self, attempt: impl Future<Output = Result<T>>) -> Result<T> {
         let Some(deadline) = self.deadline.filter(|_| self.cancels_attempts) else { return attempt.await };
         let (backend, started) = (&self.context.backends[0], Instant::now());
         // One timeout is for a new connection, and one for the reply.
