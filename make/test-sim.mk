@@ -18,15 +18,22 @@ ON_CI_DEPENDENCIES = RUSTC_WRAPPER=$(CURDIR)/tests/sim/rustc.sh cargo $(1) --qui
 # This runs the mutated copy of the core with no mutant active, which saves a second build.
 .PHONY: test-sim
 test-sim: setup-build ## lint the simulation, and run SEEDS of it
-	$(call ON_CI_DEPENDENCIES,clippy) -- -D warnings
+	$(call ON_CI_DEPENDENCIES,clippy) --all-targets -- -D warnings
 	$(PYTHON) tests/sim/mutants.py --none search $(FIRST) $(SEEDS)
 	$(PYTHON) tests/sim/mutants.py --none search $(FIRST_JOB_SEED) 60
 	$(PYTHON) tests/sim/mutants.py --none search $(FIRST_SCHEDULED_SEED) 60
 
-# Compiling costs far more than running a few seeds. So this builds without optimization.
+# Compiling costs far more than running the cases or a few seeds. So they share a build without optimization.
+UNOPTIMIZED_CORE := --config profile.ci.package.quorlock.opt-level=0
+
+# Each simulated process keeps a file descriptor until all cases have ended.
+.PHONY: test-sim-cases
+test-sim-cases: setup-build ## run the scripted cases on the simulated clock, or those whose names contain CASE
+	ulimit -Sn "$$(ulimit -Hn)"; $(call ON_CI_DEPENDENCIES,test) $(UNOPTIMIZED_CORE) --test cases $(CASE)
+
 .PHONY: test-sim-fast
 test-sim-fast: setup-build ## run a few seeds of the simulation (FAST_SEEDS=8) on a build that is quick to compile
-	$(call ON_CI_DEPENDENCIES,build) --config profile.ci.package.quorlock.opt-level=0
+	$(call ON_CI_DEPENDENCIES,build) $(UNOPTIMIZED_CORE)
 	$(or $(CARGO_TARGET_DIR),$(TARGET))/ci/quorlock-sim search 0 $(FAST_SEEDS)
 
 .PHONY: mutants

@@ -23,12 +23,17 @@ impl Process {
         self.0.spawn(work);
     }
 
+    /// Makes this the current process, on which the core's functions run.
+    pub fn enter(self) {
+        runtime::SIMULATED.set(Some(self.0));
+        sys::MACHINE.set(Some(self.1));
+    }
+
     /// Waits until a task is ready, and returns a function that polls it once. That function also makes this the current process.
     pub async fn next_step(self) -> impl FnOnce() {
         let runnable = self.0.executor.next_runnable().await;
         move || {
-            runtime::SIMULATED.set(Some(self.0));
-            sys::MACHINE.set(Some(self.1));
+            self.enter();
             runnable.run();
         }
     }

@@ -65,7 +65,8 @@ fn rank(level: Level) -> i32 {
 /// Returns whether events of this level may have a consumer. Calls no user code.
 pub(crate) fn enabled(level: Level) -> bool {
     match HOOK_RANK.load(Ordering::Relaxed) {
-        _ if cfg!(quorlock_sim) => false,
+        // The simulation has no log thread.
+        _ if cfg!(quorlock_sim) && !HOOK_IS_NONBLOCKING.load(Ordering::Relaxed) => false,
         // Without a subscriber, `tracing` may still pass events to the `log` crate.
         0 => level <= Level::INFO || level <= LevelFilter::current(),
         lowest => rank(level) >= lowest,

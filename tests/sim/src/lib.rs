@@ -1,6 +1,8 @@
 //! A deterministic simulation of the core and its scripts under faults, in virtual time. A seed determines a `plan`, the `world` runs it,
-//! and the `checker` verifies the resulting `history`.
+//! and the `checker` verifies the resulting `history`. A scripted [`case`] runs in the same world.
 #![cfg(quorlock_sim)]
+
+pub mod case;
 
 mod checker;
 mod clock;

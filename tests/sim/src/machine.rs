@@ -11,7 +11,10 @@ use futures_util::future::BoxFuture;
 use quorlock::{Lease, sim};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Weak;
+use std::task::ready;
 use tokio::io::DuplexStream;
 use tokio::task::spawn_local;
 
@@ -19,6 +22,7 @@ pub struct Machine {
     /// The process's number in the plan. A process that replaces a killed one has the same number.
     pub instance: usize,
     pub system: &'static System,
+    pub core: sim::Process,
     pub paused_until: Us,
     /// Faults that wait for a trigger, each with the number of triggers that it still skips.
     pub pending_faults: Vec<(Fault, u32)>,
@@ -69,19 +73,25 @@ impl Machine {
 impl World {
     /// Starts a process with its workers.
     pub fn boot(&mut self, instance: usize) {
+        let process = self.start_process(instance);
+        workers::of(self.plan, process).for_each(|worker| self.machines[process].core.spawn(worker));
+    }
+
+    /// Starts a process that runs nothing yet, and returns its number.
+    pub fn start_process(&mut self, instance: usize) -> usize {
         let process = self.machines.len();
         let mut rng = seeded_rng(self.plan.seed, "machine", process);
         let mut clock = self.plan.clock(&mut rng);
         clock.offset += self.plan.clock_error(instance);
         let system = &*Box::leak(Box::new(System { process, clock, stepped: Cell::new(0), rng: RefCell::new(rng) }));
         let core = sim::Process::on(system);
-        workers::of(self.plan, process).for_each(|worker| core.spawn(worker));
         let (paused_until, pending_faults, slow, partitioned_until, rejected, calls) = Default::default();
         let workers = self.plan.workers;
         spawn_local(tokio::task::unconstrained(run(process, core)));
         self.machines.push(Machine {
             instance,
             system,
+            core,
             paused_until,
             pending_faults,
             slow,
@@ -90,6 +100,7 @@ impl World {
             workers,
             calls,
         });
+        process
     }
 
     /// Ends the process immediately, without running any destructor.
@@ -117,6 +128,13 @@ impl World {
         Some(Fault { process, ..pending_faults.remove(index).0 })
     }
 
+    fn after_poll(&mut self, process: usize) {
+        self.read_deadlines(process);
+        if let Some(fault) = self.trigger(process, &[Kind::Pause, Kind::Kill]) {
+            self.inject(fault);
+        }
+    }
+
     /// Records the deadlines of a process that have changed.
     pub fn read_deadlines(&mut self, process: usize) {
         let (Machine { calls, system, .. }, mut changed) = (&mut self.machines[process], Vec::new());
@@ -136,18 +154,29 @@ impl World {
     }
 }
 
+/// Runs `work` as a part of the process, so it is not polled while the process is paused. Its leases belong to the calling tokio task.
+pub async fn run_in<T>(process: usize, work: impl Future<Output = T>) -> T {
+    let (mut work, mut pause) = (pin!(work), None);
+    poll_fn(|cx| {
+        let resumed = || Box::pin(until(move |world| world.machines[process].paused_until));
+        ready!(pause.get_or_insert_with(resumed).as_mut().poll(cx));
+        pause = None;
+        with(|world| world.machines[process].core).enter();
+        let polled = work.as_mut().poll(cx);
+        with(|world| world.after_poll(process));
+        polled
+    })
+    .await
+}
+
+/// Runs the core's own tasks.
 async fn run(process: usize, core: sim::Process) {
     let (mut since, mut steps) = (0, 0);
     loop {
         let step = core.next_step().await;
         until(|world| world.machines[process].paused_until).await;
         step();
-        with(|world| {
-            world.read_deadlines(process);
-            if let Some(fault) = world.trigger(process, &[Kind::Pause, Kind::Kill]) {
-                world.inject(fault);
-            }
-        });
+        with(|world| world.after_poll(process));
         steps += 1;
         if steps % 100_000 == 0 {
             assert!(std::mem::replace(&mut since, now()) < now(), "a task spins");

@@ -67,10 +67,7 @@ impl World {
             Kind::NoReplicas => self.nodes.iter_mut().for_each(|node| node.lacks_replicas_until = end),
             Kind::MoveName => self.fail_over(node, lasts, 0),
             _ => {
-                // From now on, nothing reaches the replica or the disk.
-                let server = &mut self.nodes[node];
-                server.lags_until = server.lags_until.max(end + MS);
-                server.saved = (server.engine.keyspace.keys.clone(), end / SECOND);
+                self.nodes[node].stall_copies(end);
                 after(lasts, move |world| world.lose_recent_writes(node));
             }
         }

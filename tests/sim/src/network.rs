@@ -85,7 +85,7 @@ impl World {
         let Connection { process, node, rng, .. } = &mut self.connections[id];
         let (until, by) = self.machines[*process].slow[*node];
         let most = self.plan.latency + if now() < until { by } else { 0 };
-        now() + rng.i64(least / MS..=most / MS) * MS
+        now() + if self.plan.scripted { most } else { rng.i64(least / MS..=most / MS) * MS }
     }
 
     fn partitioned_until(&self, id: usize) -> Us {

@@ -5,9 +5,12 @@ use crate::faults::{Fault, Kind};
 use crate::maintenance::{self, Maintenance};
 use fastrand::Rng;
 
+/// The topology of the Redis servers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Servers {
+    /// One server.
     Single,
+    /// Up to five independent servers.
     Quorum(usize),
     /// A primary and its replica, behind a DNS name that follows failovers.
     DnsName,
@@ -77,6 +80,8 @@ pub struct Plan {
     pub maintenance: Maintenance,
     /// No work and no fault starts after this time.
     pub end: Us,
+    /// Whether this is a scripted case. Its clocks are exact, and every message takes exactly `latency`.
+    pub scripted: bool,
 }
 
 pub fn pick<T: Copy>(rng: &mut Rng, of: &[T]) -> T {
@@ -120,6 +125,7 @@ impl Plan {
             malformed_replies: rng.u8(..16) == 0,
             maintenance: Maintenance::of(seed, servers),
             end: 30 * SECOND + 15 * ttl,
+            scripted: false,
         };
         // Each job is a process.
         let plan = if workload == JobLock { Plan { processes: plan.processes + 2, workers: 1, ..plan } } else { plan };
@@ -130,6 +136,32 @@ impl Plan {
         let max_ttl = if ttl > SECOND && one_in(4, "max_ttl") { ttl / 2 } else { ttl };
         let new_deployment = plan.new_deployment.map(|spread| spread.min(max_ttl));
         Plan { max_ttl, new_deployment, clock_ahead: one_in(5, "clock ahead"), ..plan }
+    }
+
+    /// Returns the plan of a scripted case, which has no workers and no random faults.
+    pub fn scripted(servers: Servers) -> Plan {
+        Plan {
+            seed: 0,
+            servers,
+            workload: Workload::Lock,
+            processes: 0,
+            workers: 0,
+            ttl: 30 * SECOND,
+            max_ttl: 60 * SECOND,
+            claim_window: SECOND,
+            delay: 0,
+            restart_guard: None,
+            confirm_replicas: false,
+            mixed_exact_keys: false,
+            new_deployment: None,
+            drift: false,
+            clock_ahead: false,
+            latency: MS,
+            malformed_replies: false,
+            maintenance: Maintenance::Never,
+            end: 0,
+            scripted: true,
+        }
     }
 
     pub fn guards_quorum(&self) -> bool {
@@ -242,6 +274,9 @@ impl Plan {
     }
 
     pub fn clock(&self, rng: &mut Rng) -> Clock {
+        if self.scripted {
+            return Clock { offset: 0, drift_ppm: 0 };
+        }
         let drift_ppm = pick(rng, &[-4900, 0, 4900]);
         Clock { offset: rng.i64(-2 * MS..2 * MS), drift_ppm: if self.drift { drift_ppm } else { 0 } }
     }

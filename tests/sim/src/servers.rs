@@ -35,6 +35,10 @@ pub struct Node {
     pub lags_until: Us,
     /// The send time of the last command that it ran.
     pub last_sent: Us,
+    /// The commands that its ACL forbids.
+    pub denied: Vec<Bytes>,
+    /// In a scripted case: the time and the name of each command or script that it has run.
+    pub commands: Vec<(Us, String)>,
 }
 
 impl Node {
@@ -66,6 +70,8 @@ impl Node {
                 replicated,
                 lags_until,
                 last_sent,
+                denied: Vec::new(),
+                commands: Vec::new(),
             }
         };
         (0..plan.nodes() + sentinels).map(node).collect()
@@ -74,6 +80,12 @@ impl Node {
     pub fn keyspace(&mut self) -> &mut Keyspace {
         self.engine.keyspace.now_us = self.clock.read();
         &mut self.engine.keyspace
+    }
+
+    /// Keeps the writes from now until `end` from the replica and the disk.
+    pub fn stall_copies(&mut self, end: Us) {
+        self.lags_until = self.lags_until.max(end + MS);
+        self.saved = (self.engine.keyspace.keys.clone(), end / SECOND);
     }
 
     pub fn save(&mut self) {
@@ -110,6 +122,10 @@ impl World {
             _ if now() < self.machines[self.connections[id].process].rejected[node] => {
                 Reply::Error("WRONGPASS invalid username-password pair or user is disabled.".to_owned())
             }
+            name if self.nodes[node].denied.contains(&command[0]) => {
+                let name = String::from_utf8_lossy(name).to_lowercase();
+                Reply::Error(format!("NOPERM User default has no permissions to run the '{name}' command"))
+            }
             b"INFO" => self.info(node),
             name if loading && !matches!(name, b"HELLO" | b"CLIENT" | b"SUBSCRIBE" | b"UNSUBSCRIBE") => {
                 Reply::Error("LOADING Redis is loading the dataset in memory".to_owned())
@@ -121,9 +137,14 @@ impl World {
             b"EVAL" | b"EVALSHA" if now() < self.nodes[node].lacks_replicas_until => {
                 Reply::Error("NOREPLICAS Not enough good replicas to write.".to_owned())
             }
-            b"EVAL" | b"EVALSHA" => self.script(id, command),
+            // A scripted case has no checker to read the history.
+            b"EVAL" | b"EVALSHA" if !self.plan.scripted => self.script(id, command),
             _ => self.nodes[node].engine.run(&mut self.lua, id as u64, command),
         });
+        if self.plan.scripted && !matches!(&reply, Reply::Error(why) if why.starts_with("NOSCRIPT")) {
+            let name = self.script_name(command).map_or_else(|| command[0].escape_ascii().to_string(), str::to_owned);
+            self.nodes[node].commands.push((now(), name));
+        }
         if command[0] == b"SUBSCRIBE" && self.serves(node, "a") {
             self.record_event(Event::Subscribed { process: self.connections[id].process, connection: id });
         }
@@ -197,12 +218,20 @@ impl World {
         self.nodes[self.connections[id].node].replicated >= Some(self.connections[id].wrote)
     }
 
+    /// Returns the file name, without directory and extension, of the core's script that this command runs.
+    fn script_name(&mut self, command: &[Bytes]) -> Option<&'static str> {
+        let hash = match &command[0][..] {
+            b"EVAL" => self.lua.load(&command[1]).ok()?,
+            b"EVALSHA" => command[1].clone(),
+            _ => return None,
+        };
+        Some(quorlock::sim::file_of(&hash)?.trim_start_matches("shared/").trim_end_matches(".lua"))
+    }
+
     fn script(&mut self, id: usize, command: &[Bytes]) -> Reply {
         let (node, process, (keys, args)) =
             (self.connections[id].node, self.connections[id].process, script_arguments(command));
-        let hash = if command[0] == b"EVAL" { self.lua.load(&command[1]).expect("Lua") } else { command[1].clone() };
-        let script =
-            quorlock::sim::file_of(&hash).expect("ours").trim_start_matches("shared/").trim_end_matches(".lua");
+        let script = self.script_name(command).expect("ours");
         let locks: Vec<_> = match script {
             "take_all" => keys.iter().step_by(4).zip(&args[2..]).collect(),
             "adopt" => vec![(&keys[0], &args[2])],

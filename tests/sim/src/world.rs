@@ -1,4 +1,4 @@
-//! The state of one run. It lives on one thread, in its own process, and is never dropped.
+//! The state of one run. It lives on a thread of its own, and is never dropped.
 
 use crate::clock::{SECOND, Us, now, sleep};
 use crate::cluster::Slots;
@@ -13,7 +13,7 @@ use crate::servers::Node;
 use quorlock::memory_parts::{Bytes, Interpreter};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use tokio::runtime::{Builder, RngSeed};
+use tokio::runtime::{Builder, RngSeed, UnhandledPanic};
 use tokio::task::{LocalSet, spawn_local};
 
 pub struct World {
@@ -68,9 +68,31 @@ pub async fn until(time: impl Fn(&mut World) -> Us) {
 
 /// Runs a plan to its end. With `show`, prints each event.
 pub fn play(plan: Plan, faults: Vec<Fault>, show: bool) -> &'static mut World {
+    run(plan, show, async {
+        // Clients need time to connect and to load the scripts.
+        with(|world| world.excuse(Guarantee::Availability, SECOND));
+        with(World::deploy);
+        (0..plan.processes).for_each(|instance| with(|world| world.boot(instance)));
+        faults.into_iter().for_each(|fault| after(fault.at, move |world| world.begin(fault)));
+        sentinels::start_faults(plan);
+        sleep(plan.end).await;
+        while with(|world| world.machines.iter().any(Machine::has_workers)) {
+            sleep(plan.tolerance()).await;
+            let limit = with(|world| world.disrupted_until.max(plan.end)) + 20 * plan.recovery_time();
+            assert!(now() < limit, "a call never ends");
+        }
+        until(|world| world.disrupted_until).await;
+        sleep(plan.tolerance()).await;
+        with(World::check_leaked_keys);
+    })
+}
+
+/// Creates this thread's world, and runs `main` in it on the simulated clock. A panic in any task ends the run.
+pub fn run(plan: Plan, show: bool, main: impl Future<Output = ()>) -> &'static mut World {
     let seed = RngSeed::from_bytes(&plan.seed.to_le_bytes());
     let runtime = Builder::new_current_thread().enable_time().start_paused(true).rng_seed(seed).build();
     let (runtime, tasks) = Box::leak(Box::new((runtime.expect("a runtime"), LocalSet::new())));
+    tasks.unhandled_panic(UnhandledPanic::ShutdownRuntime);
     tasks.block_on(runtime, async {
         WORLD.set(Some(Box::leak(Box::new(World {
             plan,
@@ -91,21 +113,7 @@ pub fn play(plan: Plan, faults: Vec<Fault>, show: bool) -> &'static mut World {
             tokens: BTreeMap::new(),
             show,
         }))));
-        // Clients need time to connect and to load the scripts.
-        with(|world| world.excuse(Guarantee::Availability, SECOND));
-        with(World::deploy);
-        (0..plan.processes).for_each(|instance| with(|world| world.boot(instance)));
-        faults.into_iter().for_each(|fault| after(fault.at, move |world| world.begin(fault)));
-        sentinels::start_faults(plan);
-        sleep(plan.end).await;
-        while with(|world| world.machines.iter().any(Machine::has_workers)) {
-            sleep(plan.tolerance()).await;
-            let limit = with(|world| world.disrupted_until.max(plan.end)) + 20 * plan.recovery_time();
-            assert!(now() < limit, "a call never ends");
-        }
-        until(|world| world.disrupted_until).await;
-        sleep(plan.tolerance()).await;
-        with(World::check_leaked_keys);
+        main.await;
     });
     WORLD.take().expect("the world is initialized")
 }

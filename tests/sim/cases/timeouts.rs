@@ -1,0 +1,163 @@
+//! The timeouts of single requests and connections.
+
+use quorlock::ErrorKind::Unavailable;
+use quorlock_sim::case::*;
+
+fn freeze_all() {
+    servers().for_each(|server| server.freeze(FOREVER));
+}
+
+#[test]
+fn a_request_to_one_url_times_out_after_a_second() {
+    cases([Single, Sentinels, Cluster], async || {
+        let client = client().await;
+        let lease = client.lock("a").acquire().await.unwrap();
+        freeze_all();
+        assert_fails(Unavailable, takes(1_000..=1_010, lease.extend(None)).await);
+    });
+}
+
+#[test]
+fn a_request_to_a_quorum_times_out_after_50_ms() {
+    case(Quorum(5), async || {
+        let client = client().await;
+        servers().take(3).for_each(|server| server.freeze(FOREVER));
+        assert_fails(Unavailable, takes(50..=60, client.lock("a").try_acquire()).await);
+    });
+}
+
+#[test]
+fn a_request_to_a_distant_server_times_out_after_four_round_trips() {
+    for (servers, round_trip) in [(Quorum(3), 100), (Single, 300)] {
+        case(servers, async || {
+            set_latency(ms(round_trip / 2));
+            let client = client().await;
+            let lease = client.lock("a").acquire().await.unwrap();
+            freeze_all();
+            assert_fails(Unavailable, takes(4 * round_trip..=4 * round_trip + 10, lease.extend(None)).await);
+        });
+    }
+}
+
+#[test]
+fn server_timeout_limits_every_request() {
+    for timeout in [20, 3_000] {
+        cases(TOPOLOGIES, async || {
+            let client = client_with(|it| it.server_timeout(ms(timeout))).await;
+            let lease = client.lock("a").acquire().await.unwrap();
+            freeze_all();
+            assert_fails(Unavailable, takes(timeout..=timeout + 10, lease.release()).await);
+        });
+    }
+}
+
+#[test]
+fn the_first_connection_times_out_after_a_second() {
+    cases([Single, Quorum(3)], async || {
+        freeze_all();
+        let client = unconnected_client(|it| it);
+        assert_fails(Unavailable, takes(1_000..=1_010, client.spawn(client.lock("a").try_acquire())).await);
+    });
+}
+
+#[test]
+fn server_timeout_includes_connecting() {
+    cases([Single, Quorum(3)], async || {
+        freeze_all();
+        let client = unconnected_client(|it| it.server_timeout(ms(200)));
+        assert_fails(Unavailable, takes(200..=210, client.spawn(client.lock("a").try_acquire())).await);
+    });
+}
+
+#[test]
+fn an_attempt_ends_with_a_ttl_that_is_shorter_than_the_timeout() {
+    case(Single, async || {
+        let client = client().await;
+        freeze_all();
+        assert_fails(Unavailable, takes(300..=310, client.lock("a").ttl(ms(300)).try_acquire()).await);
+    });
+}
+
+#[test]
+fn a_client_with_one_url_waits_out_a_stall() {
+    case(Single, async || {
+        let client = client().await;
+        server(0).freeze(ms(990));
+        assert!(takes(990..=995, client.lock("a").try_acquire()).await.unwrap().is_some());
+    });
+}
+
+#[test]
+fn a_failed_minority_adds_no_latency() {
+    for fault in [Server::freeze, Server::stop] {
+        case(Quorum(5), async || {
+            let client = client().await;
+            client.lock("a").acquire().await.unwrap().release().await.unwrap();
+            servers().take(2).for_each(|server| fault(server, FOREVER));
+            let lease = takes(2..=2, client.lock("a").acquire()).await.unwrap();
+            takes(2..=2, lease.release()).await.unwrap();
+        });
+    }
+}
+
+#[test]
+fn ping_returns_at_its_timeout() {
+    case(Quorum(3), async || {
+        let client = client().await;
+        server(1).freeze(FOREVER);
+        let statuses = takes(1_000..=1_000, client.ping(secs(1))).await.unwrap();
+        assert_eq!(statuses.iter().map(|it| it.answer.is_ok()).collect::<Vec<_>>(), [true, false, true]);
+    });
+}
+
+#[test]
+fn in_a_write_pause_calls_fail_immediately_after_two_timeouts() {
+    case(Single, async || {
+        let client = client().await;
+        server(0).pause_writes(FOREVER);
+        for bounds in [1_000..=1_010, 1_000..=1_010, 0..=0] {
+            assert_fails(Unavailable, takes(bounds, client.lock("a").try_acquire()).await);
+        }
+    });
+}
+
+#[test]
+fn in_a_write_pause_a_client_tries_another_connection_every_three_seconds() {
+    case(Single, async || {
+        let client = client().await;
+        server(0).pause_writes(FOREVER);
+        assert_fails(Unavailable, client.lock("a").wait(secs(14)).acquire().await);
+        assert_every(3_000..=4_200, &server(0).connections()[1..]);
+    });
+}
+
+#[test]
+fn a_release_that_timed_out_takes_effect_when_the_write_pause_ends() {
+    case(Single, async || {
+        let client = client().await;
+        let lease = client.lock("a").acquire().await.unwrap();
+        let start = Stopwatch::start();
+        server(0).pause_writes(secs(5));
+        assert_fails(Unavailable, takes(1_000..=1_010, lease.release()).await);
+        start.ends_at(5_000..=5_005, until(|| !server(0).has("lock:{a}"))).await;
+    });
+}
+
+#[test]
+fn a_replica_has_800_ms_to_confirm() {
+    case(DnsName, async || {
+        let client = client_with(|it| it.confirm_replicas(1)).await;
+        server(0).stall_copies(FOREVER);
+        assert_fails(Unavailable, takes(800..=815, client.lock("a").try_acquire()).await);
+    });
+}
+
+#[test]
+fn a_large_value_gets_200_ms_more_per_megabyte() {
+    case(Single, async || {
+        let client = client_with(|it| it.server_timeout(ms(100))).await;
+        freeze_all();
+        let value = vec![0; 2_000_000];
+        assert_fails(Unavailable, takes(500..=510, client.atomic().fenced_set("key", &value, 1, None)).await);
+    });
+}

@@ -1,0 +1,67 @@
+//! Scripted cases: ordinary tests that call the core's public API on the simulated clock. They are in `tests/sim/cases`, and
+//! `docs/simulation.md` has an example.
+//!
+//! Every message takes 1 ms, so a round trip takes 2 ms. A script's first use on a server takes a second round trip. Computing takes no time,
+//! and all clocks are exact. Each fault takes its duration, which may be [`FOREVER`].
+
+mod logs;
+mod process;
+mod server;
+mod time;
+
+pub use crate::plan::Servers::{self, Cluster, DnsName, Quorum, Sentinels, Single};
+pub use logs::{logged, warnings};
+pub use process::{Process, Task, client, client_with, unconnected_client};
+pub use server::{Server, server, servers, set_latency};
+pub use time::{FOREVER, Millis, Stopwatch, advance, assert_every, assert_within, ms, now, secs, takes, until};
+
+use crate::machine::run_in;
+use crate::plan::Plan;
+use crate::world::{self, with};
+use futures_util::future::LocalBoxFuture;
+use quorlock::ErrorKind;
+use std::thread;
+use std::time::Duration;
+
+/// A case that has run for this much simulated time fails.
+const HANG_LIMIT: Duration = secs(3600);
+
+/// One deployment of each kind.
+pub const TOPOLOGIES: [Servers; 4] = [Single, Quorum(3), Sentinels, Cluster];
+
+/// Runs `script` against empty servers that have been up for hours. A failing case prints the clients' log.
+pub fn case(servers: Servers, script: impl AsyncFn() + Sync) {
+    cases([servers], script);
+}
+
+/// Runs `script` as a separate [`case`] on each topology.
+pub fn cases(topologies: impl IntoIterator<Item = Servers>, script: impl AsyncFn() + Sync) {
+    for servers in topologies {
+        run(servers, &|| Box::pin(script()));
+    }
+}
+
+/// Not generic, so that each case adds little to compile.
+fn run<'a>(servers: Servers, script: &(dyn Fn() -> LocalBoxFuture<'a, ()> + Sync)) {
+    println!("on {servers:?}:");
+    logs::capture();
+    let simulate = || {
+        world::run(Plan::scripted(servers), false, async {
+            // The script has a process of its own, which no fault hits.
+            let script = run_in(with(|world| world.start_process(0)), script());
+            tokio::time::timeout(HANG_LIMIT, script).await.expect("the case ends within a simulated hour");
+        });
+    };
+    // The world and its clock are thread-local. Unoptimized futures need a large stack.
+    let thread = thread::Builder::new().name(format!("{servers:?}")).stack_size(16 << 20);
+    let ended = thread::scope(|scope| thread.spawn_scoped(scope, simulate).expect("a thread").join());
+    ended.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+}
+
+/// Asserts that a call has failed with this kind of error, and returns the error.
+#[track_caller]
+pub fn assert_fails<T>(kind: ErrorKind, result: quorlock::Result<T>) -> quorlock::Error {
+    let Err(error) = result else { panic!("expected {kind:?}, but the call succeeded") };
+    assert_eq!(error.kind(), kind, "{error}");
+    error
+}
