@@ -12,12 +12,16 @@ from quorlock.sql import create_fence_table
 
 
 def write_page(name, folder, port, changes):
+    """Calls `write_blocks` for a page, with `port` as the port of its server."""
+    return write_blocks((ROOT / f"docs/{name}.md").read_text().replace("8000", str(port)), folder, changes)
+
+
+def write_blocks(text, folder, changes):
     """Writes each code block that starts with a file name, after applying the (old, new) changes. Returns the changed page."""
-    text = (ROOT / f"docs/{name}.md").read_text().replace("8000", str(port))
     for old, new in changes:
-        assert old in text, f"docs/{name}.md does not contain {old!r}"
+        assert old in text, f"the page does not contain {old!r}"
         text = text.replace(old, new)
-    for file, code in re.findall(r"```\w+\n(?:#|//) (\S+)\n(.*?)```", text, re.DOTALL):
+    for file, code in re.findall(r"```[\w, ]+\n(?:#|//) (\S+)\n(.*?)```", text, re.DOTALL):
         (folder / file).parent.mkdir(parents=True, exist_ok=True)
         (folder / file).write_text(code)
     return text

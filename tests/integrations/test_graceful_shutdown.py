@@ -86,7 +86,7 @@ class Deploy:
     def express(self):
         work = [
             ("import express", "import { work } from './work.mjs'\nimport express"),
-            ("async (lease) => ({ fence: lease.fence })", "(lease) => work(locks, lease)"),
+            ("return { fence: lease.fence }", "return work(locks, lease)"),
         ]
         self.serve(self.page("frameworks/express", work, [("20_000", "1_000")]), "/orders/42/pay")
 

@@ -66,9 +66,10 @@ def test_an_apscheduler_standby_takes_over_from_a_killed_process(page, start, cl
 
 
 def test_asyncio_scheduler_awaits_an_async_job(page, start, client):
+    blocking_start = "try:\n    scheduler.start()\nfinally:\n    locks.close(drain=20)"
     run_loop = "import asyncio\nasync def main():\n    scheduler.start()\n    await asyncio.Event().wait()\nasyncio.run(main())"
     changes = [("schedulers.blocking", "schedulers.asyncio"), ("BlockingScheduler", "AsyncIOScheduler"), ("quorlock.Client", "quorlock.AsyncClient")]
-    apscheduler(page, start, *changes, ("def report", "async def report"), ("scheduler.start()", run_loop))
+    apscheduler(page, start, *changes, ("def report", "async def report"), (blocking_start, run_loop))
     eventually(lambda: client.job_record("report").last_success)
 
 
@@ -138,8 +139,7 @@ def django_command(page, start, folder, *changes):
 
 def test_a_django_standby_takes_over_from_a_failed_command(page, start, client, tmp_path):
     work = ('self.stdout.write("invoices sent")', "wait_for_go(); quorlock.current_run().attempt == 1 and sys.exit(3)")
-    imports = ("from shop.locks import locks", "import sys\nimport quorlock\nfrom shop.locks import locks")
-    send = django_command(page, start, tmp_path, ('"0 3 * * *"', '"@yearly"'), work, imports, IMPORT_WORK)
+    send = django_command(page, start, tmp_path, ('"0 3 * * *"', '"@yearly"'), work, IMPORT_WORK)
     machines = [start(*send) for _ in range(2)]
     eventually(lambda: (tmp_path / "running").exists() and client.inspect("send_invoices").waiters, machines.__repr__)
     (tmp_path / "go").touch()
