@@ -1,8 +1,9 @@
 //! The Rust integration tests. They are one program, because each further one would compile and link the library again.
 //!
-//! Two module names are markers, which `make/test-rust.mk` selects wherever they occur:
+//! Three module names are markers, which `make/test-rust.mk` selects wherever they occur:
 //!
 //! - Tests in a `mod slow` run in `make test-all`, but not in `make test`.
+//! - Tests in a `mod timing` have an upper bound on real time, and run while nothing else does.
 //! - Tests in a `mod every_version` also run on each supported version of Redis and Valkey in `make test-all`.
 
 mod atomic;

@@ -3,14 +3,21 @@
 //! Bounds are in milliseconds. They are the manual's times, plus the round trips of 2 ms that follow.
 #![cfg(quorlock_sim)]
 
+mod cancellation;
+mod claims;
 mod drain;
 mod elections;
 mod expiry;
 mod failover;
+mod handoff_faults;
 mod jobs;
 mod key_lifetimes;
+mod lock_delay;
+mod quorum;
 mod rate_limits;
 mod restarts;
+mod slow_links;
+mod support;
 mod timeouts;
 mod transactions;
 mod waiting;

@@ -6,7 +6,7 @@ use quorlock::blocking::Client;
 use quorlock::{ClientOptions, ErrorKind, MAX_NAME_BYTES, Unit, duration};
 use quorlock_tests::{Monitor, Server, eventually, ms, options_for_ttl};
 use std::collections::HashSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 #[test]
 fn a_fractional_ttl_is_accepted() {
@@ -97,29 +97,6 @@ fn the_round_trip_and_the_drift_are_subtracted_from_the_validity() {
     assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
     proxy.pass();
     eventually("its key is gone", || !server.exists("lock:{b}"));
-}
-
-#[test]
-fn validity_counts_from_the_successful_attempt() {
-    let server = Server::start();
-    let [holder, client] =
-        std::array::from_fn(|_| Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap());
-    let held = holder.lock("a").acquire().unwrap();
-    std::thread::scope(|scope| {
-        let waiter = scope.spawn(|| {
-            let lease = client.lock("a").ttl(ms(10_000)).renew(false).wait(ms(20_000)).acquire().unwrap();
-            (lease.as_async().remaining(), server.pttl("lock:{a}"))
-        });
-        eventually("it waits", || quorlock_tests::queue_length(&server, "a") == 1);
-        std::thread::sleep(ms(1500));
-        let released = Instant::now();
-        held.release().unwrap();
-        let (remaining, pttl) = waiter.join().unwrap();
-        // The successful attempt may be a poll that was sent shortly before the release.
-        let least = ms(9898 - 1000).saturating_sub(released.elapsed());
-        assert!(remaining <= ms(9898) && remaining > least, "{remaining:?}");
-        assert!(ms(pttl as u64) > least, "{pttl}");
-    });
 }
 
 #[test]

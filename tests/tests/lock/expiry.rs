@@ -1,7 +1,7 @@
 //! Leases that expire: when the holder notices, and which cause its error and its one warning report.
 
 use crate::support::crowd::crowd;
-use crate::support::{SOON, WORKER};
+use crate::support::{HANG_LIMIT, WORKER};
 use quorlock::blocking::{Client, Lease};
 use quorlock::log::Level;
 use quorlock::{ErrorKind, LostReason, MemoryServer};
@@ -72,24 +72,6 @@ fn assert_rejection_is_named(count: usize, code: &str, change: &[&str]) {
 }
 
 #[test]
-fn the_lost_signal_fires_at_the_local_deadline() {
-    let server = Server::start();
-    let client = Client::with_options(server.url(), options_for_ttl(ms(1000))).unwrap();
-    let lease = client.lock("a").ttl(ms(1000)).acquire().unwrap();
-    std::thread::sleep(ms(500));
-    assert!(lease.as_async().held());
-    server.freeze();
-    // The last renewal was sent before the freeze, so the TTL minus the drift is the most that can remain.
-    let (frozen, remaining) = (Instant::now(), lease.remaining());
-    assert!(remaining <= ms(988), "{remaining:?}");
-    assert_eq!(lease.wait_lost(Some(ms(10_000))).unwrap(), Some(LostReason::Expired));
-    // The simulation checks in virtual time that the signal is not late by even a few milliseconds.
-    let took = frozen.elapsed();
-    assert!(took + ms(1) >= remaining && took < remaining + SOON, "{took:?} for {remaining:?}");
-    assert_eq!((lease.held(), lease.remaining()), (false, Duration::ZERO));
-}
-
-#[test]
 fn a_process_suspended_past_its_ttl_reports_the_loss_on_resume() {
     let server = Server::start();
     let mut worker = PipedProcess::start(WORKER, &[&server.url(), "hold", "a", "ttl=600"]);
@@ -105,7 +87,7 @@ fn a_process_suspended_past_its_ttl_reports_the_loss_on_resume() {
     let [lost, remaining] = lines.each_ref().map(|line| line.split(' ').collect::<Vec<_>>());
     assert_eq!((lost[0], lost[2]), ("lost", "expired"));
     let reported = Duration::from_millis(lost[1].parse().unwrap());
-    assert!(reported < woken + SOON, "reported after {:?}", reported - woken);
+    assert!(reported < woken + HANG_LIMIT, "reported after {:?}", reported - woken);
     assert_eq!((remaining[0], remaining[2]), ("remaining", "0"));
     assert_eq!(commands_for(&mut monitor, "lock:{a}"), Vec::<&RecordedCommand>::new(), "nothing is sent for it");
     worker.send_line("release");

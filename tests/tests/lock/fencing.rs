@@ -1,7 +1,7 @@
 //! Fencing tokens always rise, whatever a server has stored and whatever its clock shows.
 
 use crate::support::waiters::{delete_lock, hold_on_all, queue_up, start_proxies};
-use crate::support::{SOON, assert_fastest_is_about, assert_no_keys_remain, client, urls};
+use crate::support::{HANG_LIMIT, assert_fastest_is_about, assert_no_keys_remain, client, urls};
 use quorlock::blocking::{Client, Lock};
 use quorlock::{ClientOptions, ErrorKind, LockOptions, MemoryServer};
 use quorlock_tests::{Server, eventually, leftover_keys, ms, options_for_ttl, queue_length};
@@ -96,52 +96,6 @@ fn fences_do_not_follow_the_one_clock_of_a_quorum_that_is_ahead() {
 }
 
 #[test]
-fn a_fence_far_ahead_on_one_of_three_servers_blocks_no_handoff_and_causes_no_busy_loop() {
-    let test = |majority: bool, delay: Duration| {
-        let servers = Server::several::<3>();
-        let [_, ahead, taken] = &servers;
-        // The delay decides whether the server that is ahead replies before or after the others.
-        let (proxies, through_proxies) = start_proxies(&servers);
-        proxies[1].delay(delay);
-        let [holder, others] = [urls(&servers), through_proxies].map(client);
-        let held = hold_on_all(&servers, &holder, "a");
-        let waiter = queue_up(&servers, &others, "a", 1);
-        let far = put_far_ahead(ahead, "a");
-        if !majority {
-            taken.cmd(&["SET", "lock:{a}", "another", "PX", "60000"]);
-        }
-        let mut monitors = servers.each_ref().map(Server::monitor);
-        let mut released = Instant::now();
-        assert!(held.release().unwrap());
-        if !majority {
-            // The waiter is granted two servers, but one of them cannot be counted.
-            std::thread::sleep(ms(2000));
-            assert!(!waiter.is_finished());
-            let polls = 1 + released.elapsed().as_secs() as usize;
-            for monitor in &mut monitors {
-                // The release, a claim, and one poll per claim window. Each may be resent with EVAL.
-                assert!(monitor.count() <= 2 * (1 + 1 + polls), "{} commands, {delay:?}", monitor.count());
-            }
-            released = Instant::now();
-            delete_lock(&servers[2..], "a");
-        }
-        let (lease, at) = waiter.join().unwrap();
-        assert!(at < released + SOON, "{:?}", at - released);
-        assert!(lease.fence() > held.fence() && lease.fence() < far, "{} {far}", lease.fence());
-        assert!(lease.release().unwrap());
-        assert_no_keys_remain(&servers);
-        at - released
-    };
-    std::thread::scope(|scope| {
-        for delay in [ms(0), ms(20)] {
-            // A release wakes the waiter immediately. A deletion sends no message, so the waiter finds it with a poll.
-            scope.spawn(move || assert_fastest_is_about(delay, &[(); 3].map(|()| test(true, delay))));
-            scope.spawn(move || test(false, delay));
-        }
-    });
-}
-
-#[test]
 fn the_largest_fence_is_exact_and_the_next_acquire_is_refused() {
     for count in [1, 3] {
         let servers: Vec<Server> = (0..count).map(|_| Server::start()).collect();
@@ -195,4 +149,54 @@ fn no_lock_is_granted_if_its_fence_cannot_be_written() {
         assert!(error.to_string().contains("lock:{a}:fence") && error.to_string().contains("hash"), "{error}");
     }
     eventually("nothing is left", || leftover_keys(&server).is_empty());
+}
+
+mod timing {
+    use super::*;
+
+    #[test]
+    fn a_fence_far_ahead_on_one_of_three_servers_blocks_no_handoff_and_causes_no_busy_loop() {
+        let test = |majority: bool, delay: Duration| {
+            let servers = Server::several::<3>();
+            let [_, ahead, taken] = &servers;
+            // The delay decides whether the server that is ahead replies before or after the others.
+            let (proxies, through_proxies) = start_proxies(&servers);
+            proxies[1].delay(delay);
+            let [holder, others] = [urls(&servers), through_proxies].map(client);
+            let held = hold_on_all(&servers, &holder, "a");
+            let waiter = queue_up(&servers, &others, "a", 1);
+            let far = put_far_ahead(ahead, "a");
+            if !majority {
+                taken.cmd(&["SET", "lock:{a}", "another", "PX", "60000"]);
+            }
+            let mut monitors = servers.each_ref().map(Server::monitor);
+            let mut released = Instant::now();
+            assert!(held.release().unwrap());
+            if !majority {
+                // The waiter is granted two servers, but one of them cannot be counted.
+                std::thread::sleep(ms(2000));
+                assert!(!waiter.is_finished());
+                let polls = 1 + released.elapsed().as_secs() as usize;
+                for monitor in &mut monitors {
+                    // The release, a claim, and one poll per claim window. Each may be resent with EVAL.
+                    assert!(monitor.count() <= 2 * (1 + 1 + polls), "{} commands, {delay:?}", monitor.count());
+                }
+                released = Instant::now();
+                delete_lock(&servers[2..], "a");
+            }
+            let (lease, at) = waiter.join().unwrap();
+            assert!(at < released + HANG_LIMIT, "{:?}", at - released);
+            assert!(lease.fence() > held.fence() && lease.fence() < far, "{} {far}", lease.fence());
+            assert!(lease.release().unwrap());
+            assert_no_keys_remain(&servers);
+            at - released
+        };
+        std::thread::scope(|scope| {
+            for delay in [ms(0), ms(20)] {
+                // A release wakes the waiter immediately. A deletion sends no message, so the waiter finds it with a poll.
+                scope.spawn(move || assert_fastest_is_about(delay, &[(); 3].map(|()| test(true, delay))));
+                scope.spawn(move || test(false, delay));
+            }
+        });
+    }
 }

@@ -2,7 +2,7 @@
 //! without it are two independent locks.
 
 use crate::support::waiters::{messages, queue_up};
-use crate::support::{SOON, assert_no_keys_remain};
+use crate::support::{HANG_LIMIT, assert_no_keys_remain};
 use quorlock::blocking::Client;
 use quorlock::{ClientOptions, ErrorKind};
 use quorlock_tests::{Server, eventually, leftover_keys, ms, options_for_ttl};
@@ -111,7 +111,7 @@ fn a_waiter_notices_the_release_of_another_library() {
     let deleted = Instant::now();
     server.cmd(&["DEL", "shared"]);
     let (lease, at) = first.join().unwrap();
-    assert!(at < deleted + SOON, "{:?}", at - deleted);
+    assert!(at < deleted + HANG_LIMIT, "{:?}", at - deleted);
     // Between quorlock clients, the lock is handed off.
     let mut monitor = server.monitor();
     assert!(lease.release().unwrap());

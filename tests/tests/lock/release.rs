@@ -1,11 +1,9 @@
 //! Releasing a lease, explicitly or by dropping it.
 
-use crate::support::SOON;
 use quorlock::blocking::Client;
 use quorlock::{ErrorKind, LostReason};
 use quorlock_tests::{Server, eventually, leftover_keys, ms, options_for_ttl};
 use std::task::{Context, Poll, Waker};
-use std::time::Instant;
 
 #[test]
 fn a_late_release_does_not_free_the_lock_of_the_next_holder() {
@@ -60,9 +58,7 @@ async fn dropping_a_future_releases_its_lease() {
         std::future::pending::<()>().await;
     };
     assert!(tokio::time::timeout(ms(500), body).await.is_err());
-    let begin = Instant::now();
     eventually("the lock is free", || leftover_keys(&server).is_empty());
-    assert!(begin.elapsed() < SOON, "{:?}", begin.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,10 +1,9 @@
 //! The watchdog, `extend` and `max_hold`.
 
-use crate::support::{SOON, WORKER};
-use quorlock::LostReason;
+use crate::support::{HANG_LIMIT, WORKER};
 use quorlock::blocking::Client;
 use quorlock_tests::{PipedProcess, Server, boot_time, leftover_keys, ms, options_for_ttl};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 #[test]
 fn extend_sets_the_ttl_instead_of_adding_to_it() {
@@ -18,41 +17,6 @@ fn extend_sets_the_ttl_instead_of_adding_to_it() {
         assert!(lease.as_async().remaining() <= remaining, "the same lease is current");
         assert!(lease.as_async().remaining() > ms(8_000));
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn no_renewal_is_sent_after_the_release() {
-    let server = Server::start();
-    let client = quorlock::Client::with_options(server.url(), options_for_ttl(ms(900))).unwrap();
-    // The renewal is due after 289 ms. Half of the releases come just before it, and half just after.
-    let tasks = (0..100u64).map(|task| {
-        let client = client.clone();
-        tokio::spawn(async move {
-            for round in 0..8 {
-                let lease = client.lock(format!("a{task}")).ttl(ms(900)).acquire().await.unwrap();
-                let body = Duration::from_micros(285_000 + (task * 13 + round * 997) % 8_000);
-                tokio::select! {
-                    reason = lease.lost() => panic!("lost: {reason:?}"),
-                    () = tokio::time::sleep(body) => {}
-                }
-                assert!(lease.release().await.unwrap());
-                assert_eq!(lease.lost_reason(), None);
-            }
-        })
-    });
-    for task in tasks.collect::<Vec<_>>() {
-        task.await.unwrap();
-    }
-    for _ in 0..500 {
-        assert!(client.lock("quick").ttl(ms(900)).acquire().await.unwrap().release().await.unwrap());
-    }
-    let mut monitor = server.monitor();
-    tokio::time::sleep(ms(1000)).await;
-    assert_eq!(
-        monitor.commands().iter().filter(|seen| seen.args.iter().any(|arg| arg.starts_with("lock:"))).count(),
-        0
-    );
-    assert_eq!(leftover_keys(&server), [""; 0]);
 }
 
 #[test]
@@ -72,28 +36,12 @@ fn a_renewal_does_not_revive_a_lost_lease() {
     let lost: Vec<_> = lost.split(' ').collect();
     assert_eq!((lost[0], lost[2]), ("lost", "expired"));
     let reported = Duration::from_millis(lost[1].parse().unwrap());
-    assert!(reported < woken + SOON, "reported after {:?}", reported - woken);
+    assert!(reported < woken + HANG_LIMIT, "reported after {:?}", reported - woken);
     worker.send_line("extend 5000");
     assert!(worker.read_line().unwrap().ends_with(" lost"));
     assert!(!server.exists("lock:{a}"));
     assert!(!monitor.commands().iter().any(|seen| seen.args[0].eq_ignore_ascii_case("SET")), "nothing was set");
     assert!(worker.finish());
-}
-
-#[test]
-fn renewal_survives_closed_connections() {
-    let server = Server::start();
-    let client = Client::with_options(server.url(), options_for_ttl(ms(1000))).unwrap();
-    let lease = client.lock("a").ttl(ms(1000)).acquire().unwrap();
-    let begin = Instant::now();
-    for at in [250, 600, 1400] {
-        assert_eq!(lease.wait_lost(Some(ms(at).saturating_sub(begin.elapsed()))).unwrap(), None);
-        assert!(server.kill_clients() >= 1, "at {at} ms a connection is there to be killed");
-    }
-    assert_eq!(lease.wait_lost(Some(ms(3000).saturating_sub(begin.elapsed()))).unwrap(), None);
-    lease.confirm().unwrap();
-    assert!(lease.release().unwrap());
-    assert!(!server.exists("lock:{a}"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -122,33 +70,4 @@ async fn a_frozen_server_does_not_delay_renewals_on_other_servers() {
         assert!(lease.release().await.unwrap());
     }
     assert_eq!(leftover_keys(&good), [""; 0]);
-}
-
-#[test]
-fn max_hold_ends_the_lease_of_a_stuck_holder() {
-    let server = Server::start();
-    let client = Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap();
-    let begin = Instant::now();
-    let lease = client.lock("a").ttl(ms(2000)).max_hold(ms(2500)).acquire().unwrap();
-    let acquired = begin.elapsed();
-    let second = std::thread::spawn({
-        let other = Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap();
-        move || {
-            let lease = other.lock("a").wait(ms(20_000)).acquire().unwrap();
-            (lease.as_async().fence(), Instant::now())
-        }
-    });
-    let held_too_long = std::thread::scope(|scope| {
-        let probe = scope.spawn(|| {
-            std::thread::sleep((acquired + ms(2500 + 10)).saturating_sub(begin.elapsed()));
-            lease.held()
-        });
-        assert_eq!(lease.wait_lost(Some(ms(2500) + SOON)).unwrap(), Some(LostReason::MaxHold));
-        assert!(begin.elapsed() >= ms(2450), "{:?}", begin.elapsed());
-        probe.join().unwrap()
-    });
-    assert!(!held_too_long);
-    let (fence, at) = second.join().unwrap();
-    assert!(fence > lease.as_async().fence());
-    assert!(at >= begin + ms(2450) && at < begin + ms(2500) + SOON, "{:?}", at - begin);
 }

@@ -1,78 +1,14 @@
 //! Waiting for a lock: timeouts, what a wait costs, and what it leaves behind.
 
 use crate::support::crowd::{assert_no_overlap, crowd, leases};
-use crate::support::waiters::{eventually_waiting, hold_on_all, holder_process, on_one_and_on_three, queue_up_process};
-use crate::support::{LONG, SOON, assert_no_keys_remain, client, urls};
+use crate::support::waiters::{eventually_waiting, hold_on_all, on_one_and_on_three};
+use crate::support::{HANG_LIMIT, LONG, client, urls};
 use quorlock::blocking::Client;
 use quorlock::{ErrorKind, Wait};
 use quorlock_tests::{PipedProcess, Server, Source, eventually, leftover_keys, ms, options_for_ttl, queue_length};
 use serde_json::json;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
-
-#[test]
-fn a_wait_ends_at_its_timeout_or_at_the_release() {
-    for servers in [1, 5] {
-        let servers: Vec<Server> = (0..servers).map(|_| Server::start()).collect();
-        let urls: Vec<String> = servers.iter().map(Server::url).collect();
-        let [a, b, c] = std::array::from_fn(|_| Client::with_options(&urls[..], options_for_ttl(ms(2000))).unwrap());
-        let held = a.lock("a").acquire().unwrap();
-        let begin = Instant::now();
-        std::thread::scope(|scope| {
-            let long_wait = scope.spawn(|| {
-                let lease = b.lock("a").wait(LONG).acquire().unwrap();
-                (begin.elapsed(), lease.release().unwrap())
-            });
-            let short_wait = scope.spawn(|| {
-                let error = c.lock("a").wait(ms(1000)).acquire().err().unwrap();
-                (begin.elapsed(), error)
-            });
-            let (took, error) = short_wait.join().unwrap();
-            assert_eq!(error.kind(), ErrorKind::Busy, "{error}");
-            assert!(took >= ms(1000) && took < ms(1000) + SOON, "{took:?}");
-            assert!(error.attempts() >= 1 && error.elapsed() >= ms(995), "{error}");
-            std::thread::sleep(ms(1500).saturating_sub(begin.elapsed()));
-            held.release().unwrap();
-            let (took, released) = long_wait.join().unwrap();
-            assert!(took >= ms(1500) && took < ms(1500) + SOON, "{} servers: {took:?}", servers.len());
-            assert!(released);
-        });
-    }
-}
-
-/// The kind matters, because callers back off after `Unavailable` but retry after `Busy`.
-#[test]
-fn a_timeout_between_two_replies_reports_busy() {
-    let server = Server::start();
-    let proxy = server.proxy();
-    let [a, b] = [server.url(), proxy.url()].map(|url| Client::with_options(url, options_for_ttl(ms(5000))).unwrap());
-    let _held = a.lock("a").acquire().unwrap();
-    assert!(b.lock("a").try_acquire().unwrap().is_none());
-    proxy.delay(ms(200));
-    // The first reply takes 400 ms, and so does the reply to entering the queue.
-    let error = b.lock("a").wait(ms(700)).acquire().unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Busy, "{error}");
-}
-
-#[test]
-fn a_waiter_that_timed_out_sends_nothing_more() {
-    let server = Server::start();
-    let holder = Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap();
-    let waiter = Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap();
-    let held = holder.lock("a").acquire().unwrap();
-    assert_eq!(waiter.lock("a").wait(ms(300)).acquire().err().unwrap().kind(), ErrorKind::Busy);
-    eventually("it has left the queue", || queue_length(&server, "a") == 0);
-    let mut monitor = server.monitor();
-    assert!(held.release().unwrap());
-    std::thread::sleep(ms(2000));
-    assert_eq!(leftover_keys(&server), [""; 0]);
-    // Only the release is sent, perhaps twice because of EVAL.
-    let commands: Vec<_> = monitor.commands().iter().filter(|seen| seen.source == Source::Client).collect();
-    assert!(
-        commands.len() <= 2 && commands.iter().all(|seen| seen.args.iter().any(|arg| arg == "lock:{a}")),
-        "{commands:?}"
-    );
-}
 
 #[test]
 fn a_wait_that_ends_leaves_no_queue_entry_or_key() {
@@ -95,21 +31,6 @@ fn a_wait_that_ends_leaves_no_queue_entry_or_key() {
         eventually("only the fence is left", || {
             servers.iter().all(|server| server.keys("lock:{*") == ["lock:{a}:fence"])
         });
-    });
-}
-
-#[test]
-fn the_queue_expires_when_all_clients_have_died() {
-    on_one_and_on_three(|servers| {
-        let mut workers = vec![holder_process(servers)];
-        workers.extend((1..=2).map(|place| queue_up_process(servers, urls(servers), place)));
-        workers.iter_mut().for_each(|worker| worker.process.kill());
-        let killed = Instant::now();
-        // PROTOCOL: what is left of the lock's TTL, and 5 s.
-        assert!(servers.iter().all(|server| (1..=6000).contains(&server.pttl("lock:{a}:queue"))));
-        eventually("the lock is gone", || servers.iter().all(|server| !server.exists("lock:{a}")));
-        assert!(killed.elapsed() < ms(1000) + SOON);
-        assert_no_keys_remain(servers);
     });
 }
 
@@ -156,7 +77,7 @@ async fn waiters_share_the_connections_of_their_client() {
     server.cmd(&["CONFIG", "SET", "maxclients", &full]);
     let begin = Instant::now();
     assert!(held.release().await.unwrap());
-    assert!(begin.elapsed() < SOON, "{:?}", begin.elapsed());
+    assert!(begin.elapsed() < HANG_LIMIT, "{:?}", begin.elapsed());
     for lease in blocking {
         assert!(lease.release().await.unwrap());
     }
@@ -241,7 +162,7 @@ mod slow {
         let ended = Instant::now();
         let listening = || servers.iter().any(|server| server.cmd(&["PUBSUB", "CHANNELS"]) != json!([]));
         while listening() {
-            assert!(ended.elapsed() < ms(5000) + SOON, "a subscription is left");
+            assert!(ended.elapsed() < ms(5000) + HANG_LIMIT, "a subscription is left");
             std::thread::sleep(ms(50));
         }
         for server in &servers {

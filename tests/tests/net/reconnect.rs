@@ -4,11 +4,8 @@ use crate::support::locks::try_once;
 use quorlock::atomic::TransactionOptions;
 use quorlock::blocking::Client;
 use quorlock::{ErrorKind, Rate, RunOnceOptions};
-use quorlock_tests::{Server, eventually, fake_server, ms, options_for_ttl, run};
+use quorlock_tests::{Server, eventually, ms, options_for_ttl, run};
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread::sleep;
 use std::time::Instant;
 
 /// While the client was idle, a gateway silently dropped its connections, or the server closed them.
@@ -125,23 +122,4 @@ fn no_request_is_buffered_for_a_server_that_is_down() {
     let set = monitor.commands().iter().filter(|seen| seen.args[0].eq_ignore_ascii_case("SET"));
     assert!(set.into_iter().all(|seen| seen.args[1].starts_with("lock:client:")));
     assert_eq!(server.keys("*{a}*"), [""; 0]);
-}
-
-/// Hundreds of clients that reconnect ten times a second would overload a server that is recovering.
-#[test]
-fn reconnects_back_off_to_once_a_second() {
-    let dialled = Arc::new(AtomicUsize::new(0));
-    let count = dialled.clone();
-    let client = Client::new(fake_server(move |_| _ = count.fetch_add(1, Ordering::Relaxed))).unwrap();
-    assert!(client.ping(ms(100)).unwrap()[0].answer.is_err());
-    let in_a_second = || {
-        let before = dialled.load(Ordering::Relaxed);
-        sleep(ms(1_000));
-        dialled.load(Ordering::Relaxed) - before
-    };
-    let at_first = in_a_second();
-    sleep(ms(10_000));
-    // Each attempt also tries an older protocol version and TLS.
-    let later = in_a_second();
-    assert!(at_first > 8 && later <= 8, "{at_first}, then {later}");
 }

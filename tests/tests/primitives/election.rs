@@ -1,21 +1,15 @@
 //! Leader election.
 
 use crate::support::{LONG, async_client_with_ttl};
-use quorlock::{Client, ClientOptions, ElectionOptions, ErrorKind, LockOptions, LostReason, Wait};
-use quorlock_tests::{
-    Server, eventually, leftover_keys, ms, options_for_ttl, queue_length, run, wait_until_held_on_all,
-};
+use quorlock::{ElectionOptions, ErrorKind, LockOptions, Wait};
+use quorlock_tests::{Server, eventually, leftover_keys, ms, queue_length, run, wait_until_held_on_all};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 fn labelled(label: &str) -> ElectionOptions {
     let lock = LockOptions { label: Some(label.to_owned()), ..LockOptions::default() };
     ElectionOptions { lock, ..ElectionOptions::default() }
-}
-
-fn client_with(urls: Vec<String>, ttl: Duration) -> Client {
-    Client::with_options(urls, ClientOptions { ttl: Some(ttl), ..options_for_ttl(ttl) }).unwrap()
 }
 
 #[test]
@@ -46,83 +40,6 @@ fn the_standby_leads_a_new_term_when_the_leader_resigns() {
             assert_eq!(watch.next().await.unwrap(), None);
         });
     }
-}
-
-#[test]
-fn nobody_leads_during_the_lock_delay_after_a_lost_leader() {
-    for n in [1, 3] {
-        let servers: Vec<_> = (0..n).map(|_| Server::start()).collect();
-        run(async {
-            let (ttl, delay) = (ms(3000), ms(3500));
-            let options = ElectionOptions { lock_delay: Some(delay), ..ElectionOptions::default() };
-            let a = async_client_with_ttl(&servers, ttl).election("sched", options.clone()).unwrap();
-            let b = async_client_with_ttl(&servers, ttl).election("sched", options).unwrap();
-            let lost = a.campaign().await.unwrap();
-            lost.abandon();
-            let abandoned = Instant::now();
-            // The lock was acquired before `abandoned`, and has not been renewed since.
-            let next = b.campaign().await.unwrap();
-            assert!(abandoned.elapsed() > delay, "{:?}", abandoned.elapsed());
-            assert!(next.fence() > lost.fence());
-            // A leader that resigns causes no delay.
-            assert!(next.release().await.unwrap());
-            let resigned = Instant::now();
-            a.campaign().await.unwrap().release().await.unwrap();
-            assert!(resigned.elapsed() < delay);
-            eventually("nothing is left", || servers.iter().all(|server| leftover_keys(server).is_empty()));
-        });
-    }
-}
-
-#[test]
-fn no_leader_is_reported_during_the_lock_delay() {
-    let servers = [Server::start()];
-    run(async {
-        let options = ElectionOptions { lock_delay: Some(ms(60_000)), ..ElectionOptions::default() };
-        let election = async_client_with_ttl(&servers, ms(500)).election("sched", options).unwrap();
-        election.campaign().await.unwrap().abandon();
-        let deadline = Instant::now() + ms(10_000);
-        while election.leader().await.unwrap().is_some() {
-            assert!(Instant::now() < deadline);
-            tokio::time::sleep(ms(10)).await;
-        }
-        assert!(servers[0].pttl("lock:{sched}") > 30_000);
-    });
-}
-
-#[test]
-fn the_lock_delay_applies_after_max_hold_even_if_the_lease_is_released() {
-    let servers = Server::several::<1>();
-    run(async {
-        let delay = ms(1500);
-        let lock = LockOptions { max_hold: Some(ms(2000)), ..LockOptions::default() };
-        let options = ElectionOptions { lock, lock_delay: Some(delay) };
-        let lease =
-            async_client_with_ttl(&servers, ms(2000)).election("a", options.clone()).unwrap().campaign().await.unwrap();
-        assert_eq!(lease.lost().await, LostReason::MaxHold);
-        let lost = Instant::now();
-        assert_eq!(lease.release().await.unwrap_err().kind(), ErrorKind::Lost);
-        let _next = async_client_with_ttl(&servers, ms(2000)).election("a", options).unwrap().campaign().await.unwrap();
-        assert!(lost.elapsed() >= delay, "{:?}", lost.elapsed());
-    });
-}
-
-#[test]
-fn resigning_during_an_outage_skips_the_lock_delay() {
-    let servers = Server::several::<1>();
-    let proxy = servers[0].proxy();
-    run(async {
-        let options = ElectionOptions { lock_delay: Some(LONG), ..ElectionOptions::default() };
-        let leader = client_with(vec![proxy.url()], ms(1000));
-        let lease = leader.election("a", options.clone()).unwrap().campaign().await.unwrap();
-        proxy.refuse();
-        assert_eq!(lease.release().await.unwrap_err().kind(), ErrorKind::Unavailable);
-        // This is longer than the TTL, after which the release of a plain lock is no longer retried.
-        tokio::time::sleep(ms(1500)).await;
-        assert!(servers[0].exists("lock:{a}"));
-        proxy.pass();
-        eventually("it is free", || !servers[0].exists("lock:{a}"));
-    });
 }
 
 #[test]

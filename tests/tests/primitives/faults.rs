@@ -1,7 +1,7 @@
 //! Semaphores, read-write locks and multi-locks when holders crash or freeze, servers fail, and waits are cancelled.
 
 use crate::primitives::support::{PAIRS, PERMITS, Pair};
-use crate::support::{LONG, assert_no_keys_remain, async_client_with_ttl};
+use crate::support::{HANG_LIMIT, LONG, assert_no_keys_remain, async_client_with_ttl};
 use quorlock::ErrorKind;
 use quorlock_tests::{Server, eventually, ms, run};
 use std::time::{Duration, Instant};
@@ -18,7 +18,7 @@ fn a_killed_holder_is_replaced_when_its_ttl_expires() {
             holder.process.kill();
             let killed = Instant::now();
             let next = next.await.unwrap().unwrap();
-            assert!(killed.elapsed() < ms(5000), "{} on {}: {:?}", pair.holder, servers.len(), killed.elapsed());
+            assert!(killed.elapsed() < HANG_LIMIT, "{} on {}: {:?}", pair.holder, servers.len(), killed.elapsed());
             next.confirm().await.unwrap();
             next.release().await.unwrap();
         });

@@ -1,6 +1,6 @@
 //! A failover that the client has to notice by itself, behind a stable address or in a cluster.
 
-use crate::support::SOON;
+use crate::support::HANG_LIMIT;
 use quorlock::ClientOptions;
 use quorlock::blocking::Client;
 use quorlock_tests::{Cluster, Server, eventually, ms, options_for_ttl, queue_length};
@@ -71,7 +71,7 @@ fn a_failover_behind_a_stable_address_is_followed() {
     let begin = Instant::now();
     let lease = client.lock("a").wait(ms(20_000)).acquire().unwrap();
     // Previous holders have a grace period of 2 s.
-    assert!(begin.elapsed() < ms(1000 + 2000) + SOON, "{:?}", begin.elapsed());
+    assert!(begin.elapsed() < HANG_LIMIT, "{:?}", begin.elapsed());
     assert!(new.exists("lock:{a}"));
     assert!(lease.release().unwrap());
     let atomic = client.atomic();

@@ -2,12 +2,10 @@
 
 use crate::support::locks::try_once;
 use crate::support::scripts::script_source;
-use crate::support::{SOON, client_with_long_timeout, client_with_timeout, timed, urls};
+use crate::support::{HANG_LIMIT, client_with_long_timeout, timed, urls};
+use quorlock::ErrorKind;
 use quorlock::blocking::Client;
-use quorlock::{ErrorKind, Wait};
-use quorlock_tests::{Server, eventually, ms, options_for_ttl, queue_length, wait_until_held_on_all};
-use std::thread::JoinHandle;
-use std::time::Instant;
+use quorlock_tests::{Server, eventually, ms, options_for_ttl};
 
 #[test]
 fn exactly_a_majority_is_needed_for_every_number_of_servers() {
@@ -26,7 +24,7 @@ fn exactly_a_majority_is_needed_for_every_number_of_servers() {
         let error = result.err().unwrap_or_else(|| panic!("{n} servers without {}", spare + 1));
         assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
         assert_eq!(error.servers().len(), n, "{error}");
-        assert!(took < SOON, "{took:?}");
+        assert!(took < HANG_LIMIT, "{took:?}");
         eventually("no key is left", || up[1..].iter().all(|server| !server.exists("lock:{a}")));
         up[..1].iter().chain(down).for_each(Server::start_empty);
     }
@@ -51,109 +49,10 @@ fn one_bad_server_is_one_missing_vote() {
         let (released, releasing) = timed(|| lease.release());
         assert!(extended.is_ok() && released.unwrap(), "{bad}");
         for took in [acquiring, extending, releasing] {
-            assert!(took < SOON, "{bad}: {took:?}");
+            assert!(took < HANG_LIMIT, "{bad}: {took:?}");
         }
         eventually("the lock is free", || [&one, &two].iter().all(|server| !server.exists("lock:{a}")));
     }
-}
-
-#[test]
-fn a_frozen_minority_does_not_slow_calls_down() {
-    let (servers, timeout) = (Server::several::<5>(), SOON);
-    let client = client_with_timeout(urls(&servers), timeout);
-    client.ping(ms(5000)).unwrap();
-    servers[3..].iter().for_each(Server::freeze);
-    // The calls continue after the frozen servers have timed out.
-    let (began, mut rounds) = (Instant::now(), Vec::new());
-    while rounds.len() < 100 || began.elapsed() < timeout + ms(500) {
-        let (lease, acquire) = timed(|| client.lock("a").wait(ms(20_000)).acquire().unwrap());
-        let extend = timed(|| lease.extend(None).unwrap()).1;
-        let release = timed(|| assert!(lease.release().unwrap())).1;
-        rounds.push([acquire, extend, release]);
-        std::thread::sleep(ms(20));
-    }
-    let timed_out = rounds.iter().flatten().filter(|took| **took >= timeout).count();
-    assert_eq!(timed_out, 0, "calls have waited for the frozen servers");
-    // Load makes some calls slower, but a pause for the minority would be in the fastest one too.
-    let fastest = [0, 1, 2].map(|call| rounds.iter().map(|round| round[call]).min().unwrap());
-    assert!(fastest.iter().all(|took| *took < ms(20)), "{fastest:?}");
-
-    servers[2].freeze();
-    for _ in 0..2 {
-        let (result, took) = timed(|| try_once(&client));
-        let error = result.err().unwrap();
-        assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
-        assert!(took < 2 * timeout, "the timeouts add up: {took:?}");
-    }
-}
-
-#[test]
-fn a_frozen_server_and_a_dead_one_both_count_as_unavailable() {
-    let servers = Server::several::<3>();
-    let [_, silent, dead] = &servers;
-    // The server timeout is half a second.
-    let [holder, client] =
-        std::array::from_fn(|_| Client::with_options(urls(&servers), options_for_ttl(ms(1000))).unwrap());
-    let _held = ["a", "b"].map(|name| holder.lock(name).ttl(ms(60_000)).acquire().unwrap());
-    ["a", "b"].iter().for_each(|name| wait_until_held_on_all(&servers, name));
-    let wait = |name: &str, limit: Wait| {
-        let lock = client.lock(name).ttl(ms(1000)).wait(limit);
-        let waiter = std::thread::spawn(move || timed(|| lock.acquire().err().unwrap()));
-        eventually("it is queued", || servers.iter().all(|server| queue_length(server, name) == 1));
-        waiter
-    };
-    let waits = [wait("a", Wait::For(ms(4000))), wait("b", Wait::Forever)];
-    silent.freeze();
-    dead.kill();
-    let down = Instant::now();
-    eventually("both end", || waits.iter().all(JoinHandle::is_finished));
-    let [(limited, took), (unlimited, _)] = waits.map(|wait| wait.join().unwrap());
-    // The wait without a timeout ends too. It polls within a second, gets no reply for half a second, and reports the
-    // outage one TTL later.
-    assert!(took >= ms(4000) && took < ms(4000) + SOON, "{took:?}");
-    assert!(down.elapsed() < ms(4000) + SOON, "{:?}", down.elapsed());
-    // This acquire starts when the servers are already down.
-    let (error, took) = timed(|| client.lock("c").wait(ms(500)).acquire().err().unwrap());
-    assert!(took < ms(500) + SOON, "{took:?}");
-    for error in [limited, unlimited, error] {
-        assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
-    }
-    silent.thaw();
-    assert!(client.lock("c").wait(ms(5000)).acquire().unwrap().release().unwrap());
-    silent.freeze();
-    dead.start_empty();
-    let error = client.lock("c").wait(ms(500)).acquire().unwrap_err();
-    assert_eq!(
-        error.kind(),
-        ErrorKind::Unavailable,
-        "a server that has just restarted does not make up for the silent one"
-    );
-    silent.thaw();
-    assert!(client.lock("c").wait(ms(5000)).acquire().unwrap().release().unwrap());
-}
-
-#[test]
-fn a_failed_attempt_leaves_no_lock_on_a_minority() {
-    let servers = Server::several::<5>();
-    for server in &servers[..3] {
-        server.cmd(&["SET", "lock:{a}", "theirs", "PX", "60000"]);
-    }
-    let client = Client::with_options(urls(&servers), options_for_ttl(ms(2000))).unwrap();
-    assert_eq!(try_once(&client).err().unwrap().kind(), ErrorKind::Busy);
-    let (_, took) =
-        timed(|| eventually("nothing is left", || servers[3..].iter().all(|server| !server.exists("lock:{a}"))));
-    assert!(took < SOON, "{took:?}");
-
-    servers[4].freeze();
-    assert_eq!(try_once(&client).err().unwrap().kind(), ErrorKind::Busy);
-    std::thread::sleep(ms(300));
-    servers[4].thaw();
-    // The write may never have been sent. If it was, the reply to a PING comes after it.
-    eventually("the thawed server answers", || client.ping(ms(1000)).unwrap()[4].answer.is_ok());
-    let (_, took) =
-        timed(|| eventually("nothing is left", || servers[3..].iter().all(|server| !server.exists("lock:{a}"))));
-    assert!(took < SOON, "{took:?}");
-    assert!(servers[..3].iter().all(|server| server.get("lock:{a}").as_deref() == Some("theirs")));
 }
 
 #[test]
@@ -174,25 +73,6 @@ fn a_release_does_not_overtake_its_acquire() {
         eventually("the slow server answers", || client.ping(ms(1000)).unwrap()[2].answer.is_ok());
     }
     assert!(!servers[2].exists("lock:{a}"), "left behind: {:?}", monitor.commands());
-}
-
-#[test]
-fn an_acquire_that_the_server_executes_late_is_undone() {
-    let server = Server::start();
-    let client = Client::with_options(server.url(), options_for_ttl(ms(2000))).unwrap();
-    // The script is cached, so the late command is executed instead of failing with NOSCRIPT.
-    assert!(try_once(&client).unwrap().release().unwrap());
-    server.cmd(&["FLUSHALL"]);
-    server.freeze();
-    let (result, took) = timed(|| client.lock("a").ttl(ms(60_000)).wait(ms(0)).acquire());
-    let error = result.err().unwrap();
-    assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
-    assert!(took >= ms(995) && took < ms(1000) + SOON, "{took:?}");
-    std::thread::sleep(ms(300));
-    server.thaw();
-    eventually("the late write has happened", || server.exists("lock:{a}:fence"));
-    let (_, took) = timed(|| eventually("it is undone", || !server.exists("lock:{a}")));
-    assert!(took < SOON, "{took:?}");
 }
 
 #[test]

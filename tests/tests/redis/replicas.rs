@@ -1,5 +1,6 @@
 //! `confirm_replicas`: a lock is granted only when replicas have it.
 
+use crate::support::HANG_LIMIT;
 use futures_util::future::join_all;
 use quorlock::blocking::{Begun, Client, Lock};
 use quorlock::{
@@ -249,7 +250,7 @@ mod every_version {
         for _ in 0..3 {
             let began = Instant::now();
             assert_not_replicated("a lock", || client.lock("a").wait(ms(0)).acquire());
-            assert!(began.elapsed() < ms(1000 + 5000), "{:?}", began.elapsed());
+            assert!(began.elapsed() < HANG_LIMIT, "{:?}", began.elapsed());
             eventually("nothing is left", || leftover_keys(&primary).is_empty());
         }
         replica.thaw();

@@ -45,54 +45,6 @@ fn assert_client_moves(client: &Client, old: &Server, new: &Server) {
 }
 
 #[test]
-fn after_a_failover_nobody_writes_to_the_old_primary() {
-    let (old, new, sentinels) = watched();
-    let client = client(sentinels.url());
-    let lease = client.lock("held").acquire().unwrap();
-    sentinels.failover();
-    assert_client_moves(&client, &old, &new);
-    lease.confirm().unwrap();
-    assert!(lease.release().unwrap());
-}
-
-#[test]
-fn a_client_leaves_a_replaced_primary_that_thaws() {
-    let (old, new, sentinels) = watched();
-    let [busy, idle] = [client(sentinels.url()), client(sentinels.url())];
-    for client in [&busy, &idle] {
-        client.lock("a").wait(ms(2000)).acquire().unwrap().release().unwrap();
-    }
-    old.freeze();
-    sentinels.wait_for_primary(&new);
-    old.thaw();
-    assert_client_moves(&busy, &old, &new);
-    let lease = idle.lock("b").acquire().unwrap();
-    assert!(new.exists("lock:{b}") && !old.exists("lock:{b}"));
-    assert!(lease.release().unwrap());
-}
-
-/// A transaction has its own connection, on which the old primary would accept the commit.
-#[test]
-fn a_transaction_does_not_commit_on_the_old_primary() {
-    let (old, new, sentinels) = watched();
-    let client = client(sentinels.url());
-    let increment = |meanwhile: &dyn Fn()| -> Result<(), Error> {
-        client.atomic().transaction(["k"], TransactionOptions::default(), |tx| {
-            tx.get("k")?;
-            meanwhile();
-            tx.queue(&[b"INCR", b"k"])
-        })
-    };
-    let failed = increment(&|| {
-        sentinels.failover();
-        assert_client_moves(&client, &old, &new);
-    });
-    assert_eq!(failed.unwrap_err().outcome(), Some(Outcome::NotApplied));
-    increment(&|| ()).unwrap();
-    assert_eq!((new.get("k").as_deref(), old.get("k")), (Some("1"), None));
-}
-
-#[test]
 fn a_sentinel_that_does_not_know_the_primary_has_no_vote() {
     let server = Server::start();
     let sentinels = [(); 3].map(|()| Sentinels::watch(&server, 1, &[]));
@@ -348,5 +300,57 @@ mod slow {
         sentinel.cmd(&["SENTINEL", "REMOVE", "mymaster"]);
         sentinel.cmd(&["SENTINEL", "MONITOR", "mymaster", "127.0.0.1", &new.address().port().to_string(), "1"]);
         eventually("the client has moved", || !new.keys("lock:client:*").is_empty());
+    }
+}
+
+mod timing {
+    use super::*;
+
+    #[test]
+    fn after_a_failover_nobody_writes_to_the_old_primary() {
+        let (old, new, sentinels) = watched();
+        let client = client(sentinels.url());
+        let lease = client.lock("held").acquire().unwrap();
+        sentinels.failover();
+        assert_client_moves(&client, &old, &new);
+        lease.confirm().unwrap();
+        assert!(lease.release().unwrap());
+    }
+
+    #[test]
+    fn a_client_leaves_a_replaced_primary_that_thaws() {
+        let (old, new, sentinels) = watched();
+        let [busy, idle] = [client(sentinels.url()), client(sentinels.url())];
+        for client in [&busy, &idle] {
+            client.lock("a").wait(ms(2000)).acquire().unwrap().release().unwrap();
+        }
+        old.freeze();
+        sentinels.wait_for_primary(&new);
+        old.thaw();
+        assert_client_moves(&busy, &old, &new);
+        let lease = idle.lock("b").acquire().unwrap();
+        assert!(new.exists("lock:{b}") && !old.exists("lock:{b}"));
+        assert!(lease.release().unwrap());
+    }
+
+    /// A transaction has its own connection, on which the old primary would accept the commit.
+    #[test]
+    fn a_transaction_does_not_commit_on_the_old_primary() {
+        let (old, new, sentinels) = watched();
+        let client = client(sentinels.url());
+        let increment = |meanwhile: &dyn Fn()| -> Result<(), Error> {
+            client.atomic().transaction(["k"], TransactionOptions::default(), |tx| {
+                tx.get("k")?;
+                meanwhile();
+                tx.queue(&[b"INCR", b"k"])
+            })
+        };
+        let failed = increment(&|| {
+            sentinels.failover();
+            assert_client_moves(&client, &old, &new);
+        });
+        assert_eq!(failed.unwrap_err().outcome(), Some(Outcome::NotApplied));
+        increment(&|| ()).unwrap();
+        assert_eq!((new.get("k").as_deref(), old.get("k")), (Some("1"), None));
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::redis::support::spawn_waiter;
 use crate::support::waiters::hand_off;
-use crate::support::{SOON, WORKER, client, client_with_long_timeout};
+use crate::support::{HANG_LIMIT, WORKER, client, client_with_long_timeout};
 use quorlock::ErrorKind;
 use quorlock_tests::{PipedProcess, Server, eventually, leftover_keys, ms, queue_length};
 use std::time::Instant;
@@ -48,7 +48,7 @@ fn assert_served_soon(mut worker: PipedProcess, what: &str) {
         let line = worker.read_line().expect("it is served");
         assert!(line.starts_with("served "), "{what}: {line}");
     }
-    assert!(begin.elapsed() < SOON, "{what}: {:?}", begin.elapsed());
+    assert!(begin.elapsed() < ms(6000), "{what}: {:?}", begin.elapsed());
 }
 
 /// Restarts the server from a snapshot, and returns while it is still loading.
@@ -75,43 +75,6 @@ fn slow_to_load() -> Server {
 fn loaded(server: &Server) -> Instant {
     eventually("it has loaded", || server.try_cmd(&["GET", "a"]).unwrap().is_ok());
     Instant::now()
-}
-
-#[test]
-fn waiters_back_off_while_the_server_is_read_only_or_out_of_memory() {
-    type Set = fn(&Server);
-    let read_only: [Set; 2] = [Server::make_read_only, |server| drop(server.cmd(&["REPLICAOF", "NO", "ONE"]))];
-    let out_of_memory: [Set; 2] = [
-        |server| drop(server.cmd(&["CONFIG", "SET", "maxmemory", "1"])),
-        |server| drop(server.cmd(&["CONFIG", "SET", "maxmemory", "0"])),
-    ];
-    std::thread::scope(|scope| {
-        for (what, [begin, end]) in [("read-only", read_only), ("out of memory", out_of_memory)] {
-            scope.spawn(move || {
-                let server = Server::start();
-                let worker = ten_waiters(&server);
-                begin(&server);
-                // Each waiter tries in turn once the lock has expired.
-                eventually("it has expired", || server.get("lock:{a}").is_none());
-                std::thread::sleep(ms(500));
-                assert_backing_off(&server, &worker, what);
-                end(&server);
-                assert_served_soon(worker, what);
-                eventually("nothing is left", || leftover_keys(&server).is_empty());
-            });
-        }
-    });
-}
-
-#[test]
-fn waiters_back_off_while_the_server_is_loading() {
-    let server = slow_to_load();
-    let worker = ten_waiters(&server);
-    restart_loading(&server);
-    assert_backing_off(&server, &worker, "loading");
-    loaded(&server);
-    assert_served_soon(worker, "loading");
-    eventually("nothing is left", || leftover_keys(&server).is_empty());
 }
 
 /// The restart makes the holder check its lock, and that check fails until the data is loaded.
@@ -146,7 +109,7 @@ fn an_acquire_waits_for_a_loading_server() {
     let loaded = loaded(&server);
     let (lease, at) = wait.join().unwrap();
     // The grace period for holders begins now.
-    assert!(at < loaded + ms(2000 + 500) + SOON, "{:?}", at - loaded);
+    assert!(at < loaded + HANG_LIMIT, "{:?}", at - loaded);
     assert!(lease.release().unwrap());
 }
 
@@ -173,7 +136,7 @@ fn a_server_that_is_out_of_memory_reports_it_and_keeps_existing_leases() {
     server.cmd(&["CONFIG", "SET", "maxmemory", "1"]);
     let begin = Instant::now();
     let error = other.lock("b").wait(ms(0)).acquire().err().unwrap();
-    assert!(begin.elapsed() < SOON, "{:?}", begin.elapsed());
+    assert!(begin.elapsed() < HANG_LIMIT, "{:?}", begin.elapsed());
     assert_eq!(error.kind(), ErrorKind::Unavailable, "{error}");
     assert!(error.to_string().contains("OOM"), "{error}");
     assert_eq!(server.keys("lock:{b}*"), [""; 0]);
@@ -189,7 +152,48 @@ fn a_server_that_is_out_of_memory_reports_it_and_keeps_existing_leases() {
     server.cmd(&["CONFIG", "SET", "maxmemory", "0"]);
     let begin = Instant::now();
     let (lease, at) = wait.join().unwrap();
-    assert!(at < begin + SOON, "{:?}", at - begin);
+    assert!(at < begin + HANG_LIMIT, "{:?}", at - begin);
     assert!(lease.release().unwrap());
     eventually("nothing is left", || leftover_keys(&server).is_empty());
+}
+
+mod timing {
+    use super::*;
+
+    #[test]
+    fn waiters_back_off_while_the_server_is_read_only_or_out_of_memory() {
+        type Set = fn(&Server);
+        let read_only: [Set; 2] = [Server::make_read_only, |server| drop(server.cmd(&["REPLICAOF", "NO", "ONE"]))];
+        let out_of_memory: [Set; 2] = [
+            |server| drop(server.cmd(&["CONFIG", "SET", "maxmemory", "1"])),
+            |server| drop(server.cmd(&["CONFIG", "SET", "maxmemory", "0"])),
+        ];
+        std::thread::scope(|scope| {
+            for (what, [begin, end]) in [("read-only", read_only), ("out of memory", out_of_memory)] {
+                scope.spawn(move || {
+                    let server = Server::start();
+                    let worker = ten_waiters(&server);
+                    begin(&server);
+                    // Each waiter tries in turn once the lock has expired.
+                    eventually("it has expired", || server.get("lock:{a}").is_none());
+                    std::thread::sleep(ms(500));
+                    assert_backing_off(&server, &worker, what);
+                    end(&server);
+                    assert_served_soon(worker, what);
+                    eventually("nothing is left", || leftover_keys(&server).is_empty());
+                });
+            }
+        });
+    }
+
+    #[test]
+    fn waiters_back_off_while_the_server_is_loading() {
+        let server = slow_to_load();
+        let worker = ten_waiters(&server);
+        restart_loading(&server);
+        assert_backing_off(&server, &worker, "loading");
+        loaded(&server);
+        assert_served_soon(worker, "loading");
+        eventually("nothing is left", || leftover_keys(&server).is_empty());
+    }
 }

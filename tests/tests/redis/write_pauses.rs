@@ -30,24 +30,6 @@ fn assert_calls_time_out(url: &str, server: &Server) {
 }
 
 #[test]
-fn calls_to_a_paused_server_time_out_without_a_stream_of_connections() {
-    let server = Server::start();
-    server.add_lock_user(&[]);
-    assert_calls_time_out(&as_lock_user(&server.url()), &server);
-}
-
-#[test]
-fn calls_to_a_paused_cluster_node_time_out_without_a_stream_of_connections() {
-    let cluster = Cluster::start(2, 0, &[]);
-    // One of the nodes would redirect a probe that has a key.
-    let node = cluster.owner("{x}");
-    if node.address() == cluster.owner("lock:boot:probe").address() {
-        cluster.move_slot("lock:boot:probe");
-    }
-    assert_calls_time_out(&node.url(), node);
-}
-
-#[test]
 fn an_atomic_update_waits_out_a_short_pause() {
     let server = Server::start();
     let (client, mut monitor) = (Client::new(server.url()).unwrap(), server.monitor());
@@ -66,4 +48,26 @@ fn an_atomic_update_waits_out_a_short_pause() {
         });
         result.inspect_err(|error| assert!(error.to_string().contains("no answer"), "{error}")).is_ok()
     });
+}
+
+mod timing {
+    use super::*;
+
+    #[test]
+    fn calls_to_a_paused_server_time_out_without_a_stream_of_connections() {
+        let server = Server::start();
+        server.add_lock_user(&[]);
+        assert_calls_time_out(&as_lock_user(&server.url()), &server);
+    }
+
+    #[test]
+    fn calls_to_a_paused_cluster_node_time_out_without_a_stream_of_connections() {
+        let cluster = Cluster::start(2, 0, &[]);
+        // One of the nodes would redirect a probe that has a key.
+        let node = cluster.owner("{x}");
+        if node.address() == cluster.owner("lock:boot:probe").address() {
+            cluster.move_slot("lock:boot:probe");
+        }
+        assert_calls_time_out(&node.url(), node);
+    }
 }

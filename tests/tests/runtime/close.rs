@@ -1,58 +1,17 @@
 //! Graceful shutdown: closing a client that has leases and waiters.
 
-use crate::support::{SOON, async_client, client_with_timeout};
+use crate::support::async_client;
 use futures_util::future::try_join_all;
 use quorlock::blocking::Client;
 use quorlock::{ErrorKind, LostReason, Rate, RunOnceOptions, Wait};
 use quorlock_tests::{
     Server, events, eventually, in_subprocess, leftover_keys, ms, options_for_ttl, queue_length, run,
-    wait_until_held_on_all,
 };
 use std::sync::mpsc;
 use std::thread;
-use std::time::Instant;
 
 fn on_another_thread<T: Send>(work: impl FnOnce() -> T + Send) -> T {
     thread::scope(|scope| scope.spawn(work).join().unwrap())
-}
-
-#[test]
-fn close_releases_leases_and_ends_waits_although_a_server_is_frozen() {
-    let servers = Server::several::<3>();
-    let urls = servers.each_ref().map(Server::url);
-    let [client, other] = std::array::from_fn(|_| client_with_timeout(&urls[..], SOON));
-    // A thread that is still running would keep its locks.
-    let locks: Vec<_> = (0..20).map(|number| client.lock(format!("a{number}")).ttl(ms(60_000))).collect();
-    let acquiring = std::thread::spawn(move || locks.iter().map(|lock| lock.acquire().unwrap()).collect::<Vec<_>>());
-    let leases = acquiring.join().unwrap();
-    (0..20).for_each(|number| wait_until_held_on_all(&servers, &format!("a{number}")));
-    let _others = other.lock("b").acquire().unwrap();
-    wait_until_held_on_all(&servers, "b");
-    let waits: Vec<_> = (0..5)
-        .map(|_| {
-            let lock = client.lock("b").wait(Wait::Forever);
-            std::thread::spawn(move || (lock.acquire().err().unwrap().kind(), Instant::now()))
-        })
-        .collect();
-    let [good @ .., hung] = &servers;
-    eventually("they wait", || good.iter().all(|server| server.cmd(&["PUBSUB", "CHANNELS"]) != serde_json::json!([])));
-    hung.freeze();
-    let begin = Instant::now();
-    let closing = {
-        let client = client.clone();
-        std::thread::spawn(move || client.close(ms(0)))
-    };
-    let held = || good.iter().flat_map(|server| server.keys("lock:{a*}")).count();
-    eventually("the locks are free", || held() == 0);
-    assert!(begin.elapsed() < SOON, "{:?}", begin.elapsed());
-    for wait in waits {
-        let (kind, at) = wait.join().unwrap();
-        assert_eq!(kind, ErrorKind::Closed);
-        assert!(at < begin + SOON, "{:?}", at - begin);
-    }
-    closing.join().unwrap().unwrap();
-    assert!(begin.elapsed() < 2 * SOON, "{:?}", begin.elapsed());
-    assert!(leases.iter().all(|lease| lease.as_async().lost_reason() == Some(quorlock::LostReason::Closed)));
 }
 
 #[test]

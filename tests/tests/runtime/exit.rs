@@ -144,22 +144,6 @@ fn the_exit_releases_the_abandoned_leases_of_many_dropped_clients() {
 }
 
 #[test]
-fn a_frozen_server_does_not_delay_the_exit() {
-    let server = Server::start();
-    let measured = ["a", "b", "c"].map(|name| {
-        let mut holder = holder(&server, name, "work", "1");
-        server.freeze();
-        let asked = Instant::now();
-        kill_process(Pid::from_child(&holder), Signal::TERM).unwrap();
-        assert!(holder.wait().unwrap().signal().is_some());
-        let took = asked.elapsed();
-        server.thaw();
-        took
-    });
-    assert_fastest_is_about(ms(300), &measured);
-}
-
-#[test]
 fn an_ignored_signal_stays_ignored() {
     let server = Server::start();
     let mut holder = Command::new("sh")
@@ -174,4 +158,24 @@ fn an_ignored_signal_stays_ignored() {
     kill_process(Pid::from_child(&holder), Signal::TERM).unwrap();
     assert_eq!(holder.wait().unwrap().signal(), Some(Signal::TERM.as_raw()));
     eventually("the lock is free", || !server.exists("lock:{a}"));
+}
+
+mod timing {
+    use super::*;
+
+    #[test]
+    fn a_frozen_server_does_not_delay_the_exit() {
+        let server = Server::start();
+        let measured = ["a", "b", "c"].map(|name| {
+            let mut holder = holder(&server, name, "work", "1");
+            server.freeze();
+            let asked = Instant::now();
+            kill_process(Pid::from_child(&holder), Signal::TERM).unwrap();
+            assert!(holder.wait().unwrap().signal().is_some());
+            let took = asked.elapsed();
+            server.thaw();
+            took
+        });
+        assert_fastest_is_about(ms(300), &measured);
+    }
 }

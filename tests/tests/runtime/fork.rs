@@ -1,8 +1,8 @@
 //! Clients and leases in a forked child.
 
-use crate::support::WORKER;
 use crate::support::locks::tokens;
-use quorlock_tests::{PipedProcess, Server, ms};
+use crate::support::{HANG_LIMIT, WORKER};
+use quorlock_tests::{PipedProcess, Server};
 use std::collections::HashSet;
 use std::time::Instant;
 
@@ -19,7 +19,7 @@ fn a_client_created_before_a_fork_works_in_the_child() {
             assert!(child.starts_with("child ") && child.ends_with(" times=5"), "{child}");
         }
         assert!(worker.read_line().unwrap().ends_with(" true"), "the parent still works");
-        assert!(begin.elapsed() < ms(5000));
+        assert!(begin.elapsed() < HANG_LIMIT);
         assert!(worker.finish());
     }
 }

@@ -16,9 +16,8 @@ pub const WORKER: &str = env!("CARGO_BIN_EXE_quorlock-worker");
 pub const HOUR: Duration = Duration::from_secs(3600);
 /// A TTL or claim window that outlasts any test.
 pub const LONG: Duration = ms(30_000);
-/// The delay that a loaded machine may add to anything. Set the test up so that the fault would cost a [`LONG`] TTL, claim window or
-/// wait, or the timeout of [`client_with_long_timeout`].
-pub const SOON: Duration = ms(6000);
+/// A step that takes this long hangs, as in [`eventually`]. How long it should take is the subject of a case in `tests/sim/cases`.
+pub const HANG_LIMIT: Duration = ms(10_000);
 
 pub fn urls(servers: &[Server]) -> Vec<String> {
     servers.iter().map(Server::url).collect()
@@ -29,7 +28,7 @@ pub fn client(urls: impl IntoUrls) -> Client {
     Client::with_options(urls, options_for_ttl(LONG)).unwrap()
 }
 
-/// Returns a blocking client whose server timeout is far above [`SOON`], so that load cannot fail a request. Its TTL must be [`LONG`].
+/// Returns a blocking client whose server timeout is above [`HANG_LIMIT`], so that load cannot fail a request. Its TTL must be [`LONG`].
 pub fn client_with_long_timeout(urls: impl IntoUrls) -> Client {
     client_with_timeout(urls, LONG / 2)
 }
@@ -67,7 +66,7 @@ pub fn timed<T>(call: impl FnOnce() -> T) -> (T, Duration) {
 }
 
 /// Asserts that the fastest of several measurements is less than 700 ms above `expected`. This is for faults that cost a fixed second,
-/// such as a waiter's poll. Load slows some of the measurements, but such a fault slows all of them.
+/// such as a waiter's poll. Load slows some of the measurements, but such a fault slows all of them. Use it in a `mod timing`.
 #[track_caller]
 pub fn assert_fastest_is_about(expected: Duration, measured: &[Duration]) {
     assert!(measured.iter().any(|took| *took < expected + ms(700)), "expected {expected:?}: {measured:?}");

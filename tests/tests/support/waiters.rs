@@ -1,6 +1,6 @@
 //! Helpers that build a queue of waiters, on one server or on a quorum.
 
-use crate::support::{LONG, SOON, WORKER, urls};
+use crate::support::{HANG_LIMIT, LONG, WORKER};
 use quorlock::ClientOptions;
 use quorlock::blocking::{Client, Lease};
 use quorlock_tests::{
@@ -76,7 +76,7 @@ pub fn hand_off(servers: &[Server], held: &Lease, place: usize, waiter: JoinHand
     let released = Instant::now();
     assert!(held.release().unwrap());
     let (lease, at) = waiter.join().unwrap();
-    assert!(at < released + SOON, "{:?}", at - released);
+    assert!(at < released + HANG_LIMIT, "{:?}", at - released);
     let granted_by_release = |monitor: &mut Monitor| {
         monitor.commands().chunk_by(|_, seen| seen.source != Source::Client).any(|script| {
             script[0].args.iter().any(|arg| holders.contains(arg))
@@ -94,14 +94,6 @@ pub fn queue_up_process(servers: &[Server], urls: Vec<String>, place: i64) -> Pi
     let worker = PipedProcess::start(WORKER, &[&urls.join(","), "hold", "a", "ttl=1000", "wait=20000"]);
     eventually_waiting(servers, "a", place);
     worker
-}
-
-/// Starts a process that holds the lock `a` with a TTL of one second.
-pub fn holder_process(servers: &[Server]) -> PipedProcess {
-    let mut holder = PipedProcess::start(WORKER, &[&urls(servers).join(","), "hold", "a", "ttl=1000"]);
-    assert!(holder.read_line().unwrap().starts_with("acquired "));
-    wait_until_held_on_all(servers, "a");
-    holder
 }
 
 /// Reads a worker's line `acquired T FENCE`, and returns the fence.

@@ -1,7 +1,7 @@
 //! The clients of a case, each in a process of its own, and their faults.
 
 use super::server::Server;
-use super::time::{FOREVER, advance, from_now, ms, secs};
+use super::time::{FOREVER, advance, from_now, micros, ms, secs};
 use crate::machine::run_in;
 use crate::world::with;
 use futures_util::FutureExt;
@@ -62,6 +62,11 @@ impl Process {
     /// Cuts the link to one server.
     pub fn partition_from(&self, server: Server, time: Duration) {
         with(|world| world.machines[self.number].partitioned_until[server.0] = from_now(time));
+    }
+
+    /// Adds `by` to the latency of every further message to and from one server.
+    pub fn delay(&self, server: Server, by: Duration) {
+        with(|world| world.machines[self.number].slow[server.0] = (from_now(FOREVER), micros(by)));
     }
 
     /// Closes the open connections. New ones work.
