@@ -9,7 +9,7 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex, Once};
+use std::sync::{Arc, LazyLock, Mutex, Once};
 use std::time::{Duration, Instant};
 
 /// It is looked up in the PATH, so the tests run on whichever version comes first there.
@@ -215,8 +215,11 @@ impl Server {
 
     /// Whether the installed server is Redis 6, which always allows DEBUG.
     pub fn is_redis_6() -> bool {
-        let version = Command::new(PROGRAM).arg("--version").output().expect("run redis-server: is it installed?");
-        String::from_utf8_lossy(&version.stdout).contains(" v=6.")
+        static IS_REDIS_6: LazyLock<bool> = LazyLock::new(|| {
+            let version = Command::new(PROGRAM).arg("--version").output().expect("run redis-server: is it installed?");
+            String::from_utf8_lossy(&version.stdout).contains(" v=6.")
+        });
+        *IS_REDIS_6
     }
 
     /// Runs a command. Panics on an error reply, or if there is no reply.
