@@ -9,7 +9,7 @@ lint: test-lint ## check formatting, clippy, ruff, oxlint, types and the project
 .PHONY: test-lint
 test-lint: setup-sqlite lint-python lint-node ## the same as lint
 	cargo fmt --all --check
-	cargo clippy --quiet --profile ci --workspace --exclude quorlock-java --lib --bins --tests --examples $(RING) -- -D warnings
+	cargo clippy --quiet --profile ci --workspace --lib --bins --tests --examples $(RING) -- -D warnings
 	@! grep -E '^[a-z][a-z0-9-]*:' Makefile make/*.mk | grep -v ' ## ' || { echo "these targets need a description for make help"; exit 1; }
 	$(PYTHON) tests/lint.py
 	$(PYTHON) tools/layers.py
