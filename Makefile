@@ -22,10 +22,18 @@ RING := --no-default-features
 export PYO3_BUILD_EXTENSION_MODULE := 1
 export PYO3_CONFIG_FILE := $(abspath bindings-python/pyo3.txt)
 export CARGO_TERM_PROGRESS_WHEN := never
+# Container images often set this. The tests start hundreds of interpreters, and each would compile its imports again.
+unexport PYTHONDONTWRITEBYTECODE
+
+EVERYDAY := check test test-all test-parts lint fmt test-rust test-python test-node test-c test-java sim demo dist docs
 
 .PHONY: help
 help: ## list the targets
-	@awk -F ':.*## ' 'FNR == 1 { print "\n" substr($$0, 3) } /^[a-z0-9-]+:.*## / { printf "  make %-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' -v everyday='$(EVERYDAY)' ' \
+	  FNR == 1 { rest = rest "\n" substr($$0, 3) "\n" } \
+	  /^[a-z0-9-]+:.*## / { line[$$1] = sprintf("  make %-24s %s\n", $$1, $$2); if (!index(" " everyday " ", " " $$1 " ")) rest = rest line[$$1] } \
+	  END { print "Everyday targets."; n = split(everyday, names, " "); for (i = 1; i <= n; i++) printf "%s", line[names[i]]; printf "%s", rest } \
+	' $(MAKEFILE_LIST)
 
 # In this order, because a rule needs the variables in its first line to be defined already.
 include $(patsubst %,make/%.mk,setup packages release demo test lint test-rust \

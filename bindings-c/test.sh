@@ -1,6 +1,6 @@
 #!/bin/sh
 # Builds libquorlock, installs it below target/ as a user would, and runs the C programs of tests/ against it through
-# pkg-config. Arguments: names of steps, such as `exports faults`, or `fast` or `slow` for a half; all of them without.
+# pkg-config. Arguments: names of steps, such as `exports faults`, or `fast`, `timing` or `slow` for a group; all of them without.
 set -eu
 
 cd "$(dirname "$0")/.."
@@ -369,13 +369,15 @@ beside() {
     [ $failed = 0 ] || fail "a step above"
 }
 
-# `make test` runs the fast half, and `make test-all` both and `leaks`.
+# `make test` runs `fast` and `timing`, and `make test-all` adds `slow` and `leaks`.
 fast() {
-    beside scenarios exports header readme behaviour atomic transaction rate_limit uses memory request cancel faults process guest daemon \
+    beside scenarios exports header readme atomic transaction memory request cancel guest daemon \
         loops scopes ending scheduled completion_queue non_blocking abandon monitoring libuv_daemon
 }
+# These programs have upper bounds on real time (SLACK_MS).
+timing() { beside behaviour uses rate_limit; beside faults process; }
 slow() { beside scenarios_on_backends null static install archive hosts; ten_thousand_calls; }
 
-[ $# -gt 0 ] || set -- fast slow leaks
+[ $# -gt 0 ] || set -- fast timing slow leaks
 steps "$@"
 echo "bindings-c: all steps passed"

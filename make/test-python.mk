@@ -1,9 +1,14 @@
 # The tests that pytest runs: the Python package, the other backends, the command line and integrations.
 
 REQUIREMENTS := $(wildcard bindings-python/requirements-*.txt) tests/requirements.txt
-$(TARGET)/test-python/.$(PROFILE): $(DIST)/.wheel $(REQUIREMENTS)
-	@rm -rf $(@D) && $(PYTHON) -m venv $(@D)
-	$(@D)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile $(addprefix -r ,$(REQUIREMENTS)) $(DIST)/*.whl
+$(TARGET)/test-python/.made: $(REQUIREMENTS)
+	tools/venv.sh $(@D) --no-compile $(addprefix -r ,$^)
+	@touch $@
+
+# The environment has the wheel of one profile at a time.
+$(TARGET)/test-python/.$(PROFILE): $(DIST)/.wheel $(TARGET)/test-python/.made
+	@find $(@D) -maxdepth 1 -type f -name '.*' ! -name .made -delete
+	$(TOOLS)/bin/python -m pip --python $(@D)/bin/python install --quiet --disable-pip-version-check --force-reinstall $(DIST)/*.whl
 	@touch $@
 
 # The npm package, installed beside the frameworks that it is tested with.
@@ -19,14 +24,17 @@ PYTEST_NEEDS := setup-redis setup-tls $(TARGET)/test-python/.$(PROFILE) testbed
 # A test with `@pytest.mark.slow` runs only in `make test-all`. The plugin marks the slow tests of the files that stay unchanged.
 PYTEST_BINDING := PYTHONPATH=tests/support $(PYTEST) -p slow_marker --strict-markers bindings-python/tests
 
-.PHONY: test-python test-python-fast test-python-slow
-test-python: test-python-fast test-python-slow ## test the wheel in a fresh venv: pytest, stubs and types
+.PHONY: test-python test-python-fast test-python-timing test-python-slow
+test-python: test-python-fast test-python-timing test-python-slow ## test the wheel in a venv: pytest, stubs and types
 
 test-python-fast: $(PYTEST_NEEDS) ## the part of test-python that is in `make test`
-	$(PYTEST_BINDING) -m 'not slow'
+	$(PYTEST_BINDING) -m 'not slow and not timing'
+
+test-python-timing: $(PYTEST_NEEDS) ## the part of test-python that is in test-timing
+	$(PYTEST_BINDING) -m timing
 
 test-python-slow: $(PYTEST_NEEDS) setup-databases ## the rest of test-python
-	$(PYTEST_BINDING) -m slow
+	$(PYTEST_BINDING) -m 'slow and not timing'
 
 OUTSIDE_NEEDS := $(PYTEST_NEEDS) setup-databases $(TARGET)/programs/.made
 BACKENDS_NEED := $(OUTSIDE_NEEDS) mysql-servers setup-curator

@@ -3,18 +3,33 @@
 # A suite that is split has two targets: test-NAME-fast is in `make test`, and test-NAME-slow only in `make test-all`. NAME_SLOW selects
 # the slow half, and the fast half is everything else, so a new test runs in `make test` by default.
 TESTS_A_CORE := 2
-RUST_TESTS := cargo test --profile ci -p quorlock -p quorlock-tests $(RING) --no-fail-fast
+RUST_TESTS := cargo test --profile ci -p quorlock-tests --no-fail-fast
 THREADS = --test-threads=$$(($(TESTS_A_CORE) * $$(nproc)))
 # Tests are selected only by module. A slow test is in a `mod slow`, and the sample for all server versions is in `mod every_version`.
 RUST_SLOW := slow::
+RUST_TIMING := timing::
 VERSION_DEPENDENT := every_version:: conformance:: primitives::inspect:: primitives::break_lock:: observability:: redis::acl:: redis::cluster:: \
   redis::handshake:: redis::replicas:: redis::restarts:: redis::scripts:: redis::sentinel:: redis::server_errors:: lock::fencing::
 
-.PHONY: test-rust test-rust-fast test-rust-slow test-model
-test-rust: test-rust-fast test-rust-slow test-model ## run the Rust unit, conformance and integration tests, and the model checker
+.PHONY: test-rust test-unit test-rust-timing test-rust-fast test-rust-slow test-model
+test-rust: test-unit test-rust-fast test-rust-timing test-rust-slow test-model ## run the Rust unit, conformance and integration tests, and the model checker
+
+# Optimizing would take minutes, for tests that run in seconds. workspace-hack selects the dependencies that target/ci already has.
+test-unit: setup-redis ## run the unit tests of the core, or those whose names contain CASE
+	cargo test --quiet --profile ci $(UNOPTIMIZED_CORE) -p quorlock -p workspace-hack --lib $(RING) \
+	  --features tls-ring,memory,postgresql,etcd,mysql,zookeeper $(CASE)
 
 test-rust-fast: setup-redis setup-tls setup-databases $(TARGET)/programs/.made ## the part of test-rust that is in `make test`
-	$(RUST_TESTS) -- $(THREADS) $(addprefix --skip ,$(RUST_SLOW))
+	$(RUST_TESTS) -- $(THREADS) $(addprefix --skip ,$(RUST_SLOW) $(RUST_TIMING))
+	cargo test --profile ci -p quorlock -p quorlock-tests $(RING) --doc
+
+test-rust-timing: setup-redis ## the part of test-rust that is in test-timing
+	$(RUST_TESTS) -- $(THREADS) $(RUST_TIMING)
+
+# All other builds use ring, and most have every backend.
+.PHONY: test-default-features
+test-default-features: setup-build ## build the core with its default features, and its doc tests
+	cargo test --profile ci $(UNOPTIMIZED_CORE) -p quorlock --doc
 
 test-model: setup-redis ## run the model checker
 	cargo test --profile ci -p quorlock-model --no-fail-fast -- $(THREADS)

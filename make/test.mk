@@ -1,36 +1,74 @@
-# `make test` and `make test-all`: which parts they run, and in which order.
+# `make check`, `make test` and `make test-all`, and the parts that they run.
 
-# tools/parts.sh runs the lanes concurrently, and the parts of a lane in order. The BEHIND lanes have idle priority, for parts without
-# deadlines. c, examples, demo, faults, bench and worker-threads must share a lane, because they replace or install the C library in target/ci.
-# free-threaded belongs there too, because it replaces the Python module that the demo builds.
-# cli-fast waits for the bindings, whose tests have time bounds. It starts each program in a session of its own, and Linux (autogroup
-# scheduling) gives each session as much processor time as all other tests together.
-LANES := "rust-fast backends-fast @python-fast cli-fast" "node-fast c-fast python-fast compatibility-fast"
-BEHIND := "lint header sim-fast"
-# The other lanes start when the first two have ended, and c-leaks and operations run alone: valgrind, dozens of servers, an emulator, Wine
-# or an unoptimized core would break time bounds. The first idle lane compiles for them in advance, and the second may continue beside them.
-SLOW_LANES := "python-slow node-slow outside-slow rust-slow model" "faults c-slow compatibility-slow java demo examples bench worker-threads free-threaded runtimes" \
-  "@model @runtimes c-leaks operations @cross-build portable @windows-build windows-run" "@operations @cross-build musl arm64"
-SLOW_BEHIND := "cross-build windows-build" "sim mutants platforms docs git-url workflows @cross-build packages compatibility-rust"
+# The part NAME is the target test-NAME. Add a new part to the list that describes it. The order within a list affects only the total time.
+
+# The parts of `make test`. Those without deadlines run at idle priority.
+STATIC := lint header
+# These compile the core, so they run before any test with real servers.
+CORE_PARTS := unit sim-cases sim-fast
+FAST := rust-fast node-fast c-fast python-fast backends-fast compatibility-fast cli-fast
+# The tests with an upper bound on real time run alone.
+TIMING := timing
+
+# The parts that `make test-all` adds.
+SLOW := python-slow node-slow outside-slow rust-slow model
+# These run one at a time, because they replace or install the libraries in target/ci.
+INSTALLING := faults c-slow compatibility-slow java demo examples bench worker-threads free-threaded runtimes
+# These have no deadlines.
+COMPUTING := sim mutants platforms default-features docs git-url workflows compatibility-rust
+PACKAGING := cross-build windows-build packages
+# Valgrind and dozens of servers need the whole machine.
+HEAVY := c-leaks operations
+# These run what PACKAGING has built.
+PORTS := portable musl windows-run arm64
+
+ALL_FAST := $(STATIC) $(CORE_PARTS) $(FAST) $(TIMING)
+ALL_SLOW := $(SLOW) $(INSTALLING) $(COMPUTING) $(PACKAGING) $(HEAVY) $(PORTS)
+UNKNOWN_PARTS = $(filter-out $(ALL_FAST) $(ALL_SLOW),$(PARTS))
+lane = "$(filter $(PARTS),$(1))"
+two_lanes = $(call lane,$(1)) $(call lane,$(1))
+
+.PHONY: check
+check: setup-redis ## run a quick check of the core: lint, unit tests and the scripted cases
+	cargo fmt --all --check
+	$(PYTHON) tools/layers.py
+	@$(call together, \
+	  cargo clippy --quiet --profile ci --target-dir $(TARGET)/check -p quorlock --all-targets $(RING) --features tls-ring -- -D warnings, \
+	  $(MAKE) test-unit test-sim-cases)
 
 .PHONY: test
 test: ## run the tests required for every change, and print the counts
-	@rm -rf $(LOGS) && mkdir -p $(LOGS)
-	@$(MAKE) test-build PROFILE=ci
-	@BEFORE=test-install tools/parts.sh $(LANES) -- $(BEHIND)
+	@rm -rf $(LOGS)
+	@$(MAKE) test-parts PARTS='$(ALL_FAST)'
 
 .PHONY: test-all
 test-all: ## run `make test`, then the slow and rarely affected tests, and print the total counts
 	@failed=0; $(MAKE) test || failed=1; echo "== make test took $$SECONDS s"; \
 	$(MAKE) test-slow || failed=1; exit $$failed
 
-# What `make test-all` adds. The counts include the logs of the last `make test`.
 .PHONY: test-slow
 test-slow: ## run what `make test-all` adds to `make test`
-	$(SETUP) $(ALL_GROUPS)
-	@mkdir -p $(LOGS)
-	@$(MAKE) test-build test-install PROFILE=ci
-	@limit=2400 tools/parts.sh $(SLOW_LANES) -- $(SLOW_BEHIND)
+	@$(MAKE) test-parts PARTS='$(ALL_SLOW)'
+
+# The counts include the logs of earlier parts, back to the last `make test`.
+.PHONY: test-parts
+test-parts: ## run some parts of `make test-all`: PARTS='java mutants'
+	$(if $(PARTS),,$(error set PARTS to some of: $(ALL_FAST) $(ALL_SLOW)))
+	$(if $(UNKNOWN_PARTS),$(error unknown PARTS: $(UNKNOWN_PARTS). The parts are: $(ALL_FAST) $(ALL_SLOW)))
+	$(if $(filter $(ALL_SLOW),$(PARTS)),$(SETUP) $(ALL_GROUPS))
+	@$(MAKE) test-build PROFILE=ci
+	@PREPARE=test-install tools/parts.sh \
+	  --background $(call lane,$(STATIC) $(COMPUTING)) $(call lane,$(CORE_PARTS)) \
+	  --then $(call two_lanes,$(FAST)) \
+	  --then $(call lane,$(SLOW)) $(call lane,$(INSTALLING) $(SLOW)) --idle $(call lane,$(PACKAGING)) \
+	  --then $(call lane,$(HEAVY)) \
+	  --then $(call two_lanes,$(PORTS)) \
+	  --alone $(call lane,$(TIMING))
+
+# These tests mostly sleep, so two languages run at a time.
+.PHONY: test-timing
+test-timing: ## run the tests that have an upper bound on real time; they need an idle machine
+	@$(MAKE) --jobs=2 --keep-going --output-sync test-python-timing test-node-timing test-c-timing test-rust-timing
 
 # Builds and installs what the parts share before any of them runs, so that no test competes with a compiler. The installations
 # run beside cargo, which does not always fill both cores.
@@ -39,20 +77,11 @@ test-build: ## compile the libraries and install the tools that the tests need
 	$(SETUP) redis sqlite tls databases cxx libuv
 	@$(call together, \
 	  cargo build --profile ci -p quorlock-python -p quorlock-node -p quorlock-c -p quorlock-tests, \
-	  $(MAKE) $(TOOLS)/.made $(TARGET)/programs/.made $(TARGET)/lint-tools/.made bindings-node/node_modules/.made)
+	  $(MAKE) $(patsubst %,%/.made,$(TOOLS) $(TARGET)/programs $(TARGET)/lint-tools bindings-node/node_modules $(TARGET)/test-python))
 
-# This leaves a core free for much of the time, so the lint starts beside it.
-test-install: ## build the test programs, and install the packages for the tests
-	@$(MAKE) wheel npm clib testbed
-	@$(call together, $(RUST_TESTS) --no-run, $(MAKE) $(TARGET)/test-python/.$(PROFILE))
+# This leaves a core free for much of the time, so the parts without deadlines start beside it.
+test-install: wheel npm clib testbed $(TARGET)/test-python/.$(PROFILE) ## build the test programs, and install the packages for the tests
+	$(RUST_TESTS) --no-run
 
 # Runs two commands concurrently, waits for both, and fails if either does. Without `env`, the first one would ignore Ctrl-C.
 together = env --default-signal $(1) & failed=0; { $(2); } || failed=1; wait $$! && exit $$failed
-
-.PHONY: check
-check: setup-redis ## run a quick check: core lint, unit tests and the conformance scenarios in Rust
-	cargo fmt --all --check
-	$(PYTHON) tools/layers.py
-	cargo clippy --quiet --profile ci -p quorlock --all-targets --no-default-features --features tls-ring -- -D warnings
-	cargo test --quiet --profile ci -p quorlock --lib --no-default-features --features tls-ring
-	cargo test --quiet --profile ci -p quorlock-tests conformance:: -- --skip other_backends::

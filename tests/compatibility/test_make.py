@@ -24,5 +24,5 @@ def test_released_targets_exist(released, release):
 def test_a_renamed_target_and_a_dropped_include_are_reported(released, tmp_path):
     tree = copy(tmp_path, "Makefile", "make")
     edit(tree / "make/packages.mk", ("\nclib:", "\nc-library:"))
-    edit(tree / "Makefile", (" docs ", " "))
+    edit(tree / "Makefile", (" docs bench", " bench"))
     assert {"make clib was removed", "make docs was removed"} <= set(breaks(released(RELEASES[0]), tree))

@@ -1,6 +1,7 @@
-"""Tests tools/parts.sh, which runs the parts of `make test`, on a Makefile of its own."""
+"""Tests tools/parts.sh, which runs the parts of `make test`, on a Makefile of its own, and the lanes that it gets."""
 
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -14,6 +15,10 @@ test-passing:
 \techo ok one
 test-failing:
 \techo ok one; false
+test-step-%:
+\techo ok one; echo +$* >>steps; sleep 0.2; echo -$* >>steps
+test-awaiting-%:
+\techo ok one; timeout 60 sh -c 'until grep -qsx -- -$* steps; do sleep 0.05; done'
 test-endless-%:
 \ttrap 'touch $*.stopped' TERM; sleep 120 & touch $*.started; wait
 """
@@ -30,11 +35,11 @@ def tree(tmp_path):
     return tmp_path
 
 
-def start(tree, *lanes):
-    return subprocess.Popen(["env", "--default-signal", "--unset=BEFORE", tree / "tools/parts.sh", *lanes], start_new_session=True)
+def start(tree, *lanes, before=""):
+    return subprocess.Popen(["env", "--default-signal", f"PREPARE={before}", tree / "tools/parts.sh", *lanes], start_new_session=True)
 
 
-@pytest.mark.parametrize("lanes", [["failing passing"], ["passing", "--", "failing"], ["failing", "@failing passing"]])
+@pytest.mark.parametrize("lanes", [["failing passing"], ["passing", "--background", "failing"], ["failing", "--then", "passing"]])
 def test_a_failed_part_fails_the_run_but_does_not_stop_it(tree, lanes):
     assert start(tree, *lanes).wait() == 1
     assert (tree / "target/test-logs/passing.end").read_text().endswith("ended with 0\n")
@@ -42,6 +47,55 @@ def test_a_failed_part_fails_the_run_but_does_not_stop_it(tree, lanes):
 
 def test_a_run_passes_if_all_parts_do(tree):
     assert start(tree, "passing").wait() == 0
+
+
+def steps(tree, *lanes):
+    assert start(tree, *lanes).wait() == 0
+    return " ".join((tree / "steps").read_text().split())
+
+
+def test_a_part_in_two_lanes_runs_once_in_the_one_that_is_free(tree):
+    assert steps(tree, *["awaiting-b step-a step-b"] * 2) == "+a -a +b -b"
+
+
+def test_then_waits_for_all_lanes_except_those_in_the_background(tree):
+    lanes = ["--background", "awaiting-c", "", "--then", "--idle", "step-a", "--then", "step-b", "--then", "step-c"]
+    assert steps(tree, *lanes) == "+a -a +b -b +c -c"
+
+
+def test_nothing_runs_beside_a_part_that_runs_alone(tree):
+    assert steps(tree, "--background", "step-a", "--alone", "step-b", "step-c") == "+a -a +b -b +c -c"
+
+
+def test_a_second_run_repeats_its_parts(tree):
+    assert [steps(tree, "step-a"), steps(tree, "step-a")] == ["+a -a", "+a -a +a -a"]
+
+
+def test_no_lane_starts_after_a_failed_preparation(tree):
+    assert start(tree, "passing", before="test-failing").wait() == 1
+    assert not (tree / "target/test-logs/passing.log").exists()
+
+
+def make(*arguments):
+    return subprocess.run(["make", "MAKE=true", *arguments], cwd=ROOT, capture_output=True, text=True, check=False)
+
+
+def scheduled(parts):
+    command = make("--dry-run", "test-parts", f"PARTS={' '.join(parts)}").stdout.partition("tools/parts.sh")[2]
+    return set(" ".join(re.findall(r'"(.*?)"', command)).split())
+
+
+def test_every_part_is_a_target_and_has_a_lane():
+    error = make("--dry-run", "test-parts", "PARTS=java jaav").stderr
+    parts = set(re.search(r"unknown PARTS: jaav\. The parts are: ([^.]+)", error)[1].split())
+    assert parts <= set(re.findall(r"^  make test-(\S+)", make("help").stdout, re.M))
+    assert scheduled(parts) == parts
+    assert scheduled(["java", "timing"]) == {"java", "timing"}
+
+
+def test_help_starts_with_the_everyday_targets():
+    first = re.findall(r"^  make (\S+)", make("help").stdout.partition("\n\n")[0], re.M)
+    assert len(first) == 15 and first[:3] == ["check", "test", "test-all"]
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
