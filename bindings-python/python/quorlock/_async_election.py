@@ -59,13 +59,12 @@ class AsyncElection(BaseElection):
         while True:
             told: BaseException | None = None
             lease = AsyncLease(await _observer.awaited(self._native.name, run(self._native.next_term(_blocks.around()))))
-            cancels = cancelling()
             try:
                 async with lease:
                     try:
                         return await body(lease)
                     except asyncio.CancelledError as error:
-                        if cancelling() > cancels:
+                        if lease._scopes[0].was_cancelled():
                             raise
                         told = error  # it has awaited something that was cancelled
                     except Exception as error:
@@ -100,12 +99,6 @@ class AsyncElection(BaseElection):
             ClosedError: The client is closed.
         """
         return LeaderWatch(self._native.watch())
-
-
-def cancelling() -> int:
-    """How often somebody has cancelled this task."""
-    task = asyncio.current_task()
-    return task.cancelling() if task is not None else 0
 
 
 class LeaderWatch(AsyncIterator[LockInfo | None]):

@@ -199,15 +199,16 @@ class AsyncRwLock(BaseRwLock):
 class AsyncLease(BaseLease, _habits.AsyncOnly):
     __doc__ = f"""{BaseLease.__doc__}
     If the lease is lost during the block, the block is cancelled, as by `asyncio.timeout`, and raises LockLostError.
+    A cancellation that is swallowed is repeated. Clean-up that handles it, in `finally`, `except` or `__aexit__`, is not interrupted.
     """
 
-    __slots__ = ("_scope",)
+    __slots__ = ("_scopes",)
 
     def __init__(self, native: _quorlock.Lease) -> None:
         self._native = native
         self._block = None
         _blocks.remember(self)
-        self._scope: Scope | None = None
+        self._scopes: list[Scope] = []
 
     async def confirm(self) -> None:
         """Check with the servers that the lease is still held, without extending it.
@@ -296,7 +297,7 @@ class AsyncLease(BaseLease, _habits.AsyncOnly):
         return self._enter(sys._getframe(1), asyncio.current_task())
 
     def _enter(self, frame: FrameType, task: "asyncio.Task[Any] | None") -> Self:
-        self._scope = Scope(self._native, frame, task)
+        self._scopes.append(Scope(self._native, frame, task))
         if self._block is None:
             self._begin_block(_blocks.Block(frame, task))
             _blocks.remember(self)
@@ -306,9 +307,8 @@ class AsyncLease(BaseLease, _habits.AsyncOnly):
     async def __aexit__(
         self, exc_type: type[BaseException] | None, exc: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        scope, self._scope = self._scope, None
         try:
-            if scope is not None:
-                await scope.leave(exc)
+            if self._scopes:
+                await self._scopes.pop().leave(exc)
         finally:
             self._end_block()

@@ -1,12 +1,13 @@
 """A block under a lease in asyncio: cancelled when the lease is lost, with a release at its end."""
 
 import asyncio
+import sys
 import weakref
 from inspect import CO_ASYNC_GENERATOR
 from types import AsyncGeneratorType, FrameType
 from typing import Any
 
-from . import _observer, _quorlock
+from . import _cancellation, _observer, _quorlock, _tasks
 from ._errors import QuorlockError, UnavailableError, attach
 from ._loop import queue_of, run
 
@@ -24,7 +25,7 @@ class Scope:
     """From entering a block to leaving it, in one task. Cancels as asyncio.timeout does: a cancellation by somebody
     else is told apart by the task's count of them, and goes on."""
 
-    __slots__ = ("_cancelled", "_cancelling", "_generator", "_left", "_native", "_task")
+    __slots__ = ("_cancellation", "_cancelling", "_generator", "_handled", "_left", "_native", "_task")
 
     def __init__(self, native: _quorlock.Lease, frame: FrameType, task: "asyncio.Task[Any] | None") -> None:
         if task is None:
@@ -32,7 +33,8 @@ class Scope:
         self._native = native
         self._task = task
         self._cancelling = task.cancelling()
-        self._cancelled = False
+        self._handled = sys.exception()
+        self._cancellation: _cancellation.Cancellation | None = None
         loop = task.get_loop()
         self._generator = _iterated(frame, loop)
         self._left = False
@@ -45,23 +47,42 @@ class Scope:
     def set_result(self, _reason: str) -> None:
         self._task.get_loop().call_soon(self._on_lost)
 
+    @property
+    def names(self) -> list[str]:
+        return self._native.names
+
+    def is_running(self) -> bool:
+        if self._left or self._generator is None:
+            return not self._left
+        # Cancelled outside of the generator, the task would end without a word of the loss.
+        generator = self._generator()
+        return generator is not None and generator.ag_running
+
+    def was_cancelled(self) -> bool:
+        """Return whether the task may have been cancelled in the block. `leave` decides by whom."""
+        return self._task.cancelling() > self._cancelling
+
     def _on_lost(self, _: object = None) -> None:
-        if self._left:
+        task, generator = self._task, None if self._generator is None else self._generator()
+        if self._left or (generator is None and (task.done() or self._generator is not None)):
             return
-        if self._generator is not None:
-            generator, task = self._generator(), self._task
-            if generator is None or task.done():
+        if task.done():
+            # Each step of a generator may have its own task, as with `wait_for(anext(…))` on Python 3.11.
+            if (driver := _tasks.driver_of(generator)) is None:
+                task.get_loop().call_later(_cancellation.INTERVAL, self._on_lost)
                 return
-            if not generator.ag_running:
-                # Cancelled now, the task would end without a word of the loss. Looked at again behind its next step.
-                waits_for: Any = getattr(task, "_fut_waiter", None)
-                if waits_for is None:
-                    task.get_loop().call_soon(self._on_lost)
-                else:
-                    waits_for.add_done_callback(self._on_lost)
-                return
-        self._cancelled = True
-        self._task.cancel()
+            task = self._task = driver
+            self._cancelling, self._cancellation = 0, None
+        if self._cancellation is not None:
+            self._cancellation.cancel_block()
+        elif self.is_running():
+            self._cancellation = _cancellation.cancel(self, task, self._cancelling, self._handled, shares=generator is None)
+        if generator is not None:
+            # A timer could miss the moments in which the generator runs. Looked at again behind the task's next step.
+            if (waits_for := _tasks.waiter(task)) is None:
+                task.get_loop().call_soon(self._on_lost)
+            else:
+                waits_for.add_done_callback(self._on_lost)
 
     async def leave(self, exc: BaseException | None) -> None:
         """Releases the lease, whatever cancels this task; then raises what must be raised."""
@@ -78,24 +99,19 @@ class Scope:
             loss = error
         except asyncio.CancelledError as cancellation:
             late = cancellation
-        ours = self._uncancel()
+        finally:
+            ours = self._cancellation is not None and self._cancellation.leave(self)
         if late is not None and not ours:
             raise late
-        if late is not None:
+        if ours and loss is None:
             loss = self._loss()
         if loss is None:
             return
         if exc is None:
             raise loss
-        if ours and isinstance(exc, asyncio.CancelledError):
+        if ours and _cancellation.is_cancellation(exc):
             raise loss from exc
         attach(exc, loss)
-
-    def _uncancel(self) -> bool:
-        """Takes our cancellation back. True if it was the only one."""
-        if not self._cancelled or asyncio.current_task() is not self._task:
-            return False
-        return self._task.uncancel() <= self._cancelling
 
     def _loss(self) -> QuorlockError | None:
         try:

@@ -1,0 +1,500 @@
+"""A lost lease ends its asyncio block, spares the clean-up, and arrives as LockLostError. This runs on every supported Python."""
+# mypy: ignore-errors
+
+import asyncio
+import contextlib
+
+import anyio
+import pytest
+import redis.asyncio
+import uvloop
+
+from quorlock import AsyncClient, LockLostError, _cancellation, current_lease
+
+HANG_LIMIT = 30
+
+
+@pytest.fixture(params=[asyncio.new_event_loop, uvloop.new_event_loop], ids=["asyncio", "uvloop"])
+def run(request, url, monkeypatch):
+    monkeypatch.setattr(_cancellation, "_GRACE", 0.004)
+    monkeypatch.setattr(_cancellation, "INTERVAL", 0.002)
+
+    async def main(body):
+        failures = []
+        asyncio.get_running_loop().set_exception_handler(lambda _, context: failures.append(context))
+        async with AsyncClient(url, server_timeout=5) as client:
+            task = asyncio.create_task(body(client))
+            await asyncio.wait([task], timeout=HANG_LIMIT)
+            assert task.done(), "the block still runs"
+            task.result()
+        assert not failures
+
+    with asyncio.Runner(loop_factory=request.param) as runner:
+        yield lambda body: runner.run(main(body))
+
+
+async def lose(client, lease):
+    await client.break_lock(lease.name)
+    with pytest.raises(LockLostError):
+        await lease.confirm()
+
+
+async def forever():
+    await asyncio.sleep(2 * HANG_LIMIT)
+
+
+async def several_checks():
+    for _ in range(8):
+        await asyncio.sleep(_cancellation._GRACE)
+
+
+async def start(client, work):
+    """Run `work` in a block of a new task, and return the task and the lease."""
+    entered = asyncio.Future()
+
+    async def block():
+        async with client.lock("a") as lease:
+            entered.set_result(lease)
+            await work()
+
+    task = asyncio.create_task(block())
+    lease = await entered
+    for _ in range(20):
+        await asyncio.sleep(0)
+    return task, lease
+
+
+async def ends_as_lost(client, work):
+    task, lease = await start(client, work)
+    await lose(client, lease)
+    with pytest.raises(LockLostError):
+        await task
+    return task
+
+
+async def fail():
+    raise ValueError
+
+
+async def fail_a_task_group():
+    try:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(fail())
+    except* ValueError:
+        pass
+
+
+# The ways in which a block can run its work.
+
+
+async def directly(work):
+    await work()
+
+
+async def in_a_task(work):
+    await asyncio.create_task(work())
+
+
+async def in_gather(work):
+    await asyncio.gather(work(), forever())
+
+
+async def in_gather_of_all(work):
+    await asyncio.gather(work(), forever(), return_exceptions=True)
+
+
+async def in_wait_for(work):
+    await asyncio.wait_for(work(), 600)
+
+
+async def in_a_task_group(work):
+    async with asyncio.TaskGroup() as group:
+        group.create_task(work())
+
+
+async def in_gather_in_a_busy_task_group(work):
+    async with asyncio.TaskGroup() as group:
+        group.create_task(in_gather(work))
+        await forever()
+
+
+async def in_a_task_that_the_clean_up_stops(work):
+    task = asyncio.create_task(work())
+    try:
+        await forever()
+    finally:
+        task.cancel()
+        await asyncio.wait([task])
+
+
+async def in_anyio_scopes(work):
+    async with anyio.create_task_group() as group:
+        group.start_soon(forever)
+        with anyio.move_on_after(600):
+            await work()
+
+
+async def in_a_generator(work):
+    async def rows():
+        yield await work()
+
+    await anext(rows(), None)
+
+
+async def in_an_awaitable(work):
+    class Request:
+        def __await__(self):
+            return work().__await__()
+
+    await Request()
+
+
+async def after_a_failed_task_group(work):
+    await fail_a_task_group()
+    await work()
+
+
+async def in_the_handler_of_a_timeout(work):
+    try:
+        async with asyncio.timeout(0):
+            await forever()
+    except TimeoutError:
+        await after_a_failed_task_group(work)
+
+
+async def in_the_handler_of_a_task_group(work):
+    try:
+        async with asyncio.TaskGroup() as group:
+            group.create_task(fail())
+            await forever()
+    except ExceptionGroup:
+        await after_a_failed_task_group(work)
+
+
+WAYS = [
+    directly, in_a_task, in_gather, in_gather_of_all, in_wait_for, in_a_task_group, in_gather_in_a_busy_task_group,
+    in_a_task_that_the_clean_up_stops, in_anyio_scopes, in_a_generator, in_an_awaitable, after_a_failed_task_group,
+    in_the_handler_of_a_timeout, in_the_handler_of_a_task_group,
+]
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_swallowed_cancellations_are_repeated_and_the_clean_up_completes(run, way):
+    async def body(client):
+        cleaned = asyncio.Event()
+
+        async def work():
+            for _ in range(3):
+                try:
+                    await forever()
+                except asyncio.CancelledError as error:
+                    _retained = error
+            try:
+                await forever()
+            finally:
+                await several_checks()
+                cleaned.set()
+
+        await ends_as_lost(client, lambda: way(work))
+        await cleaned.wait()
+
+    run(body)
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_a_cancellation_from_outside_wins_before_and_after_the_loss(run, way):
+    async def body(client):
+        for outside_first in (True, False):
+            await trial(client, outside_first)
+
+    async def trial(client, outside_first):
+        cleaning, proceed, cleaned = asyncio.Event(), asyncio.Event(), asyncio.Event()
+
+        async def work():
+            try:
+                await forever()
+            finally:
+                cleaning.set()
+                await proceed.wait()
+                cleaned.set()
+
+        async def block():
+            try:
+                await way(work)
+            finally:
+                await proceed.wait()
+
+        task, lease = await start(client, block)
+        if outside_first:
+            task.cancel()
+        await lose(client, lease)
+        await cleaning.wait()
+        await several_checks()
+        if not outside_first:
+            task.cancel()
+        proceed.set()
+        await asyncio.wait([task])
+        assert task.cancelled()
+        if outside_first:
+            await cleaned.wait()
+
+    run(body)
+
+
+# The places in which a block can clean up.
+
+
+async def except_star(clean):
+    try:
+        await forever()
+    except* asyncio.CancelledError:
+        await clean()
+        raise
+
+
+async def exit_stack(clean):
+    async with contextlib.AsyncExitStack() as stack:
+        stack.push_async_callback(clean)
+        await forever()
+
+
+async def context_manager(clean):
+    @contextlib.asynccontextmanager
+    async def session():
+        try:
+            yield
+        finally:
+            await clean()
+
+    async with session():
+        await forever()
+
+
+async def shielded_task(clean):
+    try:
+        await forever()
+    finally:
+        await asyncio.shield(clean())
+
+
+async def shielded_anyio_child(clean):
+    async def child():
+        try:
+            await forever()
+        finally:
+            with anyio.CancelScope(shield=True):
+                await clean()
+
+    async with anyio.create_task_group() as group:
+        group.start_soon(child)
+
+
+async def nested_handler(clean):
+    try:
+        await forever()
+    finally:
+        try:
+            await asyncio.wait_for(forever(), 0.001)
+        except TimeoutError:
+            await clean()
+
+
+async def translated_error(clean):
+    async def driver():
+        try:
+            await forever()
+        except asyncio.CancelledError:
+            raise ConnectionError from None
+
+    try:
+        await in_a_task_group(driver)
+    except* ConnectionError:
+        # Since Python 3.13, the group itself cancels its parent once more.
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.sleep(0)
+        await clean()
+
+
+async def after_ensure_held(clean):
+    with contextlib.suppress(asyncio.CancelledError):
+        await forever()
+    try:
+        current_lease().ensure_held()
+    finally:
+        await clean()
+
+
+@pytest.mark.parametrize(
+    "place", [except_star, exit_stack, context_manager, shielded_task, shielded_anyio_child, nested_handler, translated_error, after_ensure_held]
+)
+def test_clean_up_is_not_interrupted(run, place):
+    cleaned = []
+
+    async def clean():
+        await several_checks()
+        cleaned.append(True)
+
+    async def body(client):
+        task = await ends_as_lost(client, lambda: place(clean))
+        assert cleaned and task.cancelling() == 0
+
+    run(body)
+
+
+def test_a_retry_loop_that_waits_only_in_its_handler_ends(run):
+    async def work():
+        with contextlib.suppress(asyncio.CancelledError):
+            await forever()
+        while True:
+            try:
+                current_lease().ensure_held()
+            except LockLostError:
+                await several_checks()
+
+    run(lambda client: ends_as_lost(client, work))
+
+
+def test_shielded_and_background_tasks_continue(run):
+    async def body(client):
+        tasks = []
+
+        async def work():
+            tasks.extend(asyncio.create_task(forever()) for _ in range(2))
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.shield(tasks[0])
+            await asyncio.wait(tasks)
+
+        task = await ends_as_lost(client, work)
+        await several_checks()
+        assert [each.cancelling() for each in (task, *tasks)] == [0, 0, 0]
+
+    run(body)
+
+
+@pytest.mark.parametrize("order", ["ab", "ba"])
+def test_nested_blocks_that_are_both_lost_clean_up_once(run, order):
+    async def body(client):
+        leases, cleaned, entered, proceed = {}, [], asyncio.Event(), asyncio.Event()
+
+        async def work():
+            try:
+                async with client.lock("b") as leases["b"]:
+                    try:
+                        entered.set()
+                        await forever()
+                    finally:
+                        await proceed.wait()
+                        cleaned.append("b")
+            finally:
+                await several_checks()
+                cleaned.append("a")
+
+        task, leases["a"] = await start(client, work)
+        await entered.wait()
+        for name in order:
+            await lose(client, leases[name])
+            await several_checks()
+        proceed.set()
+        with pytest.raises(LockLostError) as lost:
+            await task
+        assert (lost.value.name, cleaned, task.cancelling()) == ("a", ["b", "a"], 0)
+
+    run(body)
+
+
+def test_a_block_inside_a_clean_up_is_cancelled_by_its_own_loss(run):
+    async def body(client):
+        cleaned = []
+
+        async def work():
+            try:
+                await forever()
+            finally:
+                with pytest.raises(LockLostError):
+                    async with client.lock("b") as inner:
+                        losing = asyncio.create_task(lose(client, inner))
+                        with contextlib.suppress(asyncio.CancelledError):
+                            await forever()
+                        await forever()
+                await losing
+                await several_checks()
+                cleaned.append(True)
+
+        await ends_as_lost(client, work)
+        assert cleaned
+
+    run(body)
+
+
+def test_a_block_that_releases_in_its_clean_up_still_reports_the_loss(run):
+    async def work():
+        try:
+            await forever()
+        finally:
+            with contextlib.suppress(LockLostError):
+                await current_lease().release()
+
+    run(lambda client: ends_as_lost(client, work))
+
+
+# uvloop does not list its generators, so there the task that entered the block is cancelled wherever it is.
+@pytest.mark.parametrize("run", [asyncio.new_event_loop], indirect=True)
+@pytest.mark.parametrize("step", [anext, lambda rows: asyncio.ensure_future(anext(rows))], ids=["one task", "a task for each step"])
+def test_a_block_in_a_generator_is_cancelled_again_only_inside_the_generator(run, step):
+    async def body(client):
+        async def rows():
+            async with client.lock("a") as lease:
+                with contextlib.suppress(asyncio.CancelledError):
+                    await lose(client, lease)
+                    await forever()
+                while True:
+                    yield
+                    await asyncio.sleep(0 if step is anext else 0.01)
+
+        generator = rows()
+        with pytest.raises(LockLostError):
+            while True:
+                await step(generator)
+                await several_checks()
+        await several_checks()
+        assert asyncio.current_task().cancelling() == 0
+
+    run(body)
+
+
+def test_a_block_that_does_not_end_is_logged(run, monkeypatch, caplog):
+    monkeypatch.setattr(_cancellation, "_OVERDUE", 0.01)
+
+    async def work():
+        try:
+            await forever()
+        finally:
+            await several_checks()
+
+    run(lambda client: ends_as_lost(client, work))
+    assert caplog.text.count("after its lease on 'a' was lost") == 1
+
+
+@pytest.mark.parametrize("way", [directly, in_a_task_group, after_a_failed_task_group])
+def test_a_leader_that_uses_redis_py_campaigns_again_after_each_loss(run, url, way):
+    async def body(client):
+        terms, fences = asyncio.Queue(), []
+
+        async def work():
+            terms.put_nowait(current_lease())
+            while True:
+                await data.lpop("outbox")
+
+        async def lead(term):
+            fences.append(term.fence)
+            return "done" if len(fences) > 4 else await way(work)
+
+        async with redis.asyncio.from_url(url, socket_timeout=HANG_LIMIT) as data:
+            leader = asyncio.create_task(client.election("a").run(lead))
+            for _ in range(4):
+                term = await terms.get()
+                await several_checks()
+                await lose(client, term)
+            assert await leader == "done"
+
+    run(body)
