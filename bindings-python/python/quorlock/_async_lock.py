@@ -2,14 +2,17 @@
 
 import asyncio
 import sys
+from contextlib import AsyncExitStack, suppress
 from types import EllipsisType, FrameType, TracebackType
 from typing import Any, Never, Self
 
 from . import _blocks, _events, _habits, _observer, _quorlock, _reentrant
 from ._base import SEMAPHORE, BaseLease, BaseLock, BaseRwLock, Duration, LockOptions, check_reentrant
 from ._decorators import enter_block
+from ._errors import QuorlockError
 from ._info import Holder, holder
 from ._loop import run
+from ._open_blocks import origin
 from ._scope import Scope
 
 
@@ -24,6 +27,18 @@ async def acquire_lease(lock: _quorlock.Lock, reentrant: bool) -> "AsyncLease":
     if reentrant:
         _reentrant.own(lease)
     return lease
+
+
+async def _end_blocks(leases: "list[AsyncLease]") -> None:
+    """Release the leases of blocks that have ended earlier, even if the caller is cancelled meanwhile."""
+
+    async def end(lease: AsyncLease) -> None:
+        with suppress(QuorlockError):
+            await lease.__aexit__(None, None, None)
+
+    async with AsyncExitStack() as stack:
+        for lease in leases:
+            stack.push_async_callback(end, lease)
 
 
 class AsyncLock(BaseLock["asyncio.Task[Any] | None", "AsyncLease"], _habits.AsyncOnly):
@@ -79,13 +94,22 @@ class AsyncLock(BaseLock["asyncio.Task[Any] | None", "AsyncLease"], _habits.Asyn
         block = _blocks.Block(sys._getframe(1), task)
         lease = await acquire_lease(self._native, self._reentrant)
         lease._begin_block(block)
-        self._leases[block.number] = task, lease
+        self._leases[block.number] = lease, task, origin(sys._getframe(1))
         return lease._enter(sys._getframe(1), task)
 
     async def __aexit__(
         self, exc_type: type[BaseException] | None, exc: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        await self._left(asyncio.current_task).__aexit__(exc_type, exc, traceback)
+        if (lease := self._leases.pop_only()) is not None:
+            return await lease.__aexit__(exc_type, exc, traceback)
+        left = self._left(asyncio.current_task())
+        try:
+            if left.own is not None:
+                await left.own.__aexit__(exc_type, exc, traceback)
+            left.report_loss(exc)
+        finally:
+            if left.others:
+                await _end_blocks(left.others)
 
 
 class AsyncSemaphore(AsyncLock):

@@ -1,17 +1,18 @@
 """What the blocking and the asyncio half share: all that neither blocks nor awaits."""
 
 import sys
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from datetime import timedelta
 from os import PathLike
 from types import EllipsisType
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, NoReturn, Protocol, Self, TypeAlias, TypeVar
 
 from . import _events, _from_redis, _habits, _quorlock
-from ._blocks import Block, around
+from ._blocks import Block
 from ._credentials import CredentialsFunction, Provider
 from ._errors import InvalidArgumentError, excerpt
 from ._info import Histogram, ServerStats, Stats
+from ._open_blocks import Exit, OpenBlocks
 
 Duration: TypeAlias = float | timedelta
 """Seconds (an int or a float) or a timedelta."""
@@ -244,7 +245,7 @@ class BaseLock(Named[_quorlock.Lock], Generic[Owner, L]):
     """A lock's name and options. It is reusable and can be shared by threads and tasks.
 
     As a context manager, it acquires the lock on entry and releases it on exit. The block never runs without the lock.
-    Each thread or task has its own leases, which are released in reverse order. The holder can acquire the lock again
+    Each `with` statement or ExitStack releases its own lease, on any thread. The holder can acquire the lock again
     only if you pass its lease as `within`, or `reentrant=True`.
     """
 
@@ -254,32 +255,17 @@ class BaseLock(Named[_quorlock.Lock], Generic[Owner, L]):
         if reentrant is not False:
             check_reentrant(reentrant)
         self._native = native if within is None else nest(native, within)
-        # By block number. Threads change it only by single operations, which are atomic with or without the GIL.
-        self._leases: dict[int, tuple[Owner, L]] = {}
+        self._leases: OpenBlocks[L] = OpenBlocks()
         self._reentrant = reentrant
 
     if not TYPE_CHECKING:
         __getattr__ = _habits.missing_lock_attribute
 
-    def _left(self, current_owner: Callable[[], Owner]) -> L:
-        """Remove and return the lease of the block that ends. Call it directly from `__exit__` or `__aexit__`."""
-        numbers = [*self._leases.copy()]
-        try:
-            # Usually the lock has only one block.
-            numbers = numbers if len(numbers) == 1 else around(sys._getframe(2))
-        except ValueError:  # The caller is not Python code, for example atexit.
-            numbers = []
-        # A `with` statement is identified by its frame, because any thread may resume or finalize a generator.
-        for number in reversed(numbers):
-            if (entry := self._leases.pop(number, None)) is not None:
-                return entry[1]
-        # A helper such as ExitStack enters and exits in different frames. Take the owner's newest lease, or else anybody's.
-        owner = current_owner()
-        while entries := self._leases.copy():
-            number = next((number for number in reversed(entries) if entries[number][0] == owner), next(reversed(entries)))
-            if (entry := self._leases.pop(number, None)) is not None:
-                return entry[1]
-        raise RuntimeError(f"{self!r} was not entered")
+    def _left(self, owner: Owner) -> Exit[L]:
+        """End one of several blocks. Call it directly from `__exit__` or `__aexit__`."""
+        if not self._leases:
+            raise RuntimeError(f"{self!r} was not entered")
+        return self._leases.end(sys._getframe(1).f_back, owner)
 
 
 SEMAPHORE = """A semaphore, from `Client.semaphore`. Threads and tasks can share it.

@@ -2,6 +2,7 @@
 
 import asyncio
 import sys
+from contextlib import suppress
 from types import EllipsisType, TracebackType
 from typing import Never, Self
 
@@ -10,6 +11,7 @@ from ._base import SEMAPHORE, BaseLease, BaseLock, BaseRwLock, Duration, LockOpt
 from ._decorators import enter_block
 from ._errors import QuorlockError, UnavailableError, attach
 from ._info import Holder, holder
+from ._open_blocks import FORWARDERS, origin
 
 
 def acquire_lease(lock: _quorlock.Lock, reentrant: bool) -> "Lease":
@@ -75,17 +77,28 @@ class Lock(BaseLock[int, "Lease"]):
         # Before the lease is there, as a Ctrl-C may strike at every call.
         block = _blocks.Block(sys._getframe(1))
         owner = _greenlets.current()
+        source = origin(sys._getframe(1)) if sys._getframe(1).f_code.co_name in FORWARDERS else None
         lease = acquire_lease(self._native, self._reentrant)
         lease._begin_block(block)
         enter_block(lease)
         # Python looks for Ctrl-C at calls only: from here to the block it cannot strike.
-        self._leases[block.number] = owner, lease
+        self._leases[block.number] = lease, owner, source
         return lease
 
     def __exit__(
         self, exc_type: type[BaseException] | None, exc: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        self._left(_greenlets.current).__exit__(exc_type, exc, traceback)
+        if (lease := self._leases.pop_only()) is not None:
+            return lease.__exit__(exc_type, exc, traceback)
+        left = self._left(_greenlets.current())
+        try:
+            if left.own is not None:
+                left.own.__exit__(exc_type, exc, traceback)
+            left.report_loss(exc)
+        finally:
+            for lease in left.others:
+                with suppress(QuorlockError):
+                    lease.__exit__(None, None, None)
 
 
 class Semaphore(Lock):

@@ -1,0 +1,130 @@
+"""The open blocks of one lock object, and which of them an `__exit__` ends.
+
+Python does not tell `__exit__` which `__enter__` it belongs to. The thread does not either, because any thread may resume a generator
+or close an ExitStack. So a block is identified by its `with` statement or its ExitStack. Any other exit is only counted, and a lease is
+released once the count proves that its block is over.
+"""
+
+import logging
+import threading
+import weakref
+from types import CodeType, FrameType
+from typing import TYPE_CHECKING, Generic, NamedTuple, TypeAlias, TypeVar
+
+from ._blocks import around
+from ._errors import QuorlockError, attach
+
+if TYPE_CHECKING:
+    from ._base import BaseLease
+
+L = TypeVar("L", bound="BaseLease")
+Origin: TypeAlias = "weakref.ref[object] | tuple[int, CodeType, int] | None"
+"""An ExitStack's callbacks, or the id, code and position of a frame."""
+
+FORWARDERS = frozenset(["__enter__", "__exit__", "__aenter__", "__aexit__", "enter_context", "enter_async_context"])
+_logger = logging.getLogger("quorlock")
+
+
+def origin(caller: FrameType | None) -> Origin:
+    """Return the ExitStack or `with` statement for which `caller` enters or exits a lock, or None if it acts for itself."""
+    frame = caller
+    while frame is not None and frame.f_code.co_name in FORWARDERS:
+        if frame.f_globals.get("__name__") == "contextlib":
+            # The callbacks identify a stack even after `pop_all`, which moves them to a new one.
+            callbacks = getattr(frame.f_locals.get("self"), "_exit_callbacks", None)
+            return None if callbacks is None else weakref.ref(callbacks)
+        frame = frame.f_back
+    return None if frame is None or frame is caller else (id(frame), frame.f_code, frame.f_lasti)
+
+
+def _is_same(entry: Origin, end: Origin) -> bool:
+    if isinstance(entry, tuple) and isinstance(end, tuple):
+        # A frame that makes both calls from one position is a dispatcher, such as a pool's worker.
+        return entry[0] == end[0] and entry[1] is end[1] and entry[2] != end[2]
+    return isinstance(entry, weakref.ref) and isinstance(end, weakref.ref) and entry() is end()
+
+
+class Exit(NamedTuple, Generic[L]):
+    """What an `__exit__` must do."""
+
+    own: L | None
+    """The lease to release, with errors going to the caller."""
+    others: list[L]
+    """Leases of blocks that have ended earlier, to release as well."""
+    lost: L | None = None
+    """A lost lease that may be the caller's."""
+
+    def report_loss(self, error: BaseException | None) -> None:
+        """Raise the possible loss, or attach it to the block's own `error`."""
+        try:
+            if self.lost is not None:
+                self.lost.ensure_held()
+        except QuorlockError as loss:
+            if error is None:
+                raise
+            attach(error, loss)
+
+
+class OpenBlocks(dict[int, tuple[L, object, Origin]]):
+    """Each block's lease, thread or task, and origin, by block number.
+
+    Threads add and remove blocks by single operations, which are atomic with or without the GIL.
+    """
+
+    # For each exit that is not identified yet, the blocks that were open then. Few locks ever need this, so it is created on demand.
+    _unidentified: "tuple[threading.RLock, list[set[int]]] | None" = None
+
+    def pop_only(self) -> L | None:
+        """Remove and return the lease if there is just one block, which is the usual case."""
+        numbers = [*self.copy()]
+        entry = self.pop(numbers[0], None) if len(numbers) == 1 and self._unidentified is None else None
+        return None if entry is None else entry[0]
+
+    def end(self, caller: FrameType | None, owner: object) -> Exit[L]:
+        """End the block that `caller` exits, on the thread or task `owner`."""
+        blocks, source = self.copy(), origin(caller)
+        numbers = [number for number in around(caller) if number in blocks] if caller is not None else []
+        numbers = numbers or [number for number, entry in blocks.items() if _is_same(entry[2], source)]
+        if not numbers and not (self._unidentified and self._unidentified[1]):
+            # Releasing a lease that is over harms nobody, unless `close` has left its lock to the block.
+            # But an earlier unidentified exit may be that lease's, and would then be counted against a block that still runs.
+            newest = [(number, entry[0]) for number, entry in blocks.items() if entry[1] == owner][-1:]
+            numbers = [number for number, lease in newest if not lease.held and lease.lost_reason != "closed"]
+        if numbers and (found := self.pop(numbers[-1], None)) is not None:
+            return Exit(found[0], self._pop_ended())
+        return self._end_unidentified(owner)
+
+    def _end_unidentified(self, owner: object) -> Exit[L]:
+        is_first = self._unidentified is None
+        mutex, exits = vars(self).setdefault("_unidentified", (threading.RLock(), []))
+        with mutex:
+            if not (blocks := self.copy()):
+                return Exit(None, [])
+            exits.append(set(blocks))
+            ended = self._pop_ended()
+        # Only the report of a loss depends on this guess.
+        likely = [entry[0] for entry in blocks.values() if entry[1] == owner] or [entry[0] for entry in blocks.values()]
+        lease = next((each for each in likely if each.lost), likely[-1])
+        if lease in ended:
+            return Exit(lease, [each for each in ended if each is not lease])
+        if is_first:
+            _logger.warning(
+                "cannot tell which block of %r has ended, so its lease is kept until the others end: "
+                "use `with`, ExitStack.enter_context, or acquire() and release() instead of calling __exit__",
+                lease.name,
+            )
+        return Exit(None, ended, lease if lease.lost else None)
+
+    def _pop_ended(self) -> list[L]:
+        """Remove and return N leases if N exits can have ended only their blocks."""
+        if self._unidentified is None:
+            return []
+        mutex, exits = self._unidentified
+        with mutex:
+            still_open = self.copy().keys()
+            # An exit's candidates include those of all earlier exits that are still open.
+            for count in range(len(exits), 0, -1):
+                if len(numbers := exits[count - 1] & still_open) <= count:
+                    del exits[:count]
+                    return [entry[0] for number in sorted(numbers) if (entry := self.pop(number, None)) is not None]
+        return []

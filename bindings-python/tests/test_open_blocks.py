@@ -1,0 +1,142 @@
+"""Blocks that share a lock object never release each other's leases, whichever thread or task ends them."""
+# mypy: ignore-errors
+
+import asyncio
+import itertools
+import random
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AsyncExitStack, ExitStack
+
+import pytest
+
+from quorlock import AsyncClient, LockLostError
+
+
+class Wrapper:
+    def __init__(self, lock):
+        self.lock = lock
+
+    def __enter__(self):
+        return self.lock.__enter__()
+
+    def __exit__(self, *error):
+        return self.lock.__exit__(*error)
+
+
+def enter(lock):
+    return lock.__enter__()
+
+
+def leave(lock):
+    lock.__exit__(None, None, None)
+
+
+def elsewhere(function, *arguments):
+    with ThreadPoolExecutor(1) as pool:
+        return pool.submit(function, *arguments).result()
+
+
+def test_the_stack_of_a_lost_lease_does_not_release_its_successor(client):
+    lock, stack = client.lock("a"), ExitStack()
+    elsewhere(stack.enter_context, lock)
+    client.break_lock("a")
+    with lock as successor:
+        with pytest.raises(LockLostError):
+            stack.close()
+        successor.confirm()
+
+
+@pytest.mark.parametrize("wrap", [lambda lock: lock, Wrapper], ids=["plain", "wrapped"])
+def test_each_stack_releases_its_own_lease_in_any_order(client, wrap):
+    for lock, order in itertools.product([client.semaphore("a", 3), client.rw_lock("b").read()], itertools.permutations(range(3))):
+        stacks = [ExitStack() for _ in order]
+        leases = [stack.enter_context(wrap(lock)) for stack in stacks]
+        closers = [stacks[0].close, stacks[1].pop_all().close, lambda stack=stacks[2]: elsewhere(stack.close)]
+        for step, index in enumerate(order, 1):
+            closers[index]()
+            assert [lease.held for lease in leases] == [each in order[step:] for each in range(3)]
+
+
+def test_a_with_statement_is_recognized_through_a_wrapper(client):
+    shared = Wrapper(client.semaphore("a", 2))
+
+    def block():
+        with shared as lease:
+            yield lease
+
+    blocks = [block(), block()]
+    first, second = map(next, blocks)
+    blocks[0].close()
+    assert (first.held, second.held) == (False, True)
+    blocks[1].close()
+
+
+def test_an_unidentified_exit_releases_once_the_other_blocks_have_ended(client, caplog):
+    semaphore = client.semaphore("a", 3)
+    first = elsewhere(enter, semaphore)
+    with ExitStack() as later:
+        with semaphore as second:
+            leave(semaphore)
+            assert first.held and second.held
+            third = later.enter_context(semaphore)
+        assert (first.held, second.held, third.held) == (False, False, True)
+    assert semaphore.available() == 3
+    assert caplog.text.count("cannot tell which block of 'a' has ended") == 1
+
+
+@pytest.mark.parametrize("end", [leave, lambda lock: elsewhere(leave, lock)], ids=["here", "elsewhere"])
+def test_an_unidentified_exit_reports_a_loss(client, end):
+    lock = client.lock("a")
+    first = enter(lock)
+    client.break_lock("a")
+    with pytest.raises(LockLostError):
+        first.confirm()
+    with ThreadPoolExecutor(1) as pool, ExitStack() as stack:
+        successor = pool.submit(stack.enter_context, lock).result()
+        with pytest.raises(LockLostError):
+            end(lock)
+        successor.confirm()
+    assert not client.inspect("a").held
+
+
+def test_a_lease_that_is_over_is_not_counted_twice(client):
+    semaphore = client.semaphore("a", 3)
+    first, running = enter(semaphore), elsewhere(enter, semaphore)
+    leave(semaphore)
+    first.release()
+    elsewhere(enter, semaphore)
+    leave(semaphore)
+    running.confirm()
+    leave(semaphore)
+    assert semaphore.available() == 3
+
+
+def test_jobs_that_enter_and_exit_on_a_pool_keep_their_permits(client):
+    semaphore = client.semaphore("a", 6, wait=60)
+
+    def job(seed):
+        if random.Random(seed).random() < 0.3:
+            with semaphore as lease:
+                lease.confirm()
+        else:
+            pool.submit(semaphore.__enter__).result().confirm()
+            pool.submit(semaphore.__exit__, None, None, None).result()
+
+    with ThreadPoolExecutor(8) as pool, ThreadPoolExecutor(4) as jobs:
+        list(jobs.map(job, range(200)))
+    assert semaphore.available() == 6
+
+
+def test_async_stacks_and_unidentified_exits(url):
+    async def main():
+        async with AsyncClient(url, server_timeout=5) as client:
+            semaphore, stacks = client.semaphore("a", 3), [AsyncExitStack(), AsyncExitStack()]
+            leases = [await stack.enter_async_context(semaphore) for stack in stacks]
+            leases.append(await asyncio.create_task(semaphore.__aenter__()))
+            await asyncio.create_task(stacks[0].aclose())
+            await asyncio.create_task(semaphore.__aexit__(None, None, None))
+            assert [lease.held for lease in leases] == [False, True, True]
+            await stacks[1].aclose()
+            assert await semaphore.available() == 3
+
+    asyncio.run(main())
