@@ -1,12 +1,15 @@
-"""Functions that are passed to a job or a transaction: those that would not run, and those that fail."""
+"""Functions that are passed to a lock, an election, a job or a transaction: those that would not run, and those that fail."""
 
 import asyncio
+import contextlib
+import functools
 from collections.abc import AsyncIterator, Iterator
+from concurrent.futures import Future
 from typing import Any
 
 import pytest
 
-from quorlock import AsyncClient, AsyncTransaction, Client, InvalidArgumentError, Transaction
+from quorlock import AsyncClient, AsyncTransaction, Client, InvalidArgumentError, Transaction, current_lease
 
 
 async def coroutine(_: object) -> None: ...
@@ -41,6 +44,76 @@ def test_an_async_job_that_forgets_to_await_is_not_done(url: str) -> None:
             with pytest.raises(InvalidArgumentError, match="has not run"):
                 await job.run(forgetful)
             assert (await job.attempt(coroutine)).how == "ran"
+
+    asyncio.run(main())
+
+
+def logged(function: Any) -> Any:
+    return functools.wraps(function)(lambda *args: function(*args))
+
+
+class Handler:
+    async def __call__(self, _: object) -> bool:
+        await asyncio.sleep(0)
+        return current_lease().held
+
+
+def runners(client: Any) -> list[Any]:
+    """Return every way to run a function of one argument. The first two record nothing."""
+    job, tick = client.run_once("a", keep=60), client.scheduled("b", every=3600)
+    return [
+        lambda body: client.locked("c")(body)(None),
+        client.election("d").run,
+        lambda body: job(body)(None),
+        lambda body: tick(body)(None),
+        lambda body: client.atomic().transaction("n", body),
+    ]
+
+
+MANAGERS = [contextlib.contextmanager(generator), contextlib.asynccontextmanager(async_generator)]
+
+
+@pytest.mark.parametrize("lazy", [coroutine, generator, async_generator, Handler(), *MANAGERS])
+def test_a_wrapper_does_not_hide_that_a_function_has_not_run(client: Client, lazy: Any) -> None:
+    for run in runners(client):
+        for body in (lazy, logged(lazy), functools.partial(logged(lazy))):
+            with pytest.raises(InvalidArgumentError, match="has not run|is async|is a generator"):
+                run(body)
+    assert not any(client.inspect(name).held for name in "abcd")
+
+
+def test_a_wrapper_may_run_what_it_wraps(client: Client, caplog: pytest.LogCaptureFixture) -> None:
+    for run in runners(client)[:2]:
+        assert run(functools.wraps(generator)(lambda _: list(generator(_)))) == [None]
+        assert run(functools.wraps(coroutine)(lambda _: asyncio.run(Handler()(_)))) is True
+    assert "unfinished work" not in caplog.text
+
+
+@pytest.mark.parametrize("make", [generator, async_generator, MANAGERS[0], lambda _: Future(), lambda _: map(str, "ab")])
+def test_unfinished_work_that_may_be_meant_is_returned_with_one_warning(client: Client, make: Any, caplog: pytest.LogCaptureFixture) -> None:
+    work = make(None)
+    lock, election = runners(client)[:2]
+
+    def export(_: object) -> Any:
+        return work
+
+    assert lock(export) is lock(export) is election(lambda _: work) is work
+    assert caplog.text.count("unfinished work") == 2 and "export returned a" in caplog.text
+
+
+def test_the_async_client_runs_wrapped_functions_under_the_lock(url: str) -> None:
+    async def forgetful(lease: object) -> Any:
+        return coroutine(lease)
+
+    async def main() -> None:
+        async with AsyncClient(url, server_timeout=1) as client:
+            for run in runners(client):
+                with pytest.raises(InvalidArgumentError, match="await it in the body"):
+                    await run(logged(forgetful))
+            for run in runners(client)[:4]:
+                assert await run(functools.partial(logged(Handler()))) is True
+            with pytest.raises(InvalidArgumentError, match="lock inside of it"):
+                await runners(client)[0](MANAGERS[1])
 
     asyncio.run(main())
 

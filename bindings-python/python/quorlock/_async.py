@@ -14,8 +14,9 @@ from ._async_rate_limit import AsyncRateLimit
 from ._async_run_once import AsyncRunOnce, once
 from ._async_scheduled import AsyncScheduledJob
 from ._base import BaseClient, BaseLease, Duration, nest
+from ._body import check_decorated, has_run
 from ._codec import check_codec
-from ._decorators import check_busy, check_decorated, under, wraps
+from ._decorators import check_busy, under, wraps
 from ._errors import DeadlockError, LockBusyError, LockLostError
 from ._info import LockInfo, ServerStatus, lock_info
 from ._job_record import JobRecord, job_record
@@ -256,7 +257,7 @@ class AsyncClient(BaseClient):
                 try:
                     async with lease:
                         with under(lease):
-                            results.append(await function(*args, **kwargs))
+                            results.append(has_run(await function(*args, **kwargs), function, awaited=True, commits=False))
                 except LockLostError as loss:
                     if results:
                         loss.result = results[0]

@@ -336,7 +336,7 @@ class AsyncAttempts(BaseAttempts, AsyncIterable[AsyncTransaction]):
         """Runs `body` in a loop."""
         async for tx in self:
             try:
-                result = has_run(await body(tx))
+                result = has_run(await body(tx), body, awaited=True)
             except Exception:
                 # It may come from reads of a state that never existed.
                 if not await run(tx._native.must_retry()):

@@ -6,6 +6,7 @@ from typing import TypeVar
 
 from . import _blocks, _events, _observer, _quorlock
 from ._async_lock import AsyncLease
+from ._body import check_body, has_run
 from ._election import BaseElection, leader, tells_of_loss
 from ._errors import LockLostError
 from ._info import LockInfo
@@ -55,6 +56,7 @@ class AsyncElection(BaseElection):
             ServerRefusedError: The server rejected the credentials, permissions or key type.
             ClosedError: The client is closed.
         """
+        check_body(body, asynchronous=True)
         _events.ensure_listening()
         while True:
             told: BaseException | None = None
@@ -62,7 +64,7 @@ class AsyncElection(BaseElection):
             try:
                 async with lease:
                     try:
-                        return await body(lease)
+                        return has_run(await body(lease), body, awaited=True, commits=False)
                     except asyncio.CancelledError as error:
                         if lease._scopes[0].was_cancelled():
                             raise

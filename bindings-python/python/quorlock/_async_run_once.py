@@ -5,8 +5,8 @@ from typing import Any, ParamSpec, cast
 
 from . import _blocks, _events, _observer, _quorlock
 from ._async_lock import AsyncLease
-from ._body import check_body, has_run
-from ._decorators import check_decorated, under, wraps
+from ._body import as_body, check_body, check_decorated, has_run
+from ._decorators import under, wraps
 from ._errors import LockBusyError
 from ._loop import run
 from ._names import Namer, warn_of_template
@@ -53,7 +53,7 @@ class AsyncRunOnce(BaseRunOnce):
             return JobOutcome("kept", self._decode(begun))
         async with AsyncLease(begun) as lease:
             with under(lease):
-                given, value, failure = self._encode(has_run(await body(lease)))
+                given, value, failure = self._encode(has_run(await body(lease), body, awaited=True))
             await run(self._native.finish(begun, *given))
         if failure is not None:
             raise failure
@@ -92,7 +92,7 @@ def once(function: Callable[P, Coroutine[Any, Any, Any]], name_of: Namer, job: C
     check_decorated(function, asynchronous=True)
 
     async def attempt(*args: P.args, **kwargs: P.kwargs) -> JobOutcome:
-        return await job(name_of(args, kwargs)).attempt(lambda _: function(*args, **kwargs))
+        return await job(name_of(args, kwargs)).attempt(as_body(function, args, kwargs))
 
     @wraps(function)
     async def job_function(*args: P.args, **kwargs: P.kwargs) -> Any:

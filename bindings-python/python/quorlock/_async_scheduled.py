@@ -5,7 +5,7 @@ from typing import Any, ParamSpec, TypeVar, cast
 
 from . import _blocks, _events, _loop, _observer, _quorlock
 from ._async_lock import AsyncLease
-from ._body import check_body, has_run
+from ._body import as_body, check_body, has_run
 from ._decorators import wraps
 from ._job_record import JobRecord, job_record
 from ._scheduled import AsyncScheduledFunction, BaseScheduledJob, JobRun, TickOutcome, logging_failure_to_record, record_exception, running, skipped
@@ -56,7 +56,7 @@ class AsyncScheduledJob(BaseScheduledJob):
             run = JobRun(begun, lease)
             try:
                 with running(run):
-                    value = has_run(await body(run))
+                    value = has_run(await body(run), body, awaited=True)
             except BaseException as error:
                 # A lost lease cancels this task at its next await, which would replace the body's exception.
                 if lease.held:
@@ -89,7 +89,7 @@ class AsyncScheduledJob(BaseScheduledJob):
         self._check_decorated(function, asynchronous=True)
 
         async def attempt(*args: P.args, **kwargs: P.kwargs) -> TickOutcome[R]:
-            return await self.attempt(lambda _: function(*args, **kwargs))
+            return await self.attempt(as_body(function, args, kwargs))
 
         @wraps(function)
         async def scheduled_function(*args: P.args, **kwargs: P.kwargs) -> R | None:

@@ -1,33 +1,104 @@
-"""Checks that the function which a caller passes as a body really runs when it is called."""
+"""Checks that the function which a caller passes as a body really runs when it is called, and not after the release."""
 
+import asyncio
+import concurrent.futures
+import functools
 import inspect
-from collections.abc import Callable
+import logging
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
+from types import AsyncGeneratorType, CoroutineType, GeneratorType
 from typing import Any, TypeVar
 
 from ._errors import InvalidArgumentError, excerpt
 
 T = TypeVar("T")
 
+_MAX_LAYERS = 100
+_logger = logging.getLogger("quorlock")
+
+
+def _layers(function: Any) -> Iterator[Any]:
+    """Yield the function, and those behind it if it is a decorator's wrapper, a partial or a callable object."""
+    for _ in range(_MAX_LAYERS):
+        yield function
+        if isinstance(function, functools.partial):
+            function = function.func
+            continue
+        if callable(function):
+            yield type(function).__call__
+        if (function := getattr(function, "__wrapped__", None)) is None:
+            return
+
+
+def _is_generator_function(function: object) -> bool:
+    return inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function)
+
+
+def _wraps_async(function: object) -> bool:
+    return any(map(inspect.iscoroutinefunction, _layers(function)))
+
 
 def check_body(body: Callable[..., Any], *, asynchronous: bool) -> None:
-    """Raise InvalidArgumentError if calling `body` would not run it."""
+    """Raise InvalidArgumentError if calling `body` would not run it. A wrapper may run what it wraps, so only its result can tell."""
     if not callable(body):
         raise InvalidArgumentError(f"body = {excerpt(body)}: is not callable")
-    if inspect.isgeneratorfunction(body) or inspect.isasyncgenfunction(body):
+    if _is_generator_function(body):
         raise InvalidArgumentError(f"body = {excerpt(body)}: is a generator")
     if inspect.iscoroutinefunction(body) and not asynchronous:
         raise InvalidArgumentError(f"body = {excerpt(body)}: is async; use AsyncClient")
 
 
-def has_run(returned: T) -> T:
-    """Return what a body returned, or raise InvalidArgumentError if that is work which has not started.
+def check_decorated(function: Callable[..., Any], *, asynchronous: bool) -> None:
+    """Do the same for a decorator, which must not turn a blocking function into an async one either."""
+    is_not_async = asynchronous and not _wraps_async(function)
+    if _is_generator_function(function) or (is_not_async and any(map(_is_generator_function, _layers(function)))):
+        raise InvalidArgumentError(f"function = {excerpt(function)}: is a generator; lock inside of it")
+    if is_not_async:
+        raise InvalidArgumentError(f"function = {excerpt(function)}: is not async; use Client, or await it in an `async def`")
+    if inspect.iscoroutinefunction(function) and not asynchronous:
+        raise InvalidArgumentError(f"function = {excerpt(function)}: is async; use AsyncClient")
 
-    This catches a lambda or a wrapper around an `async def` or a generator. A generator expression is an ordinary value.
+
+def as_body(function: Callable[..., T], args: tuple[Any, ...], kwargs: dict[str, Any]) -> Callable[[object], T]:
+    """Return one call of a decorated function as a body, behind which `has_run` still finds the function."""
+    return functools.update_wrapper(lambda _: function(*args, **kwargs), function, assigned=["__qualname__"], updated=[])
+
+
+def has_run(returned: T, body: Callable[..., Any], *, awaited: bool = False, commits: bool = True) -> T:
+    """Return what `body` returned. If that is work still to be done, raise InvalidArgumentError, or warn if the program may mean it.
+
+    Args:
+        returned: The result.
+        body: The function that was called.
+        awaited: Whether the call was awaited.
+        commits: Whether the caller goes on to record the work as done. Otherwise a function may return a generator on purpose.
     """
-    if inspect.iscoroutine(returned) and inspect.getcoroutinestate(returned) == inspect.CORO_CREATED:
-        returned.close()
-        raise InvalidArgumentError(f"body returned {excerpt(returned)}, which has not run: await it, with AsyncClient")
-    lazy = inspect.isgenerator(returned) and inspect.getgeneratorstate(returned) == inspect.GEN_CREATED
-    if (lazy or inspect.isasyncgen(returned)) and getattr(returned, "__name__", "") != "<genexpr>":
-        raise InvalidArgumentError(f"body returned {excerpt(returned)}, which has not run: iterate over it in the body")
+    # `isinstance` would evaluate a lazy proxy, such as Django's.
+    kind = type(returned)
+    value: Any = returned
+    if kind is CoroutineType and inspect.getcoroutinestate(value) == inspect.CORO_CREATED:
+        value.close()
+        advice = "await it in the body" if awaited else "await it, with AsyncClient"
+        raise InvalidArgumentError(f"body returned {excerpt(value)}, which has not run: {advice}")
+    generator = getattr(value, "gen", None) if kind.__module__ == "contextlib" else value
+    if type(generator) is AsyncGeneratorType or (type(generator) is GeneratorType and inspect.getgeneratorstate(generator) == inspect.GEN_CREATED):
+        if (commits and generator.__name__ != "<genexpr>") or any(map(_is_generator_function, _layers(body))):
+            advice = "iterate over it in the body" if generator is value else "lock inside the context manager"
+            raise InvalidArgumentError(f"body returned {excerpt(value)}, which has not run: {advice}")
+        is_pending = True
+    elif issubclass(kind, asyncio.Future | concurrent.futures.Future):
+        is_pending = not value.done()
+    else:
+        # Async functions often return an awaitable that is an ordinary value, such as a connection pool.
+        is_pending = kind in (map, filter) or issubclass(kind, Coroutine if awaited else Awaitable)
+    if is_pending:
+        if not awaited and issubclass(kind, Coroutine) and _wraps_async(body):
+            raise InvalidArgumentError(f"body returned {excerpt(value)}, which has not run: await it, with AsyncClient")
+        names = (name for each in _layers(body) if isinstance(name := getattr(each, "__qualname__", None), str))
+        _warn_once(next(names, type(body).__qualname__), kind.__name__)
     return returned
+
+
+@functools.lru_cache(maxsize=1024)
+def _warn_once(function: str, kind: str) -> None:
+    _logger.warning("the body returned unfinished work, which is not protected: finish it in the body (%s returned a %s)", function, kind)

@@ -2,7 +2,6 @@
 
 import contextlib
 import functools
-import inspect
 import weakref
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
@@ -94,13 +93,3 @@ def check_busy(busy: str) -> None:
     """Refuses what is no way to deal with others that are at it."""
     if busy not in ("raise", "skip"):
         raise InvalidArgumentError(f"busy = {excerpt(busy)}: must be 'raise' or 'skip'")
-
-
-def check_decorated(function: Callable[..., Any], *, asynchronous: bool) -> None:
-    """Refuses what could not be locked: a function whose body runs only after the call has returned."""
-    if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
-        raise InvalidArgumentError(f"function = {excerpt(function)}: is a generator; lock inside of it")
-    if inspect.iscoroutinefunction(function) and not asynchronous:
-        raise InvalidArgumentError(f"function = {excerpt(function)}: is async; use AsyncClient")
-    if asynchronous and not inspect.iscoroutinefunction(function):
-        raise InvalidArgumentError(f"function = {excerpt(function)}: is not async; use Client")

@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, Protocol, Se
 
 from . import _quorlock
 from ._base import BaseLease, Named, ProcessBound
-from ._decorators import check_decorated, under
+from ._body import check_decorated
+from ._decorators import under
 from ._errors import InvalidArgumentError, QuorlockError, excerpt
 from ._job_record import JobRecord, RecordRow, job_record, to_datetime
 from ._names import warn_of_template

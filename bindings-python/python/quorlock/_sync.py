@@ -7,8 +7,9 @@ from typing import Any, Literal, Never, ParamSpec, Self, TypeVar, overload
 
 from . import _blocks, _events, _habits, _signals
 from ._base import BaseClient, BaseLease, Duration, nest
+from ._body import check_decorated, has_run
 from ._codec import check_codec
-from ._decorators import check_busy, check_decorated, under, wraps
+from ._decorators import check_busy, under, wraps
 from ._errors import DeadlockError, LockBusyError, LockLostError
 from ._info import LockInfo, ServerStatus, lock_info
 from ._job_record import JobRecord, job_record
@@ -250,7 +251,7 @@ class Client(BaseClient):
                 results: list[R] = []
                 try:
                     with lease, under(lease):
-                        results.append(function(*args, **kwargs))
+                        results.append(has_run(function(*args, **kwargs), function, commits=False))
                 except LockLostError as loss:
                     if results:
                         loss.result = results[0]

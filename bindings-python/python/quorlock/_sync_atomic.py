@@ -338,7 +338,7 @@ class Attempts(BaseAttempts, Iterable[Transaction]):
         """Runs `body` in a loop."""
         for tx in self:
             try:
-                result = has_run(body(tx))
+                result = has_run(body(tx), body)
             except Exception:
                 # It may come from reads of a state that never existed.
                 if not tx._native.must_retry().wait():

@@ -4,6 +4,7 @@ from collections.abc import Callable, Iterator
 from typing import TypeVar
 
 from . import _blocked_loop, _blocks, _events, _observer, _quorlock
+from ._body import check_body, has_run
 from ._election import BaseElection, leader, tells_of_loss
 from ._errors import LockLostError
 from ._info import LockInfo
@@ -53,6 +54,7 @@ class Election(BaseElection):
             ServerRefusedError: The server rejected the credentials, permissions or key type.
             ClosedError: The client is closed.
         """
+        check_body(body, asynchronous=False)
         _events.ensure_listening()
         while True:
             told: Exception | None = None
@@ -60,7 +62,7 @@ class Election(BaseElection):
             try:
                 with lease:
                     try:
-                        return body(lease)
+                        return has_run(body(lease), body, commits=False)
                     except Exception as error:
                         if not tells_of_loss(error):
                             raise

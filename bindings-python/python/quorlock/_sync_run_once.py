@@ -4,8 +4,8 @@ from collections.abc import Callable
 from typing import Any, ParamSpec, cast
 
 from . import _blocked_loop, _events, _quorlock
-from ._body import check_body, has_run
-from ._decorators import check_decorated, under, wraps
+from ._body import as_body, check_body, check_decorated, has_run
+from ._decorators import under, wraps
 from ._errors import LockBusyError
 from ._names import Namer, warn_of_template
 from ._run_once import BaseRunOnce, JobFunction, JobOutcome, JobResult
@@ -54,7 +54,7 @@ class RunOnce(BaseRunOnce):
             return JobOutcome("kept", self._decode(begun))
         with Lease(begun) as lease:
             with under(lease):
-                given, value, failure = self._encode(has_run(body(lease)))
+                given, value, failure = self._encode(has_run(body(lease), body))
             self._native.finish(begun, *given).wait()
         if failure is not None:
             raise failure
@@ -93,7 +93,7 @@ def once(function: Callable[P, Any], name_of: Namer, job: Callable[[str], RunOnc
     check_decorated(function, asynchronous=False)
 
     def attempt(*args: P.args, **kwargs: P.kwargs) -> JobOutcome:
-        return job(name_of(args, kwargs)).attempt(lambda _: function(*args, **kwargs))
+        return job(name_of(args, kwargs)).attempt(as_body(function, args, kwargs))
 
     @wraps(function)
     def job_function(*args: P.args, **kwargs: P.kwargs) -> Any:

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import ParamSpec, TypeVar, cast
 
 from . import _blocked_loop, _events, _quorlock
-from ._body import check_body, has_run
+from ._body import as_body, check_body, has_run
 from ._decorators import wraps
 from ._job_record import JobRecord, job_record
 from ._scheduled import BaseScheduledJob, JobRun, ScheduledFunction, TickOutcome, logging_failure_to_record, record_exception, running, skipped
@@ -56,7 +56,7 @@ class ScheduledJob(BaseScheduledJob):
             run = JobRun(begun, lease)
             try:
                 with running(run):
-                    value = has_run(body(run))
+                    value = has_run(body(run), body)
             except BaseException as error:
                 if lease.held:
                     with logging_failure_to_record(self.name):
@@ -88,7 +88,7 @@ class ScheduledJob(BaseScheduledJob):
         self._check_decorated(function, asynchronous=False)
 
         def attempt(*args: P.args, **kwargs: P.kwargs) -> TickOutcome[R]:
-            return self.attempt(lambda _: function(*args, **kwargs))
+            return self.attempt(as_body(function, args, kwargs))
 
         @wraps(function)
         def scheduled_function(*args: P.args, **kwargs: P.kwargs) -> R | None:
