@@ -3,7 +3,8 @@ const native = require('./native.js')
 const { run } = require('./calls.js')
 const { contentOf } = require('./content.js')
 const { invalid, orThrow } = require('./error.js')
-const { check, checkOptions, checkStrings, hasRun, is, types } = require('./options.js')
+const { check, checkOptions, checkStrings, is, types } = require('./options.js')
+const { hasRun } = require('./unfinished.js')
 
 // Values that change only as a whole. Documented in ../index.d.ts.
 class Atomic {
@@ -56,7 +57,7 @@ class Atomic {
       await run(this, (number) => transaction.attempt(number))
       let result
       try {
-        result = hasRun(await body(tx))
+        result = hasRun(await body(tx), body)
       } catch (error) {
         // It may come from reads of a state that never existed.
         if (await run(this, (number) => transaction.mustRetry(number)).catch(() => false)) continue

@@ -5,6 +5,7 @@ const { lockOf } = require('./holder.js')
 const { Lease, nativeOf } = require('./lease.js')
 const { tellOfOwn } = require('./nesting.js')
 const { check, checkOptions, is, types } = require('./options.js')
+const { warnIfUnfinished } = require('./unfinished.js')
 
 // Who holds its lease leads. Documented in ../index.d.ts.
 class Election {
@@ -28,7 +29,7 @@ class Election {
   }
 
   async run(body, options) {
-    check('body', body, is.function)
+    check('body', body, is.body)
     const { signal, within } = checkOptions(options, types.begin)
     const outer = nativeOf(within)
     tellOfOwn(this.#claim, Infinity)
@@ -37,7 +38,7 @@ class Election {
       const { status, value, reason, loss } = await outcome(new Lease(lease, this.name), this.#claim, body)
       // After a loss all is void but a fault of the body's own, which must not vanish.
       if (status === 'rejected' && (loss === undefined || !tellsOfLoss(reason))) throw reason
-      if (loss === undefined) return value
+      if (loss === undefined) return warnIfUnfinished(value, body)
     }
   }
 

@@ -2,9 +2,10 @@
 // Fenced transactions, documented in ../sql.d.ts. The core supplies the statements and interprets their results; this file runs them.
 const { setImmediate } = require('node:timers/promises')
 const { QuorlockError, invalidSecret, orThrow } = require('./error.js')
-const { check, checkOptions, hasRun, is } = require('./options.js')
+const { check, checkOptions, is } = require('./options.js')
 const { adapt, describeError, firstColumn, invalidDb } = require('./sql_adapters.js')
 const { runGuarded, unguarded } = require('./sql_guard.js')
+const { hasRun } = require('./unfinished.js')
 
 /**
  * @typedef {import('./sql_adapters.js').Adapter} Adapter
@@ -88,7 +89,7 @@ async function fencedTransaction(db, lease, options, body) {
       return await transaction(source, async (connection) => {
         await claim(connection)
         claimed = true
-        return hasRun(await runGuarded(connection, body))
+        return hasRun(await runGuarded(connection, body), body)
       })
     } catch (error) {
       const conflict = error instanceof QuorlockError && error.code === 'QUORLOCK_CONFLICT'

@@ -8,6 +8,7 @@ const { Lease, nativeOf } = require('./lease.js')
 const { tellOfOwn } = require('./nesting.js')
 const { check, checkOptions, is, types } = require('./options.js')
 const { Frame, enter } = require('./reentrant.js')
+const { warnIfUnfinished } = require('./unfinished.js')
 
 // What can be taken, any number of times: a lock, several at once, a permit, a side of a readers-writer lock. Documented in
 // ../index.d.ts.
@@ -47,12 +48,12 @@ class Lock {
 
   async withLock(options, body) {
     if (typeof options === 'function') [options, body] = [body ?? undefined, options]
-    check('body', body, is.function)
+    check('body', body, is.body)
     const checked = checkOptions(options, types.withLock)
-    if (!checked.reentrant) return await under(new Lease(await this.#take(checked), this.name), this.#claim, body)
+    if (!checked.reentrant) return warnIfUnfinished(await under(new Lease(await this.#take(checked), this.name), this.#claim, body), body)
     const frame = await this.#enter(checked)
     const lease = new Lease(frame.lease, this.name, () => frame.close())
-    return await under(lease, this.#claim, () => frame.run(() => body(lease)))
+    return warnIfUnfinished(await under(lease, this.#claim, () => frame.run(() => body(lease))), body)
   }
 
   // Enters the lease of the caller's chain, or else acquires a new one.

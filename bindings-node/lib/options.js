@@ -1,6 +1,6 @@
 'use strict'
 // The types of what callers give; values, defaults and limits are the core's. Undefined means: not given.
-const { isGeneratorFunction, isGeneratorObject, isUint8Array } = require('node:util').types
+const { isGeneratorFunction, isUint8Array } = require('node:util').types
 const { invalid, invalidSecret } = require('./error.js')
 const { unknownOption } = require('./habits.js')
 
@@ -90,12 +90,6 @@ function check(parameter, value, type) {
   return value
 }
 
-// Returns what a body returned, unless that is a generator: its work has not run.
-function hasRun(returned) {
-  if (isGeneratorObject(returned)) throw invalid('body', returned, 'returned a generator, which has not run')
-  return returned
-}
-
 function checkStrings(parameter, values) {
   check(parameter, values, is.array).forEach((value, i) => check(`${parameter}[${i}]`, value, is.string))
   return values
@@ -128,4 +122,4 @@ const types = {
   take, withLock, begin,
 }
 
-module.exports = { is, types, check, checkClientOptions, checkOptions, checkStrings, hasRun }
+module.exports = { is, types, check, checkClientOptions, checkOptions, checkStrings }

@@ -11,6 +11,7 @@ const { check, is } = require('./options.js')
 const { common, optionsOf, urlOf } = require('./redis_settings.js')
 const { probe, reasonToProbe } = require('./redlock_probe.js')
 const v4 = require('./redlock4.js')
+const { warnIfUnfinished } = require('./unfinished.js')
 
 /** @import { Client, ExecutionStats, RedlockAbortSignal, Settings } from '../redlock.js' */
 /** @typedef {Promise<ExecutionStats>[]} Attempts */
@@ -216,7 +217,7 @@ class Redlock extends EventEmitter {
   /** @param {string[]} resources @param {number} duration @param {any} settings @param {(signal: RedlockAbortSignal) => unknown} routine */
   async using(resources, duration, settings, routine = settings) {
     checkDuration(duration)
-    check('routine', routine, is.function)
+    check('routine', routine, is.body)
     if (merged(this.settings, settings).automaticExtensionThreshold > duration - 100) {
       throw new Error('A lock `duration` must be at least 100ms greater than the `automaticExtensionThreshold` setting.')
     }
@@ -228,7 +229,7 @@ class Redlock extends EventEmitter {
     if (signal.aborted) explain()
     else signal.addEventListener('abort', explain)
     try {
-      return await routine(signal)
+      return warnIfUnfinished(await routine(signal), routine)
     } finally {
       await lease.release().catch((error) => {
         // After any other error, the routine held the lock until its end, and the release continues in the background.

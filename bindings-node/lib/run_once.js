@@ -6,8 +6,9 @@ const { run, take } = require('./calls.js')
 const { decode, encode } = require('./codec.js')
 const { Lease, nativeOf } = require('./lease.js')
 const { tellOfOwn } = require('./nesting.js')
-const { check, checkOptions, hasRun, is, types } = require('./options.js')
+const { check, checkOptions, is, types } = require('./options.js')
 const { warn } = require('./process.js')
+const { hasRun } = require('./unfinished.js')
 
 // A job that runs once, however many start it. Documented in ../index.d.ts.
 class RunOnce {
@@ -45,7 +46,7 @@ class RunOnce {
     }
     if (!(begun instanceof native.Lease)) return { how: 'kept', value: this.#read(begun) }
     const value = await under(new Lease(begun, this.name), this.#claim, async (lease) => {
-      const given = hasRun(await body(lease))
+      const given = hasRun(await body(lease), body)
       const kept = this.#json ? encode(this.name, given) : written(given, this.name)
       await run(this, (number) => this.#native.finish(number, begun, kept ?? {}))
       if (kept?.failure) throw kept.failure

@@ -7,7 +7,8 @@ const { run, take } = require('./calls.js')
 const { invalid, orThrow } = require('./error.js')
 const { Lease, nativeOf } = require('./lease.js')
 const { tellOfOwn } = require('./nesting.js')
-const { check, checkOptions, hasRun, is, types } = require('./options.js')
+const { check, checkOptions, is, types } = require('./options.js')
+const { hasRun } = require('./unfinished.js')
 
 /** @import { JobRecord, RunRecord, ScheduledJobOptions, TickOptions } from '../index.js' */
 /** @import { Claim } from './nesting.js' */
@@ -69,7 +70,7 @@ class ScheduledJob {
       const jobRun = { tick: new Date(tick), lastTick: lastTick === null ? null : new Date(lastTick), attempt, fence: lease.fence, lease }
       let returned
       try {
-        returned = hasRun(await body(jobRun))
+        returned = hasRun(await body(jobRun), body)
       } catch (error) {
         // The body's error takes precedence. If it cannot be recorded, the record shows the run as lost.
         await finish(typeName(error)).catch(() => {})

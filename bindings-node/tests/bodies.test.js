@@ -1,0 +1,39 @@
+'use strict'
+// A body that returns its work instead of doing it causes an error or a warning.
+const assert = require('node:assert/strict')
+const diagnostics = require('node:diagnostics_channel')
+const test = require('node:test')
+const { connect, testbed } = require('./helpers.js')
+
+async function* rows() {
+  yield 1
+}
+
+const runners = (client) => [
+  (body) => client.withLock('a', body),
+  (body) => client.withLock('a', { reentrant: true }, body),
+  (body) => client.withLockAll(['a', 'b'], body),
+  (body) => client.semaphore('c', 2).withLock(body),
+  (body) => client.election('d').run(body),
+]
+
+test('a generator function is refused before the lock is acquired', async (t) => {
+  const client = connect(t, (await testbed(t)).urls)
+  for (const run of runners(client)) await assert.rejects(run(rows), { code: 'QUORLOCK_INVALID', message: /is a generator/ })
+  assert.equal(client.stats().acquired, 0)
+})
+
+test('unfinished work is returned with one warning for each body', async (t) => {
+  const client = connect(t, (await testbed(t)).urls)
+  const seen = []
+  const listen = ({ message, body, kind }) => message.includes('unfinished work') && seen.push([body, kind])
+  diagnostics.subscribe('quorlock:warn', listen)
+  t.after(() => diagnostics.unsubscribe('quorlock:warn', listen))
+  for (const [index, run] of runners(client).entries()) {
+    for (const [kind, work] of Object.entries({ generator: rows(), observable: { '@@observable'() {} }, array: [1] })) {
+      const name = kind + index
+      for (let i = 0; i < 2; i++) assert.equal(await run({ [name]: async () => work }[name]), work)
+      assert.deepEqual(seen.splice(0), kind === 'array' ? [] : [[name, kind]])
+    }
+  }
+})
