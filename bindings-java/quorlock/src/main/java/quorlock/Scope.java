@@ -54,6 +54,7 @@ final class Scope {
         try (block) {
             block.enter(lease);
             value = body.call(lease);
+            UnfinishedWork.check(lease, body, value);
         } catch (Throwable error) {
             LockLostException loss = lossBehind(error, end(lease, ending.create(null, error)));
             if (loss == null) {
@@ -79,6 +80,7 @@ final class Scope {
         CompletionStage<T> work = CompletableFuture.completedFuture(lease).thenCompose(body);
         return work.handle((value, wrapped) -> {
             Throwable error = wrapped == null ? null : CallFuture.unwrap(wrapped);
+            UnfinishedWork.check(lease, body, value);
             return endAsync(lease, ending.create(value, error)).thenApply(ended -> {
                 if (error == null) {
                     return outcome(value, ended);
