@@ -9,14 +9,14 @@ ROOT = Path(__file__).resolve().parent.parent
 
 # The file, the line added to it, and the expected report.
 CASES = [
-    ("quorum/votes.rs", "use crate::lease::handle::Lease;", "quorum/votes.rs: upward import of lease/handle.rs"),
+    ("quorum/votes.rs", "use crate::lease::handle::Lease;", "quorum/votes.rs: upward import of lease/handle/lease.rs"),
     ("net/tcp.rs", "fn f(_: crate::Client) {}", "net/tcp.rs: upward import of client/mod.rs"),
     ("primitives/semaphore.rs", "use crate::{error::Error, atomic::Atomic};", "primitives/semaphore.rs: upward import of atomic/"),
     ("quorum/votes.rs", "use super::ballot::Ballot;", "import cycle: quorum/"),
-    ("lease/renewal.rs", "use redis::Value;", "lease/renewal.rs: uses the redis crate"),
+    ("lease/holding/watchdog.rs", "use redis::Value;", "lease/holding/watchdog.rs: uses the redis crate"),
     ("backend/etcd/mod.rs", "fn f(_: redis::Value) {}", "backend/etcd/mod.rs: uses the redis crate"),
     ("backend/connect.rs", "fn f(_: ::redis::Value) {}", "backend/connect.rs: uses the redis crate"),
-    ("lease/renewal.rs", "use crate::backend::redis::script::Call;", "lease/renewal.rs: imports backend/redis/script.rs"),
+    ("lease/holding/watchdog.rs", "use crate::backend::redis::script::Call;", "lease/holding/watchdog.rs: imports backend/redis/script.rs"),
     ("backend/mysql/mod.rs", 'const SCRIPT: &str = "try.lua";', "backend/mysql/mod.rs: names a Lua script"),
 ]
 

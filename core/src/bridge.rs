@@ -3,7 +3,7 @@
 use crate::client::{Client, ServerStatus};
 use crate::error::{Error, LostReason, Result};
 use crate::lease::handle::Lease;
-use crate::lease::loss_callback::RunOn;
+use crate::lease::holding::loss_callback::RunOn;
 use crate::options::LockOptions;
 use crate::primitives::admin::probe;
 use crate::primitives::job_lock;
@@ -21,7 +21,7 @@ use std::time::Duration;
 
 pub use crate::backend::registration::language;
 pub use crate::error::option_names::camel_case_options;
-pub use crate::lease::shared::SharedLease;
+pub use crate::lease::handle::shared::SharedLease;
 pub use crate::options::{DEFAULT_MAX_TTL, SOME_BLOCK, read_pipes_once, read_text};
 pub use crate::primitives::admin::listing::Listing;
 pub use crate::primitives::job_lock::{JobGrant, JobMode};

@@ -30,7 +30,7 @@ MUTANTS = {
     "release wakes no waiter": (SQL, {"wake(k, now, claim, true), ": ""}, "a_release_wakes_the_next_waiter[postgresql]"),
     "dead waiter is not skipped": (SQL, {"IF pg_try_": "IF false AND pg_try_"}, f"{SKIPPED}[killed-postgresql]"),
     "deadline counts from the reply": (
-        "lease/round.rs",
+        "lease/acquiring/round.rs",
         {
             "started, deadline, may_hold": "started, may_hold, "
             "deadline: crate::runtime::clock::Clock::now(&crate::runtime::clock::SystemClock) + deadline.since(started)"

@@ -1,6 +1,6 @@
 //! Validates a client's URLs and options, and creates its backends from them.
 
-use super::abandoned::{Abandoned, ExitRelease};
+use super::closing::left_locks::{Abandoned, ExitRelease};
 use super::{client_state::ClientState, observer::ClientObserver};
 use crate::backend::{connect, registration::Registration, setup::Setup};
 use crate::error::{Error, ErrorKind, Result};

@@ -1,7 +1,9 @@
 //! The handle through which primitives reach their client. It outlives a fork, unlike the [`ClientState`] that it creates in each process.
 
 use super::client_config::{ClientConfig, unsupported};
-use super::{client_state::ClientState, handle::Lease, nesting::Within};
+use super::client_state::ClientState;
+use super::handle::Lease;
+use super::handle::nesting::Within;
 use crate::error::{Error, ErrorKind, Result};
 use crate::net::url::{DatabaseKind, Location};
 use crate::options::{ClientOptions, ClientSettings};

@@ -1,6 +1,8 @@
 //! A client's state in one process, and its graceful shutdown: on `close`, at exit, and on a signal.
 
-use super::{abandoned::ExitRelease, held_lock::HeldLock, registry::Registry};
+use super::closing::left_locks::ExitRelease;
+use super::holding::HeldLock;
+use super::registry::Registry;
 use crate::net::adaptive_timeout::SINGLE_SERVER_TIMEOUT;
 use crate::options::{Caller, MAX_DURATION};
 use crate::runtime::{Process, events, interrupt::InterruptMark, owner_thread::OwnerThread, sync::Locked};

@@ -1,6 +1,8 @@
 //! Routes the events of a client's backends to its waiters and leases.
 
-use super::{client_state::ClientState, held_lock::HeldLock, wakeups::Message};
+use super::acquiring::wakeups::Message;
+use super::client_state::ClientState;
+use super::holding::HeldLock;
 use crate::backend::{interface::Observer, keys, mode::Mode, reply::Notification, request::Release};
 use crate::runtime::sync::Locked;
 use std::sync::{Arc, OnceLock, Weak};

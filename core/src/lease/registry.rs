@@ -1,6 +1,10 @@
 //! Keeps track of a client's leases and waiters in one process.
 
-use super::{abandoned::Abandoned, contenders::Contenders, holders::Holders, recheck::RecheckSignal, wakeups::Wakeups};
+use super::acquiring::contenders::Contenders;
+use super::acquiring::wakeups::Wakeups;
+use super::closing::holders::Holders;
+use super::closing::left_locks::Abandoned;
+use super::holding::recheck::RecheckSignal;
 use crate::quorum::context::ClientContext;
 use crate::runtime::{ProcessLocal, sync::Locked};
 use std::collections::{BTreeMap, BTreeSet};

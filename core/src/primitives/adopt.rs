@@ -14,7 +14,7 @@ use crate::lease::client_state::ClientState;
 use crate::lease::export::Export;
 use crate::lease::grant::{Granted, presence_flags};
 use crate::lease::handle::Lease;
-use crate::lease::held_lock::HeldLock;
+use crate::lease::holding::HeldLock;
 use crate::lease::rollback::TentativeToken;
 use crate::options::{Caller, LockOptions, Wait};
 use crate::primitives::lock_delay;

@@ -7,7 +7,7 @@ use crate::backend::interface::Backend;
 use crate::backend::reply::Response;
 use crate::error::{Error, ErrorKind, LostReason, Result};
 use crate::lease::handle::Lease;
-use crate::lease::held_lock::HeldLock;
+use crate::lease::holding::HeldLock;
 use crate::options::Wait;
 use crate::primitives::scoped;
 use crate::quorum::ballot::Ballot;

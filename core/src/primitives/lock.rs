@@ -3,7 +3,7 @@
 use crate::backend::keys::{self, Keys};
 use crate::backend::mode::Mode;
 use crate::error::{Error, ErrorKind, Result};
-use crate::lease::acquire;
+use crate::lease::acquiring::acquire;
 use crate::lease::client_handle::ClientHandle;
 use crate::lease::handle::Lease;
 use crate::options::{Caller, LockOptions, LockSettings, Wait};

@@ -8,7 +8,7 @@ use crate::backend::keys::Keys;
 use crate::backend::request::LockDelay;
 use crate::backend::token::NO_CLIENT;
 use crate::error::{Error, Result};
-use crate::lease::held_lock::HeldLock;
+use crate::lease::holding::HeldLock;
 use crate::options::Wait;
 use crate::primitives::side_key;
 use crate::quorum::ballot::Ballot;

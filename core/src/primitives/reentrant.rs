@@ -5,8 +5,8 @@
 use crate::backend::mode::Mode;
 use crate::error::{Error, Result};
 use crate::lease::handle::Lease;
-use crate::lease::nesting::{Coverage, coverage};
-use crate::lease::reentrancy::Level;
+use crate::lease::handle::nesting::{Coverage, coverage};
+use crate::lease::handle::reentrancy::Level;
 use crate::primitives::lock::Lock;
 use std::cell::RefCell;
 use std::sync::{Arc, Weak};

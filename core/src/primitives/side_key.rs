@@ -2,7 +2,7 @@
 
 use crate::backend::interface::Backend;
 use crate::backend::reply::Response;
-use crate::lease::held_lock::HeldLock;
+use crate::lease::holding::HeldLock;
 use crate::quorum::ballot::Ballot;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The clients (the relevant part of `core/src/lease/wait_queue`) and their faults. The model has no clock: a timeout may fire whenever it
+//! The clients (the relevant part of `core/src/lease/acquiring/wait_queue`) and their faults. The model has no clock: a timeout may fire whenever it
 //! is enabled.
 
 use crate::engine::{Steps, System};

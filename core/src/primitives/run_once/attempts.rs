@@ -6,7 +6,7 @@ use crate::backend::interface::Backend;
 use crate::backend::reply::AttemptReply;
 use crate::backend::request::{CountAttempt, JobKeys};
 use crate::error::{Error, ErrorKind, Result};
-use crate::lease::held_lock::HeldLock;
+use crate::lease::holding::HeldLock;
 use crate::primitives::side_key;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::Verdict;

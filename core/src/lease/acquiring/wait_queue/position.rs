@@ -1,12 +1,14 @@
 //! Keeps a waiter's position in the queues: sends its acquires, handles replies and notifications, and schedules the next check.
 
 use super::entry::{Request, State};
-use super::waiter::{Claim, Reply, ReplyResult, Waiter};
+use super::queued_acquire::{Claim, QueuedAcquire, Reply, ReplyResult};
 use crate::backend::reply::{AcquireReply, Busy, Expiry};
 use crate::backend::request::{Acquire, IfBusy};
 use crate::backend::{mode::Mode, subscriptions::SubscriptionState};
+use crate::lease::acquiring::wakeups::Message;
 use crate::quorum::retry::{INITIAL_BACKOFF, MAX_BACKOFF};
-use crate::{lease::wakeups::Message, runtime::clock::ClockReading, runtime::sync::Locked};
+use crate::runtime::clock::ClockReading;
+use crate::runtime::sync::Locked;
 use futures_util::TryFutureExt;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -24,7 +26,7 @@ const REQUEUE_TTL: Duration = Duration::from_secs(5);
 /// that had already started would be lost.
 const MAX_WAITERS_FOR_UNCLAIMED_START: usize = 256;
 
-impl Waiter<'_> {
+impl QueuedAcquire<'_> {
     /// Sends an acquire to each server whose check is due, or that is newly subscribed on its connection. Returns whether it sent any.
     pub(super) fn send_due_acquires(&mut self) -> bool {
         let (client, now, mut sent) = (self.client, Instant::now(), false);

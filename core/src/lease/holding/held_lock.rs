@@ -4,12 +4,14 @@
 //! changes exactly once, from held to released, exported, abandoned or lost.
 
 use super::expiry_cause::LastFailure;
+use super::loss_callback::{Callback, RunOn};
 use super::quorum_view::QuorumView;
 use crate::backend::{keys::Keys, request::Grant};
 use crate::error::{Error, ErrorKind, LostReason, Result};
-use crate::lease::holders::Holders;
-use crate::lease::loss_callback::{Callback, RunOn};
-use crate::lease::{abandoned::ExitRelease, grant::Granted, registry::Registry};
+use crate::lease::closing::holders::Holders;
+use crate::lease::closing::left_locks::ExitRelease;
+use crate::lease::grant::Granted;
+use crate::lease::registry::Registry;
 use crate::options::LockSettings;
 use crate::quorum::{context::Stage, per_server::PerServer, votes};
 use crate::runtime::{Process, clock::Moment, events, owner_thread::OwnerThread, sync::Locked};

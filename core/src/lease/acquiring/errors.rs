@@ -1,7 +1,7 @@
 //! The errors of a failed acquire.
 
-use super::acquire_state::{AcquireState, AttemptFailure};
 use super::contenders::ContenderQueue;
+use super::state::{AcquireState, AttemptFailure};
 use crate::error::{self, Error, ErrorKind, Outcome, summary};
 use crate::{backend::mode::Mode, runtime::events};
 

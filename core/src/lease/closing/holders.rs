@@ -16,26 +16,26 @@ enum Key {
 }
 
 /// An index of a client's leases. It is filled only during a drain, and keeps the entries of leases that have ended.
-pub(super) struct Holders<L> {
+pub(in crate::lease) struct Holders<L> {
     leases: HashMap<Key, Vec<Weak<L>>>,
     /// The leases from this ID on have not been added.
-    pub(super) next_lease: u64,
+    pub(in crate::lease) next_lease: u64,
 }
 
 impl<L> Holders<L> {
-    pub(super) fn new() -> Self {
+    pub(in crate::lease) fn new() -> Self {
         Holders { leases: HashMap::new(), next_lease: 0 }
     }
 
     /// Adds a lease. A `request` or `block` of 0 stands for none. A caller in [`SOME_BLOCK`] may hold any lease.
-    pub(super) fn add(&mut self, lease: &Arc<L>, request: usize, owner: &OwnerThread, block: u64) {
+    pub(in crate::lease) fn add(&mut self, lease: &Arc<L>, request: usize, owner: &OwnerThread, block: u64) {
         for key in keys(request, owner.id(), &[block, SOME_BLOCK]) {
             self.leases.entry(key).or_default().push(Arc::downgrade(lease));
         }
     }
 
     /// Returns the leases that were acquired for the same request as `caller`, on its `thread`, or for one of its blocks.
-    pub(super) fn of(&self, caller: &Caller, thread: &OwnerThread) -> impl Iterator<Item = Arc<L>> {
+    pub(in crate::lease) fn of(&self, caller: &Caller, thread: &OwnerThread) -> impl Iterator<Item = Arc<L>> {
         // An event loop's thread is shared by unrelated callers.
         let owner = thread.id().filter(|_| !thread.is_event_loop());
         let lists = keys(caller.request, owner, &caller.blocks).filter_map(|key| self.leases.get(&key));

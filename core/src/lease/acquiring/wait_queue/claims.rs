@@ -9,11 +9,12 @@
 //! waiter continues with a fresh token and the same ticket.
 
 use super::entry::{QueueEntry, Request, State};
-use super::waiter::{Claim, Reply, Waiter};
+use super::queued_acquire::{Claim, QueuedAcquire, Reply};
 use crate::backend::interface::{Backend, using};
 use crate::backend::{mode::Mode, reply::Ownership, request::Grant};
+use crate::lease::acquiring::round::warn_of_clock_skew;
 use crate::quorum::votes::{self, Others};
-use crate::{lease::round::warn_of_clock_skew, runtime::clock::Moment};
+use crate::runtime::clock::Moment;
 use futures_util::TryFutureExt;
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -34,7 +35,7 @@ pub(super) enum Step {
     Refused,
 }
 
-impl Waiter<'_> {
+impl QueuedAcquire<'_> {
     /// Completes the claim, or sends the claims or yields that the replies and messages so far call for.
     pub(super) fn step(&mut self) -> Step {
         let (n, need) = (self.entries.len(), votes::majority(self.entries.len()));

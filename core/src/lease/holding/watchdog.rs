@@ -4,7 +4,9 @@
 //! deadline, or when the servers report that the lock is not ours or that a larger fence has been issued. Timers only wake the task; every
 //! decision reads the lease's clock. On a quorum, a TTL above `max_ttl` has the schedule of `max_ttl` (see `held_lock/long_ttl.rs`).
 
-use super::{client_state::ClientState, grant::Granted, held_lock::HeldLock};
+use super::HeldLock;
+use crate::lease::client_state::ClientState;
+use crate::lease::grant::Granted;
 use crate::runtime::{Process, clock::Moment, events, sys};
 use crate::{backend::keys::Keys, error::ErrorKind, options::LockSettings};
 use futures_util::future::BoxFuture;

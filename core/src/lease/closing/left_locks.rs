@@ -16,7 +16,7 @@ use tokio::sync::{Notify, Semaphore};
 static RECONNECTING: Semaphore = Semaphore::const_new(8);
 
 /// What the end of the process needs to release a lock without its lease.
-pub(super) struct ExitRelease {
+pub(in crate::lease) struct ExitRelease {
     pub keys: Keys,
     pub token: String,
     /// How long the lock stays taken after the process has ended.
@@ -28,7 +28,7 @@ pub(super) struct ExitRelease {
 
 impl ExitRelease {
     /// Sends the release to all servers once, and waits for their replies.
-    pub(super) async fn send(self, context: &ClientContext, cause: ShutdownCause) {
+    pub(in crate::lease) async fn send(self, context: &ClientContext, cause: ShutdownCause) {
         let until_dead = match cause {
             ShutdownCause::Exit => Duration::ZERO,
             ShutdownCause::Signal { dead_by } => dead_by.since(context.clock.now()),
@@ -43,23 +43,29 @@ impl ExitRelease {
 type Reconnect = Box<dyn Fn(Vec<ExitRelease>, ShutdownCause) -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// The abandoned leases of one client. It outlives the client until they have expired.
-pub(super) struct Abandoned {
+pub(in crate::lease) struct Abandoned {
     leases: Mutex<BTreeMap<u64, ExitRelease>>,
     removed: Notify,
     reconnect_and_send: Reconnect,
 }
 
 impl Abandoned {
-    pub(super) fn new(reconnect_and_send: Reconnect) -> Abandoned {
+    pub(in crate::lease) fn new(reconnect_and_send: Reconnect) -> Abandoned {
         Abandoned { leases: Mutex::default(), removed: Notify::new(), reconnect_and_send }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(in crate::lease) fn is_empty(&self) -> bool {
         self.leases.locked().is_empty()
     }
 
     /// Remembers a lease for the `remaining` time of its validity.
-    pub(super) fn insert(self: Arc<Self>, id: u64, lease: ExitRelease, remaining: Duration, process: &'static Process) {
+    pub(in crate::lease) fn insert(
+        self: Arc<Self>,
+        id: u64,
+        lease: ExitRelease,
+        remaining: Duration,
+        process: &'static Process,
+    ) {
         self.leases.locked().insert(id, lease);
         process.spawn(async move {
             tokio::time::sleep(remaining).await;
@@ -67,17 +73,17 @@ impl Abandoned {
         });
     }
 
-    pub(super) fn remove(&self, id: u64) {
+    pub(in crate::lease) fn remove(&self, id: u64) {
         self.leases.locked().remove(&id);
         self.removed.notify_waiters();
     }
 
-    pub(super) fn awaits_holder(&self) -> bool {
+    pub(in crate::lease) fn awaits_holder(&self) -> bool {
         self.leases.locked().values().any(|lease| lease.awaits_holder)
     }
 
     /// Waits until every lock that its holder may still release is released or has expired.
-    pub(super) async fn wait_for_holders(&self) {
+    pub(in crate::lease) async fn wait_for_holders(&self) {
         loop {
             let removed = self.removed.notified();
             if !self.awaits_holder() {
@@ -88,7 +94,7 @@ impl Abandoned {
     }
 
     /// Removes and returns the leases that a shutdown with this `cause` releases. A normal exit skips those whose thread is still running.
-    pub(super) fn take(&self, cause: ShutdownCause) -> Vec<ExitRelease> {
+    pub(in crate::lease) fn take(&self, cause: ShutdownCause) -> Vec<ExitRelease> {
         let mut leases = self.leases.locked();
         let stays =
             |(_, release): &(u64, ExitRelease)| matches!(cause, ShutdownCause::Exit) && release.owner.is_running();

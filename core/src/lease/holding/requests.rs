@@ -3,7 +3,7 @@
 //! They are ordered: a release never overtakes the acquire, and nothing follows the release. An extension counts only if a majority
 //! confirms it before the current deadline.
 
-use super::state::{EXPORTED, HeldLock, earlier};
+use super::held_lock::{EXPORTED, HeldLock, earlier};
 use crate::backend::request::{Grant, LockDelay, Release};
 use crate::backend::{interface::Backend, reply::Ownership};
 use crate::error::{Error, ErrorKind, LostReason, Result};

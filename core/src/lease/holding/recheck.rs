@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
-pub(super) struct RecheckSignal {
+pub(in crate::lease) struct RecheckSignal {
     /// A [`Moment`]. Leases that were last checked before it must be checked again.
     requested_at: AtomicU64,
     pub requested: Notify,
@@ -19,7 +19,7 @@ pub(super) struct RecheckSignal {
 
 impl RecheckSignal {
     /// Reports that a request sent at `sent` found a lease's lock missing.
-    pub(super) fn lock_missing(&self, sent: Moment) {
+    pub(in crate::lease) fn lock_missing(&self, sent: Moment) {
         let if_due = |last: u64| (sent.since(Moment(last)) > MIN_INTERVAL).then_some(sent.0);
         if self.requested_at.fetch_update(Ordering::AcqRel, Ordering::Acquire, if_due).is_ok() {
             self.requested.notify_waiters();
@@ -27,12 +27,12 @@ impl RecheckSignal {
     }
 
     /// Reports a restart or failover. This is never throttled, because holders have only a short grace period to restore their locks.
-    pub(super) fn server_changed(&self, at: Moment) {
+    pub(in crate::lease) fn server_changed(&self, at: Moment) {
         self.requested_at.fetch_max(at.0, Ordering::AcqRel);
         self.requested.notify_waiters();
     }
 
-    pub(super) fn requested_after(&self, moment: Moment) -> bool {
+    pub(in crate::lease) fn requested_after(&self, moment: Moment) -> bool {
         self.requested_at.load(Ordering::Acquire) > moment.0
     }
 }

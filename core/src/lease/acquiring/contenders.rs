@@ -10,7 +10,7 @@ use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 pub(crate) struct Contenders(Mutex<BTreeMap<String, (usize, Arc<ContenderQueue>)>>);
 
 /// What the contenders for one lock share.
-pub(super) struct ContenderQueue {
+pub(in crate::lease) struct ContenderQueue {
     /// The right to poll, which is granted in FIFO order.
     turn: Semaphore,
     /// Has no permits, and is closed when the first contender knows whether it has to wait. This keeps later callers behind it.
@@ -34,12 +34,12 @@ impl ContenderQueue {
         ContenderQueue { turn, first_attempt, released: Notify::new(), last_round: Mutex::new(LastRound::None) }
     }
 
-    pub(super) fn record_reachable(&self) {
+    pub(in crate::lease) fn record_reachable(&self) {
         *self.last_round.locked() = LastRound::Reachable;
     }
 
     /// Records a round that too few servers replied to, and returns when the outage started.
-    pub(super) fn record_outage(&self, round_started: Moment) -> Moment {
+    pub(in crate::lease) fn record_outage(&self, round_started: Moment) -> Moment {
         let mut last = self.last_round.locked();
         let since = if let LastRound::OutageSince(since) = *last { since } else { round_started };
         *last = LastRound::OutageSince(since);
@@ -47,7 +47,7 @@ impl ContenderQueue {
     }
 
     /// Whether the servers replied to the last round. For a caller that never got its turn, this means that the lock was busy.
-    pub(super) fn found_busy(&self) -> bool {
+    pub(in crate::lease) fn found_busy(&self) -> bool {
         matches!(*self.last_round.locked(), LastRound::Reachable)
     }
 }
@@ -56,7 +56,7 @@ impl ContenderQueue {
 pub(crate) struct Contender<'a> {
     contenders: &'a Contenders,
     key: &'a str,
-    pub(super) queue: Arc<ContenderQueue>,
+    pub(in crate::lease) queue: Arc<ContenderQueue>,
     has_turn: bool,
     /// Whether it found no other contender, and does not know yet whether it has to wait.
     is_first_attempt: bool,
@@ -78,18 +78,18 @@ impl Contenders {
 
 impl Contender<'_> {
     /// Whether other callers of this client wanted the lock earlier.
-    pub(super) fn is_contended(&self) -> bool {
+    pub(in crate::lease) fn is_contended(&self) -> bool {
         !self.is_first_attempt
     }
 
     /// Waits until the caller that came first knows whether it has to wait.
-    pub(super) async fn wait_for_first_attempt(&self) {
+    pub(in crate::lease) async fn wait_for_first_attempt(&self) {
         if self.is_contended() {
             drop(self.queue.first_attempt.acquire().await);
         }
     }
 
-    pub(super) fn end_first_attempt(&mut self) {
+    pub(in crate::lease) fn end_first_attempt(&mut self) {
         if std::mem::take(&mut self.is_first_attempt) {
             self.queue.first_attempt.close();
         }

@@ -1,9 +1,10 @@
 //! A waiter's state on one server.
 
 use crate::backend::subscriptions::{Subscription, SubscriptionState};
+use crate::error::backend::BackendError;
+use crate::lease::acquiring::wakeups::Message;
 use crate::quorum::{retry::INITIAL_BACKOFF, votes};
 use crate::runtime::clock::{ClockReading, Moment};
-use crate::{error::backend::BackendError, lease::wakeups::Message};
 use std::time::Duration;
 use tokio::time::Instant;
 

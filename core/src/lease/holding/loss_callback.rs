@@ -18,7 +18,7 @@ pub(crate) enum RunOn {
 
 /// Holds the callback, and tracks the thread that is running it.
 #[derive(Default)]
-pub(super) struct Callback {
+pub(in crate::lease) struct Callback {
     slot: Mutex<Slot>,
     done: Condvar,
 }
@@ -30,7 +30,7 @@ struct Slot {
 }
 
 /// Makes `function` run with the signal mask of the calling thread. Our threads block all signals, so `raise` would do nothing there.
-pub(super) fn with_callers_signal_mask(function: LossFn) -> LossFn {
+pub(in crate::lease) fn with_callers_signal_mask(function: LossFn) -> LossFn {
     struct Restore(SignalMask);
     impl Drop for Restore {
         fn drop(&mut self) {
@@ -53,24 +53,24 @@ impl Callback {
     }
 
     /// Replaces the callback. When this returns, the previous one is no longer running, unless this is called from inside it.
-    pub(super) fn set(&self, function: Option<(LossFn, RunOn)>) {
+    pub(in crate::lease) fn set(&self, function: Option<(LossFn, RunOn)>) {
         // The previous callback may own the lease, so it is dropped after the slot is unlocked.
         let previous = std::mem::replace(&mut self.idle_slot().function, function);
         drop(previous);
     }
 
     /// Removes and returns the callback, unless it has started.
-    pub(super) fn take(&self) -> Option<(LossFn, RunOn)> {
+    pub(in crate::lease) fn take(&self) -> Option<(LossFn, RunOn)> {
         self.slot.locked().function.take()
     }
 
     /// Returns where the callback must run, if there is one. This does not wait for a running callback.
-    pub(super) fn runs_on(&self) -> Option<RunOn> {
+    pub(in crate::lease) fn runs_on(&self) -> Option<RunOn> {
         self.slot.locked().function.as_ref().map(|(_, on)| *on)
     }
 
     /// Runs the callback, unless it has already run. Without a reason, this only drops it.
-    pub(super) fn run(&self, reason: Option<LostReason>) {
+    pub(in crate::lease) fn run(&self, reason: Option<LostReason>) {
         let Some(reason) = reason else { return self.set(None) };
         let function = {
             let mut slot = self.idle_slot();

@@ -7,7 +7,7 @@
 //! first waiter would, which makes a rival waiter yield it. The server then has a larger fence for this lease. Its vote counts again once a
 //! later request is confirmed without it, which proves that the larger fence belongs to no other lease and no break. No fence is lowered.
 
-use super::state::HeldLock;
+use super::held_lock::HeldLock;
 use crate::backend::interface::{Backend, using};
 use crate::backend::reply::{AcquireReply, Ownership, Response};
 use crate::backend::request::{Acquire, Grant, IfBusy};

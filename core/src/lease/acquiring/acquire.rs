@@ -4,13 +4,15 @@
 //! queue until the lock is handed off. If notifications cannot reach the client (no permission for its channel, or no RESP3), it polls
 //! with more rounds instead: at least twice a second, and without a queue entry.
 
-use super::acquire_state::{AcquireState, AttemptFailure};
-use super::rollback::roll_back;
 use super::round::{FailedRound, Round};
+use super::state::{AcquireState, AttemptFailure};
 use super::wait_queue::{self, Outcome};
-use super::{client_state::ClientState, handle::Lease, held_lock::HeldLock};
 use crate::backend::{keys::Keys, mode::Mode, request::IfBusy, subscriptions::Subscription};
 use crate::error::{Error, ErrorKind, Result};
+use crate::lease::client_state::ClientState;
+use crate::lease::handle::Lease;
+use crate::lease::holding::HeldLock;
+use crate::lease::rollback::roll_back;
 use crate::options::{LockSettings, SOME_BLOCK};
 use crate::quorum::retry::{INITIAL_BACKOFF, MAX_BACKOFF, timeout_at};
 use crate::quorum::{per_server::PerServer, votes};

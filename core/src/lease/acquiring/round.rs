@@ -7,11 +7,14 @@
 //! A round that does not produce a lease is rolled back on every server that may have granted the lock, or may still do so. [`Round`]'s
 //! `Drop` does that, so cancellation, a lost vote and an error all take the same path.
 
-use super::grant::{Granted, presence_flags};
-use super::{acquire_state::AttemptFailure, client_state::ClientState, rivals::Rivals, rollback::roll_back};
+use super::rivals::Rivals;
+use super::state::AttemptFailure;
 use crate::backend::reply::{AcquireReply, Expiry, Ownership};
 use crate::backend::request::{Acquire, Grant, IfBusy};
 use crate::backend::{interface::Backend, keys::Keys, mode::Mode, token};
+use crate::lease::client_state::ClientState;
+use crate::lease::grant::{Granted, presence_flags};
+use crate::lease::rollback::roll_back;
 use crate::quorum::fence_agreement::{FenceAgreement, Step};
 use crate::quorum::{in_flight::InFlight, per_server::PerServer, retry::timeout_at, votes};
 use crate::runtime::{clock::Moment, events};

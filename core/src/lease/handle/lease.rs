@@ -1,9 +1,9 @@
 //! [`Lease`], the public handle to one or more held locks.
 
-use super::held_lock::HeldLock;
-use super::loss_callback::{LossFn, RunOn, with_callers_signal_mask};
 use super::reentrancy::{Exit, Level};
 use crate::error::{Error, ErrorKind, LostReason, Result};
+use crate::lease::holding::HeldLock;
+use crate::lease::holding::loss_callback::{LossFn, RunOn, with_callers_signal_mask};
 use crate::runtime::{self, ProcessLocal, events, executor, sync::Locked};
 use futures_util::FutureExt;
 use futures_util::future::{join_all, select, select_all, try_join_all};

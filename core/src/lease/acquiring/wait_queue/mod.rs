@@ -19,14 +19,14 @@
 mod claims;
 mod entry;
 mod position;
-mod waiter;
+mod queued_acquire;
 
-use super::acquire_state::{AcquireState, AttemptFailure};
-use super::handle::Lease;
+use super::state::{AcquireState, AttemptFailure};
+use crate::lease::handle::Lease;
 use crate::{backend::subscriptions::Subscription, quorum::retry::expired};
 use claims::Step;
 use futures_util::future::select_all;
-use waiter::Waiter;
+use queued_acquire::QueuedAcquire;
 
 /// How a wait ended.
 pub(super) enum Outcome {
@@ -38,7 +38,7 @@ pub(super) enum Outcome {
 
 /// Waits until the lock is handed off to us, or the wait expires. `subscriptions` has one element for each server.
 pub(super) async fn wait(acquire: &mut AcquireState<'_>, subscriptions: Vec<Subscription>) -> Outcome {
-    let mut waiter = Waiter::new(acquire, subscriptions, acquire.ticket);
+    let mut waiter = QueuedAcquire::new(acquire, subscriptions, acquire.ticket);
     let reason = loop {
         acquire.saw_holder = acquire.saw_holder || waiter.rivals.has_holder();
         match waiter.step() {

@@ -1,8 +1,11 @@
 //! Nested acquires: whether a lease already covers the locks that its holder asks for.
 
-use super::{client_state::ClientState, handle::Lease, held_lock::HeldLock, reentrancy::Level};
+use super::Lease;
+use super::reentrancy::Level;
 use crate::backend::{keys::Keys, mode::Mode};
 use crate::error::{Error, ErrorKind, Result, excerpt};
+use crate::lease::client_state::ClientState;
+use crate::lease::holding::HeldLock;
 use crate::runtime::owner_thread::OwnerThread;
 use std::sync::{Arc, Weak};
 
@@ -42,7 +45,7 @@ pub(crate) fn coverage(held: &[Arc<HeldLock>], wanted: &[(String, Keys)]) -> Cov
 pub(crate) struct Within(Arc<(String, Weak<Level>)>);
 
 impl Within {
-    pub(super) fn new(lease: &Lease) -> Within {
+    pub(in crate::lease) fn new(lease: &Lease) -> Within {
         Within(Arc::new((lease.name().to_owned(), lease.make_reentrant().map_or_else(Weak::new, Arc::downgrade))))
     }
 

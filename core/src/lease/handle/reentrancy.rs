@@ -1,7 +1,7 @@
 //! The levels of a reentrant lease. Each entry is one level, and the last level to exit releases the lock.
 
-use super::held_lock::HeldLock;
-use super::loss_callback::{Callback, LossFn};
+use crate::lease::holding::HeldLock;
+use crate::lease::holding::loss_callback::{Callback, LossFn};
 use crate::{error::LostReason, runtime::sync::Locked};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};

@@ -4,11 +4,15 @@ use super::entry::{QueueEntry, Request, State};
 use crate::backend::reply::{AcquireReply, Ownership};
 use crate::backend::subscriptions::{Subscription, SubscriptionState};
 use crate::backend::{keys::Keys, token, vote::Vote};
-use crate::lease::acquire_state::{AcquireState, AttemptFailure};
+use crate::lease::acquiring::rivals::Rivals;
+use crate::lease::acquiring::round::{FENCE_AHEAD, RESTARTED};
+use crate::lease::acquiring::state::{AcquireState, AttemptFailure};
+use crate::lease::acquiring::wakeups::{Mailbox, Message};
+use crate::lease::client_state::ClientState;
 use crate::lease::grant::{Granted, presence_flags};
-use crate::lease::wakeups::{Mailbox, Message};
-use crate::lease::{client_state::ClientState, handle::Lease, held_lock::HeldLock};
-use crate::lease::{rivals::Rivals, rollback::roll_back, round::FENCE_AHEAD, round::RESTARTED};
+use crate::lease::handle::Lease;
+use crate::lease::holding::HeldLock;
+use crate::lease::rollback::roll_back;
 use crate::quorum::{in_flight::InFlight, votes};
 use crate::runtime::{clock::Moment, events};
 use crate::{error::backend::BackendError, options::LockSettings};
@@ -35,7 +39,7 @@ pub(super) struct Claim {
 }
 
 /// One owner token in the servers' queues. Dropping it leaves the queues, and releases the lock wherever it was granted.
-pub(super) struct Waiter<'a> {
+pub(super) struct QueuedAcquire<'a> {
     pub client: &'a Arc<ClientState>,
     pub keys: &'a Keys,
     pub settings: &'a LockSettings,
@@ -56,7 +60,7 @@ pub(super) struct Waiter<'a> {
     pub token_spent: bool,
 }
 
-impl<'a> Waiter<'a> {
+impl<'a> QueuedAcquire<'a> {
     pub(super) fn new(acquire: &AcquireState<'a>, subscriptions: Vec<Subscription>, ticket: i64) -> Self {
         let AcquireState { client, keys, settings, .. } = *acquire;
         let token = token::generate(&*client.rng, &client.uuid, keys);
@@ -65,7 +69,7 @@ impl<'a> Waiter<'a> {
             // The first acquire waits for the subscription, but one that is not confirmed within the timeout may never be.
             QueueEntry::new(subscription, client.clock.now(), now + backend.timeout())
         });
-        Waiter {
+        QueuedAcquire {
             client,
             keys,
             settings,
@@ -86,7 +90,7 @@ impl<'a> Waiter<'a> {
     /// Keeps the position in the queue under a fresh token, and rolls back the old one.
     pub(super) fn with_fresh_token(self, acquire: &AcquireState<'a>) -> Self {
         let subscriptions = self.client.backends.iter().map(|backend| backend.subscribe(&self.keys.lock)).collect();
-        let mut waiter = Waiter::new(acquire, subscriptions, self.ticket);
+        let mut waiter = QueuedAcquire::new(acquire, subscriptions, self.ticket);
         waiter.outage_since = self.outage_since;
         waiter
     }
@@ -199,7 +203,7 @@ impl<'a> Waiter<'a> {
     }
 }
 
-impl Drop for Waiter<'_> {
+impl Drop for QueuedAcquire<'_> {
     fn drop(&mut self) {
         roll_back(self.client, self.keys, &self.token, self.server_ttl, |i| self.entries[i].needs_release);
     }

@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 
 /// A [`Notification`](crate::backend::reply::Notification), with its delay converted to a local time on arrival.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Message {
+pub(in crate::lease) enum Message {
     /// The lock was handed to us at `at_us` by the server's clock, for `window`.
     Granted { fence: u64, at_us: u64, window: Duration },
     /// We are first in the queue, and should check the lock at this time.
@@ -27,14 +27,14 @@ type Sender = mpsc::UnboundedSender<(usize, Message)>;
 
 /// All waiters of one client in one process.
 #[derive(Default)]
-pub(super) struct Wakeups {
+pub(in crate::lease) struct Wakeups {
     /// By owner token.
     pub waiters: Mutex<HashMap<String, (Keys, Sender)>>,
     pub warned_of_polling: AtomicBool,
 }
 
 impl Wakeups {
-    pub(super) fn register(self: &Arc<Wakeups>, token: &str, keys: &Keys) -> Mailbox {
+    pub(in crate::lease) fn register(self: &Arc<Wakeups>, token: &str, keys: &Keys) -> Mailbox {
         let (sender, messages) = mpsc::unbounded_channel();
         self.waiters.locked().insert(token.to_owned(), (keys.clone(), sender));
         Mailbox { wakeups: self.clone(), token: token.to_owned(), messages }
@@ -42,7 +42,7 @@ impl Wakeups {
 }
 
 /// Receives the messages for one owner token, until it is dropped.
-pub(super) struct Mailbox {
+pub(in crate::lease) struct Mailbox {
     wakeups: Arc<Wakeups>,
     token: String,
     messages: mpsc::UnboundedReceiver<(usize, Message)>,
@@ -50,13 +50,13 @@ pub(super) struct Mailbox {
 
 impl Mailbox {
     /// Waits for a message, and returns it with its server.
-    pub(super) async fn recv(&mut self) -> (usize, Message) {
+    pub(in crate::lease) async fn recv(&mut self) -> (usize, Message) {
         let Some(message) = self.messages.recv().await else { return std::future::pending().await };
         message
     }
 
     /// Stops receiving, and returns the unread messages.
-    pub(super) fn close(&mut self) -> Vec<(usize, Message)> {
+    pub(in crate::lease) fn close(&mut self) -> Vec<(usize, Message)> {
         self.wakeups.waiters.locked().remove(&self.token);
         std::iter::from_fn(|| self.messages.try_recv().ok()).collect()
     }

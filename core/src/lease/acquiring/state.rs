@@ -1,7 +1,8 @@
 //! The state of one acquire call, which the retry loop and the wait queue share.
 
-use super::{client_state::ClientState, held_lock::HeldLock};
 use crate::backend::{keys::Keys, mode::Mode};
+use crate::lease::client_state::ClientState;
+use crate::lease::holding::HeldLock;
 use crate::options::{LockSettings, Wait};
 use crate::quorum::per_server::PerServer;
 use crate::runtime::{clock::Moment, events};

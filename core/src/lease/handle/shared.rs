@@ -1,6 +1,6 @@
 //! A lease that a binding's handle shares with its pending calls. The handle decides when it ends, and no drop blocks the executor.
 
-use super::handle::Lease;
+use super::Lease;
 use crate::runtime::executor;
 use futures_util::FutureExt;
 use std::{ops::Deref, sync::Arc};

@@ -4,7 +4,7 @@
 //! last until its *expiry*, a full TTL ahead. Its *deadline* is at most `max_ttl` after the last request that a majority confirmed. The
 //! watchdog keeps moving the deadline towards the expiry, also for a lease that is not renewed. For all other leases the two are equal.
 
-use super::state::HeldLock;
+use super::held_lock::HeldLock;
 use crate::backend::reply::Ownership;
 use crate::error::{LostReason, Result};
 use crate::quorum::ballot::Ballot;
