@@ -4,11 +4,11 @@ use crate::client::{Client, ServerStatus};
 use crate::error::{Error, LostReason, Result};
 use crate::lease::handle::Lease;
 use crate::lease::holding::loss_callback::RunOn;
+use crate::lease::holding::machine::Event;
 use crate::options::LockOptions;
 use crate::primitives::admin::probe;
 use crate::primitives::job_lock;
 use crate::primitives::scheduled::{JobRun, Scheduled, ScheduledJob};
-use crate::quorum::context::Stage;
 use crate::quorum::votes::{self, Others};
 use crate::runtime::block_with_budget;
 use crate::runtime::sync::Locked;
@@ -141,13 +141,7 @@ pub fn close_clients(clients: &[Client], budget: Duration) {
 
 /// Like [`Client::close`], for a caller that keeps working under its leases meanwhile. Their locks stay taken until it releases them.
 pub async fn close_while_working(client: &Client, drain: Duration) -> Result<()> {
-    let Some(state) = client.handle.mark_closed() else { return Ok(()) };
-    state.advance_to(if drain.is_zero() { Stage::Closed } else { Stage::Draining });
-    runtime::run_to_completion(Box::pin(async move {
-        state.close(drain, &owner_thread::OwnerThread::NOBODY).await;
-        Ok(())
-    }))
-    .await
+    client.handle.close(drain, None).await
 }
 
 /// Prepares [`Client::close`] with a `drain`, for a caller that cannot work under its `own` leases while it waits. If `is_interrupted`, as
@@ -166,6 +160,15 @@ pub async fn wait_for_other_holders(client: &Client) {
     if let Some(state) = client.handle.existing_state() {
         state.wait_for_other_holders().await;
     }
+}
+
+/// Waits until a running drain is over, or waits only for the leases of the blocked caller. Call it before [`Client::close`] at the end of
+/// the client's block, because the drain's first Closed error leaves that block while other holders are still working.
+pub async fn wait_for_drain(client: &Client) -> Result<()> {
+    if let Some(state) = client.handle.existing_state() {
+        state.wait_for_drain().await;
+    }
+    Ok(())
 }
 
 /// Returns whether `lease` has entered another lease's lock, instead of acquiring it.
@@ -205,7 +208,7 @@ pub fn can_grant(client: &Client, pinged: &[ServerStatus]) -> bool {
 
 /// Returns for how long each renewal makes `lease` valid: its TTL, but at most `max_ttl` on a quorum.
 pub fn reliable_ttl(lease: &Lease) -> Duration {
-    lease.first_lock().reliable_ttl()
+    lease.first_lock().validity().reliable_ttl(&lease.first_lock().client.settings)
 }
 
 /// Returns why `lease` has not been renewed, for a caller that gives up before it expires.
@@ -241,7 +244,7 @@ pub async fn acquire_scheduled_job(job: &ScheduledJob) -> Result<Scheduled<(JobR
 /// Makes the release of `lease` observe an election's `lock_delay`. Call it when the handle is freed because its
 /// interpreter has ended.
 pub fn apply_lock_delay(lease: &Lease) {
-    lease.locks().for_each(|held| held.set_release_delay(held.exit_delay()));
+    lease.handle(Event::ApplyLockDelay);
 }
 
 /// Notifies [`release_on_signal`](crate::release_on_signal) that the current one-shot handler of this signal only ends the process, as

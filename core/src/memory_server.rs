@@ -5,6 +5,7 @@ use crate::backend::mode::Mode;
 use crate::backend::redis::memory::{MemoryServers, Server};
 use crate::error::{Error, LostReason, Result};
 use crate::lease::client_state::ClientState;
+use crate::lease::holding::machine::Event;
 use crate::net::url::{Location, parse_memory_name};
 use crate::options::{ClientOptions, check_duration};
 use crate::runtime;
@@ -105,7 +106,7 @@ impl MemoryServer {
         let single_server = self.clients()?.into_iter().filter(|client| client.backends.len() == 1);
         // As with a real expiry, holders lose their leases before the lock is free, so that it never has two holders.
         for lease in single_server.flat_map(|client| client.leases_where(|lease| matches(lease.key().as_bytes()))) {
-            lease.lose(LostReason::Expired);
+            lease.handle(Event::Lose(LostReason::Expired));
         }
         self.update(|server| server.keyspace().keys.retain(|key, _| !matches(key)))
     }

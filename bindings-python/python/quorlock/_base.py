@@ -360,7 +360,7 @@ class BaseLease(ProcessBound):
         native = self._native
         if native.held:
             state = "held"
-        elif native.released:
+        elif native.released and not self.lost:
             state = "released"
         else:
             state = f"lost ({native.lost_reason})" if self.lost else "of another process"

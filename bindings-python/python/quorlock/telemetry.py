@@ -173,7 +173,7 @@ class _Telemetry:
                 hold.is_ending = False
             else:
                 try:
-                    self.record(hold.name, hold, "released" if lease.released else lease.lost_reason or "abandoned", now - hold.start_ns)
+                    self.record(hold.name, hold, lease.lost_reason or ("released" if lease.released else "abandoned"), now - hold.start_ns)
                 except Exception:
                     logging.getLogger("quorlock").exception("telemetry has failed")
 

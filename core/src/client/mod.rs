@@ -11,7 +11,6 @@ use crate::error::Result;
 use crate::error::backend::BackendError;
 use crate::lease::{client_handle::ClientHandle, handle::Lease};
 use crate::options::{self, ClientOptions};
-use crate::quorum::context::Stage;
 use crate::runtime::{self, executor, owner_thread::OwnerThread};
 use crate::stats::{ServerStats, Stats};
 use futures_util::future::join_all;
@@ -140,17 +139,10 @@ impl Client {
     /// # Cancel safety
     /// Dropping the future does not stop the shutdown.
     pub async fn close(&self, drain: Duration) -> Result<()> {
-        let Some(client) = self.handle.mark_closed() else { return Ok(()) };
-        client.advance_to(if drain.is_zero() { Stage::Closed } else { Stage::Draining });
         let caller = OwnerThread::current();
         // With `join!` or `select!`, a task can work under its leases while it awaits the drain.
         let is_async = !executor::is_blocking() && !caller.is_event_loop();
-        let caller = if is_async && !drain.is_zero() { OwnerThread::NOBODY } else { caller };
-        runtime::run_to_completion(Box::pin(async move {
-            client.close(drain, &caller).await;
-            Ok(())
-        }))
-        .await
+        self.handle.close(drain, caller.id().filter(|_| !is_async || drain.is_zero())).await
     }
 
     /// Returns this client's counters and histograms for the current process. This makes no network call, and also works on a closed

@@ -248,11 +248,6 @@ impl Error {
         self
     }
 
-    /// The Lost error for a write that found the lock gone.
-    pub(crate) fn taken(message: impl Into<String>) -> Error {
-        Error::new(ErrorKind::Lost, message).with_lost_reason(LostReason::Taken)
-    }
-
     /// The Stale error for a token that is below the largest one seen.
     pub(crate) fn stale(fence: u64, current: u64) -> Error {
         let message = format!("fencing token {fence} is stale: {current} has been seen");

@@ -1,6 +1,6 @@
 //! Validates a client's URLs and options, and creates its backends from them.
 
-use super::closing::left_locks::{Abandoned, ExitRelease};
+use super::closing::left_locks::{ExitRelease, LeftLocks};
 use super::{client_state::ClientState, observer::ClientObserver};
 use crate::backend::{connect, registration::Registration, setup::Setup};
 use crate::error::{Error, ErrorKind, Result};
@@ -97,15 +97,15 @@ impl ClientConfig {
             atomic_state: Slot::default(),
         };
         let config = self.clone();
-        let abandoned =
-            Abandoned::new(Box::new(move |releases, cause| config.clone().reconnect_and_send(releases, cause)));
-        let client = Arc::new(ClientState::new(context, abandoned));
+        let left_locks =
+            LeftLocks::new(Box::new(move |releases, cause| config.clone().reconnect_and_send(releases, cause)));
+        let client = Arc::new(ClientState::new(context, left_locks));
         let _ = observer.0.set(Arc::downgrade(&client));
         client.interrupts.spawn_forwarder(process.handle());
         Ok(client)
     }
 
-    /// Releases the abandoned leases of a client whose connections are gone.
+    /// Releases the left locks of a client whose connections are gone.
     fn reconnect_and_send(self: Arc<Self>, releases: Vec<ExitRelease>, cause: ShutdownCause) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let Ok(client) = self.connect() else { return };

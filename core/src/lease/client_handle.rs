@@ -6,11 +6,12 @@ use super::handle::Lease;
 use super::handle::nesting::Within;
 use crate::error::{Error, ErrorKind, Result};
 use crate::net::url::{DatabaseKind, Location};
-use crate::options::{ClientOptions, ClientSettings};
+use crate::options::{ClientOptions, ClientSettings, HolderId};
 use crate::quorum::context::{ClientContext, closed_error};
 use crate::runtime::{self, PerProcess, interrupt::InterruptMark};
+use futures_util::FutureExt;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::{fmt, ops::Deref, sync::Arc};
+use std::{fmt, ops::Deref, sync::Arc, time::Duration};
 
 #[derive(Clone)]
 pub(crate) struct ClientHandle {
@@ -73,9 +74,9 @@ impl ClientHandle {
         }
     }
 
-    /// Identifies the request that the handle is scoped to, or returns 0.
-    pub(crate) fn request_id(&self) -> usize {
-        self.request.as_ref().map_or(0, |request| Arc::as_ptr(request) as usize)
+    /// Identifies the request that the handle is scoped to.
+    pub(crate) fn request_id(&self) -> Option<HolderId> {
+        self.request.as_ref().map(|request| HolderId::Request(Arc::as_ptr(request).addr()))
     }
 
     /// Marks the start of a call, so that it can recognize the interrupts that apply to it.
@@ -108,6 +109,12 @@ impl ClientHandle {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Closes the client. `idle` is the caller's thread or task, unless that can work under its leases meanwhile.
+    pub(crate) async fn close(&self, drain: Duration, idle: Option<HolderId>) -> Result<()> {
+        let Some(client) = self.mark_closed() else { return Ok(()) };
+        runtime::run_to_completion(Box::pin(client.close(drain, idle).map(Ok))).await
     }
 
     /// Rejects new calls, and returns the state that is left to close in this process.

@@ -24,7 +24,7 @@ impl Observer for ClientObserver {
     }
 
     fn holds_leases(&self) -> bool {
-        self.client().is_some_and(|client| client.find_lease(HeldLock::held).is_some())
+        self.client().is_some_and(|client| client.any_lease(HeldLock::held))
     }
 
     fn notify(&self, server: usize, token: &str, key: Option<&str>, notification: Notification) {
@@ -44,10 +44,11 @@ impl Observer for ClientObserver {
             // This fails only if the wait is ending right now, and then the waiter rolls back anyway.
             let _ = sender.send((server, message));
         } else if let (Message::Granted { .. }, Some(key)) = (message, key) {
-            match client.find_lease(|lock| lock.token() == token) {
+            match client.leases_with(token, 1).pop() {
                 // The lease has a majority without this server, but is safer with it.
                 Some(lock) if lock.key() == key => lock.claim_late_handoff(server),
                 Some(_) => {}
+                None if client.left_locks.contains(token) => {}
                 // A delayed request has put a finished wait back in the queue. Release its grant, so that the next waiter is not held up.
                 None => {
                     if let Some(keys) =

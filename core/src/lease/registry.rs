@@ -2,12 +2,12 @@
 
 use super::acquiring::contenders::Contenders;
 use super::acquiring::wakeups::Wakeups;
-use super::closing::holders::Holders;
-use super::closing::left_locks::Abandoned;
+use super::closing::left_locks::LeftLocks;
 use super::holding::recheck::RecheckSignal;
+use crate::options::HolderId;
 use crate::quorum::context::ClientContext;
 use crate::runtime::{ProcessLocal, sync::Locked};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hasher};
 use std::ops::Deref;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -22,45 +22,61 @@ pub(crate) struct Registry<L> {
     pub(super) recheck: RecheckSignal,
     pub contenders: Contenders,
     pub(super) wakeups: Arc<Wakeups>,
-    leases: Mutex<BTreeMap<u64, Weak<L>>>,
-    /// The hash of each lease's key, and its ID. Every waiter looks up its key, and a scan of all leases would delay their renewals.
-    ids_by_key: Mutex<BTreeSet<(u64, u64)>>,
-    pub(super) holders: Mutex<Holders<L>>,
+    leases: Mutex<Leases<L>>,
+    pub(super) drain: Mutex<Drain<L>>,
     /// Notified when a lease is removed, and when an acquire ends during shutdown.
     pub(super) work_ended: Notify,
-    pub(super) abandoned: Arc<Abandoned>,
+    pub left_locks: Arc<LeftLocks>,
     pub(super) running_acquires: AtomicUsize,
     next_id: AtomicU64,
-    /// The IDs of the leases whose own holder has started a drain, which runs in the background.
-    pub(super) closers_leases: Mutex<Vec<u64>>,
 }
 
-impl<L> Registry<L> {
-    pub(super) fn new(context: ClientContext, abandoned: Abandoned) -> Self {
+/// What the registry needs to know about a lease.
+pub(crate) trait Registered {
+    fn id(&self) -> u64;
+    fn key_and_token(&self) -> [&str; 2];
+}
+
+struct Leases<L> {
+    by_id: BTreeMap<u64, Weak<L>>,
+    /// The hashes of each lease's key and token, with its ID. Waiters and late grants look these up, and a scan would delay the renewals.
+    by_hash: BTreeSet<(u64, u64)>,
+}
+
+/// What only a client that drains keeps track of.
+pub(super) struct Drain<L> {
+    /// Looking at every lease for each waiter would delay the renewals, if there are thousands of both. Ended leases stay in it.
+    pub leases_by_holder: HashMap<HolderId, Vec<Weak<L>>>,
+    /// The leases from this ID on are not in that index.
+    pub next_lease: u64,
+    /// The IDs of the leases whose own holder has started the drain.
+    pub closers_leases: Vec<u64>,
+}
+
+impl<L: Registered> Registry<L> {
+    pub(super) fn new(context: ClientContext, left_locks: LeftLocks) -> Self {
         Registry {
             context,
             recheck: RecheckSignal::default(),
             contenders: Contenders::default(),
             wakeups: Arc::default(),
-            leases: Mutex::default(),
-            ids_by_key: Mutex::default(),
-            holders: Mutex::new(Holders::new()),
+            leases: Mutex::new(Leases { by_id: BTreeMap::new(), by_hash: BTreeSet::new() }),
+            drain: Mutex::new(Drain { leases_by_holder: HashMap::new(), next_lease: 0, closers_leases: Vec::new() }),
             work_ended: Notify::new(),
-            abandoned: Arc::new(abandoned),
+            left_locks: Arc::new(left_locks),
             running_acquires: AtomicUsize::new(0),
             next_id: AtomicU64::new(0),
-            closers_leases: Mutex::default(),
         }
     }
 
     /// Adds the lease that `create` builds from a new ID.
-    pub(super) fn register(&self, key: &str, create: impl FnOnce(u64) -> L) -> Arc<L> {
+    pub(super) fn register(&self, create: impl FnOnce(u64) -> L) -> Arc<L> {
         // The map is locked first, so that leases appear in the order of their IDs.
         let mut leases = self.leases.locked();
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let lease = Arc::new(create(id));
-        leases.insert(id, Arc::downgrade(&lease));
-        self.ids_by_key.locked().insert((hash(key), id));
+        leases.by_id.insert(id, Arc::downgrade(&lease));
+        leases.by_hash.extend(lease.key_and_token().map(|text| (hash(text), id)));
         lease
     }
 
@@ -69,31 +85,41 @@ impl<L> Registry<L> {
         self.next_id.load(Ordering::Relaxed)
     }
 
-    pub(super) fn unregister(&self, key: &str, id: u64) {
-        self.ids_by_key.locked().remove(&(hash(key), id));
-        self.leases.locked().remove(&id);
+    /// Returns whether the lease was still registered.
+    pub(super) fn unregister(&self, lease: &L) -> bool {
+        let mut leases = self.leases.locked();
+        for text in lease.key_and_token() {
+            leases.by_hash.remove(&(hash(text), lease.id()));
+        }
+        let removed = leases.by_id.remove(&lease.id()).is_some();
+        drop(leases);
         self.work_ended.notify_waiters();
+        removed
     }
 
-    /// Returns the latest `count` leases whose key has the same hash as `key`.
-    pub(super) fn leases_like(&self, key: &str, count: usize) -> Vec<Arc<L>> {
-        let (hash, leases, ids) = (hash(key), self.leases.locked(), self.ids_by_key.locked());
-        let latest = ids.range((hash, 0)..=(hash, u64::MAX)).rev().take(count);
-        latest.filter_map(|(_, id)| leases.get(id)?.upgrade()).collect()
+    /// Returns the latest `count` leases that have this key or token.
+    pub(crate) fn leases_with(&self, key_or_token: &str, count: usize) -> Vec<Arc<L>> {
+        let (hash, leases) = (hash(key_or_token), self.leases.locked());
+        let latest = leases.by_hash.range((hash, 0)..=(hash, u64::MAX)).rev().take(count);
+        let mut found: Vec<_> = latest.filter_map(|(_, id)| leases.by_id.get(id)?.upgrade()).collect();
+        drop(leases);
+        found.retain(|lease| lease.key_and_token().contains(&key_or_token));
+        found
     }
 
-    pub(super) fn find_lease(&self, matches: impl Fn(&L) -> bool) -> Option<Arc<L>> {
-        self.leases_where(matches).pop()
+    pub(super) fn any_lease(&self, matches: impl Fn(&Arc<L>) -> bool) -> bool {
+        let first_from = |id: u64| self.leases.locked().by_id.range(id..).find_map(|(_, lease)| lease.upgrade());
+        std::iter::successors(first_from(0), |lease| first_from(lease.id() + 1)).any(|lease| matches(&lease))
     }
 
-    pub(crate) fn leases_where(&self, matches: impl Fn(&L) -> bool) -> Vec<Arc<L>> {
+    pub(crate) fn leases_where(&self, matches: impl FnMut(&Arc<L>) -> bool) -> Vec<Arc<L>> {
         // The map is unlocked before filtering. `matches` may end a lease, or its last reference may be dropped here, and that needs the map.
-        self.leases_from(0).into_iter().filter(|lease| matches(lease)).collect()
+        self.leases_from(0).into_iter().filter(matches).collect()
     }
 
     /// Returns the leases whose ID is at least `first`, in order.
     pub(super) fn leases_from(&self, first: u64) -> Vec<Arc<L>> {
-        self.leases.locked().range(first..).filter_map(|(_, lease)| lease.upgrade()).collect()
+        self.leases.locked().by_id.range(first..).filter_map(|(_, lease)| lease.upgrade()).collect()
     }
 
     /// Waits until no acquire is running, and at most `max_leases` leases are left.
@@ -101,7 +127,7 @@ impl<L> Registry<L> {
         // The leases stay locked for both checks, or an acquire could become a lease between them.
         let is_idle = || {
             let leases = self.leases.locked();
-            leases.len() <= max_leases && self.running_acquires.load(Ordering::SeqCst) == 0
+            leases.by_id.len() <= max_leases && self.running_acquires.load(Ordering::SeqCst) == 0
         };
         loop {
             let work_ended = self.work_ended.notified();
@@ -140,8 +166,8 @@ impl<L> Drop for Registry<L> {
             self.process.spawn(backend.unregister());
             backend.close();
         }
-        if !self.abandoned.is_empty() {
-            self.process.register(self.abandoned.clone());
+        if self.left_locks.awaits_exit() {
+            self.process.register(self.left_locks.clone());
         }
     }
 }

@@ -3,6 +3,7 @@
 //! Bindings pass the caller's options as optionals, and [`settings`] fills in and checks them before anything is sent. A bad value is an
 //! [`Invalid`](crate::ErrorKind::Invalid) error that names the parameter, the value in the caller's unit, and what is accepted.
 
+mod caller;
 mod credentials;
 mod pem;
 mod settings;
@@ -14,11 +15,13 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+pub use caller::SOME_BLOCK;
+pub(crate) use caller::{Caller, HolderId, HolderIds};
 pub use credentials::{Credentials, CredentialsProvider, CredentialsRequest};
 pub(crate) use credentials::{ProviderResult, has_stray_whitespace};
 pub(crate) use pem::Pem;
-pub(crate) use settings::{Caller, ClientSettings, LockSettings, check_duration};
-pub use settings::{DEFAULT_MAX_TTL, SOME_BLOCK};
+pub use settings::DEFAULT_MAX_TTL;
+pub(crate) use settings::{ClientSettings, LockSettings, check_duration};
 pub use text_file::{read_pipes_once, read_text};
 
 /// The timeout of an acquire.

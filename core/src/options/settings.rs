@@ -1,5 +1,6 @@
 //! Fills in the defaults of client and lock options, and validates them.
 
+use super::caller::Caller;
 use super::credentials::{CredentialsProvider, Secret, has_stray_whitespace, parse_secret};
 use super::{ClientOptions, LockOptions, MAX_DURATION, MAX_LABEL_BYTES, MAX_NAME_BYTES, Pem, Wait, pem};
 use crate::error::{Error, Result, summary};
@@ -67,22 +68,6 @@ pub(crate) struct LockSettings {
     /// How often the first waiter polls, if more often than the default.
     pub poll_interval: Option<Duration>,
     pub caller: Caller,
-}
-
-/// See [`Lock::inside`](crate::Lock::inside).
-pub const SOME_BLOCK: u64 = u64::MAX;
-
-/// Identifies the code that acquires a lock, for deadlock detection and draining.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub(crate) struct Caller {
-    /// The IDs of the lock-holding blocks that the caller is inside. See [`Lock::inside`](crate::Lock::inside).
-    pub blocks: Vec<u64>,
-    /// The ID of the per-request client that the caller uses, or 0 for none.
-    pub request: usize,
-    /// Whether the call is known to be part of a holder's work.
-    pub is_holder: bool,
-    /// The client's leases with a smaller ID existed before the call. The others may be this multi-lock's own.
-    pub first_new_lease: u64,
 }
 
 impl ClientOptions {

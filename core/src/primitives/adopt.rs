@@ -35,7 +35,7 @@ pub(crate) async fn adopt(handle: &ClientHandle, export: &str) -> Result<Lease> 
     let label = Some(export.label.clone());
     settings.lock_settings(&LockOptions { ttl: Some(export.ttl), label, ..LockOptions::default() })?;
     let adopt = |client: Arc<ClientState>| async move {
-        let lease = replace_token(&client, &export, keys, &Caller::default()).await?;
+        let lease = replace_token(&client, &export, keys, |client| client.refuses(&Caller::default())).await?;
         if export.mode == Mode::Exclusive && !export.lock_delay.is_zero() {
             lock_delay::record(lease.first_lock(), export.lock_delay, Wait::Forever).await?;
         }
@@ -44,12 +44,12 @@ pub(crate) async fn adopt(handle: &ClientHandle, export: &str) -> Result<Lease> 
     handle.run(&name, adopt).await
 }
 
-/// Replaces the exported token with a new one. The new lease has the mode of `keys`.
+/// Replaces the exported token with a new one. The new lease has the mode of `keys`. `is_refused` checks for a shutdown.
 pub(super) async fn replace_token(
     client: &Arc<ClientState>,
     export: &Export,
     keys: Keys,
-    caller: &Caller,
+    is_refused: fn(&ClientState) -> bool,
 ) -> Result<Lease> {
     let settings = &export.settings();
     let server_ttl = settings.server_ttl(client.settings.drift);
@@ -70,7 +70,7 @@ pub(super) async fn replace_token(
     if client.clock.now() >= started + settings.validity(&client.settings) {
         return Err(lost_error("it expired before the adoption was confirmed"));
     }
-    if client.refuses(caller) {
+    if is_refused(client) {
         return Err(closed_error());
     }
     // A server that has not replied may still apply the request. Only one that refused is known to hold nothing.
@@ -90,7 +90,7 @@ pub(super) async fn replace_token(
         present,
     };
     let lock = HeldLock::start(client, &export.name, &keys, settings, granted);
-    lock.adopted_token.get_or_init(|| export.token.clone());
+    lock.set_adopted_token(&export.token);
     events::debug!(name = %export.name, fence = export.fence, "adopted");
     let lease = Lease::new(lock);
     // An adoption cannot be repeated, so one that has left too little time for a renewal is renewed before the holder starts.

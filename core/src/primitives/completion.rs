@@ -8,46 +8,55 @@ use crate::backend::reply::Response;
 use crate::error::{Error, ErrorKind, LostReason, Result};
 use crate::lease::handle::Lease;
 use crate::lease::holding::HeldLock;
+use crate::lease::holding::machine::{Event, LastRequest};
 use crate::options::Wait;
 use crate::primitives::scoped;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::retry::Retry;
 use crate::quorum::votes::Verdict;
 use crate::runtime;
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-/// Runs `record` with the lease's remaining time, and then releases the lease. The inner result is that of the release.
+/// Runs `record` with the lease's remaining time, and then releases the lease.
 ///
 /// Dropping the future stops neither.
-pub(super) async fn record_and_release<F>(lease: &Lease, record: impl FnOnce(Duration) -> F) -> Result<Result<()>>
+pub(super) async fn record_and_release<F>(lease: &Lease, record: impl FnOnce(Duration) -> F) -> Result<()>
 where
     F: Future<Output = Result<()>> + Send + 'static,
 {
     runtime::unless_dying().await;
-    lease.ensure_held()?;
+    if let Err(error) = lease.ensure_held() {
+        // The run is over, and a lost lease may still have its lock.
+        lease.release_quietly().await;
+        return Err(error);
+    }
     let held = lease.first_lock().clone();
     let (record, named) = (record(held.remaining()), |error: Error| error.with_name(&lease.first_lock().name));
     if !lease.exit_if_last() {
         // Work within this lease is still running, and releases the lock when it ends.
         let recorded = runtime::run_to_completion(Box::pin(record)).await;
         lease.release_quietly().await;
-        return recorded.map(Ok).map_err(named);
+        return recorded.map_err(named);
     }
     // End the local lease, so that only this call can release the lock.
-    if !held.begin_release() {
-        return held.ensure_held().map(Ok);
+    if !held.must_release_after(Event::Release) {
+        return held.ensure_held();
     }
     let complete = async move {
-        held.on_end.notify_waiters();
-        record.await.inspect_err(|_| held.release_in_background())?;
-        Ok(scoped::ended_in_time(held.release().await))
+        held.stop_requests();
+        // The lease may have been lost since the first check.
+        let recorded = if held.released() { record.await } else { held.ensure_held() };
+        recorded.inspect_err(|_| held.release_in_background())?;
+        scoped::ended_in_time(held.release().await)
     };
     runtime::run_to_completion(Box::pin(complete)).await.map_err(named)
 }
 
 /// Sends a write that needs the lock until a majority confirms it, for at most `remaining`. `what` names the value in an error.
+///
+/// This decides whether the lease has lasted for the whole run, whatever the release finds afterwards.
 pub(super) async fn store(
-    held: &HeldLock,
+    held: &Arc<HeldLock>,
     remaining: Duration,
     what: &str,
     write: impl Fn(&dyn Backend) -> Response<bool>,
@@ -62,18 +71,23 @@ pub(super) async fn store(
         }
         match ballot.decide().await {
             Verdict::Yes => Ok(ballot),
-            Verdict::No => Err(Error::taken(format!("the lease was lost before {what} was stored"))),
+            Verdict::No => Err(Error::new(ErrorKind::Lost, format!("the lease was lost before {what} was stored"))),
             Verdict::NoQuorum | Verdict::Undecided => {
                 Err(ballot.unavailable(client, &format!("store {what} of"), started))
             }
         }
     };
-    Retry::new(client, Wait::For(remaining), remaining).run(attempt).await.map_err(|error| match error.kind() {
-        ErrorKind::Unavailable => {
+    let (found, result) = match Retry::new(client, Wait::For(remaining), remaining).run(attempt).await {
+        Ok(ballot) => (LastRequest::Done, Ok(ballot)),
+        Err(error) if error.kind() == ErrorKind::Lost => (LastRequest::Missing, Err(error)),
+        Err(error) => {
             let reason = "the lease expired before the job's completion was recorded, so it may run again";
-            let lost = Error::new(ErrorKind::Lost, format!("{reason} ({})", error.message()));
-            lost.with_lost_reason(LostReason::Expired).with_source(error)
+            (
+                LastRequest::TimedOut,
+                Err(Error::new(ErrorKind::Lost, format!("{reason} ({})", error.message())).with_source(error)),
+            )
         }
-        _ => error,
-    })
+    };
+    held.handle(Event::LastRequest(found));
+    result.map_err(|error| error.with_lost_reason(held.lost_reason().unwrap_or(LostReason::Expired)))
 }

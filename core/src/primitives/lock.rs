@@ -6,7 +6,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::lease::acquiring::acquire;
 use crate::lease::client_handle::ClientHandle;
 use crate::lease::handle::Lease;
-use crate::options::{Caller, LockOptions, LockSettings, Wait};
+use crate::options::{Caller, HolderId, LockOptions, LockSettings, Wait};
 use crate::primitives::multi_lock;
 use crate::runtime::interrupt::InterruptMark;
 use crate::runtime::{self, executor};
@@ -181,8 +181,9 @@ impl Lock {
         let settings = self.handle.settings();
         let with_keys = |name: &String| Ok((name.clone(), keys::for_mode(name, settings, self.mode)?));
         let locks = self.names.iter().map(with_keys).collect::<Result<_>>()?;
-        let (request, is_holder) = (self.handle.request_id(), self.handle.within.is_some());
-        let caller = Caller { blocks: self.blocks.clone(), request, is_holder, ..Caller::default() };
+        let blocks = self.blocks.iter().copied().map(HolderId::of_block);
+        let ids = blocks.chain(self.handle.request_id()).chain(self.handle.within.as_ref().map(|_| HolderId::Unknown));
+        let caller = Caller { ids: ids.collect(), ..Caller::default() };
         Ok((locks, LockSettings { lock_delay: self.release_delay, caller, ..settings.lock_settings(&self.options)? }))
     }
 

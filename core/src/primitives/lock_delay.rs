@@ -7,7 +7,7 @@ use crate::backend::interface::Backend;
 use crate::backend::keys::Keys;
 use crate::backend::request::LockDelay;
 use crate::backend::token::NO_CLIENT;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::lease::holding::HeldLock;
 use crate::options::Wait;
 use crate::primitives::side_key;
@@ -33,7 +33,7 @@ pub(super) async fn record(lock: &Arc<HeldLock>, delay: Duration, wait: Wait) ->
     let (client, started) = (&lock.client, lock.client.clock.now());
     let send = move |lock: &HeldLock, backend: &dyn Backend| {
         // The delay begins when the holder learns of the break: at its next renewal, or else at its deadline.
-        let until_noticed = if lock.renews() { lock.ttl() / 3 } else { side_key::lifetime(lock) };
+        let until_noticed = if lock.validity().renew { lock.ttl() / 3 } else { side_key::lifetime(lock) };
         let (key, ttl) = (&key(lock.keys()), side_key::lifetime(lock) + delay);
         backend.record_lock_delay(&LockDelay { grant: lock.grant(), key, ttl, delay: until_noticed + delay })
     };
@@ -44,11 +44,11 @@ pub(super) async fn record(lock: &Arc<HeldLock>, delay: Duration, wait: Wait) ->
                 ballot.detach(client);
                 Ok(())
             }
-            Verdict::No => Err(Error::taken("the lease was lost immediately after it was granted")),
+            Verdict::No => Err(lock.on_missing(started)),
             Verdict::NoQuorum | Verdict::Undecided => Err(ballot.error(client, "record lock_delay for", started)),
         }
     };
-    let remaining = lock.deadline().since(started);
+    let remaining = lock.validity().deadline.since(started);
     let timeout = if let Wait::For(timeout) = wait { timeout.min(remaining) } else { remaining };
     Retry::new(client, Wait::For(timeout), remaining).run(write).await?;
     side_key::refresh_while_held(lock, send);

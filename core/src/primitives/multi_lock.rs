@@ -17,6 +17,7 @@ use crate::lease::client_state::ClientState;
 use crate::lease::grant::Granted;
 use crate::lease::handle::Lease;
 use crate::lease::holding::HeldLock;
+use crate::lease::holding::machine::Event;
 use crate::lease::rollback::TentativeToken;
 use crate::options::{LockSettings, Wait};
 use crate::quorum::retry::Retry;
@@ -109,15 +110,8 @@ async fn start_lease(client: &ClientState, lease: &Lease, settings: &LockSetting
     if settings.renew && settings.max_hold.is_none() {
         return Ok(());
     }
-    let now = client.clock.now();
-    for lock in lease.locks() {
-        if let Some(max_hold) = settings.max_hold {
-            lock.set_max_hold_end(now + max_hold);
-        }
-        if !settings.renew {
-            lock.stop_renewing();
-        }
-    }
+    let max_hold_end = settings.max_hold.map(|max_hold| client.clock.now() + max_hold);
+    lease.handle(Event::Limit { renew: settings.renew, max_hold_end });
     try_join_all(lease.locks().map(|lock| lock.extend(Some(settings.ttl)))).await.map(drop)
 }
 

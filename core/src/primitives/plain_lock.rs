@@ -12,6 +12,7 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::lease::client_handle::ClientHandle;
 use crate::lease::client_state::ClientState;
 use crate::lease::handle::Lease;
+use crate::lease::holding::machine::{Event, LastRequest};
 use crate::lease::rollback::release_in_background;
 use crate::limits::MAX_NAMES;
 use crate::options::{LockOptions, LockSettings, MAX_DURATION, MAX_NAME_BYTES, Wait};
@@ -106,7 +107,7 @@ impl PlainLock {
         let lease = self.acquire_lease(initial_ttl, false).await?;
         let needs_no_rewrite = initial_ttl.is_some() && token.is_none() && lease.locks().count() == 1;
         let token = token.unwrap_or_else(|| lease.first_lock().token().into());
-        let (fence, deadline) = (lease.fence(), lease.first_lock().expiry());
+        let (fence, deadline) = (lease.fence(), lease.first_lock().validity().expiry);
         let mut grant = Grant { token, fence, lease, kept: AtomicBool::new(false), deadline };
         if needs_no_rewrite {
             return Ok(grant);
@@ -170,6 +171,7 @@ impl PlainLock {
         let (locks, settings) = (self.locks.clone(), self.settings.clone());
         let client = self.lock.handle.state()?.clone();
         let all = async move {
+            client.left_locks.remove(str::from_utf8(&token).unwrap_or_default());
             let requests: Vec<_> = locks.iter().map(|(_, keys)| release(&client, keys, &token, &settings)).collect();
             join_all(requests).await.into_iter().collect()
         };
@@ -181,7 +183,13 @@ impl Grant {
     /// Makes the caller responsible for the release. Returns how long the lock is valid, at most a year.
     pub fn keep(&self) -> Duration {
         self.kept.store(true, Ordering::Relaxed);
-        self.lease.locks().for_each(|lock| lock.mark_exported());
+        // The lease may count as lost because its token or TTL was rewritten. Its drop must not free the lock then either.
+        self.lease.handle(Event::Export);
+        self.lease.handle(Event::LeaveToExpire);
+        for lock in self.lease.locks().filter(|lock| lock.token().as_bytes() != self.token && lock.client.is_current())
+        {
+            lock.client.left_locks.remove(lock.token());
+        }
         self.deadline.since(self.lease.first_lock().client.clock.now())
     }
 }
@@ -200,6 +208,11 @@ impl Drop for Grant {
                 release_retry_time(&lock.client, &self.token, lock.ttl()),
                 |_| true,
             );
+            // Its release will find nothing, which is no loss.
+            if lock.must_release_after(Event::Release) {
+                lock.handle(Event::LastRequest(LastRequest::Done));
+                lock.release_in_background();
+            }
         }
     }
 }

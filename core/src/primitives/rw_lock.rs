@@ -4,9 +4,10 @@ use crate::backend::keys;
 use crate::backend::mode::Mode;
 use crate::error::{Error, Result};
 use crate::lease::client_handle::ClientHandle;
+use crate::lease::client_state::ClientState;
 use crate::lease::handle::Lease;
 use crate::lease::rollback::roll_back;
-use crate::options::{Caller, LockOptions};
+use crate::options::LockOptions;
 use crate::primitives::adopt::replace_token;
 use crate::primitives::lock::Lock;
 use crate::runtime;
@@ -96,7 +97,7 @@ impl Lease {
             let _in_progress = client.track_acquire();
             let export = held.export().await?;
             let keys = keys::for_mode(&export.name, &client.settings, Mode::Read)?;
-            let lease = replace_token(client, &export, keys, &Caller { is_holder: true, ..Caller::default() }).await;
+            let lease = replace_token(client, &export, keys, ClientState::refuses_all).await;
             if lease.is_err() {
                 roll_back(client, held.keys(), &export.token, export.ttl, |_| true);
             }

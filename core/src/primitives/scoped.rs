@@ -48,7 +48,7 @@ impl Lock {
 }
 
 /// Checks that work has completed while its lease was held, judging by the result of the release that followed.
-pub(crate) fn ended_in_time(released: Result<bool>) -> Result<()> {
+pub(crate) fn ended_in_time<T>(released: Result<T>) -> Result<()> {
     match released {
         // The lease lasted until the work completed, and the lock expires by itself.
         Err(error) if error.kind() == ErrorKind::Unavailable => Ok(()),

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 /// Returns the TTL that a key written now needs to outlast the lease, even if the holder crashes just before the next refresh.
 pub(super) fn lifetime(lock: &HeldLock) -> Duration {
-    lock.deadline().since(lock.client.clock.now()).max(lock.ttl()) + lock.ttl() / 2
+    lock.validity().deadline.since(lock.client.clock.now()).max(lock.ttl()) + lock.ttl() / 2
 }
 
 /// Calls `send` for every server after each third of the TTL, until the lease ends.
@@ -22,7 +22,7 @@ pub(super) fn refresh_while_held<R: Send + 'static>(
         loop {
             tokio::select! {
                 biased;
-                _ = lock.ended() => return,
+                () = lock.ended() => return,
                 () = tokio::time::sleep(lock.ttl() / 3) => {}
             }
             Ballot::send(&lock.client, |backend| send(&lock, backend), |_| true).detach(&lock.client);

@@ -7,7 +7,7 @@ use crate::runtime::sys;
 use std::time::Duration;
 
 /// A point on the local clock, in nanoseconds since an arbitrary start.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Moment(pub u64);
 
 impl Moment {

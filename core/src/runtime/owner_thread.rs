@@ -4,6 +4,7 @@
 //! Any thread may run the task that acquires a lease; [`with_current_owner`] lets that task remember its caller.
 #![allow(unsafe_code)]
 
+use crate::options::HolderId;
 use crate::runtime::sys;
 use std::cell::Cell;
 use std::collections::HashSet;
@@ -30,14 +31,6 @@ enum Runs {
     EventLoop,
     /// A thread of a host that has its own, such as the JVM. It can move to another system thread. `None` if the holder is unknown.
     HostThread(Option<u64>),
-}
-
-/// Identifies a tokio task, a host's thread or a system thread. A later thread may get the ID of one that has ended.
-#[derive(PartialEq, Eq, Hash)]
-pub(crate) enum OwnerId {
-    Task(tokio::task::Id),
-    HostThread(u64),
-    Thread(usize),
 }
 
 struct Thread {
@@ -79,9 +72,6 @@ thread_local! {
 }
 
 impl OwnerThread {
-    /// A caller that is none of the program's threads or tasks.
-    pub(crate) const NOBODY: OwnerThread = OwnerThread { thread: None, runs: Runs::Alone };
-
     /// Returns the thread on whose behalf this code runs.
     pub(crate) fn current() -> OwnerThread {
         let caller = CALLER.try_with(|slot| {
@@ -95,16 +85,21 @@ impl OwnerThread {
         })
     }
 
-    /// Returns whether both are the same tokio task or, outside tasks, the same thread.
-    pub(crate) fn is(&self, other: &OwnerThread) -> bool {
-        self.id().is_some_and(|id| other.id() == Some(id))
+    /// Returns whether `id` is this tokio task or, outside tasks, this thread.
+    pub(crate) fn is(&self, id: Option<HolderId>) -> bool {
+        id.is_some() && self.id() == id
     }
 
-    pub(crate) fn id(&self) -> Option<OwnerId> {
+    /// Like [`OwnerThread::id`], but `None` if unrelated callers share it.
+    pub(crate) fn sole_id(&self) -> Option<HolderId> {
+        self.id().filter(|_| !self.is_event_loop())
+    }
+
+    pub(crate) fn id(&self) -> Option<HolderId> {
         match self.runs {
-            Runs::Task(id) => Some(OwnerId::Task(id)),
-            Runs::HostThread(id) => id.map(OwnerId::HostThread),
-            _ => self.thread.as_ref().map(|thread| OwnerId::Thread(Arc::as_ptr(thread).addr())),
+            Runs::Task(id) => Some(HolderId::Task(id)),
+            Runs::HostThread(id) => id.map(HolderId::HostThread),
+            _ => self.thread.as_ref().map(|thread| HolderId::Thread(Arc::as_ptr(thread).addr())),
         }
     }
 
@@ -114,7 +109,7 @@ impl OwnerThread {
     }
 
     /// Returns whether this owner may be working while `caller` runs. A task can outlive the thread that it ran on.
-    pub(crate) fn runs_beside(&self, caller: &OwnerThread) -> bool {
+    pub(crate) fn runs_beside(&self, caller: Option<HolderId>) -> bool {
         !self.is(caller) && (matches!(self.runs, Runs::Task(_)) || self.is_running())
     }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 ///
 /// `acquired + busy + unavailable + refused + cancelled` is the number of completed acquires, and equals `wait.count`.
 /// `released + abandoned + lost.total()` is the number of ended leases, and equals `hold.count`. The snapshot is not
-/// atomic, so concurrent calls may make these sums differ slightly.
+/// atomic, so concurrent calls and unanswered releases may make these sums differ slightly.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Stats {
     /// Acquires in progress, including those that are waiting for another holder.
@@ -157,10 +157,9 @@ impl Counters {
         self.granted.add(1);
     }
 
-    /// Counts the end of a lease. `outcome` is `released`, `abandoned` or the result of [`Counters::lost`].
-    pub(crate) fn record_lease_end(&self, duration: Duration, outcome: &Counter) {
+    /// Counts a lease that is no longer held. After a release, its outcome is counted when the servers have replied.
+    pub(crate) fn record_hold(&self, duration: Duration) {
         self.hold.add(duration);
-        outcome.add(1);
     }
 
     pub(crate) fn lost(&self, reason: LostReason) -> &Counter {

@@ -13,7 +13,7 @@ use crate::lease::client_state::ClientState;
 use crate::lease::handle::Lease;
 use crate::lease::holding::HeldLock;
 use crate::lease::rollback::roll_back;
-use crate::options::{LockSettings, SOME_BLOCK};
+use crate::options::{HolderId, LockSettings};
 use crate::quorum::retry::{INITIAL_BACKOFF, MAX_BACKOFF, timeout_at};
 use crate::quorum::{per_server::PerServer, votes};
 use crate::runtime::{events, executor, interrupt::InterruptMark};
@@ -207,12 +207,13 @@ impl AcquireState<'_> {
     /// Handles a caller that already holds the lock, and will until this call returns. It either shares the lock with itself, or gets an
     /// error instead of a deadlock. Returns `None` if the caller can wait as usual.
     async fn check_self_deadlock(&mut self) -> Option<Result<Lease>> {
-        let (key, blocks) = (&self.keys.lock, &self.settings.caller.blocks);
-        if blocks.iter().all(|block| *block == SOME_BLOCK) {
-            return None;
-        }
-        let mut held = self.client.leases_like(key, usize::MAX);
-        held.retain(|lock| lock.key() == key && lock.is_held_throughout(blocks));
+        let blocks = || self.settings.caller.ids.iter().filter(|id| matches!(id, HolderId::Block(_)));
+        blocks().next()?;
+        let mut held = self.client.leases_with(&self.keys.lock, usize::MAX);
+        held.retain(|lock| {
+            let never_expires = lock.validity().renew && lock.validity().max_hold_end().is_none();
+            never_expires && lock.holders().any(|id| blocks().any(|block| *block == id)) && lock.held()
+        });
         if held.is_empty() {
             return None;
         }

@@ -114,7 +114,7 @@ impl<'a> AcquireState<'a> {
     /// Returns a lease of this client that blocks this call.
     pub(super) fn own_lease(&self) -> Option<Arc<HeldLock>> {
         let is_semaphore = matches!(self.keys.mode, Mode::Permits { .. });
-        self.client.leases_like(&self.keys.lock, 1).pop().filter(|lock| !is_semaphore && lock.key() == self.keys.lock)
+        self.client.leases_with(&self.keys.lock, 1).pop().filter(|_| !is_semaphore)
     }
 
     fn is_older_than_ttl(&self, moment: Moment) -> bool {

@@ -1,15 +1,18 @@
-//! Leases that have ended without a release: the program dropped them, or closed the client while their work was running. They expire with
-//! their TTL, unless the process ends first and releases them. A lease that C's finalizer function has left to expire is not kept here.
+//! The locks that stay taken although their leases have ended. One timer for each client forgets them when they expire.
 //!
-//! Only the data for that release is kept, so a client that is dropped too can close its connections. The exit then reconnects.
+//! The exit releases some of them. Only the data for that release is kept, so a client that is dropped can close its connections; the exit
+//! then reconnects. The others are here because a delayed handoff notification for an unknown token makes the client release it.
 
 use crate::backend::{keys::Keys, request::Release};
+use crate::lease::holding::machine::ReleaseDelay;
 use crate::quorum::{ballot::Ballot, context::ClientContext};
+use crate::runtime::clock::{Clock, Moment};
 use crate::runtime::{Process, owner_thread::OwnerThread, sync::Locked};
 use crate::runtime::{ShutdownCause, ShutdownHook};
 use futures_util::future::BoxFuture;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 use tokio::sync::{Notify, Semaphore};
 
 /// Limits how many dropped clients reconnect concurrently, because there may be more of them than a server accepts.
@@ -18,22 +21,22 @@ static RECONNECTING: Semaphore = Semaphore::const_new(8);
 /// What the end of the process needs to release a lock without its lease.
 pub(in crate::lease) struct ExitRelease {
     pub keys: Keys,
-    pub token: String,
+    pub token: Box<str>,
     /// How long the lock stays taken after the process has ended.
-    pub delay: Duration,
+    pub delay: ReleaseDelay,
     pub owner: OwnerThread,
-    /// Whether the holder may still release the lock, which needs the client's connections.
-    pub awaits_holder: bool,
 }
 
 impl ExitRelease {
     /// Sends the release to all servers once, and waits for their replies.
     pub(in crate::lease) async fn send(self, context: &ClientContext, cause: ShutdownCause) {
+        let now = context.clock.now();
         let until_dead = match cause {
             ShutdownCause::Exit => Duration::ZERO,
-            ShutdownCause::Signal { dead_by } => dead_by.since(context.clock.now()),
+            ShutdownCause::Signal { dead_by } => dead_by.since(now),
         };
-        let release = Release { keys: &self.keys, token: self.token.as_bytes(), delay: self.delay + until_dead };
+        let release =
+            Release { keys: &self.keys, token: self.token.as_bytes(), delay: self.delay.at(now) + until_dead };
         let mut ballot = Ballot::send(context, |backend| backend.release(release, None), |_| true);
         while ballot.next().await {}
     }
@@ -42,70 +45,122 @@ impl ExitRelease {
 /// Sends releases through a temporary client with the same servers and options.
 type Reconnect = Box<dyn Fn(Vec<ExitRelease>, ShutdownCause) -> BoxFuture<'static, ()> + Send + Sync>;
 
-/// The abandoned leases of one client. It outlives the client until they have expired.
-pub(in crate::lease) struct Abandoned {
-    leases: Mutex<BTreeMap<u64, ExitRelease>>,
-    removed: Notify,
+pub(in crate::lease) struct LeftLock {
+    pub until: Moment,
+    pub at_exit: Option<Box<ExitRelease>>,
+    /// The client, if it must stay connected for the lock's release. Its drop reads the table, so the table must not be locked then.
+    pub connections: Option<Arc<dyn Send + Sync>>,
+}
+
+/// The left locks of one client. It outlives the client until they have expired.
+pub(crate) struct LeftLocks {
+    table: Mutex<Table>,
+    changed: Notify,
     reconnect_and_send: Reconnect,
 }
 
-impl Abandoned {
-    pub(in crate::lease) fn new(reconnect_and_send: Reconnect) -> Abandoned {
-        Abandoned { leases: Mutex::default(), removed: Notify::new(), reconnect_and_send }
-    }
+#[derive(Default)]
+struct Table {
+    by_token: BTreeMap<Arc<str>, LeftLock>,
+    by_expiry: BTreeSet<(Moment, Arc<str>)>,
+    has_timer: bool,
+}
 
-    pub(in crate::lease) fn is_empty(&self) -> bool {
-        self.leases.locked().is_empty()
-    }
-
-    /// Remembers a lease for the `remaining` time of its validity.
-    pub(in crate::lease) fn insert(
-        self: Arc<Self>,
-        id: u64,
-        lease: ExitRelease,
-        remaining: Duration,
-        process: &'static Process,
-    ) {
-        self.leases.locked().insert(id, lease);
-        process.spawn(async move {
-            tokio::time::sleep(remaining).await;
-            self.remove(id);
-        });
-    }
-
-    pub(in crate::lease) fn remove(&self, id: u64) {
-        self.leases.locked().remove(&id);
-        self.removed.notify_waiters();
-    }
-
-    pub(in crate::lease) fn awaits_holder(&self) -> bool {
-        self.leases.locked().values().any(|lease| lease.awaits_holder)
-    }
-
-    /// Waits until every lock that its holder may still release is released or has expired.
-    pub(in crate::lease) async fn wait_for_holders(&self) {
-        loop {
-            let removed = self.removed.notified();
-            if !self.awaits_holder() {
-                return;
-            }
-            removed.await;
-        }
-    }
-
-    /// Removes and returns the leases that a shutdown with this `cause` releases. A normal exit skips those whose thread is still running.
-    pub(in crate::lease) fn take(&self, cause: ShutdownCause) -> Vec<ExitRelease> {
-        let mut leases = self.leases.locked();
-        let stays =
-            |(_, release): &(u64, ExitRelease)| matches!(cause, ShutdownCause::Exit) && release.owner.is_running();
-        let (staying, due): (BTreeMap<_, _>, _) = std::mem::take(&mut *leases).into_iter().partition(stays);
-        *leases = staying;
-        due.into_values().collect()
+impl Table {
+    fn remove(&mut self, token: &str) -> Option<LeftLock> {
+        let (token, lock) = self.by_token.remove_entry(token)?;
+        self.by_expiry.remove(&(lock.until, token));
+        Some(lock)
     }
 }
 
-/// This hook is registered only when the client is dropped. Until then, the client's own hook covers these leases.
-impl ShutdownHook for Abandoned {
+impl LeftLocks {
+    pub(in crate::lease) fn new(reconnect_and_send: Reconnect) -> LeftLocks {
+        LeftLocks { table: Mutex::default(), changed: Notify::new(), reconnect_and_send }
+    }
+
+    /// Adds or replaces the lock of `token`.
+    pub(in crate::lease) fn insert(self: &Arc<Self>, client: &ClientContext, token: &str, lock: LeftLock) {
+        let (token, mut table) = (Arc::<str>::from(token), self.table.locked());
+        let _replaced = table.remove(&token);
+        table.by_expiry.insert((lock.until, token.clone()));
+        table.by_token.insert(token, lock);
+        if !std::mem::replace(&mut table.has_timer, true) {
+            client.process.spawn(self.clone().forget_expired(client.clock.clone()));
+        }
+        drop(table);
+        self.changed.notify_waiters();
+    }
+
+    /// Runs until the table is empty.
+    async fn forget_expired(self: Arc<Self>, clock: Arc<dyn Clock>) {
+        loop {
+            let changed = self.changed.notified();
+            let first = {
+                let mut table = self.table.locked();
+                table.has_timer = !table.by_expiry.is_empty();
+                table.by_expiry.first().cloned()
+            };
+            match first.map(|(until, token)| (until.since(clock.now()), token)) {
+                None => return,
+                Some((Duration::ZERO, token)) => self.remove(&token),
+                Some((remaining, _)) => _ = tokio::time::timeout(remaining, changed).await,
+            }
+        }
+    }
+
+    pub(crate) fn remove(&self, token: &str) {
+        let _removed = self.table.locked().remove(token);
+        self.changed.notify_waiters();
+    }
+
+    pub(in crate::lease) fn contains(&self, token: &str) -> bool {
+        self.table.locked().by_token.contains_key(token)
+    }
+
+    pub(in crate::lease) fn cancel_exit_release(&self, token: &str) {
+        if let Some(lock) = self.table.locked().by_token.get_mut(token) {
+            lock.at_exit = None;
+        }
+    }
+
+    /// Keeps `client` connected until the lock of `token` is released or has expired.
+    pub(in crate::lease) fn keep_connected(&self, token: &str, client: Arc<dyn Send + Sync>) {
+        if let Some(lock) = self.table.locked().by_token.get_mut(token).filter(|lock| lock.at_exit.is_some()) {
+            lock.connections = Some(client);
+        }
+    }
+
+    pub(in crate::lease) fn awaits_exit(&self) -> bool {
+        self.table.locked().by_token.values().any(|lock| lock.at_exit.is_some())
+    }
+
+    pub(super) fn awaits_holder(&self) -> bool {
+        self.table.locked().by_token.values().any(|lock| lock.connections.is_some())
+    }
+
+    /// Waits until every lock that its holder may still release is released or has expired.
+    pub(super) async fn wait_for_holders(&self) {
+        loop {
+            let changed = self.changed.notified();
+            if !self.awaits_holder() {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    /// Removes and returns the releases of a shutdown with this `cause`. A normal exit skips those whose thread is still running.
+    pub(super) fn take(&self, cause: ShutdownCause) -> Vec<ExitRelease> {
+        let is_due = |it: &mut Box<ExitRelease>| !(matches!(cause, ShutdownCause::Exit) && it.owner.is_running());
+        let take = |lock: &mut LeftLock| Some((*lock.at_exit.take_if(is_due)?, lock.connections.take()));
+        let due: Vec<_> = self.table.locked().by_token.values_mut().filter_map(take).collect();
+        due.into_iter().map(|(release, _)| release).collect()
+    }
+}
+
+/// This hook is registered only when the client is dropped. Until then, the client's own hook covers these locks.
+impl ShutdownHook for LeftLocks {
     fn on_shutdown(self: Arc<Self>, cause: ShutdownCause) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let releases = self.take(cause);

@@ -1,4 +1,6 @@
 //! The end of a client: its drain, `close`, and the exit of the process.
 
-pub(super) mod holders;
+mod admission;
+mod close;
+mod exit;
 pub(super) mod left_locks;

@@ -1,8 +1,10 @@
 //! [`Lease`], the program's handle to one or more held locks.
 
 mod lease;
+mod loss;
 pub(crate) mod nesting;
 pub(crate) mod reentrancy;
+mod release;
 pub(crate) mod shared;
 
 pub use lease::Lease;

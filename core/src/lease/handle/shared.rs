@@ -1,6 +1,7 @@
 //! A lease that a binding's handle shares with its pending calls. The handle decides when it ends, and no drop blocks the executor.
 
-use super::Lease;
+use super::lease::Lease;
+use crate::lease::holding::machine::Event;
 use crate::runtime::executor;
 use futures_util::FutureExt;
 use std::{ops::Deref, sync::Arc};
@@ -52,7 +53,7 @@ impl SharedLease {
             }
             // A nested lease that was released has no say in how the lock ends.
             if self.level().is_none_or(|level| level.is_open()) {
-                self.locks().for_each(|lock| lock.leave_to_expire());
+                self.handle(Event::LeaveToExpire);
             }
             self.abandon();
         }

@@ -2,6 +2,7 @@
 
 use crate::error::LostReason;
 use crate::runtime::{events, sync::Locked, sys::SignalMask};
+use std::sync::atomic::AtomicU32;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::ThreadId;
 
@@ -21,6 +22,8 @@ pub(crate) enum RunOn {
 pub(in crate::lease) struct Callback {
     slot: Mutex<Slot>,
     done: Condvar,
+    /// How many of the program's futures are waiting for the loss.
+    pub watchers: AtomicU32,
 }
 
 #[derive(Default)]

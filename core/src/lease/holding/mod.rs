@@ -1,11 +1,15 @@
-//! One lock of a lease: its local state, the requests that it sends, and its restoration on servers that have lost it.
+//! Keeps one lock of a lease, from its grant to its release.
+//!
+//! The [`machine`] takes every decision. [`held_lock`] passes events to it and carries out its actions, and the [`watchdog`] supplies the
+//! timer. [`requests`], [`restore`] and [`release`] talk to the servers.
 
-mod expiry_cause;
+mod errors;
 mod held_lock;
-mod long_ttl;
 pub(crate) mod loss_callback;
+pub(crate) mod machine;
 mod quorum_view;
 pub(super) mod recheck;
+mod release;
 mod requests;
 mod restore;
 mod watchdog;

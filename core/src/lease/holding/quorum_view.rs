@@ -7,8 +7,8 @@ pub(super) struct QuorumView {
     pub servers: Mutex<Vec<ServerView>>,
     /// Whether each server was last seen to have the lock, with a fence that counts.
     pub present: Arc<[AtomicBool]>,
-    /// Whether the watchdog should ask the servers now, so that a reported fence is accepted.
-    pub needs_recheck: AtomicBool,
+    /// Locked while the rest of the acquire or a restore is in flight. A release must not overtake those, but an extension may.
+    pub writing: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Default)]
@@ -24,6 +24,6 @@ pub(super) struct ServerView {
 impl QuorumView {
     pub(super) fn new(present: Arc<[AtomicBool]>) -> QuorumView {
         let servers = present.iter().map(|_| ServerView::default()).collect();
-        QuorumView { servers: Mutex::new(servers), present, needs_recheck: AtomicBool::new(false) }
+        QuorumView { servers: Mutex::new(servers), present, writing: Arc::default() }
     }
 }

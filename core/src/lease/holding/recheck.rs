@@ -32,7 +32,7 @@ impl RecheckSignal {
         self.requested.notify_waiters();
     }
 
-    pub(in crate::lease) fn requested_after(&self, moment: Moment) -> bool {
-        self.requested_at.load(Ordering::Acquire) > moment.0
+    pub(super) fn requested_at(&self) -> Moment {
+        Moment(self.requested_at.load(Ordering::Acquire))
     }
 }

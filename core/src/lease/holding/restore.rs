@@ -8,6 +8,8 @@
 //! later request is confirmed without it, which proves that the larger fence belongs to no other lease and no break. No fence is lowered.
 
 use super::held_lock::HeldLock;
+use super::machine::{Event, Lacking};
+use super::quorum_view::ServerView;
 use crate::backend::interface::{Backend, using};
 use crate::backend::reply::{AcquireReply, Ownership, Response};
 use crate::backend::request::{Acquire, Grant, IfBusy};
@@ -17,7 +19,8 @@ use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::{self, Verdict};
 use crate::runtime::{events, sync::Locked};
 use futures_util::future::join_all;
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// A ticket that is earlier than any waiter's.
@@ -25,7 +28,10 @@ const FIRST_TICKET: i64 = 1;
 
 impl HeldLock {
     /// Asks the servers whether the lock is still ours, and again if it had to be restored first. `send` gets each server's expected fence.
-    pub(super) async fn vote(&self, send: &impl Fn(&dyn Backend, Grant) -> Response<Ownership>) -> Ballot<Ownership> {
+    pub(super) async fn vote(
+        self: &Arc<Self>,
+        send: &impl Fn(&dyn Backend, Grant) -> Response<Ownership>,
+    ) -> Ballot<Ownership> {
         let mut ballot = self.vote_once(send).await;
         let restorable = match &self.client.backends[..] {
             [_] => self.only_server_restarted(),
@@ -33,7 +39,7 @@ impl HeldLock {
             quorum => ballot.yes_voters().count() >= votes::majority(quorum.len()),
         };
         if ballot.tally.verdict() != Verdict::Yes && restorable && self.held() {
-            let restore = self.restore(&mut ballot, self.server_ttl_until_deadline());
+            let restore = self.restore(&mut ballot);
             if self.until_ended(restore).await == Some(true) {
                 ballot = self.vote_once(send).await;
             }
@@ -44,55 +50,72 @@ impl HeldLock {
     /// Whether a client's only server has restarted since it last confirmed the lock. Otherwise a missing lock was taken away, and must
     /// not be restored.
     fn only_server_restarted(&self) -> bool {
-        matches!(&self.client.backends[..], [only] if only.restarted_at().0 > self.confirmed_at.load(Ordering::Acquire))
+        matches!(&self.client.backends[..], [only] if only.restarted_at() > self.validity().confirmed_at)
     }
 
     /// Restores the lock after a restart, for a last write when the watchdog has stopped. The release must not have been sent yet.
-    pub(crate) async fn restore_before_release(&self) -> Result<()> {
+    pub(crate) async fn restore_before_release(self: &Arc<Self>) -> Result<()> {
         let _sending = self.sending.lock().await;
         let (client, started) = (&self.client, self.client.clock.now());
-        if !self.only_server_restarted() || self.lost_reason().is_some() || started >= self.deadline() {
+        if !self.only_server_restarted() || self.lost_reason().is_some() || started >= self.validity().deadline {
             return Ok(());
         }
-        let ttl = self.server_ttl_until_deadline();
+        let ttl = self.server_ttl_until_expiry();
         let restore = |backend: &dyn Backend| using(backend.reconciliation(), |it| it.restore(self.grant(), ttl, true));
         let mut ballot = Ballot::send(client, restore, |_| true);
         if ballot.decide().await == Verdict::Yes { Ok(()) } else { Err(ballot.unavailable(client, "restore", started)) }
     }
 
     async fn vote_once(&self, send: &impl Fn(&dyn Backend, Grant) -> Response<Ownership>) -> Ballot<Ownership> {
-        let (client, servers, own) = (&self.client, &self.quorum.servers, self.fence());
+        let (client, own) = (&self.client, self.fence());
         // A server with a larger fence has no vote until that fence is accepted.
         let expected = |reported: u64, accepted| (own.max(reported), reported > own && reported != accepted);
-        let (fences, provisional): (Vec<_>, _) =
-            servers.locked().iter().map(|view| expected(view.reported, view.accepted)).unzip();
+        let (fences, provisional): (Vec<_>, Vec<_>) =
+            self.with_views(|views| views.iter().map(|view| expected(view.reported, view.accepted)).unzip());
         let send = |server: usize, backend: &dyn Backend| {
             send(backend, Grant { fence: fences.get(server).copied().unwrap_or(own), ..self.grant() })
         };
         let send_all = || Ballot::send_each(client, send, Ownership::is_confirmed);
         let mut ballot = Ballot::with_guard(client, provisional, send_all);
         if ballot.decide().await == Verdict::Yes {
-            servers.locked().iter_mut().zip(fences).for_each(|(view, fence)| view.accepted = fence);
+            self.with_views(|views| views.iter_mut().zip(fences).for_each(|(view, fence)| view.accepted = fence));
         }
         ballot
     }
 
-    /// How long a server must keep the lock to cover the lease until it expires.
-    pub(super) fn server_ttl_until_deadline(&self) -> Duration {
-        votes::server_ttl(self.ttl(), Some(self.remaining()), self.client.settings.drift) + self.lock_delay
+    /// Follows up on a confirmed request. Nothing waits for this, because the slowest server decides how long it takes.
+    pub(super) fn restore_in_background(self: &Arc<Self>, mut ballot: Ballot<Ownership>) {
+        let Some(writing) = self.quorum.as_ref().map(|quorum| quorum.writing.clone()) else { return };
+        let lock = self.clone();
+        self.client.process.spawn(async move {
+            lock.until_ended(async {
+                lock.collect_replies(&mut ballot).await;
+                // If an earlier write is still in flight, the watchdog tries again.
+                if let (Ok(_writing), true) = (writing.try_lock(), lock.held()) {
+                    lock.restore(&mut ballot).await;
+                }
+                // The watchdog's schedule depends on which servers lack the lock.
+                lock.changed.notify_waiters();
+            })
+            .await;
+        });
     }
 
-    /// Restores the lock for `ttl` on each server that votes no in this ballot. Returns whether there was one.
-    pub(super) async fn restore(&self, ballot: &mut Ballot<Ownership>, ttl: Duration) -> bool {
+    async fn collect_replies(&self, ballot: &mut Ballot<Ownership>) {
         while ballot.next().await {}
-        for (present, result) in self.quorum.present.iter().zip(&ballot.results) {
+        for (present, result) in self.present().iter().zip(&ballot.results) {
             present.store(matches!(result, Some(Ok(Ownership::Confirmed))), Ordering::Release);
         }
-        let mut restores = Vec::new();
+    }
+
+    /// Restores the lock on each server that votes no in this ballot. Returns whether there was one.
+    async fn restore(self: &Arc<Self>, ballot: &mut Ballot<Ownership>) -> bool {
+        self.collect_replies(ballot).await;
+        let (ttl, mut restores) = (self.server_ttl_until_expiry(), Vec::new());
         for (server, result) in ballot.results.iter().enumerate() {
             match result {
                 Some(Ok(reply)) if !reply.is_confirmed() => restores.push(self.restore_on(server, *reply, ttl)),
-                Some(Ok(_)) => _ = self.quorum.servers.locked().get_mut(server).map(|view| view.subscription = None),
+                Some(Ok(_)) => self.with_view(server, |view| view.subscription = None),
                 _ => {}
             }
         }
@@ -100,13 +123,13 @@ impl HeldLock {
     }
 
     /// On a quorum this is safe, because a majority has just confirmed our lock, so no rival can have one.
-    async fn restore_on(&self, server: usize, reply: Ownership, ttl: Duration) {
+    async fn restore_on(self: &Arc<Self>, server: usize, reply: Ownership, ttl: Duration) {
         let (backend, single) = (&self.client.backends[server], self.client.backends.len() == 1);
         if let (Ownership::OtherFence(fence), false) = (reply, single) {
             return self.reconcile_fence(server, fence).await;
         }
-        self.may_hold[server].store(true, Ordering::Release);
-        let queued = self.quorum.servers.locked().get_mut(server).is_some_and(|view| {
+        self.inner.locked().may_hold[server] = true;
+        let queued = self.with_view(server, |view| {
             (view.reported, view.accepted) = (0, 0);
             view.subscription.is_some()
         });
@@ -120,7 +143,7 @@ impl HeldLock {
                 events::info!(name = %self.name, label = self.label(), fence = self.fence(), server = backend.address(),
                     put_back = restored, "a server no longer had a held lock");
             }
-            self.quorum.present.get(server).inspect(|present| present.store(restored, Ordering::Release));
+            self.present().get(server).inspect(|present| present.store(restored, Ordering::Release));
             if restored || result.is_err() {
                 return;
             }
@@ -131,14 +154,14 @@ impl HeldLock {
     }
 
     /// Takes the server's lock if it is free, and otherwise joins its queue at the front.
-    async fn take_from_rivals(&self, server: usize, ttl: Duration) {
+    async fn take_from_rivals(self: &Arc<Self>, server: usize, ttl: Duration) {
         let backend = &self.client.backends[server];
         let mut subscription = backend.subscribe(&self.keys.lock);
         if subscription.observe() == SubscriptionState::Pending {
             let _ = tokio::time::timeout(backend.timeout(), subscription.changed()).await;
         }
         let subscribed = matches!(subscription.state(), SubscriptionState::Confirmed(_));
-        self.quorum.servers.locked()[server].subscription = Some(subscription);
+        self.with_view(server, |view| view.subscription = Some(subscription));
         let Grant { keys, token, label, .. } = self.grant();
         let if_busy = if subscribed { IfBusy::Queue(FIRST_TICKET) } else { IfBusy::Return };
         let request =
@@ -149,9 +172,9 @@ impl HeldLock {
     }
 
     /// Handles a server that has our lock with another fence. A smaller one is raised to ours, and a larger one is recorded.
-    async fn reconcile_fence(&self, server: usize, fence: u64) {
+    async fn reconcile_fence(self: &Arc<Self>, server: usize, fence: u64) {
         if fence < self.fence() {
-            self.quorum.servers.locked()[server].reported = 0;
+            self.with_view(server, |view| view.reported = 0);
             let _ = self.client.backends[server].raise_fence(self.grant(), false).await;
         } else {
             self.record_fence(server, fence);
@@ -159,29 +182,39 @@ impl HeldLock {
     }
 
     /// Handles the reply to [`HeldLock::claim_late_handoff`].
-    pub(super) fn on_late_claim_reply(&self, server: usize, reply: Ownership) {
-        let queued = self.quorum.servers.locked().get(server).is_some_and(|view| view.subscription.is_some());
-        self.quorum.present.get(server).inspect(|present| _ = present.fetch_or(reply.is_confirmed(), Ordering::AcqRel));
+    pub(super) fn on_late_claim_reply(self: &Arc<Self>, server: usize, reply: Ownership) {
+        let queued = self.with_view(server, |view| view.subscription.is_some());
+        self.present().get(server).inspect(|present| _ = present.fetch_or(reply.is_confirmed(), Ordering::AcqRel));
         if let (true, Ownership::OtherFence(fence)) = (queued, reply) {
             self.record_fence(server, fence);
         }
     }
 
-    fn record_fence(&self, server: usize, fence: u64) {
-        if std::mem::replace(&mut self.quorum.servers.locked()[server].reported, fence) != fence {
-            self.quorum.needs_recheck.store(true, Ordering::Release);
-            self.wake_watchdog.notify_one();
+    fn record_fence(self: &Arc<Self>, server: usize, fence: u64) {
+        if self.with_view(server, |view| std::mem::replace(&mut view.reported, fence) != fence) {
+            self.handle(Event::Recheck);
         }
     }
 
-    /// Returns the servers of a quorum that lack the lock. Until they have it, one restart may leave the lease without a majority.
-    pub(in crate::lease) fn missing_on(&self) -> impl Iterator<Item = &Arc<dyn Backend>> {
-        let servers = self.client.backends.iter().zip(self.quorum.present.iter());
-        servers.filter(|(_, present)| !present.load(Ordering::Acquire)).map(|(backend, _)| backend)
+    /// While a server of a quorum lacks the lock, one restart may leave the lease without a majority.
+    pub(super) fn lacking(&self) -> Lacking {
+        let lacking =
+            self.client.backends.iter().zip(self.present()).filter(|(_, present)| !present.load(Ordering::Acquire));
+        let kinds =
+            lacking.map(|(backend, _)| if backend.is_reachable() { Lacking::Reachable } else { Lacking::Unreachable });
+        kinds.max().unwrap_or(Lacking::None)
     }
 
-    /// Returns and clears whether the watchdog should ask the servers now.
-    pub(in crate::lease) fn take_recheck(&self) -> bool {
-        self.quorum.needs_recheck.swap(false, Ordering::AcqRel)
+    fn present(&self) -> &[AtomicBool] {
+        self.quorum.as_ref().map_or(&[], |quorum| &quorum.present)
+    }
+
+    /// Returns the default for a single server.
+    fn with_views<T: Default>(&self, change: impl FnOnce(&mut [ServerView]) -> T) -> T {
+        self.quorum.as_ref().map(|quorum| change(&mut quorum.servers.locked())).unwrap_or_default()
+    }
+
+    fn with_view<T: Default>(&self, server: usize, change: impl FnOnce(&mut ServerView) -> T) -> T {
+        self.with_views(|views| views.get_mut(server).map(change).unwrap_or_default())
     }
 }

@@ -17,8 +17,8 @@ use std::time::Duration;
 pub(super) async fn end(client: &ClientState, keys: &Keys, job: &JobKeys) -> Result<()> {
     const ACTION: &str = "end the retry delay of";
     // A lease that this client has just dropped is still being released in the background.
-    for dropped in client.leases_where(|lock| lock.released() && lock.key() == keys.lock) {
-        dropped.wait_until_sent().await;
+    for dropped in client.leases_with(&keys.lock, usize::MAX).into_iter().filter(|lock| lock.released()) {
+        drop(dropped.send_exclusively().await);
     }
     let started = client.clock.now();
     let mut records = Ballot::send(client, |backend| backend.read_string(&job.ended_run), |_| true);

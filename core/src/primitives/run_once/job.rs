@@ -11,11 +11,12 @@ use crate::lease::client_handle::ClientHandle;
 use crate::lease::client_state::ClientState;
 use crate::lease::handle::Lease;
 use crate::lease::holding::HeldLock;
+use crate::lease::holding::machine::Event;
 use crate::options::{self, LockOptions};
 use crate::primitives::{completion, lock::Lock};
 use crate::quorum::retry::Retry;
-use crate::runtime::events;
 use crate::runtime::interrupt::InterruptMark;
+use crate::runtime::{self, events};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -159,8 +160,8 @@ impl RunOnce {
             }
             counted?;
         }
-        lease.first_lock().set_release_delay(self.lock.release_delay);
-        lease.first_lock().release_record_key.get_or_init(|| self.keys.ended_run.clone());
+        lease.handle(Event::ApplyLockDelay);
+        lease.first_lock().record_release_at(&self.keys.ended_run);
         Ok(Begun::Ours(lease))
     }
 
@@ -202,29 +203,26 @@ impl RunOnce {
         if held.name != self.name() || lease.locks().count() > 1 {
             return Err(Error::invalid("lease", format_args!("{:?}", held.name), "does not belong to this job"));
         }
+        runtime::unless_dying().await;
+        if !lease.released() {
+            lease.handle(Event::Completed { until: held.acquired_at() + self.at_least_for });
+        }
         let record = |remaining| {
             let (job, value) = (self.clone(), encoding::encode(self.name(), held.fence(), given));
             async move { job.record(&held, value, remaining).await }
         };
-        match completion::record_and_release(lease, record).await? {
-            // The lease ended after the result was stored.
-            Err(error) if error.kind() == ErrorKind::Lost && !self.keep.is_zero() => Ok(()),
-            released => released,
-        }
+        completion::record_and_release(lease, record).await
     }
 
-    /// Stores the result, retrying for the lease's `remaining` time, and sets how long the lock stays taken after its release.
+    /// Stores the result, retrying for the lease's `remaining` time.
     async fn record(&self, held: &Arc<HeldLock>, value: Vec<u8>, remaining: Duration) -> Result<()> {
         if !self.keep.is_zero() {
             let request = StoreResult { grant: held.grant(), job: &self.keys, value: &value, ttl: self.keep };
             let stored =
                 completion::store(held, remaining, "the result", |backend| backend.store_result(&request)).await;
-            self.keys.replicate(&held.client, stored.inspect_err(|_| held.set_release_delay(self.lock.release_delay))?);
+            self.keys.replicate(&held.client, stored?);
         }
-        let run_time = held.client.clock.now().since(held.acquired_at());
-        let remaining = self.at_least_for.saturating_sub(run_time);
-        // The job cannot run again while its result is stored. If that covers `at_least_for`, waiters may get the lock immediately.
-        held.set_release_delay(if remaining > self.keep { remaining } else { Duration::ZERO });
+        held.handle(Event::Recorded { keep: self.keep });
         Ok(())
     }
 

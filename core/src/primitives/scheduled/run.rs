@@ -5,7 +5,7 @@ use super::record::{JobRecord, RunOutcome};
 use super::schedule::{format_time, to_time};
 use super::state::State;
 use super::storage::Storage;
-use crate::error::{Error, ErrorKind, Result};
+use crate::error::{Error, Result};
 use crate::lease::handle::Lease;
 use crate::primitives::completion;
 use crate::runtime::clock::Moment;
@@ -187,11 +187,7 @@ impl JobRun {
             }
         };
         // Boxing keeps this large future off the caller's stack, which may be a coroutine's.
-        match Box::pin(completion::record_and_release(lease, record)).await? {
-            // The lease ended after the outcome was stored.
-            Err(error) if error.kind() == ErrorKind::Lost => Ok(()),
-            released => released,
-        }
+        Box::pin(completion::record_and_release(lease, record)).await
     }
 }
 

@@ -142,9 +142,7 @@ impl Storage {
         let mut ballot = Ballot::send(client, |backend| self.send(backend, held.token(), &value), |stored| *stored);
         match ballot.decide().await {
             Verdict::Yes => ballot.detach(client),
-            Verdict::No => {
-                return Err(Error::taken("the lease was lost immediately after it was granted"));
-            }
+            Verdict::No => return Err(held.on_missing(started)),
             Verdict::NoQuorum | Verdict::Undecided => return Err(ballot.error(client, "store the record of", started)),
         }
         lease.ensure_held()

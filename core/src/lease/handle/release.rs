@@ -1,0 +1,164 @@
+//! How the holder ends a lease: by a release, a drop, an export, or by abandoning it.
+
+use super::{lease::Lease, loss::loss_error, reentrancy::Exit};
+use crate::error::{Error, ErrorKind, Result};
+use crate::lease::holding::HeldLock;
+use crate::lease::holding::machine::{End, Event};
+use crate::runtime::{self, events, executor};
+use futures_util::future::{OptionFuture, join_all};
+use std::{mem::ManuallyDrop, sync::Arc};
+
+impl Lease {
+    /// Releases the lock. Returns true, or false if the lease was already released.
+    ///
+    /// After this call, nothing but the release is sent for the lease. If a server does not respond, the release is
+    /// retried there in the background.
+    ///
+    /// # Errors
+    /// - [`Lost`](crate::ErrorKind::Lost): the lease had already been lost. Another holder's lock is not affected.
+    /// - [`Unavailable`](crate::ErrorKind::Unavailable): the server or the quorum did not confirm the release. The lock
+    ///   becomes free when its TTL expires, at the latest.
+    /// - [`Closed`](crate::ErrorKind::Closed): the lease belongs to another process.
+    ///
+    /// # Cancel safety
+    /// Dropping the future does not stop the release.
+    pub async fn release(&self) -> Result<bool> {
+        self.check_process()?;
+        match self.exit_level(false) {
+            Exit::Last => {}
+            Exit::Repeated => return Ok(false),
+            Exit::Inner | Exit::LastAfterAbandon => {
+                return loss_error(self.locks(), self.level()).map_or_else(|| Ok(self.level_released()), Err);
+            }
+        }
+        if self.others.is_empty() {
+            return release(&self.lock, self.lock.must_release_after(Event::Release)).await;
+        }
+        // All locks stop being held before any reply can report a loss.
+        let due: Vec<_> = self.locks().map(|lock| (lock, lock.must_release_after(Event::Release))).collect();
+        let released = join_all(due.into_iter().map(|(lock, is_due)| release(lock, is_due))).await;
+        // Report the worst result: a loss, and then any other error.
+        let rank = |result: &Result<bool>| match result {
+            Err(error) if error.kind() == ErrorKind::Lost => 3,
+            Err(_) => 2,
+            Ok(released) => i32::from(*released),
+        };
+        released.into_iter().max_by_key(rank).unwrap_or(Ok(false))
+    }
+
+    /// Releases a lease that a call has acquired but does not return. A drop would release it later, and the caller's next attempt could
+    /// find the lock busy. A failed release continues in the background.
+    pub(crate) async fn release_quietly(&self) {
+        let _ = self.release().await;
+    }
+
+    /// Exports the lease as a string, which another process can pass to [`Client::adopt`](crate::Client::adopt) in any
+    /// language.
+    ///
+    /// The lease keeps its fencing token. It is first extended by a full TTL, which is the time available to adopt it.
+    /// After this call, it is neither held nor renewed here.
+    ///
+    /// Treat the string as a secret: whoever has it owns the lock. It can be adopted once.
+    ///
+    /// # Errors
+    /// - [`Lost`](crate::ErrorKind::Lost): the lease was lost.
+    /// - [`Unavailable`](crate::ErrorKind::Unavailable): the server or the quorum did not respond. The lease is still
+    ///   held here.
+    /// - [`Invalid`](crate::ErrorKind::Invalid): the lease covers several locks.
+    /// - [`Closed`](crate::ErrorKind::Closed): the lease was released, or belongs to another process.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the lease may have been exported with no recipient. The lock then expires with its
+    /// TTL.
+    pub async fn export(&self) -> Result<String> {
+        self.ensure_held()?;
+        self.ensure_only_level("export")?;
+        if !self.others.is_empty() {
+            let reason = "covers several locks; only a lease on one lock can be exported";
+            return Err(Error::invalid("lease", self.name(), reason));
+        }
+        let lock = Arc::clone(&self.lock);
+        Ok(runtime::run(Box::pin(async move { lock.export().await })).await?.encode())
+    }
+
+    /// Stops renewing the lease, logs a warning, and lets the lock expire with its TTL.
+    ///
+    /// Bindings call this when a lease is garbage-collected. They must not release it, because the program may still
+    /// rely on the lock.
+    #[doc(hidden)]
+    pub fn abandon(&self) {
+        if !self.is_inherited() && self.exit_level(true) == Exit::Last {
+            self.abandon_locks();
+        }
+    }
+
+    fn abandon_locks(&self) {
+        for lock in self.locks().filter(|lock| lock.handle(Event::Abandon).ended == Some(End::Abandoned)) {
+            events::warn!(name = %lock.name, label = lock.label(), "a lease was dropped without release: the lock stays held until its TTL expires");
+        }
+    }
+
+    /// See [`bridge::keep_until_exit`](crate::bridge::keep_until_exit).
+    pub(crate) fn keep_until_exit(&self) {
+        if self.is_inherited() {
+            return;
+        }
+        for lock in self.locks() {
+            lock.handle(Event::Abandon);
+            // The exit then need not connect again.
+            lock.client.left_locks.keep_connected(lock.token(), lock.client.clone());
+        }
+    }
+
+    /// Leaves this lease's level. A lease that is not reentrant is its own last level.
+    fn exit_level(&self, abandon: bool) -> Exit {
+        let exit = self.level.get_or_init(|| None).as_ref().map_or(Exit::Last, |level| level.exit(abandon));
+        if exit == Exit::LastAfterAbandon {
+            self.abandon_locks();
+        }
+        exit
+    }
+}
+
+/// Starts the release if it `is_due`, and returns the result for the holder. Dropping the future does not stop it.
+fn release(lock: &Arc<HeldLock>, is_due: bool) -> impl Future<Output = Result<bool>> {
+    let was_lost = lock.lost_while_held().is_some();
+    if is_due && !was_lost && !executor::in_task() {
+        // Dropping the callback here saves a switch to a callback thread.
+        lock.callback.set(None);
+    }
+    let sent = is_due.then(|| {
+        let (process, lock) = (lock.client.process, Arc::clone(lock));
+        process.run_to_completion(Box::pin(async move { lock.release().await }))
+    });
+    async move {
+        let result = OptionFuture::from(sent).await.transpose();
+        if was_lost { Err(lock.lost_error()) } else { result.map(|_| is_due) }
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        if self.is_inherited() {
+            return;
+        }
+        if self.exit_level(false) == Exit::Last {
+            for lock in self.locks() {
+                if lock.must_release_after(Event::Release) {
+                    lock.spawn_release();
+                }
+                lock.callback.set(None);
+            }
+        }
+        if let Some(level) = self.level() {
+            level.callback.set(None);
+        }
+        #[allow(unsafe_code, reason = "the fields must be dropped only in the process that owns them")]
+        // SAFETY: the lease is being dropped, so its fields are never used again.
+        unsafe {
+            ManuallyDrop::drop(&mut self.lock);
+            ManuallyDrop::drop(&mut self.others);
+            ManuallyDrop::drop(&mut self.level);
+        }
+    }
+}

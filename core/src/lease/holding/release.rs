@@ -1,0 +1,181 @@
+//! Frees a lock when its state machine says so, or leaves it to the holder or the exit.
+//!
+//! A release never overtakes the lock's earlier requests, and none of them follows it.
+
+use super::held_lock::HeldLock;
+use super::machine::{Custody, End, Event, Free, LastRequest, LeaseState};
+use crate::backend::interface::Backend;
+use crate::backend::request::{LockDelay, Release};
+use crate::error::{LostReason, Result};
+use crate::lease::closing::left_locks::{ExitRelease, LeftLock};
+use crate::lease::rollback::{release_in_background, remember_release};
+use crate::quorum::votes::{self, Verdict};
+use crate::quorum::{ballot::Ballot, per_server::PerServer};
+use crate::runtime::{clock::Moment, executor, sync::Locked};
+use futures_util::future::join_all;
+use std::{sync::Arc, time::Duration};
+
+/// The longest time that a handoff notification is expected to be delayed.
+const MAX_NOTIFICATION_DELAY: Duration = Duration::from_secs(30);
+
+/// A release that is about to be sent.
+struct Plan<'a> {
+    request: Release<'a>,
+    may_hold: PerServer<bool>,
+    /// How long the servers may keep the lock without it.
+    retry_for: Duration,
+    adopted_token: Option<Box<str>>,
+}
+
+impl HeldLock {
+    /// Handles an event that may end the lease. If this returns true, [`HeldLock::release`] must follow.
+    pub(crate) fn must_release_after(self: &Arc<Self>, event: Event) -> bool {
+        self.handle(event).free == Some(Free::Confirmed)
+    }
+
+    /// Releases the lock on every server, and returns when the outcome is decided.
+    pub(crate) async fn release(self: &Arc<Self>) -> Result<()> {
+        let (client, started) = (&self.client, self.client.clock.now());
+        self.stop_requests();
+        let _exclusive = self.send_exclusively().await;
+        let plan = self.prepare_release().await;
+        let majority = votes::majority(client.backends.len());
+        let release =
+            |server: usize, it: &dyn Backend| it.release(plan.request, plan.may_hold[server].then_some(plan.retry_for));
+        let mut ballot = Ballot::send_each(client, release, |released| *released);
+        while ballot.tally.yes < majority && ballot.next().await {}
+        let verdict = ballot.tally.verdict();
+        let found = if verdict == Verdict::No { LastRequest::Missing } else { LastRequest::Done };
+        let result = match self.handle(Event::LastRequest(found)).ended {
+            Some(End::LostAtRelease(_)) => Err(self.lost_error()),
+            // A majority is known not to hold our lock any more.
+            _ if verdict == Verdict::No || ballot.tally.yes + ballot.tally.no >= majority => Ok(()),
+            _ => Err(self.named(ballot.unavailable(client, "release", started))),
+        };
+        // Any earlier, a repetition could overtake the release, which would then find no lock and report a loss.
+        self.remember_release(&plan);
+        // The lease stays registered until every server has replied, so that closing the client does not cut off the release.
+        if ballot.is_complete() {
+            self.unregister();
+        } else {
+            let lock = self.clone();
+            client.process.spawn(async move {
+                while ballot.next().await {}
+                lock.unregister();
+            });
+        }
+        // If the lock was handed to a waiter in this process, let it send its claim before our caller is woken.
+        executor::yield_now().await;
+        result
+    }
+
+    /// Runs [`HeldLock::release`] for a caller that cannot wait. The exit waits for it.
+    pub(in crate::lease) fn spawn_release(self: &Arc<Self>) {
+        let (lock, pending) = (self.clone(), self.client.process.background.enter());
+        self.client.process.spawn(async move {
+            let _ = lock.release().await;
+            drop(pending);
+        });
+    }
+
+    /// Releases the lock of a lease whose end is already decided, so that no reply matters.
+    pub(crate) fn release_in_background(self: &Arc<Self>) {
+        let (lock, pending) = (self.clone(), self.client.process.background.enter());
+        self.client.process.spawn(async move {
+            let _pending = pending;
+            lock.stop_requests();
+            let _exclusive = lock.send_exclusively().await;
+            let plan = lock.prepare_release().await;
+            release_in_background(&lock.client, plan.request, plan.retry_for, |server| plan.may_hold[server]);
+            lock.remember_release(&plan);
+            lock.unregister();
+        });
+    }
+
+    /// Stops the watchdog of a lease that is being released, and wakes whoever waits for its end.
+    pub(crate) fn stop_requests(&self) {
+        self.changed.notify_waiters();
+    }
+
+    /// Makes a delayed release store its token at `key`, so that others can end the delay.
+    pub(crate) fn record_release_at(&self, key: &str) {
+        self.inner.locked().release_record_key = Some(key.into());
+    }
+
+    /// Makes the release cover the exported `token` too.
+    pub(crate) fn set_adopted_token(&self, token: &str) {
+        self.inner.locked().adopted_token = Some(token.into());
+    }
+
+    async fn prepare_release(&self) -> Plan<'_> {
+        let (client, now) = (&self.client, self.client.clock.now());
+        let (plan, record_key) = {
+            let inner = self.inner.locked();
+            let (validity, delay) = (inner.state.validity(), inner.state.release_delay().at(now));
+            let plan = Plan {
+                request: Release { keys: &self.keys, token: self.token.as_bytes(), delay },
+                may_hold: inner.may_hold.clone(),
+                retry_for: validity.kept_until.since(now).max(validity.ttl) + validity.lock_delay,
+                adopted_token: inner.adopted_token.clone(),
+            };
+            // The work of a lost lease may still be running, so nobody may end its delay.
+            (plan, inner.release_record_key.as_ref().filter(|_| inner.state.is_released() && !delay.is_zero()).cloned())
+        };
+        if let Some(key) = &record_key {
+            // If this fails, the delay just cannot be ended early. Boxing keeps the future of every other release small.
+            Box::pin(async {
+                let record = LockDelay { grant: self.grant(), key, ttl: plan.request.delay, delay: plan.request.delay };
+                let mut ballot = Ballot::send(client, |backend| backend.record_lock_delay(&record), |held| *held);
+                ballot.decide().await;
+                ballot.detach(client);
+            })
+            .await;
+        }
+        plan
+    }
+
+    fn remember_release(self: &Arc<Self>, plan: &Plan) {
+        remember_release(&self.client, plan.request, plan.retry_for, |server| plan.may_hold[server]);
+        if let Some(token) = &plan.adopted_token {
+            let release = Release { token: token.as_bytes(), ..plan.request };
+            remember_release(&self.client, release, plan.retry_for, |_| true);
+            if self.lost_reason() == Some(LostReason::Taken) {
+                // The adoption may have been undone already.
+                release_in_background(&self.client, release, plan.retry_for, |_| true);
+            }
+        }
+        self.client.contenders.notify_released(&self.keys.lock);
+    }
+
+    fn unregister(self: &Arc<Self>) {
+        if !self.client.unregister(self) && self.client.left_locks.contains(&self.token) {
+            let lock = self.clone();
+            self.client.process.spawn(async move {
+                // A release that failed is retried, which needs the connections too.
+                join_all(lock.client.backends.iter().map(|backend| backend.flushed())).await;
+                lock.client.left_locks.remove(&lock.token);
+            });
+        }
+    }
+
+    /// Updates the client's record of a lock that outlasts its lease.
+    pub(super) fn record_custody(&self, custody: Custody, state: &LeaseState, now: Moment) {
+        let (client, kept_for) = (&self.client, state.validity().kept_until.since(now));
+        let (at_exit, kept_for) = match custody {
+            Custody::HolderOrExit | Custody::Exit => (Some(Box::new(self.exit_release_in(state))), kept_for),
+            Custody::Nobody => (None, kept_for.min(MAX_NOTIFICATION_DELAY)),
+            Custody::Holder | Custody::Freed => return client.left_locks.cancel_exit_release(&self.token),
+        };
+        let connections = (custody == Custody::HolderOrExit).then(|| client.clone() as _);
+        client.left_locks.insert(client, &self.token, LeftLock { until: now + kept_for, at_exit, connections });
+    }
+
+    pub(in crate::lease) fn exit_release(&self) -> ExitRelease {
+        self.exit_release_in(&self.inner.locked().state)
+    }
+
+    fn exit_release_in(&self, state: &LeaseState) -> ExitRelease {
+        let (keys, token) = (self.keys.clone(), self.token.clone());
+        ExitRelease { keys, token, delay: state.release_delay(), owner: self.owner.clone() }
+    }
+}
