@@ -369,7 +369,7 @@ export class Client implements AsyncDisposable {
    */
   close(options?: CloseOptions): Promise<void>
 
-  /** Closes the client at the end of an `await using` scope. It never rejects. */
+  /** Closes the client at the end of an `await using` scope, after any drain that is running. It never rejects. */
   [Symbol.asyncDispose](): Promise<void>
 }
 

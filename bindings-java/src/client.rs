@@ -54,6 +54,11 @@ pub fn adopt(args: &mut Args) -> Result<Work> {
     work(async move { client.adopt(&export).await.map(lease::register) })
 }
 
+pub fn wait_for_drain(args: &mut Args) -> Result<Work> {
+    let client = args.object::<Client>()?;
+    work(async move { bridge::wait_for_drain(&client).await })
+}
+
 /// A drain does not free the caller's own locks, because that thread may go on working under them.
 pub fn close(args: &mut Args) -> Result<Work> {
     let (client, drain) = (args.object::<Client>()?, args.get::<Duration>("drain")?);

@@ -55,6 +55,7 @@ fn start(args: &mut Args) -> Result<()> {
 fn prepare(args: &mut Args) -> Result<Work> {
     let operation = match args.get::<String>("operation")?.as_str() {
         "client.ping" => client::ping,
+        "client.waitForDrain" => client::wait_for_drain,
         "client.close" => client::close,
         "client.adopt" => client::adopt,
         "client.breakLock" => inspect::break_lock,

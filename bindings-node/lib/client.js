@@ -179,6 +179,7 @@ class Client {
   }
 
   async [Symbol.asyncDispose]() {
+    await run(this, (number) => this.#native.waitForDrain(number)).catch(() => {})
     await this.close().catch(() => {})
   }
 

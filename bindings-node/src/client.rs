@@ -258,6 +258,13 @@ impl Client {
         or_failure(lock.map(|lock| PlainLock { lock, port: self.port.clone() }))
     }
 
+    /// See `quorlock::bridge::wait_for_drain`.
+    #[napi(catch_unwind)]
+    pub fn wait_for_drain(&self, call: f64) {
+        let client = (*self.client).clone();
+        self.port.run(call, async move { quorlock::bridge::wait_for_drain(&client).await }, |()| Null);
+    }
+
     /// Starts closing the client.
     #[napi(catch_unwind)]
     pub fn close(&self, call: f64, drain: Option<f64>) {

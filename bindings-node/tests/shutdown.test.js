@@ -77,3 +77,13 @@ test('a drain admits calls from a timer if they pass the lease, and otherwise sa
   })
   await closing
 })
+
+test("leaving the client's block waits for a running drain", async (t) => {
+  const client = connect(t, (await testbed(t)).urls)
+  const lease = await client.acquire('job')
+  const closed = [client.close({ drain: 60_000 }), client[Symbol.asyncDispose]()]
+  await lease.confirm()
+  await lease.confirm()
+  assert.equal(await lease.release(), true)
+  await Promise.all(closed)
+})

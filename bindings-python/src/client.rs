@@ -245,6 +245,11 @@ impl Client {
         Ok(quorlock::bridge::begin_drain(&self.0, convert::duration("drain", &drain)?, &own, is_interrupted))
     }
 
+    fn wait_for_drain(&self) -> Call {
+        let client = self.0.clone();
+        Call::new(async move { quorlock::bridge::wait_for_drain(&client).await }, |py, ()| Ok(py.None()))
+    }
+
     fn wait_for_other_holders(&self) -> Call {
         let client = self.0.clone();
         let wait = async move {

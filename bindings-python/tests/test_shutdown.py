@@ -309,3 +309,36 @@ def test_a_drain_admits_a_holders_tasks_and_refuses_other_tasks(url, other, bare
         await closing
 
     asyncio.run(main())
+
+
+def test_leaving_the_clients_block_waits_for_a_running_drain(url):
+    client = Client(url)
+    lease = client.acquire("order")
+    with ThreadPoolExecutor(2) as pool:
+        pool.submit(client.close, drain=60)
+        draining(client)
+        with pytest.raises(TimeoutError):
+            pool.submit(client.__exit__, None, None, None).result(0.2)
+        assert lease.release()
+
+
+def test_leaving_the_async_clients_block_waits_for_a_running_drain(url):
+    async def job(client, leaving):
+        async with client.lock("order") as lease:
+            await client.close(drain=60)
+            await leaving.wait()
+            await lease.confirm()
+            await lease.confirm()
+        return "finished"
+
+    async def main():
+        leaving = asyncio.Event()
+        async with AsyncClient(url) as client:
+            running = asyncio.create_task(job(client, leaving))
+            with contextlib.suppress(ClosedError):
+                while True:
+                    await (await client.acquire("poll")).release()
+            leaving.set()
+        return await running
+
+    assert asyncio.run(main()) == "finished"

@@ -697,4 +697,6 @@ class AsyncClient(BaseClient):
     async def __aexit__(
         self, exc_type: type[BaseException] | None, exc: BaseException | None, traceback: TracebackType | None
     ) -> None:
+        if self._native.closed:
+            await run(self._native.wait_for_drain())
         await self.close()

@@ -692,4 +692,6 @@ class Client(BaseClient):
     def __exit__(
         self, exc_type: type[BaseException] | None, exc: BaseException | None, traceback: TracebackType | None
     ) -> None:
+        if self._native.closed:
+            self._native.wait_for_drain().wait()
         self.close()

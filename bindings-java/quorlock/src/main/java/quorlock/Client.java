@@ -220,9 +220,12 @@ public final class Client implements AutoCloseable {
         return Native.call("client.closed", handle).bool();
     }
 
-    /** Closes the client without waiting for holders. See {@link #close(Duration)}. */
+    /** Closes the client without waiting for holders, unless a drain is already running. See {@link #close(Duration)}. */
     @Override
     public void close() {
+        if (closed()) {
+            new Call<@Nullable Void>("client.waitForDrain", fields -> null, handle).toCompletion().await();
+        }
         close(Duration.ZERO);
     }
 

@@ -51,6 +51,20 @@ class CloseTest extends ServerTest {
     }
 
     @Test
+    void leavingTheClientsBlockWaitsForARunningDrain() throws InterruptedException {
+        Lease lease = client.lock("job").acquire();
+        CompletableFuture<Void> closed = client.closeAsync(TTL);
+        until("the client drains", client::closed);
+        Thread leaving = new Thread(client::close);
+        leaving.start();
+        until("the thread waits", () -> leaving.getState() != Thread.State.RUNNABLE);
+        lease.confirm();
+        assertTrue(lease.release());
+        leaving.join();
+        closed.join();
+    }
+
+    @Test
     void aDrainAdmitsOnlyThreadsThatHoldALease() throws InterruptedException {
         Lease lease = client.lock("job").acquire();
         CompletableFuture<Void> closed = client.closeAsync(TTL);
