@@ -11,13 +11,14 @@
 //! - `end NAME HOW` acquires and exits. `drop` drops the lease first, `exit` calls `exit`, `forget` leaks the lease,
 //!   and `by signal` waits to be killed.
 //! - `names NAME […]` acquires and releases NAME0, NAME1, …, 100 at a time, up to each number that it reads.
+//!   With `as=held` it keeps the leases, and with `as=drop-in` it locks as the drop-ins do.
 //!
 //! Each output line has the event, the time since boot in ms, and details: `acquired T FENCE`, `failed T KIND`,
 //! `lost T REASON`, `remaining T MS`, `released T true`, `extended T MS`, `child T held=… release=… times=…`,
 //! `served T FENCE FROM_US TO_US` and `done T ACQUIRED FAILED`.
 
 use quorlock::blocking::{Client, Lease, Lock};
-use quorlock::{LockOptions, Wait};
+use quorlock::{LockOptions, Wait, bridge::PlainLock};
 use quorlock_tests::boot_time;
 use std::io::BufRead;
 use std::time::Duration;
@@ -187,11 +188,19 @@ async fn names(client: &quorlock::Client, name: &str, rest: &[&str]) {
         for first in from..to.min(from + 100) {
             let locks: Vec<_> = (first..to).step_by(100).collect();
             let (client, name, options) = (client.clone(), name.to_owned(), options(rest));
+            let (is_held, is_drop_in) = (rest.contains(&"as=held"), rest.contains(&"as=drop-in"));
             tasks.spawn(async move {
                 let mut taken = 0;
                 for number in &locks {
                     let lock = client.lock_with(format!("{name}{number}"), options.clone()).expect("options");
-                    if let Ok(lease) = lock.acquire().await {
+                    if is_drop_in {
+                        let lock = PlainLock::new(&client, vec![lock.name()], None, ms("100")).expect("options");
+                        let grant = lock.acquire(None, options.ttl).await.expect("acquire");
+                        grant.keep();
+                        taken += usize::from(lock.release(grant.token.clone()).await.is_ok());
+                    } else if is_held {
+                        taken += usize::from(lock.acquire().await.map(std::mem::forget).is_ok());
+                    } else if let Ok(lease) = lock.acquire().await {
                         taken += usize::from(lease.release().await.expect("release"));
                     }
                 }
@@ -216,7 +225,7 @@ fn options(words: &[&str]) -> LockOptions {
             Some(("wait", value)) => options.wait = Some(Wait::For(ms(value))),
             Some(("max_hold", value)) => options.max_hold = Some(ms(value)),
             Some(("renew", value)) => options.renew = Some(value != "off"),
-            Some(("server_timeout", _)) => {}
+            Some(("server_timeout" | "as", _)) => {}
             _ => panic!("no such option: {word}"),
         }
     }

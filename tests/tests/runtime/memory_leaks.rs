@@ -23,17 +23,32 @@ fn used_memory(server: &Server) -> i64 {
 mod slow {
     use super::*;
 
+    /// Returns by how many bytes each further name grows a worker with these arguments.
+    fn growth_per_name(arguments: &[&str], warm_up: usize, names: usize) -> i64 {
+        let server = Server::start();
+        let mut worker = PipedProcess::start(WORKER, &[&[&server.url(), "names", "a"], arguments].concat());
+        assert_eq!(up_to(&mut worker, warm_up), (warm_up, 0));
+        let before = worker.process.resident();
+        assert_eq!(up_to(&mut worker, warm_up + names), (names, 0));
+        let growth = (worker.process.resident() - before) / names as i64;
+        assert!(worker.finish());
+        println!("{growth} bytes for each name");
+        growth
+    }
+
     #[test]
     fn the_client_keeps_no_memory_per_name() {
-        // 2 MiB for 40,000 names is 52 bytes per name.
-        let server = Server::start();
-        let mut worker = PipedProcess::start(WORKER, &[&server.url(), "names", "a"]);
-        assert_eq!(up_to(&mut worker, 4_000), (4_000, 0));
-        let before = worker.process.resident();
-        assert_eq!(up_to(&mut worker, 44_000), (40_000, 0));
-        let growth = worker.process.resident() - before;
-        assert!(growth < 2 * MIB, "{growth} bytes");
-        assert!(worker.finish());
+        assert!(growth_per_name(&[], 4_000, 40_000) < 52);
+    }
+
+    #[test]
+    fn a_released_drop_in_lock_keeps_no_memory() {
+        assert!(growth_per_name(&["as=drop-in", "ttl=30000"], 4_000, 20_000) < 52);
+    }
+
+    #[test]
+    fn a_held_lease_is_small() {
+        assert!(growth_per_name(&["as=held", "ttl=600000"], 1_000, 10_000) < 2_000);
     }
 
     #[test]
