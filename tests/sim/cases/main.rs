@@ -12,6 +12,7 @@ mod failover;
 mod handoff_faults;
 mod jobs;
 mod key_lifetimes;
+mod lease_ends;
 mod lock_delay;
 mod quorum;
 mod rate_limits;

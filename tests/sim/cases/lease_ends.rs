@@ -1,0 +1,154 @@
+//! How a lease ends: one reason, one warning and one count, and what becomes of its lock.
+
+use quorlock::{Begun, ErrorKind, LockOptions, Losses, LostReason, RunOnce, RunOnceOptions, bridge};
+use quorlock_sim::case::*;
+
+fn job(client: &Process, keep: u64, options: RunOnceOptions) -> RunOnce {
+    client.run_once("a", secs(keep), options).unwrap()
+}
+
+async fn begin(job: &RunOnce) -> quorlock::Lease {
+    let Begun::Ours(lease) = job.begin().await.unwrap() else { panic!("the job has not run") };
+    bridge::mark_in_use(&lease);
+    lease
+}
+
+#[track_caller]
+fn assert_one_loss(client: &Process, expected: Losses) {
+    let stats = client.stats();
+    assert_eq!((stats.released, stats.holding, stats.hold.count), (0, 0, expected.total()));
+    assert_eq!(stats.lost, expected);
+    assert_eq!(logged("lease lost").len(), 1);
+}
+
+#[test]
+fn a_loss_that_only_the_end_of_the_work_finds_is_reported() {
+    for how in ["release", "drop", "finish"] {
+        cases([Single, Quorum(3)], async || {
+            let client = client().await;
+            let job = job(&client, 60, RunOnceOptions::default());
+            let lease = begin(&job).await;
+            client.break_lock("a").await.unwrap();
+            if how != "drop" {
+                let result =
+                    if how == "release" { lease.release().await.map(drop) } else { job.finish(&lease, None).await };
+                assert_eq!(assert_fails(ErrorKind::Lost, result).lost_reason(), Some(LostReason::Taken));
+                assert_eq!(lease.lost_reason(), Some(LostReason::Taken));
+                assert!(!lease.release().await.unwrap(), "the loss is reported once");
+            }
+            drop(lease);
+            advance(secs(60)).await;
+            assert_one_loss(&client, Losses { taken: 1, ..Losses::default() });
+        });
+    }
+}
+
+#[test]
+fn a_completion_that_max_hold_cuts_off_says_so() {
+    case(Single, async || {
+        let client = client().await;
+        let lock = LockOptions { max_hold: Some(secs(5)), ..LockOptions::default() };
+        let job = job(&client, 60, RunOnceOptions { lock, ..RunOnceOptions::default() });
+        let lease = begin(&job).await;
+        client.partition(FOREVER);
+        assert_eq!(
+            assert_fails(ErrorKind::Lost, job.finish(&lease, None).await).lost_reason(),
+            Some(LostReason::MaxHold)
+        );
+        assert_one_loss(&client, Losses { max_hold: 1, ..Losses::default() });
+    });
+}
+
+#[test]
+fn a_multi_lock_keeps_its_first_reason_and_its_other_locks_until_the_release() {
+    cases([Single, Quorum(3)], async || {
+        let client = client().await;
+        let lease = client.lock_all(["a", "b", "c"], LockOptions::default()).unwrap().acquire().await.unwrap();
+        client.break_lock("c").await.unwrap();
+        assert_eq!(lease.lost().await, LostReason::Taken);
+        advance(secs(15)).await;
+        assert!(server(0).has("lock:{a}") && server(0).has("lock:{b}"));
+        let error = assert_fails(ErrorKind::Lost, lease.release().await);
+        assert!(!server(0).has("lock:{a}") && !server(0).has("lock:{b}"));
+        advance(secs(60)).await;
+        assert_eq!(lease.lost_reason(), Some(LostReason::Taken));
+        assert!(error.to_string().contains(r#""c" was lost"#), "{error}");
+        assert_eq!(lease.ensure_held().unwrap_err().to_string(), error.to_string());
+        assert_one_loss(&client, Losses { taken: 3, ..Losses::default() });
+    });
+}
+
+#[test]
+fn a_multi_lock_that_expires_in_an_outage_names_its_own_options() {
+    case(Single, async || {
+        let client = client().await;
+        let lease = client.lock_all(["a", "b"], LockOptions::default()).unwrap().acquire().await.unwrap();
+        server(0).freeze(FOREVER);
+        advance(secs(60)).await;
+        let message = lease.ensure_held().unwrap_err().to_string();
+        assert!(message.contains("without a successful renewal") && !message.contains("false"), "{message}");
+        assert_one_loss(&client, Losses { expired: 2, ..Losses::default() });
+    });
+}
+
+#[test]
+fn dropping_a_lease_that_was_taken_frees_the_remaining_servers() {
+    case(Quorum(3), async || {
+        let client = client().await;
+        let lease = client.lock("a").acquire().await.unwrap();
+        servers().take(2).for_each(|server| server.delete("lock:{a}"));
+        assert_eq!(lease.lost().await, LostReason::Taken);
+        assert!(server(2).has("lock:{a}"));
+        drop(lease);
+        takes(1..=2, until(|| !server(2).has("lock:{a}"))).await;
+    });
+}
+
+#[test]
+fn a_frozen_minority_does_not_delay_an_extension() {
+    case(Quorum(3), async || {
+        let client = client().await;
+        let lease = client.lock("a").acquire().await.unwrap();
+        advance(ms(9600)).await;
+        server(2).freeze(FOREVER);
+        // The first renewal is now waiting for that server.
+        advance(ms(110)).await;
+        for _ in 0..3 {
+            takes(2..=2, lease.extend(None)).await.unwrap();
+        }
+    });
+}
+
+#[test]
+fn at_least_for_applies_to_a_job_that_completes_after_close() {
+    for keep in [0, 3600] {
+        cases([Single, Quorum(3)], async || {
+            let (client, rival) = (client().await, client().await);
+            let options = || RunOnceOptions { at_least_for: Some(secs(300)), ..RunOnceOptions::default() };
+            let (start, first) = (Stopwatch::start(), job(&client, keep, options()));
+            let lease = begin(&first).await;
+            client.close(secs(1)).await.unwrap();
+            assert_fails(ErrorKind::Lost, first.finish(&lease, None).await);
+            drop(lease);
+            drop(start.ends_at(300_000..=300_030, begin(&job(&rival, keep, options()))).await);
+        });
+    }
+}
+
+#[test]
+fn leaving_the_clients_block_waits_for_a_running_drain() {
+    for (work, ends) in [(5, 5000..=5010), (60, 20_000..=20_010)] {
+        case(Single, async || {
+            let client = client().await;
+            let (lock, closer) = (client.lock("a"), client.clone());
+            let start = Stopwatch::start();
+            let job = client.spawn(lock.run(async move |_| advance(secs(work)).await));
+            advance(ms(5)).await;
+            takes(0..=0, bridge::wait_for_drain(&client)).await.unwrap();
+            client.spawn(async move { closer.close(secs(20)).await });
+            advance(ms(1)).await;
+            start.ends_at(ends.clone(), bridge::wait_for_drain(&client)).await.unwrap();
+            assert_eq!(job.await.is_ok(), work == 5);
+        });
+    }
+}
