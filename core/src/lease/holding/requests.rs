@@ -172,12 +172,12 @@ impl HeldLock {
 
     /// Waits until nothing else is being sent for this lock. The end of the lease cancels such work, and what was already sent stays ahead
     /// on its connection.
-    pub(crate) async fn send_exclusively(&self) -> [Option<MutexGuard<'_, ()>>; 2] {
+    pub(crate) async fn send_exclusively(&self) -> (Option<MutexGuard<'_, Moment>>, MutexGuard<'_, ()>) {
         let writing = match &self.quorum {
             Some(quorum) => Some(quorum.writing.lock().await),
             None => None,
         };
-        [writing, Some(self.sending.lock().await)]
+        (writing, self.sending.lock().await)
     }
 
     /// How long the servers must keep the lock from now for a full TTL.

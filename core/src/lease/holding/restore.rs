@@ -83,16 +83,23 @@ impl HeldLock {
         ballot
     }
 
-    /// Follows up on a confirmed request. Nothing waits for this, because the slowest server decides how long it takes.
+    /// Follows up on a confirmed request. Extensions go on until the slowest server has replied, and then wait only for a real restore.
     pub(super) fn restore_in_background(self: &Arc<Self>, mut ballot: Ballot<Ownership>) {
         let Some(writing) = self.quorum.as_ref().map(|quorum| quorum.writing.clone()) else { return };
-        let lock = self.clone();
+        let (lock, decided) = (self.clone(), self.client.clock.now());
         self.client.process.spawn(async move {
             lock.until_ended(async {
                 lock.collect_replies(&mut ballot).await;
-                // If an earlier write is still in flight, the watchdog tries again.
-                if let (Ok(_writing), true) = (writing.try_lock(), lock.held()) {
-                    lock.restore(&mut ballot).await;
+                // If another write has made these replies stale, the watchdog tries again.
+                if ballot.replies().any(|reply| !reply.is_confirmed())
+                    && let Some(mut restored_at) = writing.try_lock().ok().filter(|at| **at <= decided)
+                {
+                    // The next extension then knows the restored server's fence, and makes it count.
+                    let _sending = lock.sending.lock().await;
+                    if lock.held() {
+                        lock.restore(&mut ballot).await;
+                    }
+                    *restored_at = lock.client.clock.now();
                 }
                 // The watchdog's schedule depends on which servers lack the lock.
                 lock.changed.notify_waiters();
@@ -103,8 +110,10 @@ impl HeldLock {
 
     async fn collect_replies(&self, ballot: &mut Ballot<Ownership>) {
         while ballot.next().await {}
-        for (present, result) in self.present().iter().zip(&ballot.results) {
-            present.store(matches!(result, Some(Ok(Ownership::Confirmed))), Ordering::Release);
+        for (server, present) in self.present().iter().enumerate() {
+            let is_present = matches!(ballot.results[server], Some(Ok(Ownership::Confirmed)));
+            present.store(is_present, Ordering::Release);
+            self.with_view(server, |view| drop(view.subscription.take_if(|_| is_present)));
         }
     }
 
@@ -113,10 +122,10 @@ impl HeldLock {
         self.collect_replies(ballot).await;
         let (ttl, mut restores) = (self.server_ttl_until_expiry(), Vec::new());
         for (server, result) in ballot.results.iter().enumerate() {
-            match result {
-                Some(Ok(reply)) if !reply.is_confirmed() => restores.push(self.restore_on(server, *reply, ttl)),
-                Some(Ok(_)) => self.with_view(server, |view| view.subscription = None),
-                _ => {}
+            if let Some(Ok(reply)) = result
+                && !reply.is_confirmed()
+            {
+                restores.push(self.restore_on(server, *reply, ttl));
             }
         }
         !join_all(restores).await.is_empty()
