@@ -2,6 +2,7 @@
 
 use super::wait;
 use crate::atomic::{Balances, Kind, TransactionOptions};
+use crate::runtime::body::check_output;
 use crate::{Error, Result, Value};
 use std::time::Duration;
 
@@ -79,6 +80,7 @@ impl Atomic {
         options: TransactionOptions,
         mut body: impl FnMut(&Transaction) -> Result<T, E>,
     ) -> Result<T, E> {
+        check_output::<T>();
         let transaction = self.begin(keys, options)?;
         loop {
             transaction.attempt()?;

@@ -1,6 +1,7 @@
 //! Blocking leader election.
 
 use super::{Lease, wait};
+use crate::runtime::body::check_output;
 use crate::{LockInfo, Result};
 
 /// A leader election. See [`crate::Election`].
@@ -33,6 +34,7 @@ impl Election {
     ///
     /// Nothing interrupts `body` when the lease is lost, so it must check the lease and return. See [`crate::Election::run`] for errors.
     pub fn run<T>(&self, mut body: impl FnMut(&Lease) -> T) -> Result<T> {
+        check_output::<T>();
         loop {
             let lease = self.next_term()?;
             lease.0.mark_in_use();

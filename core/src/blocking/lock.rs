@@ -2,6 +2,7 @@
 
 use super::{Lease, wait};
 use crate::primitives::{reentrant, scoped};
+use crate::runtime::body::check_output;
 use crate::{Result, Wait};
 use std::time::Duration;
 
@@ -107,6 +108,7 @@ impl Lock {
     /// # Ok::<(), quorlock::Error>(())
     /// ```
     pub fn run<T>(&self, body: impl FnOnce(&Lease) -> T) -> Result<T> {
+        check_output::<T>();
         let lease = self.acquire()?;
         lease.0.mark_in_use();
         let output = body(&lease);

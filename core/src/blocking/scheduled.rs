@@ -2,6 +2,7 @@
 
 use super::{Lease, wait};
 use crate::bridge::block_on;
+use crate::runtime::body::check_output;
 use crate::{Error, JobFailure, JobRecord, LockOptions, Overlap, Result, Scheduled, Wait};
 use std::time::{Duration, SystemTime};
 
@@ -98,6 +99,7 @@ impl ScheduledJob {
         &self,
         body: impl FnOnce(&JobRun, &Lease) -> Result<T, E>,
     ) -> Result<Scheduled<T>, E> {
+        check_output::<T>();
         let (run, lease) = match self.begin()? {
             Scheduled::Run(started) => started,
             Scheduled::Skipped(skip) => return Ok(Scheduled::Skipped(skip)),

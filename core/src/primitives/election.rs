@@ -12,6 +12,7 @@ use crate::options::{self, LockOptions, Wait};
 use crate::primitives::admin::inspect::{self, LockInfo};
 use crate::primitives::lock::Lock;
 use crate::primitives::{lock_delay, scoped};
+use crate::runtime::body::check_output;
 use crate::runtime::events;
 use std::sync::Arc;
 use std::time::Duration;
@@ -124,6 +125,7 @@ impl Election {
     /// # Cancel safety
     /// Dropping the future drops the body's future, and resigns in the background.
     pub async fn run<T, F: Future<Output = T>>(&self, mut body: impl FnMut(Arc<Lease>) -> F) -> Result<T> {
+        check_output::<T>();
         loop {
             let lease = Arc::new(self.next_term().await?);
             lease.mark_in_use();

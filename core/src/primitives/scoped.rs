@@ -3,6 +3,7 @@
 use super::lock::Lock;
 use crate::error::{ErrorKind, Result};
 use crate::lease::handle::Lease;
+use crate::runtime::body::check_output;
 
 impl Lock {
     /// Acquires the lock, runs `body`, releases the lock, and returns the body's output.
@@ -36,6 +37,7 @@ impl Lock {
     /// # Ok(()) }
     /// ```
     pub fn run<T, F: AsyncFnOnce(&Lease) -> T>(&self, body: F) -> impl Future<Output = Result<T>> + use<T, F> {
+        check_output::<T>();
         let acquire = self.acquire();
         async move {
             let lease = acquire.await?;

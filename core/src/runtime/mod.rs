@@ -4,6 +4,7 @@
 //! `entry` is at the top and creates all of it on first use.
 
 pub(crate) mod block_on;
+pub(crate) mod body;
 mod call;
 pub(crate) mod callback_threads;
 pub(crate) mod clock;

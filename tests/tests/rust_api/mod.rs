@@ -3,3 +3,4 @@
 mod blocking;
 mod builder;
 mod traits;
+mod unfinished_work;

@@ -8,6 +8,7 @@ use crate::error::{Error, Result};
 use crate::limits::{MAX_WATCHED_KEYS, collect_strings};
 use crate::options::check_duration;
 use crate::runtime;
+use crate::runtime::body::check_output;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -71,6 +72,7 @@ impl Atomic {
         options: TransactionOptions,
         mut body: impl FnMut(Transaction) -> F,
     ) -> Result<T, E> {
+        check_output::<T>();
         let transaction = self.begin(keys, options)?;
         loop {
             transaction.attempt().await?;

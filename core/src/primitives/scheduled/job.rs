@@ -10,6 +10,7 @@ use crate::lease::{client_state::ClientState, handle::Lease};
 use crate::options::Wait;
 use crate::primitives::lock::Lock;
 use crate::quorum::retry::Retry;
+use crate::runtime::body::check_output;
 use crate::runtime::clock::{Clock, SystemClock};
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
@@ -83,6 +84,7 @@ impl ScheduledJob {
         &self,
         body: impl AsyncFnOnce(&JobRun, &Lease) -> Result<T, E>,
     ) -> Result<Scheduled<T>, E> {
+        check_output::<T>();
         let (run, lease) = match self.begin().await? {
             Scheduled::Run(started) => started,
             Scheduled::Skipped(skip) => return Ok(Scheduled::Skipped(skip)),
