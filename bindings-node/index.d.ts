@@ -9,63 +9,63 @@
 /** Options of a {@link Client}. All durations are milliseconds. */
 export interface ClientOptions {
   /** The default {@link TryLockOptions.ttl} of this client's locks. Default: 30000. */
-  ttl?: number | undefined
+  ttl?: number | null | undefined
   /** The default {@link LockOptions.wait} of this client's locks. Default: no timeout. */
-  wait?: number | undefined
+  wait?: number | null | undefined
   /** The default {@link TryLockOptions.label} of this client's locks. Default: none. */
-  label?: string | undefined
+  label?: string | null | undefined
   /**
    * A hard timeout for one request to one server, including connecting. Default: 1000 with one URL and 50 on a quorum.
    * On Redis, the default is extended for distant servers.
    */
-  serverTimeout?: number | undefined
+  serverTimeout?: number | null | undefined
   /** The fraction of the TTL reserved for clock drift. Another 2 ms is always reserved. Default: 0.01. */
-  drift?: number | undefined
+  drift?: number | null | undefined
   /** The prefix of every key, without braces. Default: `lock:`. */
-  prefix?: string | undefined
+  prefix?: string | null | undefined
   /** Whether to use a lock's name as its Redis key, to share locks with other libraries. Default: false. */
-  exactKeys?: boolean | undefined
+  exactKeys?: boolean | null | undefined
   /** How long a waiter has to claim a lock that is handed to it. Default: 1000. */
-  claimWindow?: number | undefined
+  claimWindow?: number | null | undefined
   /**
    * How long the restart guard lasts. On a quorum, a lease is lost if no majority confirms it for this long, whatever its TTL.
    * Elsewhere, longer TTLs are rejected if you set it. Default: 60000.
    */
-  maxTtl?: number | undefined
+  maxTtl?: number | null | undefined
   /**
    * If true, a restarted server does not vote until any lock that it forgot has expired. If false, it votes immediately. By
    * default, a quorum is guarded against a minority restarting, and a single server is not guarded.
    */
-  restartGuard?: boolean | undefined
+  restartGuard?: boolean | null | undefined
   /** How many replicas must confirm an acquire or renewal. Not available on a quorum. Default: 0. */
-  confirmReplicas?: number | undefined
+  confirmReplicas?: number | null | undefined
   /**
    * How long a fencing token is retained beyond the TTL, and therefore how far a server's clock may be set back. From `maxTtl` to
    * 24 h. Only Redis uses it. Default: 1 h, or `maxTtl` if that is longer.
    */
-  keepFence?: number | undefined
+  keepFence?: number | null | undefined
   /** The CA or server certificates to trust for TLS, as a path or PEM content. Default: the system's CAs. */
-  caFile?: string | Uint8Array | undefined
+  caFile?: string | Uint8Array | null | undefined
   /** The client certificate, as a path or PEM content. It may include the key. */
-  clientCert?: string | Uint8Array | undefined
+  clientCert?: string | Uint8Array | null | undefined
   /** The client certificate's private key, as a path or PEM content. */
-  clientKey?: string | Uint8Array | undefined
+  clientKey?: string | Uint8Array | null | undefined
   /**
    * Whether to verify the server's TLS certificate. False lets anybody on the network path impersonate the server, and logs a
    * warning. Default: true, unless the URL has `ssl_cert_reqs=none`.
    */
-  tlsVerify?: boolean | undefined
+  tlsVerify?: boolean | null | undefined
   /** The user to log in as. It needs no escaping, and overrides the URL's. */
-  username?: string | undefined
+  username?: string | null | undefined
   /** The password. It needs no escaping, and overrides the URL's. */
-  password?: string | undefined
+  password?: string | null | undefined
   /** The path of a file that contains the password, such as a mounted secret. It is read again for new connections. */
-  passwordFile?: string | undefined
+  passwordFile?: string | null | undefined
   /**
    * A function that returns the current password or token. It is called for new connections, after a rejected login, and once a
    * minute on Redis. Set only one of `password`, `passwordFile` and `credentials`.
    */
-  credentials?: (() => Credentials | PromiseLike<Credentials>) | undefined
+  credentials?: (() => Credentials | PromiseLike<Credentials>) | null | undefined
 }
 
 /** What {@link ClientOptions.credentials} returns: a password, or a password with its user. */
@@ -77,15 +77,15 @@ export interface TryLockOptions {
    * How long the backend keeps the lock if it is not renewed. At least twice `serverTimeout`, and rounded down to whole
    * milliseconds. Default: the client's setting, else 30000.
    */
-  ttl?: number | undefined
+  ttl?: number | null | undefined
   /** Whether to renew the lease on a background thread, every third of its TTL. Default: true. */
-  renew?: boolean | undefined
+  renew?: boolean | null | undefined
   /** This long after the grant, the lease is lost and the lock becomes free for others. Default: no limit. */
-  maxHold?: number | undefined
+  maxHold?: number | null | undefined
   /** A description of the holder, at most 256 bytes. It appears in `inspect`, errors and logs. Default: the client's setting. */
-  label?: string | undefined
+  label?: string | null | undefined
   /** Cancels the acquire and leaves nothing locked. It has no effect on a lease that was already returned. */
-  signal?: AbortSignal | undefined
+  signal?: AbortSignal | null | undefined
   /**
    * A lease that the calling work holds. If it holds this lock, the call enters immediately with the same fencing token, and the
    * last lease to end releases the lock. Otherwise it is an ordinary acquire, which a closing client still admits.
@@ -93,7 +93,7 @@ export interface TryLockOptions {
    * Calls that pass the same lease do not exclude each other. A lost lease rejects with QUORLOCK_LOST, and a released one with
    * QUORLOCK_INVALID.
    */
-  within?: Lease | undefined
+  within?: Lease | null | undefined
 }
 
 /** Options of an acquire that waits. */
@@ -104,7 +104,7 @@ export interface LockOptions extends TryLockOptions {
    *
    * Do not use `Promise.race` as a timeout. The acquire would continue, and hold the lock with nobody to release it.
    */
-  wait?: number | undefined
+  wait?: number | null | undefined
 }
 
 /** Options of {@link Client.withLock}. */
@@ -120,19 +120,19 @@ export interface WithLockOptions extends LockOptions {
    * @deprecated Pass the outer lease as {@link TryLockOptions.within}. A shared queue can pass the async context to an unrelated
    * request, which then enters the lock too.
    */
-  reentrant?: boolean | undefined
+  reentrant?: boolean | null | undefined
 }
 
 /** Options of a call that waits. */
 export interface WaitOptions {
   /** Cancels the wait and leaves nothing locked. */
-  signal?: AbortSignal | undefined
+  signal?: AbortSignal | null | undefined
 }
 
 /** Options of a call that starts a campaign or a job. */
 export interface BeginOptions extends WaitOptions {
   /** A lease on another name that the calling work holds, so that a closing client still admits this call. */
-  within?: Lease | undefined
+  within?: Lease | null | undefined
 }
 
 /** Options of {@link Client.close}. */
@@ -610,18 +610,18 @@ export interface RwLock {
 /** Options of {@link Client.election}. All durations are milliseconds. */
 export interface ElectionOptions {
   /** How long a term lasts if it is not renewed. Default: the client's setting, else 30000. */
-  ttl?: number | undefined
+  ttl?: number | null | undefined
   /** Timeout for {@link Election.campaign}. Default: the client's setting, else no timeout. */
-  wait?: number | undefined
+  wait?: number | null | undefined
   /** Whether to renew the leader's lease in the background. Default: true. */
-  renew?: boolean | undefined
+  renew?: boolean | null | undefined
   /** A description of this candidate, which others see as `holder.label` while it leads. */
-  label?: string | undefined
+  label?: string | null | undefined
   /**
    * How long nobody becomes leader after a term is lost rather than resigned, so that the old leader's work can finish. Default:
    * 0.
    */
-  lockDelay?: number | undefined
+  lockDelay?: number | null | undefined
 }
 
 /**
@@ -677,24 +677,24 @@ export interface RunOnceOptions {
   /** How long the job counts as done and its result is cached. With 0, every call runs the job, but never concurrently. */
   keep: number
   /** How long a worker keeps the job if its lease is not renewed. Default: the client's setting, else 30000. */
-  ttl?: number | undefined
+  ttl?: number | null | undefined
   /** How long to wait for a worker that is running the job. 0 does not wait. Default: the client's setting, else no timeout. */
-  wait?: number | undefined
+  wait?: number | null | undefined
   /** What happens when `wait` expires: `raise` rejects with QUORLOCK_BUSY, and `skip` returns null. Default: `raise`. */
   busy?: 'raise' | 'skip' | undefined
   /** After this long, a running worker loses the job to the next one. Default: no limit. */
-  maxHold?: number | undefined
+  maxHold?: number | null | undefined
   /**
    * After this many failures or crashes, callers get QUORLOCK_REFUSED until `keep` elapses or you call {@link RunOnce.forget}.
    * Default: no limit.
    */
-  maxAttempts?: number | undefined
+  maxAttempts?: number | null | undefined
   /** A description of the worker, at most 256 bytes. Default: the client's setting. */
-  label?: string | undefined
+  label?: string | null | undefined
   /** How long to hold off the next attempt after a failure or crash. Default: 0. */
-  retryAfter?: number | undefined
+  retryAfter?: number | null | undefined
   /** The job counts as running for at least this long. Use it for schedulers whose clocks differ. Default: 0. */
-  atLeastFor?: number | undefined
+  atLeastFor?: number | null | undefined
 }
 
 /** Options of a job whose result is cached as JSON. */
@@ -784,25 +784,25 @@ export class RunOnce<Codec extends 'json' | undefined = undefined> {
  */
 export interface ScheduledJobOptions {
   /** The ticks as the multiples of this period since 1970, in UTC. */
-  every?: number | undefined
+  every?: number | null | undefined
   /** The ticks as a cron expression: five fields, six with the second first, or a name such as `@daily`. */
-  cron?: string | undefined
+  cron?: string | null | undefined
   /** The time zone of `cron`, by its IANA name, such as `Europe/Berlin`. Use that of your scheduler. Default: the machine's. */
-  tz?: string | undefined
+  tz?: string | null | undefined
   /** What a call does while another tick is running: `skip` its own tick, or `wait` for that run to end. Default: `skip`. */
   overlap?: 'skip' | 'wait' | undefined
   /** How often one tick may start, on all machines together. Default: no limit. */
-  maxAttempts?: number | undefined
+  maxAttempts?: number | null | undefined
   /** How long after a failure or crash the same tick may start again. It does not delay other ticks. Default: 0. */
-  retryAfter?: number | undefined
+  retryAfter?: number | null | undefined
   /** How long a crashed run blocks the next. Default: the client's setting, else 30000. */
-  ttl?: number | undefined
+  ttl?: number | null | undefined
   /** How long a call waits for a run on another machine before it skips its tick. Default: the client's setting, else no timeout. */
-  wait?: number | undefined
+  wait?: number | null | undefined
   /** After this long, a run loses its lease, so that another may start. Default: no limit. */
-  maxHold?: number | undefined
+  maxHold?: number | null | undefined
   /** A description of the worker, at most 256 bytes. Default: the client's setting. */
-  label?: string | undefined
+  label?: string | null | undefined
 }
 
 /** Options of {@link ScheduledJob.run}. `signal` cancels the wait for another machine, not a body that has started. */
@@ -938,15 +938,15 @@ export interface Content {
 /** Options of a write. */
 export interface WriteOptions {
   /** The key's new TTL, in milliseconds. By default it keeps its current TTL. */
-  ttl?: number | undefined
+  ttl?: number | null | undefined
 }
 
 /** Options of {@link Atomic.incrementIfAtMost}. */
 export interface CounterOptions {
   /** The initial value if the key does not exist. By default the key must exist. */
-  start?: bigint | number | undefined
+  start?: bigint | number | null | undefined
   /** The TTL in milliseconds of a counter that this call creates. Requires `start`. By default it never expires. */
-  ttl?: number | undefined
+  ttl?: number | null | undefined
 }
 
 /** Options of {@link Atomic.decrementIfAtLeast}. */
@@ -958,15 +958,15 @@ export interface DecrementOptions extends CounterOptions {
 /** Options of {@link Atomic.transaction}. */
 export interface TransactionOptions {
   /** The maximum number of attempts, at least 1. Default: 100. */
-  maxAttempts?: number | undefined
+  maxAttempts?: number | null | undefined
   /** No attempt starts later than this many milliseconds after the first. Default: 10000. */
-  wait?: number | undefined
+  wait?: number | null | undefined
 }
 
 /** Options of {@link Atomic.replace}. */
 export interface ReplaceOptions extends WriteOptions {
   /** Called and awaited after each batch, with the number of items (or bytes, for a string) written so far. */
-  progress?: ((count: number) => unknown) | undefined
+  progress?: ((count: number) => unknown) | null | undefined
 }
 
 /**
@@ -1152,25 +1152,25 @@ export interface RateOptions {
    * The size of the token bucket. The first period after an idle time can allow `burst + limit` tokens; to prevent that, use
    * `strict`. Default: `limit`.
    */
-  burst?: number | undefined
+  burst?: number | null | undefined
   /**
    * How many tokens the client may take in one request, to serve later calls locally. Total use never exceeds the limit, but each
    * client can spend up to `batch - 1` tokens later, on top of a burst. Default: 1.
    */
-  batch?: number | undefined
+  batch?: number | null | undefined
   /**
    * Whether to allow at most `limit` tokens in any window of length `per`. They can still be taken all together. It cannot be
    * combined with `burst` or `batch`, and is counted separately from the non-strict limit of the same name. Default: false.
    */
-  strict?: boolean | undefined
+  strict?: boolean | null | undefined
 }
 
 /** Options of {@link RateLimit.acquire}. */
 export interface TakeOptions {
   /** Timeout in milliseconds. 0 makes one attempt. Default: Infinity. */
-  wait?: number | undefined
+  wait?: number | null | undefined
   /** Cancels the wait and returns the reserved tokens. */
-  signal?: AbortSignal | undefined
+  signal?: AbortSignal | null | undefined
 }
 
 /** A rate limit's decision. Check `allowed`, because the object is always truthy. Times are rounded up to whole milliseconds. */

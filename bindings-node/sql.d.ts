@@ -31,7 +31,7 @@ export interface FencedUpdate {
   /** Your lease's fencing token, `lease.fence`. */
   fence: number | bigint
   /** The name of the token's column. Default: `fence`. */
-  column?: string | undefined
+  column?: string | null | undefined
 }
 
 /**
@@ -72,15 +72,15 @@ export function fencedUpsert(db: SqlDatabase, upsert: FencedUpdate): Promise<tru
 /** The options of {@link fencedTransaction} and {@link claimFence}. */
 export interface ClaimOptions {
   /** Timeout in ms for an earlier transaction to end. Default: the connection's lock timeout, or 10 s if PostgreSQL has none. */
-  wait?: number | undefined
+  wait?: number | null | undefined
   /** Makes PostgreSQL close the connection if this transaction is idle for this many ms. */
-  idleTimeout?: number | undefined
+  idleTimeout?: number | null | undefined
 }
 
 /** The options of {@link pruneFences}. */
 export interface PruneOptions {
   /** The time since a row's last claim, in ms. At least 2 days. Default: 7 days. */
-  olderThan?: number | undefined
+  olderThan?: number | null | undefined
 }
 
 /** The connection on which a transaction runs: one from the pool, or else the handle itself. */

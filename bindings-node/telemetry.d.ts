@@ -6,11 +6,11 @@ export interface InstrumentOptions {
    * Whether to add the lock's name to metrics as the attribute `lock`, or a function that derives the attribute from the name,
    * such as `orders` from `orders/42`. Each value creates a time series. Spans always include the name. Default: false.
    */
-  names?: boolean | ((name: string) => string) | undefined
+  names?: boolean | ((name: string) => string) | null | undefined
   /** Default: the global meter provider, which must already be set. */
-  meterProvider?: MeterProvider | undefined
+  meterProvider?: MeterProvider | null | undefined
   /** Default: the global tracer provider. */
-  tracerProvider?: TracerProvider | undefined
+  tracerProvider?: TracerProvider | null | undefined
 }
 
 /** Starts recording an OpenTelemetry span and metrics for each acquire and lease in this thread. A second call replaces the first. */

@@ -104,7 +104,7 @@ class Client {
     if (body.length > 0) return this.#runOnce(name, options, ...body)
     check('name', name, is.string)
     const { keep, busy, codec, ...rest } = checkOptions(options, types.runOnce)
-    check('keep', keep, is.number)
+    check('keep', options?.keep, is.number)
     return new RunOnce(orThrow(this.#native.runOnce(name, keep, rest)), this.#claim('lock', [name], 1, 1, rest.wait), busy, codec)
   }
 
@@ -157,10 +157,11 @@ class Client {
 
   rateLimit(name, rate) {
     check('name', name, is.string)
-    const { limit, per } = checkOptions(rate, types.rate)
+    const checked = checkOptions(rate, types.rate)
+    const { limit, per } = rate ?? {}
     check('limit', limit, is.whole)
     check('per', per, is.number)
-    return new RateLimit(this, orThrow(this.#native.rateLimit(name, rate)), name)
+    return new RateLimit(this, orThrow(this.#native.rateLimit(name, checked)), name)
   }
 
   stats() {

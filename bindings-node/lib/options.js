@@ -1,5 +1,5 @@
 'use strict'
-// The types of what callers give; values, defaults and limits are the core's. Undefined means: not given.
+// The types of what callers give; values, defaults and limits are the core's. Undefined means: not given. So does null among options.
 const { isGeneratorFunction, isUint8Array } = require('node:util').types
 const { invalid, invalidSecret } = require('./error.js')
 const { unknownOption } = require('./habits.js')
@@ -95,17 +95,28 @@ function checkStrings(parameter, values) {
   return values
 }
 
-// Gives `options` back if each is known and of its type. An unknown one is most likely a slip, and a lock that is
+// Null could be read as none at all here, which is not the default.
+const NOT_NULLABLE = ['overlap', 'busy', 'drain', 'floor', 'n', 'at']
+
+// Gives `options` back, without nulls, if each is known and of its type. An unknown one is most likely a slip, and a lock that is
 // taken without the limit that its caller asked for is worse than an error.
 function checkOptions(options, types) {
   if (options === undefined) return {}
   if (typeof options === 'number' && 'ttl' in types) throw invalid('options', options, `must be an object, such as { ttl: ${options} }`)
   if (typeof options !== 'object' || options === null) throw invalidSecret('options', options, 'must be an object')
+  let checked = options
   for (const name in options) {
     if (!Object.hasOwn(types, name)) throw invalidSecret(name, options[name], unknownOption(name, types))
-    if (options[name] !== undefined) check(name, options[name], types[name])
+    if (options[name] === null && !NOT_NULLABLE.includes(name)) checked = without(name, checked, types)
+    else if (options[name] !== undefined) check(name, options[name], types[name])
   }
-  return options
+  return checked
+}
+
+// A copy, which includes inherited options and those of getters.
+function without(omitted, options, types) {
+  const names = Object.keys(types).filter((name) => name !== omitted && options[name] !== undefined)
+  return Object.fromEntries(names.map((name) => [name, options[name]]))
 }
 
 // A client's options, with the texts of certificates that came as bytes.

@@ -67,7 +67,7 @@ const types = {
 
 function checkUpdate(update) {
   const { column = 'fence', ...given } = checkOptions(update, types)
-  for (const required of ['table', 'set', 'where', 'fence']) check(required, given[required], types[required])
+  for (const required of ['table', 'set', 'where', 'fence']) check(required, update?.[required] === null ? null : given[required], types[required])
   for (const row of ['set', 'where']) {
     for (const [name, value] of Object.entries(given[row])) {
       check(row, name, types.column)

@@ -171,14 +171,14 @@ test('o06_hostile_arguments', async (t) => {
   const bed = await testbed(t)
   const client = connect(t, bed.urls)
   await bed.ask('monitor 0 start')
-  const numbers = [0, -1, -1000n, 0n, NaN, -Infinity, '5', null, 2 ** 53, Number(2n ** 63n - 1n), {}, [], true, Symbol('s')]
+  const numbers = [0, -1, -1000n, 0n, NaN, -Infinity, '5', 2 ** 53, Number(2n ** 63n - 1n), {}, [], true, Symbol('s')]
   for (const ttl of [...numbers, Infinity]) {
     const error = await fails(client.acquire('a', { ttl }), 'QUORLOCK_INVALID')
     assert.match(error.message, /ttl = /)
     await fails(client.tryAcquire('a', { ttl }), 'QUORLOCK_INVALID')
     await fails(client.withLock('a', { ttl }, () => assert.fail()), 'QUORLOCK_INVALID')
   }
-  for (const wait of [-1.5, NaN, '5', null, -1000n, -Infinity, {}]) {
+  for (const wait of [-1.5, NaN, '5', -1000n, -Infinity, {}]) {
     assert.match((await fails(client.acquire('a', { wait }), 'QUORLOCK_INVALID')).message, /wait = /)
   }
   for (const maxHold of numbers) await fails(client.acquire('a', { maxHold }), 'QUORLOCK_INVALID')

@@ -265,7 +265,7 @@ test('what is wrong is told by its name and value, before anything is sent', asy
     [() => client.election('sched').campaign({ wait: 5 }), 'wait = 5'],
     [() => client.runOnce('nightly', { keep: 1 }, undefined), 'body = undefined'],
     [() => client.runOnce('nightly', {}, () => {}), 'keep = undefined'],
-    [() => client.runOnce('nightly', { keep: 1 }).run(() => {}, { signal: null }), 'signal = null'],
+    [() => client.runOnce('nightly', { keep: 1 }).run(() => {}, { signal: 5 }), 'signal = 5'],
   ]
   for (const [call, text] of rejected) {
     const { message } = await fails(call(), 'QUORLOCK_INVALID')

@@ -157,7 +157,7 @@ impl Client {
     }
 
     fn ping(&self, timeout: Bound<'_, PyAny>) -> PyResult<Call> {
-        let timeout = convert::optional_duration("timeout", &timeout)?.unwrap_or(quorlock::bridge::PING_TIMEOUT);
+        let timeout = convert::finite_timeout(&timeout)?.unwrap_or(quorlock::bridge::PING_TIMEOUT);
         let client = self.0.clone();
         Ok(Call::new(async move { client.ping(timeout).await }, |py, servers| {
             let rows = servers.into_iter().map(|server| {

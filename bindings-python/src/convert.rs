@@ -1,6 +1,7 @@
 //! Converts Python values to the core's. A wrong type is an Invalid error that names the parameter, like any other wrong value.
 //!
 //! The Python half passes `...` (Ellipsis) for an omitted argument, because `None` has its own meaning (`wait=None` is no timeout).
+//! Where it has none, an option that is `None` counts as omitted too.
 
 use crate::errors;
 use pyo3::intern;
@@ -22,12 +23,16 @@ fn invalid_type(parameter: &str, value: &Bound<'_, PyAny>, expected: &str) -> Py
     errors::to_python(value.py(), Error::invalid(parameter, shown, format_args!("must be {expected}")))
 }
 
-/// Calls `read` unless the argument was omitted.
+fn is_omitted(value: &Bound<'_, PyAny>) -> bool {
+    value.is(value.py().Ellipsis())
+}
+
+/// Calls `read` unless the option was omitted or is `None`.
 fn unless_omitted<'py, T>(
     value: &Bound<'py, PyAny>,
     read: impl FnOnce(&Bound<'py, PyAny>) -> PyResult<T>,
 ) -> PyResult<Option<T>> {
-    if value.is(value.py().Ellipsis()) { Ok(None) } else { read(value).map(Some) }
+    if value.is_none() || is_omitted(value) { Ok(None) } else { read(value).map(Some) }
 }
 
 /// Seconds (an int or a float) or a timedelta.
@@ -59,7 +64,12 @@ pub fn duration_or_none(parameter: &str, value: &Bound<'_, PyAny>) -> PyResult<O
 
 /// The `wait` option, where `None` means no timeout.
 pub fn wait(value: &Bound<'_, PyAny>) -> PyResult<Option<Wait>> {
-    unless_omitted(value, |value| Ok(duration_or_none("wait", value)?.map_or(Wait::Forever, Wait::For)))
+    if value.is_none() { Ok(Some(Wait::Forever)) } else { Ok(optional_duration("wait", value)?.map(Wait::For)) }
+}
+
+/// A timeout that cannot be turned off. `None` is refused, because it would read as no timeout.
+pub fn finite_timeout(value: &Bound<'_, PyAny>) -> PyResult<Option<Duration>> {
+    if is_omitted(value) { Ok(None) } else { duration("timeout", value).map(Some) }
 }
 
 /// A lock's options as Python passes them: `ttl`, `wait`, `renew`, `max_hold`, `label`.

@@ -239,7 +239,7 @@ def test_invalid_uses_are_refused(client: Client) -> None:
         client.semaphore("pool", 2, reentrant=True)  # type: ignore[arg-type]
 
 
-@pytest.mark.parametrize("value", ["no", 0, 1, None])
+@pytest.mark.parametrize("value", ["no", 0, 1])
 def test_acquire_rejects_a_reentrant_that_is_no_bool(client: Client, url: str, value: bool) -> None:
     async def main() -> None:
         async with AsyncClient(url) as async_client:

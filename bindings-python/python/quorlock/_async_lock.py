@@ -16,11 +16,11 @@ from ._open_blocks import origin
 from ._scope import Scope
 
 
-async def acquire_lease(lock: _quorlock.Lock, reentrant: bool) -> "AsyncLease":
+async def acquire_lease(lock: _quorlock.Lock, reentrant: bool | None) -> "AsyncLease":
     """Acquire `lock`. If the lease is freed before the caller marks it as `kept`, it is released."""
     _events.ensure_listening()
     native = None
-    if reentrant is not False:
+    if reentrant is not False and reentrant is not None:
         check_reentrant(reentrant)
         native = _reentrant.reenter(lock, waits=True)
     lease = AsyncLease(await _observer.awaited(lock.name, run(lock.acquire(_blocks.around()))) if native is None else native)
@@ -150,12 +150,12 @@ class AsyncRwLock(BaseRwLock):
     def read(
         self,
         *,
-        ttl: Duration | EllipsisType = ...,
+        ttl: Duration | None | EllipsisType = ...,
         wait: Duration | None | EllipsisType = ...,
-        renew: bool | EllipsisType = ...,
+        renew: bool | None | EllipsisType = ...,
         max_hold: Duration | None = None,
         label: str | None = None,
-        reentrant: bool = False,
+        reentrant: bool | None = False,
         within: BaseLease | None = None,
         **unknown: Never,
     ) -> AsyncLock:
@@ -186,12 +186,12 @@ class AsyncRwLock(BaseRwLock):
     def write(
         self,
         *,
-        ttl: Duration | EllipsisType = ...,
+        ttl: Duration | None | EllipsisType = ...,
         wait: Duration | None | EllipsisType = ...,
-        renew: bool | EllipsisType = ...,
+        renew: bool | None | EllipsisType = ...,
         max_hold: Duration | None = None,
         label: str | None = None,
-        reentrant: bool = False,
+        reentrant: bool | None = False,
         within: BaseLease | None = None,
         **unknown: Never,
     ) -> AsyncLock:

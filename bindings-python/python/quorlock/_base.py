@@ -18,7 +18,7 @@ Duration: TypeAlias = float | timedelta
 """Seconds (an int or a float) or a timedelta."""
 
 LockOptions: TypeAlias = tuple[
-    Duration | EllipsisType, Duration | None | EllipsisType, bool | EllipsisType, Duration | None, str | None
+    Duration | None | EllipsisType, Duration | None | EllipsisType, bool | None | EllipsisType, Duration | None, str | None
 ]
 """How the native module takes a lock's options: `ttl`, `wait`, `renew`, `max_hold`, `label`."""
 
@@ -136,22 +136,22 @@ class BaseClient(ProcessBound):
         self,
         urls: str | UrlObject | Iterable[str | UrlObject],
         *,
-        ttl: Duration | EllipsisType = ...,
+        ttl: Duration | None | EllipsisType = ...,
         wait: Duration | None | EllipsisType = ...,
         label: str | None = None,
-        server_timeout: Duration | EllipsisType = ...,
-        drift: float | EllipsisType = ...,
-        prefix: str | EllipsisType = ...,
-        exact_keys: bool | EllipsisType = ...,
-        claim_window: Duration | EllipsisType = ...,
-        max_ttl: Duration | EllipsisType = ...,
-        keep_fence: Duration | EllipsisType = ...,
-        restart_guard: bool | EllipsisType = ...,
-        confirm_replicas: int | EllipsisType = ...,
+        server_timeout: Duration | None | EllipsisType = ...,
+        drift: float | None | EllipsisType = ...,
+        prefix: str | None | EllipsisType = ...,
+        exact_keys: bool | None | EllipsisType = ...,
+        claim_window: Duration | None | EllipsisType = ...,
+        max_ttl: Duration | None | EllipsisType = ...,
+        keep_fence: Duration | None | EllipsisType = ...,
+        restart_guard: bool | None | EllipsisType = ...,
+        confirm_replicas: int | None | EllipsisType = ...,
         ca_file: str | bytes | PathLike[str] | None = None,
         client_cert: str | bytes | PathLike[str] | None = None,
         client_key: str | bytes | PathLike[str] | None = None,
-        tls_verify: bool | EllipsisType = ...,
+        tls_verify: bool | None | EllipsisType = ...,
         username: str | None = None,
         password: str | None = None,
         password_file: str | PathLike[str] | None = None,
@@ -226,9 +226,9 @@ class BaseClient(ProcessBound):
         return f"<quorlock.{type(self).__name__} {state}{' '.join(self._native.addresses)}>"
 
 
-def check_reentrant(reentrant: bool) -> None:
-    """Raise InvalidArgumentError unless `reentrant` is a bool."""
-    if not isinstance(reentrant, bool):
+def check_reentrant(reentrant: bool | None) -> None:
+    """Raise InvalidArgumentError unless `reentrant` is a bool or None."""
+    if not isinstance(reentrant, bool | None):
         raise InvalidArgumentError(f"reentrant = {excerpt(reentrant)}: must be True or False")
 
 
@@ -251,7 +251,7 @@ class BaseLock(Named[_quorlock.Lock], Generic[Owner, L]):
 
     __slots__ = ("_leases", "_reentrant")
 
-    def __init__(self, native: _quorlock.Lock, reentrant: bool = False, within: "BaseLease | None" = None) -> None:
+    def __init__(self, native: _quorlock.Lock, reentrant: bool | None = False, within: "BaseLease | None" = None) -> None:
         if reentrant is not False:
             check_reentrant(reentrant)
         self._native = native if within is None else nest(native, within)

@@ -14,10 +14,10 @@ from ._info import Holder, holder
 from ._open_blocks import FORWARDERS, origin
 
 
-def acquire_lease(lock: _quorlock.Lock, reentrant: bool) -> "Lease":
+def acquire_lease(lock: _quorlock.Lock, reentrant: bool | None) -> "Lease":
     """Acquire `lock`. If the lease is freed before the caller marks it as `kept`, it is released."""
     _events.ensure_listening()
-    if reentrant is False:
+    if reentrant is False or reentrant is None:
         return Lease(_blocked_loop.wait(lock, lock.acquire))
     check_reentrant(reentrant)
     lease = Lease(_reentrant.reenter(lock, waits=True) or _blocked_loop.wait(lock, lock.acquire))
@@ -139,12 +139,12 @@ class RwLock(BaseRwLock):
     def read(
         self,
         *,
-        ttl: Duration | EllipsisType = ...,
+        ttl: Duration | None | EllipsisType = ...,
         wait: Duration | None | EllipsisType = ...,
-        renew: bool | EllipsisType = ...,
+        renew: bool | None | EllipsisType = ...,
         max_hold: Duration | None = None,
         label: str | None = None,
-        reentrant: bool = False,
+        reentrant: bool | None = False,
         within: BaseLease | None = None,
         **unknown: Never,
     ) -> Lock:
@@ -175,12 +175,12 @@ class RwLock(BaseRwLock):
     def write(
         self,
         *,
-        ttl: Duration | EllipsisType = ...,
+        ttl: Duration | None | EllipsisType = ...,
         wait: Duration | None | EllipsisType = ...,
-        renew: bool | EllipsisType = ...,
+        renew: bool | None | EllipsisType = ...,
         max_hold: Duration | None = None,
         label: str | None = None,
-        reentrant: bool = False,
+        reentrant: bool | None = False,
         within: BaseLease | None = None,
         **unknown: Never,
     ) -> Lock:
