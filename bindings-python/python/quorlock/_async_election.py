@@ -11,6 +11,7 @@ from ._election import BaseElection, leader, tells_of_loss
 from ._errors import LockLostError
 from ._info import LockInfo
 from ._loop import run
+from ._pending_lease import enterable
 
 R = TypeVar("R")
 
@@ -20,8 +21,11 @@ class AsyncElection(BaseElection):
 
     __slots__ = ()
 
+    @enterable
     async def campaign(self) -> AsyncLease:
         """Wait to become the leader. Candidates are served in FIFO order.
+
+        Await the call, or write `async with election.campaign() as term`, which resigns at the end of the block.
 
         Returns:
             The lease for this term. Release it to resign.

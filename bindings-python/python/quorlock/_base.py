@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from datetime import timedelta
 from os import PathLike
 from types import EllipsisType
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, NoReturn, Protocol, Self, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, Literal, NoReturn, Protocol, Self, TypeAlias, TypeVar
 
 from . import _events, _from_redis, _habits, _quorlock
 from ._blocks import Block
@@ -343,7 +343,7 @@ class BaseLease(ProcessBound):
         return self._native.lost_reason is not None
 
     @property
-    def lost_reason(self) -> str | None:
+    def lost_reason(self) -> Literal["expired", "taken", "max_hold", "closed"] | None:
         """Why the lease was lost (`expired`, `taken`, `max_hold` or `closed`), or None if it was not."""
         return self._native.lost_reason
 

@@ -4,13 +4,15 @@ import json
 import logging
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
-from typing import Any, Literal, NamedTuple, ParamSpec, Protocol, TypeAlias
+from typing import Any, Concatenate, Literal, NamedTuple, ParamSpec, Protocol, Self, TypeAlias, TypeVar, overload
 
 from . import _codec, _quorlock
 from ._base import Named
 from ._errors import DeadlockError, LockBusyError, ResultNotStoredError
 
 P = ParamSpec("P")
+Q = ParamSpec("Q")
+S = TypeVar("S")
 logger = logging.getLogger("quorlock")
 
 
@@ -69,6 +71,15 @@ class JobFunction(Protocol[P]):
     __qualname__: str
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> Any: ...
+    @overload
+    def __get__(  # type: ignore[misc]  # a class method
+        self: Callable[Concatenate[type[S], Q], Any], instance: None, owner: type[S]
+    ) -> Callable[..., Any]: ...
+    @overload
+    def __get__(self, instance: None, owner: Any = None) -> Self: ...
+    @overload
+    def __get__(self: Callable[Concatenate[S, Q], Any], instance: S, owner: Any = None) -> Callable[Q, Any]: ...
+    @overload
     def __get__(self, instance: Any, owner: Any = None) -> Callable[..., Any]: ...
     def attempt(self, *args: P.args, **kwargs: P.kwargs) -> JobOutcome:
         """Call the function, and also report whether the job ran now, had already run, or was skipped."""
@@ -81,6 +92,15 @@ class AsyncJobFunction(Protocol[P]):
     __qualname__: str
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, Any]: ...
+    @overload
+    def __get__(  # type: ignore[misc]  # a class method
+        self: Callable[Concatenate[type[S], Q], Any], instance: None, owner: type[S]
+    ) -> Callable[..., Coroutine[Any, Any, Any]]: ...
+    @overload
+    def __get__(self, instance: None, owner: Any = None) -> Self: ...
+    @overload
+    def __get__(self: Callable[Concatenate[S, Q], Any], instance: S, owner: Any = None) -> Callable[Q, Coroutine[Any, Any, Any]]: ...
+    @overload
     def __get__(self, instance: Any, owner: Any = None) -> Callable[..., Coroutine[Any, Any, Any]]: ...
     def attempt(self, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, JobOutcome]:
         """Call the function, and also report whether the job ran now, had already run, or was skipped."""

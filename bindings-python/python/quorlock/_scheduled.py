@@ -6,7 +6,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import UTC, datetime, tzinfo
-from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, Protocol, Self, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, Generic, Literal, ParamSpec, Protocol, Self, TypeAlias, TypeVar, overload
 
 from . import _quorlock
 from ._base import BaseLease, Named, ProcessBound
@@ -21,6 +21,8 @@ if TYPE_CHECKING:
     from ._decorators import EitherLease
 
 P = ParamSpec("P")
+Q = ParamSpec("Q")
+S = TypeVar("S")
 R_co = TypeVar("R_co", covariant=True)
 
 SkipRow: TypeAlias = tuple[float, Literal["done", "overlap", "busy", "retry_after", "max_attempts"], RecordRow]
@@ -102,6 +104,15 @@ class ScheduledFunction(Protocol[P, R_co]):
     __qualname__: str
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R_co | None: ...
+    @overload
+    def __get__(  # type: ignore[misc]  # a class method
+        self: Callable[Concatenate[type[S], Q], Any], instance: None, owner: type[S]
+    ) -> Callable[..., R_co | None]: ...
+    @overload
+    def __get__(self, instance: None, owner: Any = None) -> Self: ...
+    @overload
+    def __get__(self: Callable[Concatenate[S, Q], Any], instance: S, owner: Any = None) -> Callable[Q, R_co | None]: ...
+    @overload
     def __get__(self, instance: Any, owner: Any = None) -> Callable[..., R_co | None]: ...
     def attempt(self, *args: P.args, **kwargs: P.kwargs) -> TickOutcome[R_co]:
         """Call the function, and also report its tick, and whether it ran or why it was skipped."""
@@ -117,6 +128,15 @@ class AsyncScheduledFunction(Protocol[P, R_co]):
     __qualname__: str
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, R_co | None]: ...
+    @overload
+    def __get__(  # type: ignore[misc]  # a class method
+        self: Callable[Concatenate[type[S], Q], Any], instance: None, owner: type[S]
+    ) -> Callable[..., Coroutine[Any, Any, R_co | None]]: ...
+    @overload
+    def __get__(self, instance: None, owner: Any = None) -> Self: ...
+    @overload
+    def __get__(self: Callable[Concatenate[S, Q], Any], instance: S, owner: Any = None) -> Callable[Q, Coroutine[Any, Any, R_co | None]]: ...
+    @overload
     def __get__(self, instance: Any, owner: Any = None) -> Callable[..., Coroutine[Any, Any, R_co | None]]: ...
     def attempt(self, *args: P.args, **kwargs: P.kwargs) -> Coroutine[Any, Any, TickOutcome[R_co]]:
         """Call the function, and also report its tick, and whether it ran or why it was skipped."""
