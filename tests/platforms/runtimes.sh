@@ -1,6 +1,7 @@
 #!/bin/bash
 # Runs the conformance scenarios and the tests of exits and lost leases on Python 3.14, Node.js 24, Bun and Deno, with the built packages.
-# Usage: DIST=target/dist/PROFILE tests/platforms/runtimes.sh [python|node|bun|deno|processes]...
+# The tests of asyncio's cancellation, which changes with each Python version, also run on 3.12 and 3.13.
+# Usage: DIST=target/dist/PROFILE tests/platforms/runtimes.sh [python|asyncio|node|bun|deno|processes]...
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 export RUNTIMES=$PWD/target/runtimes QUORLOCK_TESTBED=$PWD/target/ci/quorlock-testbed
@@ -12,17 +13,24 @@ export PYTHONPYCACHEPREFIX=$PWD/target/runtimes/pycache
 python=$RUNTIMES/python-3.14/bin/python
 package=$RUNTIMES/js/bindings-node
 
+# With the system's 3.11, these are all the supported versions.
+pythons=(3.12.15 3.13.16 3.14.8)
+
+install_python() {
+    local minor=${1%.*}
+    tools/conda.sh "$RUNTIMES/python-$minor" "python ==$1" "python_abi $minor.* *_cp${minor/./}" pip
+    local pip=("$RUNTIMES/python-$minor/bin/python" -m pip install --quiet --disable-pip-version-check --root-user-action ignore --no-compile)
+    grep -hE '^(pytest|redis|greenlet|trio|anyio|uvloop)' bindings-python/requirements-*.txt | xargs "${pip[@]}"
+    "${pip[@]}" --force-reinstall "$DIST"/quorlock-*.whl
+}
+
 install() {
-    tools/conda.sh "$RUNTIMES/python-3.14" 'python ==3.14.8 *_cp314' pip
+    for version in "${pythons[@]}"; do install_python "$version"; done
     tools/conda.sh "$RUNTIMES/node-24" 'nodejs ==24.16.0'
     tools/conda.sh "$RUNTIMES/deno" 'deno ==2.8.0'
     # This is Bun's own package. conda-forge's build of 1.3.11 crashes whenever a worker thread ends, even an empty one.
     npm install --prefix "$RUNTIMES/bun" --ignore-scripts --no-audit --no-fund --loglevel=error \
         "binary@npm:@oven/bun-linux-$(uname -m | sed s/x86_64/x64/)@1.5.0"
-
-    local pip=("$python" -m pip install --quiet --disable-pip-version-check --root-user-action ignore --no-compile)
-    grep -hE '^(pytest|redis|greenlet|trio)' bindings-python/requirements-*.txt | xargs "${pip[@]}"
-    "${pip[@]}" --force-reinstall "$DIST"/quorlock-*.whl
 
     # The tests find the package and the scenarios by relative paths, so the tarball is unpacked into the repository's layout.
     rm -rf "$RUNTIMES/js" && mkdir -p "$package" "$RUNTIMES/js/tests"
@@ -37,13 +45,20 @@ pytest() { env --default-signal "$python" -m pytest -q -c bindings-python/pyproj
 on_python() {
     pytest -n 2 bindings-python/tests/test_{conformance,exit,deadlock_detection,current_lease,reentrant,threads}.py -k 'not test_conformance_on_a_'
 }
+on_asyncio() {
+    for version in "${pythons[@]}"; do
+        python=$RUNTIMES/python-${version%.*}/bin/python
+        "$python" --version
+        pytest bindings-python/tests/test_{cancellation,open_blocks,bodies,campaign_block,election}.py
+    done
+}
 on_node() { cd "$package" && "$RUNTIMES/node-24/bin/node" --test --test-reporter=tap --test-timeout=900000 tests/conformance.test.js; }
 on_bun() { cd "$package" && "$RUNTIMES/bun/node_modules/binary/bin/bun" test --timeout 120000 ./tests/conformance.test.js; }
 on_deno() { cd "$package" && "$RUNTIMES/deno/bin/deno" test --allow-all --no-check tests/conformance.test.js; }
 on_processes() { PYTHONPATH=bindings-python/tests pytest tests/platforms/runtimes_processes.py; }
 
 install
-[ $# -gt 0 ] || set -- python node bun deno processes
+[ $# -gt 0 ] || set -- python asyncio node bun deno processes
 # The parts spend most of their time waiting, so they run concurrently.
 trap 'kill 0' INT
 declare -A jobs
