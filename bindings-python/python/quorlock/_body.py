@@ -99,6 +99,8 @@ def has_run(returned: T, body: Callable[..., Any], *, awaited: bool = False, com
     return returned
 
 
-@functools.lru_cache(maxsize=1024)
-def _warn_once(function: str, kind: str) -> None:
+def _warn(function: str, kind: str) -> None:
     _logger.warning("the body returned unfinished work, which is not protected: finish it in the body (%s returned a %s)", function, kind)
+
+
+_warn_once: Callable[[str, str], None] = functools.lru_cache(maxsize=1024)(_warn)

@@ -8,8 +8,9 @@ released once the count proves that its block is over.
 import logging
 import threading
 import weakref
+from dataclasses import dataclass
 from types import CodeType, FrameType
-from typing import TYPE_CHECKING, Generic, NamedTuple, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Generic, TypeAlias, TypeVar
 
 from ._blocks import around
 from ._errors import QuorlockError, attach
@@ -18,7 +19,7 @@ if TYPE_CHECKING:
     from ._base import BaseLease
 
 L = TypeVar("L", bound="BaseLease")
-Origin: TypeAlias = "weakref.ref[object] | tuple[int, CodeType, int] | None"
+Origin: TypeAlias = weakref.ref[object] | tuple[int, CodeType, int] | None
 """An ExitStack's callbacks, or the id, code and position of a frame."""
 
 FORWARDERS = frozenset(["__enter__", "__exit__", "__aenter__", "__aexit__", "enter_context", "enter_async_context"])
@@ -44,7 +45,8 @@ def _is_same(entry: Origin, end: Origin) -> bool:
     return isinstance(entry, weakref.ref) and isinstance(end, weakref.ref) and entry() is end()
 
 
-class Exit(NamedTuple, Generic[L]):
+@dataclass(slots=True)
+class Exit(Generic[L]):
     """What an `__exit__` must do."""
 
     own: L | None

@@ -9,7 +9,7 @@ import gc
 from collections.abc import Iterator
 from typing import Any, TypeAlias, TypeGuard
 
-Task: TypeAlias = "asyncio.Task[Any]"
+Task: TypeAlias = asyncio.Task[Any]
 
 _AWAITS = {"coroutine": "cr_await", "async_generator": "ag_await", "generator": "gi_yieldfrom"}
 # These have no attribute for the coroutine or generator that they drive.
