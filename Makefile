@@ -37,4 +37,4 @@ help: ## list the targets
 
 # In this order, because a rule needs the variables in its first line to be defined already.
 include $(patsubst %,make/%.mk,setup packages release demo test lint test-rust \
-  test-sim test-python test-node test-c java test-platforms test-products test-compatibility docs bench)
+  test-sim test-python test-node test-c java test-platforms test-products test-recipes test-compatibility docs bench)

@@ -13,7 +13,7 @@ TIMING := timing
 # The parts that `make test-all` adds.
 SLOW := python-slow node-slow outside-slow rust-slow model
 # These run one at a time, because they replace or install the libraries in target/ci.
-INSTALLING := faults c-slow compatibility-slow java demo examples bench worker-threads free-threaded runtimes
+INSTALLING := faults c-slow compatibility-slow java demo examples recipes bench worker-threads free-threaded runtimes
 # These have no deadlines.
 COMPUTING := sim mutants platforms default-features docs git-url workflows compatibility-rust
 PACKAGING := cross-build windows-build packages

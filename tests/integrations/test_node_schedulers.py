@@ -18,10 +18,10 @@ REPORT = "console.log('report', run.tick, 'since', run.lastTick)"
 def machines(start, tmp_path):
     """Starts a page's program twice, with `work` before its report. It fires every second, but only in the page's time zone."""
 
-    def machines(name, work, *other_changes):
+    def machines(name, work):
         hour = datetime.now(ZoneInfo("Europe/Berlin")).hour
         hours = ",".join(str((hour + later) % 24) for later in range(3))
-        changes = [("'0 3 * * *'", f"'* * {hours} * * *'"), (REPORT, f"{work}\n{REPORT}"), *other_changes]
+        changes = [("'0 3 * * *'", f"'* * {hours} * * *'"), (REPORT, f"{work}\n{REPORT}")]
         page = write_page(f"frameworks/{name}", tmp_path, 8000, changes)
         *builds, command = commands(page[page.rindex("```sh\n") :])
         for build in builds:
@@ -54,17 +54,3 @@ def test_each_tick_succeeds_once_and_an_error_ends_no_process(name, machines, cl
     assert client.job_record("report").last_success.attempt == 2
     assert "no data yet" in repr(both)
     assert [machine.process.poll() for machine in both] == [None, None]
-
-
-def test_nestjs_lets_a_running_job_finish_on_sigterm(machines, client):
-    work = "await new Promise((resolve) => { process.stdin.once('data', resolve); console.log('working') })"
-    close = "return this.close({ drain: 20_000 })"
-    both = machines("nestjs", work, (close, f"console.log('draining')\n{close}"))
-    (runner,) = eventually(lambda: [machine for machine in both if "working" in machine.out], both.__repr__)
-    (standby,) = (machine for machine in both if machine is not runner)
-    standby.kill()
-    runner.process.terminate()
-    runner.expect("draining")
-    runner.type("finish\n")
-    runner.exits(None)
-    assert client.job_record("report").last_success.attempt == 1

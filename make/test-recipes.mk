@@ -1,0 +1,20 @@
+# The server and worker recipes of the manual, on their real hosts.
+
+RECIPE_LIBRARIES := $(TARGET)/recipes
+
+# Where the crates are that the Rust recipes link. The flags are those of examples/test.py, so that both share one build.
+$(RECIPE_LIBRARIES)/cargo.json: $(CORE)
+	@mkdir -p $(@D)
+	cargo build --profile ci -p quorlock-examples -p workspace-hack --config profile.ci.package.quorlock.opt-level=0 \
+	  --lib --message-format=json-render-diagnostics >$@
+
+$(RECIPE_LIBRARIES)/jars/.$(PROFILE): $(DIST)/.jar tests/recipes/pom.xml
+	@rm -rf $(@D)
+	mvn --batch-mode --quiet -f tests/recipes/pom.xml dependency:copy-dependencies -DoutputDirectory=$(abspath $(@D))
+	cp $(DIST)/*.jar $(@D)
+	@touch $@
+
+# The events mostly wait, so several recipes run at a time. Without bytecode files, every process would compile its framework.
+.PHONY: test-recipes
+test-recipes: setup-java setup-sqlite $(PYTEST_NEEDS) $(TARGET)/integrations/.$(PROFILE) $(BUILT)/libquorlock.so $(RECIPE_LIBRARIES)/cargo.json $(RECIPE_LIBRARIES)/jars/.$(PROFILE) ## take every server and worker recipe of the manual through five events (RECIPES='fastapi or express')
+	PROFILE=$(PROFILE) PYTHONDONTWRITEBYTECODE= $(PYTEST) -n 6 tests/recipes $(if $(RECIPES),-k '$(RECIPES)')

@@ -1,0 +1,52 @@
+"""Every recipe survives every event, and every recipe of the manual has a row."""
+
+import re
+
+import pytest
+from bed import ROOT
+
+from .builds import build
+from .deployment import Deployment
+from .events import EVENTS, sigint
+from .judge import Failure
+from .rows import RECIPES
+
+pytestmark = pytest.mark.slow
+
+SERVICE = re.compile(r"SIGTERM|SignalKind|ShutdownHook|\.listen\(|FastAPI\(|while True|while \(true\)|while \(?term\.held|election_campaign")
+"""What gives a code block away as a server or a worker."""
+
+
+@pytest.mark.parametrize("name", RECIPES)
+def test_a_recipe_survives_every_event(name, tmp_path, start, record_property):
+    recipe = RECIPES[name]
+    command = build(recipe, tmp_path, start)
+    pending = [*EVENTS, *[sigint] * recipe.sigint]
+    verdicts, failures = {}, []
+    # The same processes go through all events, so the stop also shows what an earlier event has left in them.
+    while pending:
+        with Deployment(recipe, tmp_path) as deployment:
+            try:
+                deployment.launch(command, start)
+                while pending and not deployment.instances[0].was_signalled:
+                    pending[0](deployment)
+                    verdicts[pending.pop(0).__name__] = "ok"
+            except Failure as failure:
+                event = pending.pop(0).__name__
+                verdicts[event] = failure.verdict.upper()
+                failures.append(f"=== {event}: {failure}\n{deployment}")
+    record_property("recipe", (name, verdicts))
+    if failures:
+        pytest.fail("\n".join(failures), pytrace=False)
+
+
+def test_every_framework_page_has_a_row():
+    pages = {f"frameworks/{path.stem}" for path in (ROOT / "docs/frameworks").glob("*.md")}
+    assert pages - {recipe.page for recipe in RECIPES.values()} == {"frameworks/test-runners"}
+
+
+def test_every_server_and_worker_in_the_manual_has_a_row():
+    for path in (ROOT / "docs").rglob("*.md"):
+        placeholders = [recipe.work[0] for recipe in RECIPES.values() if path == ROOT / f"docs/{recipe.page}.md"]
+        for block in filter(SERVICE.search, re.findall(r"(?ms)^```\w[^\n]*\n(.*?)^```$", path.read_text())):
+            assert any(placeholder in block for placeholder in placeholders), f"rows.py has no row for this block of {path.name}:\n{block}"

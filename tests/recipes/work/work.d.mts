@@ -1,0 +1,1 @@
+export function step(fence: number): Promise<boolean>

@@ -1,0 +1,13 @@
+// See work.py.
+import { appendFileSync, existsSync } from 'node:fs'
+import { setTimeout as sleep } from 'node:timers/promises'
+
+const log = (fence, what) => appendFileSync('journal', `${process.env.INSTANCE} ${fence} ${what}\n`)
+
+export async function step(fence) {
+  log(fence, 'step')
+  await sleep(25)
+  const finished = existsSync('finish')
+  if (finished) log(fence, 'done')
+  return !finished
+}
