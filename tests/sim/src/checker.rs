@@ -1,11 +1,13 @@
 //! Checks a history, and reports the first violation that has no excuse. A verdict starts with the name of its rule.
 
+mod closing;
 mod job_lock;
 mod leases;
 mod maintenance;
 mod primitives;
 mod recovery;
 mod scripts;
+mod timing;
 mod waiting;
 
 use crate::clock::Us;
@@ -58,7 +60,13 @@ pub fn check(plan: Plan, history: &History) -> Verdict {
         _ => [leases::RULES, maintenance::RULES, recovery::RULES, scripts::RULES, waiting::RULES, primitives::RULES]
             .concat(),
     };
-    rules.into_iter().filter_map(|rule| rule(&trace).err()).min().map_or(Ok(()), Err)
+    rules
+        .iter()
+        .chain(timing::RULES)
+        .chain(closing::RULES)
+        .filter_map(|rule| rule(&trace).err())
+        .min()
+        .map_or(Ok(()), Err)
 }
 
 type Rules = &'static [fn(&Trace) -> Verdict];
@@ -130,7 +138,7 @@ impl Mode {
         matches!(self, Mode::Exclusive | Mode::Transfer { reads: false })
     }
 
-    fn is_transfer(self) -> bool {
+    pub fn is_transfer(self) -> bool {
         matches!(self, Mode::Transfer { .. })
     }
 }

@@ -186,14 +186,13 @@ impl World {
                 self.excuse(Guarantee::LossNotification, lasts);
             }
             Kind::Kill => {
-                let instance = machine.instance;
                 self.kill(process);
                 // Half of the time its machine dies too, and the servers notice only by the keepalive.
                 lasts = Us::from(random % 2) * KEEPALIVE + plan.latency;
                 for id in self.connections_where(|it| it.process == process) {
                     after(lasts, move |world| world.close(id));
                 }
-                self.boot(instance);
+                self.replace_process(process);
             }
             Kind::Join => {
                 let instance = self.machines.iter().map(|machine| machine.instance).max().expect("one") + 1;

@@ -109,6 +109,8 @@ pub enum End {
     Lost,
     /// The lease expired as planned, and its holder was notified.
     Expired,
+    /// The lease has outlasted a drain, and its holder has now stopped working.
+    Closed,
     /// The lease was exported or downgraded.
     Transferred,
     /// Its process was killed, or has abandoned the lease.

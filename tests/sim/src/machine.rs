@@ -8,7 +8,7 @@ use crate::world::{World, until, with};
 use crate::{network, workers};
 use fastrand::Rng;
 use futures_util::future::BoxFuture;
-use quorlock::{Lease, sim};
+use quorlock::{Lease, LostReason, sim};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -19,7 +19,7 @@ use tokio::io::DuplexStream;
 use tokio::task::spawn_local;
 
 pub struct Machine {
-    /// The process's number in the plan. A process that replaces a killed one has the same number.
+    /// The process's number in the plan. A process that replaces another has the same number.
     pub instance: usize,
     pub system: &'static System,
     pub core: sim::Process,
@@ -32,6 +32,7 @@ pub struct Machine {
     pub partitioned_until: [Us; 5],
     /// For each server: until when it rejects the process's password.
     pub rejected: [Us; 5],
+    /// How many of the program's tasks have not ended.
     pub workers: usize,
     /// Calls that are in progress or hold a lease, with the deadlines that were last recorded.
     pub calls: BTreeMap<Call, (Weak<Lease>, [u64; 2])>,
@@ -68,13 +69,35 @@ impl Machine {
     pub fn has_workers(&self) -> bool {
         self.workers > 0
     }
+
+    /// Returns the last recorded deadline of this call's lease, in true time.
+    pub fn last_deadline(&self, call: Call) -> Us {
+        let earliest = self.calls[&call].1.into_iter().filter(|deadline| *deadline > 0).min().unwrap_or_default();
+        self.system.clock.true_time_of((earliest / 1000) as Us)
+    }
 }
 
 impl World {
     /// Starts a process with its workers.
     pub fn boot(&mut self, instance: usize) {
         let process = self.start_process(instance);
-        workers::of(self.plan, process).for_each(|worker| self.machines[process].core.spawn(worker));
+        for task in workers::of(self.plan, process) {
+            self.machines[process].workers += 1;
+            if self.plan.closes {
+                // `close` tells holders from other callers by their tokio tasks.
+                spawn_local(run_in(process, task));
+            } else {
+                self.machines[process].core.spawn(task);
+            }
+        }
+    }
+
+    /// Starts the successor of a process, unless it has one.
+    pub fn replace_process(&mut self, process: usize) {
+        let instance = self.machines[process].instance;
+        if self.machines[process + 1..].iter().all(|later| later.instance != instance) {
+            self.boot(instance);
+        }
     }
 
     /// Starts a process that runs nothing yet, and returns its number.
@@ -86,7 +109,6 @@ impl World {
         let system = &*Box::leak(Box::new(System { process, clock, stepped: Cell::new(0), rng: RefCell::new(rng) }));
         let core = sim::Process::on(system);
         let (paused_until, pending_faults, slow, partitioned_until, rejected, calls) = Default::default();
-        let workers = self.plan.workers;
         spawn_local(tokio::task::unconstrained(run(process, core)));
         self.machines.push(Machine {
             instance,
@@ -97,7 +119,7 @@ impl World {
             slow,
             partitioned_until,
             rejected,
-            workers,
+            workers: 0,
             calls,
         });
         process
@@ -141,6 +163,10 @@ impl World {
         for (call, (lease, known)) in calls {
             let Some(lease) = lease.upgrade() else { continue };
             for ((key, token, deadline), known) in sim::locks(&lease).zip(known) {
+                // A holder that outlasts a drain may rely on the deadline that it had.
+                if self.plan.closes && deadline < *known && lease.lost_reason() == Some(LostReason::Closed) {
+                    continue;
+                }
                 if std::mem::replace(known, deadline) != deadline {
                     let until = system.clock.true_time_of((deadline / 1000) as Us);
                     changed.push((*call, name_of(key.as_bytes()), token.to_owned(), until));

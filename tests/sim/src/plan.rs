@@ -46,6 +46,8 @@ const FIRST_JOB_SEED: u64 = 1_000_000_000;
 const FIRST_SCHEDULED_SEED: u64 = 2_000_000_000;
 /// In these seeds, every process loses its connections every few seconds.
 const RECONNECT_SEEDS: std::ops::Range<u64> = 900_000_000..FIRST_JOB_SEED;
+/// In these seeds, clients are closed while they work. The range repeats among the seeds of scheduled jobs.
+const CLOSING_SEEDS: std::ops::Range<u64> = 800_000_000..900_000_000;
 /// How many tokens a rate limit grants in one TTL.
 pub const RATE: i64 = 8;
 
@@ -78,6 +80,8 @@ pub struct Plan {
     /// Whether some replies are malformed. The only guarantee is then that calls end without a panic.
     pub malformed_replies: bool,
     pub maintenance: Maintenance,
+    /// Whether each process closes its client after a while, and is replaced.
+    pub closes: bool,
     /// No work and no fault starts after this time.
     pub end: Us,
     /// Whether this is a scripted case. Its clocks are exact, and every message takes exactly `latency`.
@@ -124,6 +128,8 @@ impl Plan {
             latency: pick(rng, &[1, 2, 5]) * MS,
             malformed_replies: rng.u8(..16) == 0,
             maintenance: Maintenance::of(seed, servers),
+            // `quorlock run` does not drain its client.
+            closes: workload != JobLock && CLOSING_SEEDS.contains(&(seed % FIRST_JOB_SEED)),
             end: 30 * SECOND + 15 * ttl,
             scripted: false,
         };
@@ -159,6 +165,7 @@ impl Plan {
             latency: MS,
             malformed_replies: false,
             maintenance: Maintenance::Never,
+            closes: false,
             end: 0,
             scripted: true,
         }

@@ -3,7 +3,7 @@
 use crate::clock::Us;
 use crate::history::{Call, Event};
 use crate::world::record_event;
-use quorlock::SkipReason;
+use quorlock::{ErrorKind, SkipReason};
 
 #[derive(Debug, Clone, Copy, Hash)]
 pub enum Report {
@@ -17,6 +17,25 @@ pub enum Report {
         call: Call,
         max_hold: Option<Us>,
         renews: bool,
+    },
+    /// A call with this `wait` has returned, or was cancelled.
+    Waited {
+        process: usize,
+        began: Us,
+        wait: Us,
+        error: Option<ErrorKind>,
+    },
+    /// A call of `close` starts. `Closed` follows when it returns.
+    Closing {
+        process: usize,
+        drain: Us,
+    },
+    Closed {
+        process: usize,
+    },
+    /// A holder is notified that its lease has outlasted the drain.
+    LostByClose {
+        call: Call,
     },
     /// A call of `release` has returned.
     Released {

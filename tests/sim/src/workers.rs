@@ -1,6 +1,7 @@
 //! The programs: each acquires something, works, and releases it, through the public API, until the plan's end.
 
 mod atomics;
+mod closing;
 mod job_lock;
 mod jobs;
 mod rates;
@@ -14,7 +15,7 @@ use crate::plan::{PERMITS, Plan, Workload, pick, seeded_rng};
 use crate::reports::{Report, report};
 use crate::world::{record_event, with};
 use fastrand::Rng;
-use futures_util::TryFutureExt;
+use futures_util::{FutureExt, TryFutureExt};
 use quorlock::{Client, ClientOptions, ElectionOptions, Lease, LockOptions, LostReason, Result, Wait};
 use std::future::poll_fn;
 use std::pin::pin;
@@ -31,13 +32,15 @@ struct Worker {
     /// Whether its current lease is renewed.
     renews: bool,
     max_hold: Option<Us>,
+    /// The `wait` of its current call, unless that is unlimited.
+    wait: Option<Us>,
     config: ClientConfig,
 }
 
 /// A lease, and the call that returned it.
 type Held = (Call, Arc<Lease>);
 
-/// Returns the workers of one process, which share a client.
+/// Returns the tasks of one process, which share a client.
 pub fn of(plan: Plan, process: usize) -> impl Iterator<Item = impl Future<Output = ()> + Send> {
     let config = ClientConfig::of(&plan, process);
     let options = ClientOptions {
@@ -51,26 +54,49 @@ pub fn of(plan: Plan, process: usize) -> impl Iterator<Item = impl Future<Output
         ..ClientOptions::default()
     };
     let client = Client::with_options(plan.urls(), options).expect("a client");
-    (0..plan.workers).map(move |worker| {
+    let worker = |worker| {
         let rng = seeded_rng(plan.seed, "worker", process * plan.workers + worker);
-        Worker { plan, process, number: worker, client: client.clone(), rng, renews: true, max_hold: None, config }
-            .run()
+        Worker {
+            plan,
+            process,
+            number: worker,
+            client: client.clone(),
+            rng,
+            renews: true,
+            max_hold: None,
+            wait: None,
+            config,
+        }
+    };
+    let mut tasks: Vec<_> = (0..plan.workers).map(|number| worker(number).run().boxed()).collect();
+    tasks.extend(plan.closes.then(|| closing::close_later(plan, process, client.clone()).boxed()));
+    tasks.into_iter().map(move |task| {
+        let client = client.clone();
+        async move {
+            task.await;
+            with(|world| world.machines[process].workers -= 1);
+            // The client stays alive, so that it can finish its background releases.
+            std::mem::forget(client);
+        }
     })
 }
 
 impl Worker {
     async fn run(mut self) {
         let max_pause = pick(&mut self.rng, &[self.plan.ttl / 20, self.plan.ttl / 3, self.plan.ttl]);
-        while now() < self.plan.end {
+        if self.plan.closes {
+            self.wait_until_ready().await;
+        }
+        let mut is_last = false;
+        while now() < self.plan.end && !is_last {
+            // One call starts after `close`.
+            is_last = self.client.closed();
             self.run_admin_calls().await;
             let done = self.run_iteration().await;
             if self.plan.workload != Workload::Scheduled {
                 sleep(if done.is_some() && self.rng.bool() { 0 } else { self.rng.i64(MS..max_pause) }).await;
             }
         }
-        with(|world| world.machines[self.process].workers -= 1);
-        // The client stays alive, so that it can finish its background releases.
-        std::future::pending().await
     }
 
     async fn run_iteration(&mut self) -> Option<()> {
@@ -131,9 +157,10 @@ impl Worker {
         // An adopted or downgraded lease starts its `max_hold` again.
         let bounded = rng.u8(..6) == 0 && !matches!(plan.workload, Workload::Adoption | Workload::RwLock);
         self.max_hold = bounded.then(|| pick(rng, &[plan.ttl / 4, plan.ttl]));
+        self.wait = (!forever).then(|| rng.i64(0..=limit) / MS * MS);
         LockOptions {
             max_hold: self.max_hold.map(duration),
-            wait: Some(if forever { Wait::Forever } else { duration(rng.i64(0..=limit) / MS * MS).into() }),
+            wait: Some(self.wait.map_or(Wait::Forever, |wait| duration(wait).into())),
             renew: Some(self.renews),
             label: (rng.u8(..5) == 0).then(|| "label".to_owned()),
             ttl: None,
@@ -159,6 +186,17 @@ impl Worker {
         done
     }
 
+    /// Like [`Worker::maybe_cancel`], and reports how long a call with a `wait` took.
+    async fn record_wait<T>(&mut self, wait: Option<Us>, call: impl Future<Output = Result<T>>) -> Option<Result<T>> {
+        let (process, began) = (self.process, now());
+        let outcome = self.maybe_cancel(call).await;
+        if let Some(wait) = wait.filter(|_| !self.plan.malformed_replies) {
+            let error = outcome.as_ref().and_then(|result| result.as_ref().err()).map(|error| error.kind());
+            report(Report::Waited { process, began, wait, error });
+        }
+        outcome
+    }
+
     async fn record_acquire(
         &mut self,
         mode: Mode,
@@ -181,7 +219,7 @@ impl Worker {
             world.calls
         });
         self.max_hold.into_iter().for_each(|max_hold| report(Report::MaxHold { call, max_hold }));
-        let outcome = self.maybe_cancel(acquire).await;
+        let outcome = self.record_wait(self.wait.filter(|_| !mode.is_transfer()), acquire).await;
         with(|world| {
             let Some(Ok(Some((fence, lease)))) = outcome else {
                 world.machines[process].calls.remove(&call);
@@ -226,6 +264,10 @@ impl Worker {
             _ = lease.lost() => {}
         }
         if !lease.held() {
+            if lease.lost_reason() == Some(LostReason::Closed) {
+                self.outlast_drain(held).await;
+                return None;
+            }
             let unexpected = self.renews && lease.lost_reason() != Some(LostReason::MaxHold);
             if unexpected && lease.lost_reason() == Some(LostReason::Expired) {
                 let names_no_replicas = lease.ensure_held().is_err_and(|it| it.to_string().contains("NOREPLICAS"));

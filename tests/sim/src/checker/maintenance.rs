@@ -48,8 +48,9 @@ fn undone_releases(trace: &Trace) -> Verdict {
     for (at, event) in trace.events().filter(|_| !is_exempt) {
         match *event {
             Event::StillHolds { token, since } if trace.sole_fault(Kind::LoseRecentWrites, at).is_some() => {
-                let released =
-                    trace.releases(token).any(|(then, run)| then < since && run.after.until(token).is_none());
+                let released = trace.releases(token).any(|(then, run)| {
+                    then < since && run.after.until(token).is_none() && !trace.is_closing(run.process, at)
+                });
                 ensure!(!released, at, "undone release: token {token} has blocked its lock since {since}");
             }
             Event::Recovered { token } if trace.sole_fault(Kind::LoseRecentWrites, at + 2 * SECOND).is_some() => {

@@ -39,6 +39,10 @@ fn lock_delay(trace: &Trace) -> Verdict {
         let Event::Valid { call, until, .. } = *event else { continue };
         if let Some((before, ended)) = last.filter(|(before, _)| *before != call && until > at) {
             let record = &trace.calls[&before];
+            let ended = match record.ended {
+                Some((_, End::Closed)) => trace.lost_by_close(before).expect("it was reported").min(ended),
+                _ => ended,
+            };
             let free = matches!(record.ended, Some((_, End::Released))) || at >= ended + trace.plan.delay * 99 / 100;
             ensure!(
                 free || trace.excused(

@@ -18,8 +18,10 @@ fn unexpected_errors(trace: &Trace) -> Verdict {
             let record = &trace.calls[call];
             // A wait may be shorter than a round trip.
             let short = at - record.requested_at < trace.plan.tolerance() && *kind == ErrorKind::Unavailable;
-            let is_expected =
-                *kind == ErrorKind::Busy || short || (*kind == ErrorKind::Lost && record.mode.is_transfer());
+            let is_expected = *kind == ErrorKind::Busy
+                || short
+                || (*kind == ErrorKind::Closed && trace.is_closing(record.process, at))
+                || (*kind == ErrorKind::Lost && record.mode.is_transfer());
             ensure!(
                 is_expected || !trace.is_undisturbed(record.requested_at, at),
                 at,

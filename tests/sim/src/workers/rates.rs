@@ -19,10 +19,10 @@ impl Worker {
         if shared.rate_use == RateUse::Overload {
             return self.wait_with_timeouts(&limit).await;
         }
-        let (n, wait) = (self.rng.i64(1..=3), duration(self.rng.i64(0..3 * self.plan.ttl)));
+        let (n, wait) = (self.rng.i64(1..=3), self.rng.i64(0..3 * self.plan.ttl));
         let decision = match self.rng.bool() {
             true => self.maybe_cancel(limit.take(n as u64)).await,
-            false => self.maybe_cancel(limit.acquire(n as u64, wait)).await,
+            false => self.record_wait(Some(wait), limit.acquire(n as u64, duration(wait))).await,
         };
         decision?.ok()?.allowed.then_some(())?;
         let unused = if shared.rate_use == RateUse::GiveBack { self.rng.i64(0..=n) } else { 0 };

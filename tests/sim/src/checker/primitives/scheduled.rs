@@ -154,7 +154,9 @@ fn errors(trace: &Trace) -> Verdict {
         let Event::NotGranted { call, error: Some((kind, message)) } = event else { continue };
         let began = trace.calls[call].requested_at;
         let is_ahead = trace.lead(fired[call].0, began).1 > MAX_AHEAD || trace.server_clock_is_wrong(at);
-        let kept = (*kind == ErrorKind::Refused && is_ahead) || !trace.is_undisturbed(began, at);
+        let kept = (*kind == ErrorKind::Refused && is_ahead)
+            || (*kind == ErrorKind::Closed && trace.is_closing(trace.calls[call].process, at))
+            || !trace.is_undisturbed(began, at);
         ensure!(kept, at, "tick error: call {call} fails: {message}");
     }
     Ok(())

@@ -1,0 +1,69 @@
+//! No call outlasts its `wait`. Only a pause of the caller's own process is an excuse.
+
+use super::{Rules, Trace, Verdict, ensure};
+use crate::clock::{MS, SECOND, Us};
+use crate::faults::Kind;
+use crate::history::Event;
+use crate::plan::Workload;
+use crate::reports::Report;
+use quorlock::ErrorKind;
+
+pub const RULES: Rules = &[waits];
+
+/// How many requests or connections of one attempt may time out in a row.
+const MAX_TIMEOUTS: Us = 4;
+/// A split vote is retried for 1.5 s, with pauses of up to 200 ms.
+const SPLIT_VOTE: Us = 1700 * MS;
+/// How long a shared job of `quorlock run` waits for another that has stalled in the queue.
+const STALLED_JOB: Us = 10 * SECOND;
+
+impl Trace<'_> {
+    /// Whether the process was paused at any moment between `from` and `to`.
+    pub(super) fn was_paused(&self, process: usize, from: Us, to: Us) -> bool {
+        let mut pauses = self.faults.iter().filter(|(_, it)| it.kind == Kind::Pause && it.process == process);
+        pauses.any(|(began, pause)| *began <= to && from <= began + pause.lasts)
+    }
+
+    /// Returns how long the remaining requests of a call may take, if it runs from `from` to `to`.
+    pub(super) fn time_to_finish(&self, process: usize, from: Us, to: Us) -> Us {
+        if self.is_undisturbed(from, to) {
+            // A job takes about ten round trips to start, and more with `confirm_replicas`.
+            return 2 * self.plan.tolerance();
+        }
+        // On a slow link, a timeout is four round trips. Each takes up to half as long as the fault.
+        let delays = self.faults.iter().filter(|(began, it)| {
+            it.kind == Kind::Delay && it.process == process && *began <= to && from <= began + 2 * it.lasts
+        });
+        MAX_TIMEOUTS * delays.map(|(_, delay)| 2 * delay.lasts).fold(SECOND, Us::max) + self.plan.tolerance()
+    }
+}
+
+/// Waiting for one lock on one server ends exactly on time, whatever the faults. Other calls finish their attempt first.
+fn waits(trace: &Trace) -> Verdict {
+    use Workload::*;
+    let plan = trace.plan;
+    let is_one_step = matches!(plan.workload, Lock | RwLock | Semaphore | Adoption | Election) && plan.delay == 0;
+    for (at, event) in trace.events() {
+        let Event::Reported(Report::Waited { process, began, wait, error }) = *event else { continue };
+        let late = at - began - wait;
+        let is_early = late < 0 && is_one_step && matches!(error, Some(ErrorKind::Busy | ErrorKind::Unavailable));
+        ensure!(!is_early, at, "wait: process {process} gives up the call of {began} before its wait of {wait}");
+        if late <= 0 || trace.was_paused(process, began, at) {
+            continue;
+        }
+        let is_exact = is_one_step && wait > 0 && plan.voters() == 1;
+        let requests = if is_exact { 0 } else { trace.time_to_finish(process, began, at) };
+        let split_vote = if plan.voters() > 1 { SPLIT_VOTE } else { 0 };
+        let turnstile = match plan.workload {
+            JobLock if trace.is_undisturbed(began, at) => plan.claim_window + SECOND,
+            JobLock => STALLED_JOB,
+            _ => 0,
+        };
+        ensure!(
+            late <= requests + split_vote + turnstile,
+            at,
+            "wait: the call of process {process} at {began} outlasts its wait of {wait} by {late}, with {error:?}"
+        );
+    }
+    Ok(())
+}
