@@ -3,6 +3,8 @@
 
 All mutants are compiled into one copy of the core, because each build takes a minute. The MUTANT environment variable selects the active one.
 """
+import functools
+import json
 import os
 import re
 import subprocess
@@ -52,6 +54,31 @@ def build():
     subprocess.run([ROOT / "tests/sim/cargo.sh", "build", "--target-dir", TARGET], cwd=COPY, check=True)
 
 
+@functools.cache
+def build_cases() -> str:
+    """Builds the scripted cases on the same copy, and returns their program. Optimizing them would take longer than running them."""
+    options = ["--test", "cases", "--message-format=json-render-diagnostics", "--", "-Copt-level=0"]
+    command = [str(ROOT / "tests/sim/cargo.sh"), "rustc", "--target-dir", str(TARGET), *options]
+    messages = map(json.loads, subprocess.check_output(command, cwd=COPY).splitlines())
+    return next(str(it["executable"]) for it in messages if it.get("executable") and it["target"]["name"] == "cases")
+
+
+def run_case(mutant: str, case: str) -> str:
+    return subprocess.run([build_cases(), "--exact", case], env={"MUTANT": mutant}, capture_output=True, text=True, check=False).stdout
+
+
+def killed_by_case(name: str) -> bool:
+    case, verdict = MUTANTS[name]["case"], MUTANTS[name]["verdict"]
+    if "ok. 1 passed" not in run_case("", case):
+        print(f"FAILED {name}: {case} does not exist, or fails without it, too", flush=True)
+    elif found := re.search(f"{re.escape(verdict)}.*", run_case(name, case)):
+        print(f"ok {name}: killed by {case} ({found[0]})", flush=True)
+        return True
+    else:
+        print(f"FAILED {name}: it survives {case}", flush=True)
+    return False
+
+
 def simulate(mutant, *words):
     return subprocess.run([PROGRAM, *words], env={"MUTANT": mutant}, capture_output=True, text=True, check=False)
 
@@ -71,6 +98,8 @@ def search(name):
 
 
 def killed(name):
+    if "case" in MUTANTS[name]:
+        return killed_by_case(name)
     seed = search(name)
     if seed is None:
         print(f"FAILED {name}: it survives {SEEDS} seeds; set MUTANT_SEEDS to search further", flush=True)
