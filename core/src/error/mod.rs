@@ -148,6 +148,8 @@ struct Details {
     outcome: Option<Outcome>,
     current_fence: Option<u64>,
     deadlock: bool,
+    /// Whether the client's metrics already have this error as the outcome of an acquire.
+    is_counted: bool,
     lost_reason: Option<LostReason>,
     /// The cause, if it is not a server's. The wrapper keeps `Error` unwind safe.
     source: Option<Arc<AssertUnwindSafe<Box<dyn std::error::Error + Send + Sync>>>>,
@@ -169,6 +171,7 @@ impl Error {
             outcome: None,
             current_fence: None,
             deadlock: false,
+            is_counted: false,
             lost_reason: None,
             source: None,
         }))
@@ -226,6 +229,21 @@ impl Error {
         self.0.attempts = attempts;
         self.0.elapsed = elapsed;
         self
+    }
+
+    /// Sets how long the whole call took, in the error of its last step.
+    pub(crate) fn with_elapsed(mut self, elapsed: Duration) -> Error {
+        self.0.elapsed = elapsed;
+        self
+    }
+
+    pub(crate) fn counted(mut self) -> Error {
+        self.0.is_counted = true;
+        self
+    }
+
+    pub(crate) fn is_counted(&self) -> bool {
+        self.0.is_counted
     }
 
     pub(crate) fn with_outcome(mut self, outcome: Outcome) -> Error {

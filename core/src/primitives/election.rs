@@ -83,7 +83,8 @@ impl Election {
         };
         loop {
             let (held, wait) = (lease.first_lock().clone(), remaining_wait());
-            match lock.handle.run(self.name(), |_| async move { lock_delay::record(&held, delay, wait).await }).await {
+            let record = |_| async move { held.client.count_failure(lock_delay::record(&held, delay, wait)).await };
+            match lock.handle.run(self.name(), record).await {
                 // The lease was lost before the term began, so campaign again.
                 Err(error) if error.kind() == ErrorKind::Lost => drop(lease),
                 recorded => return recorded.map(|()| lease),

@@ -259,7 +259,7 @@ impl Lock {
                 Some((name, keys)) if locks.is_empty() => acquire::acquire(&client, name, keys, settings, &since).await,
                 last => {
                     locks.extend(last);
-                    Box::pin(multi_lock::acquire(&client, locks, &settings, &since)).await
+                    client.count_failure(Box::pin(multi_lock::acquire(&client, locks, &settings, &since))).await
                 }
             }
         });

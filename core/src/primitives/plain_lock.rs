@@ -119,7 +119,7 @@ impl PlainLock {
             for lock in grant.lease.locks() {
                 requests.push(rewrite(client, lock.keys(), lock.token().as_bytes(), &grant.token, ttl));
             }
-            try_join_all(requests).await?;
+            client.count_failure(try_join_all(requests)).await?;
             grant.deadline = started + validity(client, ttl.unwrap_or(MAX_DURATION));
             Ok(grant)
         }))

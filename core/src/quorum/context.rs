@@ -114,6 +114,23 @@ impl ClientContext {
         }
     }
 
+    /// Runs `work`, which sends requests that belong to an acquire, such as a job's first read. If the servers fail or refuse one of them,
+    /// that counts as a failed acquire.
+    pub(crate) async fn count_failure<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        let started = self.clock.now();
+        match work.await {
+            Err(error) if matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Refused) => {
+                let elapsed = self.clock.now().since(started);
+                if !error.is_counted() {
+                    self.counters.attempts.add(error.attempts().into());
+                    self.counters.start_acquire(|| elapsed).finish(Some(error.kind()));
+                }
+                Err(error.with_elapsed(elapsed).counted())
+            }
+            result => result,
+        }
+    }
+
     /// Returns the smallest fence that a request sent at `sent` may agree on, once a majority has replied.
     ///
     /// Servers issue no fence ahead of the time in a request. That time is too early if the request was delayed, or if a client with a

@@ -37,14 +37,18 @@ impl<'a> Retry<'a> {
         self.deadline.map_or(MAX_DURATION, |deadline| deadline.saturating_duration_since(Instant::now()))
     }
 
-    /// Runs `attempt` at least once, and repeats it while it fails with Unavailable.
+    /// Runs `attempt` at least once, and repeats it while it fails with Unavailable. The error counts all attempts.
     pub(crate) async fn run<T, F: Future<Output = Result<T>>>(&self, mut attempt: impl FnMut() -> F) -> Result<T> {
-        let (started, mut backoff) = (Instant::now(), INITIAL_BACKOFF);
+        let (started, mut backoff, mut attempts) = (Instant::now(), INITIAL_BACKOFF, 0u32);
         loop {
+            attempts = attempts.saturating_add(1);
             let result = self.run_attempt(attempt()).await;
             let deadline = self.deadline.unwrap_or(started + self.max_outage);
             match result {
                 Err(error) if error.kind() == ErrorKind::Unavailable && Instant::now() < deadline => {}
+                Err(error) if attempts > 1 && error.attempts() > 0 => {
+                    return Err(error.with_attempts(attempts, started.elapsed()));
+                }
                 result => return result,
             }
             let delay = self.context.rng.jitter(backoff);

@@ -26,7 +26,7 @@ pub struct Stats {
     pub acquired: u64,
     /// Acquires that failed with Busy, including unsuccessful calls of `try_acquire`.
     pub busy: u64,
-    /// Acquires that failed with Unavailable.
+    /// Acquires that failed with Unavailable, including jobs that could not start for that reason.
     pub unavailable: u64,
     /// Acquires that failed with Refused.
     pub refused: u64,

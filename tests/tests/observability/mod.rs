@@ -1,5 +1,6 @@
 //! Statistics, logs and error messages.
 
 mod error_messages;
+mod failed_starts;
 mod logging;
 mod stats;

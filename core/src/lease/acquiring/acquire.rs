@@ -62,7 +62,7 @@ pub(crate) async fn acquire(
     // The client may have started to close just now, without seeing this lease.
     let result =
         result.and_then(|lease| if client.refuses(&settings.caller) { Err(client.refusal()) } else { Ok(lease) });
-    result.map_err(|e| e.with_name(&name).with_label(settings.label.as_deref()))
+    result.map_err(|e| e.with_name(&name).with_label(settings.label.as_deref()).counted())
 }
 
 impl AcquireState<'_> {

@@ -68,16 +68,17 @@ impl RateLimit {
         if is_zero {
             return Err(busy());
         }
+        let with_total_time = |error: Error| error.with_elapsed(client.clock.now().since(started));
         let waiter = Arc::new(Waiter::new(client, &self.parts, n, wait));
         let (guard, decision) = loop {
-            let turn = waiter.wait_turn().await?.ok_or_else(busy)?;
+            let turn = waiter.wait_turn().await.map_err(with_total_time)?.ok_or_else(busy)?;
             let attempt = || async {
                 let sent = Instant::now();
                 let result = self.attempt(&waiter, n, &turn).await;
                 waiter.record_attempt(result.as_ref().err(), sent);
                 result
             };
-            let (guard, decision, levels, sent) = match turn.retry.run(attempt).await? {
+            let (guard, decision, levels, sent) = match turn.retry.run(attempt).await.map_err(with_total_time)? {
                 Attempt::FromBatch(decision) => return Ok(decision),
                 Attempt::Reply { guard, decision, levels, sent } => (guard, decision, levels, sent),
             };

@@ -122,7 +122,9 @@ impl RunOnce {
             // Start watching for interrupts now, so that one during the first read also cancels the wait.
             let since = job.lock.handle.interrupt_mark(&client);
             // Boxing keeps this large future off the caller's stack, which may be a coroutine's.
-            async move { client.cancellable(&since, Box::pin(job.start(&client, since.clone()))).await }
+            async move {
+                client.cancellable(&since, client.count_failure(Box::pin(job.start(&client, since.clone())))).await
+            }
         };
         let begun = self.run_on_executor(start).await?;
         if matches!(begun, Begun::Done(_)) {

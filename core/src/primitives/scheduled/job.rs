@@ -126,7 +126,7 @@ impl ScheduledJob {
                 let retry = Retry::new(&client, settings.wait, settings.ttl);
                 let start = Start { client: &client, lock, storage, policy, tick, retry, since: since.clone() };
                 // Boxing keeps this large future off the caller's stack, which may be a coroutine's.
-                client.cancellable(&since, Box::pin(start.run(prepare))).await
+                client.cancellable(&since, client.count_failure(Box::pin(start.run(prepare)))).await
             }
         };
         self.lock.handle.run(self.name(), start).await
