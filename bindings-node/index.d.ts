@@ -352,8 +352,12 @@ export class Client implements AsyncDisposable {
    */
   stats(): Stats
 
+  /** Returns the counters of this client's rate limits. This makes no network call. */
+  rateLimitStats(): RateLimitStats
+
   /**
-   * Returns `stats` in the Prometheus text format, to serve at `/metrics`.
+   * Returns `stats` and `rateLimitStats` in the Prometheus text format. Serve it at `/metrics`, with
+   * `Content-Type: text/plain; version=0.0.4`.
    * @param labels Labels to add to every sample, such as `{ worker: process.pid }` for workers that share a port.
    * @throws {QuorlockError} QUORLOCK_INVALID if a label name is not valid in Prometheus, or a metric already uses it.
    */
@@ -455,6 +459,24 @@ export interface Stats {
   hold: Histogram
   /** Counters for each server, in the order of the URLs. */
   servers: ServerStats[]
+}
+
+/** The calls of `take` and `acquire` on all of a client's rate limits. All counters except `waiting` only increase. */
+export interface RateLimitStats {
+  /** Calls that got their tokens. */
+  allowed: number
+  /** Calls that were denied, or whose tokens would not be due within their wait. */
+  denied: number
+  /** Calls that failed because the servers were unavailable. */
+  unavailable: number
+  /** Calls that the servers rejected permanently. */
+  refused: number
+  /** Calls that were cancelled, or ended by closing the client. */
+  cancelled: number
+  /** Calls of `acquire` in progress. */
+  waiting: number
+  /** The total duration of the completed calls of `acquire`, in milliseconds. */
+  waited: number
 }
 
 /** Why a lease was lost: its deadline passed, the servers no longer have it, `maxHold` elapsed, or the client was closed. */

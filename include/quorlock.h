@@ -1167,6 +1167,40 @@ typedef struct quorlock_stats {
 typedef void (*quorlock_server_stats_fn)(void *user, const char *address, uint64_t calls, uint64_t failures);
 
 /**
+ * The calls of `take` and `acquire` on all of a client's rate limits. All counters except `waiting` only increase.
+ */
+typedef struct quorlock_rate_limit_stats {
+    /**
+     * Calls that got their tokens.
+     */
+    uint64_t allowed;
+    /**
+     * Calls that were denied, or whose tokens would not be due within their wait.
+     */
+    uint64_t denied;
+    /**
+     * Calls that failed because the servers were unavailable.
+     */
+    uint64_t unavailable;
+    /**
+     * Calls that the servers rejected permanently.
+     */
+    uint64_t refused;
+    /**
+     * Calls that were cancelled, or ended by closing the client.
+     */
+    uint64_t cancelled;
+    /**
+     * Calls of `acquire` in progress.
+     */
+    uint64_t waiting;
+    /**
+     * The total duration of the completed calls of `acquire`.
+     */
+    uint64_t waited_ms;
+} quorlock_rate_limit_stats;
+
+/**
  * Receives a log event. `level` is a quorlock_log_level. `message` is one line, such as "lease lost name=orders/42 fence=7
  * reason=expired", and is valid only during the call.
  */
@@ -2612,6 +2646,14 @@ quorlock_status quorlock_client_stats(const struct quorlock_client *client,
                                       size_t size,
                                       quorlock_server_stats_fn each,
                                       void *user);
+
+/**
+ * Fills `stats`, whose sizeof is `size`, with the counters of this client's rate limits. It makes no network call, and also
+ * works on a closed client.
+ */
+quorlock_status quorlock_client_rate_limit_stats(const struct quorlock_client *client,
+                                                 struct quorlock_rate_limit_stats *stats,
+                                                 size_t size);
 
 /**
  * Writes the client's statistics in the Prometheus text format, and returns the full length like snprintf (about 5000 bytes).

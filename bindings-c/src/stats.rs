@@ -54,6 +54,25 @@ pub struct quorlock_stats {
     pub hold: quorlock_histogram,
 }
 
+/// The calls of `take` and `acquire` on all of a client's rate limits. All counters except `waiting` only increase.
+#[repr(C)]
+pub struct quorlock_rate_limit_stats {
+    /// Calls that got their tokens.
+    pub allowed: u64,
+    /// Calls that were denied, or whose tokens would not be due within their wait.
+    pub denied: u64,
+    /// Calls that failed because the servers were unavailable.
+    pub unavailable: u64,
+    /// Calls that the servers rejected permanently.
+    pub refused: u64,
+    /// Calls that were cancelled, or ended by closing the client.
+    pub cancelled: u64,
+    /// Calls of `acquire` in progress.
+    pub waiting: u64,
+    /// The total duration of the completed calls of `acquire`.
+    pub waited_ms: u64,
+}
+
 /// Receives one server's counters: all requests by calls, waits and renewals, and those that failed. `address` has no
 /// credentials, and is valid only during the call.
 pub type quorlock_server_stats_fn =
@@ -107,6 +126,33 @@ pub extern "C" fn quorlock_client_stats(
     })
 }
 
+/// Fills `stats`, whose sizeof is `size`, with the counters of this client's rate limits. It makes no network call, and also
+/// works on a closed client.
+#[unsafe(no_mangle)]
+pub extern "C" fn quorlock_client_rate_limit_stats(
+    client: Option<&quorlock_client>,
+    stats: Option<&mut MaybeUninit<quorlock_rate_limit_stats>>,
+    size: usize,
+) -> quorlock_status {
+    status(client, || {
+        let out = required("stats", stats)?;
+        if size != size_of::<quorlock_rate_limit_stats>() {
+            return Err(Error::invalid("size", size, "is not sizeof(quorlock_rate_limit_stats) of this version"));
+        }
+        let stats = required("client", client)?.0.rate_limit_stats();
+        out.write(quorlock_rate_limit_stats {
+            allowed: stats.allowed,
+            denied: stats.denied,
+            unavailable: stats.unavailable,
+            refused: stats.refused,
+            cancelled: stats.cancelled,
+            waiting: stats.waiting,
+            waited_ms: stats.waited.as_millis() as u64,
+        });
+        Ok(())
+    })
+}
+
 /// Writes the client's statistics in the Prometheus text format, and returns the full length like snprintf (about 5000 bytes).
 /// `labels` has `n` labels to add to every sample, as alternating names and values; it may be NULL if `n` is 0. For an invalid
 /// argument, it returns 0 and sets the last error.
@@ -122,7 +168,7 @@ pub unsafe extern "C" fn quorlock_client_prometheus(
         // SAFETY: the caller passes twice `n` NUL-terminated strings.
         let words = if n == 0 { vec![] } else { unsafe { texts("labels", labels, n.saturating_mul(2)) }? };
         let labels: Vec<_> = words.as_chunks().0.iter().map(|&[name, text]| (name, text)).collect();
-        let text = required("client", client)?.0.stats().prometheus(&labels)?;
+        let text = required("client", client)?.0.prometheus(&labels)?;
         // SAFETY: the caller passes `len` writable bytes, or NULL.
         Ok(unsafe { copy_out(&text, buf, len) })
     })

@@ -60,6 +60,24 @@ static void names_are_sorted_and_filtered_by_prefix(void) {
     quorlock_client_free(client);
 }
 
+static void rate_limit_calls_are_counted(void) {
+    quorlock_client *client = client_in(ask("servers 1"), NULL);
+    quorlock_rate rate = QUORLOCK_RATE_INIT;
+    quorlock_rate_limit *limit;
+    quorlock_decision decision;
+    quorlock_rate_limit_stats stats;
+    char page[8192];
+    rate.limit = 2, rate.per_ms = 3600000;
+    GIVES(OK, quorlock_rate_limit_new(client, "a", &rate, &limit));
+    for (int i = 0; i < 3; i++) GIVES(OK, quorlock_rate_limit_take(limit, 1, &decision));
+    GIVES(OK, quorlock_client_rate_limit_stats(client, &stats, sizeof stats));
+    CHECK(stats.allowed == 2 && stats.denied == 1 && stats.unavailable + stats.refused + stats.cancelled + stats.waiting == 0);
+    REFUSES(INVALID, "size = 8", quorlock_client_rate_limit_stats(client, &stats, 8));
+    CHECK(quorlock_client_prometheus(client, NULL, 0, page, sizeof page) < 5000);
+    CHECK(strstr(page, "quorlock_rate_limit_calls_total{outcome=\"denied\"} 1\n"));
+    quorlock_rate_limit_free(limit), quorlock_client_free(client);
+}
+
 static void a_malformed_language_is_refused(void) {
     const char *url = "memory://language", *malformed[] = {"", "go\npid=1", "two words", "\xff", "123456789012345678901234567890123"};
     quorlock_client_options options = QUORLOCK_CLIENT_OPTIONS_INIT;
@@ -86,6 +104,7 @@ int main(int argc, char **argv) {
     static const test_case cases[] = {
         CASE(status_lists_holders_and_waiters_with_their_languages),
         CASE(names_are_sorted_and_filtered_by_prefix),
+        CASE(rate_limit_calls_are_counted),
         CASE(a_malformed_language_is_refused),
         CASE(a_program_from_before_the_language_option_works),
     };

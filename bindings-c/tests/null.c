@@ -355,6 +355,9 @@ static void o67_null_in_each_place(void) {
     INVALID_FOR("each", quorlock_client_servers(client, 0, NULL, NULL));
     uint64_t fence;
     quorlock_stats stats;
+    quorlock_rate_limit_stats limits;
+    INVALID_FOR("client", quorlock_client_rate_limit_stats(NULL, &limits, sizeof limits));
+    INVALID_FOR("stats", quorlock_client_rate_limit_stats(client, NULL, sizeof limits));
     INVALID_FOR("client", quorlock_client_inspect(NULL, "b", ignore_lock, NULL));
     INVALID_FOR("name", quorlock_client_inspect(client, NULL, ignore_lock, NULL));
     INVALID_FOR("found", quorlock_client_inspect(client, "b", NULL, NULL));
@@ -512,6 +515,7 @@ static void panic_in_each_body_of_atomic(quorlock_client *client) {
     PANICS(quorlock_call_fd(NULL, &(int){0}) == QUORLOCK_INTERNAL);
     PANICS(quorlock_call_finish(NULL, NULL) == QUORLOCK_INTERNAL);
     PANICS((quorlock_call_cancel(NULL), true));
+    PANICS(quorlock_client_rate_limit_stats(request, NULL, 0) == QUORLOCK_INTERNAL);
     PANICS(quorlock_client_prometheus(request, NULL, 0, NULL, 0) == 0);
     PANICS(quorlock_memory_expire("a", "a") == QUORLOCK_INTERNAL);
     PANICS(quorlock_memory_freeze("a") == QUORLOCK_INTERNAL);

@@ -25,6 +25,7 @@ pub fn invoke(mut args: Args) -> Result<Value> {
         "client.create" => client::create(args)?,
         "client.closed" => args.object::<quorlock::Client>()?.closed().into(),
         "client.stats" => stats::snapshot(args)?,
+        "client.rateLimitStats" => stats::rate_limits(args)?,
         "client.prometheus" => stats::prometheus(args)?,
         "credentials.resolve" => credentials::resolve(args)?.into(),
         "credentials.reject" => credentials::reject(args)?.into(),

@@ -26,6 +26,12 @@ pub fn snapshot(args: &mut Args) -> Result<Value> {
     ])
 }
 
+pub fn rate_limits(args: &mut Args) -> Result<Value> {
+    let stats = args.object::<Client>()?.rate_limit_stats();
+    let waited_ms = stats.waited.as_millis() as u64;
+    Ok(list![stats.allowed, stats.denied, stats.unavailable, stats.refused, stats.cancelled, stats.waiting, waited_ms])
+}
+
 impl From<Histogram> for Value {
     fn from(histogram: Histogram) -> Value {
         let bounds = Value::from_iter(Histogram::BOUNDS_MS.map(Duration::from_millis));
@@ -37,5 +43,5 @@ impl From<Histogram> for Value {
 pub fn prometheus(args: &mut Args) -> Result<Value> {
     let (client, labels) = (args.object::<Client>()?, args.get::<Vec<String>>("labels")?);
     let labels: Vec<_> = labels.chunks_exact(2).map(|pair| (pair[0].as_str(), pair[1].as_str())).collect();
-    Ok(client.stats().prometheus(&labels)?.into())
+    Ok(client.prometheus(&labels)?.into())
 }

@@ -168,6 +168,10 @@ class Client {
     return this.#native.stats()
   }
 
+  rateLimitStats() {
+    return this.#native.rateLimitStats()
+  }
+
   prometheus(labels = {}) {
     check('labels', labels, (value) => (typeof value === 'object' && value !== null) || 'must be an object')
     return orThrow(this.#native.prometheus(Object.entries(labels).map(([name, value]) => [name, String(value)])))

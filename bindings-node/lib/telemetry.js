@@ -153,6 +153,22 @@ function observeStats(meter) {
   return () => meter.removeBatchObservableCallback(read, [waiting, holding, calls, failures])
 }
 
+/** Like `observeStats`, for rate limits. @param {Meter} meter */
+function observeRateLimits(meter) {
+  const calls = meter.createObservableCounter('quorlock.rate_limit.calls')
+  const waiting = meter.createObservableUpDownCounter('quorlock.rate_limit.waiting')
+  const waited = meter.createObservableCounter('quorlock.rate_limit.waited', { unit: 's' })
+  /** @type {BatchObservableCallback} */
+  const read = (result) => {
+    const stats = native.allRateLimitStats()
+    for (const outcome of ['allowed', 'denied', 'unavailable', 'refused', 'cancelled']) result.observe(calls, stats[outcome], { outcome })
+    result.observe(waiting, stats.waiting)
+    result.observe(waited, stats.waited / 1000)
+  }
+  meter.addBatchObservableCallback(read, [calls, waiting, waited])
+  return () => meter.removeBatchObservableCallback(read, [calls, waiting, waited])
+}
+
 /** @param {boolean | ((name: string) => string) | undefined} names @param {string} name @returns {Attributes} */
 function labelsOf(names, name) {
   try {
@@ -175,7 +191,7 @@ function instrument(options) {
   const { around, ending, reentered, hear } = new Telemetry(meter, tracer, (name) => labelsOf(names, name))
   Object.assign(observer, { around, ending, reentered })
   diagnostics.subscribe('quorlock:debug', hear)
-  undo.push(observeStats(meter), () => diagnostics.unsubscribe('quorlock:debug', hear))
+  undo.push(observeStats(meter), observeRateLimits(meter), () => diagnostics.unsubscribe('quorlock:debug', hear))
 }
 
 function uninstrument() {

@@ -6,7 +6,6 @@ use crate::election::{Election, ElectionOptions};
 use crate::environment;
 use crate::environment::blocks;
 use crate::error::{Failure, or_failure};
-use crate::inspect::LockInfo;
 use crate::lease::{Lease, nest};
 use crate::options::{self, ClientOptions, millis};
 use crate::plain::PlainLock;
@@ -15,7 +14,6 @@ use crate::rate_limit::{RateLimit, RateOptions};
 use crate::run_once::{RunOnce, RunOnceOptions};
 use crate::scheduled::{JobRecord, ScheduledJob, ScheduledJobOptions};
 use crate::shared_locks::{RwSide, Semaphore};
-use crate::stats::Stats;
 use napi::Env;
 use napi::bindgen_prelude::{Buffer, ClassInstance, Either, Either4, Null};
 use napi_derive::napi;
@@ -58,8 +56,8 @@ type Target<'a> = Either4<String, Vec<String>, ClassInstance<'a, Semaphore>, Cla
 /// The handle of a core client.
 #[napi]
 pub struct Client {
-    client: Rc<quorlock::Client>,
-    port: Port,
+    pub(crate) client: Rc<quorlock::Client>,
+    pub(crate) port: Port,
 }
 
 /// Creates a client, without I/O.
@@ -154,14 +152,6 @@ impl Client {
         });
     }
 
-    /// Starts reading a lock's state.
-    #[napi(catch_unwind)]
-    pub fn inspect(&self, call: f64, name: String) {
-        let client = (*self.client).clone();
-        let inspect = async move { client.inspect(&name).await };
-        self.port.run(call, inspect, LockInfo::from);
-    }
-
     /// Starts breaking a lock.
     #[napi(catch_unwind)]
     pub fn break_lock(&self, call: f64, name: String) {
@@ -234,19 +224,6 @@ impl Client {
     pub fn job_metrics(&self, call: f64, names: Vec<String>) {
         let client = (*self.client).clone();
         self.port.run(call, async move { client.job_metrics(names).await }, |text| text);
-    }
-
-    /// Returns the client's counters and histograms.
-    #[napi(catch_unwind)]
-    pub fn stats(&self) -> Stats {
-        self.client.stats().into()
-    }
-
-    /// Returns the stats in Prometheus's text format.
-    #[napi(catch_unwind)]
-    pub fn prometheus(&self, labels: Vec<(String, String)>) -> Either<String, Failure> {
-        let labels: Vec<_> = labels.iter().map(|(name, text)| (name.as_str(), text.as_str())).collect();
-        or_failure(self.client.stats().prometheus(&labels))
     }
 
     /// Creates a lock that is held by a token.

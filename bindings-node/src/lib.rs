@@ -18,6 +18,7 @@ mod inspect;
 mod lease;
 mod libuv;
 mod memory;
+mod monitoring;
 mod options;
 mod plain;
 mod port;

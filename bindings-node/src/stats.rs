@@ -1,7 +1,7 @@
 //! The counters of a client.
 
 use napi_derive::napi;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
 /// A histogram of durations.
 #[napi(object)]
@@ -51,14 +51,47 @@ pub struct Stats {
     pub servers: Vec<ServerStats>,
 }
 
+/// The counters of rate limits.
+#[napi(object)]
+#[derive(Clone, Copy, Default)]
+pub struct RateLimitStats {
+    pub allowed: f64,
+    pub denied: f64,
+    pub unavailable: f64,
+    pub refused: f64,
+    pub cancelled: f64,
+    pub waiting: f64,
+    /// Milliseconds.
+    pub waited: f64,
+}
+
+impl RateLimitStats {
+    /// Adds the counters of `client`.
+    pub fn plus(self, client: &quorlock::Client) -> RateLimitStats {
+        let stats = client.rate_limit_stats();
+        RateLimitStats {
+            allowed: self.allowed + number(stats.allowed),
+            denied: self.denied + number(stats.denied),
+            unavailable: self.unavailable + number(stats.unavailable),
+            refused: self.refused + number(stats.refused),
+            cancelled: self.cancelled + number(stats.cancelled),
+            waiting: self.waiting + number(stats.waiting),
+            waited: self.waited + stats.waited.as_millis() as f64,
+        }
+    }
+}
+
 thread_local! {
     /// The server counters of this environment's garbage-collected clients, summed by address.
     static RETIRED: RefCell<Vec<quorlock::ServerStats>> = const { RefCell::new(Vec::new()) };
+    /// The sum of their rate limit counters.
+    static RETIRED_RATE_LIMITS: Cell<RateLimitStats> = Cell::default();
 }
 
-/// Keeps the server counters of a client that is being dropped, so that the totals do not fall.
+/// Keeps the counters of a client that is being dropped, so that the totals do not fall.
 pub fn retire(client: &quorlock::Client) {
     // The thread may be ending, and then nobody reads them.
+    let _ = RETIRED_RATE_LIMITS.try_with(|sum| sum.set(RateLimitStats { waiting: 0.0, ..sum.get().plus(client) }));
     let _ = RETIRED.try_with(|retired| {
         let mut retired = retired.borrow_mut();
         for server in client.stats().servers.into_iter().filter(|server| server.calls > 0) {
@@ -76,6 +109,12 @@ pub fn all_stats() -> Vec<Stats> {
     let mut retired = quorlock::Stats::default();
     RETIRED.with_borrow(|servers| retired.servers.clone_from(servers));
     crate::environment::clients().iter().map(quorlock::Client::stats).chain([retired]).map(Into::into).collect()
+}
+
+/// Returns the sum of the rate limit counters of all clients that this environment has had.
+#[napi(catch_unwind)]
+pub fn all_rate_limit_stats() -> RateLimitStats {
+    crate::environment::clients().iter().fold(RETIRED_RATE_LIMITS.get(), RateLimitStats::plus)
 }
 
 /// The bounds of each histogram, in milliseconds.

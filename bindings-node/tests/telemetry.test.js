@@ -140,3 +140,32 @@ test('prometheus() returns the text format, and refuses invalid labels', async (
   assert.throws(() => client.prometheus('a'), /labels = "a"/)
   assert.throws(() => instrument({ names: 'yes' }), /names = "yes"/)
 })
+
+test('rate limit calls are counted, also after their client was collected', async (t) => {
+  const reader = new MetricReader()
+  instrument({ meterProvider: new MeterProvider({ readers: [reader] }) })
+  t.after(uninstrument)
+  const { urls } = await testbed(t)
+  const use = async () => {
+    const client = new Client(urls, { serverTimeout: 5000 })
+    const limit = client.rateLimit('a', { limit: 4, per: 3_600_000, batch: 2 })
+    for (let i = 0; i < 5; i++) await limit.take()
+    assert.deepEqual(client.rateLimitStats(), { allowed: 4, denied: 1, unavailable: 0, refused: 0, cancelled: 0, waiting: 0, waited: 0 })
+    assert.match(client.prometheus(), /^quorlock_rate_limit_calls_total{outcome="denied"} 1$/m)
+    await client.close()
+    return client.stats().servers[0].address
+  }
+  const check = async () => {
+    const [{ metrics }] = (await reader.collect()).resourceMetrics.scopeMetrics
+    const points = (name) => metrics.find(({ descriptor }) => descriptor.name === `quorlock.rate_limit.${name}`).dataPoints
+    const calls = Object.fromEntries(points('calls').map(({ attributes, value }) => [attributes.outcome, value]))
+    assert.deepEqual(calls, { allowed: 4, denied: 1, unavailable: 0, refused: 0, cancelled: 0 })
+    assert.deepEqual([points('waiting')[0].value, points('waited')[0].value], [0, 0])
+  }
+  const address = await use()
+  await check()
+  setFlagsFromString('--expose-gc')
+  const gc = runInNewContext('gc')
+  await until(() => (gc(), native.allStats().at(-1).servers.some((each) => each.address === address)))
+  await check()
+})

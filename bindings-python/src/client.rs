@@ -192,9 +192,13 @@ impl Client {
         stats::to_python(py, &self.0.stats())
     }
 
+    fn rate_limit_stats(&self) -> stats::RateLimits {
+        stats::rate_limits(&self.0.rate_limit_stats())
+    }
+
     fn prometheus(&self, py: Python<'_>, labels: Vec<(String, String)>) -> PyResult<String> {
         let labels: Vec<_> = labels.iter().map(|(name, text)| (name.as_str(), text.as_str())).collect();
-        self.0.stats().prometheus(&labels).map_err(|error| errors::to_python(py, error))
+        self.0.prometheus(&labels).map_err(|error| errors::to_python(py, error))
     }
 
     fn plain_lock(&self, name: &[u8], wait: Bound<'_, PyAny>, sleep: Bound<'_, PyAny>) -> PyResult<PlainLock> {

@@ -2,7 +2,7 @@
 
 use pyo3::prelude::*;
 use pyo3::types::PyDict;
-use quorlock::{Histogram, Stats};
+use quorlock::{Histogram, RateLimitStats, Stats};
 use std::time::Duration;
 
 type Seconds = (Vec<f64>, Vec<u64>, u64, f64);
@@ -35,4 +35,12 @@ pub fn to_python(py: Python<'_>, stats: &Stats) -> PyResult<Py<PyAny>> {
     let servers: Vec<_> = stats.servers.iter().map(|s| (s.address.as_str(), s.calls, s.failures)).collect();
     let all = (numbers, lost, histogram(&stats.wait), histogram(&stats.hold), servers);
     Ok(all.into_pyobject(py)?.into_any().unbind())
+}
+
+/// The fields of Python's `RateLimitStats`.
+pub type RateLimits = (u64, u64, u64, u64, u64, u64, f64);
+
+pub fn rate_limits(stats: &RateLimitStats) -> RateLimits {
+    let waited = stats.waited.as_secs_f64();
+    (stats.allowed, stats.denied, stats.unavailable, stats.refused, stats.cancelled, stats.waiting, waited)
 }

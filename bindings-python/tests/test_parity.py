@@ -22,7 +22,7 @@ PAIRS = [
 VERBS = {
     quorlock.Client: {"lock", "acquire", "try_acquire", "locked", "ping", "inspect", "break_lock", "stats", "prometheus", "close"}
     | {"atomic", "rate_limit", "adopt", "lock_all", "semaphore", "rw_lock", "election", "run_once", "from_redis"}
-    | {"scheduled", "job_record", "job_metrics"},
+    | {"scheduled", "job_record", "job_metrics", "rate_limit_stats"},
     quorlock.Lock: {"name", "acquire", "try_acquire"},
     quorlock.Lease: {"name", "fence", "held", "remaining", "lost", "lost_reason", "ensure_held", "confirm", "extend"}
     | {"release", "export", "wait_lost", "names", "downgrade"},
@@ -38,7 +38,7 @@ VERBS = {
 }
 # `transaction` gives what is awaited, or a loop; `watch` gives what is looped over.
 LOCAL = {"stats", "prometheus", "lock", "locked", "ensure_held", "atomic", "rate_limit", "transaction", "queue", "watch", "plus"}
-LOCAL |= {"lock_all", "semaphore", "rw_lock", "election", "run_once", "from_redis", "scheduled", "at"}
+LOCAL |= {"lock_all", "semaphore", "rw_lock", "election", "run_once", "from_redis", "scheduled", "at", "rate_limit_stats"}
 
 
 def public(kind: type) -> set[str]:

@@ -114,4 +114,5 @@ pub use primitives::scheduled::{
 };
 pub use primitives::semaphore::Semaphore;
 pub use runtime::{attach_runtime, release_on_signal};
+pub use stats::rate_limits::RateLimitStats;
 pub use stats::{Histogram, Losses, ServerStats, Stats};

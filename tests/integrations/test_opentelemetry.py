@@ -2,6 +2,7 @@
 
 import asyncio
 import gc
+from collections import Counter
 
 import pytest
 import quorlock
@@ -58,7 +59,7 @@ def test_acquires_and_holds_produce_spans_and_metrics(client, url, names, labels
 
     scopes = reader.get_metrics_data().resource_metrics[0].scope_metrics
     metrics = next(scope.metrics for scope in scopes if scope.scope.name == "quorlock")
-    points = {m.name[9:]: [(dict(p.attributes), p.count if m.unit else p.value) for p in m.data.data_points] for m in metrics}
+    points = {m.name[9:]: [(dict(p.attributes), p.count if hasattr(p, "count") else p.value) for p in m.data.data_points] for m in metrics}
     assert points["acquires"] == [({**labels, "outcome": "acquired"}, 2), ({**labels, "outcome": "busy"}, 1)]
     assert (points["lost"], points["wait"], points["hold"]) == ([({**labels, "reason": "taken"}, 1)], [(labels, 3)], [(labels, 2)])
     assert ({"server": client.stats().servers[0].address}, 0) in points["server.failures"]
@@ -133,3 +134,20 @@ def test_counters_keep_the_calls_of_collected_clients(url, sdk):
         gc.collect()
         seen.append(next(point.value for point in points("server.calls") if point.attributes["server"] == server.address))
     assert seen[0] >= 2 and seen[1] >= seen[0] + 2 and seen[2] >= seen[1] + 2
+
+
+def test_rate_limit_calls_are_counted_beyond_the_life_of_their_client(url, sdk):
+    _, points = sdk
+
+    def calls():
+        return Counter({point.attributes["outcome"]: point.value for point in points("rate_limit.calls")})
+
+    before, waited = calls(), points("rate_limit.waited")[0].value
+    for rounds in (1, 2):
+        client = quorlock.Client(url, server_timeout=5)
+        limit = client.rate_limit(f"counted/{rounds}", 2, 3600)
+        assert limit.acquire() and limit.take() and not limit.take()
+        assert calls() - before == {"allowed": 2 * rounds, "denied": rounds}
+        del client, limit
+        gc.collect()
+    assert points("rate_limit.waited")[0].value > waited and points("rate_limit.waiting")[0].value == 0

@@ -41,7 +41,7 @@ from ._errors import (
     UnavailableError,
 )
 from ._fence import FenceGate
-from ._info import Histogram, Holder, LockInfo, ServerStats, ServerStatus, Stats
+from ._info import Histogram, Holder, LockInfo, RateLimitStats, ServerStats, ServerStatus, Stats
 from ._job_record import JobRecord, RunRecord
 from ._memory import MemoryServer
 from ._quorlock import VERSION as __version__
@@ -98,6 +98,7 @@ __all__ = [
     "MemoryServer",
     "QuorlockError",
     "RateLimit",
+    "RateLimitStats",
     "ResultNotStoredError",
     "RunOnce",
     "RunRecord",

@@ -11,7 +11,7 @@ from . import _events, _from_redis, _habits, _quorlock
 from ._blocks import Block
 from ._credentials import CredentialsFunction, Provider
 from ._errors import InvalidArgumentError, excerpt
-from ._info import Histogram, ServerStats, Stats
+from ._info import Histogram, RateLimitStats, ServerStats, Stats
 from ._open_blocks import Exit, OpenBlocks
 
 Duration: TypeAlias = float | timedelta
@@ -210,8 +210,14 @@ class BaseClient(ProcessBound):
         each = [ServerStats(*server) for server in servers]
         return Stats(*numbers, lost, Histogram(*wait), Histogram(*hold), each)
 
+    def rate_limit_stats(self) -> RateLimitStats:
+        """Return the counters of this client's rate limits for the current process. This makes no network call."""
+        return RateLimitStats(*self._native.rate_limit_stats())
+
     def prometheus(self, /, **labels: object) -> str:
-        """Return `stats` in the Prometheus text format, to serve at `/metrics`.
+        """Return `stats` and `rate_limit_stats` in the Prometheus text format.
+
+        Serve it at `/metrics`, with `Content-Type: text/plain; version=0.0.4`.
 
         Args:
             labels: Labels to add to every sample, such as `worker=os.getpid()` for workers that share a port.

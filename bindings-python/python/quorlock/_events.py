@@ -33,6 +33,8 @@ _clients: weakref.WeakSet[HasNative] = weakref.WeakSet()
 _retiring = threading.RLock()
 retired: dict[str, tuple[int, int]] = {}
 """The calls and failures of garbage-collected clients, by server."""
+retired_rate_limits: dict[int, float] = {}
+"""The rate limit counters of garbage-collected clients, by their position in `RateLimitStats`."""
 mailbox: Mailbox | None = None
 woken: dict[int, tuple[asyncio.AbstractEventLoop, Queue]] = {}
 """Event loops that cannot watch a socket, by the key with which their queues wake the mailbox' thread."""
@@ -55,12 +57,14 @@ def clients() -> list[Client]:
 
 
 def _retire(client: Client) -> None:
-    """Keeps the server counters of a client that is garbage-collected, so that the totals do not fall."""
+    """Keeps the counters of a client that is garbage-collected, so that the totals do not fall."""
     with _retiring:
         for address, calls, failures in client.stats()[-1]:
             if calls:
                 before = retired.get(address, (0, 0))
                 retired[address] = before[0] + calls, before[1] + failures
+        for place, count in enumerate(client.rate_limit_stats()):
+            retired_rate_limits[place] = retired_rate_limits.get(place, 0) + count
 
 
 def ensure_listening() -> None:

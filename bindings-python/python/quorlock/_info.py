@@ -151,3 +151,23 @@ class Stats(NamedTuple):
     """The durations of leases, however they ended."""
     servers: list[ServerStats]
     """Counters for each server, in the order of the URLs."""
+
+
+@dataclass(frozen=True, slots=True)
+class RateLimitStats:
+    """The calls of `take` and `acquire` on all of a client's rate limits. All counters except `waiting` only increase."""
+
+    allowed: int
+    """Calls that got their tokens."""
+    denied: int
+    """Calls that were denied, or whose tokens would not be due within their wait."""
+    unavailable: int
+    """Calls that failed because the servers were unavailable."""
+    refused: int
+    """Calls that the servers rejected permanently."""
+    cancelled: int
+    """Calls that were cancelled, or ended by closing the client."""
+    waiting: int
+    """Calls of `acquire` in progress."""
+    waited: float
+    """The total duration of the completed calls of `acquire`, in seconds."""

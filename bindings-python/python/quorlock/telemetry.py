@@ -16,6 +16,7 @@ from opentelemetry import metrics, trace
 
 from . import _events, _observer, _quorlock
 from ._errors import InvalidArgumentError, QuorlockError, excerpt
+from ._info import RateLimitStats
 
 __all__ = ["instrument", "uninstrument"]
 
@@ -81,6 +82,9 @@ class _Telemetry:
             meter.create_observable_up_down_counter(f"quorlock.{what}", [functools.partial(_of_clients, place)])
         for place, what in enumerate(["calls", "failures"]):
             meter.create_observable_counter(f"quorlock.server.{what}", [functools.partial(_of_servers, place)])
+        meter.create_observable_counter("quorlock.rate_limit.calls", [_rate_limit_calls])
+        meter.create_observable_up_down_counter("quorlock.rate_limit.waiting", [_rate_limit_waiting])
+        meter.create_observable_counter("quorlock.rate_limit.waited", [_rate_limit_waited], "s")
         self.forget_spans()
         if sys.platform != "win32":
             os.register_at_fork(after_in_child=self.forget_spans)
@@ -237,9 +241,37 @@ def _of_servers(place: int, _: metrics.CallbackOptions) -> list[metrics.Observat
     return [metrics.Observation(count, {"server": address}) for address, count in _reported[place].copy().items()]
 
 
+_reported_rate_limits: dict[int, float] = {}
+"""The highest rate limit counters reported so far, by their position in `RateLimitStats`."""
+
+
+def _rate_limit_total(field: str) -> float:
+    place = RateLimitStats.__match_args__.index(field)
+    total = _events.retired_rate_limits.get(place, 0) + sum(client.rate_limit_stats()[place] for client in _events.clients())
+    _reported_rate_limits[place] = max(total, _reported_rate_limits.get(place, 0))
+    return _reported_rate_limits[place]
+
+
+def _rate_limit_calls(_: metrics.CallbackOptions) -> Iterator[metrics.Observation]:
+    if _observer.current is not None:
+        for outcome in ("allowed", "denied", "unavailable", "refused", "cancelled"):
+            yield metrics.Observation(_rate_limit_total(outcome), {"outcome": outcome})
+
+
+def _rate_limit_waiting(_: metrics.CallbackOptions) -> Iterator[metrics.Observation]:
+    if _observer.current is not None:
+        yield metrics.Observation(sum(RateLimitStats(*client.rate_limit_stats()).waiting for client in _events.clients()))
+
+
+def _rate_limit_waited(_: metrics.CallbackOptions) -> Iterator[metrics.Observation]:
+    if _observer.current is not None:
+        yield metrics.Observation(_rate_limit_total("waited"))
+
+
 def _forked() -> None:
     # A child's clients count from zero, but its copy of the SDK continues the parent's series.
     _events.retired.update({address: (calls, _reported[1][address]) for address, calls in _reported[0].items()})
+    _events.retired_rate_limits.update(_reported_rate_limits)
 
 
 if sys.platform != "win32":

@@ -2,8 +2,8 @@
 
 use super::{Atomic, Election, Lease, Lock, RateLimit, RunOnce, RwLock, ScheduledJobBuilder, Semaphore, wait};
 use crate::{
-    ClientOptions, ElectionOptions, IntoUrls, JobRecord, LockInfo, LockOptions, Names, Rate, Result, RunOnceOptions,
-    ServerStatus, Stats, Status,
+    ClientOptions, ElectionOptions, IntoUrls, JobRecord, LockInfo, LockOptions, Names, Rate, RateLimitStats, Result,
+    RunOnceOptions, ServerStatus, Stats, Status,
 };
 use std::time::Duration;
 
@@ -112,6 +112,16 @@ impl Client {
     /// Returns this client's counters and histograms, without a network call. See [`crate::Client::stats`].
     pub fn stats(&self) -> Stats {
         self.0.stats()
+    }
+
+    /// Returns the counters of this client's rate limits. See [`crate::Client::rate_limit_stats`].
+    pub fn rate_limit_stats(&self) -> RateLimitStats {
+        self.0.rate_limit_stats()
+    }
+
+    /// Returns all metrics in the Prometheus text format. See [`crate::Client::prometheus`].
+    pub fn prometheus(&self, labels: &[(&str, &str)]) -> Result<String> {
+        self.0.prometheus(labels)
     }
 
     /// Returns the servers' addresses, without credentials.

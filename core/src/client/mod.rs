@@ -12,7 +12,7 @@ use crate::error::backend::BackendError;
 use crate::lease::{client_handle::ClientHandle, handle::Lease};
 use crate::options::{self, ClientOptions};
 use crate::runtime::{self, executor, owner_thread::OwnerThread};
-use crate::stats::{ServerStats, Stats};
+use crate::stats::{ServerStats, Stats, prometheus, rate_limits::RateLimitStats};
 use futures_util::future::join_all;
 use std::fmt;
 use std::time::Duration;
@@ -155,6 +155,20 @@ impl Client {
                 Stats { servers: self.addresses().into_iter().map(server).collect(), ..Stats::default() }
             }
         }
+    }
+
+    /// Returns the counters of this client's rate limits, as [`Client::stats`] does for its locks.
+    pub fn rate_limit_stats(&self) -> RateLimitStats {
+        self.handle.existing_state().map(|client| client.counters.rate_limits.snapshot()).unwrap_or_default()
+    }
+
+    /// Returns [`Client::stats`] and [`Client::rate_limit_stats`] in the Prometheus text format, with `labels` on each sample. Serve it
+    /// with `Content-Type: text/plain; version=0.0.4`.
+    ///
+    /// # Errors
+    /// As for [`Stats::prometheus`].
+    pub fn prometheus(&self, labels: &[(&str, &str)]) -> Result<String> {
+        prometheus::format(&self.stats(), &self.rate_limit_stats(), labels)
     }
 
     /// Returns the servers' addresses, without credentials.

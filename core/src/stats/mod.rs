@@ -2,10 +2,14 @@
 //!
 //! They are kept per client and process. They have no lock names, so their cardinality does not grow with the number of locks.
 
+mod counter;
 pub(crate) mod prometheus;
+pub(crate) mod rate_limits;
+
+pub(crate) use counter::Counter;
 
 use crate::error::{ErrorKind, LostReason};
-use std::sync::atomic::{AtomicU64, Ordering};
+use rate_limits::RateLimitCounters;
 use std::time::Duration;
 
 /// A snapshot of a client's metrics in this process. `waiting` and `holding` are gauges; all other values only grow.
@@ -94,20 +98,6 @@ pub struct ServerStats {
     pub failures: u64,
 }
 
-/// A thread-safe counter. Its updates are not ordered with those of other counters.
-#[derive(Default)]
-pub(crate) struct Counter(AtomicU64);
-
-impl Counter {
-    pub(crate) fn add(&self, n: u64) {
-        self.0.fetch_add(n, Ordering::Relaxed);
-    }
-
-    pub(crate) fn get(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
-    }
-}
-
 /// The live counters behind [`Stats`].
 #[derive(Default)]
 pub(crate) struct Counters {
@@ -125,6 +115,7 @@ pub(crate) struct Counters {
     lost: [Counter; 4],
     wait: Buckets,
     hold: Buckets,
+    pub rate_limits: RateLimitCounters,
 }
 
 #[derive(Default)]

@@ -1,5 +1,6 @@
 //! Formats [`Stats`] in the Prometheus text format.
 
+use super::rate_limits::RateLimitStats;
 use super::{Histogram, Stats};
 use crate::error::{Error, Result};
 
@@ -7,7 +8,7 @@ use crate::error::{Error, Result};
 const RESERVED_LABELS: [&str; 4] = ["le", "outcome", "reason", "server"];
 
 impl Stats {
-    /// Formats the metrics in the Prometheus text format, for a `/metrics` endpoint.
+    /// Formats the metrics in the Prometheus text format. [`Client::prometheus`](crate::Client::prometheus) also includes rate limits.
     ///
     /// `labels` are added to each sample, for example to distinguish workers that share a port.
     ///
@@ -45,6 +46,23 @@ impl Stats {
     }
 }
 
+/// Implements [`Client::prometheus`](crate::Client::prometheus).
+pub(crate) fn format(locks: &Stats, limits: &RateLimitStats, labels: &[(&str, &str)]) -> Result<String> {
+    let mut page = Page { text: locks.prometheus(labels)?, labels };
+    let outcomes = [
+        ("allowed", limits.allowed),
+        ("denied", limits.denied),
+        ("unavailable", limits.unavailable),
+        ("refused", limits.refused),
+        ("cancelled", limits.cancelled),
+    ];
+    page.counters("rate_limit_calls_total", "Completed calls for tokens.", "outcome", outcomes);
+    page.scalar("rate_limit_waiting", "gauge", "Calls that are waiting for tokens.", limits.waiting);
+    let waited = limits.waited.as_secs_f64();
+    page.scalar("rate_limit_waited_seconds_total", "counter", "Time spent waiting for tokens.", waited);
+    Ok(page.text)
+}
+
 fn check_labels(labels: &[(&str, &str)]) -> Result<()> {
     for (i, (name, _)) in labels.iter().enumerate() {
         let refuse = |reason| Err(Error::invalid("labels", format_args!("{name:?}"), reason));
@@ -79,7 +97,7 @@ impl Page<'_> {
         self.text += &format!("quorlock_{name}{labels} {value}\n");
     }
 
-    fn scalar(&mut self, name: &str, kind: &str, help: &str, value: u64) {
+    fn scalar(&mut self, name: &str, kind: &str, help: &str, value: impl std::fmt::Display) {
         self.header(name, kind, help);
         self.sample(name, &[], value);
     }

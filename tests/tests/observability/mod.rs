@@ -3,4 +3,5 @@
 mod error_messages;
 mod failed_starts;
 mod logging;
+mod rate_limits;
 mod stats;

@@ -4,10 +4,11 @@ use super::handle::{Part, RateLimit};
 use super::local_state::local_state;
 use super::rate::{Decision, Rate};
 use crate::backend::rate_limiter::{Origin, notes_key};
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::lease::client_state::ClientState;
 use crate::quorum::ballot;
 use crate::runtime::{self, sync::Locked};
+use crate::stats::rate_limits::CallGuard;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,8 +33,13 @@ impl RateLimit {
             return Ok(decision);
         }
         self.check_capacity(n)?;
-        self.run(move |this, client| async move { Ok(this.with_backlog(&client, this.take_now(&client, n).await?)) })
-            .await
+        self.run(move |this, client| async move {
+            let call = this.start_call(&client);
+            let result = this.take_now(&client, n).await;
+            call.finish(result.as_ref().map(|decision| decision.allowed).map_err(Error::kind));
+            Ok(this.with_backlog(&client, result?))
+        })
+        .await
     }
 
     /// Takes `n` tokens from this client's current [batch](Rate::batch), without a network call or a wait.
@@ -41,9 +47,21 @@ impl RateLimit {
     /// Returns `None` if the batch has too few left; call [`RateLimit::take`] then.
     #[doc(hidden)]
     pub fn take_local(&self, n: u64) -> Option<Decision> {
+        self.parts[0].rate.batch?;
+        let client = self.client.state().ok()?;
+        let decision = self.take_from_batch(client, n)?;
+        self.start_call(client).finish(Ok(true));
+        Some(decision)
+    }
+
+    /// Records a call of `take` or `acquire`.
+    pub(super) fn start_call<'a>(&self, client: &'a ClientState) -> CallGuard<'a> {
+        client.counters.rate_limits.start_call()
+    }
+
+    pub(super) fn take_from_batch(&self, client: &ClientState, n: u64) -> Option<Decision> {
         let [Part { key, rate, .. }] = &self.parts[..] else { return None };
         rate.batch.filter(|_| n > 0)?;
-        let client = self.client.state().ok()?;
         let batch = local_state(client).batches.take(key, n)?;
         let full_after = batch.full_at.since(client.clock.now());
         let remaining = (batch.left + rate.available(full_after)).min(rate.capacity());
@@ -150,7 +168,7 @@ impl RateLimit {
 
     /// Takes `n` tokens from the current batch, from a new batch, or directly from the servers.
     pub(super) async fn take_now(&self, client: &Arc<ClientState>, n: u64) -> Result<Decision> {
-        if let Some(decision) = self.take_local(n) {
+        if let Some(decision) = self.take_from_batch(client, n) {
             return Ok(decision);
         }
         if let Some(batch) = self.parts[0].rate.batch.filter(|_| n > 0)
@@ -165,7 +183,7 @@ impl RateLimit {
         }
         let decision = self.request_tokens(client, n, n, Duration::ZERO).await?.decision;
         // Another call may have fetched a batch in the meantime.
-        let local = if decision.allowed { None } else { self.take_local(n) };
+        let local = if decision.allowed { None } else { self.take_from_batch(client, n) };
         Ok(local.unwrap_or(decision))
     }
 

@@ -41,7 +41,13 @@ impl RateLimit {
         }
         self.run(|this, client| {
             let since = this.client.interrupt_mark(&client);
-            async move { client.cancellable(&since, this.wait(&client, n, wait)).await }
+            async move {
+                let (call, started) = (this.start_call(&client), client.clock.now());
+                let _waiting = client.counters.rate_limits.start_wait(|| client.clock.now().since(started));
+                let result = client.cancellable(&since, this.wait(&client, n, wait)).await;
+                call.finish(result.as_ref().map(|decision| decision.allowed).map_err(Error::kind));
+                result
+            }
         })
         .await
     }
@@ -116,7 +122,7 @@ impl RateLimit {
                 return Ok(Attempt::FromBatch(decision));
             }
         } else if turn.horizon != Some(Duration::ZERO)
-            && let Some(decision) = self.take_local(n)
+            && let Some(decision) = self.take_from_batch(&client, n)
         {
             // The servers count the batch as used, so their denial would fail the whole queue.
             return Ok(Attempt::FromBatch(decision));

@@ -203,7 +203,12 @@ public final class Client implements AutoCloseable {
         return Stats.read(Native.call("client.stats", handle));
     }
 
-    /** Returns the {@link #stats} in Prometheus's text format, with {@code labels} on every sample. */
+    /** Returns the counters of this client's rate limits, as {@link #stats} does for its locks. */
+    public RateLimitStats rateLimitStats() {
+        return RateLimitStats.read(Native.call("client.rateLimitStats", handle));
+    }
+
+    /** Returns the {@link #stats} and {@link #rateLimitStats} in Prometheus's text format, with {@code labels} on every sample. */
     public String prometheus(Map<String, String> labels) {
         List<String> pairs = new ArrayList<>();
         Errors.notNull("labels", labels).forEach((name, value) -> Collections.addAll(pairs, name, value));

@@ -23,6 +23,8 @@ import quorlock.Lock;
 import quorlock.LockBusyException;
 import quorlock.LockLostException;
 import quorlock.LostReason;
+import quorlock.Rate;
+import quorlock.RateLimitStats;
 import quorlock.UnavailableException;
 
 class LockTest extends ServerTest {
@@ -154,6 +156,14 @@ class LockTest extends ServerTest {
             assertTrue(testbed.isHeld("job"));
         }
         assertFalse(testbed.isHeld("job"));
+    }
+
+    @Test
+    void rateLimitStatsCountDecisions() {
+        var limit = client.rateLimit("a", Rate.of(2, Duration.ofHours(1)));
+        assertEquals(List.of(true, true, false), List.of(limit.take(1).allowed(), limit.take(1).allowed(), limit.take(1).allowed()));
+        assertEquals(new RateLimitStats(2, 1, 0, 0, 0, 0, Duration.ZERO), client.rateLimitStats());
+        assertTrue(client.prometheus(Map.of()).contains("quorlock_rate_limit_calls_total{outcome=\"denied\"} 1\n"));
     }
 
     @Test
