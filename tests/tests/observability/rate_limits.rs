@@ -3,7 +3,7 @@
 use crate::support::{HOUR, client_with_long_timeout};
 use quorlock::blocking::Client;
 use quorlock::{ErrorKind, Rate, Wait};
-use quorlock_tests::{Server, eventually, ms};
+use quorlock_tests::{Server, events, eventually, ms};
 
 fn hourly(limit: u64) -> Rate {
     Rate { limit, per: HOUR, ..Rate::default() }
@@ -54,4 +54,23 @@ fn failures_are_counted_and_the_error_covers_the_whole_wait() {
     let client = client_with_long_timeout(server.url().replace("//", "//nobody:wrong@"));
     client.rate_limit("a", hourly(5)).unwrap().take(1).unwrap_err();
     assert_eq!(outcomes(&client), [0, 0, 0, 1, 0]);
+}
+
+#[test]
+fn two_periods_under_one_name_cause_one_warning() {
+    let server = Server::start();
+    for (seconds, batch) in [(11, None), (12, Some(10))] {
+        let warnings = || events("periods", &format!("{seconds}s and 3600s"));
+        let client = client_with_long_timeout(server.url());
+        let limit = |name: &str, per| client.rate_limit(name, Rate { per, batch, ..hourly(100) }).unwrap();
+        assert!(warnings().is_empty());
+        for (slow_name, expected) in [("user/hour", 0), ("user", 1)] {
+            let limits = [limit("user", ms(seconds * 1000)), limit(slow_name, HOUR)];
+            assert!(limits.iter().cycle().take(6).all(|limit| limit.take(1).unwrap().allowed));
+            assert_eq!(warnings().len(), expected);
+        }
+        assert!(warnings()[0].message.contains("give each its own name"));
+        let error = limit("user", ms(1000)).plus(&limit("user", HOUR), 1).unwrap_err();
+        assert!(error.message().ends_with("each limit needs its own name"), "{error}");
+    }
 }

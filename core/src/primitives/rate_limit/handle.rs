@@ -14,7 +14,7 @@ const MAX_COMBINED: usize = 100;
 ///
 /// Clients may use different [`Rate`]s for one name, as happens during a deploy. Each applies its own rate to the
 /// tokens taken by all, so together they get at most the highest rate and the largest burst. Reservations made under
-/// another rate keep their times.
+/// another rate keep their times. Limits that must all hold, such as one per second and one per hour, each need their own name.
 #[derive(Clone)]
 pub struct RateLimit {
     pub(super) client: ClientHandle,
@@ -83,7 +83,7 @@ impl RateLimit {
             return invalid("belongs to another client");
         }
         if other.parts.iter().any(|part| self.parts.iter().any(|own| own.key == part.key)) {
-            return invalid("is already part of this combined limit");
+            return invalid("is already part of this combined limit; each limit needs its own name");
         }
         if self.parts.len() + other.parts.len() > MAX_COMBINED {
             return invalid("at most 100 limits can be combined");

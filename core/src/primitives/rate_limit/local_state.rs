@@ -1,6 +1,6 @@
 //! The state of a client's rate limits in one process.
 
-use super::{accounts::Accounts, batch::Batches, queue::Queues, reservations::Reservations};
+use super::{accounts::Accounts, batch::Batches, periods::Periods, queue::Queues, reservations::Reservations};
 use crate::quorum::context::ClientContext;
 use std::sync::Mutex;
 
@@ -8,6 +8,7 @@ use std::sync::Mutex;
 pub(super) struct LocalState {
     pub batches: Batches,
     pub accounts: Accounts,
+    pub periods: Mutex<Periods>,
     pub queues: Mutex<Queues>,
     pub reservations: Reservations,
 }

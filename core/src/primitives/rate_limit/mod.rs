@@ -10,6 +10,7 @@ mod gate;
 mod handle;
 mod local_state;
 mod operations;
+mod periods;
 mod queue;
 mod rate;
 mod request;

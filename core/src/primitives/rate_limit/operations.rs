@@ -7,7 +7,7 @@ use crate::backend::rate_limiter::{Origin, notes_key};
 use crate::error::{Error, Result};
 use crate::lease::client_state::ClientState;
 use crate::quorum::ballot;
-use crate::runtime::{self, sync::Locked};
+use crate::runtime::{self, events, sync::Locked};
 use crate::stats::rate_limits::CallGuard;
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,8 +54,16 @@ impl RateLimit {
         Some(decision)
     }
 
-    /// Records a call of `take` or `acquire`.
+    /// Records a call of `take` or `acquire`, and warns if it shows that two limits share a name.
     pub(super) fn start_call<'a>(&self, client: &'a ClientState) -> CallGuard<'a> {
+        for Part { key, rate, .. } in self.parts.iter().filter(|part| part.rate.limit > 0) {
+            let Some(other) = local_state(client).periods.locked().record(key, rate.per) else { continue };
+            events::warn!(
+                key,
+                periods = format!("{:?} and {other:?}", rate.per),
+                "two rate limits share a name, so they are not enforced correctly: give each its own name, and combine them with plus"
+            );
+        }
         client.counters.rate_limits.start_call()
     }
 
