@@ -315,6 +315,21 @@ export class Client implements AsyncDisposable {
   inspect(name: string): Promise<LockInfo>
 
   /**
+   * Returns the holders and waiters of the lock, semaphore and read-write lock with this name.
+   * @throws {QuorlockError} QUORLOCK_INVALID, QUORLOCK_UNAVAILABLE, QUORLOCK_REFUSED or QUORLOCK_CLOSED.
+   */
+  status(name: string): Promise<Status>
+
+  /**
+   * Returns the names that are held or waited for, sorted.
+   *
+   * On Redis this scans all keys, and needs permission to run SCAN. With `exactKeys`, recently held names are included.
+   * @param prefix Return only the names that start with this. Default: all names.
+   * @throws {QuorlockError} QUORLOCK_INVALID, QUORLOCK_UNAVAILABLE, QUORLOCK_REFUSED or QUORLOCK_CLOSED.
+   */
+  names(prefix?: string): Promise<string[]>
+
+  /**
    * Force-releases a lock, whoever holds it, and hands it to the first waiter.
    *
    * This also frees the semaphore and the read-write lock with the same name. The old holder notices at its next renewal, and may
@@ -405,6 +420,22 @@ export interface LockInfo {
   waiters: number
   /** The largest fencing token issued so far, or null if the servers retain none. */
   fence: number | null
+}
+
+/** A snapshot of the lock, semaphore and read-write lock of one name. It may be outdated by the time you read it. */
+export interface Status {
+  /** The state of the lock. */
+  lock: LockInfo
+  /** When the lock was acquired, by the clock that produced its fencing token, or null if that is unknown. */
+  since: Date | null
+  /** The holders of the semaphore's permits. */
+  permits: Holder[]
+  /** The holders of the read-write lock. */
+  rw: Holder[]
+  /** The total number of waiters for all three. */
+  waiters: number
+  /** The first 20 waiters of each queue, in order. */
+  queue: Holder[]
 }
 
 /** A histogram of durations. */

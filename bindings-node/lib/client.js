@@ -8,7 +8,7 @@ const { Election } = require('./election.js')
 const { QuorlockError, invalidSecret, orThrow } = require('./error.js')
 const { USE_URL, explainMissing } = require('./habits.js')
 const { fromRedis } = require('./from_redis.js')
-const { lockOf } = require('./holder.js')
+const { lockOf, statusOf } = require('./holder.js')
 const { Lease } = require('./lease.js')
 const { Lock, Semaphore } = require('./lock.js')
 const { check, checkClientOptions, checkOptions, checkStrings, is, types } = require('./options.js')
@@ -138,6 +138,16 @@ class Client {
   async inspect(name) {
     check('name', name, is.string)
     return lockOf(await run(this, (number) => this.#native.inspect(number, name)))
+  }
+
+  async status(name) {
+    check('name', name, is.string)
+    return statusOf(await run(this, (number) => this.#native.status(number, name)))
+  }
+
+  async names(prefix = '') {
+    check('prefix', prefix, is.string)
+    return await run(this, (number) => this.#native.names(number, prefix))
   }
 
   async breakLock(name) {

@@ -10,4 +10,15 @@ function lockOf(lock) {
   return { ...lock, holder: holder ? holderOf(holder) : null, fence }
 }
 
-module.exports = { holderOf, lockOf }
+function statusOf({ lock, since, permits, rw, waiters, queue }) {
+  return {
+    lock: lockOf(lock),
+    since: since === undefined ? null : new Date(since),
+    permits: permits.map(holderOf),
+    rw: rw.map(holderOf),
+    waiters,
+    queue: queue.map(holderOf),
+  }
+}
+
+module.exports = { holderOf, lockOf, statusOf }

@@ -26,15 +26,30 @@ pub struct LockInfo {
     pub fence: Option<f64>,
 }
 
+/// The lock, semaphore and read-write lock of one name.
+#[napi(object)]
+pub struct NameStatus {
+    pub lock: LockInfo,
+    /// Milliseconds since 1970.
+    pub since: Option<f64>,
+    pub permits: Vec<Holder>,
+    pub rw: Vec<Holder>,
+    pub waiters: f64,
+    pub queue: Vec<Holder>,
+}
+
+fn timestamp(time: SystemTime) -> f64 {
+    time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as f64
+}
+
 impl From<quorlock::Holder> for Holder {
     fn from(holder: quorlock::Holder) -> Holder {
-        let since = |since: SystemTime| since.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as f64;
         Holder {
             host: holder.host,
             pid: holder.pid,
             language: holder.language,
             version: holder.version,
-            since: holder.since.map(since),
+            since: holder.since.map(timestamp),
             label: holder.label,
         }
     }
@@ -48,6 +63,20 @@ impl From<quorlock::LockInfo> for LockInfo {
             holder: lock.holder.map(Into::into),
             waiters: lock.waiters as f64,
             fence: lock.fence.map(|fence| fence as f64),
+        }
+    }
+}
+
+impl From<quorlock::Status> for NameStatus {
+    fn from(status: quorlock::Status) -> NameStatus {
+        let holders = |all: Vec<quorlock::Holder>| all.into_iter().map(Into::into).collect();
+        NameStatus {
+            lock: status.lock.into(),
+            since: status.since.map(timestamp),
+            permits: holders(status.permits),
+            rw: holders(status.rw),
+            waiters: status.waiters as f64,
+            queue: holders(status.queue),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::client::Client;
 use crate::error::{Failure, or_failure};
-use crate::inspect::LockInfo;
+use crate::inspect::{LockInfo, NameStatus};
 use crate::stats::{RateLimitStats, Stats};
 use napi::bindgen_prelude::Either;
 use napi_derive::napi;
@@ -15,6 +15,20 @@ impl Client {
         let client = (*self.client).clone();
         let inspect = async move { client.inspect(&name).await };
         self.port.run(call, inspect, LockInfo::from);
+    }
+
+    /// Starts reading the holders and waiters of a name.
+    #[napi(catch_unwind)]
+    pub fn status(&self, call: f64, name: String) {
+        let client = (*self.client).clone();
+        self.port.run(call, async move { client.status(&name).await }, NameStatus::from);
+    }
+
+    /// Starts listing the names in use.
+    #[napi(catch_unwind)]
+    pub fn names(&self, call: f64, prefix: String) {
+        let client = (*self.client).clone();
+        self.port.run(call, async move { client.names(&prefix).await }, |found| found.names);
     }
 
     /// Returns the client's counters and histograms.

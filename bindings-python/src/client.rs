@@ -177,6 +177,16 @@ impl Client {
         Ok(Call::new(async move { client.inspect(&name).await }, |py, lock| inspect::lock_info(lock).into_py_any(py)))
     }
 
+    fn status(&self, name: Bound<'_, PyAny>) -> PyResult<Call> {
+        let (client, name) = (self.0.clone(), convert::text("name", &name)?);
+        Ok(Call::new(async move { client.status(&name).await }, |py, status| inspect::status(status).into_py_any(py)))
+    }
+
+    fn names(&self, prefix: Bound<'_, PyAny>) -> PyResult<Call> {
+        let (client, prefix) = (self.0.clone(), convert::text("prefix", &prefix)?);
+        Ok(Call::new(async move { client.names(&prefix).await }, |py, found| found.names.into_py_any(py)))
+    }
+
     fn break_lock(&self, name: Bound<'_, PyAny>) -> PyResult<Call> {
         let (client, name) = (self.0.clone(), convert::text("name", &name)?);
         Ok(Call::new(async move { client.break_lock(&name).await }, |py, fence| fence.into_py_any(py)).unstoppable())

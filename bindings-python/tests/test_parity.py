@@ -22,7 +22,7 @@ PAIRS = [
 VERBS = {
     quorlock.Client: {"lock", "acquire", "try_acquire", "locked", "ping", "inspect", "break_lock", "stats", "prometheus", "close"}
     | {"atomic", "rate_limit", "adopt", "lock_all", "semaphore", "rw_lock", "election", "run_once", "from_redis"}
-    | {"scheduled", "job_record", "job_metrics", "rate_limit_stats"},
+    | {"scheduled", "job_record", "job_metrics", "names", "status", "rate_limit_stats"},
     quorlock.Lock: {"name", "acquire", "try_acquire"},
     quorlock.Lease: {"name", "fence", "held", "remaining", "lost", "lost_reason", "ensure_held", "confirm", "extend"}
     | {"release", "export", "wait_lost", "names", "downgrade"},

@@ -49,6 +49,7 @@ from ._rate_limit import Decision
 from ._run_once import AsyncJobFunction, JobFunction, JobOutcome, JobResult
 from ._scheduled import AsyncScheduledFunction, JobRun, ScheduledFunction, TickOutcome, current_run
 from ._signals import release_on_signal
+from ._status import Status
 from ._sync import Client
 from ._sync_atomic import Atomic, Transaction
 from ._sync_election import Election
@@ -111,6 +112,7 @@ __all__ = [
     "ServerStatus",
     "StaleFenceError",
     "Stats",
+    "Status",
     "TickOutcome",
     "Transaction",
     "UnavailableError",

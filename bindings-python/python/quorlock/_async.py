@@ -24,6 +24,7 @@ from ._loop import run
 from ._names import Name, NameFunction, namer
 from ._run_once import AsyncJobFunction
 from ._scheduled import zone_name
+from ._status import Status, to_status
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -630,6 +631,36 @@ class AsyncClient(BaseClient):
             InvalidArgumentError: An argument is invalid.
         """
         return lock_info(*await run(self._native.inspect(name)))
+
+    async def status(self, name: str) -> Status:
+        """Return the holders and waiters of the lock, semaphore and read-write lock with this name.
+
+        Args:
+            name: The name to look up.
+
+        Raises:
+            UnavailableError: The server, or a majority of the quorum, is unavailable.
+            ServerRefusedError: The server rejected the credentials, permissions or key type.
+            ClosedError: The client is closed.
+            InvalidArgumentError: An argument is invalid.
+        """
+        return to_status(await run(self._native.status(name)))
+
+    async def names(self, prefix: str = "") -> list[str]:
+        """Return the names that are held or waited for, sorted.
+
+        On Redis this scans all keys, and needs permission to run SCAN. With `exact_keys`, recently held names are included.
+
+        Args:
+            prefix: Return only the names that start with this. Defaults to all names.
+
+        Raises:
+            UnavailableError: The server, or a majority of the quorum, is unavailable.
+            ServerRefusedError: The server rejected the credentials or permissions.
+            ClosedError: The client is closed.
+            InvalidArgumentError: An argument is invalid.
+        """
+        return await run(self._native.names(prefix))
 
     async def break_lock(self, name: str) -> int:
         """Force-release a lock, whoever holds it, and hand it to the first waiter.
