@@ -12,10 +12,10 @@ const MAX_BUSY_KEYS: usize = 1024;
 pub(super) struct Contention {
     busy_keys: HashSet<String>,
     /// By token.
-    waiters: HashMap<String, Waiter>,
+    waiters: HashMap<String, PredecessorWatch>,
 }
 
-struct Waiter {
+struct PredecessorWatch {
     _watch: Task<()>,
     /// The waiter's entry, once the only holder that was ahead of it has gone.
     next_in_line: Arc<OnceLock<Entry>>,
@@ -42,7 +42,7 @@ impl Contention {
     }
 
     pub(super) fn start_waiting(&mut self, token: &str, watch: Task<()>, next_in_line: Arc<OnceLock<Entry>>) {
-        self.waiters.insert(token.to_owned(), Waiter { _watch: watch, next_in_line });
+        self.waiters.insert(token.to_owned(), PredecessorWatch { _watch: watch, next_in_line });
     }
 
     pub(super) fn stop_waiting(&mut self, token: &str) {

@@ -79,7 +79,7 @@ enum Stage {
 }
 
 /// The task that waits in the queue for one token.
-struct Waiter {
+struct QueueTask {
     connections: Arc<Connections>,
     token: String,
     /// The lock's key, as an SQL literal.
@@ -122,7 +122,7 @@ impl Queue {
             previous.stage.send_replace(Stage::Leave);
         }
         let (connections, token, name) = (self.connections.clone(), contender.token.to_owned(), hex(contender.key));
-        let waiter = Waiter { connections, token, name, queue_lock, is_first, stage };
+        let waiter = QueueTask { connections, token, name, queue_lock, is_first, stage };
         self.connections.database.endpoint.process.spawn(waiter.run());
     }
 
@@ -190,7 +190,7 @@ impl Connections {
     }
 }
 
-impl Waiter {
+impl QueueTask {
     async fn run(self) {
         let given_up = async {
             if self.reaches(Stage::Hold).await {

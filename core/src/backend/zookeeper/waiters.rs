@@ -18,7 +18,7 @@ pub(super) enum Usage {
     Contended,
 }
 
-struct Waiter {
+struct QueueView {
     watched: Vec<String>,
     /// What it last read, without the holders that have left since.
     listing: Listing,
@@ -26,7 +26,7 @@ struct Waiter {
 
 #[derive(Default)]
 pub(super) struct Waiters {
-    by_token: HashMap<String, Waiter>,
+    by_token: HashMap<String, QueueView>,
     usage: HashMap<String, Usage>,
     /// The holder nodes that are watched, by path. Each has an event to come, which removes it.
     records: HashMap<String, Arc<OnceLock<Stored>>>,
@@ -35,7 +35,7 @@ pub(super) struct Waiters {
 impl Waiters {
     /// Call this before the watches are set.
     pub(super) fn watch(&mut self, token: &str, watched: Vec<String>, listing: Listing) {
-        self.by_token.insert(token.to_owned(), Waiter { watched, listing });
+        self.by_token.insert(token.to_owned(), QueueView { watched, listing });
     }
 
     /// Stops notifying a waiter, and returns the lock's probable state.
@@ -47,7 +47,7 @@ impl Waiters {
     pub(super) fn on_event(&mut self, path: &str, is_deleted: bool) -> Vec<String> {
         self.forget_record(path);
         let watching = self.by_token.iter_mut().filter(|(_, waiter)| waiter.watched.iter().any(|node| node == path));
-        let woken = watching.map(|(token, Waiter { listing, .. })| {
+        let woken = watching.map(|(token, QueueView { listing, .. })| {
             // The queue node of a waiter of ours does not count, because that may have left a holder node behind.
             listing.entries.retain(|entry| {
                 let decisive = if entry.is_foreign() { entry.queued.first() } else { entry.holder.as_ref() };

@@ -12,11 +12,11 @@ mod local_state;
 mod operations;
 mod periods;
 mod queue;
+mod queued_call;
 mod rate;
 mod request;
 mod reservations;
 mod wait;
-mod waiter;
 
 pub use handle::RateLimit;
 pub use rate::{Decision, Rate};

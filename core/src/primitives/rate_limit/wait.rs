@@ -3,10 +3,10 @@
 
 use super::handle::RateLimit;
 use super::local_state::local_state;
+use super::queued_call::{QueuedCall, Turn};
 use super::rate::Decision;
 use super::request::QuorumReply;
 use super::reservations::{Reservation, Schedule};
-use super::waiter::{Turn, Waiter};
 use crate::backend::rate_limiter::{Level, Origin};
 use crate::error::{Error, ErrorKind, Outcome, Result};
 use crate::lease::client_state::{AcquireGuard, ClientState};
@@ -75,7 +75,7 @@ impl RateLimit {
             return Err(busy());
         }
         let with_total_time = |error: Error| error.with_elapsed(client.clock.now().since(started));
-        let waiter = Arc::new(Waiter::new(client, &self.parts, n, wait));
+        let waiter = Arc::new(QueuedCall::new(client, &self.parts, n, wait));
         let (guard, decision) = loop {
             let turn = waiter.wait_turn().await.map_err(with_total_time)?.ok_or_else(busy)?;
             let attempt = || async {
@@ -114,7 +114,7 @@ impl RateLimit {
     }
 
     /// Takes `n` tokens that are available now, or as far ahead as the turn allows.
-    async fn attempt(&self, waiter: &Arc<Waiter>, n: u64, turn: &Turn<'_>) -> Result<Attempt> {
+    async fn attempt(&self, waiter: &Arc<QueuedCall>, n: u64, turn: &Turn<'_>) -> Result<Attempt> {
         let client = waiter.client.clone();
         if self.parts[0].rate.batch.is_some() && turn.horizon.is_none() {
             let decision = self.take_now(&client, n).await?;
@@ -166,7 +166,7 @@ enum Attempt {
 struct ReservationGuard {
     limit: RateLimit,
     /// Keeps the next waiter from sending its request before the refund.
-    waiter: Arc<Waiter>,
+    waiter: Arc<QueuedCall>,
     n: u64,
     positions: Arc<[OnceLock<i64>]>,
     reservation: Arc<Reservation>,

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 const MIN_OUTAGE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Dropping it leaves the queue, and makes room for the next waiter.
-pub(super) struct Waiter {
+pub(super) struct QueuedCall {
     pub client: Arc<ClientState>,
     ticket: Ticket,
     waker: Arc<Notify>,
@@ -39,12 +39,12 @@ impl Turn<'_> {
     }
 }
 
-impl Waiter {
-    pub(super) fn new(client: &Arc<ClientState>, parts: &[Part], n: u64, wait: Wait) -> Waiter {
+impl QueuedCall {
+    pub(super) fn new(client: &Arc<ClientState>, parts: &[Part], n: u64, wait: Wait) -> QueuedCall {
         let (arrived, waker) = (Instant::now(), Arc::new(Notify::new()));
         let deadline = if let Wait::For(timeout) = wait { Some(arrived + timeout) } else { None };
         let ticket = local_state(client).queues.locked().add(parts, n, deadline, waker.clone());
-        Waiter { client: client.clone(), ticket, waker, arrived, deadline }
+        QueuedCall { client: client.clone(), ticket, waker, arrived, deadline }
     }
 
     /// Waits until this waiter may send its request. Returns `None` if its tokens cannot be available in time.
@@ -102,7 +102,7 @@ impl Waiter {
     }
 }
 
-impl Drop for Waiter {
+impl Drop for QueuedCall {
     fn drop(&mut self) {
         self.queues().remove(self.ticket);
     }
