@@ -9,7 +9,8 @@ async fn assert_unavailable_until(start: Stopwatch, time: Millis, client: &Proce
     assert_fails(Unavailable, client.lock("a").try_acquire().await);
     let granted = async {
         while !matches!(client.lock("a").try_acquire().await, Ok(Some(_))) {
-            advance(ms(1)).await;
+            // A case that is already too late needs no exact time.
+            advance(ms(if start.elapsed() > time + 20 { 500 } else { 1 })).await;
         }
     };
     start.ends_at(time..=time + 20, granted).await;
