@@ -68,7 +68,8 @@ fn a_frozen_distant_server_does_not_cost_a_short_lease() {
         }
         server(2).freeze(FOREVER);
         lease.extend(Some(ms(1_500))).await.unwrap();
-        advance(secs(1)).await;
+        // The first renewals are irregular, until the requests to the frozen server have timed out.
+        advance(secs(2)).await;
         assert_every(480..=502, &server(0).watch("extend", secs(5)).await);
         assert!(lease.held());
     });
