@@ -1,13 +1,12 @@
 //! Runs the operations that wait. Each reports exactly one result, even if it is cancelled, so Java always learns of a lease.
 
+use crate::events;
 use crate::handles::locked;
 use crate::value::{Value, list};
-use crate::{error, events};
 use futures_util::FutureExt;
 use futures_util::future::{AbortHandle, BoxFuture, abortable};
 use quorlock::{Error, ErrorKind, Result, bridge};
 use std::collections::BTreeMap;
-use std::panic::AssertUnwindSafe;
 use std::sync::Mutex;
 
 /// An operation that has not started yet.
@@ -21,15 +20,11 @@ pub fn work<T: Into<Value>>(future: impl Future<Output = Result<T>> + Send + 'st
 
 /// Starts `work` as call `id`, on behalf of the Java thread that waits for it, if one does.
 pub fn start(id: u64, thread: Option<u64>, work: Work) {
-    let (work, handle) = abortable(AssertUnwindSafe(work).catch_unwind());
+    let (work, handle) = abortable(bridge::catch_panic(work));
     locked(&PENDING).insert(id, handle);
     bridge::begin(None, bridge::on_host_thread(thread, work), move |ended| {
         locked(&PENDING).remove(&id);
-        let result = match ended {
-            Ok(result) => result.unwrap_or_else(|_| Err(error::panicked())),
-            Err(_) => Err(Error::new(ErrorKind::Cancelled, "the call was cancelled")),
-        };
-        report(id, result);
+        report(id, ended.unwrap_or_else(|_| Err(Error::new(ErrorKind::Cancelled, "the call was cancelled"))));
     });
 }
 

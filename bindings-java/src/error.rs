@@ -48,7 +48,3 @@ fn exception(error: &Error) -> &'static str {
         ErrorKind::Internal | ErrorKind::Conflict => "Internal",
     }
 }
-
-pub fn panicked() -> Error {
-    Error::new(ErrorKind::Internal, "a quorlock call panicked; please report this bug")
-}

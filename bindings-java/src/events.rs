@@ -1,57 +1,44 @@
 //! The queue of results, log events and requests for credentials, which `Dispatcher.java` reads.
 
-use crate::handles::locked;
 use crate::value::{Value, list};
-use quorlock::bridge::{self, camel_case_options};
+use futures_util::task::AtomicWaker;
+use quorlock::bridge::{self, Completions, camel_case_options};
 use quorlock::log::{self, Event, Level};
-use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::sync::Mutex;
-use std::task::{Poll, Waker};
+use std::sync::LazyLock;
+use std::task::Poll;
 
 /// Bounds what Java must allocate for one batch.
 const MAX_BATCH: usize = 256;
 
-struct Queue {
-    /// The encoded events, from number `first` on. Each stays until Java has handled it, which can fail while its heap is full.
-    events: VecDeque<Vec<u8>>,
-    first: u64,
-    reader: Option<Waker>,
-}
+static READER: AtomicWaker = AtomicWaker::new();
 
-static QUEUE: Mutex<Queue> = Mutex::new(Queue { events: VecDeque::new(), first: 0, reader: None });
+/// The encoded events. Each stays until Java has handled it, which can fail while its heap is full.
+static QUEUE: LazyLock<Completions<Vec<u8>>> = LazyLock::new(|| {
+    Completions::with_wake_hook(|_| {
+        READER.wake();
+        true
+    })
+});
 
 /// Queues an event: its kind, and then its fields. Any thread may call this.
 pub fn push(event: Value) {
-    let (event, mut queue) = (event.encode(), locked(&QUEUE));
-    queue.events.push_back(event);
-    let reader = queue.reader.take();
-    drop(queue);
-    reader.into_iter().for_each(Waker::wake);
+    QUEUE.push(event.encode());
 }
 
 /// Drops the events before number `next`, and returns the following ones.
 ///
 /// While it waits for one, this thread reads the servers' replies, which saves a thread switch per call.
 pub fn read(next: u64, wait: bool) -> Value {
-    let batch = |reader: Option<&Waker>| {
-        let mut queue = locked(&QUEUE);
-        while queue.first < next && queue.events.pop_front().is_some() {
-            queue.first += 1;
-        }
-        if queue.events.is_empty() {
-            queue.reader = reader.cloned();
-            return None;
-        }
-        Some(queue.events.iter().take(MAX_BATCH).cloned().map(Value::Bytes).collect())
-    };
-    match batch(None) {
-        Some(events) => events,
-        None if wait => {
-            bridge::block_on(poll_fn(|context| batch(Some(context.waker())).map_or(Poll::Pending, Poll::Ready)))
-        }
-        None => Value::List(Vec::new()),
+    let mut events = QUEUE.read_from(next, MAX_BATCH);
+    if wait && events.is_empty() {
+        bridge::block_on(poll_fn(|context| {
+            READER.register(context.waker());
+            events = QUEUE.read_from(next, MAX_BATCH);
+            if events.is_empty() { Poll::Pending } else { Poll::Ready(()) }
+        }));
     }
+    events.into_iter().map(Value::Bytes).collect()
 }
 
 /// Queues the core's log events from now on.

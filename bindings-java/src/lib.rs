@@ -45,7 +45,7 @@ pub extern "system" fn Java_quorlock_Native_invoke<'local>(
     env.with_env(|env| {
         let bytes = env.convert_byte_array(&request)?;
         let result = catch_unwind(|| operations::invoke(args::Args::new(Value::decode(&bytes))?));
-        match result.unwrap_or_else(|_| Err(error::panicked())) {
+        match result.unwrap_or_else(|_| Err(quorlock::bridge::panic_error())) {
             Ok(Value::Null) => Ok(JByteArray::default()),
             result => match env.byte_array_from_slice(&Value::from(result).encode()) {
                 Err(Error::JniCall(JniError::NoMemory)) => Ok(request),

@@ -9,29 +9,26 @@
 
 use crate::error::Failure;
 use crate::wake::Wake;
-use napi::bindgen_prelude::{FnArgs, Function, Null, ToNapiValue};
+use napi::bindgen_prelude::{FnArgs, Function, ToNapiValue};
 use napi::{Env, Error, JsValue, sys};
 use napi_derive::napi;
-use quorlock::bridge::{EventLoop, Task};
-use quorlock::{ErrorKind, Result};
+use quorlock::Result;
+use quorlock::bridge::{self, Completions, EventLoop, Task};
 use std::cell::RefCell;
-use std::collections::VecDeque;
 use std::future::Future;
 use std::rc::{Rc, Weak};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 /// The arguments of the JavaScript function `settle`: the call's number and how it ended.
 pub type Settled = FnArgs<(f64, Option<Failure>, Option<sys::napi_value>)>;
 
 /// An undelivered result. The JavaScript value is created later, because only the environment's own thread may do that.
 pub type Settlement = Box<dyn FnOnce(&Env) -> napi::Result<Settled> + Send>;
-type Queue = Arc<Mutex<VecDeque<Settlement>>>;
+type Queue = Arc<Completions<Settlement>>;
 
 thread_local! {
     /// This environment's loop, if it polls the servers itself.
     static EVENT_LOOP: RefCell<Weak<EventLoop>> = const { RefCell::new(Weak::new()) };
-    /// Set during [`Port::poll`]: that port's queue, and the results that bypass it.
-    static POLLED: RefCell<Option<(Queue, Vec<Settlement>)>> = const { RefCell::new(None) };
 }
 
 /// Creates this environment's loop, unless it has one. While the result lives, calls complete on this thread.
@@ -49,7 +46,7 @@ impl Drop for Results {
     /// Discards the undelivered results. They cannot wait for the queue to be dropped, because a queued lease holds its port, and so keeps
     /// the queue alive.
     fn drop(&mut self) {
-        discard(&self.0);
+        drop(self.0.close());
     }
 }
 
@@ -58,19 +55,22 @@ impl Drop for Results {
 #[derive(Clone)]
 pub struct Port {
     queue: Queue,
-    wake: Arc<Wake>,
 }
 
-/// Creates the environment's port. `settle(call, failure, value)` is called once for each call that was started on it.
+/// Creates the environment's port. `settle(call, failure, value)` is called once for each call that is not cancelled.
 #[napi(catch_unwind)]
 pub fn open_port(env: Env, settle: Function<Settled, ()>) -> napi::Result<Port> {
-    let queue = Queue::default();
+    let slot = Arc::new(OnceLock::new());
+    let hook = slot.clone();
+    let queue = Arc::new(Completions::with_wake_hook(move |_| hook.get().is_some_and(Wake::call)));
     let results = Results(queue.clone());
     let wake = Wake::new(&env, settle, move |env| {
-        let settlement = lock(&results.0).pop_front().ok_or_else(|| Error::from_reason("spurious wake-up"))?;
+        // `Port::poll` may have taken the result already.
+        let settlement = results.0.pop().ok_or_else(|| Error::from_reason("spurious wake-up"))?;
         settlement(env)
     })?;
-    Ok(Port { queue, wake: Arc::new(wake) })
+    slot.get_or_init(|| wake);
+    Ok(Port { queue })
 }
 
 impl Port {
@@ -82,66 +82,39 @@ impl Port {
         convert: impl FnOnce(T) -> V + Send + 'static,
     ) -> Attempt {
         let (call, event_loop) = (self.call(number), EVENT_LOOP.with_borrow(Weak::upgrade));
-        Attempt(quorlock::bridge::begin(event_loop.as_deref(), future, move |result| {
+        Attempt(bridge::begin(event_loop.as_deref(), bridge::catch_panic(future), move |result| {
             call.settle(move || result.map(convert))
         }))
     }
 
     /// Reads the servers' replies, and returns the results of the calls that they complete.
-    pub fn poll(&self, event_loop: &EventLoop) -> Vec<Settlement> {
-        POLLED.set(Some((self.queue.clone(), Vec::new())));
-        event_loop.hear();
-        POLLED.take().map(|(_, results)| results).unwrap_or_default()
+    pub fn poll(&self, event_loop: &EventLoop) -> impl Iterator<Item = Settlement> {
+        self.queue.poll(event_loop)
     }
 
     /// Returns the call that JavaScript knows as `number`.
     pub fn call(&self, number: f64) -> Call {
-        Call { number, port: Some(self.clone()) }
-    }
-
-    fn send<V: ToNapiValue>(&self, call: f64, value: impl FnOnce() -> Result<V> + Send + 'static) {
-        let settlement: Settlement = Box::new(move |env| {
-            Ok(match value() {
-                Ok(value) => (call, None, Some(value.into_unknown(env)?.raw())),
-                Err(error) => (call, Some(error.into()), None),
-            }
-            .into())
-        });
-        // A result must not overtake one that is already queued.
-        let can_skip_queue = |(queue, _): &(Queue, _)| Arc::ptr_eq(queue, &self.queue) && lock(queue).is_empty();
-        if POLLED.try_with(|polled| polled.borrow().as_ref().is_some_and(can_skip_queue)).unwrap_or(false) {
-            POLLED.with_borrow_mut(|polled| polled.as_mut().map(|(_, results)| results.push(settlement)));
-            return;
-        }
-        lock(&self.queue).push_back(settlement);
-        if !self.wake.call() {
-            discard(&self.queue); // the environment is gone
-        }
+        Call { number, queue: self.queue.clone() }
     }
 }
 
-/// A pending call. It is settled exactly once, because an unsettled promise hangs forever.
+/// A pending call.
 pub struct Call {
     number: f64,
-    port: Option<Port>,
+    queue: Queue,
 }
 
 impl Call {
     /// Settles the call. Any thread may do this.
-    pub fn settle<V: ToNapiValue>(mut self, value: impl FnOnce() -> Result<V> + Send + 'static) {
-        if let Some(port) = self.port.take() {
-            port.send(self.number, value);
-        }
-    }
-}
-
-impl Drop for Call {
-    /// Either the future panicked, or the call was cancelled, in which case JavaScript ignores its number.
-    fn drop(&mut self) {
-        if let Some(port) = self.port.take() {
-            let panicked = || quorlock::Error::new(ErrorKind::Internal, "the call panicked: please report this");
-            port.send(self.number, move || Err::<Null, _>(panicked()));
-        }
+    pub fn settle<V: ToNapiValue>(self, value: impl FnOnce() -> Result<V> + Send + 'static) {
+        let Call { number, queue } = self;
+        queue.push(Box::new(move |env| {
+            Ok(match value() {
+                Ok(value) => (number, None, Some(value.into_unknown(env)?.raw())),
+                Err(error) => (number, Some(error.into()), None),
+            }
+            .into())
+        }));
     }
 }
 
@@ -156,15 +129,4 @@ impl Attempt {
     pub fn cancel(&self) {
         self.0.cancel();
     }
-}
-
-/// Empties the queue. The results are dropped after unlocking it, because a drop may do more work.
-fn discard(queue: &Queue) {
-    let unclaimed = std::mem::take(&mut *lock(queue));
-    drop(unclaimed);
-}
-
-/// Nothing panics while holding the mutex, so a poisoned queue is still consistent.
-fn lock(queue: &Queue) -> std::sync::MutexGuard<'_, VecDeque<Settlement>> {
-    queue.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -4,7 +4,7 @@
 //! the interpreter fetches it. A result that nobody fetches is dropped, and dropping a core lease releases it. So a lock that is granted
 //! after its caller has left is always released.
 
-use crate::queue::{Completion, Queue, Ticket, panicked};
+use crate::queue::{Completion, Queue, Ticket};
 use crate::{credentials, errors, shutdown};
 use pyo3::intern;
 use pyo3::prelude::*;
@@ -15,7 +15,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::{Mutex, PoisonError};
 
-type Work = Pin<Box<dyn Future<Output = Completion> + Send>>;
+type Work = Pin<Box<dyn Future<Output = Result<Completion>> + Send>>;
 
 /// An operation with its arguments, which can be run once.
 #[pyclass(frozen, generic, module = "quorlock._quorlock")]
@@ -38,12 +38,8 @@ impl Call {
         convert: impl FnOnce(Python<'_>, T) -> PyResult<Py<PyAny>> + Send + 'static,
     ) -> Call {
         let work: Work = Box::pin(async move {
-            let result = work.await;
-            let completion: Completion = Box::new(move |py| match result {
-                Ok(value) => convert(py, value),
-                Err(error) => Err(errors::to_python(py, error)),
-            });
-            completion
+            let value = work.await?;
+            Ok(Box::new(move |py: Python<'_>| convert(py, value)) as Completion)
         });
         Call { state: Mutex::new(State::New(work)), unstoppable: false }
     }
@@ -67,6 +63,10 @@ impl Call {
             }
         }
     }
+}
+
+fn failed(error: Error) -> Completion {
+    Box::new(move |py| Err(errors::to_python(py, error)))
 }
 
 /// Returns the hub that schedules this thread's greenlets, if there is one (`quorlock/_greenlets.py`).
@@ -120,14 +120,15 @@ impl Call {
             shutdown::park_if_finalized();
             outcome
         });
-        outcome.unwrap_or_else(|_panic| Ok(panicked()))?(py)
+        outcome.unwrap_or_else(|_panic| Ok(Err(bridge::panic_error())))?.unwrap_or_else(failed)(py)
     }
 
     /// Starts the call. The event loop that owns `queue` settles `future` with its result.
     fn start(&self, py: Python<'_>, queue: &Queue, future: Bound<'_, PyAny>) -> PyResult<()> {
         let work = self.take_work(py)?;
         let ticket = queue.submit(future.unbind(), |reply| {
-            let task = bridge::begin(queue.event_loop(), work, move |completion| reply.send(completion));
+            let send = move |result: Result<Completion>| reply.send(result.unwrap_or_else(failed));
+            let task = bridge::begin(queue.event_loop(), bridge::catch_panic(work), send);
             (!self.unstoppable).then_some(task)
         });
         self.replace(State::Started(ticket));

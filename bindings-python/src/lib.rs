@@ -30,7 +30,6 @@ mod replacement;
 mod run_once;
 mod scheduled;
 mod shutdown;
-mod socket;
 mod sql;
 mod stats;
 mod transaction;

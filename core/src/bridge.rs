@@ -28,11 +28,11 @@ pub use crate::primitives::job_lock::{JobGrant, JobMode};
 pub use crate::primitives::plain_lock::{Grant, PlainLock};
 pub use crate::primitives::reentrant::{find_reentrant, make_reentrant, reenter};
 pub use crate::runtime::block_on::{block_on, wait};
-pub use crate::runtime::completion::{CompletionQueue, PendingCall, wait_for};
+pub use crate::runtime::completion::{CompletionQueue, Completions, PendingCall, wait_for};
 pub use crate::runtime::event_loop::EventLoop;
 pub use crate::runtime::owner_thread::{begin_exit, end_host_threads, on_host_thread};
 pub use crate::runtime::shutdown::{EXIT_BUDGET, at_end, close_all};
-pub use crate::runtime::unless_dying;
+pub use crate::runtime::{catch_panic, panic_error, unless_dying};
 
 /// The timeout of [`Client::ping`] when the caller of a binding passes none.
 pub const PING_TIMEOUT: Duration = Duration::from_secs(1);

@@ -3,6 +3,8 @@
 use crate::error::{Error, ErrorKind, Outcome, Result};
 use crate::runtime::executor::{self, Task};
 use crate::runtime::{Process, block_on, event_loop, owner_thread, sys};
+use futures_util::FutureExt;
+use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -96,8 +98,7 @@ impl<T> Future for Call<T> {
         };
         let result = std::task::ready!(Pin::new(task).poll(cx));
         self.task = None;
-        let panicked = || Err(Error::new(ErrorKind::Internal, "a quorlock task panicked; please report this bug"));
-        Poll::Ready(result.unwrap_or_else(panicked))
+        Poll::Ready(result.unwrap_or_else(|| Err(panic_error())))
     }
 }
 
@@ -114,4 +115,25 @@ impl<T> Drop for Call<T> {
 /// Returns the error for an operation that was in progress when the program closed all descriptors.
 pub(crate) fn descriptors_closed_error() -> Error {
     Error::new(ErrorKind::Unavailable, "the program has closed all descriptors, including quorlock's connections")
+}
+
+/// Returns the error of a call that panicked.
+pub fn panic_error() -> Error {
+    Error::new(ErrorKind::Internal, "a quorlock task panicked; please report this bug")
+}
+
+/// Turns a panic of `work` into an error, because a caller that gets no result would wait forever.
+pub fn catch_panic<T>(work: impl Future<Output = Result<T>>) -> impl Future<Output = Result<T>> {
+    AssertUnwindSafe(work).catch_unwind().map(|result| result.unwrap_or_else(|_| Err(panic_error())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_panic_becomes_an_internal_error() {
+        let result = catch_panic::<()>(async { panic!("a bug") }).now_or_never().unwrap();
+        assert_eq!(result.unwrap_err().kind(), ErrorKind::Internal);
+    }
 }

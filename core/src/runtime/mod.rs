@@ -29,7 +29,7 @@ pub(crate) mod timeout;
 pub(crate) mod wait_group;
 
 pub(crate) use call::descriptors_closed_error;
-pub use call::unless_dying;
+pub use call::{catch_panic, panic_error, unless_dying};
 pub use entry::{attach_runtime, release_on_signal};
 pub(crate) use entry::{block_with_budget, process, run, run_to_completion};
 pub(crate) use fork::{PerProcess, ProcessLocal};

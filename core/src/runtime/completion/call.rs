@@ -1,12 +1,11 @@
 //! An operation that runs in the background, and keeps its result until the caller takes it.
 
-use super::queue::{Abort, CHECK_INTERVAL, CompletionQueue, LocalQueue};
+use super::tags::{Abort, CHECK_INTERVAL, CompletionQueue, Key, LocalQueue};
 use crate::error::{Error, ErrorKind, Outcome, Result};
 use crate::runtime::executor::Task;
 use crate::runtime::sys::ReadyFlag;
 use crate::runtime::{self, Process, block_on, callback_threads, event_loop, owner_thread, sync::Locked};
 use futures_util::FutureExt;
-use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Condvar, Mutex, PoisonError, Weak};
 
 /// Blocks on `future`, as the methods of the blocking API do.
@@ -36,7 +35,7 @@ struct State<T> {
     task: Option<Task<()>>,
     flag: Option<ReadyFlag>,
     /// The queue that reports the call, and its key there.
-    queued: Option<(Arc<LocalQueue>, u64)>,
+    queued: Option<(Arc<LocalQueue>, Key)>,
 }
 
 impl<T: Send + 'static> PendingCall<T> {
@@ -51,9 +50,7 @@ impl<T: Send + 'static> PendingCall<T> {
         let shared = Arc::new(Shared { state: Mutex::new(state), completed: Condvar::new() });
         let call = shared.clone();
         let mut work = Box::pin(owner_thread::with_event_loop_owner(async move {
-            let panicked = |_| Err(Error::new(ErrorKind::Internal, "a quorlock task panicked; please report this bug"));
-            let result = AssertUnwindSafe(work).catch_unwind().await.unwrap_or_else(panicked);
-            call.complete(result, false);
+            call.complete(runtime::catch_panic(work).await, false);
         }));
         if work.as_mut().now_or_never().is_none() {
             let task = event_loop::start_call(process, None, work);

@@ -1,254 +1,220 @@
-//! The completion queue: one descriptor, one callback or one waiting thread for any number of pending calls.
+//! The completion queue of all bindings.
 
-use crate::error::{Error, ErrorKind, Result};
-use crate::runtime::sys::{ReadyFlag, SignalMask};
-use crate::runtime::{self, PerProcess, Process, ProcessLocal, callback_threads, resource_error, sync::Locked};
+use crate::error::Result;
+use crate::runtime::{event_loop::EventLoop, resource_error, sync::Locked, sys::ReadyFlag};
 use std::collections::BTreeMap;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
-use std::thread::{self, ThreadId};
-use std::time::{Duration, Instant};
 
-/// How often a waiting thread checks whether the program has closed all descriptors, which wakes nobody.
-pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-
-type Callback = Arc<dyn Fn() + Send + Sync>;
-
-/// The tags of completed calls, in the order of their completion. A forked child gets an empty queue, with no descriptor or callback.
-pub struct CompletionQueue {
-    local: PerProcess<LocalQueue>,
-    closed: AtomicBool,
+/// A FIFO queue that any thread fills, and that wakes its receiver through a [hook](Self::with_wake_hook) or a
+/// [descriptor](Self::descriptor).
+///
+/// An item may own a lease, whose drop releases it and may push another item. So no item is dropped under the mutex.
+///
+/// A queue belongs to one process. A forked child must leak it, because the mutex may be locked and the descriptor is the parent's.
+pub struct Completions<T> {
+    state: Mutex<State<T>>,
+    wake: Box<dyn Fn(usize) -> bool + Send + Sync>,
+    /// Set during [`Completions::poll`], which takes the items right afterwards and so needs no wake-up.
+    is_polling: AtomicBool,
 }
 
-/// What a queue needs from a call, whatever the type of its result.
-pub(super) trait Abort: Send + Sync {
-    /// Cancels the call, and replaces its result with `error`.
-    fn abort(&self, error: Error);
-}
-
-/// The queue in one process.
-pub(super) struct LocalQueue {
-    process: &'static Process,
-    state: Mutex<State>,
-    not_empty: Condvar,
-    callback_returned: Condvar,
-}
-
-#[derive(Default)]
-struct State {
-    /// Both maps take their keys from this counter, so `completed` is in the order of completion.
-    next_key: u64,
-    pending: BTreeMap<u64, Entry>,
-    completed: BTreeMap<u64, Entry>,
-    /// Raised while `completed` has entries. It is created on demand.
+struct State<T> {
+    items: BTreeMap<u64, T>,
+    next_number: u64,
     flag: Option<ReadyFlag>,
-    callback: Option<Callback>,
-    /// Whether a call has completed since the callback last started.
-    callback_is_due: bool,
-    /// Whether a callback thread has been asked to run the callback, and has not finished. There is never more than one.
-    callback_is_scheduled: bool,
-    callback_thread: Option<ThreadId>,
-    /// How many times the callback has returned.
-    callback_runs: u64,
-    closed: bool,
+    is_raised: bool,
+    is_closed: bool,
 }
 
-struct Entry {
-    tag: usize,
-    call: Weak<dyn Abort>,
-}
-
-impl Default for CompletionQueue {
-    fn default() -> CompletionQueue {
-        CompletionQueue { local: PerProcess::new(), closed: AtomicBool::new(false) }
+impl<T> Default for Completions<T> {
+    fn default() -> Self {
+        Completions::with_wake_hook(|_| true)
     }
 }
 
-impl CompletionQueue {
-    /// Checks that the queue accepts calls.
+impl<T> Completions<T> {
+    /// Creates a queue that calls `wake` with its length after each push. `wake` runs on the executor, so it must not block. It returns
+    /// false if the receiver is gone, which closes the queue.
+    pub fn with_wake_hook(wake: impl Fn(usize) -> bool + Send + Sync + 'static) -> Self {
+        let state = State { items: BTreeMap::new(), next_number: 0, flag: None, is_raised: false, is_closed: false };
+        Completions { state: Mutex::new(state), wake: Box::new(wake), is_polling: AtomicBool::new(false) }
+    }
+
+    /// Returns a descriptor, or a socket on Windows, that is readable while the queue has items. It stays open until the queue is closed.
     ///
     /// # Errors
-    /// Closed after [`close`](Self::close). Unavailable if the system cannot create a thread or file descriptor.
-    pub fn ensure_open(&self) -> Result<()> {
-        self.local().map(drop)
-    }
-
-    pub(super) fn local(&self) -> Result<&Arc<LocalQueue>> {
-        if self.closed.load(Ordering::Acquire) {
-            return Err(closed_error());
-        }
-        self.local.get_or_init(|| {
-            let (state, not_empty, callback_returned) = Default::default();
-            Ok(Arc::new(LocalQueue { process: runtime::process()?, state, not_empty, callback_returned }))
-        })
-    }
-
-    /// Returns a descriptor, or a socket on Windows, that is readable while the queue has tags. It stays open until the queue is closed.
-    ///
-    /// # Errors
-    /// As for [`ensure_open`](Self::ensure_open).
+    /// Unavailable if the system cannot create a descriptor.
     pub fn descriptor(&self) -> Result<i32> {
-        let mut state = self.local()?.state.locked();
-        if let Some(flag) = &state.flag {
-            return Ok(flag.descriptor());
-        }
-        let flag = ReadyFlag::reusable().map_err(|error| resource_error(&error))?;
-        if !state.completed.is_empty() {
-            flag.raise();
-        }
-        Ok(state.flag.insert(flag).descriptor())
-    }
-
-    /// Removes and returns the oldest tag, and waits up to `timeout` for one. A `timeout` of `None` waits indefinitely.
-    ///
-    /// # Errors
-    /// As for [`ensure_open`](Self::ensure_open). Invalid if `timeout` is not zero inside a callback.
-    pub fn next(&self, timeout: Option<Duration>) -> Result<Option<usize>> {
-        if timeout != Some(Duration::ZERO) {
-            callback_threads::ensure_may_block()?;
-        }
-        let (queue, started) = (self.local()?, Instant::now());
-        let mut state = queue.state.locked();
-        loop {
-            let entry = state.completed.pop_first();
-            state.lower_flag_if_empty();
-            let left = timeout.map_or(CHECK_INTERVAL, |timeout| timeout.saturating_sub(started.elapsed()));
-            if entry.is_some() || left.is_zero() {
-                return Ok(entry.map(|(_, entry)| entry.tag));
-            }
-            let woken = queue.not_empty.wait_timeout(state, left.min(CHECK_INTERVAL));
-            state = woken.unwrap_or_else(PoisonError::into_inner).0;
-            if !queue.process.is_current() {
-                return Err(runtime::descriptors_closed_error());
-            }
-        }
-    }
-
-    /// Runs `callback` on a callback thread after calls have completed, and soon if the queue already has tags. It has the caller's signal
-    /// mask, and never runs concurrently with itself. When this returns, the previous callback is no longer running, unless this is called
-    /// from inside it.
-    ///
-    /// # Errors
-    /// As for [`ensure_open`](Self::ensure_open).
-    pub fn set_callback(&self, callback: Option<Box<dyn Fn() + Send + Sync>>) -> Result<()> {
-        let (queue, mask) = (self.local()?, SignalMask::current());
-        let callback = callback.map(|callback| -> Callback {
-            queue.process.callbacks.prepare();
-            Arc::new(move || {
-                let previous = mask.apply();
-                callback();
-                previous.apply();
-            })
-        });
-        let mut state = queue.state.locked();
-        state.callback = callback;
-        if !state.completed.is_empty() {
-            queue.schedule_callback(&mut state);
-        }
-        queue.wait_for_running_callback(state);
-        Ok(())
-    }
-
-    /// Removes the callback, closes the descriptor, and aborts the calls whose tags nobody has taken. Their results are dropped, which
-    /// releases the leases in them.
-    pub fn close(&self) {
-        let locked = self.local.get().map(|queue| (queue, queue.state.locked()));
-        // This is set under the mutex, so that no callback starts after a caller has seen the queue closed.
-        self.closed.store(true, Ordering::Release);
-        let Some((queue, mut state)) = locked else { return };
-        (state.closed, state.callback, state.flag) = (true, None, None);
-        let entries = [std::mem::take(&mut state.pending), std::mem::take(&mut state.completed)];
-        queue.wait_for_running_callback(state);
-        for call in entries.iter().flat_map(BTreeMap::values).filter_map(|entry| entry.call.upgrade()) {
-            call.abort(closed_error());
-        }
-    }
-}
-
-impl LocalQueue {
-    /// Adds a pending call, and returns its key.
-    pub(super) fn insert(&self, tag: usize, call: Weak<dyn Abort>) -> Result<u64> {
         let mut state = self.state.locked();
-        if state.closed {
-            return Err(closed_error());
+        let flag = state.flag.take().map_or_else(ReadyFlag::reusable, Ok).map_err(|error| resource_error(&error))?;
+        let descriptor = state.flag.insert(flag).descriptor();
+        if !state.items.is_empty() {
+            state.raise();
         }
-        let key = state.new_key();
-        state.pending.insert(key, Entry { tag, call });
-        Ok(key)
+        Ok(descriptor)
     }
 
-    /// Moves a pending call to the end of the completed ones, and returns its new key.
-    pub(super) fn complete(self: &Arc<Self>, key: u64) -> u64 {
+    /// Appends `item`, and returns its number, which counts from 0. A closed queue drops the item.
+    pub fn push(&self, item: T) -> Option<u64> {
         let mut state = self.state.locked();
-        let Some(entry) = state.pending.remove(&key) else { return key };
-        if let Some(flag) = state.flag.as_ref().filter(|_| state.completed.is_empty()) {
-            flag.raise();
-        }
-        let key = state.new_key();
-        state.completed.insert(key, entry);
-        self.schedule_callback(&mut state);
-        self.not_empty.notify_one();
-        key
-    }
-
-    /// Forgets a call, so that its tag is not reported.
-    pub(super) fn remove(&self, key: u64) {
-        let mut state = self.state.locked();
-        if state.pending.remove(&key).is_none() && state.completed.remove(&key).is_some() {
-            state.lower_flag_if_empty();
-        }
-    }
-
-    fn schedule_callback(self: &Arc<Self>, state: &mut State) {
-        state.callback_is_due = state.callback.is_some();
-        if state.callback_is_due && !std::mem::replace(&mut state.callback_is_scheduled, true) {
-            let queue = self.clone();
-            self.process.spawn(self.process.callbacks.run(Box::new(move || queue.run_callback())));
-        }
-    }
-
-    fn run_callback(&self) {
-        let mut state = self.state.locked();
-        while let Some(callback) = state.callback.clone().filter(|_| state.callback_is_due) {
-            (state.callback_is_due, state.callback_thread) = (false, Some(thread::current().id()));
+        if state.is_closed {
             drop(state);
-            callback();
-            state = self.state.locked();
-            state.callback_thread = None;
-            state.callback_runs += 1;
-            self.callback_returned.notify_all();
+            return None;
         }
-        state.callback_is_scheduled = false;
+        let number = state.next_number;
+        state.next_number += 1;
+        state.items.insert(number, item);
+        if !self.is_polling.load(Ordering::SeqCst) {
+            state.raise();
+            let length = state.items.len();
+            drop(state);
+            if !(self.wake)(length) {
+                drop(self.close());
+            }
+        }
+        Some(number)
     }
 
-    /// Unlocks `state`, and waits for the current run of the callback unless this thread is inside it. Later runs are not awaited.
-    fn wait_for_running_callback(&self, state: MutexGuard<'_, State>) {
-        if state.callback_thread.is_some_and(|running| running != thread::current().id()) {
-            let runs = state.callback_runs;
-            drop(self.callback_returned.wait_while(state, |state| state.callback_runs == runs));
+    /// Removes the oldest item.
+    pub fn pop(&self) -> Option<T> {
+        self.take(BTreeMap::pop_first).map(|(_, item)| item)
+    }
+
+    /// Removes all items.
+    pub fn drain(&self) -> impl Iterator<Item = T> + use<T> {
+        self.take(std::mem::take).into_values()
+    }
+
+    /// Reads the servers' replies on the thread of `event_loop`, and removes all items. The calls that complete meanwhile cause no
+    /// wake-up. In a forked child, this returns nothing.
+    pub fn poll(&self, event_loop: &EventLoop) -> impl Iterator<Item = T> + use<T> {
+        self.drain_after(|| event_loop.hear()).into_values()
+    }
+
+    /// `read_replies` returns whether this is still the queue's process.
+    fn drain_after(&self, read_replies: impl FnOnce() -> bool) -> BTreeMap<u64, T> {
+        self.is_polling.store(true, Ordering::SeqCst);
+        let is_current = read_replies();
+        self.is_polling.store(false, Ordering::SeqCst);
+        if !is_current {
+            return BTreeMap::new();
         }
+        let mut state = self.state.locked();
+        if state.is_raised {
+            state.lower();
+        }
+        std::mem::take(&mut state.items)
+    }
+
+    /// Removes the items before number `first`, and copies up to `max` of the others, for a receiver that may need to read them again.
+    pub fn read_from(&self, first: u64, max: usize) -> Vec<T>
+    where
+        T: Clone,
+    {
+        let (_handled, copies) = self.take(|items| {
+            let handled: Vec<_> =
+                std::iter::from_fn(|| Some(items.first_entry().filter(|it| *it.key() < first)?.remove())).collect();
+            (handled, items.values().take(max).cloned().collect())
+        });
+        copies
+    }
+
+    /// Closes the descriptor, and removes all items. Later ones are dropped.
+    pub fn close(&self) -> impl Iterator<Item = T> + use<T> {
+        let mut state = self.state.locked();
+        (state.is_closed, state.flag) = (true, None);
+        std::mem::take(&mut state.items).into_values()
+    }
+
+    pub(super) fn remove(&self, number: u64) -> Option<T> {
+        let mut state = self.state.locked();
+        let item = state.items.remove(&number)?;
+        if state.items.is_empty() {
+            state.lower();
+        }
+        Some(item)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.state.locked().items.is_empty()
+    }
+
+    /// Handles a wake-up. It may be spurious on Windows, so the flag is lowered even if it is not known to be raised.
+    fn take<R>(&self, take: impl FnOnce(&mut BTreeMap<u64, T>) -> R) -> R {
+        let mut state = self.state.locked();
+        let taken = take(&mut state.items);
+        if state.items.is_empty() {
+            state.lower();
+        }
+        taken
     }
 }
 
-impl State {
-    fn new_key(&mut self) -> u64 {
-        self.next_key += 1;
-        self.next_key
+impl<T> State<T> {
+    fn raise(&mut self) {
+        if let Some(flag) = &self.flag
+            && !std::mem::replace(&mut self.is_raised, true)
+        {
+            flag.raise();
+        }
     }
 
-    fn lower_flag_if_empty(&self) {
-        if let Some(flag) = self.flag.as_ref().filter(|_| self.completed.is_empty()) {
+    fn lower(&mut self) {
+        if let Some(flag) = &self.flag {
+            self.is_raised = false;
             flag.lower();
         }
     }
 }
 
-impl ProcessLocal for LocalQueue {
-    fn is_current(&self) -> bool {
-        self.process.is_current()
-    }
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::{Arc, mpsc};
 
-fn closed_error() -> Error {
-    Error::new(ErrorKind::Closed, "the client was freed, and its completion queue with it")
+    fn watched() -> (Completions<u64>, mpsc::Receiver<usize>) {
+        let (sender, wakes) = mpsc::channel();
+        (Completions::with_wake_hook(move |length| sender.send(length).is_ok()), wakes)
+    }
+
+    #[test]
+    fn items_keep_their_order_and_can_be_read_until_they_are_acknowledged() {
+        let (queue, wakes) = watched();
+        (0..6).for_each(|item| assert_eq!(queue.push(item), Some(item)));
+        assert!(wakes.try_iter().eq(1..=6));
+        assert_eq!([0, 0, 1].map(|first| queue.read_from(first, 2)), [[0, 1], [0, 1], [1, 2]]);
+        assert_eq!([queue.pop(), queue.remove(3), queue.remove(3)], [Some(1), Some(3), None]);
+        assert!(queue.drain().eq([2, 4, 5]));
+    }
+
+    #[test]
+    fn a_polling_receiver_gets_all_items_in_order_without_a_wake_up() {
+        let (queue, wakes) = watched();
+        queue.push(1);
+        assert!(queue.drain_after(|| queue.push(2).is_some()).into_values().eq([1, 2]));
+        queue.push(3);
+        assert!(wakes.try_iter().eq([1, 1]));
+    }
+
+    #[test]
+    fn polling_in_a_forked_child_does_not_touch_the_mutex() {
+        let queue = Completions::default();
+        queue.push(1);
+        let _locked_by_the_parent = queue.state.locked();
+        assert!(queue.drain_after(|| false).is_empty());
+    }
+
+    #[test]
+    fn items_without_a_receiver_are_dropped_outside_the_mutex() {
+        struct Item(Arc<Completions<Item>>);
+        impl Drop for Item {
+            fn drop(&mut self) {
+                assert!(self.0.state.try_lock().is_ok());
+            }
+        }
+        let queue = Arc::new(Completions::with_wake_hook(|length| length < 2));
+        assert_eq!([(); 3].map(|()| queue.push(Item(queue.clone()))), [Some(0), Some(1), None]);
+        assert_eq!(Arc::strong_count(&queue), 1);
+    }
 }
