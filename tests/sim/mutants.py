@@ -46,7 +46,11 @@ def mutated_sources():
 
 
 def build():
-    for name, text in mutated_sources().items():
+    sources = mutated_sources()
+    # A file that has moved would clash with its new module.
+    for path in set(COPY.glob("mutated/**/*.rs")) - {COPY / name for name in sources}:
+        path.unlink()
+    for name, text in sources.items():
         path = COPY / name
         if not path.exists() or path.read_text() != text:
             path.parent.mkdir(parents=True, exist_ok=True)
