@@ -6,8 +6,7 @@ pub const SOME_BLOCK: u64 = u64::MAX;
 /// Something that a call and a lease can have in common. The caller is then the lease's holder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum HolderId {
-    /// A later thread may get the ID of one that has ended.
-    Thread(usize),
+    Thread(u64),
     HostThread(u64),
     Task(tokio::task::Id),
     /// A client that is scoped to one request.

@@ -9,7 +9,7 @@ use crate::runtime::sys;
 use std::cell::Cell;
 use std::collections::HashSet;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
@@ -34,10 +34,14 @@ enum Runs {
 }
 
 struct Thread {
+    /// Unlike `id`, this is never reused.
+    serial: u64,
     /// `None` if its first call came after [`begin_exit`], whose list therefore does not cover it.
     id: Option<usize>,
     running: AtomicBool,
 }
+
+static NEXT_SERIAL: AtomicU64 = AtomicU64::new(0);
 
 /// Set by [`begin_exit`], to the ids of the threads that were still working then, if the host knows them.
 static WORKING_AT_EXIT: OnceLock<Option<Vec<usize>>> = OnceLock::new();
@@ -64,6 +68,7 @@ impl ThisThread {
 
 thread_local! {
     static THIS_THREAD: ThisThread = ThisThread(Arc::new(Thread {
+        serial: NEXT_SERIAL.fetch_add(1, Ordering::Relaxed),
         id: WORKING_AT_EXIT.get().is_none().then(sys::thread_id),
         running: AtomicBool::new(true),
     }));
@@ -99,7 +104,7 @@ impl OwnerThread {
         match self.runs {
             Runs::Task(id) => Some(HolderId::Task(id)),
             Runs::HostThread(id) => id.map(HolderId::HostThread),
-            _ => self.thread.as_ref().map(|thread| HolderId::Thread(Arc::as_ptr(thread).addr())),
+            _ => self.thread.as_ref().map(|thread| HolderId::Thread(thread.serial)),
         }
     }
 
@@ -197,5 +202,17 @@ impl<F: Future> Future for WithOwner<F> {
         swap(caller);
         let _restore = RestoreOnDrop(caller);
         work.poll(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_thread_gets_the_id_of_one_that_has_ended() {
+        let ids: HashSet<_> =
+            (0..20).map(|_| std::thread::spawn(|| OwnerThread::current().id()).join().unwrap()).collect();
+        assert_eq!(ids.len(), 20);
     }
 }
