@@ -85,16 +85,14 @@ impl<L: Registered> Registry<L> {
         self.next_id.load(Ordering::Relaxed)
     }
 
-    /// Returns whether the lease was still registered.
-    pub(super) fn unregister(&self, lease: &L) -> bool {
+    pub(super) fn unregister(&self, lease: &L) {
         let mut leases = self.leases.locked();
         for text in lease.key_and_token() {
             leases.by_hash.remove(&(hash(text), lease.id()));
         }
-        let removed = leases.by_id.remove(&lease.id()).is_some();
+        leases.by_id.remove(&lease.id());
         drop(leases);
         self.work_ended.notify_waiters();
-        removed
     }
 
     /// Returns the latest `count` leases that have this key or token.

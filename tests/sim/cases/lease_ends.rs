@@ -79,6 +79,26 @@ fn a_multi_lock_keeps_its_first_reason_and_its_other_locks_until_the_release() {
 }
 
 #[test]
+fn a_drain_waits_for_the_intact_locks_of_a_lost_multi_lock() {
+    // Without a drain, close frees them. Otherwise it waits for the release, or for their expiry.
+    for (drain, work, ends) in [(0, 100, 2..=10), (60, 5, 5000..=5010), (60, 100, 29_990..=30_010)] {
+        case(Single, async || {
+            let client = client().await;
+            let lease = client.lock_all(["a", "b"], LockOptions::default()).unwrap().acquire().await.unwrap();
+            server(0).delete("lock:{b}");
+            assert_fails(ErrorKind::Lost, lease.confirm().await);
+            client.spawn(async move {
+                advance(secs(work)).await;
+                drop(lease);
+            });
+            takes(ends.clone(), client.close(secs(drain))).await.unwrap();
+            advance(ms(10)).await;
+            assert!(!server(0).has("lock:{a}"));
+        });
+    }
+}
+
+#[test]
 fn a_multi_lock_that_expires_in_an_outage_names_its_own_options() {
     case(Single, async || {
         let client = client().await;
@@ -121,13 +141,19 @@ fn a_frozen_minority_does_not_delay_an_extension() {
 
 #[test]
 fn at_least_for_applies_to_a_job_that_completes_after_close() {
-    for keep in [0, 3600] {
+    // In the last row, only retry_after still keeps the lock.
+    for (keep, retry_after, work) in [(0, 0, 0), (3600, 0, 0), (0, 60, 45)] {
         cases([Single, Quorum(3)], async || {
             let (client, rival) = (client().await, client().await);
-            let options = || RunOnceOptions { at_least_for: Some(secs(300)), ..RunOnceOptions::default() };
+            let options = || RunOnceOptions {
+                at_least_for: Some(secs(300)),
+                retry_after: Some(secs(retry_after)),
+                ..RunOnceOptions::default()
+            };
             let (start, first) = (Stopwatch::start(), job(&client, keep, options()));
             let lease = begin(&first).await;
             client.close(secs(1)).await.unwrap();
+            advance(secs(work)).await;
             assert_fails(ErrorKind::Lost, first.finish(&lease, None).await);
             drop(lease);
             drop(start.ends_at(300_000..=300_030, begin(&job(&rival, keep, options()))).await);

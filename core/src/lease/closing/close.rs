@@ -69,7 +69,8 @@ impl ClientState {
         let of_thread = self.leases_where(|lock| lock.owner.is(caller));
         let own = own.iter().copied().filter(|lock| Arc::ptr_eq(&lock.client, &self));
         own.clone().chain(&of_thread).for_each(|lock| _ = lock.handle(Event::Use));
-        let frozen = own.chain(of_thread.iter().filter(|_| is_interrupted)).filter(|lock| lock.held());
+        let delays_drain = |lock: &&Arc<HeldLock>| !lock.released() && !self.leases_with(lock.token(), 1).is_empty();
+        let frozen = own.chain(of_thread.iter().filter(|_| is_interrupted)).filter(delays_drain);
         let frozen: Vec<_> = frozen.map(|lock| lock.id).collect();
         if !frozen.is_empty() {
             self.drain.locked().closers_leases.extend(&frozen);

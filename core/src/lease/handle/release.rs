@@ -6,6 +6,7 @@ use crate::lease::holding::HeldLock;
 use crate::lease::holding::machine::{End, Event};
 use crate::runtime::{self, events, executor};
 use futures_util::future::{OptionFuture, join_all};
+use smallvec::SmallVec;
 use std::{mem::ManuallyDrop, sync::Arc};
 
 impl Lease {
@@ -34,9 +35,7 @@ impl Lease {
         if self.others.is_empty() {
             return release(&self.lock, self.lock.must_release_after(Event::Release)).await;
         }
-        // All locks stop being held before any reply can report a loss.
-        let due: Vec<_> = self.locks().map(|lock| (lock, lock.must_release_after(Event::Release))).collect();
-        let released = join_all(due.into_iter().map(|(lock, is_due)| release(lock, is_due))).await;
+        let released = join_all(self.end_work().map(|(lock, is_due)| release(lock, is_due))).await;
         // Report the worst result: a loss, and then any other error.
         let rank = |result: &Result<bool>| match result {
             Err(error) if error.kind() == ErrorKind::Lost => 3,
@@ -44,6 +43,12 @@ impl Lease {
             Ok(released) => i32::from(*released),
         };
         released.into_iter().max_by_key(rank).unwrap_or(Ok(false))
+    }
+
+    /// Returns each lock, and whether its release is due. All of them stop being held before any reply can report a loss.
+    fn end_work(&self) -> impl Iterator<Item = (&Arc<HeldLock>, bool)> {
+        let due: SmallVec<[bool; 8]> = self.locks().map(|lock| lock.must_release_after(Event::Release)).collect();
+        self.locks().zip(due)
     }
 
     /// Releases a lease that a call has acquired but does not return. A drop would release it later, and the caller's next attempt could
@@ -143,8 +148,8 @@ impl Drop for Lease {
             return;
         }
         if self.exit_level(false) == Exit::Last {
-            for lock in self.locks() {
-                if lock.must_release_after(Event::Release) {
+            for (lock, is_due) in self.end_work() {
+                if is_due {
                     lock.spawn_release();
                 }
                 lock.callback.set(None);

@@ -1,7 +1,7 @@
 //! [`HeldLock`]: passes events to a lease's state machine, and carries out the actions that it returns.
 
 use super::loss_callback::{Callback, RunOn};
-use super::machine::{Actions, End, Event, Free, LeaseState, Validity};
+use super::machine::{Actions, Custody, End, Event, Free, LeaseState, Validity};
 use super::quorum_view::QuorumView;
 use crate::backend::{keys::Keys, request::Grant};
 use crate::error::{LostReason, ServerReport};
@@ -142,7 +142,9 @@ impl HeldLock {
         // A release does both later, on the runtime, where waking costs no system call.
         if actions.stopped && actions.ended.is_some() {
             self.changed.notify_waiters();
-            self.client.unregister(self);
+            if !matches!(actions.custody, Some(Custody::AsIfHeld { .. })) {
+                self.client.unregister(self);
+            }
         } else if actions.wake_watchdog {
             self.changed.notify_waiters();
         }

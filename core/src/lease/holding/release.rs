@@ -27,6 +27,15 @@ struct Plan<'a> {
     adopted_token: Option<Box<str>>,
 }
 
+/// Keeps a lock's client connected until the custody changes or the lock expires. No drain waits for the lock after that.
+struct AwaitsHolder(Arc<HeldLock>);
+
+impl Drop for AwaitsHolder {
+    fn drop(&mut self) {
+        self.0.client.unregister(&self.0);
+    }
+}
+
 impl HeldLock {
     /// Handles an event that may end the lease. If this returns true, [`HeldLock::release`] must follow.
     pub(crate) fn must_release_after(self: &Arc<Self>, event: Event) -> bool {
@@ -148,7 +157,8 @@ impl HeldLock {
     }
 
     fn unregister(self: &Arc<Self>) {
-        if !self.client.unregister(self) && self.client.left_locks.contains(&self.token) {
+        self.client.unregister(self);
+        if !self.released() && self.client.left_locks.contains(&self.token) {
             let lock = self.clone();
             self.client.process.spawn(async move {
                 // A release that failed is retried, which needs the connections too.
@@ -159,15 +169,21 @@ impl HeldLock {
     }
 
     /// Updates the client's record of a lock that outlasts its lease.
-    pub(super) fn record_custody(&self, custody: Custody, state: &LeaseState, now: Moment) {
-        let (client, kept_for) = (&self.client, state.validity().kept_until.since(now));
-        let (at_exit, kept_for) = match custody {
-            Custody::HolderOrExit | Custody::Exit => (Some(Box::new(self.exit_release_in(state))), kept_for),
-            Custody::Nobody => (None, kept_for.min(MAX_NOTIFICATION_DELAY)),
+    pub(super) fn record_custody(self: &Arc<Self>, custody: Custody, state: &LeaseState, now: Moment) {
+        let (client, validity) = (&self.client, state.validity());
+        let (until, at_exit) = (validity.kept_until, || Some(Box::new(self.exit_release_in(state))));
+        let left = match custody {
+            Custody::AsIfHeld { .. } | Custody::HolderOrExit => {
+                let connections = Some(Arc::new(AwaitsHolder(self.clone())) as _);
+                LeftLock { until: until + validity.lock_delay, at_exit: at_exit(), connections }
+            }
+            Custody::Exit => LeftLock { until, at_exit: at_exit(), connections: None },
+            Custody::Nobody => {
+                LeftLock { until: until.min(now + MAX_NOTIFICATION_DELAY), at_exit: None, connections: None }
+            }
             Custody::Holder | Custody::Freed => return client.left_locks.cancel_exit_release(&self.token),
         };
-        let connections = (custody == Custody::HolderOrExit).then(|| client.clone() as _);
-        client.left_locks.insert(client, &self.token, LeftLock { until: now + kept_for, at_exit, connections });
+        client.left_locks.insert(client, &self.token, left);
     }
 
     pub(in crate::lease) fn exit_release(&self) -> ExitRelease {

@@ -109,6 +109,10 @@ impl End {
 /// Who frees the lock of an ended lease before its TTL does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Custody {
+    /// Whoever would free it if the lease were held, and a drain waits for it. It is an intact lock of a multi-lock.
+    AsIfHeld {
+        is_in_use: bool,
+    },
     /// The holder's release or the exit. The lock still protects work that may be running.
     HolderOrExit,
     /// The holder's release. The lock protects nothing any more, but some servers may have it.

@@ -141,6 +141,13 @@ impl LeaseState {
             Event::Missing | Event::LastRequest(LastRequest::Missing) => {
                 self.end_as(End::Lost(LostReason::Taken), Custody::Holder, actions);
             }
+            Event::Lose(reason @ LostReason::Taken) => {
+                self.end_as(
+                    End::Lost(reason),
+                    usage.custody(Custody::AsIfHeld { is_in_use: usage != Usage::Bare }),
+                    actions,
+                );
+            }
             Event::Lose(reason) => self.end_as(End::Lost(reason), usage.custody(Custody::HolderOrExit), actions),
             Event::DescriptorsClosed => self.end_as(End::Lost(LostReason::Closed), Custody::Nobody, actions),
             Event::Tick | Event::LastRequest(_) | Event::Exit { .. } | Event::Signal => {}
@@ -162,15 +169,24 @@ impl LeaseState {
 
     fn after_end(&mut self, end: End, custody: Custody, event: Event, now: Moment, actions: &mut Actions) {
         let custody = match (event, custody) {
-            (Event::Release, Custody::HolderOrExit | Custody::Holder) => {
+            (Event::Release, Custody::AsIfHeld { .. } | Custody::HolderOrExit | Custody::Holder)
+            | (Event::Close { owner_works: false }, Custody::AsIfHeld { is_in_use: false }) => {
                 // The process may end right after the release, without its exit handler. After an expiry the servers are probably down.
-                let waits = custody == Custody::HolderOrExit && end != End::Lost(LostReason::Expired);
+                let waits = custody != Custody::Holder && end != End::Lost(LostReason::Expired);
                 actions.free = Some(if waits { Free::Confirmed } else { Free::Background });
                 Custody::Freed
             }
-            (Event::Abandon, Custody::HolderOrExit) => Custody::Exit,
+            (Event::Use, Custody::AsIfHeld { .. }) => {
+                self.phase = Phase::Ended(end, Custody::AsIfHeld { is_in_use: true });
+                return;
+            }
+            (Event::Close { .. } | Event::Exit { .. }, Custody::AsIfHeld { .. }) => Custody::HolderOrExit,
+            (Event::Abandon, Custody::AsIfHeld { .. } | Custody::HolderOrExit) => Custody::Exit,
             (Event::Abandon, Custody::Holder) => Custody::Nobody,
-            (Event::LeaveToExpire, Custody::HolderOrExit | Custody::Holder | Custody::Exit) => Custody::Nobody,
+            (
+                Event::LeaveToExpire,
+                Custody::AsIfHeld { .. } | Custody::HolderOrExit | Custody::Holder | Custody::Exit,
+            ) => Custody::Nobody,
             (Event::Completed { until }, _) if matches!(end, End::Lost(_)) && until > now => {
                 self.taken_until = until;
                 // The servers may still have the lock, for example during its lock delay.

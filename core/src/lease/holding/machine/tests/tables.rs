@@ -41,6 +41,8 @@ fn a_lease_that_outlasts_the_drain() {
     row(Renewed, &[(1, Use), (2, CLOSE), (3, CLOSE)], Lost(Closed), Left(Custody::HolderOrExit));
     row(Renewed, &[(1, Use), (2, CLOSE), (3, Release)], Lost(Closed), FreedAfter(5));
     row(Renewed, &[(1, Use), (2, CLOSE), (3, Abandon), (3, Release)], Lost(Closed), Left(Custody::Exit));
+    row(Renewed, &[(1, Lose(Taken)), (2, CLOSE)], Lost(Taken), FreedAfter(5));
+    row(Renewed, &[(1, Lose(Taken)), (1, Use), (2, CLOSE)], Lost(Taken), Left(Custody::HolderOrExit));
     row(Renewed, &[(2, CLOSE)], Lost(Closed), FreedAfter(5));
 }
 
@@ -77,7 +79,7 @@ fn why_a_lease_is_lost() {
     row(Bounded, &[(10, Extended { sent: at(10), ttl: TTL }), (20, Missing)], Lost(MaxHold), Left(Custody::Holder));
     row(LongTtl, &[(55, Tick)], Lost(Expired), Left(Custody::HolderOrExit));
     row(LongTtl, &[(50, Revalidated { sent: at(50) }), (100, Tick)], None, Held);
-    row(Renewed, &[(1, Lose(Taken)), (40, Tick)], Lost(Taken), Left(Custody::HolderOrExit));
+    row(Renewed, &[(1, Lose(Taken)), (40, Tick)], Lost(Taken), Left(Custody::AsIfHeld { is_in_use: false }));
 }
 
 #[test]

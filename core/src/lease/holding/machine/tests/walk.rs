@@ -66,8 +66,9 @@ fn step(before: &Node, event: Event) -> Node {
     let check = |holds: bool, rule: &str| assert!(holds, "{rule}\n{before:?}\n{event:?}\n{actions:?}\n{new:?}");
     let was_valid = old.held_until().is_some_and(|deadline| now < deadline);
     let (is_held, is_lost) = (new.held_until().is_some(), new.end().and_then(End::lost_reason).is_some());
+    let was_intact = was_valid || matches!(old.phase, Phase::Ended(_, Custody::AsIfHeld { .. }));
     match event {
-        Use => node.is_in_use |= was_valid,
+        Use => node.is_in_use |= was_intact,
         LeaveToExpire => node.is_left_to_expire = true,
         Release => node.has_resigned |= was_valid,
         Completed { .. } => node.is_completed |= is_held || matches!(new.end(), Some(End::Lost(_))),
@@ -95,7 +96,7 @@ fn step(before: &Node, event: Event) -> Node {
     let is_passed_on = matches!(old.end(), Some(End::Exported | End::Abandoned));
     let may_free = match event {
         Release => !is_passed_on,
-        _ if !was_valid => actions.stopped && now >= old.validity().expiry,
+        _ if !was_intact => actions.stopped && now >= old.validity().expiry,
         Close { owner_works } => !owner_works && !node.is_in_use && !node.is_left_to_expire,
         Exit { owner_works } => !owner_works && !node.is_left_to_expire,
         Signal => !node.is_left_to_expire,
@@ -104,13 +105,14 @@ fn step(before: &Node, event: Event) -> Node {
     check(may_free || actions.free.is_none(), "a lock is freed only as docs/deployment.md says");
     check(!was_valid || may_free == actions.free.is_some(), "a held lock is freed whenever that page says so");
     if let Phase::Ended(end, custody) = new.phase {
-        let exit_frees = matches!(custody, Custody::HolderOrExit | Custody::Exit);
+        let exit_frees = matches!(custody, Custody::AsIfHeld { .. } | Custody::HolderOrExit | Custody::Exit);
         check(!exit_frees || !node.is_left_to_expire && end != End::Exported, "the exit spares locks that must expire");
         check(
-            event != Release || !matches!(custody, Custody::HolderOrExit | Custody::Holder),
+            event != Release || !matches!(custody, Custody::AsIfHeld { .. } | Custody::HolderOrExit | Custody::Holder),
             "a release leaves nothing",
         );
-        let is_unchanged = old.phase == new.phase && old.release_delay().at(now) == new.release_delay().at(now);
+        let is_unchanged = (old.phase == new.phase || event == Use && !actions.stopped)
+            && old.release_delay().at(now) == new.release_delay().at(now);
         check(!exit_frees || is_unchanged || actions.custody == Some(custody), "the exit knows the lock and its delay");
     }
 
