@@ -88,3 +88,9 @@ def test_an_expired_lease_reports_its_options_as_python_spells_them(memory: quor
         with pytest.raises(quorlock.LockLostError) as caught:
             lease.release()
     assert str(caught.value) == 'lease on "report" (label "nightly") expired after 0.3 s (ttl=0.3, renew=False)'
+
+
+def test_names_and_status_work_in_memory(memory: quorlock.MemoryServer) -> None:
+    with quorlock.Client(memory.url) as client, client.lock("größe/1"), client.lock("other"):
+        assert client.names("größe/") == ["größe/1"]
+        assert client.status("other").lock.held

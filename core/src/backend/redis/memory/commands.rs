@@ -3,6 +3,7 @@
 
 use super::keyspace::{Content, Entry, Keyspace, by_score};
 use super::resp::{Bytes, Reply};
+use crate::backend::redis::scan;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
@@ -19,7 +20,9 @@ pub(super) fn command_info(name: &str) -> Option<(Option<Content>, bool)> {
     let (list, set) = (Content::List(VecDeque::new()), Content::Set(BTreeSet::new()));
     let sorted = Content::Sorted(BTreeMap::new());
     Some(match name {
-        "GET" | "MGET" | "EXISTS" | "TYPE" | "PTTL" | "TTL" | "TIME" | "PING" | "PUBLISH" | "PUBSUB" => (None, false),
+        "GET" | "MGET" | "EXISTS" | "TYPE" | "PTTL" | "TTL" | "TIME" | "PING" | "PUBLISH" | "PUBSUB" | "SCAN" => {
+            (None, false)
+        }
         "SET" | "MSET" | "DEL" | "UNLINK" | "RENAME" | "PERSIST" | "PEXPIRE" | "EXPIRE" => (None, true),
         "INCR" | "DECR" | "INCRBY" | "DECRBY" => (None, true),
         "STRLEN" => (Some(text), false),
@@ -91,6 +94,7 @@ impl Keyspace {
                 Reply::Int(self.set_expiry(key, Some(at)).is_some().into())
             }
             ("TIME", []) => strings([self.now_us / 1_000_000, self.now_us % 1_000_000].map(|part| part.to_string())),
+            ("SCAN", [_, option, pattern, ..]) if option == b"MATCH" => self.scan(pattern)?,
             ("PING", []) => Reply::Status("PONG".to_owned()),
             ("PUBLISH", [channel, message]) => {
                 self.published.push((channel.clone(), message.clone()));
@@ -101,6 +105,18 @@ impl Keyspace {
             }
             _ => return Err(SYNTAX),
         })
+    }
+
+    /// Lists all keys in one batch. It supports only the client's own patterns: an escaped prefix, and `*`.
+    fn scan(&mut self, pattern: &[u8]) -> Outcome {
+        let pattern = str::from_utf8(pattern).map_err(|_| SYNTAX)?;
+        let prefix: String = pattern.chars().skip(1).step_by(2).collect();
+        if pattern != scan::pattern(&prefix) {
+            return Err(SYNTAX);
+        }
+        self.remove_expired();
+        let keys = self.keys.keys().filter(|key| key.starts_with(prefix.as_bytes()));
+        Ok(Reply::List(vec![Reply::text("0"), Reply::List(keys.map(Reply::text).collect())]))
     }
 
     fn string(&mut self, key: &[u8]) -> Outcome<Option<&Bytes>> {
