@@ -77,7 +77,9 @@ pub(super) async fn store(
             }
         }
     };
-    let (found, result) = match Retry::new(client, Wait::For(remaining), remaining).run(attempt).await {
+    let result = Retry::new(client, Wait::For(remaining), remaining).run(attempt).await;
+    held.record_result(&result);
+    let (found, result) = match result {
         Ok(ballot) => (LastRequest::Done, Ok(ballot)),
         Err(error) if error.kind() == ErrorKind::Lost => (LastRequest::Missing, Err(error)),
         Err(error) => {

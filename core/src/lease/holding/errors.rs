@@ -76,8 +76,8 @@ impl HeldLock {
         self.inner.locked().last_failure.to_vec()
     }
 
-    /// Keeps the result of an extension, to explain a later expiry.
-    pub(super) fn record_extension<T>(&self, result: &Result<T>) {
+    /// Keeps the result of an extension or of a job's last write, to explain a later expiry.
+    pub(crate) fn record_result<T>(&self, result: &Result<T>) {
         match result {
             Ok(_) => self.inner.locked().last_failure = Box::default(),
             Err(error) if error.kind() == ErrorKind::Unavailable => {

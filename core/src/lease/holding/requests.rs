@@ -57,7 +57,7 @@ impl HeldLock {
             self.handle_while_held(Event::Extended { sent, ttl }).map(|()| ballot)
         }
         .await;
-        self.record_extension(&result);
+        self.record_result(&result);
         result
     }
 
@@ -69,7 +69,7 @@ impl HeldLock {
         let (sent, server_ttl) = (self.client.clock.now(), self.server_ttl_until_expiry());
         let result = self.ask(CONFIRM, sent, |backend, grant| backend.extend(grant, server_ttl, true)).await;
         let result = result.and_then(|ballot| self.handle_while_held(Event::Revalidated { sent }).map(|()| ballot));
-        self.record_extension(&result);
+        self.record_result(&result);
         result
     }
 
