@@ -15,6 +15,7 @@ mod key_lifetimes;
 mod lease_ends;
 mod lock_delay;
 mod quorum;
+mod races;
 mod rate_limits;
 mod restarts;
 mod slow_links;

@@ -78,6 +78,11 @@ impl Server {
         with(|world| world.step_clock(self.0, micros(by)));
     }
 
+    /// Steps the server's wall clock back.
+    pub fn step_clock_back(self, by: Duration) {
+        with(|world| world.step_clock(self.0, -micros(by)));
+    }
+
     /// Rejects a command, such as `SUBSCRIBE`, with NOPERM.
     pub fn deny(self, command: &str) {
         self.node(|node| node.denied.push(command.into()));

@@ -52,8 +52,8 @@ pub(super) struct QueueEntry {
     pub inquired: bool,
     /// Read just before the last acquire was sent.
     pub sent_at: Moment,
-    /// The server's time in its reply to an acquire.
-    pub server_clock: Option<ClockReading>,
+    /// The server's time in its first and its latest reply to an acquire.
+    pub server_clock: Option<[ClockReading; 2]>,
     /// The server may hold our queue entry or grant, so cancelling must release there.
     pub needs_release: bool,
     pub last_result: Option<Result<(), BackendError>>,
@@ -111,7 +111,10 @@ impl QueueEntry {
         // Another connection may lead to another machine, with another clock.
         let same_connection =
             matches!(self.subscription.state(), SubscriptionState::Confirmed(id) if self.sent_on == Some(id));
-        let granted_at = self.server_clock.filter(|_| same_connection)?.to_local(at_us, drift).min(now);
+        // The latest reading may follow the handoff, and then makes it look recent if the clock was set back in between.
+        let [first, latest] = self.server_clock.filter(|_| same_connection)?.map(|it| it.to_local(at_us, drift));
+        // A handoff in the future shows that the clock was set.
+        let granted_at = Some(first.min(latest)).filter(|_| first.max(latest) <= now)?;
         let deadline = granted_at + votes::validity(window.min(ttl), drift);
         (deadline.since(now) >= MIN_TIME_TO_CLAIM.max(window / 2)).then_some(deadline)
     }

@@ -138,8 +138,8 @@ impl QueuedAcquire<'_> {
         entry.inquired &= !queued;
         entry.state = if queued { State::Queued } else { State::Absent };
         entry.was_busy = true;
-        entry.server_clock =
-            busy.server_time_us.map(|us| ClockReading { taken_after: entry.sent_at, remote_us: us as u64 });
+        let reading = busy.server_time_us.map(|us| ClockReading { taken_after: entry.sent_at, remote_us: us as u64 });
+        entry.server_clock = reading.map(|latest| [entry.server_clock.map_or(latest, |[first, _]| first), latest]);
         let delay = match busy.expiry {
             // Notifications do not reach us yet, so poll.
             _ if !queued && entry.sent_on.is_none() => MAX_BACKOFF,
