@@ -5,6 +5,7 @@ import inspect
 from typing import Any
 
 import pytest
+import redis
 
 from quorlock import AsyncClient, Client, InvalidArgumentError, LockBusyError
 
@@ -37,6 +38,11 @@ def test_a_lock_has_the_settings_of_its_client(url: str) -> None:
             assert lease.remaining > 300
 
     asyncio.run(main())
+
+
+def test_from_redis_refuses_an_unknown_option_that_is_none(url: str) -> None:
+    with redis.Redis.from_url(url) as source, pytest.raises(TypeError, match="tttl"):
+        Client.from_redis(source, tttl=None)
 
 
 def test_none_is_no_mode(client: Any) -> None:

@@ -40,7 +40,8 @@ def arguments(redis: object, options: Mapping[str, Any], *, allow_async: bool) -
                 "unknown; allow the command, or pass a client with a connection pool"
             )
         servers.append(server_of(client, None if db == UNKNOWN else db, login=login, allow_async=allow_async))
-    return [server.url for server in servers], options_of(servers) | {name: value for name, value in options.items() if value is not None}
+    copied = {name: value for name, value in options_of(servers).items() if options.get(name) is None}
+    return [server.url for server in servers], {**options, **copied}
 
 
 def selected_db(client: Any) -> int | None:
