@@ -22,6 +22,10 @@ async def methods(client: Client, async_client: AsyncClient) -> None:
         @client.run_once("a", keep=1)
         def prune(day: int) -> None: ...
 
+        @staticmethod
+        @client.run_once("a", keep=1)
+        def log(entry: object) -> None: ...
+
         @classmethod
         @client.run_once("a", keep=1)
         def load(cls, day: int) -> None: ...
@@ -36,6 +40,7 @@ async def methods(client: Client, async_client: AsyncClient) -> None:
     assert_type(Reports.send.attempt(reports, 1), JobOutcome)
     Reports.prune(1)
     reports.prune(1)
+    reports.log(1)
     Reports.load(1)
     reports.load(1)
 

@@ -61,6 +61,10 @@ def from_kept(given: Given) -> Any:
     return json.loads(kept) if is_json and kept is not None else kept
 
 
+class _Unrelated:
+    """A first parameter that accepts this accepts anything, so it may be a static method's and not `self`."""
+
+
 class JobFunction(Protocol[P]):
     """A function decorated with `run_once`. Each call goes through the job's `run`.
 
@@ -77,6 +81,10 @@ class JobFunction(Protocol[P]):
     ) -> Callable[..., Any]: ...
     @overload
     def __get__(self, instance: None, owner: Any = None) -> Self: ...
+    @overload
+    def __get__(  # type: ignore[misc]
+        self: Callable[Concatenate[_Unrelated, Q], Any], instance: Any, owner: Any = None
+    ) -> Callable[..., Any]: ...
     @overload
     def __get__(self: Callable[Concatenate[S, Q], Any], instance: S, owner: Any = None) -> Callable[Q, Any]: ...
     @overload
@@ -98,6 +106,10 @@ class AsyncJobFunction(Protocol[P]):
     ) -> Callable[..., Coroutine[Any, Any, Any]]: ...
     @overload
     def __get__(self, instance: None, owner: Any = None) -> Self: ...
+    @overload
+    def __get__(  # type: ignore[misc]
+        self: Callable[Concatenate[_Unrelated, Q], Any], instance: Any, owner: Any = None
+    ) -> Callable[..., Coroutine[Any, Any, Any]]: ...
     @overload
     def __get__(self: Callable[Concatenate[S, Q], Any], instance: S, owner: Any = None) -> Callable[Q, Coroutine[Any, Any, Any]]: ...
     @overload
