@@ -1,6 +1,7 @@
 // @ts-check
 'use strict'
 // Notices that a body has returned its work instead of doing it. That work would run after the release.
+const { Duplex, Readable } = require('node:stream')
 const { isGeneratorObject } = require('node:util').types
 const { invalid } = require('./error.js')
 
@@ -12,17 +13,20 @@ const warned = new Set()
 /** @param {unknown} value */
 function kindOfWork(value) {
   if (isGeneratorObject(value)) return 'generator'
+  if (typeof value !== 'object' || value === null) return undefined
+  // A connection, a Redux store and a BehaviorSubject are ordinary values.
+  if (value instanceof Duplex || 'getState' in value || 'getValue' in value) return undefined
+  if (value instanceof Readable) return value.readable ? 'stream' : undefined
   // RxJS uses the symbol only if a polyfill defines it.
   const observable = Reflect.get(Symbol, 'observable') ?? '@@observable'
-  return typeof value === 'object' && value !== null && observable in value ? 'observable' : undefined
+  return observable in value ? 'observable' : undefined
 }
 
 /**
  * Returns what `body` returned, with a warning if that is unfinished work. A program may mean that, as with a generator over a snapshot.
- * @template T @param {T} returned @param {Function} body
+ * @template T @param {T} returned @param {Function} body @param {string | undefined} kind
  */
-function warnIfUnfinished(returned, body) {
-  const kind = kindOfWork(returned)
+function warnIfUnfinished(returned, body, kind = kindOfWork(returned)) {
   if (kind === undefined) return returned
   const source = body.name + Function.prototype.toString.call(body)
   if (!warned.has(source)) {
@@ -41,7 +45,7 @@ function warnIfUnfinished(returned, body) {
  */
 function hasRun(returned, body) {
   if (isGeneratorObject(returned)) throw invalid('body', returned, 'returned a generator, which has not run')
-  return warnIfUnfinished(returned, body)
+  return warnIfUnfinished(returned, body, typeof returned === 'function' ? 'function' : undefined)
 }
 
 module.exports = { hasRun, warnIfUnfinished }

@@ -2,6 +2,7 @@
 // A body that returns its work instead of doing it causes an error or a warning.
 const assert = require('node:assert/strict')
 const diagnostics = require('node:diagnostics_channel')
+const { PassThrough, Readable } = require('node:stream')
 const test = require('node:test')
 const { connect, testbed } = require('./helpers.js')
 
@@ -29,11 +30,15 @@ test('unfinished work is returned with one warning for each body', async (t) => 
   const listen = ({ message, body, kind }) => message.includes('unfinished work') && seen.push([body, kind])
   diagnostics.subscribe('quorlock:warn', listen)
   t.after(() => diagnostics.unsubscribe('quorlock:warn', listen))
+  const observable = { '@@observable'() {} }
+  const values = { array: [1], store: { ...observable, getState() {} }, subject: { ...observable, getValue() {} }, duplex: new PassThrough(), function: rows }
   for (const [index, run] of runners(client).entries()) {
-    for (const [kind, work] of Object.entries({ generator: rows(), observable: { '@@observable'() {} }, array: [1] })) {
+    for (const [kind, work] of Object.entries({ generator: rows(), observable, stream: Readable.from(rows()), ...values })) {
       const name = kind + index
       for (let i = 0; i < 2; i++) assert.equal(await run({ [name]: async () => work }[name]), work)
-      assert.deepEqual(seen.splice(0), kind === 'array' ? [] : [[name, kind]])
+      assert.deepEqual(seen.splice(0), kind in values ? [] : [[name, kind]])
     }
   }
+  await client.scheduled('e', { every: 60_000 }).run(() => rows)
+  assert.deepEqual(seen, [['anonymous', 'function']])
 })

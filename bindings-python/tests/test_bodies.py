@@ -8,6 +8,7 @@ from concurrent.futures import Future
 from typing import Any
 
 import pytest
+import redis.asyncio
 
 from quorlock import AsyncClient, AsyncTransaction, Client, InvalidArgumentError, Transaction, current_lease
 
@@ -35,6 +36,7 @@ def test_a_body_that_does_not_run_is_an_error(client: Client, lazy: Any) -> None
 
 
 def test_an_async_job_that_forgets_to_await_is_not_done(url: str) -> None:
+    @functools.wraps(coroutine)
     async def forgetful(lease: object) -> Any:
         return coroutine(lease)
 
@@ -101,7 +103,37 @@ def test_unfinished_work_that_may_be_meant_is_returned_with_one_warning(client: 
     assert caplog.text.count("unfinished work") == 2 and "export returned a" in caplog.text
 
 
+def test_only_a_job_warns_of_a_returned_function(client: Client, caplog: pytest.LogCaptureFixture) -> None:
+    runners(client)[0](lambda _: logged)
+    assert "unfinished work" not in caplog.text
+    client.scheduled("job", every=60).run(lambda _: logged)
+    assert "returned a function" in caplog.text
+
+
+def test_an_awaitable_client_is_no_unfinished_work(client: Client, caplog: pytest.LogCaptureFixture) -> None:
+    value = redis.asyncio.Redis()
+    assert runners(client)[0](lambda _: value) is value
+    assert "unfinished work" not in caplog.text
+
+
+def test_an_async_function_may_return_a_follow_up_unless_it_is_recorded_as_done(url: str, caplog: pytest.LogCaptureFixture) -> None:
+    async def prepare(_: object) -> Any:
+        return asyncio.sleep(0, "sent")
+
+    async def main() -> None:
+        async with AsyncClient(url, server_timeout=1) as client:
+            for run in runners(client)[:2]:
+                assert await (await run(prepare)) == "sent"
+            for run in runners(client)[2:]:
+                with pytest.raises(InvalidArgumentError, match="await it in the body"):
+                    await run(prepare)
+
+    asyncio.run(main())
+    assert "prepare returned a coroutine" in caplog.text
+
+
 def test_the_async_client_runs_wrapped_functions_under_the_lock(url: str) -> None:
+    @functools.wraps(coroutine)
     async def forgetful(lease: object) -> Any:
         return coroutine(lease)
 

@@ -6,7 +6,7 @@ import functools
 import inspect
 import logging
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
-from types import AsyncGeneratorType, CoroutineType, GeneratorType
+from types import AsyncGeneratorType, CoroutineType, FunctionType, GeneratorType, MethodType
 from typing import Any, TypeVar
 
 from ._errors import InvalidArgumentError, excerpt
@@ -76,7 +76,9 @@ def has_run(returned: T, body: Callable[..., Any], *, awaited: bool = False, com
     # `isinstance` would evaluate a lazy proxy, such as Django's.
     kind = type(returned)
     value: Any = returned
-    if kind is CoroutineType and inspect.getcoroutinestate(value) == inspect.CORO_CREATED:
+    is_unstarted = kind is CoroutineType and inspect.getcoroutinestate(value) == inspect.CORO_CREATED
+    # An async function may return a follow-up on purpose, but not the function that it wraps.
+    if is_unstarted and (commits or not awaited or any(getattr(each, "__code__", None) is value.cr_code for each in _layers(body))):
         value.close()
         advice = "await it in the body" if awaited else "await it, with AsyncClient"
         raise InvalidArgumentError(f"body returned {excerpt(value)}, which has not run: {advice}")
@@ -88,9 +90,12 @@ def has_run(returned: T, body: Callable[..., Any], *, awaited: bool = False, com
         is_pending = True
     elif issubclass(kind, asyncio.Future | concurrent.futures.Future):
         is_pending = not value.done()
+    elif kind in (FunctionType, MethodType, functools.partial):
+        is_pending = commits
     else:
-        # Async functions often return an awaitable that is an ordinary value, such as a connection pool.
-        is_pending = kind in (map, filter) or issubclass(kind, Coroutine if awaited else Awaitable)
+        # An awaitable is often an ordinary value, such as a client or a connection pool. Those are also context managers.
+        may_be_value = awaited or hasattr(kind, "__aenter__")
+        is_pending = kind in (map, filter) or issubclass(kind, Coroutine if may_be_value else Awaitable)
     if is_pending:
         if not awaited and issubclass(kind, Coroutine) and _wraps_async(body):
             raise InvalidArgumentError(f"body returned {excerpt(value)}, which has not run: await it, with AsyncClient")
