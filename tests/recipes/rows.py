@@ -108,6 +108,10 @@ RECIPES = {
         [('crontab(minute="*/5")', "0.05")],
     ),
     "bullmq": Recipe("frameworks/bullmq", BullMQ, "accounts/42", printed("node"), node_steps("lease"), waits=False, retries=True, sigint=True),
+    "bullmq_signal": Recipe(
+        "frameworks/bullmq", BullMQ, "accounts/42", printed("node"), (" lease.ensureHeld()", " while (await work.step(lease.fence, lease.signal));"),
+        waits=False, retries=True,
+    ),
     "apscheduler": Recipe(
         "frameworks/apscheduler", Loop, "report", printed("python"), python_steps("run.lease"),
         [('minute="*/5"', 'second="*"'), EVERY_FIVE_MINUTES], ready=("started", 1), scheduled=True,
@@ -138,6 +142,9 @@ RECIPES = {
     "python_election": election(script("python", "leader.py"), ("time.sleep(0.1)", "work.step(term.fence)")),
     "asyncio_election": election(script("python", "async_leader.py"), ("asyncio.sleep(0.1)", "work.uncancellable_step(term.fence)")),
     "node_election": election(script("node", "leader.mjs"), ("sleep(100)", "work.step(term.fence)"), sigint=True),
+    "node_election_signal": election(  # This throws what `fetch` does.
+        script("node", "leader.mjs"), ("sleep(100)", "work.step(term.fence); AbortSignal.any([term.signal, stop.signal]).throwIfAborted()")
+    ),
     "c_election": election(c("election_main.c"), ("tick(quorlock_lease_fence(lease))",) * 2),  # The work is its parameter.
     "rust_election": election(
         rust("election_main.rs"), ('println!("fencing token {}", term.fence())', "while work::step(term.fence()).await {}"),
