@@ -23,6 +23,14 @@ class Wrapper:
         return self.lock.__exit__(*error)
 
 
+class Adapter(Wrapper):
+    def __enter__(self):
+        return enter(self.lock)
+
+    def __exit__(self, *error):
+        leave(self.lock)
+
+
 def enter(lock):
     return lock.__enter__()
 
@@ -46,7 +54,7 @@ def test_the_stack_of_a_lost_lease_does_not_release_its_successor(client):
         successor.confirm()
 
 
-@pytest.mark.parametrize("wrap", [lambda lock: lock, Wrapper], ids=["plain", "wrapped"])
+@pytest.mark.parametrize("wrap", [lambda lock: lock, Wrapper, Adapter], ids=["plain", "wrapped", "adapted"])
 def test_each_stack_releases_its_own_lease_in_any_order(client, wrap):
     for lock, order in itertools.product([client.semaphore("a", 3), client.rw_lock("b").read()], itertools.permutations(range(3))):
         stacks = [ExitStack() for _ in order]
@@ -57,8 +65,9 @@ def test_each_stack_releases_its_own_lease_in_any_order(client, wrap):
             assert [lease.held for lease in leases] == [each in order[step:] for each in range(3)]
 
 
-def test_a_with_statement_is_recognized_through_a_wrapper(client):
-    shared = Wrapper(client.semaphore("a", 2))
+@pytest.mark.parametrize("wrap", [Wrapper, Adapter])
+def test_a_with_statement_is_recognized_through_a_wrapper(client, wrap):
+    shared = wrap(client.semaphore("a", 2))
 
     def block():
         with shared as lease:
@@ -69,6 +78,41 @@ def test_a_with_statement_is_recognized_through_a_wrapper(client):
     blocks[0].close()
     assert (first.held, second.held) == (False, True)
     blocks[1].close()
+
+
+def test_with_statements_and_stacks_do_not_delay_a_direct_exit(client):
+    semaphore = client.semaphore("a", 3, wait=0)
+    for _ in range(20):  # The interpreter specializes code that runs often.
+        with semaphore as first, ExitStack() as stack:
+            second = stack.enter_context(semaphore)
+            direct = enter(semaphore)
+            leave(semaphore)
+            with ExitStack() as inner:
+                pushed = semaphore.__enter__()
+                inner.push(semaphore)
+            assert [each.held for each in (first, second, direct, pushed)] == [True, True, False, False]
+
+
+def test_a_direct_async_exit_is_delayed_only_by_other_direct_entries(url):
+    async def main():
+        async with AsyncClient(url, server_timeout=5) as client:
+            semaphore = client.semaphore("a", 3, wait=0)
+
+            async def before():
+                return await semaphore.__aenter__()
+
+            async def after():
+                await semaphore.__aexit__(None, None, None)
+
+            for _ in range(20):
+                async with semaphore as running:
+                    leases = [running, await before(), await before()]
+                    await after()
+                    assert all(each.held for each in leases)
+                    await after()
+                    assert [each.held for each in leases] == [True, False, False]
+
+    asyncio.run(main())
 
 
 def test_an_unidentified_exit_releases_once_the_other_blocks_have_ended(client, caplog):
@@ -135,7 +179,7 @@ def test_async_stacks_and_unidentified_exits(url):
             leases.append(await asyncio.create_task(semaphore.__aenter__()))
             await asyncio.create_task(stacks[0].aclose())
             await asyncio.create_task(semaphore.__aexit__(None, None, None))
-            assert [lease.held for lease in leases] == [False, True, True]
+            assert [lease.held for lease in leases] == [False, True, False]
             await stacks[1].aclose()
             assert await semaphore.available() == 3
 

@@ -7,12 +7,16 @@ A drain admits every caller whose context has a held lease. That includes child 
 it inherits the context.
 """
 
+import contextlib
+import dis
+import functools
 import itertools
 import sys
 import weakref
+from collections.abc import Callable
 from contextvars import ContextVar
 from threading import get_ident
-from types import FrameType
+from types import CodeType, FrameType
 from typing import TYPE_CHECKING
 
 from ._thread_context import inherited
@@ -35,6 +39,17 @@ _blocks: dict[int, list["weakref.ref[Block]"]] = {}
 _numbers = itertools.count(1)
 
 
+def _is_managed_entry(code: CodeType, position: int) -> bool:
+    if code in (contextlib.ExitStack.enter_context.__code__, contextlib.AsyncExitStack.enter_async_context.__code__):
+        return True
+    recent = [(each.opname, each.arg) for each in dis.get_instructions(code) if each.offset <= position and each.opname != "EXTENDED_ARG"][-3:]
+    # `with` before Python 3.14, `with` since then, and `async with`. Bytecode that is not recognized only delays a release.
+    return recent[-1][0] == "BEFORE_WITH" or recent[1:] == [("LOAD_SPECIAL", 0), ("CALL", 0)] or recent[0] == ("GET_AWAITABLE", 1)
+
+
+_is_managed: Callable[[CodeType, int], bool] = functools.lru_cache(maxsize=256)(_is_managed_entry)
+
+
 class Block:
     """A block that `frame` enters. It does not keep the frame, which would keep the lease alive after a Ctrl-C."""
 
@@ -44,6 +59,10 @@ class Block:
         self.owner = get_ident(), task
         self._place, self._code, self._entry = id(frame), frame.f_code, frame.f_lasti
         self.number = next(_numbers)
+
+    def is_managed(self) -> bool:
+        """Return whether a `with` statement or an ExitStack has entered the lock itself, and so will exit it."""
+        return _is_managed(self._code, self._entry)
 
     def begin(self) -> None:
         """Register the block, once it has its lease. While no block is registered, `around` need not walk the stack."""

@@ -22,20 +22,25 @@ L = TypeVar("L", bound="BaseLease")
 Origin: TypeAlias = weakref.ref[object] | tuple[int, CodeType, int] | None
 """An ExitStack's callbacks, or the id, code and position of a frame."""
 
-FORWARDERS = frozenset(["__enter__", "__exit__", "__aenter__", "__aexit__", "enter_context", "enter_async_context"])
+_FORWARDERS = frozenset(["__enter__", "__exit__", "__aenter__", "__aexit__", "enter_context", "enter_async_context"])
 _logger = logging.getLogger("quorlock")
 
 
 def origin(caller: FrameType | None) -> Origin:
     """Return the ExitStack or `with` statement for which `caller` enters or exits a lock, or None if it acts for itself."""
     frame = caller
-    while frame is not None and frame.f_code.co_name in FORWARDERS:
+    if frame is not None and frame.f_code.co_name not in _FORWARDERS:
+        # An adapter's `__enter__` may go through a method such as `acquire`. What contextlib calls is a generator or an unrelated callback.
+        frame = frame.f_back
+        if frame is None or frame.f_code.co_name not in _FORWARDERS or frame.f_globals.get("__name__") == "contextlib":
+            return None
+    while frame is not None and frame.f_code.co_name in _FORWARDERS:
         if frame.f_globals.get("__name__") == "contextlib":
             # The callbacks identify a stack even after `pop_all`, which moves them to a new one.
             callbacks = getattr(frame.f_locals.get("self"), "_exit_callbacks", None)
             return None if callbacks is None else weakref.ref(callbacks)
         frame = frame.f_back
-    return None if frame is None or frame is caller else (id(frame), frame.f_code, frame.f_lasti)
+    return None if frame is None else (id(frame), frame.f_code, frame.f_lasti)
 
 
 def _is_same(entry: Origin, end: Origin) -> bool:
@@ -43,6 +48,15 @@ def _is_same(entry: Origin, end: Origin) -> bool:
         # A frame that makes both calls from one position is a dispatcher, such as a pool's worker.
         return entry[0] == end[0] and entry[1] is end[1] and entry[2] != end[2]
     return isinstance(entry, weakref.ref) and isinstance(end, weakref.ref) and entry() is end()
+
+
+def _candidates(blocks: dict[int, tuple[L, object, Origin]], owner: object) -> dict[int, tuple[L, object, Origin]]:
+    """Return the blocks that an unidentified exit on the thread or task `owner` may end."""
+    manual = {number: entry for number, entry in blocks.items() if (block := entry[0]._block) is None or not block.is_managed()}
+    if any(entry[1] == owner for entry in manual.values()):
+        return manual
+    # The caller may be leaving its own `with` block early.
+    return {number: entry for number, entry in blocks.items() if number in manual or entry[1] == owner} or blocks
 
 
 @dataclass(slots=True)
@@ -73,7 +87,7 @@ class OpenBlocks(dict[int, tuple[L, object, Origin]]):
     Threads add and remove blocks by single operations, which are atomic with or without the GIL.
     """
 
-    # For each exit that is not identified yet, the blocks that were open then. Few locks ever need this, so it is created on demand.
+    # For each exit that is not identified yet, the blocks that it may have ended. Few locks ever need this, so it is created on demand.
     _unidentified: "tuple[threading.RLock, list[set[int]]] | None" = None
 
     def pop_only(self) -> L | None:
@@ -102,7 +116,8 @@ class OpenBlocks(dict[int, tuple[L, object, Origin]]):
         with mutex:
             if not (blocks := self.copy()):
                 return Exit(None, [])
-            exits.append(set(blocks))
+            blocks = _candidates(blocks, owner)
+            exits.append({*blocks, *(exits[-1] if exits else ())})
             ended = self._pop_ended()
         # Only the report of a loss depends on this guess.
         likely = [entry[0] for entry in blocks.values() if entry[1] == owner] or [entry[0] for entry in blocks.values()]

@@ -11,7 +11,7 @@ from ._base import SEMAPHORE, BaseLease, BaseLock, BaseRwLock, Duration, LockOpt
 from ._decorators import enter_block
 from ._errors import QuorlockError, UnavailableError, attach
 from ._info import Holder, holder
-from ._open_blocks import FORWARDERS, origin
+from ._open_blocks import origin
 
 
 def acquire_lease(lock: _quorlock.Lock, reentrant: bool | None) -> "Lease":
@@ -77,7 +77,7 @@ class Lock(BaseLock[int, "Lease"]):
         # Before the lease is there, as a Ctrl-C may strike at every call.
         block = _blocks.Block(sys._getframe(1))
         owner = _greenlets.current()
-        source = origin(sys._getframe(1)) if sys._getframe(1).f_code.co_name in FORWARDERS else None
+        source = origin(sys._getframe(1))
         lease = acquire_lease(self._native, self._reentrant)
         lease._begin_block(block)
         enter_block(lease)
