@@ -127,6 +127,14 @@ async def in_a_task_that_the_clean_up_stops(work):
         await asyncio.wait([task])
 
 
+async def in_a_task_that_the_clean_up_only_cancels(work):
+    task = asyncio.create_task(work())
+    try:
+        await asyncio.wait([task])
+    finally:
+        task.cancel()
+
+
 async def in_anyio_scopes(work):
     async with anyio.create_task_group() as group:
         group.start_soon(forever)
@@ -171,10 +179,28 @@ async def in_the_handler_of_a_task_group(work):
         await after_a_failed_task_group(work)
 
 
+async def in_the_handler_of_an_anyio_timeout(work):
+    try:
+        with anyio.fail_after(0):
+            await forever()
+    except TimeoutError:
+        await after_a_failed_task_group(work)
+
+
+async def in_the_handler_of_a_cancelled_child(work):
+    child = asyncio.create_task(forever())
+    child.cancel()
+    try:
+        await child
+    except asyncio.CancelledError:
+        await work()
+
+
 WAYS = [
     directly, in_a_task, in_gather, in_gather_of_all, in_wait_for, in_a_task_group, in_gather_in_a_busy_task_group,
     in_a_task_that_the_clean_up_stops, in_anyio_scopes, in_a_generator, in_an_awaitable, after_a_failed_task_group,
-    in_the_handler_of_a_timeout, in_the_handler_of_a_task_group,
+    in_the_handler_of_a_timeout, in_the_handler_of_a_task_group, in_the_handler_of_an_anyio_timeout, in_the_handler_of_a_cancelled_child,
+    in_a_task_that_the_clean_up_only_cancels,
 ]
 
 
@@ -208,7 +234,7 @@ def test_a_cancellation_from_outside_wins_before_and_after_the_loss(run, way):
             await trial(client, outside_first)
 
     async def trial(client, outside_first):
-        cleaning, proceed, cleaned = asyncio.Event(), asyncio.Event(), asyncio.Event()
+        cleaning, proceed = asyncio.Event(), asyncio.Event()
 
         async def work():
             try:
@@ -216,7 +242,6 @@ def test_a_cancellation_from_outside_wins_before_and_after_the_loss(run, way):
             finally:
                 cleaning.set()
                 await proceed.wait()
-                cleaned.set()
 
         async def block():
             try:
@@ -235,8 +260,113 @@ def test_a_cancellation_from_outside_wins_before_and_after_the_loss(run, way):
         proceed.set()
         await asyncio.wait([task])
         assert task.cancelled()
-        if outside_first:
-            await cleaned.wait()
+
+    run(body)
+
+
+def test_a_stale_count_and_a_handler_do_not_withhold_the_first_cancellation(run):
+    async def work():
+        asyncio.current_task().cancel()
+        with contextlib.suppress(asyncio.CancelledError):
+            await forever()
+        await in_the_handler_of_a_cancelled_child(forever)
+
+    async def body(client):
+        task, lease = await start(client, work)
+        await lose(client, lease)
+        await asyncio.wait([task])
+        assert task.cancelled()
+
+    run(body)
+
+
+@pytest.mark.parametrize("way", [in_the_handler_of_a_timeout, in_the_handler_of_an_anyio_timeout, in_the_handler_of_a_task_group])
+def test_a_fallback_that_begins_after_a_swallowed_cancellation_is_work(run, way):
+    async def work():
+        with contextlib.suppress(asyncio.CancelledError):
+            await forever()
+        await way(forever)
+
+    run(lambda client: ends_as_lost(client, work))
+
+
+@pytest.mark.parametrize("outside", [False, True])
+def test_task_groups_that_fail_in_the_clean_up_are_no_cancellation_from_outside(run, outside):
+    async def work():
+        try:
+            await forever()
+        finally:
+            for _ in range(2):
+                # Since Python 3.13, the group itself cancels its parent once more.
+                with contextlib.suppress(asyncio.CancelledError):
+                    await fail_a_task_group()
+                    if outside:
+                        asyncio.current_task().cancel()
+                    await asyncio.sleep(0)
+
+    async def body(client):
+        task, lease = await start(client, work)
+        await lose(client, lease)
+        with pytest.raises(asyncio.CancelledError if outside else LockLostError):
+            await task
+
+    run(body)
+
+
+@pytest.mark.parametrize("also_fails", [False, True])
+def test_a_group_of_nothing_but_the_loss_arrives_as_the_loss(run, also_fails):
+    async def part(fails):
+        try:
+            await forever()
+        finally:
+            if fails:
+                raise ValueError
+            current_lease().ensure_held()
+
+    async def work():
+        async with asyncio.TaskGroup() as group:
+            group.create_task(in_a_task_group(lambda: part(False)))
+            group.create_task(part(also_fails))
+
+    async def body(client):
+        task, lease = await start(client, work)
+        await lose(client, lease)
+        with pytest.raises(ExceptionGroup if also_fails else LockLostError):
+            await task
+
+    run(body)
+
+
+def test_a_blocking_block_unwraps_a_group_of_its_loss_too(client):
+    async def confirm():
+        lease.confirm()
+
+    with pytest.raises(LockLostError), client.lock("a") as lease:
+        client.break_lock("a")
+        asyncio.run(in_a_task_group(confirm))
+
+
+@pytest.mark.parametrize("way", [in_gather_of_all, in_a_task_group])
+def test_a_child_that_loses_its_own_lease_too_cleans_up_once(run, way):
+    async def body(client):
+        entered, cleaned = asyncio.Event(), []
+
+        async def child():
+            async with client.lock("b") as inner:
+                try:
+                    entered.set()
+                    await forever()
+                finally:
+                    await lose(client, inner)
+                    await several_checks()
+                    cleaned.append(True)
+
+        task, lease = await start(client, lambda: way(child))
+        await entered.wait()
+        await lose(client, lease)
+        with pytest.raises(LockLostError):
+            await task
+        assert cleaned
 
     run(body)
 
@@ -352,6 +482,30 @@ def test_a_retry_loop_that_waits_only_in_its_handler_ends(run):
                 await several_checks()
 
     run(lambda client: ends_as_lost(client, work))
+
+
+@pytest.mark.parametrize("way", [directly, in_a_task_group])
+def test_a_retry_loop_that_catches_everything_and_backs_off_ends(run, way):
+    async def work():
+        for _ in range(50):
+            try:
+                await forever()
+            except asyncio.CancelledError:
+                await several_checks()
+        raise AssertionError("the loop went on")
+
+    run(lambda client: ends_as_lost(client, lambda: way(work)))
+
+
+def test_a_loss_during_the_clean_up_of_a_timeout_arrives_despite_a_stale_count(run):
+    async def work():
+        async with asyncio.timeout(0):
+            try:
+                await forever()
+            finally:
+                await forever()
+
+    run(lambda client: ends_as_lost(client, lambda: after_a_failed_task_group(work)))
 
 
 def test_shielded_and_background_tasks_continue(run):

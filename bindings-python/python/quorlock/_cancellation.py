@@ -1,12 +1,13 @@
 """Cancels a task until it has left the blocks whose leases are lost.
 
-One `Task.cancel` is not enough, because a library can swallow it, as `asyncio.wait_for` does on Python 3.11. A task that is handling a
-cancellation is cleaning up, and is left alone for as long as that takes.
+One `Task.cancel` is not enough, because a library can swallow it, as `asyncio.wait_for` does on Python 3.11. A task that then handles a
+cancellation is cleaning up, and is left alone for as long as that takes. A handler that began before the loss may be work, so it is not spared.
 """
 
 import asyncio
 import logging
 import weakref
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Protocol
 
@@ -19,6 +20,8 @@ _MESSAGE = "the quorlock lease was lost"
 _GRACE = 0.25
 # Seconds between checks. A busy loop can swallow most cancellations, so they must follow each other quickly.
 INTERVAL = 0.02
+# A task that returns to its work from this many handlers is a retry loop, which only a cancellation in the handler ends.
+_MAX_RETRIES = 3
 # A block that still runs after this many seconds is logged, and checked less often.
 _OVERDUE = 5.0
 _OVERDUE_INTERVAL = 0.25
@@ -26,6 +29,8 @@ _OVERDUE_INTERVAL = 0.25
 _logger = logging.getLogger("quorlock")
 # By the ids of the task and of the cancellation in whose clean-up the blocks were entered. The value keeps both alive.
 _shared: "weakref.WeakValueDictionary[tuple[int, int], Cancellation]" = weakref.WeakValueDictionary()
+# The tasks to which a lost block has passed its cancellation on, for as long as it watches them.
+_children: "weakref.WeakSet[Task]" = weakref.WeakSet()
 
 
 class LostBlock(Protocol):
@@ -50,19 +55,13 @@ def _history(errors: Iterable[BaseException | None], stop: BaseException | None)
             yield error
         seen.add(id(error))
         context = error.__context__
-        # A timeout, an inner block and a task group each end their own cancellation by raising something else.
         if isinstance(error, BaseExceptionGroup):
             pending += [(each, False) for each in error.exceptions]
-            pending.append((context, context is not None and context.args != (_MESSAGE,)))
-        else:
-            pending.append((context, isinstance(error, TimeoutError | LockLostError) and context is error.__cause__))
-
-
-def is_cancellation(error: BaseException | None) -> bool:
-    """Return whether `error` is only a cancellation, which `except*` may have wrapped."""
-    if isinstance(error, BaseExceptionGroup):
-        return all(is_cancellation(each) for each in error.exceptions)
-    return isinstance(error, asyncio.CancelledError)
+        if context is not None:
+            # A timeout, an inner block and a task group each end their own cancellation by raising something else.
+            replaces = isinstance(error, TimeoutError | LockLostError) and context is error.__cause__
+            may_replace = isinstance(error, TimeoutError | BaseExceptionGroup)
+            pending.append((context, replaces or (may_replace and context.args != (_MESSAGE,))))
 
 
 def cancel(block: LostBlock, task: Task, cancelling: int, handled: BaseException | None, *, shares: bool) -> "Cancellation":
@@ -95,8 +94,17 @@ class Cancellation:
         # The parts of `task.cancelling()` that are ours, and that were there before.
         self._requests = 0
         self._baseline = cancelling
-        # When each task may be cancelled again.
-        self._due = {task: self._loop.time()}
+        self._group: asyncio.TaskGroup | None = None
+        # The tasks to cancel, and when the grace period ends for all of them.
+        self._targets = {task}
+        self._repeat_at = 0.0
+        # The tasks that the block waited for when it was cancelled, with their counts of cancellations.
+        self._awaited: dict[Task, int] = {}
+        # The exceptions that were being handled at the first cancellation, by id.
+        self._earlier: dict[int, BaseException] = {}
+        # The tasks that were seen handling our latest cancellation, and how often each has gone back to work after that.
+        self._spared: set[Task] = set()
+        self._retries: Counter[Task] = Counter()
         self._overdue_at: float | None = self._loop.time() + _OVERDUE
         self._reported_loss: BaseException | None = None
 
@@ -105,6 +113,7 @@ class Cancellation:
         self.blocks.remove(block)
         if self.blocks or asyncio.current_task() is not self._task:
             return False
+        self._discount_failed_group()
         for _ in range(self._requests):
             self._task.uncancel()
         return self._requests > 0 and self._task.cancelling() <= self._baseline
@@ -112,18 +121,22 @@ class Cancellation:
     def check(self) -> None:
         """Cancel the tasks that are still working, and schedule the next check."""
         now = self._loop.time()
-        # A child can outlive the block, because `gather` raises as soon as one of its tasks is cancelled.
-        self._due = {task: due for task, due in self._due.items() if not task.done() and (self.blocks if task is self._task else task.cancelling())}
-        if not self._due:
+        # A child can outlive the block: `gather` raises as soon as one task is cancelled, and a clean-up may cancel without waiting.
+        self._targets.update(task for task, count in self._awaited.items() if task.cancelling() > count)
+        _children.difference_update(self._targets - {self._task})
+        self._targets = {task for task in self._targets if not task.done() and (self.blocks if task is self._task else task.cancelling())}
+        if not self._targets:
             return
         has_spread = self.cancel_block()
-        for task, due in [*self._due.items()]:
-            if task is not self._task and now >= due and not self._is_cleaning_up(task):
-                task.cancel(_MESSAGE)
+        for task in [*self._targets]:
+            if task is not self._task:
+                _children.add(task)
+                if now >= self._repeat_at and not self._is_cleaning_up(task):
+                    task.cancel(_MESSAGE)
             for child in _tasks.awaited_tasks(task):
                 # A task group cancels its tasks only once. A task that nobody has cancelled is shielded, or is part of the clean-up.
-                if child not in self._due and child.cancelling() and not child.done():
-                    self._due[child] = now + _GRACE
+                if child not in self._targets and child.cancelling() and not child.done():
+                    self._targets.add(child)
                     has_spread = True
         if self._overdue_at is not None and now >= self._overdue_at:
             self._overdue_at = None
@@ -139,25 +152,57 @@ class Cancellation:
     def cancel_block(self) -> bool:
         """Cancel the block's own task if that is due. Return True if it was the first time."""
         task, now = self._task, self._loop.time()
-        if task not in self._due or now < self._due[task] or not any(block.is_running() for block in self.blocks):
+        if task not in self._targets or now < self._repeat_at or not any(block.is_running() for block in self.blocks):
             return False
-        if (self._requests or task.cancelling() > self._baseline) and self._is_cleaning_up(task):
+        is_first = self._requests == 0
+        others = task.cancelling() - self._requests
+        # In an outage, the loss of a parent's lease may have cancelled this block already.
+        if (not is_first or (task in _children and others > self._baseline)) and self._is_cleaning_up(task):
             return False
-        # No cancellation is under way, so the rest of the count is stale. Before Python 3.13, a failed task group can leave it raised.
-        self._baseline = task.cancelling() - self._requests
+        # Each cancellation that is under way has its exception. The rest of the count is stale.
+        under_way = sum(isinstance(each, asyncio.CancelledError) for each in self._exceptions(task))
+        self._baseline = max(min(self._baseline, others), others - under_way)
+        descendants = _tasks.descendants(task)
+        self._awaited = {each: each.cancelling() for each in descendants}
+        if is_first:
+            self._repeat_at = now + _GRACE
+            self._earlier = {id(error): error for each in (task, *descendants) for error in _history(_tasks.handled_exceptions(each), None)}
         self._requests += 1
         task.cancel(_MESSAGE)
-        if self._requests == 1:
-            self._due[task] = now + _GRACE
-        return self._requests == 1
+        if is_first and _tasks.GROUPS_LEAK_CANCELLATIONS:
+            self._watch_groups()
+        return is_first
+
+    def _watch_groups(self, _: object = None) -> None:
+        """Follow the task's steps, so that a task group that fails in the clean-up does not look like a cancellation from outside."""
+        if self.blocks and not self._task.done():
+            self._discount_failed_group()
+            self._group = _tasks.exiting_group(self._task)
+            _tasks.after_next_step(self._task, self._watch_groups)
+
+    def _discount_failed_group(self) -> None:
+        group, self._group = self._group, None
+        if group is not None and _tasks.has_cancelled_parent(group):
+            self._baseline += 1
+
+    def _exceptions(self, task: Task) -> Iterator[BaseException]:
+        """Yield what the task, and those that its `cancel` would reach, are handling or are about to raise."""
+        for future in _tasks.reached_by_cancel(task):
+            if _tasks.is_about_to_raise_cancellation(future):
+                yield asyncio.CancelledError()
+            if _tasks.is_task(future):
+                yield from _history(_tasks.handled_exceptions(future), self._outer)
 
     def _is_cleaning_up(self, task: Task) -> bool:
         """Return whether cancelling the task would interrupt its own clean-up, or that of a task that it awaits."""
-        for future in _tasks.reached_by_cancel(task):
-            if _tasks.is_about_to_raise_cancellation(future):
-                return True
-            if _tasks.is_task(future) and any(map(self._ends_block, _history(_tasks.handled_exceptions(future), self._outer))):
-                return True
+        error = next((each for each in self._exceptions(task) if id(each) not in self._earlier and self._ends_block(each)), None)
+        if error is not None and self._retries[task] < _MAX_RETRIES:
+            if error.args == (_MESSAGE,):
+                self._spared.add(task)
+            return True
+        if task in self._spared:
+            self._spared.remove(task)
+            self._retries[task] += 1
         return False
 
     def _ends_block(self, error: BaseException) -> bool:

@@ -131,6 +131,13 @@ def attach(error: BaseException, loss: QuorlockError) -> None:
         error.__context__ = loss
 
 
+def stands_for_loss(error: BaseException, names: list[str], cancellation: type[BaseException] | tuple[()] = ()) -> bool:
+    """Return whether `error` is a `cancellation`, or a group of nothing but those and reports that the lease on `names` is lost."""
+    if not isinstance(error, BaseExceptionGroup):
+        return isinstance(error, cancellation)
+    return all(each.name in names if isinstance(each, LockLostError) else stands_for_loss(each, names, cancellation) for each in error.exceptions)
+
+
 def excerpt(value: object) -> str:
     """Return the repr of `value` for a message: its first line, and at most 200 characters."""
     text = repr(value)

@@ -8,7 +8,7 @@ from types import AsyncGeneratorType, FrameType
 from typing import Any
 
 from . import _cancellation, _observer, _quorlock, _tasks
-from ._errors import QuorlockError, UnavailableError, attach
+from ._errors import QuorlockError, UnavailableError, attach, stands_for_loss
 from ._loop import queue_of, run
 
 
@@ -79,10 +79,7 @@ class Scope:
             self._cancellation = _cancellation.cancel(self, task, self._cancelling, self._handled, shares=generator is None)
         if generator is not None:
             # A timer could miss the moments in which the generator runs. Looked at again behind the task's next step.
-            if (waits_for := _tasks.waiter(task)) is None:
-                task.get_loop().call_soon(self._on_lost)
-            else:
-                waits_for.add_done_callback(self._on_lost)
+            _tasks.after_next_step(task, self._on_lost)
 
     async def leave(self, exc: BaseException | None) -> None:
         """Releases the lease, whatever cancels this task; then raises what must be raised."""
@@ -109,7 +106,7 @@ class Scope:
             return
         if exc is None:
             raise loss
-        if ours and _cancellation.is_cancellation(exc):
+        if stands_for_loss(exc, self.names, asyncio.CancelledError if ours else ()):
             raise loss from exc
         attach(exc, loss)
 

@@ -9,7 +9,7 @@ from typing import Never, Self
 from . import _blocked_loop, _blocks, _events, _greenlets, _habits, _observer, _quorlock, _reentrant
 from ._base import SEMAPHORE, BaseLease, BaseLock, BaseRwLock, Duration, LockOptions, check_reentrant
 from ._decorators import enter_block
-from ._errors import QuorlockError, UnavailableError, attach
+from ._errors import QuorlockError, UnavailableError, attach, stands_for_loss
 from ._info import Holder, holder
 from ._open_blocks import origin
 
@@ -321,6 +321,8 @@ class Lease(BaseLease):
         except QuorlockError as error:
             if exc is None:
                 raise
+            if stands_for_loss(exc, self.names):
+                raise error from exc
             attach(exc, error)
         finally:
             self._end_block()

@@ -6,16 +6,22 @@ a loss cancels. It runs only after a loss.
 
 import asyncio
 import gc
-from collections.abc import Iterator
+import sys
+from collections.abc import Callable, Iterator
 from typing import Any, TypeAlias, TypeGuard
 
 Task: TypeAlias = asyncio.Task[Any]
+
+GROUPS_LEAK_CANCELLATIONS = sys.version_info < (3, 13)
+"""Whether a TaskGroup leaves its parent's `cancelling()` raised if a task fails while `__aexit__` waits."""
 
 _AWAITS = {"coroutine": "cr_await", "async_generator": "ag_await", "generator": "gi_yieldfrom"}
 # These have no attribute for the coroutine or generator that they drive.
 _WRAPPERS = {"async_generator_asend", "async_generator_athrow", "anext_awaitable", "coroutine_wrapper"}
 # In newer versions, `TaskGroup.__aexit__` only calls `_aexit`.
 _EXITS = {"__aexit__", "_aexit"}
+# The number of a type's `tp_traverse` slot in the stable ABI.
+_TP_TRAVERSE = 71
 
 
 def _coroutines(task: Task) -> Iterator[Any]:
@@ -32,13 +38,42 @@ def _coroutines(task: Task) -> Iterator[Any]:
             return
 
 
+def _greenlet_referents(values: list[object]) -> list[object]:
+    """Return what the greenlets among `values` refer to, which includes the exception that each handles but not its variables."""
+    try:
+        import ctypes
+
+        kind = sys.modules["greenlet"].greenlet
+        get_slot = ctypes.PYFUNCTYPE(ctypes.c_void_p, ctypes.py_object, ctypes.c_int)(("PyType_GetSlot", ctypes.pythonapi))
+    except (ImportError, KeyError, AttributeError):
+        return []
+    found: list[object] = []
+
+    def visit(referent: object, _: object) -> int:
+        found.append(referent)
+        return 0
+
+    # This is what `gc.get_referents` does, but that skips a greenlet that has not finished.
+    visitor = ctypes.PYFUNCTYPE(ctypes.c_int, ctypes.py_object, ctypes.c_void_p)
+    if address := get_slot(kind, _TP_TRAVERSE):
+        traverse = ctypes.PYFUNCTYPE(ctypes.c_int, ctypes.py_object, visitor, ctypes.c_void_p)(address)
+        for value in values:
+            if issubclass(type(value), kind):
+                traverse(value, visitor(visit), None)
+    return found
+
+
 def handled_exceptions(task: Task) -> Iterator[BaseException]:
     """Yield the exceptions for which the task is in an `except` or `finally` clause, or in an `__aexit__`."""
     for coroutine in _coroutines(task):
         # A coroutine's last referent is the exception that it handles. Its variables come earlier, and an exception that is merely
         # stored in one does not count. But a task group's `__aexit__` keeps the cancellation there while it waits for its tasks.
         referents = gc.get_referents(coroutine)
-        for each in referents if coroutine.__name__ in _EXITS else referents[-1:]:
+        if coroutine.__name__ == "greenlet_spawn":  # SQLAlchemy runs blocking code, and its handlers, in a greenlet.
+            referents = _greenlet_referents(referents)
+        elif coroutine.__name__ not in _EXITS:
+            referents = referents[-1:]
+        for each in referents:
             if issubclass(type(each), BaseException):
                 yield each
 
@@ -52,6 +87,27 @@ def driver_of(generator: Any) -> "Task | None":
 def waiter(task: Task) -> "asyncio.Future[Any] | None":
     """Return the future that the task waits for, or None if it is about to run."""
     return getattr(task, "_fut_waiter", None)
+
+
+def after_next_step(task: Task, callback: Callable[[object], None]) -> None:
+    """Call `callback` as soon as the task has run again."""
+    if (future := waiter(task)) is None:
+        task.get_loop().call_soon(callback, None)
+    else:
+        future.add_done_callback(callback)
+
+
+def has_cancelled_parent(group: asyncio.TaskGroup) -> bool:
+    return bool(getattr(group, "_parent_cancel_requested", False))
+
+
+def exiting_group(task: Task) -> asyncio.TaskGroup | None:
+    """Return the task group in whose `__aexit__` the task waits, unless it has already cancelled the task."""
+    for coroutine in _coroutines(task):
+        if getattr(coroutine, "cr_code", None) is asyncio.TaskGroup.__aexit__.__code__:
+            group: asyncio.TaskGroup = coroutine.cr_frame.f_locals["self"]
+            return None if has_cancelled_parent(group) else group
+    return None
 
 
 def reached_by_cancel(task: Task) -> "list[asyncio.Future[Any]]":
@@ -87,3 +143,13 @@ def awaited_tasks(task: Task) -> list[Task]:
                 members = getattr(value, "_tasks", ()) if isinstance(value, asyncio.TaskGroup) else value
                 found += members if isinstance(members, set) else [members]
     return [each for each in found if is_task(each) and each is not task]
+
+
+def descendants(task: Task) -> set[Task]:
+    """Return the tasks that the task waits for, those that they wait for, and so on."""
+    found, pending = {task}, [task]
+    while pending:
+        children = {each for each in awaited_tasks(pending.pop()) if each not in found and not each.done()}
+        found |= children
+        pending += children
+    return found - {task}

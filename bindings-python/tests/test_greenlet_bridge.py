@@ -1,0 +1,36 @@
+"""A loss stops blocking code that SQLAlchemy runs for asyncio, and spares its clean-up."""
+
+import asyncio
+
+import pytest
+from sqlalchemy.ext.asyncio import AsyncSession
+from sqlalchemy.util import await_
+
+from quorlock import AsyncClient, LockLostError, _cancellation
+
+
+def test_run_sync_is_cancelled_again_but_not_in_its_clean_up(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(_cancellation, "_GRACE", 0.004)
+    monkeypatch.setattr(_cancellation, "INTERVAL", 0.002)
+    steps = []
+
+    def work(_: object) -> None:
+        try:
+            await_(asyncio.sleep(30))
+        except asyncio.CancelledError as error:
+            _retained = error
+        try:
+            await_(asyncio.sleep(30))
+            steps.append("late work")
+        finally:
+            for _step in range(8):
+                await_(asyncio.sleep(0.004))
+            steps.append("cleaned")
+
+    async def main() -> None:
+        async with AsyncClient("memory://") as client, client.lock("a", ttl=1, renew=False):
+            await AsyncSession().run_sync(work)
+
+    with pytest.raises(LockLostError):
+        asyncio.run(main())
+    assert steps == ["cleaned"]
