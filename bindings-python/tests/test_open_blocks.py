@@ -5,7 +5,7 @@ import asyncio
 import itertools
 import random
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import AsyncExitStack, ExitStack
+from contextlib import AsyncExitStack, ExitStack, suppress
 
 import pytest
 
@@ -182,5 +182,67 @@ def test_async_stacks_and_unidentified_exits(url):
             assert [lease.held for lease in leases] == [False, True, False]
             await stacks[1].aclose()
             assert await semaphore.available() == 3
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("wrap", [lambda lock: lock, Wrapper, Adapter], ids=["plain", "wrapped", "adapted"])
+@pytest.mark.parametrize("calls", [[["start"], ["start"], ["end"]], [["start", "start", "end"]]], ids=["a call for each event", "one call"])
+def test_a_handler_that_enters_and_exits_keeps_the_permit_of_a_running_job(client, wrap, calls):
+    semaphore, leases = wrap(client.semaphore("a", 2)), []
+
+    def handle(events):
+        for event in events:
+            if event == "start":
+                leases.append(semaphore.__enter__())
+            else:
+                semaphore.__exit__(None, None, None)
+
+    for events in calls:
+        handle(events)
+    assert [each.held for each in leases] == [True, True]
+    handle(["end"])
+    assert [each.held for each in leases] == [False, False]
+
+
+def test_a_handler_that_ends_a_lost_block_does_not_release_its_successor(client):
+    lock = client.lock("a")
+
+    def handle(event):
+        return lock.__enter__() if event == "start" else lock.__exit__(None, None, None)
+
+    first = handle("start")
+    client.break_lock("a")
+    with pytest.raises(LockLostError):
+        first.confirm()
+    successor = handle("start")
+    with pytest.raises(LockLostError):
+        handle("end")
+    successor.confirm()
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_a_with_statement_and_direct_calls_in_one_function_end_their_own_blocks(client, fails):
+    semaphore = client.semaphore("a", 2)
+    with suppress(ValueError), semaphore as managed:
+        direct = semaphore.__enter__()
+        if fails:
+            raise ValueError
+    assert (managed.held, direct.held) == (False, True)
+    with semaphore as managed:
+        semaphore.__exit__(None, None, None)
+        assert (managed.held, direct.held) == (True, False)
+
+
+def test_async_with_and_direct_calls_in_one_function_end_their_own_blocks(url):
+    async def main():
+        async with AsyncClient(url, server_timeout=5) as client:
+            semaphore = client.semaphore("a", 2)
+            async with semaphore as managed:
+                direct = await semaphore.__aenter__()
+            assert (managed.held, direct.held) == (False, True)
+            async with semaphore as managed:
+                await semaphore.__aexit__(None, None, None)
+                assert (managed.held, direct.held) == (True, False)
 
     asyncio.run(main())

@@ -47,22 +47,22 @@ def _is_managed_entry(code: CodeType, position: int) -> bool:
     return recent[-1][0] == "BEFORE_WITH" or recent[1:] == [("LOAD_SPECIAL", 0), ("CALL", 0)] or recent[0] == ("GET_AWAITABLE", 1)
 
 
-_is_managed: Callable[[CodeType, int], bool] = functools.lru_cache(maxsize=256)(_is_managed_entry)
+is_managed_entry: Callable[[CodeType, int], bool] = functools.lru_cache(maxsize=256)(_is_managed_entry)
 
 
 class Block:
     """A block that `frame` enters. It does not keep the frame, which would keep the lease alive after a Ctrl-C."""
 
-    __slots__ = ("__weakref__", "_code", "_entry", "_place", "number", "owner")
+    __slots__ = ("__weakref__", "_code", "_place", "entry", "number", "owner")
 
     def __init__(self, frame: FrameType, task: object = None) -> None:
         self.owner = get_ident(), task
-        self._place, self._code, self._entry = id(frame), frame.f_code, frame.f_lasti
+        self._place, self._code, self.entry = id(frame), frame.f_code, frame.f_lasti
         self.number = next(_numbers)
 
     def is_managed(self) -> bool:
         """Return whether a `with` statement or an ExitStack has entered the lock itself, and so will exit it."""
-        return _is_managed(self._code, self._entry)
+        return is_managed_entry(self._code, self.entry)
 
     def begin(self) -> None:
         """Register the block, once it has its lease. While no block is registered, `around` need not walk the stack."""
@@ -105,7 +105,7 @@ def around(only: FrameType | None = None) -> list[int]:
     while frame is not None:
         for reference in _blocks.get(id(frame), ()):
             # A helper such as ExitStack has returned since it entered its block, and a later frame may have its id.
-            if (block := reference()) is not None and block._code is frame.f_code and block._entry != frame.f_lasti:
+            if (block := reference()) is not None and block._code is frame.f_code and block.entry != frame.f_lasti:
                 found.append(block.number)
         frame = None if only else frame.f_back
     for entry in _held.get():

@@ -5,6 +5,7 @@ or close an ExitStack. So a block is identified by its `with` statement or its E
 released once the count proves that its block is over.
 """
 
+import itertools
 import logging
 import threading
 import weakref
@@ -12,7 +13,7 @@ from dataclasses import dataclass
 from types import CodeType, FrameType
 from typing import TYPE_CHECKING, Generic, TypeAlias, TypeVar
 
-from ._blocks import around
+from ._blocks import around, is_managed_entry
 from ._errors import QuorlockError, attach
 
 if TYPE_CHECKING:
@@ -43,11 +44,38 @@ def origin(caller: FrameType | None) -> Origin:
     return None if frame is None else (id(frame), frame.f_code, frame.f_lasti)
 
 
-def _is_same(entry: Origin, end: Origin) -> bool:
-    if isinstance(entry, tuple) and isinstance(end, tuple):
-        # A frame that makes both calls from one position is a dispatcher, such as a pool's worker.
-        return entry[0] == end[0] and entry[1] is end[1] and entry[2] != end[2]
-    return isinstance(entry, weakref.ref) and isinstance(end, weakref.ref) and entry() is end()
+def _source_range(code: CodeType, position: int) -> object:
+    return next(itertools.islice(code.co_positions(), position // 2, None))
+
+
+def _with_statements(entries: dict[int, int], code: CodeType, position: int) -> list[int]:
+    """Return the blocks that a frame's exit at `position` may end, given the positions at which it has entered them.
+
+    Only a `with` statement pairs its calls. A function that makes them itself may be an event handler that serves many jobs.
+    """
+    managed = [number for number, entry in entries.items() if is_managed_entry(code, entry)]
+    if len(managed) == len(entries):
+        return managed
+    # The function does both. A `with` statement's entry and exit have the same place in the source.
+    return [number for number in managed if _source_range(code, entries[number]) == _source_range(code, position)]
+
+
+def _identified(blocks: dict[int, tuple[L, object, Origin]], caller: FrameType | None) -> list[int]:
+    """Return the open blocks of the `with` statement or ExitStack for which `caller` exits, oldest first."""
+    if caller is not None:
+        entries = {number: block.entry for number in around(caller) if number in blocks and (block := blocks[number][0]._block) is not None}
+        if numbers := _with_statements(entries, caller.f_code, caller.f_lasti):
+            return numbers
+        # A function that has entered every block, each further down, nests them. An event handler enters them all in one place.
+        positions = [*(entries[number] for number in sorted(entries)), caller.f_lasti]
+        is_direct = not any(is_managed_entry(caller.f_code, entry) for entry in entries.values())
+        if is_direct and len(entries) == len(blocks) and positions == sorted(set(positions)):
+            return sorted(entries)
+    end, origins = origin(caller), [(number, entry[2]) for number, entry in blocks.items()]
+    if isinstance(end, tuple):
+        entries = {number: each[2] for number, each in origins if isinstance(each, tuple) and each[0] == end[0] and each[1] is end[1]}
+        return _with_statements(entries, end[1], end[2])
+    return [number for number, each in origins if isinstance(each, weakref.ref) and end is not None and each() is end()]
 
 
 def _candidates(blocks: dict[int, tuple[L, object, Origin]], owner: object) -> dict[int, tuple[L, object, Origin]]:
@@ -98,9 +126,8 @@ class OpenBlocks(dict[int, tuple[L, object, Origin]]):
 
     def end(self, caller: FrameType | None, owner: object) -> Exit[L]:
         """End the block that `caller` exits, on the thread or task `owner`."""
-        blocks, source = self.copy(), origin(caller)
-        numbers = [number for number in around(caller) if number in blocks] if caller is not None else []
-        numbers = numbers or [number for number, entry in blocks.items() if _is_same(entry[2], source)]
+        blocks = self.copy()
+        numbers = _identified(blocks, caller)
         if not numbers and not (self._unidentified and self._unidentified[1]):
             # Releasing a lease that is over harms nobody, unless `close` has left its lock to the block.
             # But an earlier unidentified exit may be that lease's, and would then be counted against a block that still runs.
