@@ -280,14 +280,124 @@ def test_a_stale_count_and_a_handler_do_not_withhold_the_first_cancellation(run)
     run(body)
 
 
-@pytest.mark.parametrize("way", [in_the_handler_of_a_timeout, in_the_handler_of_an_anyio_timeout, in_the_handler_of_a_task_group])
-def test_a_fallback_that_begins_after_a_swallowed_cancellation_is_work(run, way):
-    async def work():
+async def in_the_handler_of_a_timeout_with_two_cancellations(work):
+    try:
+        async with asyncio.timeout(0):
+            heartbeat = asyncio.create_task(forever())
+            try:
+                await forever()
+            finally:
+                heartbeat.cancel()
+                await heartbeat
+    except TimeoutError:
+        await work()
+
+
+async def in_the_handler_of_a_translated_cancellation(work):
+    try:
+        await in_the_handler_of_a_cancelled_child(fail)
+    except ValueError:
+        await work()
+
+
+@pytest.mark.parametrize("place", [directly, in_a_task, in_a_task_group, in_a_task_that_the_clean_up_only_cancels])
+@pytest.mark.parametrize(
+    "way",
+    [
+        in_the_handler_of_a_timeout, in_the_handler_of_an_anyio_timeout, in_the_handler_of_a_task_group, in_the_handler_of_a_cancelled_child,
+        in_the_handler_of_a_timeout_with_two_cancellations, in_the_handler_of_a_translated_cancellation,
+    ],
+)
+def test_a_fallback_that_begins_after_a_swallowed_cancellation_is_work(run, way, place):
+    async def body(client):
+        ended = asyncio.Event()
+
+        async def work():
+            with contextlib.suppress(asyncio.CancelledError):
+                await forever()
+            try:
+                await way(forever)
+            finally:
+                ended.set()
+
+        await ends_as_lost(client, lambda: place(work))
+        await ended.wait()
+
+    run(body)
+
+
+def test_a_fallback_that_swallows_the_repeated_cancellation_is_still_work(run):
+    async def swallow_and(work):
         with contextlib.suppress(asyncio.CancelledError):
             await forever()
-        await way(forever)
+        await work()
+
+    run(lambda client: ends_as_lost(client, lambda: swallow_and(lambda: in_the_handler_of_a_cancelled_child(lambda: swallow_and(forever)))))
+
+
+def test_the_handler_of_a_task_group_that_swallows_the_cancellation_is_work(run):
+    async def work():
+        try:
+            async with asyncio.TaskGroup() as group:
+                try:
+                    await forever()
+                finally:
+                    group.create_task(fail())
+                    await asyncio.sleep(0)
+        except ExceptionGroup:
+            # Since Python 3.13, the group itself cancels its parent once more.
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.sleep(0)
+            await forever()
 
     run(lambda client: ends_as_lost(client, work))
+
+
+async def time_out():
+    async with asyncio.timeout(0):
+        await forever()
+
+
+async def time_out_in_a_task_group():
+    async with asyncio.timeout(0), asyncio.TaskGroup() as group:
+        group.create_task(forever())
+        await forever()
+
+
+async def time_out_like_httpx():
+    try:
+        with anyio.fail_after(0):
+            await forever()
+    except TimeoutError as error:
+        timeout = error
+    await asyncio.sleep(0)
+    try:
+        raise ConnectionError from timeout
+    except ConnectionError as error:
+        error.__context__ = None
+        raise
+
+
+@pytest.mark.parametrize("way", [directly, in_gather, in_wait_for, in_a_task_group])
+@pytest.mark.parametrize("flush", [time_out, time_out_in_a_task_group, time_out_like_httpx])
+def test_a_clean_up_that_handles_its_own_timeout_is_not_interrupted(run, way, flush):
+    async def body(client):
+        spooled = asyncio.Event()
+
+        async def work():
+            try:
+                await forever()
+            finally:
+                try:
+                    await flush()
+                except (TimeoutError, ConnectionError):
+                    await several_checks()
+                    spooled.set()
+
+        await ends_as_lost(client, lambda: way(work))
+        await spooled.wait()
+
+    run(body)
 
 
 @pytest.mark.parametrize("outside", [False, True])

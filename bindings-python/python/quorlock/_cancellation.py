@@ -1,7 +1,8 @@
 """Cancels a task until it has left the blocks whose leases are lost.
 
-One `Task.cancel` is not enough, because a library can swallow it, as `asyncio.wait_for` does on Python 3.11. A task that then handles a
-cancellation is cleaning up, and is left alone for as long as that takes. A handler that began before the loss may be work, so it is not spared.
+One `Task.cancel` is not enough, because a library can swallow it, as `asyncio.wait_for` does on Python 3.11. A task is cleaning up, and is
+left alone, for as long as it has handled a cancellation without a break since ours. So a handler that began before the loss is not spared,
+and neither is one that begins after the task has gone back to work.
 """
 
 import asyncio
@@ -46,22 +47,19 @@ class LostBlock(Protocol):
 
 def _history(errors: Iterable[BaseException | None], stop: BaseException | None) -> Iterator[BaseException]:
     """Yield the errors and those that led to them, back to `stop`, without the cancellations that are over."""
-    pending, seen = [(error, False) for error in errors], {id(stop)}
+    pending, seen = [(error, False) for error in errors], set()
     while pending:
         error, is_over = pending.pop()
-        if error is None or id(error) in seen:
+        if error is None or error is stop or (id(error), is_over) in seen:
             continue
-        if not (is_over and isinstance(error, asyncio.CancelledError)):
+        seen.add((id(error), is_over))
+        if not is_over or error.args == (_MESSAGE,):
             yield error
-        seen.add(id(error))
-        context = error.__context__
+        # A task group, an inner block and a timeout each end a cancellation by raising something else.
         if isinstance(error, BaseExceptionGroup):
-            pending += [(each, False) for each in error.exceptions]
-        if context is not None:
-            # A timeout, an inner block and a task group each end their own cancellation by raising something else.
-            replaces = isinstance(error, TimeoutError | LockLostError) and context is error.__cause__
-            may_replace = isinstance(error, TimeoutError | BaseExceptionGroup)
-            pending.append((context, replaces or (may_replace and context.args != (_MESSAGE,))))
+            pending += [(each, is_over) for each in error.exceptions]
+        elif not (isinstance(error, LockLostError) and error.__context__ is error.__cause__):
+            pending.append((error.__context__, is_over or isinstance(error, TimeoutError)))
 
 
 def cancel(block: LostBlock, task: Task, cancelling: int, handled: BaseException | None, *, shares: bool) -> "Cancellation":
@@ -100,8 +98,10 @@ class Cancellation:
         self._repeat_at = 0.0
         # The tasks that the block waited for when it was cancelled, with their counts of cancellations.
         self._awaited: dict[Task, int] = {}
-        # The exceptions that were being handled at the first cancellation, by id.
+        # The exceptions that were being handled when we cancelled, by id.
         self._earlier: dict[int, BaseException] = {}
+        # The tasks that have gone back to work since we last cancelled them.
+        self._resumed: set[Task] = set()
         # The tasks that were seen handling our latest cancellation, and how often each has gone back to work after that.
         self._spared: set[Task] = set()
         self._retries: Counter[Task] = Counter()
@@ -121,46 +121,38 @@ class Cancellation:
     def check(self) -> None:
         """Cancel the tasks that are still working, and schedule the next check."""
         now = self._loop.time()
-        # A child can outlive the block: `gather` raises as soon as one task is cancelled, and a clean-up may cancel without waiting.
-        self._targets.update(task for task, count in self._awaited.items() if task.cancelling() > count)
+        self._follow_abandoned()
         _children.difference_update(self._targets - {self._task})
         self._targets = {task for task in self._targets if not task.done() and (self.blocks if task is self._task else task.cancelling())}
+        self._resumed &= self._targets
         if not self._targets:
             return
-        has_spread = self.cancel_block()
+        self.cancel_block()
         for task in [*self._targets]:
             if task is not self._task:
                 _children.add(task)
                 if now >= self._repeat_at and not self._is_cleaning_up(task):
-                    task.cancel(_MESSAGE)
-            for child in _tasks.awaited_tasks(task):
-                # A task group cancels its tasks only once. A task that nobody has cancelled is shielded, or is part of the clean-up.
-                if child not in self._targets and child.cancelling() and not child.done():
-                    self._targets.add(child)
-                    has_spread = True
+                    self._cancel(task)
+            self._follow(_tasks.awaited_tasks(task))
         if self._overdue_at is not None and now >= self._overdue_at:
             self._overdue_at = None
             _logger.warning(
                 "a block still runs %g s after its lease on %r was lost: it ignores CancelledError, or its clean-up is slow", _OVERDUE, self._names[0]
             )
-        if has_spread:
-            # The tasks' next steps show to whom they pass the cancellation on.
-            self._loop.call_soon(self.check)
-        else:
-            self._loop.call_later(_OVERDUE_INTERVAL if self._overdue_at is None else INTERVAL, self.check)
+        self._loop.call_later(_OVERDUE_INTERVAL if self._overdue_at is None else INTERVAL, self.check)
 
-    def cancel_block(self) -> bool:
-        """Cancel the block's own task if that is due. Return True if it was the first time."""
+    def cancel_block(self) -> None:
+        """Cancel the block's own task if that is due."""
         task, now = self._task, self._loop.time()
         if task not in self._targets or now < self._repeat_at or not any(block.is_running() for block in self.blocks):
-            return False
+            return
         is_first = self._requests == 0
         others = task.cancelling() - self._requests
         # In an outage, the loss of a parent's lease may have cancelled this block already.
         if (not is_first or (task in _children and others > self._baseline)) and self._is_cleaning_up(task):
-            return False
+            return
         # Each cancellation that is under way has its exception. The rest of the count is stale.
-        under_way = sum(isinstance(each, asyncio.CancelledError) for each in self._exceptions(task))
+        under_way = len({each for _, each in self._exceptions(task) if isinstance(each, asyncio.CancelledError)})
         self._baseline = max(min(self._baseline, others), others - under_way)
         descendants = _tasks.descendants(task)
         self._awaited = {each: each.cancelling() for each in descendants}
@@ -168,34 +160,61 @@ class Cancellation:
             self._repeat_at = now + _GRACE
             self._earlier = {id(error): error for each in (task, *descendants) for error in _history(_tasks.handled_exceptions(each), None)}
         self._requests += 1
-        task.cancel(_MESSAGE)
-        if is_first and _tasks.GROUPS_LEAK_CANCELLATIONS:
-            self._watch_groups()
-        return is_first
+        self._cancel(task)
+        if is_first:
+            self._watch(task)
 
-    def _watch_groups(self, _: object = None) -> None:
-        """Follow the task's steps, so that a task group that fails in the clean-up does not look like a cancellation from outside."""
-        if self.blocks and not self._task.done():
+    def _cancel(self, task: Task) -> None:
+        self._earlier.update((id(error), error) for handler, error in self._exceptions(task) if handler is not None)
+        self._resumed.difference_update(_tasks.reached_by_cancel(task))
+        task.cancel(_MESSAGE)
+
+    def _follow(self, tasks: Iterable[Task]) -> None:
+        """Add the tasks to which the cancellation was passed on. A task group, for example, cancels its tasks only once."""
+        # A task that nobody has cancelled is shielded, or is part of the clean-up.
+        new = [task for task in tasks if task not in self._targets and task.cancelling() and not task.done()]
+        self._targets.update(new)
+        _children.update(new)
+        for task in new:
+            self._watch(task)
+
+    def _follow_abandoned(self) -> None:
+        # A child can outlive the block: `gather` raises as soon as one task is cancelled, and a clean-up may cancel without waiting.
+        self._follow(task for task, count in self._awaited.items() if task.cancelling() > count)
+
+    def _watch(self, task: Task, *, has_run: bool = False) -> None:
+        """Look at the task after each of its steps, because a timer would miss a short return to work."""
+        if task is self._task:
+            self._follow_abandoned()
+        if task.done() or task not in self._targets or (task is self._task and not self.blocks):
+            return
+        if task is self._task and _tasks.GROUPS_LEAK_CANCELLATIONS:
+            # A task group that fails in the clean-up must not look like a cancellation from outside.
             self._discount_failed_group()
-            self._group = _tasks.exiting_group(self._task)
-            _tasks.after_next_step(self._task, self._watch_groups)
+            self._group = _tasks.exiting_group(task)
+        # Before its step, the cancellation may still be on its way to the task.
+        errors = _history(_tasks.handled_exceptions(task), self._outer) if has_run else (each for _, each in self._exceptions(task))
+        if not any(isinstance(each, asyncio.CancelledError) and id(each) not in self._earlier for each in errors):
+            self._resumed.add(task)
+        _tasks.after_next_step(task, lambda _: self._watch(task, has_run=True))
+        self._follow(_tasks.awaited_tasks(task))
 
     def _discount_failed_group(self) -> None:
         group, self._group = self._group, None
         if group is not None and _tasks.has_cancelled_parent(group):
             self._baseline += 1
 
-    def _exceptions(self, task: Task) -> Iterator[BaseException]:
-        """Yield what the task, and those that its `cancel` would reach, are handling or are about to raise."""
+    def _exceptions(self, task: Task) -> Iterator[tuple[object, BaseException]]:
+        """Yield what the task, and those that its `cancel` would reach, are handling or are about to raise, with the task that handles it."""
         for future in _tasks.reached_by_cancel(task):
             if _tasks.is_about_to_raise_cancellation(future):
-                yield asyncio.CancelledError()
+                yield None, asyncio.CancelledError()
             if _tasks.is_task(future):
-                yield from _history(_tasks.handled_exceptions(future), self._outer)
+                yield from ((future, each) for each in _history(_tasks.handled_exceptions(future), self._outer))
 
     def _is_cleaning_up(self, task: Task) -> bool:
         """Return whether cancelling the task would interrupt its own clean-up, or that of a task that it awaits."""
-        error = next((each for each in self._exceptions(task) if id(each) not in self._earlier and self._ends_block(each)), None)
+        error = next((each for handler, each in self._exceptions(task) if id(each) not in self._earlier and self._ends_block(handler, each)), None)
         if error is not None and self._retries[task] < _MAX_RETRIES:
             if error.args == (_MESSAGE,):
                 self._spared.add(task)
@@ -205,8 +224,10 @@ class Cancellation:
             self._retries[task] += 1
         return False
 
-    def _ends_block(self, error: BaseException) -> bool:
+    def _ends_block(self, handler: object, error: BaseException) -> bool:
         # After a swallowed cancellation, `ensure_held` can end the block instead. That counts once, or a retry loop would never end.
         if self._requests and self._reported_loss is None and isinstance(error, LockLostError) and error.name in self._names:
             self._reported_loss = error
-        return isinstance(error, asyncio.CancelledError) or error is self._reported_loss
+        # A task that is no target has not received our cancellation, unless another lost block has passed its own on.
+        has_received = handler is None or (handler not in self._resumed and (handler in self._targets or handler in _children))
+        return (has_received and isinstance(error, asyncio.CancelledError)) or error is self._reported_loss

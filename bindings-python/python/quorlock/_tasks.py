@@ -7,6 +7,7 @@ a loss cancels. It runs only after a loss.
 import asyncio
 import gc
 import sys
+from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import Any, TypeAlias, TypeGuard
 
@@ -63,19 +64,30 @@ def _greenlet_referents(values: list[object]) -> list[object]:
     return found
 
 
+def _variables(coroutine: Any) -> list[object]:
+    """Return the values of the variables to which a coroutine refers directly, and not through a cell."""
+    frame = getattr(coroutine, _AWAITS[type(coroutine).__name__][:2] + "_frame", None)
+    if frame is None:
+        return []
+    code, values = frame.f_code, frame.f_locals
+    return [values.get(name) for name in code.co_varnames if name not in code.co_cellvars]
+
+
 def handled_exceptions(task: Task) -> Iterator[BaseException]:
     """Yield the exceptions for which the task is in an `except` or `finally` clause, or in an `__aexit__`."""
     for coroutine in _coroutines(task):
-        # A coroutine's last referent is the exception that it handles. Its variables come earlier, and an exception that is merely
-        # stored in one does not count. But a task group's `__aexit__` keeps the cancellation there while it waits for its tasks.
+        # A coroutine refers to the exception of each handler that it is in. An exception that is merely stored in a variable
+        # does not count. But a task group's `__aexit__` keeps the cancellation there while it waits for its tasks.
         referents = gc.get_referents(coroutine)
         if coroutine.__name__ == "greenlet_spawn":  # SQLAlchemy runs blocking code, and its handlers, in a greenlet.
             referents = _greenlet_referents(referents)
-        elif coroutine.__name__ not in _EXITS:
-            referents = referents[-1:]
-        for each in referents:
-            if issubclass(type(each), BaseException):
-                yield each
+        errors = [each for each in referents if issubclass(type(each), BaseException)]
+        is_plain = errors and coroutine.__name__ not in _EXITS and coroutine.__name__ != "greenlet_spawn"
+        stored = Counter(map(id, _variables(coroutine) if is_plain else ()))
+        for error in errors:
+            stored[id(error)] -= 1
+            if stored[id(error)] < 0:
+                yield error
 
 
 def driver_of(generator: Any) -> "Task | None":
