@@ -1,7 +1,7 @@
 // @ts-check
 'use strict'
 // Notices that a body has returned its work instead of doing it. That work would run after the release.
-const { Duplex, Readable } = require('node:stream')
+const { Duplex, Readable, isReadable } = require('node:stream')
 const { isGeneratorObject } = require('node:util').types
 const { invalid } = require('./error.js')
 
@@ -10,13 +10,18 @@ const MAX_REMEMBERED = 1000
 /** The source code of the bodies that have caused a warning. Each call usually has a new closure. @type {Set<string>} */
 const warned = new Set()
 
+/** A connection is open for writing, and nothing is piped into it: `pipe` listens for 'unpipe' on its destination. @param {object} value */
+const isConnection = (value) => value instanceof Duplex && value.writable && value.listenerCount('unpipe') === 0
+
 /** @param {unknown} value */
 function kindOfWork(value) {
   if (isGeneratorObject(value)) return 'generator'
   if (typeof value !== 'object' || value === null) return undefined
   // A connection, a Redux store and a BehaviorSubject are ordinary values.
-  if (value instanceof Duplex || 'getState' in value || 'getValue' in value) return undefined
+  if (isConnection(value) || 'getState' in value || 'getValue' in value) return undefined
   if (value instanceof Readable) return value.readable ? 'stream' : undefined
+  // `instanceof` would load Node's web streams in every program.
+  if (Reflect.get(value, Symbol.toStringTag) === 'ReadableStream') return isReadable(/** @type {Readable} */ (value)) ? 'stream' : undefined
   // RxJS uses the symbol only if a polyfill defines it.
   const observable = Reflect.get(Symbol, 'observable') ?? '@@observable'
   return observable in value ? 'observable' : undefined

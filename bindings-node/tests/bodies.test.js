@@ -2,8 +2,10 @@
 // A body that returns its work instead of doing it causes an error or a warning.
 const assert = require('node:assert/strict')
 const diagnostics = require('node:diagnostics_channel')
-const { PassThrough, Readable } = require('node:stream')
+const { Socket } = require('node:net')
+const { Duplex, PassThrough, Readable, pipeline } = require('node:stream')
 const test = require('node:test')
+const { createGzip } = require('node:zlib')
 const { connect, testbed } = require('./helpers.js')
 
 async function* rows() {
@@ -22,6 +24,24 @@ test('a generator function is refused before the lock is acquired', async (t) =>
   const client = connect(t, (await testbed(t)).urls)
   for (const run of runners(client)) await assert.rejects(run(rows), { code: 'QUORLOCK_INVALID', message: /is a generator/ })
   assert.equal(client.stats().acquired, 0)
+})
+
+test('a piped stream and a web stream are unfinished work', async (t) => {
+  const client = connect(t, (await testbed(t)).urls)
+  const seen = []
+  const listen = ({ message, body }) => message.includes('unfinished work') && seen.push(body)
+  diagnostics.subscribe('quorlock:warn', listen)
+  t.after(() => diagnostics.unsubscribe('quorlock:warn', listen))
+  const bodies = {
+    piped: () => new Readable({ read() {} }).pipe(createGzip()),
+    pipeline: () => pipeline(new Readable({ read() {} }), new PassThrough(), () => {}),
+    readOnly: () => Duplex.from(rows()),
+    web: () => new ReadableStream(),
+    socket: () => new Socket(),
+    closedWeb: () => new ReadableStream({ start: (controller) => controller.close() }),
+  }
+  for (const body of Object.values(bodies)) await client.withLock('a', body)
+  assert.deepEqual(seen, ['piped', 'pipeline', 'readOnly', 'web'])
 })
 
 test('unfinished work is returned with one warning for each body', async (t) => {
