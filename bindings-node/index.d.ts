@@ -327,7 +327,7 @@ export class Client implements AsyncDisposable {
    * @param prefix Return only the names that start with this. Default: all names.
    * @throws {QuorlockError} QUORLOCK_INVALID, QUORLOCK_UNAVAILABLE, QUORLOCK_REFUSED or QUORLOCK_CLOSED.
    */
-  names(prefix?: string): Promise<string[]>
+  names(prefix?: string | null): Promise<string[]>
 
   /**
    * Force-releases a lock, whoever holds it, and hands it to the first waiter.

@@ -146,6 +146,7 @@ class Client {
   }
 
   async names(prefix = '') {
+    prefix ??= ''
     check('prefix', prefix, is.string)
     return await run(this, (number) => this.#native.names(number, prefix))
   }

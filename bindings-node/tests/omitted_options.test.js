@@ -12,6 +12,7 @@ test('null selects the default', async (t) => {
   const isLong = (lease) => lease.remaining > 300_000
   assert.equal(await client.withLock('a', nulls('withLock'), isLong), true)
   assert.equal(await client.withLock('a', Object.create({ ttl: 60_000, signal: null }), isLong), false)
+  assert.deepEqual(await client.withLock('a', () => client.names(null)), ['a'])
   assert.equal(await client.election('b', nulls('election')).run(isLong, nulls('begin')), true)
   assert.equal(await client.runOnce('c', nulls('runOnceNow', { keep: 1000, busy: 'raise' }), isLong), true)
   assert.equal(await client.scheduled('d', { every: 60_000, ttl: null }).run(({ lease }) => isLong(lease), nulls('begin')), true)

@@ -50,3 +50,12 @@ def test_none_is_no_mode(client: Any) -> None:
         client.scheduled("a", every=60, overlap=None)
     with pytest.raises(InvalidArgumentError, match="^busy = None"):
         client.run_once("a", keep=60, busy=None)
+
+
+def test_names_without_a_prefix_returns_all_names(client: Client, url: str) -> None:
+    async def main() -> list[str]:
+        async with AsyncClient(url) as client:
+            return await client.names(prefix=None)
+
+    with client.lock("a"):
+        assert client.names(prefix=None) == asyncio.run(main()) == ["a"]

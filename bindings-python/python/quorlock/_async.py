@@ -646,7 +646,7 @@ class AsyncClient(BaseClient):
         """
         return to_status(await run(self._native.status(name)))
 
-    async def names(self, prefix: str = "") -> list[str]:
+    async def names(self, prefix: str | None = "") -> list[str]:
         """Return the names that are held or waited for, sorted.
 
         On Redis this scans all keys, and needs permission to run SCAN. With `exact_keys`, recently held names are included.
@@ -660,7 +660,7 @@ class AsyncClient(BaseClient):
             ClosedError: The client is closed.
             InvalidArgumentError: An argument is invalid.
         """
-        return await run(self._native.names(prefix))
+        return await run(self._native.names("" if prefix is None else prefix))
 
     async def break_lock(self, name: str) -> int:
         """Force-release a lock, whoever holds it, and hand it to the first waiter.

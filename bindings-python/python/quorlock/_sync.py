@@ -637,7 +637,7 @@ class Client(BaseClient):
         """
         return to_status(self._native.status(name).wait())
 
-    def names(self, prefix: str = "") -> list[str]:
+    def names(self, prefix: str | None = "") -> list[str]:
         """Return the names that are held or waited for, sorted.
 
         On Redis this scans all keys, and needs permission to run SCAN. With `exact_keys`, recently held names are included.
@@ -651,7 +651,7 @@ class Client(BaseClient):
             ClosedError: The client is closed.
             InvalidArgumentError: An argument is invalid.
         """
-        return self._native.names(prefix).wait()
+        return self._native.names("" if prefix is None else prefix).wait()
 
     def break_lock(self, name: str) -> int:
         """Force-release a lock, whoever holds it, and hand it to the first waiter.
