@@ -9,7 +9,7 @@ import pytest
 import redis.asyncio
 import uvloop
 
-from quorlock import AsyncClient, LockLostError, _cancellation, current_lease
+from quorlock import AsyncClient, LockLostError, _cancellation, _helper_tasks, current_lease
 
 HANG_LIMIT = 30
 
@@ -760,5 +760,69 @@ def test_a_leader_that_uses_redis_py_campaigns_again_after_each_loss(run, url, w
                 await several_checks()
                 await lose(client, term)
             assert await leader == "done"
+
+    run(body)
+
+
+@contextlib.asynccontextmanager
+async def wrapped(lock):
+    async with lock as lease:
+        yield lease
+
+
+@pytest.mark.parametrize("wrap", [lambda lock: lock, wrapped], ids=["plain", "wrapped"])
+@pytest.mark.parametrize("lost", ["a", "b", "ab"])
+def test_a_stack_whose_locks_were_entered_by_helper_tasks_is_cancelled(run, caplog, wrap, lost):
+    async def body(client):
+        entered, cleaned = asyncio.Future(), []
+
+        async def block():
+            async with contextlib.AsyncExitStack() as stack:
+                entered.set_result(await asyncio.gather(*(stack.enter_async_context(wrap(client.lock(name))) for name in "ab")))
+                try:
+                    await forever()
+                finally:
+                    await proceed.wait()
+                    await several_checks()
+                    cleaned.append(True)
+
+        proceed, task = asyncio.Event(), asyncio.create_task(block())
+        for lease in await entered:
+            if lease.name in lost:
+                await lose(client, lease)
+        proceed.set()
+        with pytest.raises(LockLostError):
+            await task
+        assert cleaned and task.cancelling() == 0 and await client.names() == []
+
+    run(body)
+    assert "cannot cancel" not in caplog.text
+
+
+def test_a_block_that_outlives_its_task_is_logged_once_before_any_loss(run, caplog):
+    async def body(client):
+        async def enter():
+            await lock.__aenter__()
+
+        _helper_tasks._warned.clear()
+        lock = client.lock("a")
+        for _ in range(2):
+            await asyncio.create_task(enter())
+            await asyncio.sleep(0)
+            assert caplog.text.count("cannot cancel the block of 'a'") == 1
+            await lock.__aexit__(None, None, None)
+
+    run(body)
+
+
+def test_the_loss_of_a_stack_that_no_task_is_in_is_logged_and_cancels_nobody(run, caplog):
+    async def body(client):
+        stack = contextlib.AsyncExitStack()
+        await lose(client, await asyncio.create_task(stack.enter_async_context(client.lock("a"))))
+        while "cannot cancel the block of 'a'" not in caplog.text:
+            await several_checks()
+        with pytest.raises(LockLostError):
+            await stack.aclose()
+        assert asyncio.current_task().cancelling() == 0
 
     run(body)

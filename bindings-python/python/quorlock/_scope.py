@@ -7,7 +7,7 @@ from inspect import CO_ASYNC_GENERATOR
 from types import AsyncGeneratorType, FrameType
 from typing import Any
 
-from . import _cancellation, _observer, _quorlock, _tasks
+from . import _cancellation, _helper_tasks, _observer, _quorlock, _tasks
 from ._errors import QuorlockError, UnavailableError, attach, stands_for_loss
 from ._loop import queue_of, run
 
@@ -25,7 +25,7 @@ class Scope:
     """From entering a block to leaving it, in one task. Cancels as asyncio.timeout does: a cancellation by somebody
     else is told apart by the task's count of them, and goes on."""
 
-    __slots__ = ("_cancellation", "_cancelling", "_generator", "_handled", "_left", "_native", "_task")
+    __slots__ = ("_cancellation", "_cancelling", "_code", "_generator", "_handled", "_left", "_native", "_open", "_stack", "_task")
 
     def __init__(self, native: _quorlock.Lease, frame: FrameType, task: "asyncio.Task[Any] | None") -> None:
         if task is None:
@@ -38,6 +38,10 @@ class Scope:
         loop = task.get_loop()
         self._generator = _iterated(frame, loop)
         self._left = False
+        self._code, self._stack = frame.f_code, _helper_tasks.entering_stack(frame)
+        self._open = _helper_tasks.open_blocks(task)
+        if self._generator is None:
+            self._open.add(self)
         # Few leases are lost, so the scope takes the place of a future, which would cost more than all else here.
         native.watch(queue_of(loop), self)
 
@@ -62,11 +66,25 @@ class Scope:
         """Return whether the task may have been cancelled in the block. `leave` decides by whom."""
         return self._task.cancelling() > self._cancelling
 
+    def on_task_done(self) -> None:
+        if self._cancellation is not None:
+            self._on_lost()
+        elif self._stack is None and self._native.held:
+            _helper_tasks.warn(self.names[0], once_for=self._code)
+
     def _on_lost(self, _: object = None) -> None:
         task, generator = self._task, None if self._generator is None else self._generator()
-        if self._left or (generator is None and (task.done() or self._generator is not None)):
+        if self._left or (generator is None and self._generator is not None):
             return
-        if task.done():
+        if task.done() and generator is None:
+            # Only a loss justifies a search of all tasks.
+            callbacks = None if self._stack is None else self._stack()
+            if callbacks is None or (owner := _tasks.task_in_stack(callbacks)) is None:
+                _helper_tasks.warn(self.names[0])
+                return
+            task = self._task = owner
+            self._cancelling, self._cancellation, self._handled = 0, None, None
+        elif task.done():
             # Each step of a generator may have its own task, as with `wait_for(anext(…))` on Python 3.11.
             if (driver := _tasks.driver_of(generator)) is None:
                 task.get_loop().call_later(_cancellation.INTERVAL, self._on_lost)
@@ -84,6 +102,7 @@ class Scope:
     async def leave(self, exc: BaseException | None) -> None:
         """Releases the lease, whatever cancels this task; then raises what must be raised."""
         self._left = True
+        self._open.discard(self)
         self._native.unwatch()
         loss: QuorlockError | None = None
         late: asyncio.CancelledError | None = None

@@ -6,9 +6,12 @@ a loss cancels. It runs only after a loss.
 
 import asyncio
 import gc
+import itertools
 import sys
 from collections import Counter
 from collections.abc import Callable, Iterator
+from contextlib import AsyncExitStack
+from types import MethodType
 from typing import Any, TypeAlias, TypeGuard
 
 Task: TypeAlias = asyncio.Task[Any]
@@ -94,6 +97,18 @@ def driver_of(generator: Any) -> "Task | None":
     """Return the task that is running an async generator."""
     tasks = asyncio.all_tasks() if generator.ag_running else ()
     return next((task for task in tasks if generator in _coroutines(task)), None)
+
+
+def task_in_stack(callbacks: object) -> "Task | None":
+    """Return the task that is in the `async with` statement of the AsyncExitStack that has these callbacks."""
+    for task in asyncio.all_tasks():
+        for coroutine in _coroutines(task):
+            # The statement keeps the stack's `__aexit__`: as a bound method, or since Python 3.14 as the function and its `self`.
+            for value, following in itertools.pairwise([*gc.get_referents(coroutine), None]):
+                function, stack = (value.__func__, value.__self__) if type(value) is MethodType else (value, following)
+                if function is AsyncExitStack.__aexit__ and getattr(stack, "_exit_callbacks", None) is callbacks:
+                    return task
+    return None
 
 
 def waiter(task: Task) -> "asyncio.Future[Any] | None":
