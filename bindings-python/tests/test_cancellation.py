@@ -826,3 +826,52 @@ def test_the_loss_of_a_stack_that_no_task_is_in_is_logged_and_cancels_nobody(run
         assert asyncio.current_task().cancelling() == 0
 
     run(body)
+
+
+@pytest.mark.parametrize("catches", [True, False])
+def test_a_leader_whose_clean_up_times_out_campaigns_again_only_if_it_catches_that(run, catches):
+    async def body(client):
+        terms = asyncio.Queue()
+
+        async def lead(term):
+            if started:
+                return "done"
+            started.append(True)
+            try:
+                terms.put_nowait(term)
+                await forever()
+            finally:
+                with contextlib.suppress(TimeoutError if catches else ()):
+                    await time_out()
+
+        started, leader = [], asyncio.create_task(client.election("a").run(lead))
+        await lose(client, await terms.get())
+        with contextlib.nullcontext() if catches else pytest.raises(TimeoutError):
+            assert await leader == "done"
+
+    run(body)
+
+
+def test_a_loss_after_a_swallowed_cancellation_from_outside_arrives_as_the_loss(run):
+    async def work():
+        asyncio.current_task().cancel()
+        with contextlib.suppress(asyncio.CancelledError):
+            await forever()
+        await forever()
+
+    run(lambda client: ends_as_lost(client, work))
+
+
+def test_the_loss_of_a_lock_in_a_task_group_child_stays_in_its_group(run):
+    async def body(client):
+        async def child():
+            async with client.lock("b") as lease:
+                await lose(client, lease)
+                await forever()
+
+        with pytest.raises(ExceptionGroup) as group:
+            async with client.lock("a"):
+                await in_a_task_group(child)
+        assert [(type(each), each.name) for each in group.value.exceptions] == [(LockLostError, "b")]
+
+    run(body)
