@@ -56,7 +56,7 @@ pub fn adopt(args: &mut Args) -> Result<Work> {
 
 pub fn wait_for_drain(args: &mut Args) -> Result<Work> {
     let client = args.object::<Client>()?;
-    work(async move { bridge::wait_for_drain(&client).await })
+    work(async move { bridge::wait_for_drain(&client, &[]).await })
 }
 
 /// A drain does not free the caller's own locks, because that thread may go on working under them.

@@ -239,7 +239,7 @@ impl Client {
     #[napi(catch_unwind)]
     pub fn wait_for_drain(&self, call: f64) {
         let client = (*self.client).clone();
-        self.port.run(call, async move { quorlock::bridge::wait_for_drain(&client).await }, |()| Null);
+        self.port.run(call, async move { quorlock::bridge::wait_for_drain(&client, &[]).await }, |()| Null);
     }
 
     /// Starts closing the client.

@@ -259,9 +259,13 @@ impl Client {
         Ok(quorlock::bridge::begin_drain(&self.0, convert::duration("drain", &drain)?, &own, is_interrupted))
     }
 
-    fn wait_for_drain(&self) -> Call {
-        let client = self.0.clone();
-        Call::new(async move { quorlock::bridge::wait_for_drain(&client).await }, |py, ()| Ok(py.None()))
+    fn wait_for_drain(&self, enclosing: Vec<Bound<'_, Lease>>) -> Call {
+        let (client, leases): (_, Vec<_>) = (self.0.clone(), enclosing.iter().map(|it| it.get().core()).collect());
+        let wait = async move {
+            let leases: Vec<&quorlock::Lease> = leases.iter().map(AsRef::as_ref).collect();
+            quorlock::bridge::wait_for_drain(&client, &leases).await
+        };
+        Call::new(wait, |py, ()| Ok(py.None()))
     }
 
     fn wait_for_other_holders(&self) -> Call {

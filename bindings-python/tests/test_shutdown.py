@@ -342,3 +342,32 @@ def test_leaving_the_async_clients_block_waits_for_a_running_drain(url):
         return await running
 
     assert asyncio.run(main()) == "finished"
+
+
+def test_leaving_the_clients_block_waits_for_a_lease_that_it_has_passed_on(url):
+    client = Client(url)
+    with ThreadPoolExecutor(1) as owner, ThreadPoolExecutor(1) as closer:
+        lease = owner.submit(client.acquire, "order").result()
+        closer.submit(client.close, drain=60)
+        draining(client)
+        with pytest.raises(TimeoutError):
+            owner.submit(client.__exit__, None, None, None).result(0.2)
+        assert lease.release()
+
+
+def test_leaving_the_clients_block_does_not_wait_for_an_enclosing_block(url, keys):
+    client = Client(url)
+    with pytest.raises(LockLostError), client.lock("order"):
+        with client:
+            client.close(drain=600)
+        assert keys() == ["lock:{order}"]
+
+    async def main():
+        client = AsyncClient(url)
+        async with client.lock("order"):
+            async with client:
+                await client.close(drain=600)
+            await asyncio.Future()
+
+    with pytest.raises(LockLostError):
+        asyncio.run(main())

@@ -162,11 +162,14 @@ pub async fn wait_for_other_holders(client: &Client) {
     }
 }
 
-/// Waits until a running drain is over, or waits only for the leases of the blocked caller. Call it before [`Client::close`] at the end of
-/// the client's block, because the drain's first Closed error leaves that block while other holders are still working.
-pub async fn wait_for_drain(client: &Client) -> Result<()> {
+/// Waits until a running drain is over, or waits only for the leases whose blocks are `enclosing` the caller. Any other lease may have been
+/// passed to a worker, even if the caller acquired it.
+///
+/// Call it before [`Client::close`] at the end of the client's block, because the drain's first Closed error leaves that block while other
+/// holders are still working.
+pub async fn wait_for_drain(client: &Client, enclosing: &[&Lease]) -> Result<()> {
     if let Some(state) = client.handle.existing_state() {
-        state.wait_for_drain().await;
+        state.wait_for_drain(enclosing).await;
     }
     Ok(())
 }

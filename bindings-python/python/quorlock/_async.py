@@ -729,5 +729,5 @@ class AsyncClient(BaseClient):
         self, exc_type: type[BaseException] | None, exc: BaseException | None, traceback: TracebackType | None
     ) -> None:
         if self._native.closed:
-            await run(self._native.wait_for_drain())
+            await run(self._native.wait_for_drain(_blocks.own_leases(task=asyncio.current_task())))
         await self.close()

@@ -724,5 +724,5 @@ class Client(BaseClient):
         self, exc_type: type[BaseException] | None, exc: BaseException | None, traceback: TracebackType | None
     ) -> None:
         if self._native.closed:
-            self._native.wait_for_drain().wait()
+            self._native.wait_for_drain(_blocks.own_leases()).wait()
         self.close()

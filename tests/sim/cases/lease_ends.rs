@@ -170,11 +170,48 @@ fn leaving_the_clients_block_waits_for_a_running_drain() {
             let start = Stopwatch::start();
             let job = client.spawn(lock.run(async move |_| advance(secs(work)).await));
             advance(ms(5)).await;
-            takes(0..=0, bridge::wait_for_drain(&client)).await.unwrap();
+            takes(0..=0, bridge::wait_for_drain(&client, &[])).await.unwrap();
             client.spawn(async move { closer.close(secs(20)).await });
             advance(ms(1)).await;
-            start.ends_at(ends.clone(), bridge::wait_for_drain(&client)).await.unwrap();
+            start.ends_at(ends.clone(), bridge::wait_for_drain(&client, &[])).await.unwrap();
             assert_eq!(job.await.is_ok(), work == 5);
         });
     }
+}
+
+#[test]
+fn leaving_the_clients_block_waits_for_a_lease_that_was_passed_to_a_worker() {
+    for (work, ends) in [(5, 5004..=5004), (60, 20_000..=20_000)] {
+        case(Single, async || {
+            let client = client().await;
+            let (lease, closer) = (client.lock("a").acquire().await.unwrap(), client.clone());
+            let start = Stopwatch::start();
+            let worker = client.spawn(async move {
+                advance(secs(work)).await;
+                lease.release().await
+            });
+            client.spawn(async move { closer.close(secs(20)).await });
+            advance(ms(1)).await;
+            start.ends_at(ends.clone(), bridge::wait_for_drain(&client, &[])).await.unwrap();
+            client.close(secs(0)).await.unwrap();
+            assert_eq!(server(0).has("lock:{a}"), work == 60);
+            assert_eq!(worker.await.is_ok(), work == 5);
+        });
+    }
+}
+
+#[test]
+fn leaving_the_clients_block_does_not_wait_for_an_enclosing_block() {
+    case(Single, async || {
+        let client = client().await;
+        let (lease, closer) = (client.lock("a").acquire().await.unwrap(), client.clone());
+        let start = Stopwatch::start();
+        client.spawn(client.lock("b").run(async |_| advance(secs(5)).await));
+        advance(ms(5)).await;
+        client.spawn(async move { closer.close(secs(20)).await });
+        advance(ms(1)).await;
+        start.ends_at(5006..=5006, bridge::wait_for_drain(&client, &[&lease])).await.unwrap();
+        client.close(secs(0)).await.unwrap();
+        assert!(server(0).has("lock:{a}"));
+    });
 }

@@ -2,6 +2,7 @@
 
 use super::left_locks::ExitRelease;
 use crate::lease::client_state::ClientState;
+use crate::lease::handle::Lease;
 use crate::lease::holding::HeldLock;
 use crate::lease::holding::machine::{End, Event, Free};
 use crate::net::adaptive_timeout::SINGLE_SERVER_TIMEOUT;
@@ -87,9 +88,14 @@ impl ClientState {
     }
 
     /// See [`bridge::wait_for_drain`](crate::bridge::wait_for_drain).
-    pub(crate) async fn wait_for_drain(&self) {
-        let caller = OwnerThread::current().sole_id();
-        self.wait_for_drain_beside(|lock| lock.owner.is(caller)).await;
+    pub(crate) async fn wait_for_drain(&self, enclosing: &[&Lease]) {
+        if self.stage() == Stage::Draining {
+            // The `close` that follows may overtake the end of the drain, and must not free these either.
+            let caller = OwnerThread::current().sole_id();
+            self.leases_where(|lock| lock.owner.is(caller)).iter().for_each(|lock| _ = lock.handle(Event::Use));
+        }
+        self.wait_for_drain_beside(|lock| enclosing.iter().any(|lease| lease.locks().any(|it| Arc::ptr_eq(it, lock))))
+            .await;
     }
 
     /// Waits until no drain is running, or it waits only for leases that the caller cannot release meanwhile.
