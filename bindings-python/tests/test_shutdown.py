@@ -210,6 +210,20 @@ def test_an_exit_or_a_second_close_waits_for_a_drain_in_the_background(url, keys
     assert keys() == []
 
 
+def test_a_second_close_with_a_drain_shortens_a_drain_in_the_background(url):
+    client = Client(url)
+    previous = signal.signal(signal.SIGUSR1, lambda *_: client.close(drain=600))
+    try:
+        with ThreadPoolExecutor(1) as pool:
+            job = pool.submit(client.acquire, "job").result()
+            with client.lock("own"):
+                signal.raise_signal(signal.SIGUSR1)
+            pool.submit(client.close, drain=0.001).result(30)
+    finally:
+        signal.signal(signal.SIGUSR1, previous)
+    assert job.lost_reason == "closed"
+
+
 def test_a_drain_does_not_wait_for_a_helpers_block_that_is_nested_in_another_threads_lease(url):
     client = Client(url)
     with ThreadPoolExecutor(1) as pool, contextlib.ExitStack() as stack:

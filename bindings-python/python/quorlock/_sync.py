@@ -704,14 +704,14 @@ class Client(BaseClient):
 
         A drain does not wait for its own caller, and continues in the background instead. Inside a block, this returns
         when the other holders have finished. In a signal handler that has interrupted a holder, it returns immediately,
-        and a later `close` or the exit waits for the other holders.
+        and the exit or a later `close` without `drain` waits for the other holders.
 
         Args:
             drain: Seconds to wait for holders to release their leases. Defaults to 0.
         """
         is_interrupted = bool(drain or self._native.closed) and _signals.in_handler()
         in_background = self._native.begin_drain(drain, _blocks.own_leases(bare=is_interrupted), is_interrupted)
-        if not is_interrupted:
+        if not is_interrupted and (in_background or not drain):
             self._native.wait_for_other_holders().wait()
         if not in_background:
             self._native.close(drain).wait()
