@@ -286,4 +286,9 @@ impl Client {
     fn closed(&self) -> bool {
         self.0.closed()
     }
+
+    #[getter]
+    fn disconnected(&self) -> bool {
+        quorlock::bridge::is_disconnected(&self.0)
+    }
 }

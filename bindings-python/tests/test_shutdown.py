@@ -385,3 +385,16 @@ def test_leaving_the_clients_block_does_not_wait_for_an_enclosing_block(url, key
 
     with pytest.raises(LockLostError):
         asyncio.run(main())
+
+
+def test_a_loss_is_logged_after_another_client_has_closed(url):
+    script = """
+import sys, threading, quorlock
+idle, busy = quorlock.Client(sys.argv[1]), quorlock.Client(sys.argv[1])
+with busy.lock("order") as lease:
+    busy.close(drain=600)
+    idle.close()
+    threading.Thread(target=busy.close, args=(0.001,)).start()
+    lease.wait_lost()
+"""
+    assert "lease lost name=order" in finish(python(script, url))[1]

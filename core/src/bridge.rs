@@ -9,6 +9,7 @@ use crate::options::LockOptions;
 use crate::primitives::admin::probe;
 use crate::primitives::job_lock;
 use crate::primitives::scheduled::{JobRun, Scheduled, ScheduledJob};
+use crate::quorum::context::Stage;
 use crate::quorum::votes::{self, Others};
 use crate::runtime::block_with_budget;
 use crate::runtime::sync::Locked;
@@ -172,6 +173,11 @@ pub async fn wait_for_drain(client: &Client, enclosing: &[&Lease]) -> Result<()>
         state.wait_for_drain(enclosing).await;
     }
     Ok(())
+}
+
+/// Returns whether the client's shutdown is over, so that it has no loss left to log. [`Client::closed`] is true from the start of a drain.
+pub fn is_disconnected(client: &Client) -> bool {
+    client.closed() && client.handle.existing_state().is_none_or(|state| state.stage() == Stage::Disconnected)
 }
 
 /// Returns whether `lease` has entered another lease's lock, instead of acquiring it.

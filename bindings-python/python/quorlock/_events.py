@@ -90,10 +90,10 @@ def start() -> Mailbox:
 
 
 def rest(limit: float = 0) -> None:
-    """Ends the thread, unless a client is open, and waits for that as long as `limit`."""
+    """Ends the thread, unless a client is open or still closing, and waits for that as long as `limit`."""
     global mailbox
     with _changing:
-        if (current := mailbox) is None or woken or not all(client._native.closed for client in _clients):
+        if (current := mailbox) is None or woken or not all(client._native.disconnected for client in _clients):
             return
         mailbox, join = None, _join
         current.close()
