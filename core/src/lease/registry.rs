@@ -6,7 +6,7 @@ use super::closing::left_locks::LeftLocks;
 use super::holding::recheck::RecheckSignal;
 use crate::options::HolderId;
 use crate::quorum::context::ClientContext;
-use crate::runtime::{ProcessLocal, sync::Locked};
+use crate::runtime::{ProcessLocal, sync::Locked, wait_group::WaitGroup};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hasher};
 use std::ops::Deref;
@@ -27,6 +27,8 @@ pub(crate) struct Registry<L> {
     /// Notified when a lease is removed, and when an acquire ends during shutdown.
     pub(super) work_ended: Notify,
     pub left_locks: Arc<LeftLocks>,
+    /// The jobs that are storing their outcomes. A closed client stays connected for them.
+    pub completions: WaitGroup,
     pub(super) running_acquires: AtomicUsize,
     next_id: AtomicU64,
 }
@@ -64,6 +66,7 @@ impl<L: Registered> Registry<L> {
             drain: Mutex::new(Drain { leases_by_holder: HashMap::new(), next_lease: 0, closers_leases: Vec::new() }),
             work_ended: Notify::new(),
             left_locks: Arc::new(left_locks),
+            completions: WaitGroup::default(),
             running_acquires: AtomicUsize::new(0),
             next_id: AtomicU64::new(0),
         }

@@ -15,6 +15,7 @@ use crate::quorum::ballot::Ballot;
 use crate::quorum::retry::Retry;
 use crate::quorum::votes::Verdict;
 use crate::runtime;
+use futures_util::FutureExt;
 use std::{sync::Arc, time::Duration};
 
 /// Runs `record` with the lease's remaining time, and then releases the lease.
@@ -25,13 +26,18 @@ where
     F: Future<Output = Result<()>> + Send + 'static,
 {
     runtime::unless_dying().await;
+    // This precedes the check, so that a `close` either ends the lease first, or stays connected for the write.
+    let client = &lease.first_lock().client;
+    let storing = client.process.is_current().then(|| client.completions.enter());
     if let Err(error) = lease.ensure_held() {
+        drop(storing);
         // The run is over, and a lost lease may still have its lock.
         lease.release_quietly().await;
         return Err(error);
     }
     let held = lease.first_lock().clone();
     let (record, named) = (record(held.remaining()), |error: Error| error.with_name(&lease.first_lock().name));
+    let record = record.inspect(move |_| drop(storing));
     if !lease.exit_if_last() {
         // Work within this lease is still running, and releases the lock when it ends.
         let recorded = runtime::run_to_completion(Box::pin(record)).await;

@@ -215,3 +215,29 @@ fn leaving_the_clients_block_does_not_wait_for_an_enclosing_block() {
         assert!(server(0).has("lock:{a}"));
     });
 }
+
+/// The first row ends with the stall, and the second with the lease.
+#[test]
+fn a_closed_client_stays_connected_while_a_job_stores_its_result() {
+    for (stall, ends) in [(4, 4000..=4210), (60, 29_690..=29_700)] {
+        cases([Single, Quorum(3)], async || {
+            let (client, rival) = (client().await, client().await);
+            let first = job(&client, 600, RunOnceOptions::default());
+            let (lease, start) = (begin(&first).await, Stopwatch::start());
+            servers().for_each(|server| server.freeze(secs(stall)));
+            let finished = client.spawn(async move { first.finish(&lease, None).await });
+            advance(ms(200)).await;
+            client.close(secs(0)).await.unwrap();
+            assert!(!bridge::is_disconnected(&client));
+            assert_eq!(start.ends_at(ends.clone(), finished).await.is_ok(), stall == 4);
+            assert_eq!(logged("lease lost").len(), usize::from(stall == 60));
+            if stall == 4 {
+                takes(0..=4, until(|| bridge::is_disconnected(&client))).await;
+                let next = job(&rival, 600, RunOnceOptions::default());
+                assert!(!matches!(next.begin().await.unwrap(), Begun::Ours(_)), "the result is stored");
+            } else {
+                takes(0..=3000, until(|| bridge::is_disconnected(&client))).await;
+            }
+        });
+    }
+}

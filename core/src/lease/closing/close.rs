@@ -37,6 +37,7 @@ impl ClientState {
             if self.stage() < Stage::Disconnected {
                 self.process.spawn(async move {
                     self.left_locks.wait_for_holders().await;
+                    self.completions.wait().await;
                     self.release_and_disconnect(Vec::new(), Vec::new()).await;
                 });
             }
@@ -123,7 +124,7 @@ impl ClientState {
             let _ = tokio::time::timeout(timeout, join_all(self.backends.iter().map(|it| it.flushed()))).await;
         };
         // A lock that stays taken still needs its connection, and the registration that names its holder.
-        let disconnects = still_held == 0 && !self.left_locks.awaits_holder();
+        let disconnects = still_held == 0 && !self.left_locks.awaits_holder() && self.completions.count() == 0;
         let unused = || self.backends.iter().filter(|_| disconnects);
         let unregistered = join_all(unused().map(|backend| backend.unregister()));
         let _ = join(flushed, tokio::time::timeout(timeout, unregistered)).await;
