@@ -241,3 +241,13 @@ fn a_closed_client_stays_connected_while_a_job_stores_its_result() {
         });
     }
 }
+
+#[test]
+fn a_multi_lock_that_close_ends_is_logged_once() {
+    case(Single, async || {
+        let client = client().await;
+        let _lease = client.lock_all(["a", "b", "c"], LockOptions::default()).unwrap().acquire().await.unwrap();
+        client.close(secs(0)).await.unwrap();
+        assert_one_loss(&client, Losses { closed: 3, ..Losses::default() });
+    });
+}

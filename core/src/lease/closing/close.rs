@@ -49,7 +49,7 @@ impl ClientState {
         let mut lost = 0;
         let to_release = self.leases_where(|lock| {
             let actions = lock.handle(Event::Close { owner_works: lock.owner.runs_beside(idle) });
-            if actions.ended == Some(End::Lost(LostReason::Closed)) {
+            if actions.ended == Some(End::Lost(LostReason::Closed)) && lock.is_first_lost() {
                 lost += 1;
                 if lost <= MAX_LOSS_WARNINGS {
                     lock.warn_of_loss(LostReason::Closed);

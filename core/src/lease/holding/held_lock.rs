@@ -129,7 +129,7 @@ impl HeldLock {
         }
         // `close` logs its own losses, because there may be thousands. It also reaches every lock of a multi-lock.
         if let Some(reason) = actions.ended.and_then(End::lost_reason).filter(|it| *it != LostReason::Closed)
-            && Arc::ptr_eq(&self.first_lost(), self)
+            && self.is_first_lost()
         {
             self.warn_of_loss(reason);
             let group = self.inner.locked().group.clone();
@@ -195,7 +195,7 @@ impl HeldLock {
 
     /// Ends the lease after the program has closed all descriptors. This wakes nobody, because the old runtime is unusable.
     pub(in crate::lease) fn lose_with_runtime(self: &Arc<Self>) {
-        if self.transition(Event::DescriptorsClosed).stopped {
+        if self.transition(Event::DescriptorsClosed).stopped && self.is_first_lost() {
             events::warn!(name = %self.name, label = self.label(), fence = self.fence(), "lease lost: the program has closed all descriptors");
         }
     }
@@ -214,6 +214,11 @@ impl HeldLock {
     pub(super) fn first_lost(self: &Arc<Self>) -> Arc<HeldLock> {
         let first = self.inner.locked().group.as_ref().and_then(|group| group.first_loss.get()?.upgrade());
         first.unwrap_or_else(|| self.clone())
+    }
+
+    /// Whether the loss of this lock is the one that is logged for its lease.
+    pub(in crate::lease) fn is_first_lost(self: &Arc<Self>) -> bool {
+        Arc::ptr_eq(&self.first_lost(), self)
     }
 
     /// Returns the time until the deadline, or `None` if the lease is not held. If the deadline has passed, this marks it as lost.
