@@ -112,6 +112,15 @@ test('a reentrant hold ends with its last level', async (t) => {
   assert.deepEqual(holds().map(({ attributes }) => attributes['quorlock.end']), ['released'])
 })
 
+test('a multi-lock that is lost at its release has a failed span', async (t) => {
+  const points = measured(t)
+  const client = connect(t, (await testbed(t)).urls)
+  for (let i = 0; i < 20; i++) await assert.rejects(client.withLockAll(['a', 'b'], () => client.breakLock('b')), { code: 'QUORLOCK_LOST' })
+  const holds = spans.getFinishedSpans().filter(({ name }) => name === 'quorlock.hold')
+  assert.deepEqual(holds.map(({ attributes }) => attributes['quorlock.end']), Array(20).fill('taken'))
+  await until(async () => (await points('lost'))[0].value === 40)
+})
+
 test('counters keep the calls of collected clients', async (t) => {
   const points = measured(t)
   const { urls } = await testbed(t)

@@ -123,6 +123,15 @@ def test_a_reentrant_hold_ends_with_its_last_level(client, sdk, monkeypatch, ord
     assert points("hold")[0].count == 1
 
 
+def test_a_multi_lock_that_is_lost_at_its_release_has_a_failed_span(client, sdk):
+    holds, points = sdk
+    for _ in range(20):
+        with pytest.raises(quorlock.LockLostError), client.lock_all(["a", "b"]):
+            client.break_lock("b")
+    assert [span.attributes["quorlock.end"] for span in holds()] == ["taken"] * 20
+    eventually(lambda: points("lost")[0].value == 40)
+
+
 def test_counters_keep_the_calls_of_collected_clients(url, sdk):
     _, points = sdk
     seen = []

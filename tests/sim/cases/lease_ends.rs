@@ -251,3 +251,23 @@ fn a_multi_lock_that_close_ends_is_logged_once() {
         assert_one_loss(&client, Losses { closed: 3, ..Losses::default() });
     });
 }
+
+#[test]
+fn all_locks_of_a_multi_lock_count_as_lost_if_its_release_finds_one_missing() {
+    for (broken, is_dropped) in [("a", false), ("c", false), ("c", true)] {
+        cases([Single, Quorum(3)], async || {
+            let client = client().await;
+            let lease = client.lock_all(["a", "b", "c"], LockOptions::default()).unwrap().acquire().await.unwrap();
+            client.break_lock(broken).await.unwrap();
+            if !is_dropped {
+                let error = assert_fails(ErrorKind::Lost, lease.release().await);
+                assert!(error.to_string().contains(&format!("{broken:?} was lost")), "{error}");
+            }
+            drop(lease);
+            advance(ms(10)).await;
+            assert!(!server(0).has("lock:{a}") && !server(0).has("lock:{b}"));
+            assert_one_loss(&client, Losses { taken: 3, ..Losses::default() });
+            assert_eq!(logged("end=taken").len(), 3);
+        });
+    }
+}

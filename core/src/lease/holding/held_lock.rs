@@ -9,6 +9,7 @@ use crate::lease::grant::Granted;
 use crate::lease::registry::{Registered, Registry};
 use crate::options::{HolderId, HolderIds, LockSettings};
 use crate::quorum::per_server::PerServer;
+use crate::runtime::wait_group::{WaitGroup, WaitGuard};
 use crate::runtime::{Process, clock::Moment, events, owner_thread::OwnerThread, sync::Locked, sys};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, Weak};
@@ -57,12 +58,16 @@ pub(super) struct Inner {
     /// Where a delayed release stores its token, so that others can end the delay.
     pub release_record_key: Option<Box<str>>,
     group: Option<Arc<Group>>,
+    /// Counts in [`Group::releases`] until the release of this lock has its verdict.
+    pub undecided_release: Option<WaitGuard>,
 }
 
 /// The locks of a multi-lock. They are one lease, so the first loss ends all of them and explains it.
 struct Group {
     locks: Vec<Weak<HeldLock>>,
     first_loss: OnceLock<Weak<HeldLock>>,
+    /// The releases that may still find a loss.
+    releases: WaitGroup,
 }
 
 impl HeldLock {
@@ -89,6 +94,7 @@ impl HeldLock {
             adopted_token: None,
             release_record_key: None,
             group: None,
+            undecided_release: None,
         };
         client.counters.record_grant();
         let lock = client.register(|id| HeldLock {
@@ -160,6 +166,9 @@ impl HeldLock {
             inner.stopped_at = now;
             client.counters.record_hold(now.since(self.acquired_at));
         }
+        if actions.stopped && actions.ended.is_none() {
+            inner.undecided_release = inner.group.as_ref().map(|group| group.releases.enter());
+        }
         if let Some(custody) = actions.custody.filter(|_| event != Event::DescriptorsClosed) {
             self.record_custody(custody, &inner.state, now);
         }
@@ -202,11 +211,23 @@ impl HeldLock {
 
     /// Makes `locks` one lease.
     pub(in crate::lease) fn combine<'a>(locks: impl Iterator<Item = &'a Arc<HeldLock>> + Clone) {
-        let group = Arc::new(Group { locks: locks.clone().map(Arc::downgrade).collect(), first_loss: OnceLock::new() });
+        let group = Arc::new(Group {
+            locks: locks.clone().map(Arc::downgrade).collect(),
+            first_loss: OnceLock::new(),
+            releases: WaitGroup::default(),
+        });
         locks.clone().for_each(|lock| lock.inner.locked().group = Some(group.clone()));
         if let Some((lost, reason)) = locks.clone().find_map(|lock| Some((lock, lock.lost_reason()?))) {
             group.first_loss.get_or_init(|| Arc::downgrade(lost));
             locks.for_each(|lock| _ = lock.handle(Event::Lose(reason)));
+        }
+    }
+
+    /// Waits until the release of no other lock of this lease can find a loss, which would end this one too.
+    pub(super) async fn wait_for_other_releases(&self) {
+        let group = self.inner.locked().group.clone();
+        if let Some(group) = group {
+            group.releases.wait().await;
         }
     }
 

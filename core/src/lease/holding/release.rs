@@ -54,15 +54,19 @@ impl HeldLock {
         let mut ballot = Ballot::send_each(client, release, |released| *released);
         while ballot.tally.yes < majority && ballot.next().await {}
         let verdict = ballot.tally.verdict();
-        let found = if verdict == Verdict::No { LastRequest::Missing } else { LastRequest::Done };
-        let result = match self.handle(Event::LastRequest(found)).ended {
+        if verdict == Verdict::No {
+            self.handle(Event::LastRequest(LastRequest::Missing));
+        }
+        // Any earlier, a repetition could overtake the release, which would then find no lock and report a loss.
+        self.remember_release(&plan);
+        self.wait_for_other_releases().await;
+        self.handle(Event::LastRequest(LastRequest::Done));
+        let result = match self.read(LeaseState::end) {
             Some(End::LostAtRelease(_)) => Err(self.lost_error()),
             // A majority is known not to hold our lock any more.
             _ if verdict == Verdict::No || ballot.tally.yes + ballot.tally.no >= majority => Ok(()),
             _ => Err(self.named(ballot.unavailable(client, "release", started))),
         };
-        // Any earlier, a repetition could overtake the release, which would then find no lock and report a loss.
-        self.remember_release(&plan);
         // The lease stays registered until every server has replied, so that closing the client does not cut off the release.
         if ballot.is_complete() {
             self.unregister();
@@ -143,7 +147,9 @@ impl HeldLock {
         plan
     }
 
+    /// Follows a release whose replies no longer matter.
     fn remember_release(self: &Arc<Self>, plan: &Plan) {
+        self.inner.locked().undecided_release = None;
         remember_release(&self.client, plan.request, plan.retry_for, |server| plan.may_hold[server]);
         if let Some(token) = &plan.adopted_token {
             let release = Release { token: token.as_bytes(), ..plan.request };

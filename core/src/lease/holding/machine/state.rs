@@ -161,6 +161,7 @@ impl LeaseState {
             Event::LastRequest(LastRequest::Done) => End::Released,
             Event::LastRequest(LastRequest::Missing) => lost_at(now),
             Event::LastRequest(LastRequest::TimedOut) => lost_at(now.max(self.validity.deadline)),
+            Event::Lose(reason) => End::LostAtRelease(reason),
             Event::Recorded { keep } => return self.record_success(keep, now),
             _ => return,
         };

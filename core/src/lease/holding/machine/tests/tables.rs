@@ -93,6 +93,7 @@ fn a_loss_that_the_last_request_finds_has_the_same_reasons() {
     ] {
         row(kind, &[(1, Release), (time, LastRequest(found))], LostAtRelease(reason), FreedAfter(5));
     }
+    row(Renewed, &[(1, Release), (1, Lose(Taken)), (1, DONE)], LostAtRelease(Taken), FreedAfter(5));
     row(Renewed, &[(1, Release), (1, Missing), (40, DONE)], Released, FreedAfter(0));
 }
 
