@@ -20,7 +20,7 @@ const optionTypes = {
 /**
  * The span of a lease. The call that ends the lease or the core's event ends it, whichever comes first.
  * `levels` counts the leases of a reentrant lock that have not been released.
- * @typedef {{ span: Span, name: string, began: number, levels: number, isEnding: boolean, isRecorded: boolean }} Hold
+ * @typedef {{ span: Span, name: string, began: number, levels: number, isRecorded: boolean }} Hold
  */
 
 /** Returns the outcome of an acquire that has not failed. A skipped tick counts like the same case of a run-once job. @param {any} answer */
@@ -32,7 +32,7 @@ function outcomeOf(answer) {
 }
 
 class Telemetry {
-  /** @type {Map<string, Hold[]>} by fence and name, which readers share; an entry stays until the core's event for it has arrived */
+  /** @type {Map<string, Hold>} by the core's lease ID; an entry stays until the core's event for it has arrived */
   #open = new Map()
   /** @type {WeakMap<object, Hold>} by native lease */
   #holds = new WeakMap()
@@ -56,7 +56,7 @@ class Telemetry {
     try {
       const answer = await begin()
       outcome = outcomeOf(answer)
-      if (outcome === 'acquired' && answer.held && !answer.nested) this.#holds.set(answer, this.#holding(name, answer.accept()))
+      if (outcome === 'acquired' && answer.held && !answer.nested) this.#holds.set(answer, this.#holding(name, answer.accept(), answer.id))
       return answer
     } catch (/** @type {any} */ error) {
       if (['busy', 'unavailable', 'refused'].includes(error.kind)) outcome = error.kind
@@ -69,12 +69,11 @@ class Telemetry {
     }
   }
 
-  /** @param {string} name @param {number} fence */
-  #holding(name, fence) {
+  /** @param {string} name @param {number} fence @param {string} id */
+  #holding(name, fence, id) {
     const span = this.tracer.startSpan('quorlock.hold', { attributes: { 'quorlock.name': name, 'quorlock.fence': fence } })
-    const key = `${fence} ${name}`
-    const hold = { span, name, began: performance.now(), levels: 1, isEnding: false, isRecorded: false }
-    this.#open.set(key, [...(this.#open.get(key) ?? []), hold])
+    const hold = { span, name, began: performance.now(), levels: 1, isRecorded: false }
+    this.#open.set(id, hold)
     return hold
   }
 
@@ -95,26 +94,21 @@ class Telemetry {
   /** @param {any} lease a native lease @param {() => Promise<any>} begin */
   ending = async (lease, begin) => {
     const [hold, now] = [this.#holds.get(lease), performance.now()]
-    if (hold) hold.isEnding = true
     try {
       return await begin()
     } finally {
-      if (hold && (lease.held || (!lease.lostReason && this.#leave(hold, lease)))) hold.isEnding = false
-      else if (hold) this.#record(hold.name, hold, lease.lostReason ?? 'released', now - hold.began)
+      if (hold && !lease.held && (lease.lostReason || !this.#leave(hold, lease))) {
+        this.#record(hold.name, hold, lease.lostReason ?? 'released', now - hold.began)
+      }
     }
   }
 
   /** @param {any} event a log event from the core */
-  hear = ({ message, name, fence, end, held_us: us }) => {
+  hear = ({ message, name, lease_id: id, end, held_us: us }) => {
     if (message !== 'ended') return
-    const [key, began] = [`${fence} ${name}`, performance.now() - us / 1000]
-    // A release belongs to a lease that is being released, and a loss most likely to one that is not.
-    const misfit = (/** @type {Hold} */ hold) => Number(hold.isEnding !== (end === 'released'))
-    const distance = (/** @type {Hold} */ hold) => Math.abs(hold.began - began)
-    const [nearest, ...others] = (this.#open.get(key) ?? []).sort((a, b) => misfit(a) - misfit(b) || distance(a) - distance(b))
-    if (others.length > 0) this.#open.set(key, others)
-    else this.#open.delete(key)
-    this.#record(name, nearest, end, us / 1000)
+    const hold = this.#open.get(id)
+    this.#open.delete(id)
+    this.#record(name, hold, end, us / 1000)
   }
 
   /** @param {string} name @param {Hold | undefined} hold @param {string} end @param {number} ms */

@@ -90,6 +90,11 @@ impl Lease {
     }
 
     #[napi(getter, catch_unwind)]
+    pub fn id(&self) -> String {
+        bridge::lease_id(&self.held.lease)
+    }
+
+    #[napi(getter, catch_unwind)]
     pub fn nested(&self) -> bool {
         bridge::is_nested(&self.held.lease)
     }

@@ -121,6 +121,22 @@ test('a multi-lock that is lost at its release has a failed span', async (t) => 
   await until(async () => (await points('lost'))[0].value === 40)
 })
 
+test('a loss ends the span of the reader that has found it', async (t) => {
+  measured(t)
+  const client = connect(t, (await testbed(t)).urls)
+  let events = 0
+  const see = ({ message, name }) => (events += message === 'ended' && name === 'readers')
+  diagnostics.subscribe('quorlock:debug', see)
+  t.after(() => diagnostics.unsubscribe('quorlock:debug', see))
+  const readers = [await client.rwLock('readers').read.acquire(), await client.rwLock('readers').read.acquire()]
+  await client.breakLock('readers')
+  for (const [i, reader] of readers.entries()) {
+    await assert.rejects(reader.release(), { code: 'QUORLOCK_LOST' })
+    await until(() => events === i + 1)
+    assert.equal(spans.getFinishedSpans().filter(({ name }) => name === 'quorlock.hold').length, i + 1)
+  }
+})
+
 test('counters keep the calls of collected clients', async (t) => {
   const points = measured(t)
   const { urls } = await testbed(t)

@@ -76,6 +76,11 @@ impl Lease {
     }
 
     #[getter]
+    fn id(&self) -> String {
+        bridge::lease_id(&self.core)
+    }
+
+    #[getter]
     fn nested(&self) -> bool {
         bridge::is_nested(&self.core)
     }

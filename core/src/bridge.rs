@@ -185,6 +185,11 @@ pub fn is_nested(lease: &Lease) -> bool {
     lease.level().is_some_and(|level| !level.outermost)
 }
 
+/// Returns the `lease_id` of the log event that reports the end of `lease`, or of its first lock.
+pub fn lease_id(lease: &Lease) -> String {
+    lease.first_lock().log_id()
+}
+
 /// Records that a function or block is running under `lease`, so that [`Client::close`] does not free its lock.
 pub fn mark_in_use(lease: &Lease) {
     lease.mark_in_use();

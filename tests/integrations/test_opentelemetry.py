@@ -132,6 +132,17 @@ def test_a_multi_lock_that_is_lost_at_its_release_has_a_failed_span(client, sdk)
     eventually(lambda: points("lost")[0].value == 40)
 
 
+def test_a_loss_ends_the_span_of_the_reader_that_has_found_it(client, sdk):
+    holds, _ = sdk
+    readers = [client.rw_lock("rw").read().acquire() for _ in range(2)]
+    client.break_lock("rw")
+    for count, reader in enumerate(readers, 1):
+        with pytest.raises(quorlock.LockLostError):
+            reader.release()
+        eventually(lambda left=2 - count: len(quorlock._observer.current.open) == left)
+        assert [span.attributes["quorlock.end"] for span in holds()] == ["taken"] * count
+
+
 def test_counters_keep_the_calls_of_collected_clients(url, sdk):
     _, points = sdk
     seen = []

@@ -64,7 +64,6 @@ class _Hold:
     name: str
     # The ids of the leases that have not been released. A reentrant lock has one for each level.
     lease_ids: set[int]
-    is_ending: bool = False
     is_recorded: bool = False
     recording: "threading.RLock" = dataclasses.field(default_factory=threading.RLock)
 
@@ -90,8 +89,8 @@ class _Telemetry:
             os.register_at_fork(after_in_child=self.forget_spans)
 
     def forget_spans(self) -> None:
-        # By name and fence, which readers share. An entry stays until the core's event for it has arrived.
-        self.open: dict[tuple[str, int], list[_Hold]] = {}
+        # By the core's lease ID. An entry stays until the core's event for it has arrived.
+        self.open: dict[str, _Hold] = {}
         # The inner levels of reentrant locks, by lease id and fence. They may have another name than their hold.
         self.inner: weakref.WeakValueDictionary[tuple[int, int], _Hold] = weakref.WeakValueDictionary()
         self.changing = threading.RLock()
@@ -139,13 +138,13 @@ class _Telemetry:
         now = time.time_ns()
         span = self.tracer.start_span("quorlock.hold", attributes={"quorlock.name": lease.name, "quorlock.fence": lease.fence}, start_time=now)
         with self.changing:
-            self.open.setdefault((lease.name, lease.fence), []).append(_Hold(span, now, lease.name, {id(lease)}))
+            self.open[lease.id] = _Hold(span, now, lease.name, {id(lease)})
             if len(self.open) > MOST_OPEN:
                 del self.open[next(iter(self.open))]
 
     def hold_of(self, lease: _quorlock.Lease) -> _Hold | None:
         with self.changing:
-            holds = [*self.open.get((lease.name, lease.fence), []), self.inner.get((id(lease), lease.fence))]
+            holds = [self.open.get(lease.id), self.inner.get((id(lease), lease.fence))]
             return next((each for each in reversed(holds) if each is not None and id(lease) in each.lease_ids), None)
 
     def reentered(self, outer: _quorlock.Lease, inner: _quorlock.Lease) -> None:
@@ -169,13 +168,11 @@ class _Telemetry:
         if hold is None:
             yield
             return
-        hold.is_ending, now = True, time.time_ns()
+        now = time.time_ns()
         try:
             yield
         finally:
-            if lease.held or (lease.released and self.leave(hold, lease)):
-                hold.is_ending = False
-            else:
+            if not lease.held and not (lease.released and self.leave(hold, lease)):
                 try:
                     self.record(hold.name, hold, lease.lost_reason or ("released" if lease.released else "abandoned"), now - hold.start_ns)
                 except Exception:
@@ -183,11 +180,8 @@ class _Telemetry:
 
     def ended(self, fields: dict[str, str]) -> None:
         name, end, held_ns = fields["name"], fields["end"], int(fields["held_us"]) * 1000
-        key, began = (name, int(fields["fence"])), time.time_ns() - held_ns
         with self.changing:
-            holds = self.open.get(key, [])
-            # A release belongs to a lease that is being released, and a loss most likely to one that is not.
-            hold = min(holds, key=lambda each: (each.is_ending != (end == "released"), abs(each.start_ns - began)), default=None)
+            hold = self.open.get(fields["lease_id"])
         if hold is None:
             self.count(name, end, held_ns)
             return
@@ -196,9 +190,7 @@ class _Telemetry:
         finally:
             # Only now, so that a concurrent release still finds it and waits until its span has ended.
             with self.changing:
-                holds.remove(hold)
-                if not holds:
-                    self.open.pop(key, None)
+                self.open.pop(fields["lease_id"], None)
 
     def record(self, name: str, hold: _Hold, end: str, held_ns: int) -> None:
         with hold.recording:

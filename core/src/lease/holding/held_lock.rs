@@ -180,7 +180,7 @@ impl HeldLock {
         let held = inner.stopped_at.since(self.acquired_at);
         drop(inner);
         if let Some(end) = end {
-            events::debug!(name = %self.name, label = self.label(), fence = self.fence(), end, held_us = held.as_micros() as u64, "ended");
+            events::debug!(name = %self.name, label = self.label(), fence = self.fence(), lease_id = self.log_id(), end, held_us = held.as_micros() as u64, "ended");
         } else if actions.stopped {
             events::debug!(name = %self.name, label = self.label(), fence = self.fence(), held_ms = held.as_millis() as u64, "released");
         }
@@ -333,6 +333,11 @@ impl HeldLock {
     /// The label as a log field, which is omitted if there is none.
     pub(crate) fn label(&self) -> Option<String> {
         (!self.label.is_empty()).then(|| self.label.to_string())
+    }
+
+    /// Identifies the lock in the process. Its name and fence do not, because readers share them, and each client counts its own IDs.
+    pub(crate) fn log_id(&self) -> String {
+        format!("{}-{}", self.acquired_at.0, self.id)
     }
 
     pub(crate) fn acquired_at(&self) -> Moment {
