@@ -271,3 +271,17 @@ fn all_locks_of_a_multi_lock_count_as_lost_if_its_release_finds_one_missing() {
         });
     }
 }
+
+#[test]
+fn a_release_frees_the_lock_of_a_lease_that_was_shortened_and_has_expired() {
+    cases([Single, Quorum(3)], async || {
+        let client = client().await;
+        let lease = client.lock("a").ttl(secs(600)).renew(false).acquire().await.unwrap();
+        lease.extend(Some(ms(500))).await.unwrap();
+        assert_eq!(takes(489..=489, lease.lost()).await, LostReason::Expired);
+        advance(secs(10)).await;
+        assert!(servers().all(|server| server.has("lock:{a}")));
+        assert_fails(ErrorKind::Lost, lease.release().await);
+        takes(1..=2, until(|| servers().all(|server| !server.has("lock:{a}")))).await;
+    });
+}

@@ -61,7 +61,7 @@ impl LeaseState {
             && now >= self.validity.deadline
             && event != Event::DescriptorsClosed
         {
-            self.expire(usage, now, &mut actions);
+            self.expire(client, usage, now, &mut actions);
         }
         match self.phase {
             Phase::Held(usage) => {
@@ -76,12 +76,14 @@ impl LeaseState {
         actions
     }
 
-    fn expire(&mut self, usage: Usage, now: Moment, actions: &mut Actions) {
+    fn expire(&mut self, client: &ClientSettings, usage: Usage, now: Moment, actions: &mut Actions) {
         let reason = self.validity.lost_reason(now);
         let custody = match reason {
             LostReason::MaxHold => Custody::Holder,
-            // The program may count on the TTL.
-            _ if self.validity.ends_early() => usage.custody(Custody::HolderOrExit),
+            // The servers still have the lock, and the program may count on that.
+            _ if self.validity.ends_early() || self.validity.is_shortened(client) => {
+                usage.custody(Custody::HolderOrExit)
+            }
             _ => Custody::Freed,
         };
         // The servers may have extended the lock without our knowledge.

@@ -59,6 +59,13 @@ impl Validity {
         self.deadline < self.expiry
     }
 
+    /// Whether a confirmed extension was shorter than an earlier TTL, for which the servers still keep the lock.
+    pub(super) fn is_shortened(&self, client: &ClientSettings) -> bool {
+        // The two ends always differ by the drift allowance, and a little more because each has its own reading of the clock.
+        let drift = self.ttl.saturating_sub(votes::validity(self.ttl, client.drift));
+        !self.is_unconfirmed && self.kept_until > self.expiry + drift * 2
+    }
+
     /// Whether the watchdog has to move the deadline.
     pub(crate) fn needs_renewal(&self) -> bool {
         self.renew || self.ends_early()

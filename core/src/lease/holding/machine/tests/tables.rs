@@ -73,6 +73,9 @@ fn why_a_lease_is_lost() {
         FreedAfter(5),
     );
     row(Renewed, &[(1, Extending { ttl: secs(2) }), (3, Tick)], Lost(Expired), FreedAfter(5));
+    let (shorten, shortened) = ((1, Extending { ttl: secs(2) }), (1, Extended { sent: at(1), ttl: secs(2) }));
+    row(NotRenewed, &[shorten, shortened, (3, Tick)], Lost(Expired), Left(Custody::HolderOrExit));
+    row(NotRenewed, &[shorten, shortened, (3, Release)], Lost(Expired), FreedAfter(5));
     row(Renewed, &[(29, Missing)], Lost(Taken), Left(Custody::Holder));
     row(Renewed, &[(29, Missing), (40, Release)], Lost(Taken), FreedAfter(5));
     row(Renewed, &[(30, Missing)], Lost(Expired), Left(Custody::Freed));

@@ -111,6 +111,13 @@ fn step(before: &Node, event: Event) -> Node {
             event != Release || !matches!(custody, Custody::AsIfHeld { .. } | Custody::HolderOrExit | Custody::Holder),
             "a release leaves nothing",
         );
+        check(
+            !actions.stopped
+                || custody != Custody::Freed
+                || actions.free.is_some()
+                || new.validity().kept_until <= now + secs(1),
+            "a lock that nobody frees is about to expire on the servers",
+        );
         let is_unchanged = (old.phase == new.phase || event == Use && !actions.stopped)
             && old.release_delay().at(now) == new.release_delay().at(now);
         check(!exit_frees || is_unchanged || actions.custody == Some(custody), "the exit knows the lock and its delay");
