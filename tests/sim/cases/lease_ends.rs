@@ -285,3 +285,29 @@ fn a_release_frees_the_lock_of_a_lease_that_was_shortened_and_has_expired() {
         takes(1..=2, until(|| servers().all(|server| !server.has("lock:{a}")))).await;
     });
 }
+
+#[test]
+fn a_minority_that_has_just_frozen_delays_neither_a_multi_lock_nor_an_export() {
+    for exports in [false, true] {
+        case(Quorum(3), async || {
+            let (client, heir) = (client().await, client().await);
+            let all = client.lock_all(["a", "b"], LockOptions::default()).unwrap();
+            // The servers have the scripts afterwards.
+            let warm = all.acquire().await.unwrap();
+            warm.extend(None).await.unwrap();
+            warm.release().await.unwrap();
+            advance(ms(10)).await;
+            server(2).freeze(secs(1));
+            let lease = if exports {
+                let lease = client.lock("a").acquire().await.unwrap();
+                heir.adopt(&takes(2..=2, lease.export()).await.unwrap()).await.unwrap()
+            } else {
+                takes(6..=6, all.acquire()).await.unwrap()
+            };
+            // The third server has caught up by then, and its vote counts.
+            advance(secs(15)).await;
+            server(0).freeze(FOREVER);
+            lease.confirm().await.unwrap();
+        });
+    }
+}

@@ -133,7 +133,8 @@ impl HeldLock {
         if fence == self.fence() {
             return Ok(());
         }
-        let _exclusive = self.send_exclusively().await;
+        // The rest of the acquire may follow this, because no server lowers a fence.
+        let _sending = self.sending.lock().await;
         let started = self.client.clock.now();
         // A majority has confirmed this fence for another lock, so it counts however far it is ahead of the clock.
         let raise = |backend: &dyn Backend| backend.raise_fence(Grant { fence, ..self.grant() }, true);
@@ -149,7 +150,8 @@ impl HeldLock {
 
     /// Extends the lock by a full TTL and ends the lease here, so that whoever has the export can take over.
     pub(crate) async fn export(self: &Arc<Self>) -> Result<Export> {
-        let _exclusive = self.send_exclusively().await;
+        // The end of the lease cancels the rest of the acquire, so a slow server need not be awaited.
+        let _sending = self.sending.lock().await;
         // The lock is not restored on the servers that lack it, because those requests would race with the new owner's.
         drop(self.send_extend(None, false).await?);
         let (now, validity) = (self.client.clock.now(), self.validity());
