@@ -28,8 +28,6 @@ pub(crate) trait Backend: Send + Sync {
     fn acquire(&self, request: &Acquire<'_>) -> Response<AcquireReply>;
     /// Keeps a lock that was handed off for `ttl`. `as_acquire` is the lock's TTL if the restart guard must treat this like an acquire.
     fn claim(&self, grant: Grant<'_>, ttl: Duration, as_acquire: Option<Duration>) -> Response<Ownership>;
-    /// Sends a claim, and retries it for about `retry_for`.
-    fn claim_in_background(&self, grant: Grant<'_>, ttl: Duration, retry_for: Duration);
     /// Keeps the lock for at least `ttl`. A `background` request tolerates a late reply.
     fn extend(&self, grant: Grant<'_>, ttl: Duration, background: bool) -> Response<Ownership>;
     /// Checks that the lock is still held with this token and fence.

@@ -160,8 +160,8 @@ pub(crate) struct Pong {
 /// A message to one waiter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Notification {
-    /// The lock was handed to the waiter at `at_us` by the server's clock, for `window`.
-    Granted { fence: u64, at_us: u64, window: Duration },
+    /// The lock was handed to the waiter for the claim window.
+    Granted { fence: u64 },
     /// The waiter is first in the queue, and should check the lock after this time.
     CheckIn(Duration),
     /// The waiter was granted the lock, but a waiter with this ticket has come to the head of the queue.

@@ -31,7 +31,7 @@ impl Observer for ClientObserver {
         let Some(client) = self.client() else { return };
         let waiter = client.wakeups.waiters.locked().get(token).cloned();
         let message = match notification {
-            Notification::Granted { fence, at_us, window } => Message::Granted { fence, at_us, window },
+            Notification::Granted { fence } => Message::Granted { fence },
             Notification::CheckIn(delay) if key.is_none() => Message::CheckBy(client.clock.now() + delay),
             Notification::CheckIn(delay) => Message::CheckAt(client.clock.now() + delay),
             Notification::Inquire { ticket } => Message::Inquire { ticket },

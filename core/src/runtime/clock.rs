@@ -23,24 +23,6 @@ impl std::ops::Add<Duration> for Moment {
     }
 }
 
-/// A reading of a remote clock, taken at some time after the local moment `taken_after`.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct ClockReading {
-    pub taken_after: Moment,
-    pub remote_us: u64,
-}
-
-impl ClockReading {
-    /// Converts the remote time `us`, before or after this reading, to a local moment that errs on the early side, provided that the remote
-    /// clock is not set forward in between. `drift` is the maximum relative difference between the rates of the two clocks.
-    pub(crate) fn to_local(self, us: u64, drift: f64) -> Moment {
-        let later = Duration::from_micros(us.saturating_sub(self.remote_us)).mul_f64(1.0 - drift);
-        let earlier = Duration::from_micros(self.remote_us.saturating_sub(us)).mul_f64(1.0 + drift);
-        let at = self.taken_after + later;
-        Moment(at.0.saturating_sub(u64::try_from(earlier.as_nanos()).unwrap_or(u64::MAX)))
-    }
-}
-
 /// The source of time. The simulation controls both clocks.
 pub(crate) trait Clock: Send + Sync {
     /// Returns the monotonic time, which includes suspends.
@@ -68,16 +50,6 @@ impl Clock for SystemClock {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn converting_a_remote_time_errs_on_the_early_side() {
-        let second = 1_000_000_000;
-        let reading = ClockReading { taken_after: Moment(10 * second), remote_us: 50_000_000 };
-        assert_eq!(reading.to_local(50_000_000, 0.01), Moment(10 * second));
-        assert_eq!(reading.to_local(52_000_000, 0.01), Moment(12 * second - second / 50));
-        assert_eq!(reading.to_local(48_000_000, 0.01), Moment(8 * second - second / 50));
-        assert_eq!(reading.to_local(0, 0.01), Moment(0));
-    }
 
     #[test]
     fn the_system_clock_is_monotonic() {

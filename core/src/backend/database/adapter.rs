@@ -97,10 +97,6 @@ impl<S: DatabaseSession> Backend for Adapter<S> {
         self.extend(grant, ttl, false)
     }
 
-    fn claim_in_background(&self, grant: Grant<'_>, ttl: Duration, retry_for: Duration) {
-        self.0.started().spawn(renewal_job(grant, ttl), retry_for);
-    }
-
     fn extend(&self, grant: Grant<'_>, ttl: Duration, _background: bool) -> Response<Ownership> {
         self.0.started().run(renewal_job(grant, ttl), None)
     }

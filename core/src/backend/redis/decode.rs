@@ -140,7 +140,7 @@ pub(super) fn notify(observer: &dyn Observer, server: usize, message: &[u8]) -> 
     let (kind, token, numbers, key) = (words.next()?, words.next()?, words.next()?, words.next()?);
     let numbers = numbers.split(',').map(|number| number.parse().ok()).collect::<Option<Vec<u64>>>()?;
     let notification = match (&*kind, &numbers[..]) {
-        ("granted", &[fence, at_us, ms]) => Notification::Granted { fence, at_us, window: Duration::from_millis(ms) },
+        ("granted", &[fence, ..]) => Notification::Granted { fence },
         ("look", &[ms]) => Notification::CheckIn(Duration::from_millis(ms)),
         ("inquire", &[ticket]) => Notification::Inquire { ticket: i64::try_from(ticket).unwrap_or(i64::MAX) },
         _ => return None,

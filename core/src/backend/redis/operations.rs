@@ -111,10 +111,6 @@ impl Backend for Redis {
         self.send(call, decode::ownership)
     }
 
-    fn claim_in_background(&self, grant: Grant<'_>, ttl: Duration, retry_for: Duration) {
-        self.link.run_in_background(Arc::new(claim(grant, ttl)), retry_for);
-    }
-
     fn extend(&self, grant: Grant<'_>, ttl: Duration, background: bool) -> Response<Ownership> {
         let Grant { keys, token, fence, label } = grant;
         let script = by_mode(keys, &lua::EXTEND, &lua::SHARED_EXTEND);

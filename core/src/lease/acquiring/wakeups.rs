@@ -5,15 +5,15 @@
 
 use crate::backend::keys::Keys;
 use crate::runtime::{clock::Moment, sync::Locked};
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex, atomic::AtomicBool};
-use std::{collections::HashMap, time::Duration};
 use tokio::sync::mpsc;
 
 /// A [`Notification`](crate::backend::reply::Notification), with its delay converted to a local time on arrival.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::lease) enum Message {
-    /// The lock was handed to us at `at_us` by the server's clock, for `window`.
-    Granted { fence: u64, at_us: u64, window: Duration },
+    /// The lock was handed to us for the claim window.
+    Granted { fence: u64 },
     /// We are first in the queue, and should check the lock at this time.
     CheckAt(Moment),
     /// Like `CheckAt`, but it never postpones a check. Databases send it without regard to when the holder expires.

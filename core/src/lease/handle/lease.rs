@@ -165,8 +165,7 @@ impl Lease {
 
     /// Returns how long the lease remains valid without renewal, by the local clock.
     ///
-    /// The result is zero after a release or loss, and in another process. On a single server, a lease obtained by
-    /// waiting starts with the claim window, and has its full TTL a few milliseconds later. On a quorum, the result is
+    /// The result is zero after a release or loss, and in another process. On a quorum, the result is
     /// at most `max_ttl`: a longer lease is confirmed in the background until its TTL ends, even without renewal.
     pub fn remaining(&self) -> Duration {
         if !self.held() {

@@ -127,9 +127,6 @@ impl HeldLock {
     /// Handles an event, and carries out its actions. The caller must carry out `send`, [`Free::Confirmed`] and [`Free::AfterDeath`].
     pub(crate) fn handle(self: &Arc<Self>, event: Event) -> Actions {
         let actions = self.transition(event);
-        if actions.claim {
-            self.claim_in_background();
-        }
         if actions.free == Some(Free::Background) {
             self.release_in_background();
         }

@@ -7,7 +7,7 @@ use crate::backend::{interface::Backend, request::Grant};
 use crate::error::{Error, ErrorKind, Result};
 use crate::lease::export::Export;
 use crate::quorum::{ballot::Ballot, votes::Verdict};
-use crate::runtime::{clock::Moment, events, sync::Locked};
+use crate::runtime::{clock::Moment, events};
 use std::sync::{Arc, atomic::Ordering};
 use std::time::Duration;
 use tokio::sync::MutexGuard;
@@ -122,12 +122,6 @@ impl HeldLock {
         });
     }
 
-    pub(super) fn claim_in_background(&self) {
-        for (_, backend) in self.client.backends.iter().enumerate().filter(|(server, _)| self.may_hold(*server)) {
-            backend.claim_in_background(self.grant(), self.server_ttl(), self.client.settings.claim_window);
-        }
-    }
-
     /// Raises the lock's fence to the common fence of a multi-lock.
     pub(crate) async fn raise_fence(self: &Arc<Self>, fence: u64) -> Result<()> {
         if fence == self.fence() {
@@ -190,9 +184,5 @@ impl HeldLock {
 
     pub(super) fn server_ttl_until_expiry(&self) -> Duration {
         self.validity().server_ttl_until_expiry(&self.client.settings, self.client.clock.now())
-    }
-
-    fn may_hold(&self, server: usize) -> bool {
-        self.inner.locked().may_hold[server]
     }
 }

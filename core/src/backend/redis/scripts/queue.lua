@@ -47,8 +47,8 @@ local function notify_first(prefix, delay_ms, head)
   end
 end
 
--- Notifies a waiter that it holds the lock, from now by the server's clock, for at least window_ms. Returns the number of receivers, or
--- an error.
+-- Notifies a waiter that it holds the lock for window_ms. Only earlier versions read the time and the window. Returns the number of
+-- receivers, or an error.
 local function notify_granted(prefix, token, fence, window_ms)
   local details = format_int(fence) .. ',' .. format_int(now_us()) .. ',' .. format_int(window_ms)
   return redis.pcall('PUBLISH', channel_of(prefix, token), 'granted ' .. token .. ' ' .. details .. ' ' .. lock_key)

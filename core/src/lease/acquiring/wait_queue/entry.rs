@@ -3,14 +3,10 @@
 use crate::backend::subscriptions::{Subscription, SubscriptionState};
 use crate::error::backend::BackendError;
 use crate::lease::acquiring::wakeups::Message;
-use crate::quorum::{retry::INITIAL_BACKOFF, votes};
-use crate::runtime::clock::{ClockReading, Moment};
+use crate::quorum::retry::INITIAL_BACKOFF;
+use crate::runtime::clock::Moment;
 use std::time::Duration;
 use tokio::time::Instant;
-
-/// The validity that must be left for a lease to start before its claim. Half of the window must be left too, because the claim may take
-/// as long as the notification did.
-const MIN_TIME_TO_CLAIM: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Request {
@@ -52,8 +48,6 @@ pub(super) struct QueueEntry {
     pub inquired: bool,
     /// Read just before the last acquire was sent.
     pub sent_at: Moment,
-    /// The server's time in its first and its latest reply to an acquire.
-    pub server_clock: Option<[ClockReading; 2]>,
     /// The server may hold our queue entry or grant, so cancelling must release there.
     pub needs_release: bool,
     pub last_result: Option<Result<(), BackendError>>,
@@ -73,7 +67,6 @@ impl QueueEntry {
             deferred: Vec::new(),
             inquired: false,
             sent_at: now,
-            server_clock: None,
             needs_release: false,
             last_result: None,
         }
@@ -97,25 +90,5 @@ impl QueueEntry {
             State::Granted(fence) | State::Claimed(fence) if self.in_flight.is_none() => Some(fence),
             _ => None,
         }
-    }
-
-    /// Returns until when a handoff is valid without a claim, if that leaves time to claim it. `at_us` is its time by the server's clock.
-    pub(super) fn unclaimed_deadline(
-        &self,
-        at_us: u64,
-        window: Duration,
-        ttl: Duration,
-        now: Moment,
-        drift: f64,
-    ) -> Option<Moment> {
-        // Another connection may lead to another machine, with another clock.
-        let same_connection =
-            matches!(self.subscription.state(), SubscriptionState::Confirmed(id) if self.sent_on == Some(id));
-        // The latest reading may follow the handoff, and then makes it look recent if the clock was set back in between.
-        let [first, latest] = self.server_clock.filter(|_| same_connection)?.map(|it| it.to_local(at_us, drift));
-        // A handoff in the future shows that the clock was set.
-        let granted_at = Some(first.min(latest)).filter(|_| first.max(latest) <= now)?;
-        let deadline = granted_at + votes::validity(window.min(ttl), drift);
-        (deadline.since(now) >= MIN_TIME_TO_CLAIM.max(window / 2)).then_some(deadline)
     }
 }

@@ -5,12 +5,6 @@
 //! whose channel has no subscriber is dead, and is skipped. A waiter that has been granted a majority *claims* those servers for the full
 //! TTL, with one fence for all. The claim is needed because validity can only count from a request that the holder itself has sent.
 //!
-//! **On a single server** the lease can start before the claim. The reply to an acquire and the handoff both carry the server's time, so
-//! the waiter can compute a local time that is not later than the handoff, however late the notification is. If enough of the window is
-//! left, the lease starts with the end of the window as its deadline. Its first renewal, a millisecond later, is the claim. If the server's
-//! clock is set forward during the wait, that deadline is late by the same amount, just as every lock expires early; the claim corrects
-//! this after one round trip.
-//!
 //! **Notifications can be lost**, for example with a waiter that dies. So each waiter also checks the lock when it is known to expire, and
 //! at least every 5 s, plus a stagger of up to 1 s. After a reconnect it subscribes and asks again with the same ticket, which keeps its
 //! position. A wait that ends leaves the queue with a release, which also passes on any grant. A handoff costs each server at most three

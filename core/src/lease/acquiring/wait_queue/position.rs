@@ -1,14 +1,12 @@
 //! Keeps a waiter's position in the queues: sends its acquires, handles replies and notifications, and schedules the next check.
 
 use super::entry::{Request, State};
-use super::queued_acquire::{Claim, QueuedAcquire, Reply, ReplyResult};
+use super::queued_acquire::{QueuedAcquire, Reply, ReplyResult};
 use crate::backend::reply::{AcquireReply, Busy, Expiry};
 use crate::backend::request::{Acquire, IfBusy};
 use crate::backend::{mode::Mode, subscriptions::SubscriptionState};
 use crate::lease::acquiring::wakeups::Message;
 use crate::quorum::retry::{INITIAL_BACKOFF, MAX_BACKOFF};
-use crate::runtime::clock::ClockReading;
-use crate::runtime::sync::Locked;
 use futures_util::TryFutureExt;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -22,9 +20,6 @@ const STAGGER: Duration = Duration::from_millis(50);
 const MAX_STAGGERED: u32 = 20;
 /// How long a restored queue is kept at least. The next acquire that reaches the server extends it.
 const REQUEUE_TTL: Duration = Duration::from_secs(5);
-/// The claim shares a connection with the checks of the client's other waiters. Behind more of them it could miss its window, and a lease
-/// that had already started would be lost.
-const MAX_WAITERS_FOR_UNCLAIMED_START: usize = 256;
 
 impl QueuedAcquire<'_> {
     /// Sends an acquire to each server whose check is due, or that is newly subscribed on its connection. Returns whether it sent any.
@@ -138,8 +133,6 @@ impl QueuedAcquire<'_> {
         entry.inquired &= !queued;
         entry.state = if queued { State::Queued } else { State::Absent };
         entry.was_busy = true;
-        let reading = busy.server_time_us.map(|us| ClockReading { taken_after: entry.sent_at, remote_us: us as u64 });
-        entry.server_clock = reading.map(|latest| [entry.server_clock.map_or(latest, |[first, _]| first), latest]);
         let delay = match busy.expiry {
             // Notifications do not reach us yet, so poll.
             _ if !queued && entry.sent_on.is_none() => MAX_BACKOFF,
@@ -159,17 +152,8 @@ impl QueuedAcquire<'_> {
         let entry = &mut self.entries[server];
         match message {
             _ if entry.in_flight.is_some() => entry.deferred.push(message),
-            Message::Granted { fence, .. } if matches!(entry.state, State::Claimed(claimed) if claimed >= fence) => {}
-            Message::Granted { fence, at_us, window } => {
-                let now = client.clock.now();
-                let deadline = entry.unclaimed_deadline(at_us, window, self.settings.ttl, now, client.settings.drift);
-                self.on_granted(server, fence);
-                if let Some(deadline) = deadline.filter(|_| self.can_start_unclaimed()) {
-                    // The lock is ours already, and the lease's watchdog will claim it.
-                    self.entries[server].state = State::Claimed(fence);
-                    self.claim = Some(Claim { fence, started: now, deadline });
-                }
-            }
+            Message::Granted { fence } if matches!(entry.state, State::Claimed(claimed) if claimed >= fence) => {}
+            Message::Granted { fence } => self.on_granted(server, fence),
             Message::CheckAt(at) | Message::CheckBy(at) if entry.state == State::Queued => {
                 let delay = at.since(client.clock.now());
                 // A delay of zero gets no margin, because it is how a database signals our turn.
@@ -187,20 +171,5 @@ impl QueuedAcquire<'_> {
     /// How often we check the lock while we are first in the queue.
     fn first_check_interval(&self) -> Duration {
         self.settings.poll_interval.map_or(CHECK_INTERVAL, |interval| interval.min(CHECK_INTERVAL))
-    }
-
-    /// Whether the lease may start on a handoff, and leave the claim to its watchdog.
-    fn can_start_unclaimed(&self) -> bool {
-        self.entries.len() == 1
-            && self.client.settings.confirm_replicas == 0
-            && self.settings.renew
-            // With `exact_keys`, an older quorlock hands the lock off without writing its fence key. The claim writes it.
-            && self.keys.default_keys.is_none()
-            && self.settings.lock_delay.is_zero()
-            // An older quorlock hands off only one permit. The claim takes the others.
-            && !matches!(self.keys.mode, Mode::Permits { count: 2.., .. })
-            && self.settings.label.is_none()
-            && !self.claim_is_guarded()
-            && self.client.wakeups.waiters.locked().len() <= MAX_WAITERS_FOR_UNCLAIMED_START
     }
 }

@@ -33,7 +33,7 @@ pub(super) type ReplyResult = Result<Reply, BackendError>;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Claim {
     pub fence: u64,
-    /// The start of the lease's validity, read before the request was sent or when the handoff was received.
+    /// The start of the lease's validity, read before the request was sent.
     pub started: Moment,
     pub deadline: Moment,
 }

@@ -78,8 +78,6 @@ pub(crate) struct Actions {
     pub ended: Option<End>,
     /// Record who frees the lock from now on, and with what delay.
     pub custody: Option<Custody>,
-    /// Make the lock last for its TTL, and not only for the claim window.
-    pub claim: bool,
     pub free: Option<Free>,
     pub send: Option<Request>,
     /// The next timeout has moved closer.

@@ -7,9 +7,6 @@ use super::validity::Validity;
 use crate::runtime::clock::Moment;
 use std::time::Duration;
 
-/// A lease that starts on an unclaimed handoff claims the lock after this delay. Most short jobs are over by then, and save the request.
-const CLAIM_DELAY: Duration = Duration::from_millis(1);
-
 /// The delay before a lock is restored on the reachable servers of a quorum that lack it. It doubles while that fails.
 const RESTORE_DELAY: Duration = Duration::from_millis(250);
 
@@ -45,7 +42,7 @@ pub(super) struct Schedule {
 impl Schedule {
     /// For a grant that can be relied on for another `valid_for`.
     pub(super) fn new(valid_for: Duration, reliable_ttl: Duration, now: Moment) -> Schedule {
-        let renew_at = now + valid_for.saturating_sub(reliable_ttl * 2 / 3).max(CLAIM_DELAY);
+        let renew_at = now + valid_for.saturating_sub(reliable_ttl * 2 / 3);
         Schedule { renew_at, checked_at: now, check_at: None, restore_at: None, restore_backoff: 0, in_flight: false }
     }
 

@@ -132,13 +132,13 @@ impl LeaseState {
                 actions.free = Some(Free::AfterDeath);
             }
             Event::Export => self.end_as(End::Exported, Custody::Nobody, actions),
-            Event::Abandon => self.leave_taken(End::Abandoned, usage.custody(Custody::Exit), now, actions),
+            Event::Abandon => self.end_as(End::Abandoned, usage.custody(Custody::Exit), actions),
             Event::Close { owner_works: false } if usage == Usage::Bare => {
                 actions.free = Some(Free::Confirmed);
                 self.end_as(End::Lost(LostReason::Closed), Custody::Freed, actions);
             }
             Event::Close { .. } => {
-                self.leave_taken(End::Lost(LostReason::Closed), usage.custody(Custody::HolderOrExit), now, actions);
+                self.end_as(End::Lost(LostReason::Closed), usage.custody(Custody::HolderOrExit), actions);
             }
             Event::Missing | Event::LastRequest(LastRequest::Missing) => {
                 self.end_as(End::Lost(LostReason::Taken), Custody::Holder, actions);
@@ -211,15 +211,6 @@ impl LeaseState {
 
     fn begin_release(&mut self, actions: &mut Actions) {
         (self.phase, actions.stopped, actions.free) = (Phase::Releasing, true, Some(Free::Confirmed));
-    }
-
-    /// Ends a lease whose work may count on the rest of the TTL.
-    fn leave_taken(&mut self, end: End, custody: Custody, now: Moment, actions: &mut Actions) {
-        if self.validity.is_unconfirmed {
-            actions.claim = true;
-            self.validity.kept_until = self.validity.kept_until.max(now + self.validity.ttl);
-        }
-        self.end_as(end, custody, actions);
     }
 
     fn end_as(&mut self, end: End, custody: Custody, actions: &mut Actions) {

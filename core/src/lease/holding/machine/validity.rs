@@ -24,7 +24,7 @@ pub(crate) struct Validity {
     pub confirmed_at: Moment,
     /// The end of the longest TTL that was sent. Servers never shorten a lock.
     pub kept_until: Moment,
-    /// Whether the servers' expiry may not match ours: the last extension is unconfirmed, or the lock is not claimed yet.
+    /// Whether the servers' expiry may not match ours, because the last extension is unconfirmed.
     pub is_unconfirmed: bool,
 }
 
@@ -41,7 +41,7 @@ impl Validity {
             max_hold_end,
             confirmed_at: sent,
             kept_until: sent + lock.ttl,
-            is_unconfirmed: expiry < sent + votes::validity(lock.ttl, client.drift),
+            is_unconfirmed: false,
         }
     }
 

@@ -20,8 +20,6 @@ pub(super) enum Kind {
     Bounded,
     /// With a TTL of 600 s, not renewed.
     LongTtl,
-    /// Handed off for a claim window of 1 s.
-    Unclaimed,
 }
 
 pub(super) const fn secs(seconds: u64) -> Duration {
@@ -40,6 +38,5 @@ pub(super) fn lease(kind: Kind) -> LeaseState {
         lock_delay: LOCK_DELAY,
         ..CLIENT.lock_settings(&LockOptions::default()).unwrap()
     };
-    let granted_for = if matches!(kind, Kind::Unclaimed) { secs(1) } else { lock.ttl };
-    LeaseState::new(&CLIENT, &lock, at(0), at(0) + votes::validity(granted_for, CLIENT.drift), at(0))
+    LeaseState::new(&CLIENT, &lock, at(0), at(0) + votes::validity(lock.ttl, CLIENT.drift), at(0))
 }

@@ -113,14 +113,6 @@ fn how_long_a_job_keeps_its_lock() {
     row(NotRenewed, &[start, (31, completed.1), (31, Release)], Lost(Expired), FreedAfter(29));
 }
 
-#[test]
-fn an_unclaimed_lock_that_stays_taken_is_claimed() {
-    for event in [Abandon, Close { owner_works: true }] {
-        assert!(lease(Unclaimed).handle(&CLIENT, event, at(0)).claim);
-        assert!(!lease(Renewed).handle(&CLIENT, event, at(0)).claim);
-    }
-}
-
 /// Returns the times of the watchdog's first requests in ms. Each one ends immediately.
 fn requests(kind: Kind, wake: Event, failed: bool) -> Vec<u64> {
     let (mut state, mut times, mut next) = (lease(kind), Vec::new(), Some(at(0)));
@@ -146,7 +138,6 @@ fn when_the_watchdog_sends() {
     let lacks = |lacking| Wake { lacking, recheck_from: Moment(0) };
     assert_eq!(requests(Renewed, WAKE, false), [9698, 19_698, 29_698, 39_698]);
     assert_eq!(requests(Renewed, WAKE, true), [9698, 9898, 10_098, 10_298]);
-    assert_eq!(requests(Unclaimed, WAKE, false), [1, 10_001, 20_001, 30_001]);
     assert_eq!(requests(LongTtl, WAKE, false), [17_781, 36_114, 54_448, 72_781]);
     assert_eq!(requests(NotRenewed, lacks(Lacking::Reachable), false), [250, 750, 1750, 3750]);
     assert!(requests(NotRenewed, lacks(Lacking::Unreachable), false).is_empty());

@@ -158,8 +158,7 @@ fn walk(events: fn(Moment) -> Vec<Event>, merge: bool) -> HashSet<Node> {
         has_resigned: false,
         is_completed: false,
     };
-    let mut pending =
-        [Kind::Renewed, Kind::NotRenewed, Kind::Bounded, Kind::LongTtl, Kind::Unclaimed].map(start).to_vec();
+    let mut pending = [Kind::Renewed, Kind::NotRenewed, Kind::Bounded, Kind::LongTtl].map(start).to_vec();
     let (schedule, mut seen) = (pending[0].state.schedule, HashSet::new());
     while let Some(node) = pending.pop() {
         let later = TIMES.into_iter().chain([LATE]).find(|time| *time > node.now).map(|now| Node { now, ..node });
