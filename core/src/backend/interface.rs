@@ -22,7 +22,8 @@ use std::time::Duration;
 /// What is behind one URL: a Redis server or cluster, or a database.
 ///
 /// Requests with the same owner token take effect in the order in which they are first polled, so a release stays behind the acquire that
-/// it undoes. Every request may arrive twice, and must be idempotent. Every request has a timeout.
+/// it undoes. Every request may arrive twice, and must be idempotent. Every request has a timeout. The requests of holders,
+/// and claims, do not wait behind a burst of other calls.
 pub(crate) trait Backend: Send + Sync {
     /// Takes the lock if it is free and no live waiter is ahead.
     fn acquire(&self, request: &Acquire<'_>) -> Response<AcquireReply>;
@@ -39,6 +40,8 @@ pub(crate) trait Backend: Send + Sync {
     fn release(&self, request: Release<'_>, retry_for: Option<Duration>) -> Response<bool>;
     /// Sends a release, and retries it for about `retry_for`.
     fn release_in_background(&self, request: Release<'_>, retry_for: Duration);
+    /// The same for a token that has no lease. There may be thousands at a time, so it gives way to the requests of holders.
+    fn roll_back(&self, request: Release<'_>, retry_for: Duration);
     /// Makes the backend repeat this release if a restart or a failover may have undone it within `ttl`. The token must never be used again.
     fn remember_release(&self, _request: Release<'_>, _ttl: Duration) {}
     /// Replaces the holder's token. Replies whether the old token held the lock.

@@ -18,6 +18,8 @@ pub(crate) struct Acquire<'a> {
     pub new_lease_ttl: Option<Duration>,
     /// The caller waits anyway, so a late reply is better than a retry.
     pub background: bool,
+    /// The backend has signalled the waiter's turn, so this request is as urgent as a claim.
+    pub is_claim: bool,
 }
 
 /// What an acquire does if others hold the lock or wait for it.

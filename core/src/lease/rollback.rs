@@ -16,7 +16,7 @@ pub(crate) fn release_in_background(
     backends.for_each(|(_, backend)| backend.release_in_background(release, retry_for));
 }
 
-/// Removes the grant or queue entry of `token`, with [`release_in_background`].
+/// Removes the grant or queue entry of `token`, in the same way.
 pub(crate) fn roll_back(
     client: &ClientContext,
     keys: &Keys,
@@ -26,7 +26,8 @@ pub(crate) fn roll_back(
 ) {
     let release = Release { keys, token: token.as_bytes(), delay: Duration::ZERO };
     remember_release(client, release, retry_for, &needs);
-    release_in_background(client, release, retry_for, needs);
+    let backends = client.backends.iter().enumerate().filter(|(server, _)| needs(*server));
+    backends.for_each(|(_, backend)| backend.roll_back(release, retry_for));
 }
 
 /// Makes the servers that `needs` selects get `release` again if a restart or a failover may have undone it within `ttl`.

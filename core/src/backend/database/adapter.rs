@@ -57,18 +57,12 @@ impl<S: DatabaseSession> Drop for Adapter<S> {
 }
 
 fn by_holder(grant: Grant<'_>) -> Operation {
-    Operation::on_token(&grant.keys.lock, grant.token)
+    Operation { is_urgent: true, ..Operation::on_token(&grant.keys.lock, grant.token) }
 }
 
-fn renewal_job<S: DatabaseSession>(grant: Grant<'_>, ttl: Duration) -> Arc<Job<S>> {
-    Job::<S>::new(Operation { priority: Priority::Renewal(ttl), ..by_holder(grant) }, move |session, op| async move {
-        session.extend(op.contender(), whole_ms(ttl), 0).await.map(Ownership::of)
-    })
-}
-
-fn release_job<S: DatabaseSession>(Release { keys, token, delay }: Release<'_>) -> Arc<Job<S>> {
+fn release_job<S: DatabaseSession>(Release { keys, token, delay }: Release<'_>, is_urgent: bool) -> Arc<Job<S>> {
     let operation = Operation::on_token(&keys.lock, str::from_utf8(token).unwrap_or_default());
-    Job::<S>::new(operation, move |session, op| async move {
+    Job::<S>::new(Operation { is_urgent, ..operation }, move |session, op| async move {
         // If a resent release finds nothing, its first run may have released the lock.
         Ok(session.release(op.contender(), whole_ms(delay)).await? || op.resent)
     })
@@ -81,7 +75,8 @@ impl<S: DatabaseSession> Backend for Adapter<S> {
         let ticket = if let IfBusy::Queue(ticket) = request.if_busy { Some(ticket.max(0) as u64) } else { None };
         let priority = if request.new_lease_ttl.is_some() { Priority::NewLease } else { Priority::Normal };
         let operation = Operation::on_token(&request.keys.lock, request.token);
-        let operation = Operation { priority, accepts_late_result: request.background, ..operation };
+        let operation =
+            Operation { priority, is_urgent: request.is_claim, accepts_late_result: request.background, ..operation };
         self.run(operation, move |session, op| async move {
             match session.acquire(Attempt { contender: op.contender(), ttl, label: label.as_bytes(), ticket }).await? {
                 AcquireReply::Granted { fence } if fence > MAX_FENCE => {
@@ -98,12 +93,15 @@ impl<S: DatabaseSession> Backend for Adapter<S> {
     }
 
     fn extend(&self, grant: Grant<'_>, ttl: Duration, _background: bool) -> Response<Ownership> {
-        self.0.started().run(renewal_job(grant, ttl), None)
+        self.run(Operation { priority: Priority::Renewal(ttl), ..by_holder(grant) }, move |session, op| async move {
+            session.extend(op.contender(), whole_ms(ttl), 0).await.map(Ownership::of)
+        })
     }
 
     fn check(&self, grant: Grant<'_>) -> Response<Ownership> {
-        let token = grant.token.to_owned();
-        self.with_snapshot(grant.keys, move |lock| Ownership::of(lock.holders.iter().any(|entry| entry.token == token)))
+        self.run(by_holder(grant), |session, op| async move {
+            Ok(Ownership::of(session.inspect(&op.key).await?.holders.iter().any(|entry| entry.token == op.token)))
+        })
     }
 
     fn raise_fence(&self, grant @ Grant { fence, .. }: Grant<'_>, _confirmed: bool) -> Response<Ownership> {
@@ -113,11 +111,15 @@ impl<S: DatabaseSession> Backend for Adapter<S> {
     }
 
     fn release(&self, request: Release<'_>, retry_for: Option<Duration>) -> Response<bool> {
-        self.0.started().run(release_job(request), retry_for)
+        self.0.started().run(release_job(request, true), retry_for)
     }
 
     fn release_in_background(&self, request: Release<'_>, retry_for: Duration) {
-        self.0.started().spawn(release_job(request), retry_for);
+        self.0.started().spawn(release_job(request, true), retry_for);
+    }
+
+    fn roll_back(&self, request: Release<'_>, retry_for: Duration) {
+        self.0.started().spawn(release_job(request, false), retry_for);
     }
 
     fn remember_release(&self, request: Release<'_>, ttl: Duration) {
@@ -247,9 +249,10 @@ impl<S: DatabaseSession> Backend for Adapter<S> {
 
     fn store_record(&self, &StoreRecord { keys, token, key, value, ttl }: &StoreRecord<'_>) -> Response<bool> {
         let (key, value) = (key.to_owned(), value.to_owned());
-        self.run(Operation::on_token(&keys.lock, token), move |session, op| async move {
-            session.write(&key, value.as_bytes(), ttl, Some(op.contender())).await
-        })
+        self.run(
+            Operation { is_urgent: true, ..Operation::on_token(&keys.lock, token) },
+            move |session, op| async move { session.write(&key, value.as_bytes(), ttl, Some(op.contender())).await },
+        )
     }
 
     fn delete(&self, key: &str) -> Response<()> {

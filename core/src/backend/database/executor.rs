@@ -33,6 +33,8 @@ pub(super) struct Operation {
     pub key: String,
     pub token: String,
     pub priority: Priority,
+    /// It is a claim or a holder's request, which does not wait behind a burst of other operations.
+    pub is_urgent: bool,
     /// Whether an earlier run lost its connection, and may have taken effect.
     pub resent: bool,
     /// The caller would repeat the operation after a timeout, so a late result is still useful.
@@ -46,7 +48,14 @@ impl Operation {
 
     pub(super) fn on_token(key: &str, token: &str) -> Operation {
         let (key, token) = (key.to_owned(), token.to_owned());
-        Operation { key, token, priority: Priority::Normal, resent: false, accepts_late_result: false }
+        Operation {
+            key,
+            token,
+            priority: Priority::Normal,
+            is_urgent: false,
+            resent: false,
+            accepts_late_result: false,
+        }
     }
 
     pub(super) fn contender(&self) -> Contender<'_> {
@@ -100,6 +109,8 @@ pub(super) struct Executor<S> {
     /// Limits the operations in flight. The rest wait where no timeout runs, or a burst would make the server look unresponsive.
     permits: Arc<Semaphore>,
     renewal_permits: Arc<Semaphore>,
+    /// For urgent operations, while the ordinary permits are taken.
+    spare_permits: Arc<Semaphore>,
     pub background: WaitGroup,
     background_by_key: WeakMap<WaitGroup>,
     /// The calls that are past their timeout, and wait for a late result.
@@ -119,6 +130,7 @@ impl<S: DatabaseSession> Executor<S> {
             order: WeakMap::default(),
             permits: Arc::new(Semaphore::new(S::IN_FLIGHT)),
             renewal_permits: Arc::new(Semaphore::new(S::RENEWALS_IN_FLIGHT)),
+            spare_permits: Arc::new(Semaphore::new(S::IN_FLIGHT.div_ceil(4))),
             background: WaitGroup::default(),
             background_by_key: WeakMap::default(),
             late_calls: WaitGroup::default(),
@@ -262,7 +274,14 @@ impl<S: DatabaseSession> Executor<S> {
         }
         let order =
             self.order.get_or_default(if operation.token.is_empty() { &operation.key } else { &operation.token });
-        let turn = (order.lock_owned().await, permits.clone().acquire_owned().await);
+        let permit = async {
+            tokio::select! {
+                biased;
+                permit = permits.clone().acquire_owned() => permit,
+                permit = self.spare_permits.clone().acquire_owned(), if operation.is_urgent => permit,
+            }
+        };
+        let turn = (order.lock_owned().await, permit.await);
         if !self.connector.current().is_some_and(|current| Arc::ptr_eq(&current, &session)) {
             return Ok(Err(BackendError::not_sent("connection lost")));
         }

@@ -13,6 +13,7 @@ mod link;
 #[cfg(feature = "memory")]
 pub(crate) mod memory;
 mod operations;
+mod priority;
 mod rate_limiter;
 mod repeat_releases;
 mod replicas;

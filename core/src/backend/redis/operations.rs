@@ -1,6 +1,7 @@
 //! Implements [`Backend`] for Redis: each request is one call of a script.
 
 use super::decode;
+use super::priority::Priority;
 use super::script::{self as lua, Call, Script};
 use super::sender::Redis;
 use crate::backend::atomic::AtomicUpdates;
@@ -83,7 +84,7 @@ impl Redis {
 
 impl Backend for Redis {
     fn acquire(&self, request: &Acquire<'_>) -> Response<AcquireReply> {
-        let &Acquire { keys, token, ttl, proposal_us, label, if_busy, new_lease_ttl, background } = request;
+        let &Acquire { keys, token, ttl, proposal_us, label, if_busy, new_lease_ttl, background, .. } = request;
         let enqueue = match if_busy {
             IfBusy::Return => (0, 0),
             IfBusy::Queue(ticket) => (1, ticket),
@@ -102,6 +103,9 @@ impl Backend for Redis {
             call.with((label, enqueue))
         };
         (call.new_lease_ttl, call.background) = (new_lease_ttl, background);
+        if new_lease_ttl.is_none() {
+            call.priority = Priority::Renewal;
+        }
         self.send(call, decode::acquire)
     }
 
@@ -140,6 +144,12 @@ impl Backend for Redis {
 
     fn release_in_background(&self, request: Release<'_>, retry_for: Duration) {
         self.link.run_in_background(Arc::new(self.release_call(request)), retry_for);
+    }
+
+    fn roll_back(&self, request: Release<'_>, retry_for: Duration) {
+        let mut call = self.release_call(request);
+        call.priority = Priority::Bulk;
+        self.link.run_in_background(Arc::new(call), retry_for);
     }
 
     fn remember_release(&self, request: Release<'_>, ttl: Duration) {

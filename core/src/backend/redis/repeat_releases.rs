@@ -3,6 +3,7 @@
 //! They wait for the end of the grace period, as acquires do. A release hands the lock to the first waiter, so it must not come before a
 //! later holder, whom the server has also forgotten, has restored its lock.
 
+use super::priority::Priority;
 use super::sender::Redis;
 use crate::backend::keys;
 use crate::backend::recent_releases::Released;
@@ -39,6 +40,7 @@ impl Redis {
             rest => rest.mul_f64(1.0 + settings.drift) + Duration::from_millis(1),
         };
         let mut call = self.release_call(Release { keys: &keys, token, delay }).in_background();
+        call.priority = Priority::Other;
         // The restart guard holds it back for as long as an acquire with any TTL.
         call.new_lease_ttl = Some(MAX_DURATION);
         self.link.run(Arc::new(call)).await.is_err_and(|error| !error.permanent).then_some(released)

@@ -1,7 +1,7 @@
 //! The Lua scripts in `scripts/`, and [`Call`]: one request to run a script or a command.
 
 use crate::backend::binary_key;
-use crate::backend::redis::reply_shape::Shape;
+use crate::backend::redis::{priority::Priority, reply_shape::Shape};
 use redis::{Arg, Cmd, ToRedisArgs};
 use std::ops::Range;
 use std::sync::{LazyLock, OnceLock};
@@ -15,6 +15,7 @@ pub(crate) struct Script {
     /// Whether it grants or extends a lock, or stores what replaces one. Its reply then is a grant, and it has written its second key.
     grants: bool,
     shape: Shape,
+    priority: Priority,
     /// The variant for exact keys, once that has been used.
     exact: OnceLock<Box<Script>>,
 }
@@ -39,7 +40,15 @@ impl Script {
 
     fn of(text: String) -> Script {
         let sha = redis::Script::new(&text).get_hash().to_owned();
-        Script { text, sha, file: "", grants: false, shape: Shape::ScriptResult, exact: OnceLock::new() }
+        Script {
+            text,
+            sha,
+            file: "",
+            grants: false,
+            shape: Shape::ScriptResult,
+            priority: Priority::Write,
+            exact: OnceLock::new(),
+        }
     }
 
     /// Returns this lock script wrapped in `exact.lua`, which takes three more keys.
@@ -47,7 +56,13 @@ impl Script {
         self.exact.get_or_init(|| {
             let wrapper = include_str!("scripts/exact.lua").replace("WRAPPED_FILE", self.file);
             let wrapped = Script::of(wrapper.replace("-- WRAPPED_TEXT\n", &self.text));
-            Box::new(Script { file: self.file, grants: self.grants, shape: self.shape, ..wrapped })
+            Box::new(Script {
+                file: self.file,
+                grants: self.grants,
+                shape: self.shape,
+                priority: self.priority,
+                ..wrapped
+            })
         })
     }
 
@@ -61,7 +76,8 @@ macro_rules! scripts {
     ($($name:ident = $file:literal $(, grants: $grants:literal)?;)*) => {
         $(pub(crate) static $name: LazyLock<Script> = LazyLock::new(|| {
             let script = Script::expand(include_str!(concat!("scripts/", $file)));
-            Script { file: $file, shape: Shape::of_script($file), $(grants: $grants,)? ..script }
+            let (shape, priority) = (Shape::of_script($file), Priority::of_script($file));
+            Script { file: $file, shape, priority, $(grants: $grants,)? ..script }
         });)*
 
         static ALL: &[&LazyLock<Script>] = &[$(&$name),*];
@@ -168,6 +184,7 @@ pub(crate) struct Call {
     pub new_lease_ttl: Option<Duration>,
     /// The caller tolerates a late reply. Retrying would only slow a busy server down further.
     pub background: bool,
+    pub priority: Priority,
 }
 
 impl Call {
@@ -229,6 +246,7 @@ impl Call {
             }
         }
         Call {
+            priority: operation.script().map_or_else(Priority::of_command, |script| script.priority),
             operation,
             command,
             keys: first..first + count,
@@ -247,6 +265,11 @@ impl Call {
         let mut encoded = self.binary_keys.iter().map(String::as_str);
         let keys = self.args().take(self.keys.end).skip(self.keys.start);
         keys.filter_map(move |key| str::from_utf8(key).ok().or_else(|| encoded.next()))
+    }
+
+    /// The first argument after the keys, which is the owner token in the scripts that take one.
+    pub(crate) fn token(&self) -> &[u8] {
+        self.args().nth(self.keys.end).unwrap_or_default()
     }
 
     pub(crate) fn first_key(&self) -> Option<&str> {

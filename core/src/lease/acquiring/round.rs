@@ -75,6 +75,7 @@ impl Round {
             if_busy,
             new_lease_ttl: Some(settings.ttl),
             background: false,
+            is_claim: false,
         };
         let mut acquires = InFlight::new();
         for (server, backend) in client.backends.iter().enumerate() {

@@ -173,8 +173,17 @@ impl HeldLock {
         self.with_view(server, |view| view.subscription = Some(subscription));
         let Grant { keys, token, label, .. } = self.grant();
         let if_busy = if subscribed { IfBusy::Queue(FIRST_TICKET) } else { IfBusy::Return };
-        let request =
-            Acquire { keys, token, ttl, proposal_us: 0, label, if_busy, new_lease_ttl: None, background: true };
+        let request = Acquire {
+            keys,
+            token,
+            ttl,
+            proposal_us: 0,
+            label,
+            if_busy,
+            new_lease_ttl: None,
+            background: true,
+            is_claim: false,
+        };
         if let Ok(AcquireReply::Granted { fence }) = backend.acquire(&request).await {
             self.reconcile_fence(server, fence).await;
         }

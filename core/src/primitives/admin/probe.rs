@@ -49,8 +49,17 @@ async fn probe_server(client: &ClientState, backend: &dyn Backend, locks: &[keys
         let undo = |_: &BackendError| backend.release_in_background(release, Duration::ZERO);
         // The lock protects nothing, so it need not wait for the grace period after a restart.
         let (if_busy, new_lease_ttl) = (IfBusy::Return, None);
-        let acquire =
-            Acquire { keys, token, ttl: TTL, proposal_us: 0, label, if_busy, new_lease_ttl, background: false };
+        let acquire = Acquire {
+            keys,
+            token,
+            ttl: TTL,
+            proposal_us: 0,
+            label,
+            if_busy,
+            new_lease_ttl,
+            background: false,
+            is_claim: false,
+        };
         if let AcquireReply::Granted { fence } = backend.acquire(&acquire).await.inspect_err(undo)? {
             backend.extend(Grant { keys, token, fence, label }, 2 * TTL, false).await.inspect_err(undo)?;
             let was_held = backend.release(release, None).await?;

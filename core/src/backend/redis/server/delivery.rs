@@ -2,7 +2,7 @@
 
 use super::reconnect::BACKOFF;
 use super::state::{Inner, Session, State};
-use crate::backend::redis::{errors::Outcome, reply_shape::Shape, script::Call};
+use crate::backend::redis::{errors::Outcome, priority::Priority, reply_shape::Shape, script::Call};
 use crate::backend::request::MAX_BACKGROUND_REQUESTS;
 use crate::error::backend::BackendError;
 use futures_util::FutureExt;
@@ -25,6 +25,7 @@ impl Inner {
     }
 
     /// Like [`Inner::deliver`], but queues the call on the current connection before it returns, ahead of what the caller sends next.
+    /// Only a bulk call may have to wait for others of its kind.
     pub(super) fn start_delivery(
         self: &Arc<Inner>,
         call: Arc<Call>,
@@ -47,7 +48,6 @@ impl Inner {
         mut first: Option<Session>,
         retry_for: Duration,
     ) -> Option<BackendError> {
-        let command = call.with_source();
         let deadline = Instant::now() + retry_for;
         let mut changes = self.state.subscribe();
         loop {
@@ -59,7 +59,7 @@ impl Inner {
             };
             let wait_until = match session {
                 None => deadline,
-                Some(mut session) => match self.send_without_timeout(&mut session, &command, call.shape()).await {
+                Some(mut session) => match self.send_in_turn(&mut session, call).await {
                     Outcome::Disconnected => {
                         self.note_disconnect(&session);
                         // A new connection may have replaced it before `changes` was created.
@@ -81,6 +81,22 @@ impl Inner {
                 return None;
             }
         }
+    }
+
+    /// Sends the script's source, so that a process can exit before the reply. In a burst of bulk calls, that would be too much data.
+    async fn send_in_turn(&self, session: &mut Session, call: &Call) -> Outcome {
+        let (is_bulk, permits) = (call.priority == Priority::Bulk, &self.admission.bulk);
+        let mut permit = is_bulk.then(|| permits.try_acquire().ok()).flatten();
+        if is_bulk && permit.is_none() {
+            permit = permits.acquire().await.ok();
+            match self.send_without_timeout(session, call.by_hash(), call.shape()).await {
+                Outcome::NoScript(_) => {}
+                outcome => return outcome,
+            }
+        }
+        let outcome = self.send_without_timeout(session, &call.with_source(), call.shape()).await;
+        drop(permit);
+        outcome
     }
 
     async fn send_without_timeout(&self, session: &mut Session, command: &redis::Cmd, shape: Shape) -> Outcome {

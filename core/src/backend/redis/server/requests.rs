@@ -1,6 +1,6 @@
 //! Sends calls on the shared connection and waits for their replies: timeouts, resending, and the fallback from EVALSHA to EVAL.
 
-use super::state::{Inner, MAX_IN_FLIGHT, Session, State};
+use super::state::{Inner, Session, State};
 use crate::backend::redis::connection::dedicated::DedicatedConnection;
 use crate::backend::redis::errors::{Outcome, classify, connection_lost};
 use crate::backend::redis::{info, sentinel};
@@ -35,10 +35,10 @@ impl Inner {
             State::Down(_) | State::Closed => true,
             State::Connecting => false,
         };
-        let _permit = if is_unavailable { None } else { self.in_flight.acquire().await.ok() };
+        let _permit = if is_unavailable { None } else { self.admission.admit(call).await };
         let started = Instant::now();
-        let allowance = transfer_time(call.payload_size())
-            + self.timeouts.in_flight_allowance(MAX_IN_FLIGHT - self.in_flight.available_permits());
+        let allowance =
+            transfer_time(call.payload_size()) + self.timeouts.in_flight_allowance(self.admission.in_flight());
         let timeout = self.timeouts.for_request(call.new_lease_ttl, call.background);
         let mut deadline = started + timeout + allowance;
         let (mut sent, mut eval) = (false, self.lacks_evalsha.load(Ordering::Relaxed).then(|| call.with_source()));

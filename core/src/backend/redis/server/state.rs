@@ -1,6 +1,6 @@
 //! The state that a server's callers and its connection task share: the current connection and its health.
 
-use super::demotion::Demotion;
+use super::{admission::Admission, demotion::Demotion};
 use crate::backend::address_check::AddressCheck;
 use crate::backend::redis::connection::{dedicated::Pool, dial::Route};
 use crate::backend::redis::reply_shape::{self, Shape};
@@ -20,12 +20,11 @@ use redis::{RedisResult, Value};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
 /// After this many consecutive timeouts, a server counts as unresponsive.
 const UNRESPONSIVE_AFTER: u32 = 2;
-pub(super) const MAX_IN_FLIGHT: usize = 512;
 
 pub(super) struct Inner {
     /// The address for messages.
@@ -47,9 +46,7 @@ pub(super) struct Inner {
     pub observer: OnceLock<Box<dyn Fn(bool) + Send + Sync>>,
     pub started: AtomicBool,
     pub background: WaitGroup,
-    /// Limits the calls in flight. The others wait here, before their timeout starts. Otherwise a burst of calls would make a healthy
-    /// server look unresponsive, and they would all fail and retry together.
-    pub in_flight: Semaphore,
+    pub admission: Admission,
     pub subscriptions: Arc<Subscriptions>,
     pub registration: Arc<Registration>,
     pub pool: Arc<Pool>,
@@ -145,7 +142,7 @@ impl Inner {
             observer: OnceLock::new(),
             started: AtomicBool::new(false),
             background: WaitGroup::default(),
-            in_flight: Semaphore::new(MAX_IN_FLIGHT),
+            admission: Admission::new(),
             subscriptions: Arc::default(),
             registration: setup.registration.clone(),
             pool: Arc::new(Pool::new(demotion.noticed.clone(), max_age)),

@@ -40,6 +40,8 @@ pub(super) struct QueueEntry {
     pub requeued_on: Option<u64>,
     /// When to send the next acquire.
     pub next_check: Instant,
+    /// Whether the server has asked for that acquire now.
+    pub is_woken: bool,
     pub backoff: Duration,
     pub in_flight: Option<Request>,
     /// Messages that arrived during a request. They are handled after its reply, because they may be older or newer than that.
@@ -62,6 +64,7 @@ impl QueueEntry {
             sent_on: None,
             requeued_on: None,
             next_check: first_check,
+            is_woken: false,
             backoff: INITIAL_BACKOFF,
             in_flight: None,
             deferred: Vec::new(),

@@ -42,6 +42,7 @@ impl QueuedAcquire<'_> {
             entry.sent_at = client.clock.now();
             // The server may grant the lock before we see its reply.
             entry.needs_release = true;
+            let is_claim = std::mem::take(&mut entry.is_woken);
             let response = backend.acquire(&Acquire {
                 keys: self.keys,
                 token: &self.token,
@@ -52,6 +53,7 @@ impl QueuedAcquire<'_> {
                 if_busy: connection.map_or(IfBusy::Return, |_| IfBusy::Queue(self.ticket)),
                 new_lease_ttl: Some(self.settings.ttl),
                 background: true,
+                is_claim,
             });
             self.send(server, Request::Acquire, response.map_ok(|reply| Reply::Position(reply, false)));
         }
@@ -157,6 +159,7 @@ impl QueuedAcquire<'_> {
             Message::CheckAt(at) | Message::CheckBy(at) if entry.state == State::Queued => {
                 let delay = at.since(client.clock.now());
                 // A delay of zero gets no margin, because it is how a database signals our turn.
+                entry.is_woken |= delay.is_zero();
                 let delay = if delay.is_zero() { delay } else { delay + INITIAL_BACKOFF };
                 let at = Instant::now() + delay.min(interval);
                 // Every holder that leaves a shared lock sends this. If it postponed our check, the server would consider us frozen.
