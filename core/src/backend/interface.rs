@@ -185,4 +185,10 @@ pub(crate) trait Observer: Send + Sync {
     /// A server has restarted or was replaced, and may have lost locks.
     fn server_changed(&self);
     fn holds_leases(&self) -> bool;
+    /// Whether a caller waits in a queue with this token. A waiter sends nothing while it sleeps.
+    #[cfg_attr(not(any(feature = "etcd", feature = "zookeeper")), allow(dead_code))]
+    fn is_waiting(&self, token: &str) -> bool;
+    /// Whether this waiter is behind another one of this client, which checks the lock for both.
+    #[cfg_attr(not(feature = "_stores"), allow(dead_code))]
+    fn follows(&self, server: usize, token: &str) -> bool;
 }

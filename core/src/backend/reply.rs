@@ -24,6 +24,21 @@ pub(crate) struct Busy {
     pub server_time_us: Option<i64>,
     /// Reported on a quorum, where it tells a held lock from a split vote.
     pub holder: Option<Fingerprint>,
+    /// Whether the caller's queue entry existed before this request.
+    pub was_queued: bool,
+    pub upkeep: Upkeep,
+}
+
+/// What a queue entry needs from its waiter, while that is behind another waiter of the same client.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(not(all(feature = "postgresql", feature = "etcd")), allow(dead_code, reason = "Redis needs only one"))]
+pub(crate) enum Upkeep {
+    /// Nothing. The other waiter's checks keep the entry, and a notification will arrive.
+    Shared,
+    /// A check as soon as it is the client's first waiter. Until then, no notification may arrive.
+    Unwatched,
+    /// Regular checks, or the entry expires.
+    Own,
 }
 
 /// When a lock expires unless it is renewed.

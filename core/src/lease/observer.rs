@@ -27,20 +27,28 @@ impl Observer for ClientObserver {
         self.client().is_some_and(|client| client.any_lease(HeldLock::held))
     }
 
+    fn is_waiting(&self, token: &str) -> bool {
+        self.client().is_some_and(|client| client.wakeups.waiters.locked().contains_key(token))
+    }
+
+    fn follows(&self, server: usize, token: &str) -> bool {
+        let place = self.client().and_then(|client| Some(client.wakeups.waiters.locked().get(token)?.place.clone()));
+        place.is_some_and(|place| place.follows(server))
+    }
+
     fn notify(&self, server: usize, token: &str, key: Option<&str>, notification: Notification) {
         let Some(client) = self.client() else { return };
-        let waiter = client.wakeups.waiters.locked().get(token).cloned();
+        let waiter = client.wakeups.waiters.locked().get(token).map(|it| (it.keys.clone(), it.sender.clone()));
         let message = match notification {
             Notification::Granted { fence } => Message::Granted { fence },
-            Notification::CheckIn(delay) if key.is_none() => Message::CheckBy(client.clock.now() + delay),
-            Notification::CheckIn(delay) => Message::CheckAt(client.clock.now() + delay),
+            Notification::CheckIn(delay) => Message::CheckBy(client.clock.now() + delay),
             Notification::Inquire { ticket } => Message::Inquire { ticket },
         };
         if let Some((keys, sender)) = waiter {
             // A notification for another key means "check now": a name with and without `exact_keys` is two locks, whose waiters can meet
             // in one queue, and this waiter has lost its entry.
-            let is_ours = key == Some(&keys.lock) || matches!(message, Message::CheckBy(_));
-            let message = if is_ours { message } else { Message::CheckAt(client.clock.now()) };
+            let is_ours = key.is_none_or(|key| key == keys.lock);
+            let message = if is_ours { message } else { Message::CheckBy(client.clock.now()) };
             // This fails only if the wait is ending right now, and then the waiter rolls back anyway.
             let _ = sender.send((server, message));
         } else if let (Message::Granted { .. }, Some(key)) = (message, key) {

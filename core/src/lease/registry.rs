@@ -1,6 +1,6 @@
 //! Keeps track of a client's leases and waiters in one process.
 
-use super::acquiring::contenders::Contenders;
+use super::acquiring::line::Lines;
 use super::acquiring::wakeups::Wakeups;
 use super::closing::left_locks::LeftLocks;
 use super::holding::recheck::RecheckSignal;
@@ -20,7 +20,7 @@ use tokio::sync::Notify;
 pub(crate) struct Registry<L> {
     context: ClientContext,
     pub(super) recheck: RecheckSignal,
-    pub contenders: Contenders,
+    pub lines: Lines,
     pub(super) wakeups: Arc<Wakeups>,
     leases: Mutex<Leases<L>>,
     pub(super) drain: Mutex<Drain<L>>,
@@ -60,7 +60,7 @@ impl<L: Registered> Registry<L> {
         Registry {
             context,
             recheck: RecheckSignal::default(),
-            contenders: Contenders::default(),
+            lines: Lines::default(),
             wakeups: Arc::default(),
             leases: Mutex::new(Leases { by_id: BTreeMap::new(), by_hash: BTreeSet::new() }),
             drain: Mutex::new(Drain { leases_by_holder: HashMap::new(), next_lease: 0, closers_leases: Vec::new() }),

@@ -77,8 +77,12 @@ impl<S: DatabaseSession> Backend for Adapter<S> {
         let operation = Operation::on_token(&request.keys.lock, request.token);
         let operation =
             Operation { priority, is_urgent: request.is_claim, accepts_late_result: request.background, ..operation };
+        let observer = self.0.database.setup.observer.clone();
         self.run(operation, move |session, op| async move {
-            match session.acquire(Attempt { contender: op.contender(), ttl, label: label.as_bytes(), ticket }).await? {
+            // In a burst, the line has changed by the time that the operation runs.
+            let follows = ticket.is_some() && observer.follows(0, &op.token);
+            let attempt = Attempt { contender: op.contender(), ttl, label: label.as_bytes(), ticket, follows };
+            match session.acquire(attempt).await? {
                 AcquireReply::Granted { fence } if fence > MAX_FENCE => {
                     session.release(op.contender(), Duration::ZERO).await?;
                     Err(fence_exhausted(&op.key))

@@ -6,7 +6,7 @@
 
 use super::{Database, DbFuture, Node};
 use crate::backend::mode::Mode;
-use crate::backend::reply::{AcquireReply, Busy, Expiry};
+use crate::backend::reply::{AcquireReply, Busy, Expiry, Upkeep};
 use futures_util::future::{BoxFuture, try_join_all};
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,6 +29,8 @@ pub(crate) struct Attempt<'a> {
     pub label: &'a [u8],
     /// Where to join the queue if the lock is busy. 0 means at the end, and `None` not at all.
     pub ticket: Option<u64>,
+    /// Whether it waits behind another waiter of this client. It then needs only a queue entry, with [`Upkeep::Unwatched`].
+    pub follows: bool,
 }
 
 /// A contender's part in the admission rule.
@@ -57,12 +59,17 @@ pub(crate) fn admits<'a>(token: &str, others: impl Iterator<Item = &'a str>) -> 
     taken + demand(token).weight <= demand(token).capacity
 }
 
-/// The reply to a contender that was not admitted. `rank` is the number of waiters ahead, if it is in the queue. It should try again
-/// after `retry_in`, even without a notification.
-pub(crate) fn busy(rank: Option<u64>, ticket: u64, retry_in: Duration) -> AcquireReply {
+/// The reply to a contender that was not admitted. `rank` is the number of waiters ahead, if it is in the queue. `ticket` orders the
+/// queue. The contender should try again after `retry_in`, even without a notification.
+pub(crate) fn busy(rank: Option<u64>, ticket: u64, retry_in: Duration) -> Busy {
     let (rank, ticket) = (rank.map(|ahead| ahead.try_into().unwrap_or(u32::MAX)), ticket.cast_signed());
     let expiry = Expiry::In(whole_ms(retry_in));
-    AcquireReply::Busy(Busy { expiry, rank, ticket, server_time_us: Some(ticket), holder: None })
+    Busy { expiry, rank, ticket, server_time_us: Some(ticket), holder: None, was_queued: false, upkeep: Upkeep::Shared }
+}
+
+/// The reply to a contender that [follows](Attempt::follows) another, and has joined the queue without reading it.
+pub(crate) fn following(ticket: u64, was_queued: bool) -> AcquireReply {
+    AcquireReply::Busy(Busy { was_queued, upkeep: Upkeep::Unwatched, ..busy(Some(1), ticket, Duration::ZERO) })
 }
 
 /// Rounds down to whole milliseconds, which is the resolution of all backends.

@@ -3,24 +3,24 @@
 //! If the lock is probably free, one transaction checks that and writes the holder's key. Otherwise the contender reads the lock's state
 //! and applies the admission rule. It then writes its key on condition that no conflicting holder has appeared since the read.
 //!
-//! Each waiter watches the waiter ahead of it, and the first one watches the holders.
+//! A client's first waiter watches the waiter ahead of it, or else the holders. Its other waiters only write their keys.
 
 use super::entries::{LockEntries, begin_fence_unread};
-use super::grpc::{Entry, NOT_FOUND, Txn, TxnResponse, single_key};
+use super::grpc::{Entry, NOT_FOUND, Txn, TxnResponse, range, single_key};
 use super::leases::Lease;
-use super::session::{Etcd, holder_value, is_reader, lease_id};
-use crate::backend::database::{Attempt, Contender, DatabaseSession, DbResult, busy, demand};
+use super::session::{Etcd, NEAREST_WAITERS, holder_value, is_reader, lease_id};
+use super::waiter_leases::RENEWAL_INTERVAL;
+use crate::backend::database::{Attempt, Contender, DatabaseSession, DbResult, busy, demand, following};
 use crate::backend::mode::Mode;
-use crate::backend::reply::AcquireReply;
+use crate::backend::reply::{AcquireReply, Busy};
+use crate::error::backend::BackendError;
 use crate::runtime::sync::Locked;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
-/// The TTL of a waiter's lease. A crashed waiter blocks those behind it for this long.
-const WAITER_TTL: Duration = Duration::from_secs(5);
 /// A waiter checks the lock this often if nothing wakes it.
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 const HOUR: Duration = Duration::from_secs(3600);
@@ -40,33 +40,64 @@ fn is_rw_lock(token: &str) -> bool {
     matches!(Mode::from_token(token), Some(Mode::Read | Mode::Write))
 }
 
+fn lacks_lease(error: &BackendError) -> bool {
+    error.code == NOT_FOUND || error.cause.contains("lease not found")
+}
+
 impl Etcd {
     pub(super) async fn admit_or_queue(&self, attempt: &Attempt<'_>) -> DbResult<AcquireReply> {
         let &Attempt { contender, ttl, ticket, .. } = attempt;
+        if attempt.follows {
+            return self.follow(contender).await;
+        }
+        let mut was_queued = self.revision_of(contender).is_some();
         let mut outcome = self.admit_if_free(attempt).await?;
         loop {
-            let state = match outcome {
-                Outcome::Admitted { fence } => return Ok(AcquireReply::Granted { fence }),
+            let mut state = match outcome {
+                Outcome::Admitted { fence } => {
+                    self.stop_waiting(contender);
+                    return Ok(AcquireReply::Granted { fence });
+                }
                 Outcome::NotAdmitted(Some(state)) => state,
-                Outcome::NotAdmitted(None) => self.state(contender.key).await?,
+                Outcome::NotAdmitted(None) => {
+                    self.state_near(contender.key, self.revision_of(contender).or(Some(0))).await?
+                }
             };
+            if state.waiters.len() >= NEAREST_WAITERS && state.admits(contender.token) {
+                state = self.state(contender.key).await?;
+            }
             let queued = state.waiters.iter().find(|waiter| waiter.token() == contender.token);
             outcome = if let Some(own) = state.holders.iter().find(|entry| entry.token() == contender.token) {
                 let held = self.extend(contender, ttl, 0).await?;
                 if held { Outcome::Admitted { fence: own.fence() } } else { Outcome::NotAdmitted(None) }
+            } else if queued.is_none() && std::mem::take(&mut was_queued) {
+                // The read has left out the waiters that were behind the missing key.
+                self.waiter_leases.remove_all(&self.waiter_prefix(contender.key));
+                Outcome::NotAdmitted(None)
             } else if state.admits(contender.token) {
                 self.admit(attempt, &state, queued).await?
             } else if ticket.is_some() && queued.is_none() {
                 Outcome::NotAdmitted(self.join_queue(contender).await?)
             } else {
                 self.contention.locked().set_busy(contender.key, true);
-                if let Some(own) = queued.filter(|_| ticket.is_some()) {
-                    self.watch(contender, own, &state);
-                }
+                let own = queued.filter(|_| ticket.is_some());
+                own.inspect(|own| self.watch(contender, own, &state));
                 let retry_in = state.prolonged().map(|(_, remaining)| remaining).fold(CHECK_INTERVAL, Duration::min);
-                return Ok(busy(ticket.map(|_| state.waiters_ahead(contender.token).count() as u64), 0, retry_in));
+                let rank = ticket.map(|_| state.waiters_ahead(contender.token).count() as u64);
+                let busy = busy(rank, own.map_or(0, |own| own.mod_revision), retry_in);
+                return Ok(AcquireReply::Busy(Busy { was_queued, ..busy }));
             };
         }
+    }
+
+    /// The revision of the contender's waiter key, if it is known to have one.
+    fn revision_of(&self, Contender { key, token }: Contender) -> Option<u64> {
+        self.waiter_leases.revision(&self.waiter_prefix(key), token)
+    }
+
+    pub(super) fn stop_waiting(&self, Contender { key, token }: Contender) {
+        self.contention.locked().stop_waiting(token);
+        self.waiter_leases.remove(&self.waiter_prefix(key), token);
     }
 
     /// Acquires the lock without reading it first, if it has no holder and no earlier waiter. Sends nothing if that is unlikely.
@@ -127,7 +158,8 @@ impl Etcd {
     ) -> DbResult<Outcome> {
         let (key, waiter_key) = (self.holder_key(contender), self.waiter_key(contender));
         let txn = if queued.is_some() { txn.delete(&waiter_key) } else { txn };
-        let txn = self.state_ranges(contender.key).iter().fold(txn.put(&key, &value, lease.id), Txn::else_read);
+        let ranges = self.state_ranges(contender.key, self.revision_of(contender).or(Some(0)));
+        let txn = ranges.into_iter().fold(txn.put(&key, &value, lease.id), Txn::else_read);
         let (keep_alive, sent) = (is_reused.then(|| self.start_keep_alive(lease.id)), Instant::now());
         let Some(response) = self.write_with(lease, &key, txn).await? else { return Ok(Outcome::NotAdmitted(None)) };
         if !response.succeeded {
@@ -137,8 +169,7 @@ impl Etcd {
             }
             return Ok(Outcome::NotAdmitted(self.state_from(contender.key, response).await?));
         }
-        self.contention.locked().stop_waiting(contender.token);
-        self.recycle(&waiter_key, queued.map(|entry| entry.lease));
+        self.stop_waiting(contender);
         let own = Entry { key, mod_revision: response.revision, value, lease: lease.id };
         let lasts = match keep_alive {
             Some(keep_alive) if lease.term == response.term => {
@@ -201,7 +232,7 @@ impl Etcd {
     async fn write_with(&self, lease: Lease, key: &str, txn: Txn) -> DbResult<Option<TxnResponse>> {
         self.leases.locked().begin_write(key, lease);
         match self.grpc.run(txn).await {
-            Err(error) if error.code == NOT_FOUND || error.cause.contains("lease not found") => {
+            Err(error) if lacks_lease(&error) => {
                 // A read-write lock's transaction has a second lease, so this one may still exist.
                 self.grpc.revoke(lease.id).await?;
                 self.leases.locked().remove(key);
@@ -211,29 +242,62 @@ impl Etcd {
         }
     }
 
-    /// Writes the waiter's key and returns the state after that. The watch renews the lease.
+    /// Writes the waiter's key and returns the state after that.
     async fn join_queue(&self, contender: Contender<'_>) -> DbResult<Option<LockEntries>> {
         let key = self.waiter_key(contender);
-        let (lease, _) = self.lease_for(&key, WAITER_TTL).await?;
-        // A reused lease could otherwise expire during a slow write, and the waiter would lose its position.
-        if lease.age() > WAITER_TTL / 4 {
-            self.start_keep_alive(lease.id);
+        let join = |lease| {
+            let ranges = self.state_ranges(contender.key, Some(0));
+            ranges.into_iter().fold(Txn::default().put(&key, "", lease), Txn::read_range)
+        };
+        let (_, response) = self.write_waiter(contender, join).await?;
+        self.state_from(contender.key, response).await
+    }
+
+    /// Makes sure that the contender has a waiter key, without reading the queue. The client's first waiter notices if the keys are gone.
+    async fn follow(&self, contender: Contender<'_>) -> DbResult<AcquireReply> {
+        self.contention.locked().stop_waiting(contender.token);
+        if let Some(revision) = self.revision_of(contender) {
+            return Ok(following(revision, true));
         }
-        let txn = self.state_ranges(contender.key).iter().fold(Txn::default().put(&key, "", lease.id), Txn::read);
-        match self.write_with(lease, &key, txn).await? {
-            Some(response) => self.state_from(contender.key, response).await,
-            None => Ok(None),
+        let missing = Entry { key: self.waiter_key(contender), ..Entry::default() };
+        let join = |lease| {
+            let txn = Txn::default().if_unchanged(&missing).put(&missing.key, "", lease);
+            txn.else_read(range(&single_key(&missing.key)))
+        };
+        let (lease, response) = self.write_waiter(contender, join).await?;
+        let (lease, revision) =
+            response.entries.first().map_or((lease, response.revision), |own| (own.lease, own.mod_revision));
+        self.waiter_leases.add(&self.waiter_prefix(contender.key), contender.token, lease, revision);
+        Ok(following(revision, !response.succeeded))
+    }
+
+    /// Runs the transaction that `join` builds for the waiters' lease. Returns that lease too.
+    async fn write_waiter(&self, contender: Contender<'_>, join: impl Fn(u64) -> Txn) -> DbResult<(u64, TxnResponse)> {
+        let prefix = self.waiter_prefix(contender.key);
+        loop {
+            let (lease, age) = self.waiter_leases.get(&prefix, &self.grpc).await?;
+            // An idle lease could otherwise expire during a slow write, and the waiter would lose its position.
+            if age > 2 * RENEWAL_INTERVAL {
+                self.start_keep_alive(lease);
+            }
+            match self.grpc.run(join(lease)).await {
+                Err(error) if lacks_lease(&error) => {
+                    self.waiter_leases.expire(&prefix, lease).inspect(|first| self.database.wake(first, 0));
+                }
+                response => return Ok((lease, response?)),
+            }
         }
     }
 
-    /// Renews a waiter's lease, and wakes the waiter when an entry that blocks it is deleted, or when the watch or the renewal fails.
+    /// Keeps a waiter's key alive, and wakes the waiter when an entry that blocks it is deleted, or when the watch fails.
     fn watch(&self, contender: Contender, own: &Entry, state: &LockEntries) {
+        self.waiter_leases.add(&self.waiter_prefix(contender.key), contender.token, own.lease, own.mod_revision);
         let (keys, count) = match state.waiters_ahead(contender.token).last() {
             Some(waiter) => (single_key(&waiter.key), 1),
             None => (self.conflicting_holders(contender), state.holders.len()),
         };
-        let (database, grpc, leases) = (self.database.clone(), self.grpc.clone(), self.leases.clone());
-        let (token, key, lease, revision) = (contender.token.to_owned(), own.key.clone(), own.lease, state.revision);
+        let (database, grpc) = (self.database.clone(), self.grpc.clone());
+        let (token, revision) = (contender.token.to_owned(), state.revision);
         let is_next = state.holders.len() == 1 && state.waiters.first().is_some_and(|first| first.key == own.key);
         let next_in_line = Arc::new(OnceLock::new());
         let on_deletion = is_next.then(|| (next_in_line.clone(), own.clone()));
@@ -247,15 +311,7 @@ impl Etcd {
                 }
                 DbResult::Ok(())
             };
-            let keep_alive = async {
-                while let Ok(Ok(ttl)) = timeout(WAITER_TTL / 3, grpc.renew(lease)).await
-                    && !ttl.is_zero()
-                {
-                    leases.locked().renewed(&key);
-                    sleep(WAITER_TTL / 4).await;
-                }
-            };
-            let was_deleted = tokio::select! { deleted = deleted => deleted.is_ok(), () = keep_alive => false };
+            let was_deleted = deleted.await.is_ok();
             if let Some((next_in_line, own)) = on_deletion.filter(|_| was_deleted) {
                 next_in_line.get_or_init(|| own);
             }

@@ -4,7 +4,7 @@ use super::leases::whole_seconds;
 use super::messages::{
     self, Compare, CompareResult, CompareTarget, DeleteRangeRequest, Empty, FilterType, KeyValue, LeaseGrantRequest,
     LeaseRequest, LeaseResponse, LeaseTimeToLiveResponse, Operand, Operation, PutRequest, RangeRequest, RequestOp,
-    ResponseHeader, StatusResponse, TxnRequest, WatchCreateRequest,
+    ResponseHeader, SortOrder, SortTarget, StatusResponse, TxnRequest, WatchCreateRequest,
 };
 use super::transport::{Transport, not_etcd};
 use super::watches::{Watch, Watches};
@@ -43,8 +43,14 @@ pub(super) struct Entry {
 #[derive(Default)]
 pub(super) struct Txn(TxnRequest);
 
-fn range(keys: &KeyRange) -> RangeRequest {
+pub(super) fn range(keys: &KeyRange) -> RangeRequest {
     RangeRequest { key: keys.start.clone(), range_end: keys.end.clone(), ..RangeRequest::default() }
+}
+
+/// Reads the `limit` keys of a range that were written last, up to `revision` unless that is 0.
+pub(super) fn latest(keys: &KeyRange, limit: usize, revision: u64) -> RangeRequest {
+    let (sort_order, sort_target) = (SortOrder::Descend.into(), SortTarget::Mod.into());
+    RangeRequest { limit: limit as i64, sort_order, sort_target, max_mod_revision: revision, ..range(keys) }
 }
 
 impl Txn {
@@ -80,8 +86,8 @@ impl Txn {
     }
 
     /// Reads the range if a condition does not hold.
-    pub(super) fn else_read(mut self, keys: &KeyRange) -> Txn {
-        self.0.failure.push(RequestOp { request: Some(Operation::Range(range(keys))) });
+    pub(super) fn else_read(mut self, keys: RangeRequest) -> Txn {
+        self.0.failure.push(RequestOp { request: Some(Operation::Range(keys)) });
         self
     }
 
@@ -91,7 +97,11 @@ impl Txn {
     }
 
     pub(super) fn read(self, keys: &KeyRange) -> Txn {
-        self.operation(Operation::Range(range(keys)))
+        self.read_range(range(keys))
+    }
+
+    pub(super) fn read_range(self, keys: RangeRequest) -> Txn {
+        self.operation(Operation::Range(keys))
     }
 
     /// Reads keys without their values.
@@ -134,6 +144,8 @@ pub(super) struct TxnResponse {
     /// The Raft term, which each election raises.
     pub term: u64,
     pub entries: Vec<Entry>,
+    /// The number of keys in the ranges that were read, whatever their limits.
+    pub count: u64,
 }
 
 #[derive(Clone, Copy)]
@@ -203,8 +215,10 @@ impl Grpc {
             value,
             lease,
         };
+        let count =
+            responses.iter().flat_map(|op| &op.response_range).fold(0, |sum, range| range.count.saturating_add(sum));
         let entries = responses.into_iter().filter_map(|op| op.response_range).flat_map(|range| range.kvs);
-        Ok(TxnResponse { succeeded, revision, term, entries: entries.map(entry).collect() })
+        Ok(TxnResponse { succeeded, revision, term, entries: entries.map(entry).collect(), count })
     }
 
     /// Returns what the member reports without asking the others.

@@ -1,4 +1,4 @@
-//! Tracks a client's etcd leases, so that an acquire can reuse one instead of waiting for a grant.
+//! Tracks the etcd leases of a client's holders, so that an acquire can reuse one instead of waiting for a grant.
 //!
 //! A lease belongs to one key at a time, so one lock's renewals never keep another lock alive. It becomes idle only if this client has
 //! deleted that key itself and every write with the lease was answered. Any other lease is revoked: a late write then fails, and a client
@@ -41,7 +41,7 @@ impl Lease {
     }
 
     /// The time since its last renewal.
-    pub(super) fn age(&self) -> Duration {
+    fn age(&self) -> Duration {
         self.renewed.elapsed()
     }
 

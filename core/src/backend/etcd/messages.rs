@@ -36,14 +36,34 @@ pub(super) struct RangeRequest {
     pub range_end: Vec<u8>,
     #[prost(int64, tag = "3")]
     pub limit: i64,
+    #[prost(enumeration = "SortOrder", tag = "5")]
+    pub sort_order: i32,
+    #[prost(enumeration = "SortTarget", tag = "6")]
+    pub sort_target: i32,
     #[prost(bool, tag = "8")]
     pub keys_only: bool,
+    #[prost(uint64, tag = "11")]
+    pub max_mod_revision: u64,
+}
+
+#[derive(Clone, Copy, Debug, Enumeration)]
+pub(super) enum SortOrder {
+    None = 0,
+    Descend = 2,
+}
+
+#[derive(Clone, Copy, Debug, Enumeration)]
+pub(super) enum SortTarget {
+    Key = 0,
+    Mod = 3,
 }
 
 #[derive(Message)]
 pub(super) struct RangeResponse {
     #[prost(message, repeated, tag = "2")]
     pub kvs: Vec<KeyValue>,
+    #[prost(uint64, tag = "4")]
+    pub count: u64,
 }
 
 #[derive(Message)]

@@ -13,6 +13,7 @@ mod operations;
 mod session;
 mod transport;
 mod version;
+mod waiter_leases;
 mod watches;
 
 pub(super) use session::Etcd;

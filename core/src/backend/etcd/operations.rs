@@ -31,7 +31,17 @@ impl DatabaseSession for Etcd {
             let (leases, contention, epoch, slow_keep_alives) =
                 (shared.leases.clone(), Mutex::default(), AtomicU64::new(0), AtomicU32::new(0));
             let clock = MemberClock::new(node);
-            let etcd = Etcd { database: database.clone(), grpc, leases, contention, epoch, slow_keep_alives, clock };
+            let waiter_leases = shared.waiter_leases.clone();
+            let etcd = Etcd {
+                database: database.clone(),
+                grpc,
+                leases,
+                waiter_leases,
+                contention,
+                epoch,
+                slow_keep_alives,
+                clock,
+            };
             // Only a member that is part of a majority answers this read.
             let (epoch, status, mut lease) =
                 join3(etcd.get(&etcd.epoch_key()), etcd.grpc.status(), etcd.grant_ahead()).await;
@@ -55,6 +65,10 @@ impl DatabaseSession for Etcd {
         }
     }
 
+    async fn listen(&self) -> DbResult<Driver> {
+        Ok(Box::pin(self.waiter_leases.clone().keep_alive(self.database.clone(), self.grpc.clone())))
+    }
+
     async fn is_responsive(&self) -> bool {
         self.grpc.status().await.is_ok()
     }
@@ -72,7 +86,7 @@ impl DatabaseSession for Etcd {
     }
 
     async fn release(&self, contender: Contender<'_>, delay: Duration) -> DbResult<bool> {
-        self.contention.locked().stop_waiting(contender.token);
+        self.stop_waiting(contender);
         let (holder, waiter) = (self.holder_key(contender), self.waiter_key(contender));
         let (held, deleted) = if !delay.is_zero()
             && let Some(own) = self.get(&holder).await?
@@ -91,14 +105,12 @@ impl DatabaseSession for Etcd {
             self.contention.locked().set_busy(contender.key, !others.is_empty());
             (own.iter().any(|entry| entry.key == holder), own)
         };
-        for key in [holder, waiter] {
-            // A write that got no reply may still arrive. It fails once its lease is revoked.
-            let in_doubt = self.leases.locked().in_doubt(&key);
-            if let Some(lease) = in_doubt {
-                self.grpc.revoke(lease).await?;
-            }
-            self.recycle(&key, deleted.iter().find(|entry| entry.key == key).map(|entry| entry.lease));
+        // A write that got no reply may still arrive. It fails once its lease is revoked.
+        let in_doubt = self.leases.locked().in_doubt(&holder);
+        if let Some(lease) = in_doubt {
+            self.grpc.revoke(lease).await?;
         }
+        self.recycle(&holder, deleted.iter().find(|entry| entry.key == holder).map(|entry| entry.lease));
         Ok(held)
     }
 

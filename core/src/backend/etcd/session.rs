@@ -1,6 +1,6 @@
 //! A connection to etcd, and the layout of its keys.
 //!
-//! Each contender is a key with its own lease: `KEY/hTOKEN` (holder), `KEY/rTOKEN` (reader) or `KEY/wTOKEN` (waiter).
+//! Each contender is a key: `KEY/hTOKEN` (holder), `KEY/rTOKEN` (reader) or `KEY/wTOKEN` (waiter). A holder or reader has its own lease.
 //!
 //! A holder's fence is the revision at which its key was written plus the *epoch*, a value that is raised whenever fences fall behind the
 //! clock. Fences are therefore µs since 1970, as on every backend. Readers use the fence that the last writer left at `KEY/f`.
@@ -8,8 +8,10 @@
 use super::clock::MemberClock;
 use super::contention::Contention;
 use super::entries::LockEntries;
-use super::grpc::{Entry, Grpc, KeyRange, Txn, TxnResponse, single_key, with_prefix};
+use super::grpc::{Entry, Grpc, KeyRange, Txn, TxnResponse, latest, range, single_key, with_prefix};
 use super::leases::{Lease, Leases};
+use super::messages::RangeRequest;
+use super::waiter_leases::WaiterLeases;
 use crate::backend::database::{Contender, Database, DbResult};
 use crate::backend::mode::Mode;
 use crate::runtime::sync::Locked;
@@ -19,12 +21,15 @@ use std::time::Duration;
 
 /// A connection stops reusing leases after this many slow keep-alives in a row. The gRPC proxy forwards them only twice a second.
 const MAX_SLOW_KEEP_ALIVES: u32 = 3;
+/// How many waiters a contender reads, including itself. That is enough to find its predecessor, and how often to check.
+pub(super) const NEAREST_WAITERS: usize = 8;
 
 /// What a client keeps from one connection to the next.
 #[derive(Default)]
 pub(super) struct Shared {
     /// A release must revoke the lease of a write that got no reply on an earlier connection.
     pub leases: Arc<Mutex<Leases>>,
+    pub waiter_leases: Arc<WaiterLeases>,
     pub warned_of_version: AtomicBool,
 }
 
@@ -32,6 +37,7 @@ pub(crate) struct Etcd {
     pub(super) database: Arc<Database>,
     pub(super) grpc: Grpc,
     pub(super) leases: Arc<Mutex<Leases>>,
+    pub(super) waiter_leases: Arc<WaiterLeases>,
     pub(super) contention: Mutex<Contention>,
     /// The epoch as it was last read, or 0 if there was none.
     pub(super) epoch: AtomicU64,
@@ -63,8 +69,12 @@ impl Etcd {
         self.path(contender.key, if is_reader(contender.token) { "r" } else { "h" }) + contender.token
     }
 
+    pub(super) fn waiter_prefix(&self, key: &str) -> String {
+        self.path(key, "w")
+    }
+
     pub(super) fn waiter_key(&self, contender: Contender) -> String {
-        self.path(contender.key, "w") + contender.token
+        self.waiter_prefix(contender.key) + contender.token
     }
 
     /// The prefix of a lock's [`expiry`] records. It cannot collide with a name, because no escaped name contains `%r`.
@@ -81,7 +91,7 @@ impl Etcd {
     }
 
     pub(super) fn waiters(&self, key: &str) -> KeyRange {
-        with_prefix(&self.path(key, "w"))
+        with_prefix(&self.waiter_prefix(key))
     }
 
     pub(super) fn epoch_key(&self) -> String {
@@ -99,17 +109,25 @@ impl Etcd {
         Ok(self.grpc.run(Txn::default().list(&single_key(key))).await?.term == term)
     }
 
+    /// Reads the state of a lock, with all its waiters.
     pub(super) async fn state(&self, key: &str) -> DbResult<LockEntries> {
+        self.state_near(key, None).await
+    }
+
+    /// Like [`Etcd::state`]. With a `revision`, it reads only the [`NEAREST_WAITERS`] up to that one, or the last ones if it is 0.
+    pub(super) async fn state_near(&self, key: &str, revision: Option<u64>) -> DbResult<LockEntries> {
         loop {
-            let response = self.grpc.run(self.state_ranges(key).iter().fold(Txn::default(), Txn::read)).await?;
-            if let Some(state) = self.state_from(key, response).await? {
+            let txn = self.state_ranges(key, revision).into_iter().fold(Txn::default(), Txn::read_range);
+            if let Some(state) = self.state_from(key, self.grpc.run(txn).await?).await? {
                 return Ok(state);
             }
         }
     }
 
-    pub(super) fn state_ranges(&self, key: &str) -> [KeyRange; 3] {
-        [single_key(self.epoch_key()), with_prefix(&self.path(key, "")), with_prefix(&self.expiry_prefix(key))]
+    pub(super) fn state_ranges(&self, key: &str, revision: Option<u64>) -> [RangeRequest; 4] {
+        let (waiters, holders) = (self.waiters(key), self.path(key, "").into()..self.waiter_prefix(key).into());
+        let waiters = revision.map_or_else(|| range(&waiters), |revision| latest(&waiters, NEAREST_WAITERS, revision));
+        [range(&single_key(self.epoch_key())), range(&holders), waiters, range(&with_prefix(&self.expiry_prefix(key)))]
     }
 
     /// Interprets a read of `state_ranges`. Returns `None` if it has deleted an overdue holder, so that the state must be read again.

@@ -4,14 +4,14 @@
 
 use super::connection::{Connection, WRITABLE, check_writable, hex};
 use super::pool::Pool;
-use super::queue::Queue;
+use super::queue::{POLL_INTERVAL, Queue};
 use super::schema::{self, HANDOFF_LOCK, NOW, QUEUE_LOCK};
 use super::{pool, sessions, wire};
 use crate::backend::database::{
     Attempt, Contender, Database, DatabaseSession, DbResult, Driver, HolderEntry, Node, Snapshot, busy, cancellation,
     ignore_server_error,
 };
-use crate::backend::reply::AcquireReply;
+use crate::backend::reply::{AcquireReply, Busy, Upkeep};
 use sha1_smol::Sha1;
 use std::sync::Arc;
 use std::time::Duration;
@@ -174,7 +174,10 @@ impl MySql {
             id if outcome.matched == 0 || id <= UNDECIDED => None,
             id @ GRANTED.. => Some(AcquireReply::Granted { fence: id - GRANTED }),
             // To join the queue, a waiter needs the name of the queue lock.
-            id => attempt.ticket.is_none().then(|| busy(None, 0, Duration::from_micros(id - UNDECIDED))),
+            id => attempt
+                .ticket
+                .is_none()
+                .then(|| AcquireReply::Busy(busy(None, 0, Duration::from_micros(id - UNDECIDED)))),
         })
     }
 
@@ -239,7 +242,7 @@ impl DatabaseSession for MySql {
     }
 
     async fn acquire(&self, attempt: Attempt<'_>) -> DbResult<AcquireReply> {
-        let Attempt { contender, ttl, label, ticket } = attempt;
+        let Attempt { contender, ttl, label, ticket, follows } = attempt;
         let (window, mut inserted) = (self.database.setup.settings.claim_window, false);
         // One attempt in 16 sweeps, chosen by the token's random last digit.
         if contender.token.ends_with('0') {
@@ -267,10 +270,21 @@ impl DatabaseSession for MySql {
                 if is_first.is_some() { self.queue.idle_timeout() + window.min(CHECK_INTERVAL) } else { window };
             let not_before = time(row.remaining_us + if jumps_queue { grace.as_micros() as i64 } else { 0 });
             if !not_before.is_zero() {
-                if ticket.is_some() && is_first.is_none() {
+                let mut retry_in = not_before.min(CHECK_INTERVAL);
+                let Some(ticket) = ticket else { return Ok(AcquireReply::Busy(busy(None, 0, retry_in))) };
+                let was_queued = is_first.is_some();
+                if !was_queued {
                     self.queue.join(contender, row.queue_lock);
                 }
-                return Ok(busy(ticket.map(|_| jumps_queue.into()), 0, not_before.min(CHECK_INTERVAL)));
+                // Without a connection, the client's first waiter polls, and the others sleep.
+                let lacks_connection = !self.queue.has_connection(contender.token);
+                if lacks_connection {
+                    retry_in = retry_in.min(POLL_INTERVAL);
+                }
+                let upkeep = if lacks_connection && follows { Upkeep::Unwatched } else { Upkeep::Shared };
+                let busy =
+                    busy(Some((jumps_queue || follows).into()), if ticket == 0 { row.now } else { ticket }, retry_in);
+                return Ok(AcquireReply::Busy(Busy { was_queued, upkeep, ..busy }));
             }
             let (fence, name, old_fence) = (row.now.max(row.fence + 1), hex(contender.key), row.fence);
             let (token, ends, label) = (hex(contender.token), from_now(ttl), hex(label));

@@ -22,13 +22,13 @@ use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 /// At most this many waiters of a client have a connection. By default, a server allows 151 in total.
 const MAX_CONNECTIONS: usize = 8;
-/// The polling interval of waiters without a connection, and of all waiters on a server without `GET_LOCK`.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The polling interval of a lock whose waiters have no connection, and of the waiters on a server without `GET_LOCK`.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The first waiter's polling interval is a tenth of the time that it has been first, within these bounds.
 const HEAD_POLL_INTERVAL: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(50));
 /// How long a new holder keeps its handoff lock, and with it one of the waiters' connections.
@@ -57,7 +57,7 @@ struct Connections {
     database: Arc<Database>,
     node: Node,
     pool: Arc<Pool>,
-    slots: Semaphore,
+    slots: Arc<Semaphore>,
     spares: Mutex<Vec<(Connection, Instant)>>,
     /// Allows one interrupt at a time, so that the pool stays available for calls.
     interrupting: tokio::sync::Mutex<()>,
@@ -65,8 +65,15 @@ struct Connections {
 
 struct Entry {
     queue_lock: String,
-    is_first: Arc<AtomicBool>,
+    progress: Arc<Progress>,
     stage: watch::Sender<Stage>,
+}
+
+/// How far a waiter's task has got.
+#[derive(Default)]
+struct Progress {
+    has_slot: AtomicBool,
+    is_first: AtomicBool,
 }
 
 /// What a waiter's task is asked to do.
@@ -85,13 +92,14 @@ struct QueueTask {
     /// The lock's key, as an SQL literal.
     name: String,
     queue_lock: String,
-    is_first: Arc<AtomicBool>,
+    progress: Arc<Progress>,
     stage: watch::Receiver<Stage>,
 }
 
 impl Queue {
     pub(super) fn new(database: Arc<Database>, node: Node, pool: Arc<Pool>) -> Queue {
-        let (slots, spares, interrupting) = (Semaphore::new(MAX_CONNECTIONS), Mutex::default(), Default::default());
+        let (slots, spares, interrupting) =
+            (Arc::new(Semaphore::new(MAX_CONNECTIONS)), Mutex::default(), Default::default());
         let connections = Arc::new(Connections { database, node, pool, slots, spares, interrupting });
         Queue { connections, waiters: Mutex::default(), holders: Mutex::default() }
     }
@@ -103,7 +111,15 @@ impl Queue {
 
     /// Returns the queue lock that this token waits for, and whether it has it.
     pub(super) fn position(&self, token: &str) -> Option<(String, bool)> {
-        self.waiters.locked().get(token).map(|entry| (entry.queue_lock.clone(), entry.is_first.load(Ordering::Acquire)))
+        self.waiters
+            .locked()
+            .get(token)
+            .map(|entry| (entry.queue_lock.clone(), entry.progress.is_first.load(Ordering::Acquire)))
+    }
+
+    /// Whether this token may use one of the waiters' connections. Otherwise nothing wakes it yet.
+    pub(super) fn has_connection(&self, token: &str) -> bool {
+        self.waiters.locked().get(token).is_some_and(|entry| entry.progress.has_slot.load(Ordering::Acquire))
     }
 
     /// Returns the client IDs of the waiters that are blocked on `queue_lock`, oldest first.
@@ -116,14 +132,16 @@ impl Queue {
 
     /// Starts waiting for `queue_lock`. If the token was waiting for another queue lock, it leaves that queue.
     pub(super) fn join(&self, contender: Contender, queue_lock: String) {
-        let (is_first, (sender, stage)) = (Arc::<AtomicBool>::default(), watch::channel(Stage::Wait));
-        let entry = Entry { queue_lock: queue_lock.clone(), is_first: is_first.clone(), stage: sender };
+        let (progress, (sender, stage)) = (Arc::<Progress>::default(), watch::channel(Stage::Wait));
+        let slot = self.connections.slots.clone().try_acquire_owned().ok();
+        progress.has_slot.store(slot.is_some(), Ordering::Release);
+        let entry = Entry { queue_lock: queue_lock.clone(), progress: progress.clone(), stage: sender };
         if let Some(previous) = self.waiters.locked().insert(contender.token.to_owned(), entry) {
             previous.stage.send_replace(Stage::Leave);
         }
         let (connections, token, name) = (self.connections.clone(), contender.token.to_owned(), hex(contender.key));
-        let waiter = QueueTask { connections, token, name, queue_lock, is_first, stage };
-        self.connections.database.endpoint.process.spawn(waiter.run());
+        let waiter = QueueTask { connections, token, name, queue_lock, progress, stage };
+        self.connections.database.endpoint.process.spawn(waiter.run(slot));
     }
 
     pub(super) async fn leave(&self, token: &str) {
@@ -135,7 +153,7 @@ impl Queue {
     pub(super) async fn leave_as_holder(&self, token: &str) {
         let entry = self.waiters.locked().remove(token);
         match entry {
-            Some(entry) if entry.is_first.load(Ordering::Acquire) => {
+            Some(entry) if entry.progress.is_first.load(Ordering::Acquire) => {
                 entry.stage.send_replace(Stage::Hold);
                 let mut holders = self.holders.locked();
                 holders.retain(|_, holder| !holder.stage.is_closed());
@@ -191,7 +209,7 @@ impl Connections {
 }
 
 impl QueueTask {
-    async fn run(self) {
+    async fn run(self, slot: Option<OwnedSemaphorePermit>) {
         let given_up = async {
             if self.reaches(Stage::Hold).await {
                 sleep(LINGER).await;
@@ -200,7 +218,7 @@ impl QueueTask {
         tokio::select! {
             biased;
             () = given_up => {}
-            () = self.wait() => {}
+            () = self.wait(slot) => {}
         }
     }
 
@@ -222,16 +240,14 @@ impl QueueTask {
         }
     }
 
-    async fn wait(&self) {
+    async fn wait(&self, mut slot: Option<OwnedSemaphorePermit>) {
         let connections = &self.connections;
-        let mut slot = pin!(connections.slots.acquire());
-        let _slot = loop {
-            match self.unless_left(timeout(POLL_INTERVAL, &mut slot)).await {
-                Some(Ok(slot)) => break slot,
-                Some(Err(_)) => connections.database.wake(&self.token, 0),
-                None => return,
-            }
-        };
+        if slot.is_none() {
+            let Some(Ok(free)) = self.unless_left(connections.slots.clone().acquire_owned()).await else { return };
+            slot = Some(free);
+            self.progress.has_slot.store(true, Ordering::Release);
+        }
+        let _slot = slot;
         loop {
             // A login is finished even if the waiter leaves: servers count an aborted one against the client's address.
             if let Ok(mut connection) = connections.connection().await {
@@ -254,10 +270,10 @@ impl QueueTask {
         if self.has_left() || !self.sleep_until_first(connection).await? {
             return Ok(());
         }
-        self.is_first.store(true, Ordering::Release);
+        self.progress.is_first.store(true, Ordering::Release);
         let handoff_lock = format!("SHA2({}, 224)", hex(&self.token));
         let polled = self.poll_row(connection, &handoff_lock).await;
-        self.is_first.store(false, Ordering::Release);
+        self.progress.is_first.store(false, Ordering::Release);
         polled?;
         let mut release = format!("DO RELEASE_LOCK('{}'), RELEASE_LOCK({handoff_lock})", self.queue_lock);
         if *self.stage.borrow() == Stage::Hold {

@@ -10,7 +10,7 @@ use crate::backend::database::{
     Attempt, Contender, Database, DatabaseSession, DbResult, Driver, HolderEntry, Node, Snapshot, busy, cancellation,
     demand,
 };
-use crate::backend::reply::AcquireReply;
+use crate::backend::reply::{AcquireReply, Busy, Upkeep};
 use crate::error::backend::BackendError;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +34,7 @@ pub(crate) struct PostgreSql {
     node: Node,
     connection: Connection,
     backend_pid: i32,
+    schema_version: u64,
 }
 
 /// An argument of an SQL function.
@@ -105,8 +106,8 @@ impl DatabaseSession for PostgreSql {
             connection.override_isolation();
         }
         let backend_pid = column(settings.first(), 2)?;
-        schema::prepare(&connection, version?, database).await?;
-        Ok((PostgreSql { database: database.clone(), node, connection, backend_pid }, driver))
+        let schema_version = schema::prepare(&connection, version?, database).await?;
+        Ok((PostgreSql { database: database.clone(), node, connection, backend_pid, schema_version }, driver))
     }
 
     async fn server_id(&self) -> DbResult<Option<String>> {
@@ -147,7 +148,7 @@ impl DatabaseSession for PostgreSql {
         }))
     }
 
-    async fn acquire(&self, Attempt { contender, ttl, label, ticket }: Attempt<'_>) -> DbResult<AcquireReply> {
+    async fn acquire(&self, Attempt { contender, ttl, label, ticket, .. }: Attempt<'_>) -> DbResult<AcquireReply> {
         let Contender { key, token } = contender;
         let (demand, window) = (demand(token), self.claim_window());
         let (weight, capacity) = (number(demand.weight), number(demand.capacity));
@@ -155,7 +156,14 @@ impl DatabaseSession for PostgreSql {
         let rows = self.call("take", &args).await?;
         let [fence, ahead, assigned, retry_in] = [0, 1, 2, 3].map(|index| unsigned(rows.first(), index));
         Ok(match fence? {
-            0 => busy(ticket.and(Some(ahead?)), assigned?, Duration::from_micros(retry_in?)),
+            0 => {
+                let (was_queued, upkeep) = match self.schema_version {
+                    schema::WITH_LINES.. => (column::<Option<i64>>(rows.first(), 0)?.is_some(), Upkeep::Shared),
+                    _ => (true, Upkeep::Own),
+                };
+                let busy = busy(ticket.and(Some(ahead?)), assigned?, Duration::from_micros(retry_in?));
+                AcquireReply::Busy(Busy { was_queued, upkeep, ..busy })
+            }
             fence => AcquireReply::Granted { fence },
         })
     }

@@ -6,7 +6,9 @@ use crate::error::backend::BackendError;
 use crate::runtime::events;
 
 /// The version that `schema.sql` installs. This client works with every version.
-const CURRENT: u64 = 3;
+const CURRENT: u64 = 4;
+/// From this version on, the check of one waiter keeps all rows of its client.
+pub(super) const WITH_LINES: u64 = 4;
 /// Reads only the catalogs, which needs no permission. The second column says whether this user may upgrade.
 const VERSION: &str = "SELECT coalesce(substring(obj_description(c.oid, 'pg_class') FROM '^quorlock schema version ([0-9]{1,9})')::int8, 1), \
     pg_has_role(c.relowner, 'USAGE')::int4::int8 FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace \
@@ -24,21 +26,22 @@ pub(super) async fn version(connection: &Connection) -> DbResult<Option<Installe
     Ok(Some(Installed { version: unsigned(Some(row), 0)?, may_upgrade: unsigned(Some(row), 1)? == 1 }))
 }
 
-pub(super) async fn prepare(connection: &Connection, found: Option<Installed>, database: &Database) -> DbResult<()> {
-    if found.is_some_and(|installed| installed.version >= CURRENT || !installed.may_upgrade) {
-        return Ok(());
+/// Returns the version that is installed afterwards.
+pub(super) async fn prepare(connection: &Connection, found: Option<Installed>, database: &Database) -> DbResult<u64> {
+    if let Some(installed) = found.filter(|installed| installed.version >= CURRENT || !installed.may_upgrade) {
+        return Ok(installed.version);
     }
     let Err(error) = connection.execute_during_login(database, include_str!("schema.sql")).await else {
-        return Ok(());
+        return Ok(CURRENT);
     };
     if error.code.is_empty() {
         return Err(error);
     }
     connection.execute("ROLLBACK").await?;
     // Either another client has installed the schema meanwhile, or the upgrade failed and the older version stays in use.
-    if version(connection).await?.is_some() {
+    if let Some(installed) = version(connection).await? {
         events::debug!(cause = %error.cause, "the schema quorlock was not changed");
-        return Ok(());
+        return Ok(installed.version);
     }
     if !error.permanent {
         return Err(error);

@@ -20,7 +20,8 @@
 --     `under` the lock that must be held, `lowest` the least fence to set, `below` the fence under which holders are removed,
 --     and `tell_next` whether to notify a waiter that cannot be admitted yet.
 --   Results: `got` and `has` are a fence, `ahead` the number of earlier waiters, `number` the ticket, `ask_in` the time until the next
---     attempt, `ours` whether the token holds the lock, `who` a token, and `lasts` the remaining time.
+--     attempt, `ours` whether the token holds the lock, `who` a token, and `lasts` the remaining time. Without a grant, `got` is 0 if the
+--     waiter was queued already, and otherwise NULL.
 --
 -- The comment on quorlock.places holds the version; version 1 has no comment. Clients of all versions share the schema, so a new version
 -- must keep the name, parameters and meaning of every function. Replacing a function keeps its grants.
@@ -37,7 +38,7 @@ BEGIN
   PERFORM pg_advisory_xact_lock(hashtextextended('quorlock schema', 2));
   SELECT r.* INTO creator FROM pg_namespace n JOIN pg_roles r ON r.oid = n.nspowner WHERE n.nspname = 'quorlock';
   SELECT c.oid INTO installed FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE n.nspname = 'quorlock' AND c.relname = 'places';
-  IF substring(obj_description(installed, 'pg_class') FROM '^quorlock schema version ([0-9]+)')::integer >= 3 THEN
+  IF substring(obj_description(installed, 'pg_class') FROM '^quorlock schema version ([0-9]+)')::integer >= 4 THEN
     RAISE duplicate_object USING MESSAGE = 'the schema quorlock is up to date';
   END IF;
   PERFORM set_config('quorlock.is_new', (installed IS NULL)::text, true);
@@ -61,7 +62,7 @@ BEGIN
   CREATE INDEX ON quorlock.kept (ends);
 END $$;
 
-COMMENT ON TABLE quorlock.places IS 'quorlock schema version 3';
+COMMENT ON TABLE quorlock.places IS 'quorlock schema version 4';
 
 CREATE OR REPLACE FUNCTION quorlock.clock() RETURNS bigint LANGUAGE sql AS $$ SELECT (date_part('epoch', clock_timestamp()) * 1000000)::bigint $$;
 
@@ -100,6 +101,7 @@ DECLARE
   previous quorlock.places;  -- the last waiter that has been notified
 BEGIN
   FOR p IN SELECT * FROM places WHERE key = k AND fence IS NULL ORDER BY ticket, token LOOP
+    EXIT WHEN stuck >= 4294967296;
     CONTINUE WHEN p.room <= stuck;
     IF pg_try_advisory_xact_lock(hashtextextended(left(p.token, 32), 1)) THEN
       DELETE FROM places WHERE key = k AND token = p.token;
@@ -150,12 +152,16 @@ BEGIN
   last := me.ticket;
   IF me.token IS DISTINCT FROM t THEN
     me := (k, t, weighs, knows, coalesce(nullif(stay, 0), greatest(now, last + 1)), NULL, now, what, false);
+  ELSIF me.fence IS NULL AND stay IS NOT NULL THEN
+    -- One waiter of each client asks at least every 10 s, for all of them. Rows are forgotten after 30.
+    got := 0;
+    UPDATE places SET ends = now + 30000000
+      WHERE key = k AND fence IS NULL AND NOT called AND ends < now + 20000000 AND left(token, 32) = left(t, 32);
   END IF;
   -- In the handoff of an exclusive lock (weight 2^32), there is nobody else to wake.
   IF last IS NOT NULL AND me.fence IS NULL AND NOT (me.called AND me.weight >= 4294967296 AND fits(me)) THEN
     PERFORM wake(k, now, claim, false);
     IF NOT fits(me) THEN
-      -- A waiter asks every 10 s, and is forgotten after 30.
       IF stay IS NOT NULL THEN
         me.ends := now + 30000000;
         INSERT INTO places SELECT (me).* ON CONFLICT (key, token) DO UPDATE SET ends = me.ends, called = false;

@@ -6,7 +6,7 @@ use crate::backend::binary_key;
 use crate::backend::interface::Observer;
 use crate::backend::reply::{
     AcquireAllReply, AcquireReply, AttemptReply, Busy, Expiry, Fingerprint, Holders, JobState, LockState, NewFence,
-    Notification, Owner, Ownership, RecordReply, Waiters,
+    Notification, Owner, Ownership, RecordReply, Upkeep, Waiters,
 };
 use crate::error::backend::BackendError;
 use crate::options::MAX_DURATION;
@@ -35,6 +35,8 @@ pub(super) fn acquire(reply: Reply) -> Decoded<AcquireReply> {
             ticket,
             server_time_us: reply.integer(4),
             holder: reply.text(5).map(|hash| Fingerprint { is_foreign: hash.starts_with("foreign "), hash }),
+            was_queued: reply.integer(6).is_some(),
+            upkeep: Upkeep::Shared,
         })),
         _ => Err(BackendError::unexpected(&reply)),
     }

@@ -4,9 +4,11 @@
 //! children and applies the admission rule. Those who come later count its queue node, so it can then add its holder node without a race.
 //! Two changes could escape that count: a holder that gets a new token, and a waiter that is overtaken. Both write the lock's own node,
 //! whose version each admission checks.
+//!
+//! A waiter behind another one of the same client only creates its queue node. It lists and watches once it is that client's first.
 
 use super::layout::{CURATOR_MARKER, KAZOO_MARKER, holder_node, queue_node};
-use super::listing::{Entry, Listing};
+use super::listing::{Entry, Listing, parse_queued};
 use super::protocol::{ANY_VERSION, Acl, Kind, NO_NODE, Txn};
 use super::readers::MAX_ACL_AGE;
 use super::record::Record;
@@ -14,9 +16,9 @@ use super::registry::{ABANDONED_AFTER, Own};
 use super::session::{Session, nodes_deleted};
 use super::stamp::{BASE_LIFETIME, Stamp};
 use super::waiters::Usage;
-use crate::backend::database::{Attempt, Contender, DbResult, busy};
+use crate::backend::database::{Attempt, Contender, DbResult, busy, following};
 use crate::backend::mode::Mode;
-use crate::backend::reply::AcquireReply;
+use crate::backend::reply::{AcquireReply, Busy};
 use crate::error::backend::BackendError;
 use crate::runtime::sync::Locked;
 use futures_util::future::{try_join, try_join3};
@@ -39,6 +41,12 @@ impl Session {
         let mut own = self.own(contender).await;
         own.require_room()?;
         own.waits |= ticket.is_some();
+        if attempt.follows
+            && let Some(reply) = self.follow(attempt, &mut own).await?
+        {
+            return Ok(reply);
+        }
+        let mut was_queued = own.is_known();
         let mut next = self.first_listing(attempt, &mut own).await?;
         let mut tries = 0;
         loop {
@@ -64,7 +72,7 @@ impl Session {
                 if is_exact && listing.version.is_none() {
                     self.create_path(&listing.lock).await?;
                 }
-                next = self.join_queue(attempt, &mut own).await?;
+                (next, was_queued) = (self.join_queue(attempt, &mut own).await?, false);
                 None
             } else if let Some(retry_in) = self.watch(contender, &listing, ticket.is_some()).await? {
                 match entry {
@@ -75,7 +83,9 @@ impl Session {
                 self.waiters.locked().set_usage(key, Usage::Contended);
                 let foreign_holder = usize::from(listing.foreign_holder().is_some());
                 let rank = listing.waiters_ahead(token).count().saturating_sub(foreign_holder) as u64;
-                return Ok(busy(ticket.map(|_| rank), 0, retry_in));
+                let busy =
+                    busy(ticket.map(|_| rank), entry.map_or(0, |entry| entry.position.cast_unsigned()), retry_in);
+                return Ok(AcquireReply::Busy(Busy { was_queued, ..busy }));
             } else {
                 None
             };
@@ -88,6 +98,32 @@ impl Session {
                 return Ok(AcquireReply::Granted { fence });
             }
         }
+    }
+
+    /// Makes sure that the contender has a queue node, without listing the queue. Returns `None` if a listing is needed after all.
+    async fn follow(&self, attempt: &Attempt<'_>, own: &mut Own<'_>) -> DbResult<Option<AcquireReply>> {
+        let Contender { key, token } = attempt.contender;
+        if own.in_doubt || own.paths.contains(&holder_node(&self.layout.lock(key), token)) {
+            return Ok(None);
+        }
+        let session = match own.paths.first() {
+            Some(path) => self.get(path, false).await?.map(|(_, stat)| stat.session),
+            None if own.is_known() => return Ok(None),
+            None => None,
+        };
+        match session {
+            Some(session) if session != self.connection.session.key.id => return Ok(None),
+            Some(_) => own.keep_for(ABANDONED_AFTER),
+            None => {
+                let acl = self.queue_acl(key).await?;
+                let join = self.commit(self.with_queue_nodes(self.txn(), attempt.contender, attempt.label, &acl));
+                let Ok(applied) = Self::creating(own, join).await? else { return Ok(None) };
+                own.paths = applied.created;
+            }
+        }
+        self.waiters.locked().remove(token);
+        let position = own.paths.first().and_then(|path| parse_queued(path.rsplit('/').next()?));
+        Ok(position.map(|(_, position)| following(position.cast_unsigned(), session.is_some())))
     }
 
     /// Saves the first read if the lock's state can be guessed. A guess is returned only if it admits the contender.

@@ -48,7 +48,7 @@ pub(super) struct Listing {
 }
 
 /// Returns the token and the sequence number of a queue node.
-fn parse_queued(name: &str) -> Option<(&str, i64)> {
+pub(super) fn parse_queued(name: &str) -> Option<(&str, i64)> {
     if let Some(rest) = name.strip_prefix(QUEUED)
         && let Some((token, number)) = rest.split_once(KAZOO_MARKER).or_else(|| rest.split_once(CURATOR_MARKER))
     {

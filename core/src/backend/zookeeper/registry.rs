@@ -13,8 +13,8 @@ use std::time::Duration;
 use tokio::sync::{Notify, OwnedMutexGuard};
 use tokio::time::{Instant, timeout_at};
 
-/// How long nodes are kept that no call has asked about. A waiter asks every 6 s, and a server that delays a write this long has lost its
-/// leader.
+/// How long nodes are kept that no call has asked about, unless their waiter still sleeps. A server that delays a write this long has lost
+/// its leader.
 pub(super) const ABANDONED_AFTER: Duration = Duration::from_secs(30);
 /// The server logs the paths of all ephemeral nodes of a session in the one transaction that ends it. If that exceeds `jute.maxbuffer`, the
 /// server cannot read its own log, and fails to restart. This leaves room for the acquires in flight.

@@ -1,6 +1,7 @@
 //! Deletes expired nodes in the background: this client's own when they are due, and those that crashed clients have left.
 
 use super::layout::key_of;
+use super::registry::ABANDONED_AFTER;
 use super::session::{Session, nodes_deleted};
 use crate::backend::database::DbResult;
 use crate::runtime::events;
@@ -22,7 +23,9 @@ impl Session {
         loop {
             let deletions = self.client.registry.due().await.into_iter().map(|lock| async {
                 let mut own = lock.await;
-                if own.is_due() && self.delete_nodes(&mut own).await.is_err() {
+                if own.is_due() && self.database.setup.observer.is_waiting(own.contender().token) {
+                    own.delete_after(ABANDONED_AFTER);
+                } else if own.is_due() && self.delete_nodes(&mut own).await.is_err() {
                     own.delete_after(RETRY_AFTER);
                 }
             });

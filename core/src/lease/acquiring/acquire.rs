@@ -129,33 +129,34 @@ impl AcquireState<'_> {
     /// Waits for the lock: in the servers' queues if possible, and otherwise by repeating rounds.
     async fn wait(&mut self) -> Result<Lease> {
         let (client, deadline) = (self.client, self.wait_deadline);
-        let mut contender = client.contenders.enter(&self.keys.lock);
-        let mut subscriptions = self.subscribe(contender.is_contended());
-        if timeout_at(deadline, contender.wait_for_first_attempt()).await.is_none() {
+        let line = client.lines.enter(self.keys);
+        let mut subscriptions = self.subscribe(line.is_contended());
+        if timeout_at(deadline, line.wait_for_first_attempt()).await.is_none() {
             return Err(self.error(AttemptFailure::NoQuorum));
         }
         let mut backoff = INITIAL_BACKOFF;
         loop {
             if let Some(subscriptions) = subscriptions.take() {
+                line.start_waiting(client.backends.len());
                 // Nothing is awaited before our request goes out, so the callers behind us still arrive later.
-                contender.end_first_attempt();
+                line.end_first_attempt();
                 // Boxing keeps this large future out of acquires that never wait.
-                match Box::pin(wait_queue::wait(self, subscriptions)).await {
+                match Box::pin(wait_queue::wait(self, &line, subscriptions)).await {
                     Outcome::Acquired(lease) => return Ok(lease),
                     Outcome::Failed(reason) => return Err(self.error(reason)),
                     Outcome::CannotSubscribe => self.polling = true,
                 }
                 // One polling caller for each lock is enough.
-                if timeout_at(deadline, contender.wait_turn()).await.is_none() {
-                    return Err(self.timed_out_behind(&contender.queue));
+                if timeout_at(deadline, line.wait_turn()).await.is_none() {
+                    return Err(self.timed_out_behind(&line));
                 }
             }
             let started = client.clock.now();
             let result = self.round().await;
-            contender.end_first_attempt();
+            line.end_first_attempt();
             let mut failed = match result {
                 Ok(lease) => {
-                    contender.queue.record_reachable();
+                    line.record_round(started, false);
                     return Ok(lease);
                 }
                 Err(failed) => failed,
@@ -165,12 +166,8 @@ impl AcquireState<'_> {
                 return Err(self.give_up(failed).await);
             }
             self.last_failure = failed.reason;
-            let outage_since = if matches!(failed.reason, AttemptFailure::NoQuorum | AttemptFailure::ConfirmedTooLate) {
-                Some(contender.queue.record_outage(started))
-            } else {
-                contender.queue.record_reachable();
-                None
-            };
+            let is_outage = matches!(failed.reason, AttemptFailure::NoQuorum | AttemptFailure::ConfirmedTooLate);
+            let outage_since = line.record_round(started, is_outage);
             if failed.reason == AttemptFailure::Refused || self.outage_is_too_long(outage_since) {
                 return Err(self.give_up(failed).await);
             }
@@ -196,7 +193,7 @@ impl AcquireState<'_> {
             drop(failed);
             tokio::select! {
                 () = tokio::time::sleep_until(retry_at) => {}
-                () = contender.queue.released.notified() => {}
+                () = line.released() => {}
             }
             if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
                 return Err(self.error(self.last_failure));

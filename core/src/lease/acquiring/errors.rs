@@ -1,6 +1,6 @@
 //! The errors of a failed acquire.
 
-use super::contenders::ContenderQueue;
+use super::line::Member;
 use super::state::{AcquireState, AttemptFailure};
 use crate::error::{self, Error, ErrorKind, Outcome, summary};
 use crate::{backend::mode::Mode, runtime::events};
@@ -34,8 +34,8 @@ impl AcquireState<'_> {
     }
 
     /// Returns the error for a wait that expired while other callers in this process were polling. It reports what they found.
-    pub(super) fn timed_out_behind(&self, queue: &ContenderQueue) -> Error {
-        let (kind, reason) = match queue.found_busy() {
+    pub(super) fn timed_out_behind(&self, line: &Member) -> Error {
+        let (kind, reason) = match line.found_busy() {
             true => (ErrorKind::Busy, "another client holds it, and other callers in this process are waiting too"),
             false => (ErrorKind::Unavailable, "timed out behind other callers in this process, who got no answer"),
         };

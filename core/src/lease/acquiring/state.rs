@@ -90,11 +90,17 @@ impl<'a> AcquireState<'a> {
         self.settings.wait == Wait::For(Duration::ZERO)
     }
 
-    /// Whether to report an outage that started at `since`. A wait without a timeout tolerates one for one TTL.
+    /// Whether to report an outage that started at `since`.
     pub(super) fn outage_is_too_long(&self, since: Option<Moment>) -> bool {
+        self.outage_tolerated_until(since).is_some_and(|end| self.client.clock.now() > end)
+    }
+
+    /// A wait without a timeout tolerates an outage for one TTL.
+    pub(super) fn outage_tolerated_until(&self, since: Option<Moment>) -> Option<Moment> {
+        let since = since.filter(|_| self.wait_deadline.is_none())?;
         // A single server that has restarted lets its holders go first, so the outage counts from the restart.
         let restarted_at = if let [single] = &self.client.backends[..] { single.restarted_at() } else { Moment(0) };
-        self.wait_deadline.is_none() && since.is_some_and(|since| self.is_older_than_ttl(since.max(restarted_at)))
+        Some(since.max(restarted_at) + self.settings.ttl)
     }
 
     /// Warns once if the wait may never end, because this client holds the lock itself.

@@ -3,6 +3,7 @@
 //! Each waiter is in the servers' queues under its owner token. All waiters of a client share one channel, `PREFIXwake:UUID`. The token
 //! starts with that UUID, so a server can derive the channel from it.
 
+use super::line::Place;
 use crate::backend::keys::Keys;
 use crate::runtime::{clock::Moment, sync::Locked};
 use std::collections::HashMap;
@@ -14,29 +15,32 @@ use tokio::sync::mpsc;
 pub(in crate::lease) enum Message {
     /// The lock was handed to us for the claim window.
     Granted { fence: u64 },
-    /// We are first in the queue, and should check the lock at this time.
-    CheckAt(Moment),
-    /// Like `CheckAt`, but it never postpones a check. Databases send it without regard to when the holder expires.
+    /// We should check the lock by this time, usually because we are first in the queue.
     CheckBy(Moment),
     /// We were granted the lock, but a waiter with this ticket has come to the head of the queue.
     Inquire { ticket: i64 },
 }
 
-/// Sends a message to one waiter, with the server that it came from.
-type Sender = mpsc::UnboundedSender<(usize, Message)>;
+/// One waiter, as the backends' events find it.
+pub(in crate::lease) struct Recipient {
+    pub keys: Keys,
+    pub place: Place,
+    /// Takes a message with the server that it came from.
+    pub sender: mpsc::UnboundedSender<(usize, Message)>,
+}
 
 /// All waiters of one client in one process.
 #[derive(Default)]
 pub(in crate::lease) struct Wakeups {
     /// By owner token.
-    pub waiters: Mutex<HashMap<String, (Keys, Sender)>>,
+    pub waiters: Mutex<HashMap<String, Recipient>>,
     pub warned_of_polling: AtomicBool,
 }
 
 impl Wakeups {
-    pub(in crate::lease) fn register(self: &Arc<Wakeups>, token: &str, keys: &Keys) -> Mailbox {
+    pub(in crate::lease) fn register(self: &Arc<Wakeups>, token: &str, keys: &Keys, place: Place) -> Mailbox {
         let (sender, messages) = mpsc::unbounded_channel();
-        self.waiters.locked().insert(token.to_owned(), (keys.clone(), sender));
+        self.waiters.locked().insert(token.to_owned(), Recipient { keys: keys.clone(), place, sender });
         Mailbox { wakeups: self.clone(), token: token.to_owned(), messages }
     }
 }

@@ -159,7 +159,7 @@ impl HeldLock {
                 release_in_background(&self.client, release, plan.retry_for, |_| true);
             }
         }
-        self.client.contenders.notify_released(&self.keys.lock);
+        self.client.lines.notify_released(&self.keys.lock);
     }
 
     fn unregister(self: &Arc<Self>) {

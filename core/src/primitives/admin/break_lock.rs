@@ -113,7 +113,7 @@ async fn force_release(client: &Arc<ClientState>, keys: &Keys, fences: &NewFence
     let mut ballot = Ballot::send_each(client, send, |released| *released);
     let verdict = ballot.decide().await;
     // Wake this process's polling waiters, so that they need not wait for their next poll.
-    client.contenders.notify_released(&keys.lock);
+    client.lines.notify_released(&keys.lock);
     if verdict != Verdict::Yes {
         // The first step was applied, whatever happened to the second.
         return Err(ballot.error(client, "break", started).with_outcome(Outcome::Unknown));

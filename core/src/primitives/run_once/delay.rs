@@ -32,7 +32,7 @@ pub(super) async fn end(client: &ClientState, keys: &Keys, job: &JobKeys) -> Res
         let mut ballot = Ballot::send(client, |backend| backend.release(release, None), |_| true);
         // The process may end right after this call, and a server that misses the release stays taken for the whole delay.
         while ballot.next().await {}
-        client.contenders.notify_released(&keys.lock);
+        client.lines.notify_released(&keys.lock);
         if ballot.tally.verdict() != Verdict::Yes {
             return Err(ballot.error(client, ACTION, started));
         }

@@ -149,14 +149,15 @@ fn lost_wakeups(trace: &Trace) -> Verdict {
     Ok(())
 }
 
-/// A handoff costs each server three commands. Long waits add checks, and long holds add renewals. A split quorum needs more commands to
-/// agree on the waiter or the fence, so there the rule applies to most handoffs, and only while the clocks agree.
+/// A handoff costs each server three commands. Long holds add renewals, and each client's periodic check falls to whichever of its waiters
+/// is first. A split quorum needs more commands to agree on the waiter or the fence, so there the rule applies to most handoffs, and only
+/// while the clocks agree.
 fn handoff_cost(trace: &Trace) -> Verdict {
     let (plan, mut sent) = (trace.plan, BTreeMap::<_, Vec<_>>::new());
     for (_, run) in trace.scripts().filter(|(at, _)| trace.is_undisturbed(*at, *at)) {
         sent.entry(run.token).or_default().push(run.script);
     }
-    let mut credit = 10;
+    let (mut credit, mut next_check) = (10, BTreeMap::new());
     for record in trace
         .calls
         .values()
@@ -166,7 +167,15 @@ fn handoff_cost(trace: &Trace) -> Verdict {
         if ended - record.requested_at < 100 * MS && trace.is_undisturbed(record.requested_at, ended + plan.tolerance())
         {
             let sent = &sent[record.tokens.values().next().expect("one")];
-            let cheap = sent.len() <= 3 * plan.voters();
+            let mut cheap = sent.len() <= 3 * plan.voters();
+            if !cheap
+                && sent.len() <= 4 * plan.voters()
+                && next_check.get(&record.process).is_none_or(|at| ended >= *at)
+            {
+                // The check is due after a second, or when the holder's lock may expire.
+                next_check.insert(record.process, record.requested_at + SECOND.min(plan.ttl / 2));
+                cheap = true;
+            }
             credit += if cheap { 1 } else { -1 };
             let split = plan.voters() > 1 && (credit > 0 || plan.drift || trace.excused(Guarantee::Timing, 0, ended));
             ensure!(cheap || split, ended, "handoff cost: {:?} took {sent:?}", record.tokens);

@@ -54,12 +54,12 @@ local function notify_granted(prefix, token, fence, window_ms)
   return redis.pcall('PUBLISH', channel_of(prefix, token), 'granted ' .. token .. ' ' .. details .. ' ' .. lock_key)
 end
 
--- Adds a waiter at its ticket, or at the end if the ticket is '0'. A waiter that is already queued keeps its position. Returns the ticket,
--- or an error. try.lua has an inlined copy of this function and the next for the common case.
+-- Adds a waiter at its ticket, or at the end if the ticket is '0'. A waiter that is already queued keeps its position. Returns the ticket
+-- and whether the waiter was queued already, or an error. try.lua has an inlined copy of this function and the next for the common case.
 local function enqueue(token, ticket)
   local existing = redis.pcall('ZSCORE', queue_key, token)
   if type(existing) == 'table' then return type_error(existing, 'NOTAQUEUE', queue_key) end
-  if existing then return existing end
+  if existing then return existing, true end
   if ticket == '0' then
     local last_ticket = redis.call('ZRANGE', queue_key, '-1', '-1', 'WITHSCORES')[2]
     ticket = format_int(math.max(now_us(), tonumber(last_ticket or '0') + 1))
@@ -68,11 +68,14 @@ local function enqueue(token, ticket)
   return ticket
 end
 
--- Extends the queue's TTL and returns the reply for a queued waiter: {0, free_in_ms, rank, ticket, the server's time}. The queue does not
--- expire while it is in use, because every waiter checks the lock soon after its known expiry, or every 10 s if none is known.
-local function queued_reply(token, ticket, free_in_ms)
+-- Extends the queue's TTL and returns the reply for a queued waiter: {0, free_in_ms, rank, ticket, the server's time}, followed by
+-- {nil, 1} if it was queued already. The queue does not expire while it is in use, because one waiter of each client checks the lock soon
+-- after its known expiry, or every 10 s if none is known.
+local function queued_reply(token, ticket, free_in_ms, was_queued)
   local queue_ttl_ms = (free_in_ms < 0 and 10000 or free_in_ms) + 5000
   if redis.call('PTTL', queue_key) < queue_ttl_ms then redis.call('PEXPIRE', queue_key, format_int(queue_ttl_ms)) end
-  return {0, free_in_ms, redis.call('ZRANK', queue_key, token) or -1, tonumber(ticket), now_us()}
+  local reply = {0, free_in_ms, redis.call('ZRANK', queue_key, token) or -1, tonumber(ticket), now_us()}
+  if was_queued then reply[6], reply[7] = false, 1 end
+  return reply
 end
 

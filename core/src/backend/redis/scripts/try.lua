@@ -1,8 +1,8 @@
 -- Acquires the lock if it is free and no live waiter is ahead. Otherwise, with if_busy = 1, queues the token at `ticket`, or at the end
 -- if that is 0. Replies {1, fence}, or {0, the lock's PTTL, rank in the queue or -1, ticket, the server's time}. The first fast path
 -- replies with the fence alone, which is cheaper than an array. The arguments after the third are optional.
--- With inquire = 1 (a quorum), the holder is notified when a waiter enters at the head of the queue, and the busy reply ends with a
--- fingerprint of the holder's token.
+-- With inquire = 1 (a quorum), the holder is notified when a waiter enters at the head of the queue, and the sixth element of the busy
+-- reply is a fingerprint of the holder's token. A seventh element means that the token was queued already.
 local lock_key, fence_key, label_key, queue_key = unpack(KEYS)
 local token, ttl_ms, fence_ttl_ms, label, if_busy, ticket, window_ms, prefix, inquire, proposal_us, quorum_us = unpack(ARGV)
 
@@ -91,10 +91,10 @@ if if_busy ~= '1' then
   if head then hand_over(prefix, window_ms) end
   return with_fingerprint({0, redis.call('PTTL', lock_key), -1, 0, now_us()})
 end
-ticket = enqueue(token, ticket)
+local ticket, was_queued = enqueue(token, ticket)
 if type(ticket) == 'table' then return ticket end
 if head then hand_over(prefix, window_ms) end
 if inquire == '1' and owner and redis.call('ZRANK', queue_key, token) == 0 then
   redis.pcall('PUBLISH', channel_of(prefix, owner), 'inquire ' .. owner .. ' ' .. ticket .. ' ' .. lock_key)
 end
-return with_fingerprint(queued_reply(token, ticket, redis.call('PTTL', lock_key)))
+return with_fingerprint(queued_reply(token, ticket, redis.call('PTTL', lock_key), was_queued))

@@ -157,7 +157,11 @@ impl QueuedAcquire<'_> {
         match ownership {
             Ownership::Confirmed if fence < self.fence_limit => entry.state = State::Claimed(fence),
             Ownership::Confirmed => entry.state = State::Ahead,
-            Ownership::NotHeld => (entry.state, entry.next_check) = (State::Absent, Instant::now()),
+            Ownership::NotHeld => {
+                (entry.state, entry.next_check) = (State::Absent, Some(Instant::now()));
+                // The server may have taken this client for dead, and removed all its entries.
+                self.line.check_now(server);
+            }
             Ownership::OtherFence(larger) => self.on_granted(server, larger),
             Ownership::FenceTooHigh => {
                 warn_of_clock_skew(&*self.client.backends[server], fence);
@@ -176,6 +180,6 @@ impl QueuedAcquire<'_> {
     pub(super) fn on_granted(&mut self, server: usize, fence: u64) {
         let entry = &mut self.entries[server];
         entry.state = if fence < self.fence_limit { State::Granted(fence) } else { State::Ahead };
-        entry.next_check = Instant::now() + self.client.settings.claim_window;
+        entry.next_check = Some(Instant::now() + self.client.settings.claim_window);
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::backend::subscriptions::{Subscription, SubscriptionState};
 use crate::error::backend::BackendError;
-use crate::lease::acquiring::wakeups::Message;
+use crate::lease::acquiring::{line::Standing, wakeups::Message};
 use crate::quorum::retry::INITIAL_BACKOFF;
 use crate::runtime::clock::Moment;
 use std::time::Duration;
@@ -38,8 +38,8 @@ pub(super) struct QueueEntry {
     pub sent_on: Option<u64>,
     /// The connection on which our queue entry was last restored.
     pub requeued_on: Option<u64>,
-    /// When to send the next acquire.
-    pub next_check: Instant,
+    /// When to send the next acquire, unless the line needs one earlier.
+    pub next_check: Option<Instant>,
     /// Whether the server has asked for that acquire now.
     pub is_woken: bool,
     pub backoff: Duration,
@@ -63,7 +63,7 @@ impl QueueEntry {
             was_busy: false,
             sent_on: None,
             requeued_on: None,
-            next_check: first_check,
+            next_check: Some(first_check),
             is_woken: false,
             backoff: INITIAL_BACKOFF,
             in_flight: None,
@@ -72,6 +72,40 @@ impl QueueEntry {
             sent_at: now,
             needs_release: false,
             last_result: None,
+        }
+    }
+
+    /// The connection on which we are subscribed.
+    pub(super) fn connection(&self) -> Option<u64> {
+        if let SubscriptionState::Confirmed(id) = self.subscription.state() { Some(id) } else { None }
+    }
+
+    pub(super) fn has_grant(&self) -> bool {
+        !matches!(self.state, State::Absent | State::Queued)
+    }
+
+    /// When to send the next acquire, on the same connection.
+    pub(super) fn next_check(&self, line: &Standing, now: Instant) -> Option<Instant> {
+        let is_cut_off = matches!(line.last_result, Some(Err(_))) || self.connection().is_none();
+        match self.state {
+            _ if !self.can_send() => None,
+            // The first waiter retries for the whole line.
+            State::Absent | State::Queued if is_cut_off && !line.is_first => None,
+            State::Queued if !line.has_entry => Some(now),
+            State::Queued => self.next_check.into_iter().chain(line.check_at).min(),
+            _ => self.next_check,
+        }
+    }
+
+    /// Takes over the result of the line's last request, unless our own says more.
+    pub(super) fn share_result(&mut self, result: Result<(), BackendError>) {
+        if self.in_flight.is_some() || self.has_grant() || self.failed_permanently() {
+            return;
+        }
+        let cannot_ask = !self.needs_release && self.connection().is_none();
+        if result.is_err() || self.state == State::Queued || cannot_ask {
+            self.was_busy |= result.is_ok();
+            self.last_result = Some(result);
         }
     }
 

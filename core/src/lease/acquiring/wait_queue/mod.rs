@@ -5,22 +5,25 @@
 //! whose channel has no subscriber is dead, and is skipped. A waiter that has been granted a majority *claims* those servers for the full
 //! TTL, with one fence for all. The claim is needed because validity can only count from a request that the holder itself has sent.
 //!
-//! **Notifications can be lost**, for example with a waiter that dies. So each waiter also checks the lock when it is known to expire, and
-//! at least every 5 s, plus a stagger of up to 1 s. After a reconnect it subscribes and asks again with the same ticket, which keeps its
-//! position. A wait that ends leaves the queue with a release, which also passes on any grant. A handoff costs each server at most three
-//! commands, however many wait.
+//! **Notifications can be lost**, for example with a waiter that dies. So the first waiter of each [line](super::line) also checks the lock
+//! when it is known to expire, and at least every 5 s, plus a stagger of up to 1 s. After a reconnect, every waiter asks again with the
+//! same ticket, which keeps its position. A wait that ends leaves the queue with a release, which also passes on any grant. A waiter costs
+//! each server three commands, however many wait: to join, to claim and to release.
 
 mod claims;
 mod entry;
 mod position;
 mod queued_acquire;
 
+use super::line::Member;
 use super::state::{AcquireState, AttemptFailure};
+use crate::backend::subscriptions::Subscription;
 use crate::lease::handle::Lease;
-use crate::{backend::subscriptions::Subscription, quorum::retry::expired};
+use crate::quorum::retry::{INITIAL_BACKOFF, expired};
 use claims::Step;
 use futures_util::future::select_all;
 use queued_acquire::QueuedAcquire;
+use tokio::time::Instant;
 
 /// How a wait ended.
 pub(super) enum Outcome {
@@ -31,10 +34,15 @@ pub(super) enum Outcome {
 }
 
 /// Waits until the lock is handed off to us, or the wait expires. `subscriptions` has one element for each server.
-pub(super) async fn wait(acquire: &mut AcquireState<'_>, subscriptions: Vec<Subscription>) -> Outcome {
-    let mut waiter = QueuedAcquire::new(acquire, subscriptions, acquire.ticket);
+pub(super) async fn wait(
+    acquire: &mut AcquireState<'_>,
+    line: &Member<'_>,
+    subscriptions: Vec<Subscription>,
+) -> Outcome {
+    let mut waiter = QueuedAcquire::new(acquire, line, subscriptions, acquire.ticket);
     let reason = loop {
         acquire.saw_holder = acquire.saw_holder || waiter.rivals.has_holder();
+        waiter.update_line();
         match waiter.step() {
             Step::Pending => {}
             Step::Acquired(claim) => return Outcome::Acquired(waiter.into_lease(acquire.name, claim)),
@@ -52,24 +60,28 @@ pub(super) async fn wait(acquire: &mut AcquireState<'_>, subscriptions: Vec<Subs
             break AttemptFailure::NoQuorum;
         }
         // This comes after the step, so that a waiter that has the lock starts no further acquire.
-        if waiter.send_due_acquires() {
+        let (sent, next_check) = waiter.send_due_acquires();
+        if sent {
             acquire.count_attempt();
         }
         acquire.warn_of_own_lease();
-        let next_check = waiter.next_check();
+        let give_up_at = acquire.outage_tolerated_until(waiter.outage_since);
+        let give_up_at = give_up_at.map(|at| Instant::now() + at.since(acquire.client.clock.now()) + INITIAL_BACKOFF);
         let subscription_changed = async {
             select_all(waiter.entries.iter().map(|entry| Box::pin(entry.subscription.changed()))).await;
         };
         tokio::select! {
             biased;
             () = expired(acquire.wait_deadline) => {
+                waiter.update_line();
                 waiter.time_out_late_requests();
                 break waiter.timeout_reason(acquire.last_failure);
             }
             Some((server, (request, result))) = waiter.in_flight.next() => waiter.on_result(server, request, result),
             (server, message) = waiter.mailbox.recv() => waiter.on_message(server, message),
             () = subscription_changed => {}
-            () = tokio::time::sleep_until(next_check) => {}
+            () = line.changed() => {}
+            () = expired(next_check.into_iter().chain(give_up_at).min()) => {}
         }
     };
     waiter.record_causes(acquire);

@@ -4,16 +4,16 @@ use super::entry::{Request, State};
 use super::queued_acquire::{QueuedAcquire, Reply, ReplyResult};
 use crate::backend::reply::{AcquireReply, Busy, Expiry};
 use crate::backend::request::{Acquire, IfBusy};
-use crate::backend::{mode::Mode, subscriptions::SubscriptionState};
+use crate::backend::subscriptions::SubscriptionState;
 use crate::lease::acquiring::wakeups::Message;
 use crate::quorum::retry::{INITIAL_BACKOFF, MAX_BACKOFF};
 use futures_util::TryFutureExt;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How often the first waiter checks the lock, which can disappear without a notification. Each further waiter sleeps this much longer.
+/// How often the head of the queue checks the lock, which can disappear without a notification. Each rank behind it adds this much.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The longest sleep of any waiter before its stagger, because all those ahead of it may be frozen.
+/// The longest sleep of a line before its stagger, because all waiters ahead of it may be frozen.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The time between the checks of neighbouring waiters when a lock expires, up to the rank `MAX_STAGGERED`.
 const STAGGER: Duration = Duration::from_millis(50);
@@ -22,9 +22,21 @@ const MAX_STAGGERED: u32 = 20;
 const REQUEUE_TTL: Duration = Duration::from_secs(5);
 
 impl QueuedAcquire<'_> {
-    /// Sends an acquire to each server whose check is due, or that is newly subscribed on its connection. Returns whether it sent any.
-    pub(super) fn send_due_acquires(&mut self) -> bool {
-        let (client, now, mut sent) = (self.client, Instant::now(), false);
+    /// Leaves the checks to the next waiter where we have a grant, and takes over what the line knows about the other servers.
+    pub(super) fn update_line(&mut self) {
+        for (server, entry) in self.entries.iter_mut().enumerate() {
+            if entry.has_grant() {
+                self.line.forget_entry(server);
+            } else if let Some(result) = self.line.standing(server).last_result {
+                entry.share_result(result);
+            }
+        }
+    }
+
+    /// Sends an acquire to each server whose check is due, or that is newly subscribed on its connection. Returns whether it sent any,
+    /// and when the next one is due.
+    pub(super) fn send_due_acquires(&mut self) -> (bool, Option<Instant>) {
+        let (client, now, mut sent, mut next) = (self.client, Instant::now(), false, None);
         // A server of a quorum grants only the claim window, because a rival may have the other servers.
         let ttl = if self.entries.len() == 1 { self.server_ttl } else { client.settings.claim_window };
         for (server, backend) in client.backends.iter().enumerate() {
@@ -34,7 +46,12 @@ impl QueuedAcquire<'_> {
             }
             let connection =
                 if let SubscriptionState::Confirmed(id) = entry.subscription.observe() { Some(id) } else { None };
-            if !entry.can_send() || (now < entry.next_check && (connection.is_none() || connection == entry.sent_on)) {
+            let check_at = entry.next_check(&self.line.standing(server), now);
+            if entry.can_send() && connection.is_some() && connection != entry.sent_on {
+                // Every waiter asks on a new connection.
+                self.line.forget_entry(server);
+            } else if check_at.is_none_or(|at| now < at) {
+                next = next.into_iter().chain(check_at).min();
                 continue;
             }
             sent = true;
@@ -57,17 +74,13 @@ impl QueuedAcquire<'_> {
             });
             self.send(server, Request::Acquire, response.map_ok(|reply| Reply::Position(reply, false)));
         }
-        sent
-    }
-
-    pub(super) fn next_check(&self) -> Instant {
-        let checks = self.entries.iter().filter(|entry| entry.can_send()).map(|entry| entry.next_check);
-        checks.min().unwrap_or_else(|| Instant::now() + CHECK_INTERVAL)
+        (sent, next)
     }
 
     pub(super) fn on_result(&mut self, server: usize, request: Request, result: ReplyResult) {
         let entry = &mut self.entries[server];
         entry.in_flight = None;
+        self.line.record_result(server, result.as_ref().err());
         if result.is_ok() {
             (entry.last_result, entry.backoff) = (Some(Ok(())), INITIAL_BACKOFF);
         }
@@ -94,7 +107,7 @@ impl QueuedAcquire<'_> {
                 }
                 let entry = &mut self.entries[server];
                 entry.state = State::Absent;
-                entry.next_check = Instant::now() + self.client.rng.jitter(entry.backoff);
+                entry.next_check = Some(Instant::now() + self.client.rng.jitter(entry.backoff));
                 entry.backoff = (entry.backoff * 2).min(MAX_BACKOFF);
                 entry.last_result = Some(Err(error));
             }
@@ -146,7 +159,11 @@ impl QueuedAcquire<'_> {
             // The reported TTL is rounded, so the key may outlive it by a millisecond.
             Expiry::In(left) => left + INITIAL_BACKOFF,
         };
-        entry.next_check = Instant::now() + delay.min(max_delay) + STAGGER * rank.min(MAX_STAGGERED);
+        let check_at = Instant::now() + delay.min(max_delay) + STAGGER * rank.min(MAX_STAGGERED);
+        entry.next_check = (!queued).then_some(check_at);
+        if queued {
+            self.line.record_entry(server, busy, check_at);
+        }
     }
 
     pub(super) fn on_message(&mut self, server: usize, message: Message) {
@@ -156,15 +173,13 @@ impl QueuedAcquire<'_> {
             _ if entry.in_flight.is_some() => entry.deferred.push(message),
             Message::Granted { fence } if matches!(entry.state, State::Claimed(claimed) if claimed >= fence) => {}
             Message::Granted { fence } => self.on_granted(server, fence),
-            Message::CheckAt(at) | Message::CheckBy(at) if entry.state == State::Queued => {
+            Message::CheckBy(at) if entry.state == State::Queued => {
                 let delay = at.since(client.clock.now());
                 // A delay of zero gets no margin, because it is how a database signals our turn.
                 entry.is_woken |= delay.is_zero();
                 let delay = if delay.is_zero() { delay } else { delay + INITIAL_BACKOFF };
                 let at = Instant::now() + delay.min(interval);
-                // Every holder that leaves a shared lock sends this. If it postponed our check, the server would consider us frozen.
-                let may_postpone = self.keys.mode == Mode::Exclusive && matches!(message, Message::CheckAt(_));
-                entry.next_check = if may_postpone { at } else { at.min(entry.next_check) };
+                entry.next_check = Some(entry.next_check.map_or(at, |earlier| earlier.min(at)));
             }
             Message::Inquire { ticket } if ticket <= self.ticket => entry.inquired = true,
             _ => {}

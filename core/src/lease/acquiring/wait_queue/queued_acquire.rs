@@ -4,6 +4,7 @@ use super::entry::{QueueEntry, Request, State};
 use crate::backend::reply::{AcquireReply, Ownership};
 use crate::backend::subscriptions::{Subscription, SubscriptionState};
 use crate::backend::{keys::Keys, token, vote::Vote};
+use crate::lease::acquiring::line::Member;
 use crate::lease::acquiring::rivals::Rivals;
 use crate::lease::acquiring::round::{FENCE_AHEAD, RESTARTED};
 use crate::lease::acquiring::state::{AcquireState, AttemptFailure};
@@ -43,6 +44,7 @@ pub(super) struct QueuedAcquire<'a> {
     pub client: &'a Arc<ClientState>,
     pub keys: &'a Keys,
     pub settings: &'a LockSettings,
+    pub line: &'a Member<'a>,
     pub server_ttl: Duration,
     pub token: String,
     pub mailbox: Mailbox,
@@ -61,7 +63,12 @@ pub(super) struct QueuedAcquire<'a> {
 }
 
 impl<'a> QueuedAcquire<'a> {
-    pub(super) fn new(acquire: &AcquireState<'a>, subscriptions: Vec<Subscription>, ticket: i64) -> Self {
+    pub(super) fn new(
+        acquire: &AcquireState<'a>,
+        line: &'a Member<'a>,
+        subscriptions: Vec<Subscription>,
+        ticket: i64,
+    ) -> Self {
         let AcquireState { client, keys, settings, .. } = *acquire;
         let token = token::generate(&*client.rng, &client.uuid, keys);
         let now = Instant::now();
@@ -73,8 +80,9 @@ impl<'a> QueuedAcquire<'a> {
             client,
             keys,
             settings,
+            line,
             server_ttl: settings.server_ttl(client.settings.drift),
-            mailbox: client.wakeups.register(&token, keys),
+            mailbox: client.wakeups.register(&token, keys, line.place().clone()),
             token,
             ticket,
             entries: entries.collect(),
@@ -90,7 +98,7 @@ impl<'a> QueuedAcquire<'a> {
     /// Keeps the position in the queue under a fresh token, and rolls back the old one.
     pub(super) fn with_fresh_token(self, acquire: &AcquireState<'a>) -> Self {
         let subscriptions = self.client.backends.iter().map(|backend| backend.subscribe(&self.keys.lock)).collect();
-        let mut waiter = QueuedAcquire::new(acquire, subscriptions, self.ticket);
+        let mut waiter = QueuedAcquire::new(acquire, self.line, subscriptions, self.ticket);
         waiter.outage_since = self.outage_since;
         waiter
     }
@@ -120,10 +128,15 @@ impl<'a> QueuedAcquire<'a> {
         }
     }
 
-    /// Returns why the wait expired without a lease. The failure from `before` the wait stands for servers that have not replied since.
+    /// Returns why the wait expired without a lease. For a server that has not replied, the line's entries there stand in, or else
+    /// the failure from `before` the wait. In a crowd, our own request may not even have been sent.
     pub(super) fn timeout_reason(&self, before: AttemptFailure) -> AttemptFailure {
         let (was_busy, need) = (matches!(before, AttemptFailure::Busy { .. }), votes::majority(self.entries.len()));
         let granted = |entry: &QueueEntry| matches!(entry.state, State::Granted(_) | State::Claimed(_));
+        let is_busy = |&server: &usize| match &self.entries[server].last_result {
+            Some(result) => result.is_ok(),
+            None => was_busy || self.line.place().follows(server),
+        };
         let failed = |entry: &QueueEntry| matches!(entry.last_result, Some(Err(_)));
         if self.count(|entry| granted(entry) || failed(entry)) == self.entries.len()
             && !self.elected(self.client.clock.now(), granted)
@@ -134,7 +147,7 @@ impl<'a> QueuedAcquire<'a> {
         {
             // Nobody else had the lock, but the wait expired before the claim was confirmed.
             AttemptFailure::ConfirmedTooLate
-        } else if self.count(|entry| entry.last_result.as_ref().map_or(was_busy, Result::is_ok)) >= need {
+        } else if (0..self.entries.len()).filter(is_busy).count() >= need {
             AttemptFailure::Busy { free_in: None }
         } else {
             AttemptFailure::NoQuorum
@@ -205,6 +218,7 @@ impl<'a> QueuedAcquire<'a> {
 
 impl Drop for QueuedAcquire<'_> {
     fn drop(&mut self) {
+        (0..self.entries.len()).for_each(|server| self.line.forget_entry(server));
         roll_back(self.client, self.keys, &self.token, self.server_ttl, |i| self.entries[i].needs_release);
     }
 }

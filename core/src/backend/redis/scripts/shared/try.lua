@@ -25,7 +25,7 @@ if not is_granted and (blocker or not has_room(token)) then
     if if_busy == '2' and mode_of(token) == 'w' then block_readers() end
     return with_fingerprint({0, next_expiry_ms(), -1, 0, now_us()})
   end
-  ticket = enqueue(token, ticket)
+  local ticket, was_queued = enqueue(token, ticket)
   if type(ticket) == 'table' then return ticket end
   -- Comparing with any one other waiter is enough to detect that the waiters disagree about the capacity.
   local _, capacity = permits_of(token)
@@ -47,7 +47,8 @@ if not is_granted and (blocker or not has_room(token)) then
       end
     end
     -- If only the first waiter blocks the token, check again within 5 s, because that waiter may be stalled.
-    return with_fingerprint(queued_reply(token, ticket, has_room(token) and math.min(next_expiry_ms(), 5000) or next_expiry_ms()))
+    local check_in_ms = has_room(token) and math.min(next_expiry_ms(), 5000) or next_expiry_ms()
+    return with_fingerprint(queued_reply(token, ticket, check_in_ms, was_queued))
   end
 end
 
