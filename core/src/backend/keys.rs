@@ -24,10 +24,19 @@ pub(crate) struct KeyNames {
     pub lock: String,
     pub fence: String,
     pub label: String,
-    pub queue: String,
+    /// The record of an unclaimed handoff. It starts with the queue's key.
+    pub handoff: String,
     pub mode: Mode,
     /// With `exact_keys`, the fence, lock and queue keys that this name has without the option.
     pub default_keys: Option<[String; 3]>,
+}
+
+const HANDOFF_SUFFIX: &str = ":fence";
+
+impl KeyNames {
+    pub(crate) fn queue(&self) -> &str {
+        &self.handoff[..self.handoff.len() - HANDOFF_SUFFIX.len()]
+    }
 }
 
 /// The suffixes of the side keys, which are stored next to a lock's own key.
@@ -115,7 +124,7 @@ pub(crate) fn name_from_key<'a>(key: &'a str, settings: &ClientSettings) -> Opti
 
 impl Keys {
     pub(crate) fn all(&self) -> [&str; 4] {
-        [&self.lock, &self.fence, &self.label, &self.queue]
+        [&self.lock, &self.fence, &self.label, self.queue()]
     }
 
     fn exclusive(name: &str, settings: &ClientSettings) -> Keys {
@@ -124,8 +133,9 @@ impl Keys {
 
     fn new(base: String, exact: Option<&str>, mode: Mode) -> Keys {
         let key_names = |base: String| {
-            let [fence, label, queue] = [":fence", ":label", ":queue"].map(|suffix| [base.as_str(), suffix].concat());
-            KeyNames { lock: base, fence, label, queue, mode, default_keys: None }
+            let [fence, label] = [":fence", ":label"].map(|suffix| [base.as_str(), suffix].concat());
+            let handoff = [base.as_str(), ":queue", HANDOFF_SUFFIX].concat();
+            KeyNames { lock: base, fence, label, handoff, mode, default_keys: None }
         };
         let default = key_names(base);
         let Some(name) = exact.filter(|name| *name != default.lock) else { return Keys(Arc::new(default)) };
@@ -134,7 +144,7 @@ impl Keys {
         let own =
             key_names([default.lock.as_str(), if hash_tag(name).is_some() { ":label" } else { ":fence" }].concat());
         let is_only_a_tag = hash_tag(name).is_some_and(|tag| tag.len() + 2 == name.len());
-        let queue = if is_only_a_tag { own.queue.clone() } else { default.queue };
+        let queue = if is_only_a_tag { own.queue() } else { default.queue() }.to_owned();
         Keys(Arc::new(KeyNames {
             lock: name.to_owned(),
             default_keys: Some([default.fence, default.lock, queue]),

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 /// Returns the key that stores this lock's delay. Its suffix is reserved, so no lock name can collide with it.
 pub(super) fn key(keys: &Keys) -> String {
-    format!("{}:label", keys.queue)
+    format!("{}:label", keys.queue())
 }
 
 /// The token that holds a lock after the break with this fence.

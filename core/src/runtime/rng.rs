@@ -18,7 +18,8 @@ pub(crate) trait Rng: Send + Sync {
     fn uuid(&self) -> uuid::Uuid {
         let mut bytes = [0; 16];
         self.fill(&mut bytes);
-        uuid::Builder::from_random_bytes(bytes).into_uuid()
+        // Earlier releases use version 4. This tells the scripts that the client's claim deletes the record of its handoff.
+        uuid::Builder::from_custom_bytes(bytes).into_uuid()
     }
 
     /// Returns between half and all of `delay`, so that clients that back off together do not retry together.

@@ -18,9 +18,9 @@ fn assert_waiter_polls(server: &Server, proxy: &Proxy) {
     let mut monitor = server.monitor();
     std::thread::scope(|threads| {
         let waiting = threads.spawn(|| waiter.lock("a").wait(ms(30_000)).acquire().unwrap());
-        // The fifth argument after the four keys is 2 when a client polls.
+        // The fifth argument after the five keys is 2 when a client polls.
         eventually("the waiter polls", || {
-            monitor.commands().iter().any(|seen| seen.args.get(11).is_some_and(|arg| arg == "2"))
+            monitor.commands().iter().any(|seen| seen.args.get(12).is_some_and(|arg| arg == "2"))
         });
         assert!(!monitor.commands().iter().any(|seen| seen.args[0] == "ZADD"), "it has entered the queue");
         assert!(lease.release().unwrap());

@@ -79,8 +79,8 @@ fn a_later_holder_restores_its_lock_before_a_repeated_release_wakes_a_waiter() {
         restart_from_snapshot(&server);
         let mut monitor = server.monitor();
         eventually("the lock is restored", || server.get("lock:{a}") == owner);
-        // With default options, a release has four keys and the token.
-        let is_release = |args: &[String]| args.len() == 8 && args[0].starts_with("EVAL") && args[2] == "4";
+        // With default options, a release has five keys and the token.
+        let is_release = |args: &[String]| args.len() == 9 && args[0].starts_with("EVAL") && args[2] == "5";
         eventually("the release is repeated", || monitor.commands().iter().any(|seen| is_release(&seen.args)));
         held.confirm().unwrap();
         assert!(!waited.is_finished());

@@ -67,14 +67,23 @@ COMMENT ON TABLE quorlock.places IS 'quorlock schema version 4';
 CREATE OR REPLACE FUNCTION quorlock.clock() RETURNS bigint LANGUAGE sql AS $$ SELECT (date_part('epoch', clock_timestamp()) * 1000000)::bigint $$;
 
 -- Serializes the operations on a key until the commit, deletes its expired holders and waiters, and returns the time.
+-- If a waiter has not reacted to its notification, all waiters of its client are deleted. The client is told, in case it was only paused.
 CREATE OR REPLACE FUNCTION quorlock.enter(k bytea, OUT now bigint) LANGUAGE plpgsql AS $$
+DECLARE
+  expired quorlock.places;
+  earliest text;
 BEGIN
   IF current_setting('transaction_isolation') <> 'read committed' THEN
     RAISE feature_not_supported USING MESSAGE = 'quorlock needs the isolation READ COMMITTED';
   END IF;
   PERFORM pg_advisory_xact_lock(hashtextextended(encode(k, 'hex'), 0));
   now := clock();  -- only now: the line above may have waited
-  DELETE FROM places WHERE key = k AND ends <= now;
+  FOR expired IN DELETE FROM places WHERE key = k AND ends <= now RETURNING * LOOP
+    CONTINUE WHEN expired.fence IS NOT NULL OR NOT expired.called;
+    WITH passed AS (DELETE FROM places WHERE key = k AND fence IS NULL AND left(token, 32) = left(expired.token, 32) RETURNING token, ticket)
+      SELECT token INTO earliest FROM passed ORDER BY ticket LIMIT 1;
+    IF FOUND THEN PERFORM pg_notify('quorlock_' || left(earliest, 32), earliest || ' 0'); END IF;
+  END LOOP;
 END $$;
 
 -- Sets whether the commit waits for the disk. A crash may safely lose a release or a queue entry, but not a grant.
@@ -93,16 +102,23 @@ BEGIN
 END $$;
 
 -- Notifies each waiter that can be admitted, which then has the time `claim` to acquire, and tells the next one to check after that time.
--- Deletes the waiters whose client no longer listens.
+-- If both belong to one client, which may be dead, it tells a waiter of another too. Deletes the waiters whose client no longer listens.
 CREATE OR REPLACE FUNCTION quorlock.wake(k bytea, now bigint, claim bigint, tell_next boolean) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
   p quorlock.places;
   stuck bigint := 0;
   previous quorlock.places;  -- the last waiter that has been notified
+  suspect text;  -- its client, while no other one has been told
 BEGIN
   FOR p IN SELECT * FROM places WHERE key = k AND fence IS NULL ORDER BY ticket, token LOOP
-    EXIT WHEN stuck >= 4294967296;
-    CONTINUE WHEN p.room <= stuck;
+    IF p.room <= stuck THEN
+      IF left(p.token, 32) <> suspect THEN
+        PERFORM pg_notify('quorlock_' || left(p.token, 32), p.token || ' ' || claim / 1000);
+        suspect := NULL;
+      END IF;
+      EXIT WHEN stuck >= 4294967296 AND suspect IS NULL;
+      CONTINUE;
+    END IF;
     IF pg_try_advisory_xact_lock(hashtextextended(left(p.token, 32), 1)) THEN
       DELETE FROM places WHERE key = k AND token = p.token;
     ELSIF p.called THEN
@@ -116,6 +132,7 @@ BEGIN
     ELSE
       stuck := p.room;
       IF tell_next THEN PERFORM pg_notify('quorlock_' || left(p.token, 32), p.token || ' ' || claim / 1000); END IF;
+      IF tell_next AND left(p.token, 32) = left(previous.token, 32) THEN suspect := left(p.token, 32); END IF;
     END IF;
   END LOOP;
 END $$;

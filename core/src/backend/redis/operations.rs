@@ -49,14 +49,14 @@ fn first_keys(keys: &Keys, count: usize) -> impl Iterator<Item = &str> + Clone {
     [&keys.lock, &keys.fence, &keys.label].into_iter().take(count).map(String::as_str)
 }
 
-/// The keys that a claim or a restore writes.
-fn holder_keys<'a>(Grant { keys, label, .. }: Grant<'a>) -> impl Iterator<Item = &'a str> + Clone {
-    first_keys(keys, if keys.mode == Mode::Exclusive && label.is_empty() { 2 } else { 3 })
+/// The keys of a script that may hand the lock off. A shared lock needs no key to record that.
+fn handoff_keys(keys: &Keys) -> impl Iterator<Item = &str> + Clone {
+    keys.all().into_iter().chain((keys.mode == Mode::Exclusive).then_some(&*keys.handoff))
 }
 
-fn claim(grant @ Grant { keys, token, fence, label }: Grant<'_>, ttl: Duration) -> Call {
-    let call = fenced(by_mode(keys, &lua::CLAIM, &lua::SHARED_CLAIM), keys, holder_keys(grant));
-    call.with((token, ttl.as_millis(), fence, label))
+/// The keys that a restore writes.
+fn holder_keys<'a>(Grant { keys, label, .. }: Grant<'a>) -> impl Iterator<Item = &'a str> + Clone {
+    first_keys(keys, if keys.mode == Mode::Exclusive && label.is_empty() { 2 } else { 3 })
 }
 
 /// What `handoff_defaults.lua` assumes for [`Redis::handoff`].
@@ -74,7 +74,7 @@ impl Redis {
     }
 
     pub(super) fn release_call(&self, Release { keys, token, delay }: Release<'_>) -> Call {
-        let call = fenced(by_mode(keys, &lua::RELEASE, &lua::SHARED_RELEASE), keys, keys.all()).with(token);
+        let call = fenced(by_mode(keys, &lua::RELEASE, &lua::SHARED_RELEASE), keys, handoff_keys(keys)).with(token);
         if self.has_defaults() && delay.is_zero() {
             return call;
         }
@@ -91,7 +91,7 @@ impl Backend for Redis {
             IfBusy::Poll => (2, 0),
         };
         let [ttl_ms, fence_ttl_ms] = [ttl, ttl + self.setup.settings.keep_fence].map(|ttl| ttl.as_millis() as u64);
-        let call = fenced(by_mode(keys, &lua::TRY, &lua::SHARED_TRY), keys, keys.all());
+        let call = fenced(by_mode(keys, &lua::TRY, &lua::SHARED_TRY), keys, handoff_keys(keys));
         let call = call.with((token, ttl_ms, fence_ttl_ms));
         let mut call = if !self.has_defaults() || proposal_us != 0 {
             // Only on a quorum can the lock have gone to a later ticket than the one that arrives.
@@ -110,7 +110,13 @@ impl Backend for Redis {
     }
 
     fn claim(&self, grant: Grant<'_>, ttl: Duration, as_acquire: Option<Duration>) -> Response<Ownership> {
-        let mut call = claim(grant, ttl);
+        let Grant { keys, token, fence, label } = grant;
+        let is_exclusive = keys.mode == Mode::Exclusive;
+        let written =
+            [is_exclusive.then_some(&*keys.handoff), (!is_exclusive || !label.is_empty()).then_some(&*keys.label)];
+        let written = first_keys(keys, 2).chain(written.into_iter().flatten());
+        let call = fenced(by_mode(keys, &lua::CLAIM, &lua::SHARED_CLAIM), keys, written);
+        let mut call = call.with((token, ttl.as_millis(), fence, label));
         call.new_lease_ttl = as_acquire;
         self.send(call, decode::ownership)
     }
@@ -172,8 +178,7 @@ impl Backend for Redis {
 
     fn force_release(&self, request: &ForceRelease<'_>) -> Response<bool> {
         let &ForceRelease { keys, fence, delay_key, placeholder } = request;
-        let call =
-            fenced(by_mode(keys, &lua::BREAK, &lua::SHARED_BREAK), keys, keys.all().into_iter().chain(delay_key));
+        let call = fenced(by_mode(keys, &lua::BREAK, &lua::SHARED_BREAK), keys, handoff_keys(keys).chain(delay_key));
         self.send(call.with((fence, self.handoff(), placeholder, self.quorum_time_us())), decode::succeeded)
     }
 
@@ -191,7 +196,7 @@ impl Backend for Redis {
     }
 
     fn waiters(&self, keys: &Keys, limit: usize) -> Response<Waiters> {
-        self.send(fenced(&lua::WAITERS, keys, [&*keys.queue]).with(limit - 1), decode::waiters)
+        self.send(fenced(&lua::WAITERS, keys, [keys.queue()]).with(limit - 1), decode::waiters)
     }
 
     fn scan(&self, prefix: String) -> Response<Scanned> {
@@ -318,7 +323,7 @@ impl Backend for Redis {
 
 impl Reconciliation for Redis {
     fn yield_grant(&self, Grant { keys, token, fence, .. }: Grant<'_>, ticket: i64) -> Response<(AcquireReply, bool)> {
-        let call = fenced(by_mode(keys, &lua::YIELD, &lua::SHARED_YIELD), keys, keys.all());
+        let call = fenced(by_mode(keys, &lua::YIELD, &lua::SHARED_YIELD), keys, handoff_keys(keys));
         self.send(call.with((token, fence, ticket, self.handoff(), self.quorum_time_us())), |reply| {
             let resent = reply.resent;
             Ok((decode::acquire(reply)?, resent))

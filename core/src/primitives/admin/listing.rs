@@ -76,7 +76,7 @@ impl Reader {
             let keys = [lock?, rw?, permits?];
             reads.push(async move {
                 let exists =
-                    |keys: &keys::Keys| self.scanned.contains(&keys.lock) || self.scanned.contains(&keys.queue);
+                    |keys: &keys::Keys| self.scanned.contains(&keys.lock) || self.scanned.contains(keys.queue());
                 let status = status::read_status(client, &keys, ballot, exists, &self.registrations).await;
                 match status.map_err(|error| error.with_name(&name)) {
                     Err(error) if error.kind() != ErrorKind::Refused => Err(error),

@@ -2,7 +2,7 @@
 -- to the first waiter, which gets a larger fence. A lock granted with a fence above `fence` is newer than the forced release, and stays.
 -- If the holder has recorded a lock delay (keep_delay.lua), the placeholder token holds the lock for that long instead.
 -- Replies 1, or -1 if the fence is too high.
-local lock_key, fence_key, label_key, queue_key, delay_key = unpack(KEYS)
+local lock_key, fence_key, label_key, queue_key, handoff_key, delay_key = unpack(KEYS)
 local fence, window_ms, prefix, placeholder, quorum_us = unpack(ARGV)
 -- include fence.lua
 -- include hand_over.lua

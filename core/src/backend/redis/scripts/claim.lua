@@ -1,12 +1,13 @@
 -- Confirms a handoff: extends the lock from the claim window to the full TTL, and sets its fence. label_key is passed only with a label.
 -- Replies {1}, {2, stored fence} (the token matches but the stored fence is larger, so this is no vote), {3} (the token matches but
 -- `fence` is too high), {0} (free) or {-1} (held by another).
-local lock_key, fence_key, label_key = unpack(KEYS)
+local lock_key, fence_key, handoff_key, label_key = unpack(KEYS)
 local token, ttl_ms, fence, label = unpack(ARGV)
 -- include fence.lua
 local owner = redis.call('GET', lock_key)
 if not owner then return {0} end
 if owner ~= token then return {-1} end
+redis.call('DEL', handoff_key)
 local new_fence = tonumber(fence)
 local stored_fence = tonumber(redis.call('GET', fence_key) or '0')
 if not stored_fence then return redis.error_reply('NOTAFENCE string ' .. fence_key) end

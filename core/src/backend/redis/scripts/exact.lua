@@ -4,7 +4,7 @@
 --
 -- Takes the keys and arguments of the wrapped script, followed by three keys of the twin. script.rs fills in the two placeholders.
 local twin_fence_key, twin_lock_key, twin_queue_key = unpack(KEYS, #KEYS - 2)
-local lock_key, fence_key, label_key, queue_key, delay_key = unpack(KEYS, 1, #KEYS - 3)
+local lock_key, fence_key, label_key, queue_key, handoff_key, delay_key = unpack(KEYS, 1, #KEYS - 3)
 -- Used only for the scripts that take these arguments.
 local token, adopted_fence = unpack(ARGV)
 local script = 'WRAPPED_FILE'
@@ -16,7 +16,8 @@ end
 
 local twin_is_free = redis.call('EXISTS', twin_lock_key) == 0
 local read_only = script == 'waiters.lua' or script == 'inspect.lua'
-if queue_key and queue_key ~= twin_queue_key and twin_is_free then
+-- The fourth key of a claim is no queue.
+if script ~= 'claim.lua' and queue_key and queue_key ~= twin_queue_key and twin_is_free then
   local pttl = redis.call('PTTL', queue_key)
   if pttl == -2 then
     queue_key = twin_queue_key
@@ -64,6 +65,6 @@ else
     or (twin_is_free and owner == token and script ~= 'raise.lua' and script ~= 'claim.lua')
 end
 if should_import then copy_fence(twin_fence_key, fence_key) end
-local reply = wrapped({lock_key, fence_key, label_key, queue_key, delay_key})
+local reply = wrapped({lock_key, fence_key, label_key, queue_key, handoff_key, delay_key})
 if twin_is_free then copy_fence(fence_key, twin_fence_key) end
 return reply

@@ -1,7 +1,13 @@
 -- A lock's wait queue: a sorted set of owner tokens, scored by ticket. Needs fence.lua, and the locals lock_key and queue_key.
 
--- The channel to which a waiter's client subscribes. A token starts with the client's ID.
-local function channel_of(prefix, token) return prefix .. 'wake:' .. string.sub(token, 1, 32) end
+-- A token starts with its client's ID.
+local function client_of(token) return string.sub(token, 1, 32) end
+
+-- The client that runs this script, and so is alive. The first argument of a holder or a waiter is its token.
+local own_client = client_of(unpack(ARGV) or '')
+
+-- The channel to which a waiter's client subscribes.
+local function channel_of(prefix, token) return prefix .. 'wake:' .. client_of(token) end
 
 -- PUBLISH would also count pattern subscribers. If PUBSUB is not permitted, this returns true and the reply of PUBLISH decides.
 local function has_subscriber(channel)
@@ -52,6 +58,33 @@ end
 local function notify_granted(prefix, token, fence, window_ms)
   local details = format_int(fence) .. ',' .. format_int(now_us()) .. ',' .. format_int(window_ms)
   return redis.pcall('PUBLISH', channel_of(prefix, token), 'granted ' .. token .. ' ' .. details .. ' ' .. lock_key)
+end
+
+-- Follows a handoff to `client`, whose waiter is also the next in the queue. If that client is dead, only another one can notice. The
+-- search ends at max_rank, because the others check the lock within 6 s anyway.
+local function notify_another_client(prefix, delay_ms, client, max_rank)
+  for from = 0, client == own_client and -1 or max_rank, 100 do
+    local waiters = redis.call('ZRANGE', queue_key, from, from + 99)
+    for _, waiter in ipairs(waiters) do
+      if client_of(waiter) ~= client and notify_check_in(prefix, delay_ms, waiter) ~= 0 then return end
+    end
+    if #waiters < 100 then return end
+  end
+end
+
+-- Removes all waiters of a client that has not reacted to its turn, because each would block the lock again. If it was only paused, its
+-- waiters rejoin at their old tickets.
+local function pass_over(client)
+  local from = 0
+  while client ~= own_client do
+    local waiters, found = redis.pcall('ZRANGE', queue_key, from, from + 999), {}
+    for _, waiter in ipairs(waiters) do
+      if client_of(waiter) == client then found[#found + 1] = waiter end
+    end
+    if found[1] then redis.call('ZREM', queue_key, unpack(found)) end
+    if #waiters < 1000 then return end
+    from = from + 1000 - #found
+  end
 end
 
 -- Adds a waiter at its ticket, or at the end if the ticket is '0'. A waiter that is already queued keeps its position. Returns the ticket

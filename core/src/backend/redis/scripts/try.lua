@@ -3,7 +3,7 @@
 -- replies with the fence alone, which is cheaper than an array. The arguments after the third are optional.
 -- With inquire = 1 (a quorum), the holder is notified when a waiter enters at the head of the queue, and the sixth element of the busy
 -- reply is a fingerprint of the holder's token. A seventh element means that the token was queued already.
-local lock_key, fence_key, label_key, queue_key = unpack(KEYS)
+local lock_key, fence_key, label_key, queue_key, handoff_key = unpack(KEYS)
 local token, ttl_ms, fence_ttl_ms, label, if_busy, ticket, window_ms, prefix, inquire, proposal_us, quorum_us = unpack(ARGV)
 
 -- Fast path: the lock is free, nobody waits, and the clock is past the last fence. It comes before the includes, because every command,
@@ -66,9 +66,11 @@ if owner == token then
   store_label()
   redis.call('PEXPIRE', lock_key, math.max(redis.call('PTTL', lock_key), ttl_ms))
   redis.pcall('ZREM', queue_key, token)
+  redis.call('DEL', handoff_key)
   return {1, fence}
 end
 
+if not owner then pass_over_unclaimed() end
 local head = not owner and first_waiter(prefix, token)
 if not owner and (not head or head == token) then
   local fence = next_fence(fence_key, proposal_us, ttl_ms, fence_ttl_ms - ttl_ms)

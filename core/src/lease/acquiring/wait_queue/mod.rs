@@ -4,6 +4,7 @@
 //! lock to the first waiter for a short *claim window* and notifies it; it also notifies the next waiter that it is now first. A waiter
 //! whose channel has no subscriber is dead, and is skipped. A waiter that has been granted a majority *claims* those servers for the full
 //! TTL, with one fence for all. The claim is needed because validity can only count from a request that the holder itself has sent.
+//! If the window passes without one, the server removes all entries of that client. They rejoin if the client was only paused.
 //!
 //! **Notifications can be lost**, for example with a waiter that dies. So the first waiter of each [line](super::line) also checks the lock
 //! when it is known to expire, and at least every 5 s, plus a stagger of up to 1 s. After a reconnect, every waiter asks again with the

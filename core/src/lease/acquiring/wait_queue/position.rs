@@ -172,7 +172,11 @@ impl QueuedAcquire<'_> {
         match message {
             _ if entry.in_flight.is_some() => entry.deferred.push(message),
             Message::Granted { fence } if matches!(entry.state, State::Claimed(claimed) if claimed >= fence) => {}
-            Message::Granted { fence } => self.on_granted(server, fence),
+            Message::Granted { fence } => {
+                self.on_granted(server, fence);
+                // Without a majority there is no claim. An acquire then shows the server in time that this client is alive.
+                self.entries[server].next_check = Some(Instant::now() + client.settings.claim_window / 2);
+            }
             Message::CheckBy(at) if entry.state == State::Queued => {
                 let delay = at.since(client.clock.now());
                 // A delay of zero gets no margin, because it is how a database signals our turn.

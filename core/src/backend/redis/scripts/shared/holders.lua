@@ -1,8 +1,8 @@
 -- The holders of a shared lock, which is a read-write lock or a semaphore. Needs the locals lock_key, fence_key, metadata_key and
 -- queue_key. tests/model mirrors these functions.
 --
--- lock_key is a sorted set of owner tokens, scored by their expiry time in ms on the server's clock. The mode follows the first 73
--- characters of a token:
+-- lock_key is a sorted set of owner tokens, scored by their expiry time in ms on the server's clock. The score of a handoff ends in .5
+-- until it is claimed. The mode follows the first 73 characters of a token:
 --   r    A reader.
 --   w    A writer.
 --   N    One of N permits.
@@ -39,12 +39,20 @@ local function members_of(token, score)
   return unpack(args)
 end
 
--- Removes the holders that have expired. Returns an error if the key has another type.
+-- Removes the holders that have expired, and passes over the clients that never claimed. Returns an error if the key has another type.
 local function remove_expired()
   local now_ms = format_int(math.floor(now_us() / 1000))
   local expired = redis.pcall('ZRANGEBYSCORE', lock_key, '-inf', now_ms, 'LIMIT', 0, 1000)
   if expired.err then return type_error(expired, 'NOTALOCK', lock_key) end
   if expired[1] then
+    local is_passed_over = {}
+    for _, token in ipairs(queue_key and expired or {}) do
+      local client = client_of(token)
+      if not is_passed_over[client] and redis.call('ZSCORE', lock_key, token) % 1 > 0 then
+        is_passed_over[client] = true
+        pass_over(client)
+      end
+    end
     redis.call('ZREM', lock_key, unpack(expired))
     redis.pcall('HDEL', metadata_key, unpack(expired))
   end
@@ -84,17 +92,16 @@ local function block_readers()
 end
 
 -- Makes the token a holder for at least ttl_ms. Never shortens its lease.
-local function add_holder(token, ttl_ms, label)
-  local expiry = math.ceil(now_us() / 1000) + ttl_ms
-  if expiry > tonumber(redis.call('ZSCORE', lock_key, token) or '0') then
-    if takes_several(token) then
-      redis.call('ZADD', lock_key, members_of(token, format_int(expiry)))
-    else
-      redis.call('ZADD', lock_key, format_int(expiry), token)
-    end
+local function add_holder(token, ttl_ms, label, is_handoff)
+  local stored = tonumber(redis.call('ZSCORE', lock_key, token) or '0')
+  local expiry = math.max(math.ceil(now_us() / 1000) + ttl_ms, math.ceil(stored))
+  if expiry > stored then
+    local score = format_int(expiry) .. (is_handoff and stored == 0 and '.5' or '')
+    if takes_several(token) then redis.call('ZADD', lock_key, members_of(token, score)) else redis.call('ZADD', lock_key, score, token) end
   end
-  -- Both keys must outlive the last holder.
-  if redis.call('PTTL', lock_key) <= ttl_ms then redis.call('PEXPIRE', lock_key, format_int(ttl_ms + 1)) end
+  -- Both keys must outlive the last holder. An unclaimed handoff must stay until the next waiter finds it.
+  local keep_ms = ttl_ms + (is_handoff and 7000 or 0)
+  if redis.call('PTTL', lock_key) <= keep_ms then redis.call('PEXPIRE', lock_key, format_int(keep_ms + 1)) end
   if label and label ~= '' then set_metadata(token, label, ttl_ms) end
 end
 
@@ -153,7 +160,7 @@ local function grant(prefix, window_ms, waiter)
   local fence = fence_for(waiter, 0, window_ms)
   if type(fence) ~= 'number' then return false end
   redis.call('ZREM', queue_key, waiter)
-  add_holder(waiter, tonumber(window_ms))
+  add_holder(waiter, tonumber(window_ms), nil, true)
   local receivers = notify_granted(prefix, waiter, fence, window_ms)
   -- Either the waiter is dead, or publishing is not permitted and it will poll.
   if type(receivers) ~= 'number' or receivers == 0 then remove_holder(waiter) end
@@ -184,6 +191,7 @@ end
 -- Admits waiters in FIFO order while they have room. Returns the first waiter without room, if it blocks `caller`, the token that is
 -- trying to acquire.
 local function admit_waiters(prefix, window_ms, caller)
+  local granted_client
   while true do
     local head = first_waiter(prefix)
     if not head then
@@ -192,9 +200,13 @@ local function admit_waiters(prefix, window_ms, caller)
     end
     if has_room(head) then
       if not grant(prefix, window_ms, head) then return head end
+      granted_client = client_of(head)
     elseif is_stalled(prefix, head, head == caller) then
       redis.call('ZREM', queue_key, head)
+      pass_over(client_of(head))
     else
+      -- Each permit that passes to this client repeats the search.
+      if client_of(head) == granted_client then notify_another_client(prefix, window_ms, granted_client, 999) end
       return admit_past_head(prefix, window_ms, head, caller) and head
     end
   end
