@@ -3,10 +3,10 @@
 //! The servers treat each switch as a change of the limit, so the faster one refills the slower. A real change does not switch back.
 
 use std::collections::HashMap;
-use std::hash::BuildHasher;
+use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
-/// Names are often per user, so the history starts again when it has this many.
+/// Names are often per user. When the history has this many, it forgets a random half, so that some names stay however many there are.
 const MAX_KEYS: usize = 1024;
 
 /// The periods that a client has recently used.
@@ -21,7 +21,8 @@ impl Periods {
     /// Records a use. If `key` returns to an earlier period, this returns the latest one, but only once per client.
     pub(super) fn record(&mut self, key: &str, per: Duration) -> Option<Duration> {
         if self.recent.len() > MAX_KEYS {
-            self.recent.clear();
+            let random = RandomState::new();
+            self.recent.retain(|hash, _| random.hash_one(hash).is_multiple_of(2));
         }
         let periods = self.recent.entry(self.recent.hasher().hash_one(key)).or_insert([per; 4]);
         let [latest, earlier @ ..] = *periods;
@@ -48,6 +49,14 @@ mod tests {
         assert_eq!(reports(&[1, 60, 1, 60, 1]), 1);
         assert_eq!(reports(&[1, 60, 3600, 86_400, 1]), 1);
         assert_eq!(reports(&[5, 1, 60, 1]), 1);
+    }
+
+    #[test]
+    fn a_shared_name_is_noticed_among_more_users_than_the_history_holds() {
+        let mut periods = Periods::default();
+        let calls =
+            (0..3).flat_map(|_| 0..2000).flat_map(|user: u32| [1, 3600].map(|per| (user, Duration::from_secs(per))));
+        assert_eq!(calls.filter_map(|(user, per)| periods.record(&user.to_string(), per)).count(), 1);
     }
 
     #[test]
