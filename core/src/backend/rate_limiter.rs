@@ -1,12 +1,18 @@
 //! The capability of rate limits, with its requests and replies.
 
 use crate::backend::reply::Response;
-use std::time::Duration;
+use std::{ops::RangeInclusive, time::Duration};
 
 /// Counts tokens by the server's clock. A request applies to all its `limits` or to none, and is never resent.
 pub(crate) trait RateLimiter {
-    /// Takes as many tokens as are available, from `min` to `max`, or reserves `min` if due within `max_wait`. A `max` of 0 only reads.
-    fn take_tokens(&self, limits: &[Limit<'_>], min: u64, max: u64, max_wait: Duration) -> Response<RateReply>;
+    /// Takes as many tokens as are available, from `min` to `max`, or reserves `min` for a time within `wait`. A `max` of 0 only reads.
+    fn take_tokens(
+        &self,
+        limits: &[Limit<'_>],
+        min: u64,
+        max: u64,
+        wait: RangeInclusive<Duration>,
+    ) -> Response<RateReply>;
     fn return_tokens(&self, limits: &[Limit<'_>], n: u64, origin: Origin) -> Response<RateReply>;
 }
 

@@ -5,11 +5,20 @@ use crate::backend::redis::reply::Reply;
 use crate::backend::redis::script::{Call, RATE, RATE_SEVERAL};
 use crate::backend::redis::sender::Redis;
 use crate::backend::reply::Response;
-use std::time::Duration;
+use std::{ops::RangeInclusive, time::Duration};
 
 impl RateLimiter for Redis {
-    fn take_tokens(&self, limits: &[Limit<'_>], min: u64, max: u64, max_wait: Duration) -> Response<RateReply> {
-        self.send(call(limits, (min as i64, max, max_wait.as_micros() as i64)), |reply| Ok(decode(&reply)))
+    fn take_tokens(
+        &self,
+        limits: &[Limit<'_>],
+        min: u64,
+        max: u64,
+        wait: RangeInclusive<Duration>,
+    ) -> Response<RateReply> {
+        let min_wait_us = Some(wait.start().as_micros() as u64).filter(|us| *us > 0);
+        self.send(call(limits, (min as i64, max, wait.end().as_micros() as i64), min_wait_us), |reply| {
+            Ok(decode(&reply))
+        })
     }
 
     fn return_tokens(&self, limits: &[Limit<'_>], n: u64, origin: Origin) -> Response<RateReply> {
@@ -18,18 +27,19 @@ impl RateLimiter for Redis {
             Origin::TakenAt(time_us) => -time_us,
             Origin::Reserved(position) => position,
         };
-        self.send(call(limits, (-(n as i64), 0, origin)), |reply| Ok(decode(&reply)))
+        self.send(call(limits, (-(n as i64), 0, origin), None), |reply| Ok(decode(&reply)))
     }
 }
 
-fn call(limits: &[Limit<'_>], first_args: (i64, u64, i64)) -> Call {
+fn call(limits: &[Limit<'_>], first_args: (i64, u64, i64), min_wait_us: Option<u64>) -> Call {
     let notes: Vec<_> = limits.iter().map(|limit| notes_key(limit.key)).collect();
     let keys: Vec<_> = limits.iter().zip(&notes).flat_map(|(limit, notes)| [limit.key, notes]).collect();
-    let script = if let [Limit { burst: Some(_), .. }] = limits { &RATE } else { &RATE_SEVERAL };
-    limits.iter().fold(Call::at_most_once(script, &keys).with(first_args), |call, limit| {
+    let script = if let ([Limit { burst: Some(_), .. }], None) = (limits, min_wait_us) { &RATE } else { &RATE_SEVERAL };
+    let call = limits.iter().fold(Call::at_most_once(script, &keys).with(first_args), |call, limit| {
         let rate = [limit.tokens, limit.per.as_micros() as u64, limit.burst.unwrap_or(0)];
         call.with((&rate[..], fingerprint(rate), limit.weight))
-    })
+    });
+    call.with(min_wait_us)
 }
 
 /// Returns eight digits that distinguish one rate from another: the FNV-1a hash of its numbers. It is stored, so it must never change.

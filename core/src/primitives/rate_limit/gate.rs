@@ -26,7 +26,7 @@ pub(super) enum Method {
     Reserve,
     /// One waiter at a time uses the batch or fetches the next. Waiters reserve while the limit is exhausted.
     Batch,
-    /// A combined limit has no reservations, so a waiter asks when its tokens should be available.
+    /// A waiter for a combined limit asks when its tokens should be available. It reserves them only if that keeps failing.
     Poll,
 }
 

@@ -5,6 +5,7 @@
 
 mod accounts;
 mod batch;
+mod combined;
 mod forecast;
 mod gate;
 mod handle;

@@ -14,6 +14,9 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+/// After this many setbacks, a waiter for a combined limit reserves its tokens. The first is usually just the news that it has to wait.
+const MAX_SETBACKS: u8 = 3;
+
 /// Identifies a waiter. Tickets increase in order of arrival.
 pub(super) type Ticket = u64;
 
@@ -45,6 +48,12 @@ struct Entry {
     phase: Phase,
     /// The index of the limit at whose gate the waiter blocks.
     blocked_at: Option<usize>,
+    /// The index of the limit whose tokens it has waited for last.
+    waited_for: Option<usize>,
+    /// How often its request was denied, or it waited for one limit and then found another exhausted.
+    setbacks: u8,
+    /// It reserves its tokens, and so blocks at no gate.
+    reserves: bool,
     waker: Arc<Notify>,
 }
 
@@ -83,6 +92,8 @@ struct LimitState {
 pub(super) enum Step {
     /// Send the request, and reserve at most this far ahead.
     Send(Option<Duration>),
+    /// Reserve the tokens of a combined limit, and stay first in the queue meanwhile.
+    Reserve,
     /// Sleep until woken, or until this time.
     Sleep(Option<Instant>),
     /// Fail with Busy.
@@ -111,8 +122,18 @@ impl Queues {
             [_] => Method::Reserve,
             _ => Method::Poll,
         };
-        let entry =
-            Entry { limits: limits.into(), costs, method, deadline, phase: Phase::Queued, blocked_at: None, waker };
+        let entry = Entry {
+            limits: limits.into(),
+            costs,
+            method,
+            deadline,
+            phase: Phase::Queued,
+            blocked_at: None,
+            waited_for: None,
+            setbacks: 0,
+            reserves: false,
+            waker,
+        };
         self.entries.insert(ticket, entry);
         self.enqueue(ticket);
         ticket
@@ -146,6 +167,15 @@ impl Queues {
                 let horizon = self.limits[&limits[0]].gate.reservation_horizon(method, now);
                 return self.admit(ticket, horizon, now);
             };
+            let entry = self.entry_mut(ticket);
+            if opens_at.is_some() && entry.waited_for.replace(index).is_some_and(|earlier| earlier != index) {
+                entry.setbacks = entry.setbacks.saturating_add(1);
+            }
+            if method == Method::Poll && entry.setbacks >= MAX_SETBACKS && deadline.is_none_or(|it| now < it) {
+                entry.reserves = true;
+                self.block_at(ticket, None);
+                return Step::Reserve;
+            }
             self.block_at(ticket, Some(index));
             wake_at = opens_at;
         }
@@ -173,6 +203,8 @@ impl Queues {
         if granted {
             self.entry_mut(ticket).phase = Phase::Granted;
         } else {
+            let entry = self.entry_mut(ticket);
+            entry.setbacks = entry.setbacks.saturating_add(1);
             self.enqueue(ticket);
             // It blocks right away, because the reply has woken the waiters of other queues.
             if self.is_first(ticket) {
@@ -279,7 +311,7 @@ impl Queues {
 
     fn dequeue(&mut self, ticket: Ticket, phase: Phase) {
         self.entry_mut(ticket).phase = phase;
-        let Entry { ref limits, ref costs, blocked_at, .. } = self.entries[&ticket];
+        let Entry { ref limits, ref costs, blocked_at, setbacks, .. } = self.entries[&ticket];
         let queue = self.queues.get_mut(limits).expect("a queued waiter has a queue");
         queue.tickets.remove(&ticket);
         subtract_costs(&mut queue.tokens, costs);
@@ -288,6 +320,9 @@ impl Queues {
             Some(next) if next > ticket => {
                 // It blocks right away, so that no later waiter of another queue passes before its task runs.
                 self.block_at(next, blocked_at);
+                if setbacks >= MAX_SETBACKS {
+                    self.entry_mut(next).setbacks = MAX_SETBACKS - 1;
+                }
                 self.wake(next);
             }
             Some(_) => {}
@@ -297,6 +332,7 @@ impl Queues {
 
     fn block_at(&mut self, ticket: Ticket, index: Option<usize>) {
         let entry = self.entry_mut(ticket);
+        let index = index.filter(|_| !entry.reserves);
         let previous = std::mem::replace(&mut entry.blocked_at, index);
         if previous == index {
             return;
@@ -368,6 +404,10 @@ mod tests {
         while let Some((&ticket, _)) = queues.entries.iter().rev().find(|(_, entry)| is_woken(entry)) {
             match queues.next_step(ticket, now) {
                 Step::Sleep(Some(_)) => timers.insert(ticket),
+                Step::Reserve => {
+                    queues.remove(ticket);
+                    timers.remove(&ticket)
+                }
                 _ => timers.remove(&ticket),
             };
         }

@@ -31,6 +31,8 @@ pub(super) struct Turn<'a> {
     /// How far ahead the request may reserve tokens. `None` at the front of the queue, where only the timeout bounds it.
     pub horizon: Option<Duration>,
     pub retry: Retry<'a>,
+    /// Others keep taking the tokens of this combined limit first, so the waiter must [reserve](super::combined) them.
+    pub is_starving: bool,
 }
 
 impl Turn<'_> {
@@ -64,7 +66,10 @@ impl QueuedCall {
             };
             let step = self.queues().next_step(self.ticket, now);
             let opens_at = match step {
-                Step::Send(horizon) => return Ok(Some(Turn { horizon, retry: self.retry(give_up_at - now) })),
+                Step::Send(horizon) => {
+                    return Ok(Some(Turn { horizon, retry: self.retry(give_up_at - now), is_starving: false }));
+                }
+                Step::Reserve => return Ok(Some(Turn { horizon: None, retry: self.new_retry(), is_starving: true })),
                 Step::Reject => return Ok(None),
                 Step::Sleep(opens_at) => opens_at,
             };
@@ -75,6 +80,12 @@ impl QueuedCall {
                 () = tokio::time::sleep_until(next_check) => {}
             }
         }
+    }
+
+    /// The retries of a request that starts now.
+    pub(super) fn new_retry(&self) -> Retry<'_> {
+        let time_left = self.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
+        self.retry(time_left.unwrap_or(self.client.settings.ttl()))
     }
 
     fn retry(&self, time_left: Duration) -> Retry<'_> {

@@ -11,6 +11,7 @@ use crate::lease::client_state::ClientState;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::votes::{Verdict, majority};
 use std::cmp::Reverse;
+use std::ops::RangeInclusive;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -34,6 +35,18 @@ impl RateLimit {
         max: u64,
         max_wait: Duration,
     ) -> Result<QuorumReply> {
+        self.request_tokens_between(client, min, max, Duration::ZERO..=max_wait).await
+    }
+
+    /// Like [`RateLimit::request_tokens`], but the tokens are not due before the start of `wait`.
+    pub(super) async fn request_tokens_between(
+        &self,
+        client: &ClientState,
+        min: u64,
+        max: u64,
+        wait: RangeInclusive<Duration>,
+    ) -> Result<QuorumReply> {
+        let max_wait = *wait.end();
         if let Some(zero) = self.parts.iter().find(|part| part.rate.limit == 0 && part.weight > 0) {
             let (allowed, retry_after) = if min == 0 { (true, Duration::ZERO) } else { (false, zero.rate.per) };
             let decision = Decision { allowed, remaining: 0, retry_after, full_after: Duration::ZERO, limit: 0 };
@@ -48,7 +61,7 @@ impl RateLimit {
         }
         let (started, limits) = (client.clock.now(), self.limits());
         let send =
-            |backend: &dyn Backend| using(backend.rate_limiter(), |it| it.take_tokens(&limits, min, max, max_wait));
+            |backend: &dyn Backend| using(backend.rate_limiter(), |it| it.take_tokens(&limits, min, max, wait.clone()));
         let mut ballot = Ballot::send(client, send, |reply| reply.allowed);
         let quorum = majority(client.backends.len());
         let allowed = match ballot.decide().await {
@@ -104,7 +117,7 @@ impl RateLimit {
             using(backend.rate_limiter(), |it| match origin(server) {
                 Some(origin) => it.return_tokens(&limits, n, origin),
                 // There is nothing to return, but the server's reply counts towards the majority.
-                None => it.take_tokens(&limits, 0, 0, Duration::ZERO),
+                None => it.take_tokens(&limits, 0, 0, Duration::ZERO..=Duration::ZERO),
             })
         };
         let mut ballot = Ballot::send_each(client, send, |reply| reply.allowed);

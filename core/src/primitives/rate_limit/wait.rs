@@ -78,6 +78,12 @@ impl RateLimit {
         let waiter = Arc::new(QueuedCall::new(client, &self.parts, n, wait));
         let (guard, decision) = loop {
             let turn = waiter.wait_turn().await.map_err(with_total_time)?.ok_or_else(busy)?;
+            if turn.is_starving {
+                let reserved =
+                    Box::pin(self.reserve_each(&waiter, n)).await.map_err(with_total_time)?.ok_or_else(busy)?;
+                drop(waiter);
+                return Ok(reserved.wait(client).await);
+            }
             let attempt = || async {
                 let sent = Instant::now();
                 let result = self.attempt(&waiter, n, &turn).await;
@@ -133,9 +139,7 @@ impl RateLimit {
         runtime::run_to_completion(Box::pin(async move {
             let QuorumReply { decision, levels, positions, disagreement, .. } =
                 limit.request_tokens(&client, n, n, max_wait).await?;
-            // A server that counts the tokens much earlier than they are used grants their window to others. Each server rounds to a
-            // 64th of the period by its own clock, so that much is normal.
-            let unsound = limit.parts[0].strict && disagreement > limit.parts[0].rate.per / 32;
+            let is_sound = limit.is_sound(disagreement);
             let guard = decision.allowed.then(|| {
                 let position = if let [only] = &positions[..] { only.get().copied().unwrap_or(0) } else { 0 };
                 let schedule = Schedule { due: Instant::now() + decision.retry_after, position };
@@ -144,10 +148,34 @@ impl RateLimit {
                 ReservationGuard { limit, waiter, n, positions, reservation, used: false, acquiring }
             });
             // Dropping the guard returns the tokens, and the caller asks again when they would have been due.
-            let guard = guard.filter(|_| !unsound).map(Box::new);
+            let guard = guard.filter(|_| is_sound).map(Box::new);
             Ok(Attempt::Reply { decision: Decision { allowed: guard.is_some(), ..decision }, guard, levels, sent })
         }))
         .await
+    }
+
+    /// Whether a reservation may be used. A server that counts the tokens of a strict limit much earlier than they are used grants their
+    /// window to others. Each server rounds to a 64th of the period by its own clock, so that much is normal.
+    pub(super) fn is_sound(&self, disagreement: Duration) -> bool {
+        !self.parts[0].strict || disagreement <= self.parts[0].rate.per / 32
+    }
+
+    /// Returns `n` tokens in the background, which were reserved at these positions on the servers.
+    pub(super) fn return_reserved(
+        &self,
+        client: &Arc<ClientState>,
+        n: u64,
+        positions: Vec<Option<i64>>,
+        acquiring: Option<AcquireGuard<Arc<ClientState>>>,
+    ) {
+        let (limit, owned) = (self.clone(), client.clone());
+        client.process.spawn(async move {
+            let _acquiring = acquiring;
+            if let Err(error) = limit.return_tokens(&owned, n, |server| positions[server].map(Origin::Reserved)).await {
+                events::debug!(name = limit.name(), %error, "cannot return reserved tokens");
+            }
+        });
+        self.record_refund(client, n);
     }
 }
 
@@ -189,14 +217,6 @@ impl Drop for ReservationGuard {
         {
             *position = reservations.close_gap(&part.key, &self.reservation);
         }
-        let (limit, client, n, acquiring) = (self.limit.clone(), client.clone(), self.n, self.acquiring.take());
-        client.process.spawn(async move {
-            let _acquiring = acquiring;
-            if let Err(error) = limit.return_tokens(&client, n, |server| positions[server].map(Origin::Reserved)).await
-            {
-                events::debug!(name = limit.name(), %error, "cannot return reserved tokens");
-            }
-        });
-        self.limit.record_refund(&self.waiter.client, n);
+        self.limit.return_reserved(client, self.n, positions, self.acquiring.take());
     }
 }

@@ -3,10 +3,11 @@
 -- In the reply, the sixth number is the index of the limit with the fewest tokens left, the position is 0 if there are several limits,
 -- and an eighth number is the time for which the tokens are taken. If there are several limits, three numbers follow for each:
 -- its available tokens, the us until it has its share of the request, and the us until it is full.
--- Each limit has two keys and five further arguments, which the first loop names.
+-- Each limit has two keys and five further arguments, which the first loop names. An optional last argument is the least wait.
 local limit_count = #KEYS / 2
 local n, max_n, max_wait_us = unpack(ARGV, 1, 3)
 n, max_wait_us = tonumber(n), tonumber(max_wait_us)
+local min_wait_us = tonumber(ARGV[4 + 5 * limit_count] or '0')
 -- include bucket.lua
 -- include window.lua
 local BUCKET = {
@@ -19,7 +20,7 @@ local WINDOW = {
 }
 
 local may_write = max_n ~= '0'
-local states, wait_us, log_is_full = {}, 0, false
+local states, wait_us, log_is_full = {}, min_wait_us, false
 for i = 1, limit_count do
   local state_key, metadata_key = unpack(KEYS, 2 * i - 1, 2 * i)
   local limit, period_us, burst, limit_id, cost = unpack(ARGV, 5 * i - 1, 5 * i + 3)
@@ -28,6 +29,9 @@ for i = 1, limit_count do
     or bucket_load(state_key, metadata_key, limit, period_us, burst, limit_id)
   if state.err then return state end
   state.algorithm, state.cost = strict and WINDOW or BUCKET, tonumber(cost)
+  -- A gap in the queue may come before the least wait.
+  state.all_cancelled = state.cancelled
+  if min_wait_us > 0 then state.cancelled = 0 end
   state.wait_us = n * state.cost > 0 and state.algorithm.wait(state, n * state.cost) or 0
   wait_us = math.max(wait_us, state.wait_us)
   log_is_full = log_is_full or (strict and #state.groups >= MAX_GROUPS)
@@ -43,6 +47,7 @@ for i, state in ipairs(states) do
   elseif count > 0 then
     position = (now_us() + algorithm.take(state, count, wait_us)) * 4
   end
+  state.cancelled = math.max(state.cancelled, state.all_cancelled)
   if count ~= 0 or (state.dirty and may_write) then
     local err = algorithm.store(state)
     if err then return err end
