@@ -1,5 +1,6 @@
 """Runs every event on every backend, and compares the result with the table in docs/backends.md."""
 
+import asyncio
 import contextlib
 import json
 
@@ -93,3 +94,31 @@ def test_the_only_attempt_of_a_new_client_succeeds_on_a_slow_disk(backend, disk,
     stack.callback(setattr, disk, "latency", 0)
     disk.latency = SYNC_LATENCY
     assert second.try_acquire("job")
+
+
+def test_a_crowd_is_served_on_etcd_with_a_slow_disk(disk, stack, record_property):
+    """Two clients have a hundred waiters each, and the disk is slow from before they join."""
+    deployment = stack.enter_context(contextlib.closing(BACKENDS["etcd"]()))
+    url, fences = deployment.url(deployment.hosts(deployment.seeds())), []
+
+    async def take_turn(client):
+        async with client.lock("job") as lease:
+            fences.append(lease.fence)
+
+    async def main():
+        async with quorlock.AsyncClient(url, password=PASSWORD) as first, quorlock.AsyncClient(url, password=PASSWORD) as second:
+            for client in (first, second):
+                await take_turn(client)
+            disk.latency = SYNC_LATENCY
+            waiters = asyncio.gather(*(take_turn(client) for _ in range(100) for client in (first, second)))
+            began = asyncio.get_running_loop().time()
+            async with asyncio.timeout(120):
+                while len(fences) < 2 + 10 and not waiters.done():
+                    await asyncio.sleep(0.1)
+            record_property("result", f"etcd, a crowd on a slow disk: 10 turns in {asyncio.get_running_loop().time() - began:.1f} s")
+            disk.latency = 0
+            await waiters
+
+    stack.callback(setattr, disk, "latency", 0)
+    asyncio.run(main())
+    assert fences == sorted(set(fences)) and len(fences) == 202

@@ -19,6 +19,7 @@ pytestmark = on_backends("postgresql")
 Connect = Callable[..., quorlock.Client]
 Session = psycopg.Connection[Any]
 CLIENT = "c" * 32
+CLIENTS = [str(number) * 32 for number in range(6)]
 EXCLUSIVE, READER = (2**32, 2**32), (1, 2**32)
 SECOND = 1_000_000
 FIRST_SCHEMA = "SET check_function_bodies = off;" + (ROOT / "tests/formats/2/postgresql.sql").read_text()
@@ -27,9 +28,10 @@ DROP_SCHEMA = "DROP SCHEMA IF EXISTS quorlock CASCADE"
 
 @pytest.fixture
 def session(url: str) -> Iterator[Session]:
-    """A session in a database without the schema. The waiters of CLIENT count as alive."""
+    """A session in a database without the schema. The waiters of CLIENT and CLIENTS count as alive."""
     with psycopg.connect(url, autocommit=True) as session, psycopg.connect(url, autocommit=True) as listener:
-        listener.execute(f"SELECT pg_advisory_lock_shared(hashtextextended('{CLIENT}', 1))")
+        for client in [CLIENT, *CLIENTS]:
+            listener.execute(f"SELECT pg_advisory_lock_shared(hashtextextended('{client}', 1))")
         session.execute(DROP_SCHEMA)
         yield session
         session.execute(DROP_SCHEMA)
@@ -44,13 +46,13 @@ def value(session: Session, query: str) -> Any:
     return session.execute(query).fetchall()[0][0]
 
 
-def take(session: Session, name: str, demand: tuple[int, int] = EXCLUSIVE, ticket: int | None = 0) -> Any:
-    arguments = (KEY.encode(), CLIENT + name, *demand, 30 * SECOND, ticket, 20 * SECOND)
+def take(session: Session, name: str, demand: tuple[int, int] = EXCLUSIVE, ticket: int | None = 0, client: str = CLIENT) -> Any:
+    arguments = (KEY.encode(), client + name, *demand, 30 * SECOND, ticket, 20 * SECOND)
     return session.execute("SELECT * FROM quorlock.take(%s, %s, %s, %s, %s, '', %s, %s)", arguments).fetchone()
 
 
-def release(session: Session, name: str) -> Any:
-    return session.execute("SELECT quorlock.release(%s, %s, 0, %s)", (KEY.encode(), CLIENT + name, 20 * SECOND)).fetchone()
+def release(session: Session, name: str, client: str = CLIENT) -> Any:
+    return session.execute("SELECT quorlock.release(%s, %s, 0, %s)", (KEY.encode(), client + name, 20 * SECOND)).fetchone()
 
 
 @pytest.mark.slow
@@ -102,13 +104,14 @@ def test_a_queue_keeps_its_order_through_the_upgrade_from_schema_version_2(sessi
     fence = take(session, "first")[0]
     assert not take(session, "second")[0] and release(session, "first")[0]
     assert connect().try_acquire("job") is None
-    assert value(session, "SELECT obj_description('quorlock.places'::regclass)") == "quorlock schema version 3"
+    assert value(session, "SELECT obj_description('quorlock.places'::regclass)") == "quorlock schema version 4"
     assert take(session, "second")[0] > fence
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("demands", [[EXCLUSIVE, EXCLUSIVE, READER], [(1, 3), (2, 3), (3, 3), (1, 2), (2, 5)]], ids=["rw_lock", "semaphore"])
 def test_the_functions_behave_like_those_of_schema_version_1(session: Session, connect: Connect, demands: list[tuple[int, int]]) -> None:
+    """Each waiter has its own client, because the waiters of one client now keep and lose their rows together."""
     events: list[object] = []
 
     def history() -> list[object]:
@@ -125,12 +128,15 @@ def test_the_functions_behave_like_those_of_schema_version_1(session: Session, c
             demand = demands[number % len(demands)]
             name = f"{number}{'r' if demand == READER else ''}"
             ticket = rng.choice([0, 0, 0, None, now - 10 * SECOND])
-            events.append(release(session, name) if rng.random() < 0.35 else take(session, name, demand, ticket))
+            client = CLIENTS[number]
+            first, *rest = release(session, name, client) if rng.random() < 0.35 else take(session, name, demand, ticket, client)
+            # Every version reads a missing fence as 0.
+            events.append((first or 0, *rest))
             events.append(session.execute("SELECT * FROM quorlock.places ORDER BY token").fetchall())
         return list(events)
 
     session.add_notify_handler(lambda notification: events.append(notification.payload))
-    session.execute(f"LISTEN quorlock_{CLIENT}; SET synchronous_commit = off")
+    session.execute("".join(f"LISTEN quorlock_{client};" for client in CLIENTS) + "SET synchronous_commit = off")
     session.execute(FIRST_SCHEMA)
     expected = history()
     assert sum(isinstance(event, str) and event.endswith(" 0") for event in expected) > 10, "too few handoffs"

@@ -1,10 +1,11 @@
-//! Exhaustively checked models of shared locks (semaphores and read-write locks), jobs, server restarts and fences. See README.md.
+//! Exhaustively checked models of shared locks (semaphores and read-write locks), lines of waiters, jobs, server restarts and fences. See README.md.
 
 pub mod clients;
 pub mod engine;
 pub mod fences;
 pub mod invariants;
 pub mod jobs;
+pub mod lines;
 pub mod restarts;
 pub mod rules;
 pub mod scripts;

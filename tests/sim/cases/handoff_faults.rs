@@ -39,16 +39,16 @@ fn a_waiter_that_missed_its_claim_window_returns_to_its_place() {
     });
 }
 
-/// Each costs its claim window. Only the next in line is notified when a window ends, so the last waiter also depends on its polls.
+/// Each costs its claim window. Only the next in line is notified when a window ends, so the last waiter also depends on its checks.
 #[test]
-fn a_waiter_behind_three_frozen_ones_gets_a_free_lock() {
+fn a_waiter_behind_three_frozen_clients_gets_a_free_lock() {
     case(Single, async || {
-        let (frozen, (client, held)) = (client().await, holder().await);
-        for _ in 0..3 {
-            queue_up(&frozen).await;
+        let (frozen, (client, held)) = ([client().await, client().await, client().await], holder().await);
+        for client in &frozen {
+            queue_up(client).await;
         }
         let last = queue_up(&client).await;
-        frozen.pause(FOREVER);
+        frozen.iter().for_each(|client| client.pause(FOREVER));
         drop(held);
         finish(takes(3_000..=6_250, last).await.unwrap()).await;
     });

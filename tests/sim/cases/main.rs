@@ -3,6 +3,7 @@
 //! Bounds are in milliseconds. They are the manual's times, plus the round trips of 2 ms that follow.
 #![cfg(quorlock_sim)]
 
+mod bursts;
 mod cancellation;
 mod claims;
 mod drain;
@@ -13,6 +14,7 @@ mod handoff_faults;
 mod jobs;
 mod key_lifetimes;
 mod lease_ends;
+mod lines;
 mod lock_delay;
 mod quorum;
 mod races;

@@ -3,6 +3,7 @@
 use quorlock::ErrorKind::{Busy, Closed, Unavailable};
 use quorlock::{Rate, RateLimit, Wait};
 use quorlock_sim::case::*;
+use std::{cell::RefCell, rc::Rc};
 
 fn five_in_ten_seconds(client: &Process) -> RateLimit {
     client.rate_limit("a", Rate { limit: 5, per: secs(10), ..Rate::default() }).unwrap()
@@ -64,5 +65,62 @@ fn a_wait_for_tokens_fails_when_the_drain_ends() {
         let (result, closed) = tokio::join!(takes(3_000..=3_000, waiting), client.close(secs(3)));
         assert_fails(Closed, result);
         closed.unwrap();
+    });
+}
+
+fn per_second(client: &Process, name: &str, limit: u64, strict: bool) -> RateLimit {
+    let limit = client.rate_limit(name, Rate { limit, per: secs(1), ..Rate::default() }).unwrap();
+    if strict { limit.strict().unwrap() } else { limit }
+}
+
+/// Keeps a limit exhausted with three callers, and returns when each of them got a token.
+fn exhaust(client: &Process, limit: &RateLimit) -> Rc<RefCell<Vec<Millis>>> {
+    let times = Rc::<RefCell<Vec<Millis>>>::default();
+    for _ in 0..3 {
+        let (limit, times) = (limit.clone(), times.clone());
+        drop(client.spawn(async move {
+            while limit.acquire(1, Wait::Forever).await.is_ok() {
+                times.borrow_mut().push(now());
+            }
+        }));
+    }
+    times
+}
+
+#[test]
+fn a_combined_limit_is_served_although_others_use_up_each_limit_alone() {
+    for (strict, in_one_client) in [(false, false), (false, true), (true, false), (true, true)] {
+        cases([Single, Quorum(3)], async || {
+            let (client, other) = (client().await, client().await);
+            let rivals = if in_one_client { &client } else { &other };
+            let limits = [("a", 5), ("b", 7)];
+            let times = limits.map(|(name, limit)| exhaust(rivals, &per_second(rivals, name, limit, strict)));
+            advance(secs(3)).await;
+            let both = per_second(&client, "a", 5, strict).plus(&per_second(&client, "b", 7, strict), 1).unwrap();
+            for _ in 0..5 {
+                assert!(takes(0..=6_000, both.acquire(1, Wait::Forever)).await.unwrap().allowed);
+                times.iter().for_each(|times| times.borrow_mut().push(now()));
+            }
+            for ((_, limit), times) in limits.into_iter().zip(times) {
+                // A bucket allows its burst on top of its rate.
+                let most = if strict { limit } else { 2 * limit } as usize;
+                assert!(times.borrow().windows(most + 1).all(|it| it[most] - it[0] >= 990), "{times:?}");
+            }
+        });
+    }
+}
+
+#[test]
+fn a_starving_waiter_holds_up_a_fast_limit_only_briefly() {
+    case(Single, async || {
+        let (client, rivals) = (client().await, client().await);
+        let slow =
+            |client: &Process| client.rate_limit("a", Rate { limit: 1, per: secs(10), ..Rate::default() }).unwrap();
+        let (_, fast) = (exhaust(&rivals, &slow(&rivals)), exhaust(&rivals, &per_second(&rivals, "b", 20, false)));
+        advance(secs(1)).await;
+        let both = slow(&client).plus(&per_second(&client, "b", 20, false), 1).unwrap();
+        assert!(takes(30_000..=140_000, both.acquire(1, Wait::Forever)).await.unwrap().allowed);
+        advance(secs(2)).await;
+        assert!(fast.borrow().windows(2).all(|it| it[1] - it[0] <= 500));
     });
 }

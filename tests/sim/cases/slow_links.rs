@@ -18,7 +18,8 @@ fn renewal_and_handoff_work_on_a_distant_server() {
         let next = queue_up(&client).await;
         advance(secs(5)).await;
         release(&lease).await;
-        finish(takes(0..=120, next).await.unwrap()).await;
+        // The claim takes a second round trip, because the server does not have its script yet.
+        finish(takes(240..=240, next).await.unwrap()).await;
     });
 }
 

@@ -17,6 +17,14 @@ pub async fn holder() -> (Process, Lease) {
     (client, lease)
 }
 
+/// Like [`holder`], but the servers also have the script of a claim.
+pub async fn holder_by_claim() -> (Process, Lease) {
+    let (client, held) = holder().await;
+    let next = client.spawn(client.lock("a").renew(false).acquire());
+    advance(ms(20)).await;
+    (client, hand_off(&held, next).await)
+}
+
 /// Starts an acquire, and waits until it has joined the queue.
 pub async fn queue_up(client: &Process) -> Task<Result<Lease>> {
     let (ahead, task) = (queue_length(), client.spawn(client.lock("a").acquire()));

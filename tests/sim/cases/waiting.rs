@@ -87,15 +87,13 @@ fn a_split_vote_is_retried_for_one_and_a_half_seconds() {
 }
 
 #[test]
-fn a_handoff_starts_with_the_claim_window_and_then_has_the_ttl() {
+fn a_handed_off_lease_starts_with_its_full_ttl() {
     case(Single, async || {
         let client = client().await;
         let lease = client.lock("a").acquire().await.unwrap();
         let (_process, next) = waiter().await;
         drop(lease);
-        let lease = takes(2..=4, next).await.unwrap();
-        assert_within(980..=1_000, lease.remaining());
-        takes(3..=6, until(|| lease.remaining() > secs(29))).await;
+        assert_within(29_690..=29_698, takes(4..=8, next).await.unwrap().remaining());
     });
 }
 

@@ -1,0 +1,67 @@
+//! Lines of waiters: the invariants hold with all rules, and a specific one is violated without each rule.
+
+use quorlock_model::engine::{Report, search};
+use quorlock_model::invariants::{FIFO, LIVENESS};
+use quorlock_model::lines::{Faults, LINE_REJOINS, Lines, ONE_HOLDER, ONE_WINDOW, Rule};
+
+const NONE: Faults = Faults { pauses: 0, cancels: 0, expiries: 0, queue_losses: 0 };
+const PAUSE: Faults = Faults { pauses: 1, ..NONE };
+const EXPIRY: Faults = Faults { expiries: 1, ..NONE };
+
+fn violated(callers: &'static str, faults: Faults, without: Option<Rule>) -> Option<&'static str> {
+    let Report { states, violation } = search(&Lines { callers, faults, without });
+    println!("{callers}: {states} states");
+    let (invariant, steps) = violation?;
+    steps.iter().enumerate().for_each(|(i, step)| println!("{:>3} {step}", i + 1));
+    Some(invariant)
+}
+
+#[test]
+fn lines_survive_a_pause_a_cancellation_an_expiry_and_a_lost_queue() {
+    assert_eq!(violated("aaabb", Faults { pauses: 1, cancels: 1, expiries: 1, queue_losses: 1 }, None), None);
+}
+
+#[test]
+fn lines_survive_two_pauses() {
+    assert_eq!(violated("aabbc", Faults { pauses: 2, ..NONE }, None), None);
+}
+
+#[test]
+fn lines_share_a_queue_with_an_earlier_version() {
+    assert_eq!(violated("AAbbc", Faults { pauses: 1, expiries: 1, ..NONE }, None), None);
+}
+
+#[test]
+fn a_handoff_to_an_earlier_version_must_not_be_recorded() {
+    assert_eq!(violated("AAbb", EXPIRY, Some(Rule::RecordOnlyIfDeleted)), Some(FIFO));
+}
+
+#[test]
+fn a_lease_must_wait_for_its_claim() {
+    assert_eq!(violated("aab", PAUSE, Some(Rule::ClaimFirst)), Some(ONE_HOLDER));
+}
+
+#[test]
+fn the_timer_must_survive_the_first_waiter() {
+    assert_eq!(violated("aaa", EXPIRY, Some(Rule::TimerPassedOn)), Some(LIVENESS));
+}
+
+#[test]
+fn the_whole_line_must_rejoin() {
+    assert_eq!(violated("aab", Faults { queue_losses: 1, ..NONE }, Some(Rule::RejoinTogether)), Some(LINE_REJOINS));
+}
+
+#[test]
+fn a_client_that_misses_a_handoff_must_be_passed_over() {
+    assert_eq!(violated("aabb", PAUSE, Some(Rule::PassOver)), Some(ONE_WINDOW));
+}
+
+#[test]
+fn a_claim_must_delete_the_record() {
+    assert_eq!(violated("aabb", EXPIRY, Some(Rule::ClaimDeletesRecord)), Some(FIFO));
+}
+
+#[test]
+fn the_record_must_name_its_fence() {
+    assert_eq!(violated("Abbcc", Faults { expiries: 1, ..PAUSE }, Some(Rule::RecordHasFence)), Some(FIFO));
+}
