@@ -23,7 +23,7 @@ AIMS = {
     "many-leases": (("failed releases", "failed", AT_MOST, 0), *(
         (label, f"{key}_growth", AT_MOST, 1.5) for label, key in (
             ("client CPU", "client_cores"), ("memory", "memory_mb"), ("commands", "commands_s"), ("server CPU", "server_cores")))),
-    "M2drain": DRAIN,
+    "M2drain": (("handoffs/s x baseline", "handovers_s_x", AT_LEAST, 0.35), *DRAIN),
     "M2drain quorlock-rust": (("handoffs/s x baseline", "handovers_s_x", AT_LEAST, 0.5), *DRAIN),
     "M2loop": (NOBODY_STARVES, ("Jain", "jain", AT_LEAST, 0.98), *CORRECT),
     "M2one": CORRECT[:1],

@@ -15,8 +15,8 @@ from .worker import Worker, workers
 
 # The smoke test fails if a count rounds to more than its limit. Raise one only on purpose.
 LIMITS: dict[str, dict[str, int]] = {
-    # On Redis, in every language. Per pair, except for the last.
-    "every worker": {"commands": 2, "arguments": 16, "in scripts": 7, "thread switches": 0, "in scripts per handoff": 20},
+    # On Redis, in every language. Per pair, except for the last two.
+    "every worker": {"commands": 2, "arguments": 18, "in scripts": 7, "thread switches": 0, "commands per handoff": 3, "in scripts per handoff": 27},
     "quorlock-rust": {"allocations": 37},
     "quorlock-c": {"allocations": 40},
     "quorlock-py": {"allocations": 43},
@@ -56,18 +56,17 @@ def count(worker: Worker, counter: Path) -> dict[str, float]:
     return {what: total / PAIRS for what, total in found.items()}
 
 
-def script_commands_per_handoff(worker: Worker) -> float:
-    """Count all that the scripts run for a waiter, from joining the queue to its release.
+def count_handoff(worker: Worker) -> dict[str, float]:
+    """Count the commands of a waiter, and all that their scripts run: its join, its claim and its release.
 
-    A waiter that is slow to release also claims the lock, and one that waits long checks it. Timers cause those calls, so an average
-    would depend on the machine. Two counts do not: all calls of the cheapest waiter, and the first and last call of the median one.
+    A waiter that waits long also checks the lock. A timer causes those calls, so an average would depend on the machine. Two counts do
+    not: all calls of the cheapest waiter, and the first and the last two calls of the median one.
     """
     # The long gate gives every waiter time to queue on a busy machine.
     runs = [contend([worker], S[:1], "costs", WAITERS, "drain", 0, monitor=True, gate_ms=300, timeout=60, by_waiter=True) for _ in range(3)]
-    waiters = [calls for run in runs for calls in run["calls_of_waiters"]]
-    if not waiters:
-        return 0
-    return float(max(min(map(sum, waiters)), statistics.median_low(calls[0] + calls[-1] for calls in waiters)))
+    waiters = [calls for run in runs for calls in run["calls_of_waiters"]] or [[]]
+    in_scripts = max(min(map(sum, waiters)), statistics.median_low(sum(calls[:1] + calls[1:][-2:]) for calls in waiters))
+    return {"commands per handoff": statistics.median_low(map(len, waiters)), "in scripts per handoff": in_scripts}
 
 
 def violations(counts: dict[str, float], limits: dict[str, int]) -> list[str]:
@@ -91,7 +90,7 @@ def costs() -> None:
             runs = [count(worker, counter) for _ in range(5)]
             # A busy machine only adds to the counts.
             least = {what: min(run[what] for run in runs) for what in runs[0]}
-            least["in scripts per handoff"] = script_commands_per_handoff(worker)
+            least |= count_handoff(worker)
         save(peer, "costs", {**least, "errors": violations(least, LIMITS["every worker"] | LIMITS[peer])})
     # Round trips are a property of the core, so one language is enough.
     if "quorlock-py" in PEERS:

@@ -214,7 +214,7 @@ def latency(results: dict) -> list[str]:
 
 
 def costs(results):
-    counted = ("commands", "arguments", "in scripts", "thread switches", "allocations", "in scripts per handoff")
+    counted = ("commands", "arguments", "in scripts", "thread switches", "allocations", "commands per handoff", "in scripts per handoff")
     yield from tab("Operation counts on Redis, per pair unless noted", " | ".join(("peer", *counted)),
                    [[p, *(fmt(d.get(what), 1) for what in counted)] for p, _, d in found(results, "costs")])
     yield from tab(
