@@ -66,6 +66,9 @@ class Redis:
     def pids(self) -> list[int]:
         return [self.pid]
 
+    def waiting(self, key: str) -> int:
+        return int(self.ask(f"waiters 0 {key}"))
+
     def close(self) -> None:
         self.testbed.communicate()
 

@@ -2,6 +2,7 @@
 # Prepares what the selected peers need (their packages at the versions pinned here; quorlock's own, built by the Makefile and
 # installed as a user would) and runs the benchmark.
 # Usage: bench/run.sh [bench.py options], e.g. --tests uncontended,quorum-faults --peers 'quorlock-*,redlock5'
+# Or, to run nothing: bench/run.sh --prepare NEED..., with the `needs` of peers.json
 # PROFILE (release) is the cargo profile of the Rust code; BENCH_CACHE (target/bench-cache) keeps what was prepared.
 set -eu
 here=$(cd "$(dirname "$0")" && pwd)
@@ -13,7 +14,7 @@ profile=${PROFILE:-release}
 dist=$root/target/dist/$profile
 python=${PYTHON:-python3}
 
-needs=$("$python" "$here/bench.py" --needs "$@")
+if [ "${1:-}" = --prepare ]; then needs=${*:2}; else needs=$("$python" "$here/bench.py" --needs "$@"); fi
 venv() { # name, packages...: a virtual environment with exactly these
   local dir=$cache/env/$1; shift
   [ -e "$dir/.have" ] && [ "$(cat "$dir/.have")" = "$*" ] && return
@@ -88,5 +89,6 @@ prepare() {
 if [ -n "${BENCH_LOCK:-}" ]; then exec 9>>"$BENCH_LOCK"; flock 9; fi
 for need in $needs; do prepare "$need"; done
 exec 9>&-
+if [ "${1:-}" = --prepare ]; then exit; fi
 
 exec "$python" "$here/bench.py" --cache "$cache" "$@"

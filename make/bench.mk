@@ -5,12 +5,18 @@ COMMA := ,
 BENCH_SETUP := $(if $(filter-out java,$(or $(TESTS),all)),setup-go setup-databases testbed)
 
 .PHONY: bench
-bench: setup-redis $(BENCH_SETUP) ## benchmark against other lock libraries in 25 minutes (TESTS, PEERS, ROUNDS, FULL, BEFORE: see bench/README.md)
+bench: setup-redis $(BENCH_SETUP) ## benchmark against other lock libraries in 30 minutes (TESTS, PEERS, ROUNDS, FULL, BEFORE: see bench/README.md)
 	BENCH_CACHE=$(TARGET)/bench-cache BENCH_OUT=$(TARGET)/bench PROFILE=$(PROFILE) bench/run.sh \
 	  $(if $(TESTS),--tests $(TESTS)) $(if $(PEERS),--peers $(PEERS)) $(if $(ROUNDS),--rounds $(ROUNDS)) \
 	  $(if $(filter-out 0,$(FULL)),--full) $(if $(BEFORE),--before $(BEFORE))
 	$(if $(PEERS),,$(if $(if $(TESTS),$(filter uncontended handoff M1 M2,$(subst $(COMMA), ,$(TESTS))),all),$(MAKE) bench-stores))
+	$(if $(PEERS)$(TESTS),,$(MAKE) bench-crowds)
 
 .PHONY: bench-stores
 bench-stores: setup-redis setup-databases $(TARGET)/test-python/.$(PROFILE) testbed ## benchmark latency and handoff on the backends other than Redis against their native locks
 	$(TARGET)/test-python/bin/python -B bench/on_stores.py $(if $(BEFORE),--before $(BEFORE)/env/ours-py/bin/python)
+
+.PHONY: bench-crowds
+bench-crowds: setup-redis setup-databases $(TARGET)/test-python/.$(PROFILE) testbed ## benchmark up to 100,000 waiters in 5 minutes (CROWDS: see bench/README.md)
+	BENCH_CACHE=$(TARGET)/bench-cache bench/run.sh --prepare peers-java peers-py
+	$(TARGET)/test-python/bin/python -B bench/crowds.py --cache $(TARGET)/bench-cache --plot $(TARGET)/bench/waiter-load.svg $(CROWDS)

@@ -10,6 +10,9 @@ FOUR_COMMANDS = ("commands/handoff", "sent_per_handover", AT_MOST, 4.0)
 PAIR = ("x baseline", "p50_x", AT_MOST, 1.35)
 DRAIN = (("in scripts", "inner_rounded", AT_MOST, 12), FOUR_COMMANDS, ("tau", "tau", AT_LEAST, 0.995), *CORRECT)
 VALID_JAVA_RUN = (("JVMs not warmed up", "cold_jvms", AT_MOST, 0), *CORRECT)
+ALL_SERVED = (("not served", "unserved", AT_MOST, 0), ("leases lost", "lost", AT_MOST, 0), ("failed", "failed", AT_MOST, 0))
+# With the largest crowd, as multiples of a smaller one. The margin is for periodic checks, which depend on timing.
+SAME_REQUESTS = (("idle requests", "idle_x", AT_MOST, 1.25), ("requests per grant", "requests_x", AT_MOST, 1.25), *ALL_SERVED)
 
 # By metric, or by metric and peer: the label, the figure's key, and the bound.
 AIMS = {
@@ -41,6 +44,12 @@ AIMS = {
     "MariaDB": (("handoff", "handoff", AT_MOST, 3),),
     "etcd": (("pair", "pair", AT_MOST, 1), ("handoff", "handoff", AT_MOST, 1)),
     "ZooKeeper": (("pair", "pair", AT_MOST, 1), ("handoff", "handoff", AT_MOST, 1)),
+    # crowds.py. Each grant on ZooKeeper lists the whole queue, so its bytes grow.
+    "crowds backends": (("bytes per grant", "bytes_x", AT_MOST, 1.25), *SAME_REQUESTS),
+    "crowds ZooKeeper": SAME_REQUESTS,
+    "crowds order": (("out of order", "out_of_order", AT_MOST, 0), ("commands per waiter", "commands", AT_MOST, 3.2), *ALL_SERVED),
+    "crowds locks": ALL_SERVED,
+    "crowds restart": ALL_SERVED,
 }
 
 

@@ -80,6 +80,12 @@ def round_trips() -> None:
         save("quorlock-py", f"round_trips.{backend}", {**counts, "errors": violations(counts, LIMITS[backend])})
 
 
+def small_crowds() -> None:
+    command = [f"{A.cache}/env/ours-py/bin/python", "-B", f"{BENCH}/crowds.py", "--small", "backends", "order", "locks", "restart"]
+    failed = subprocess.run(command).returncode
+    save("quorlock-py", "crowds", {"errors": ["crowds.py --small failed: see its output above"] if failed else []})
+
+
 def costs() -> None:
     counter = Path(A.tmp, "allocations")
     counter.write_bytes(bytes(8))
@@ -95,3 +101,6 @@ def costs() -> None:
     # Round trips are a property of the core, so one language is enough.
     if "quorlock-py" in PEERS:
         round_trips()
+        # `make bench` runs them at full size instead.
+        if A.quick:
+            small_crowds()

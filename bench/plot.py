@@ -1,0 +1,45 @@
+"""Draws the plot of crowds.py as SVG. It has its own background, so that it is readable on light and dark pages."""
+
+import math
+
+WIDTH, HEIGHT = 680, 380
+LEFT, RIGHT, TOP, BOTTOM = 72, 500, 56, 320
+COLORS = ("#0072b2", "#007a59", "#c23b00")
+LABEL_HEIGHT = 18
+SMALLEST = 0.1
+"""Smaller values are drawn here, because a logarithmic axis has no zero."""
+
+
+def log_log(title: str, x_title: str, xs: tuple[int, ...], series: dict[str, list[float]]) -> str:
+    """Return a line chart with two logarithmic axes. Each series has one value for each of `xs`."""
+    exponents = {name: [math.log10(max(value, SMALLEST)) for value in values] for name, values in series.items()}
+    low = math.floor(min(map(min, exponents.values())))
+    high = math.floor(max(map(max, exponents.values())) + 0.99)
+    columns = [round(LEFT + (RIGHT - LEFT) * math.log(x / xs[0], xs[-1] / xs[0])) for x in xs]
+
+    def row(exponent: float) -> int:
+        return round(BOTTOM - (BOTTOM - TOP) * (exponent - low) / max(1, high - low))
+
+    def text(x: float, y: float, words: str, anchor: str = "middle", color: str = "#1f2328", weight: str = "normal") -> str:
+        return f'<text x="{x:g}" y="{y:g}" text-anchor="{anchor}" fill="{color}" font-weight="{weight}">{words}</text>'
+
+    parts = [
+        f'<svg xmlns="http://www.w3.org/2000/svg" width="{WIDTH}" height="{HEIGHT}" viewBox="0 0 {WIDTH} {HEIGHT}" role="img"'
+        f' aria-label="{title}" font-family="DejaVu Sans, sans-serif" font-size="13">',
+        f'<rect x="0.5" y="0.5" width="{WIDTH - 1}" height="{HEIGHT - 1}" rx="8" fill="#ffffff" stroke="#d1d9e0"/>',
+        text(WIDTH / 2, 30, title, weight="bold"),
+        text((LEFT + RIGHT) / 2, BOTTOM + 44, x_title),
+        *(text(column, BOTTOM + 22, f"{x:,}") for x, column in zip(xs, columns, strict=True)),
+    ]
+    for exponent in range(low, high + 1):
+        y = row(exponent)
+        parts += [f'<line x1="{LEFT}" x2="{RIGHT}" y1="{y}" y2="{y}" stroke="#d1d9e0"/>', text(LEFT - 12, y + 4, f"{10**exponent:,}", "end")]
+    label_row = 0
+    # From the top down, so that each label can move below the one before.
+    for (name, values), color in sorted(zip(exponents.items(), COLORS, strict=False), key=lambda each: -each[0][1][-1]):
+        points = list(zip(columns, map(row, values), strict=True))
+        label_row = max(label_row + LABEL_HEIGHT, points[-1][1] + 4)
+        parts.append(f'<polyline points="{" ".join(f"{x},{y}" for x, y in points)}" fill="none" stroke="{color}" stroke-width="2"/>')
+        parts += [f'<circle cx="{x}" cy="{y}" r="4" fill="{color}"/>' for x, y in points]
+        parts.append(text(RIGHT + 12, label_row, name, "start", color, "bold"))
+    return "\n".join([*parts, "</svg>", ""])
