@@ -29,6 +29,13 @@ pub(crate) type HolderIds = smallvec::SmallVec<[HolderId; 1]>;
 pub(crate) struct Caller {
     /// Its IDs other than that of its thread or task.
     pub ids: HolderIds,
-    /// The client's leases with a smaller ID existed before the call. The others may be this multi-lock's own.
+    /// The client's leases with a smaller ID existed before the call. The others may be the call's own.
     pub first_new_lease: u64,
+}
+
+impl Caller {
+    /// Returns this caller for a call whose own leases have IDs from `first_new_lease` on.
+    pub(crate) fn starting_at(self, first_new_lease: u64) -> Caller {
+        Caller { first_new_lease, ..self }
+    }
 }

@@ -37,7 +37,7 @@ pub(crate) async fn adopt(handle: &ClientHandle, export: &str) -> Result<Lease> 
     let adopt = |client: Arc<ClientState>| async move {
         let lease = replace_token(&client, &export, keys, |client| client.refuses(&Caller::default())).await?;
         if export.mode == Mode::Exclusive && !export.lock_delay.is_zero() {
-            lock_delay::record(lease.first_lock(), export.lock_delay, Wait::Forever).await?;
+            lock_delay::record(lease.first_lock(), export.lock_delay, Wait::Forever, None).await?;
         }
         Ok(lease)
     };

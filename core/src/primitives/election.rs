@@ -72,6 +72,7 @@ impl Election {
         let delay = lock.release_delay;
         lock.refuse_reentry()?;
         let started = Instant::now();
+        let first_new_lease = lock.handle.existing_state().map_or(0, |client| client.next_lease_id());
         let mut lease = lock.acquire().await?;
         if delay.is_zero() {
             return Ok(lease);
@@ -83,7 +84,9 @@ impl Election {
         };
         loop {
             let (held, wait) = (lease.first_lock().clone(), remaining_wait());
-            let record = |_| async move { held.client.count_failure(lock_delay::record(&held, delay, wait)).await };
+            let caller = Some(settings.caller.clone().starting_at(first_new_lease));
+            let record =
+                |_| async move { held.client.count_failure(lock_delay::record(&held, delay, wait, caller)).await };
             match lock.handle.run(self.name(), record).await {
                 // The lease was lost before the term began, so campaign again.
                 Err(error) if error.kind() == ErrorKind::Lost => drop(lease),

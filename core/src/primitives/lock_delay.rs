@@ -9,7 +9,7 @@ use crate::backend::request::LockDelay;
 use crate::backend::token::NO_CLIENT;
 use crate::error::Result;
 use crate::lease::holding::HeldLock;
-use crate::options::Wait;
+use crate::options::{Caller, Wait};
 use crate::primitives::side_key;
 use crate::quorum::ballot::Ballot;
 use crate::quorum::retry::Retry;
@@ -28,8 +28,8 @@ pub(super) fn placeholder(fence: u64) -> String {
 }
 
 /// Records `delay` on a majority of the servers, and keeps it there while the lease is held. Fails as Lost if the lease ends first.
-/// It retries during an outage, for `wait` at most.
-pub(super) async fn record(lock: &Arc<HeldLock>, delay: Duration, wait: Wait) -> Result<()> {
+/// It retries during an outage, for `wait` at most, or until the shutdown refuses `caller`.
+pub(super) async fn record(lock: &Arc<HeldLock>, delay: Duration, wait: Wait, caller: Option<Caller>) -> Result<()> {
     let (client, started) = (&lock.client, lock.client.clock.now());
     let send = move |lock: &HeldLock, backend: &dyn Backend| {
         // The delay begins when the holder learns of the break: at its next renewal, or else at its deadline.
@@ -50,7 +50,9 @@ pub(super) async fn record(lock: &Arc<HeldLock>, delay: Duration, wait: Wait) ->
     };
     let remaining = lock.validity().deadline.since(started);
     let timeout = if let Wait::For(timeout) = wait { timeout.min(remaining) } else { remaining };
-    Retry::new(client, Wait::For(timeout), remaining).run(write).await?;
+    let state = client.clone();
+    let is_refused = move || caller.as_ref().is_some_and(|caller| state.refuses(caller));
+    Retry::new(client, Wait::For(timeout), remaining).unless(is_refused).run(write).await?;
     side_key::refresh_while_held(lock, send);
     lock.ensure_held()
 }

@@ -20,13 +20,34 @@ pub(crate) struct Retry<'a> {
     cancels_attempts: bool,
     /// Without a deadline, an outage of this length is reported as an error.
     max_outage: Duration,
+    /// Whether the client's shutdown ends this caller's wait.
+    is_refused: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
 impl<'a> Retry<'a> {
     pub(crate) fn new(context: &'a ClientContext, wait: Wait, max_outage: Duration) -> Retry<'a> {
         let deadline = if let Wait::For(timeout) = wait { Some(Instant::now() + timeout) } else { None };
         let cancels_attempts = context.settings.waits_out_stalls() && wait != NO_WAIT;
-        Retry { context, deadline, cancels_attempts, max_outage }
+        Retry { context, deadline, cancels_attempts, max_outage, is_refused: Box::new(|| false) }
+    }
+
+    /// Makes sleeps and retries fail with Closed once `is_refused` holds. A first attempt still completes, because cancelling a job that
+    /// is recording its start on healthy servers would use up one of its attempts.
+    pub(crate) fn unless(self, is_refused: impl Fn() -> bool + Send + Sync + 'static) -> Retry<'a> {
+        Retry { is_refused: Box::new(is_refused), ..self }
+    }
+
+    async fn refusal(&self) -> Error {
+        self.context.interrupts.wait_for(|| (self.is_refused)().then(|| self.context.refusal())).await
+    }
+
+    /// Sleeps as a part of the caller's wait. See [`Retry::unless`].
+    pub(crate) async fn sleep_until(&self, time: Instant) -> Result<()> {
+        tokio::select! {
+            biased;
+            error = self.refusal() => Err(error),
+            () = tokio::time::sleep_until(time) => Ok(()),
+        }
     }
 
     pub(crate) fn remaining_wait(&self) -> Wait {
@@ -42,7 +63,11 @@ impl<'a> Retry<'a> {
         let (started, mut backoff, mut attempts) = (Instant::now(), INITIAL_BACKOFF, 0u32);
         loop {
             attempts = attempts.saturating_add(1);
-            let result = self.run_attempt(attempt()).await;
+            let result = tokio::select! {
+                biased;
+                error = self.refusal(), if attempts > 1 => return Err(error),
+                result = self.run_attempt(attempt()) => result,
+            };
             let deadline = self.deadline.unwrap_or(started + self.max_outage);
             match result {
                 Err(error) if error.kind() == ErrorKind::Unavailable && Instant::now() < deadline => {}
@@ -53,7 +78,7 @@ impl<'a> Retry<'a> {
             }
             let delay = self.context.rng.jitter(backoff);
             backoff = (backoff * 2).min(MAX_BACKOFF);
-            tokio::time::sleep_until(deadline.min(Instant::now() + delay)).await;
+            self.sleep_until(deadline.min(Instant::now() + delay)).await?;
         }
     }
 

@@ -3,10 +3,12 @@
 //! A call and a lease each have a set of [`HolderId`]s. The caller is a holder if the sets meet.
 
 use crate::lease::{client_state::ClientState, holding::HeldLock};
-use crate::options::{Caller, HolderId};
+use crate::options::{Caller, HolderId, Wait};
+use crate::quorum::retry::Retry;
 use crate::runtime::{interrupt::InterruptMark, owner_thread::OwnerThread, sync::Locked};
 use crate::{error::Error, quorum::context::Stage};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 impl ClientState {
     /// Whether no caller may acquire locks, because the client is closed or a signal is ending the process.
@@ -23,6 +25,12 @@ impl ClientState {
     pub(in crate::lease) async fn wait_until_stopped(&self, caller: &Caller, since: &InterruptMark) -> Error {
         let stop = || self.refuses(caller).then(|| self.refusal()).or_else(|| self.interrupts.since(since));
         self.interrupts.wait_for(stop).await
+    }
+
+    /// Returns the [`Retry`] for the steps of a job that starts now. The shutdown ends it when it would end the job's acquire.
+    pub(crate) fn retry_for(self: &Arc<Self>, caller: Caller, wait: Wait, max_outage: Duration) -> Retry<'_> {
+        let (client, caller) = (self.clone(), caller.starting_at(self.next_lease_id()));
+        Retry::new(self, wait, max_outage).unless(move || client.refuses(&caller))
     }
 
     /// This may admit too much, which is harmless.

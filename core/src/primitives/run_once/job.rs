@@ -14,7 +14,6 @@ use crate::lease::holding::HeldLock;
 use crate::lease::holding::machine::Event;
 use crate::options::{self, LockOptions};
 use crate::primitives::{completion, lock::Lock};
-use crate::quorum::retry::Retry;
 use crate::runtime::interrupt::InterruptMark;
 use crate::runtime::{self, events};
 use std::sync::Arc;
@@ -138,7 +137,7 @@ impl RunOnce {
 
     async fn start(&self, client: &Arc<ClientState>, since: InterruptMark) -> Result<Begun<Given>> {
         let (_, settings) = self.lock.resolve()?;
-        let retry = Retry::new(client, settings.wait, settings.ttl);
+        let retry = client.retry_for(settings.caller, settings.wait, settings.ttl);
         if let Some(result) = retry.run(|| self.read_result(client, ReadFrom::Majority)).await? {
             return Ok(Begun::Done(result));
         }

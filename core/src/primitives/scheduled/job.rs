@@ -9,7 +9,6 @@ use crate::error::{Error, Result};
 use crate::lease::{client_state::ClientState, handle::Lease};
 use crate::options::Wait;
 use crate::primitives::lock::Lock;
-use crate::quorum::retry::Retry;
 use crate::runtime::body::check_output;
 use crate::runtime::clock::{Clock, SystemClock};
 use futures_util::future::BoxFuture;
@@ -123,7 +122,7 @@ impl ScheduledJob {
             let since = lock.handle.interrupt_mark(&client);
             async move {
                 let (_, settings) = lock.resolve()?;
-                let retry = Retry::new(&client, settings.wait, settings.ttl);
+                let retry = client.retry_for(settings.caller, settings.wait, settings.ttl);
                 let start = Start { client: &client, lock, storage, policy, tick, retry, since: since.clone() };
                 // Boxing keeps this large future off the caller's stack, which may be a coroutine's.
                 client.cancellable(&since, client.count_failure(Box::pin(start.run(prepare)))).await

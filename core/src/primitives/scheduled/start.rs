@@ -90,7 +90,9 @@ impl Start<'_> {
                 Err(error) => return Err(error),
             };
             match obstacle {
-                Obstacle::Delay(delay) if delay < self.retry.time_left() => sleep(delay.min(DELAY_POLL_INTERVAL)).await,
+                Obstacle::Delay(delay) if delay < self.retry.time_left() => {
+                    self.retry.sleep_until(Instant::now() + delay.min(DELAY_POLL_INTERVAL)).await?;
+                }
                 Obstacle::Delay(_) => return Ok(self.skip(SkipReason::RetryAfter, &snapshot)),
                 Obstacle::Skip(reason) => return Ok(self.skip(reason, &snapshot)),
             }
@@ -127,7 +129,7 @@ impl Start<'_> {
                 Ok(Err(blocked))
             }
             // Waiting for the release would add another timeout.
-            Err(error) if error.kind() == ErrorKind::Unavailable => Err(error),
+            Err(error) if matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Closed) => Err(error),
             Err(error) => {
                 lease.release_quietly().await;
                 Err(error)

@@ -47,16 +47,9 @@ impl Trace<'_> {
 
 /// A drain ends the waiting acquires, and rejects new ones.
 fn acquires_end(trace: &Trace) -> Verdict {
-    for Drain { process, began, deadline } in trace.drains() {
+    for Drain { process, began, .. } in trace.drains() {
         for (call, record) in trace.calls.iter().filter(|(_, it)| it.process == process && !it.mode.is_transfer()) {
-            // A scheduled job's sleep for `retry_after` is no acquire, and ends only with the drain. So do a job's reads in an outage.
-            let may_continue = match trace.plan.workload {
-                Workload::Scheduled => true,
-                Workload::RunOnce | Workload::Election => !trace.is_undisturbed(began, record.returned_at),
-                _ => false,
-            };
-            let due = if may_continue { deadline } else { began };
-            let (from, at) = (due.max(record.requested_at), record.returned_at);
+            let (from, at) = (began.max(record.requested_at), record.returned_at);
             let is_admitted = record.requested_at > began && record.ended.is_some();
             ensure!(!is_admitted, at, "drain: call {call} is admitted after close");
             let in_time = at <= from + trace.time_to_finish(process, from, at) || trace.was_paused(process, began, at);
