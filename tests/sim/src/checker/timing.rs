@@ -1,4 +1,4 @@
-//! No call outlasts its `wait`. Only a pause of the caller's own process is an excuse.
+//! No call outlasts its `wait`. Only a pause of the caller's own process is an excuse, and only for its length.
 
 use super::{Rules, Trace, Verdict, ensure};
 use crate::clock::{MS, SECOND, Us};
@@ -20,8 +20,13 @@ const STALLED_JOB: Us = 10 * SECOND;
 impl Trace<'_> {
     /// Whether the process was paused at any moment between `from` and `to`.
     pub(super) fn was_paused(&self, process: usize, from: Us, to: Us) -> bool {
-        let mut pauses = self.faults.iter().filter(|(_, it)| it.kind == Kind::Pause && it.process == process);
-        pauses.any(|(began, pause)| *began <= to && from <= began + pause.lasts)
+        self.pauses(process, from, to).next().is_some()
+    }
+
+    /// Returns how much of each pause of the process lies between `from` and `to`.
+    fn pauses(&self, process: usize, from: Us, to: Us) -> impl Iterator<Item = Us> {
+        let pauses = self.faults.iter().filter(move |(_, it)| it.kind == Kind::Pause && it.process == process);
+        pauses.map(move |(began, pause)| to.min(began + pause.lasts) - from.max(*began)).filter(|time| *time >= 0)
     }
 
     /// Returns how long the remaining requests of a call may take, if it runs from `from` to `to`.
@@ -48,10 +53,12 @@ fn waits(trace: &Trace) -> Verdict {
         let late = at - began - wait;
         let is_early = late < 0 && is_one_step && matches!(error, Some(ErrorKind::Busy | ErrorKind::Unavailable));
         ensure!(!is_early, at, "wait: process {process} gives up the call of {began} before its wait of {wait}");
-        if late <= 0 || trace.was_paused(process, began, at) {
+        if late <= 0 {
             continue;
         }
-        let is_exact = is_one_step && wait > 0 && plan.voters() == 1;
+        let paused: Us = trace.pauses(process, began, at).sum();
+        // A caller that resumes after its wait makes one more attempt.
+        let is_exact = is_one_step && wait > 0 && plan.voters() == 1 && !trace.was_paused(process, began, at);
         let requests = if is_exact { 0 } else { trace.time_to_finish(process, began, at) };
         let split_vote = if plan.voters() > 1 { SPLIT_VOTE } else { 0 };
         let turnstile = match plan.workload {
@@ -60,7 +67,7 @@ fn waits(trace: &Trace) -> Verdict {
             _ => 0,
         };
         ensure!(
-            late <= requests + split_vote + turnstile,
+            late <= paused + requests + split_vote + turnstile,
             at,
             "wait: the call of process {process} at {began} outlasts its wait of {wait} by {late}, with {error:?}"
         );
