@@ -11,6 +11,7 @@ mod elections;
 mod expiry;
 mod failover;
 mod handoff_faults;
+mod harness;
 mod jobs;
 mod key_lifetimes;
 mod lease_ends;

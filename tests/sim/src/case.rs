@@ -50,6 +50,7 @@ fn run<'a>(servers: Servers, script: &(dyn Fn() -> LocalBoxFuture<'a, ()> + Sync
             // The script has a process of its own, which no fault hits.
             let script = run_in(with(|world| world.start_process(0)), script());
             tokio::time::timeout(HANG_LIMIT, script).await.expect("the case ends within a simulated hour");
+            time::assert_none_overdue();
         });
     };
     // The world and its clock are thread-local. Unoptimized futures need a large stack.

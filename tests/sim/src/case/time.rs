@@ -1,8 +1,10 @@
 //! The simulated clock, and assertions with a lower and an upper bound.
 
 use crate::clock::{self, MS, Us};
+use std::cell::RefCell;
 use std::ops::RangeInclusive;
 use std::panic::Location;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// A time or a duration in milliseconds.
@@ -13,6 +15,30 @@ pub const FOREVER: Duration = secs(1_000_000);
 
 /// How long an assertion waits beyond its upper bound, so that it can report the actual time.
 const OVERTIME: Millis = 100_000;
+
+/// The bounds of one call of [`Stopwatch::ends_at`].
+struct Assertion {
+    start: Stopwatch,
+    bounds: RangeInclusive<Millis>,
+    caller: &'static Location<'static>,
+}
+
+impl Assertion {
+    fn check(&self) {
+        check(self.bounds.clone(), self.start.elapsed(), self.caller);
+    }
+}
+
+thread_local! {
+    /// The assertions of this case. Each is alive until its work ends or is dropped.
+    static ASSERTIONS: RefCell<Vec<Weak<Assertion>>> = const { RefCell::new(Vec::new()) };
+}
+
+/// Fails if work is still running beyond its upper bound. In a task that nobody awaits, it would outlast the case unnoticed.
+pub(super) fn assert_none_overdue() {
+    let pending = ASSERTIONS.take().into_iter().filter_map(|it| it.upgrade());
+    pending.filter(|it| it.start.elapsed() > *it.bounds.end()).for_each(|it| it.check());
+}
 
 /// Returns a duration of `n` milliseconds.
 pub const fn ms(n: Millis) -> Duration {
@@ -83,10 +109,12 @@ impl Stopwatch {
     #[track_caller]
     pub fn ends_at<T>(self, bounds: RangeInclusive<Millis>, work: impl Future<Output = T>) -> impl Future<Output = T> {
         let (caller, work) = (Location::caller(), Box::pin(work));
+        let assertion = Arc::new(Assertion { start: self, bounds: bounds.clone(), caller });
+        ASSERTIONS.with_borrow_mut(|all| all.push(Arc::downgrade(&assertion)));
         async move {
             assert!(self.elapsed() <= *bounds.start(), "{caller}: {} ms have passed already", self.elapsed());
             let ended = tokio::time::timeout(ms(bounds.end() + OVERTIME), work).await;
-            check(bounds, self.elapsed(), caller);
+            assertion.check();
             ended.expect("it ended within its bounds")
         }
     }
