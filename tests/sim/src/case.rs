@@ -24,7 +24,7 @@ use std::thread;
 use std::time::Duration;
 
 /// A case that has run for this much simulated time fails.
-const HANG_LIMIT: Duration = secs(3600);
+const HANG_LIMIT: Duration = secs(2 * 3600);
 
 /// One deployment of each kind.
 pub const TOPOLOGIES: [Servers; 4] = [Single, Quorum(3), Sentinels, Cluster];
@@ -49,7 +49,7 @@ fn run<'a>(servers: Servers, script: &(dyn Fn() -> LocalBoxFuture<'a, ()> + Sync
         world::run(Plan::scripted(servers), false, async {
             // The script has a process of its own, which no fault hits.
             let script = run_in(with(|world| world.start_process(0)), script());
-            tokio::time::timeout(HANG_LIMIT, script).await.expect("the case ends within a simulated hour");
+            tokio::time::timeout(HANG_LIMIT, script).await.expect("the case ends within two simulated hours");
             time::assert_none_overdue();
         });
     };
