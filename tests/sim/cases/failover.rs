@@ -1,5 +1,6 @@
 //! How soon a client follows a failover, and how often it checks for one.
 
+use crate::support::*;
 use quorlock::ErrorKind::Unavailable;
 use quorlock_sim::case::*;
 
@@ -163,6 +164,68 @@ fn the_slot_table_is_read_more_often_while_a_lease_is_held() {
             // Each read takes two commands.
             reads.dedup_by(|second, first| *second - *first <= 2);
             assert_every(interval..=interval + 4, &reads);
+        });
+    }
+}
+
+#[test]
+fn an_idle_client_runs_no_script_for_ten_minutes_and_then_needs_one_round_trip() {
+    case(Single, async || {
+        let client = client().await;
+        release(&client.lock("a").acquire().await.unwrap()).await;
+        advance(secs(1)).await;
+        let start = now();
+        advance(secs(600)).await;
+        assert_eq!(servers().map(|server| scripts_after(server, start).len()).sum::<usize>(), 0);
+        assert!(servers().all(|server| server.connections().len() <= 41));
+        assert_eq!(warnings(), [""; 0]);
+        release(&takes(2..=2, client.lock("a").acquire()).await.unwrap()).await;
+    });
+}
+
+#[test]
+fn a_release_is_repeated_only_within_one_ttl() {
+    for (age, releases) in [(25, 1), (31, 0)] {
+        case(Single, async || {
+            let (client, lease) = holder().await;
+            let _other = client.lock("b").acquire().await.unwrap();
+            advance(secs(40)).await;
+            release(&lease).await;
+            advance(secs(age)).await;
+            server(0).restart_from_snapshot();
+            assert_eq!(server(0).watch("release", secs(10)).await.len(), releases);
+        });
+    }
+}
+
+#[test]
+fn an_idle_client_follows_a_moved_name_within_30_seconds() {
+    for idle in [0, 14] {
+        case(DnsName, async || {
+            let client = client().await;
+            advance(secs(idle)).await;
+            server(0).stall_copies(FOREVER);
+            server(0).fail_over_and_keep_running();
+            takes(350..=30_000, until(|| !warnings().is_empty())).await;
+            let _lease = client.lock("a").acquire().await.unwrap();
+            assert!(server(1).has("lock:{a}") && !server(0).has("lock:{a}"));
+        });
+    }
+}
+
+#[test]
+fn a_holder_restores_its_lock_within_the_grace_period_of_a_cluster() {
+    for age in (10..1_700).step_by(800) {
+        case(Cluster, async || {
+            let (holder, rival) = (client().await, client().await);
+            servers().for_each(|server| server.stall_copies(FOREVER));
+            let lease = holder.lock("a").acquire().await.unwrap();
+            advance(ms(age)).await;
+            let primary = servers().position(|server| server.has("lock:{a}")).unwrap();
+            server(primary).fail_over();
+            let _waiting = rival.spawn(rival.lock("a").acquire());
+            takes(2..=830, until(|| server(primary + 1).has("lock:{a}"))).await;
+            lease.confirm().await.unwrap();
         });
     }
 }

@@ -1,8 +1,9 @@
 //! Run-once jobs, scheduled jobs and the jobs of `quorlock run`.
 
-use quorlock::ErrorKind::{Busy, Refused};
+use crate::support::*;
+use quorlock::ErrorKind::{Busy, Refused, Unavailable};
 use quorlock::bridge::{JobMode, acquire_job};
-use quorlock::{Begun, JobFailure, Lease, LockOptions, RunOnce, RunOnceOptions, ScheduledJob};
+use quorlock::{Begun, JobFailure, Lease, LockOptions, RunOnce, RunOnceOptions, ScheduledJob, SkipReason};
 use quorlock_sim::case::*;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -151,5 +152,92 @@ fn a_shared_job_waits_ten_seconds_for_another_that_stalls_in_the_queue() {
         let _stalled = holder.lock("a").label("(joining as a shared holder)").acquire().await.unwrap();
         let options = LockOptions { wait: Some(ms(0).into()), ..Default::default() };
         assert_fails(Busy, takes(10_000..=10_420, acquire_job(&rival, "a", JobMode::Shared, options, |_| ())).await);
+    });
+}
+
+#[test]
+fn the_next_worker_runs_a_job_after_max_hold() {
+    cases(ONE_AND_THREE, async || {
+        let (holder, rival) = (client().await, client().await);
+        let lock = LockOptions { max_hold: Some(secs(5)), ..Default::default() };
+        let options = RunOnceOptions { lock, ..Default::default() };
+        let job = |client: &Process| client.run_once("a", secs(40), options.clone()).unwrap();
+        let start = Stopwatch::start();
+        let _hanging = job(&holder).begin().await.unwrap();
+        assert!(matches!(start.ends_at(5_000..=5_080, job(&rival).begin()).await, Ok(Begun::Ours(_))));
+    });
+}
+
+#[test]
+fn a_tick_runs_again_after_max_hold() {
+    cases(ONE_AND_THREE, async || {
+        let (holder, rival) = (client().await, client().await);
+        let job = |client: &Process| client.scheduled("a").every(secs(3600)).max_hold(secs(5)).build().unwrap();
+        let start = Stopwatch::start();
+        let _hanging = job(&holder).begin().await.unwrap();
+        let second = start.ends_at(5_000..=5_090, job(&rival).begin()).await.unwrap();
+        assert_eq!(second.into_result().unwrap().0.attempt(), 2);
+    });
+}
+
+#[test]
+fn a_running_tick_is_skipped_when_the_wait_expires() {
+    cases(ONE_AND_THREE, async || {
+        let (holder, rival) = (client().await, client_with(|it| it.wait(secs(5))).await);
+        let job = |client: &Process| client.scheduled("a").every(secs(3600)).build().unwrap();
+        let _running = job(&holder).begin().await.unwrap();
+        let skip = takes(5_000..=5_010, job(&rival).begin()).await.unwrap().into_result().unwrap_err();
+        assert_eq!(skip.reason, SkipReason::Busy);
+    });
+}
+
+#[test]
+fn an_outage_ends_a_scheduled_call_when_its_wait_expires_or_after_one_ttl() {
+    for (wait, bounds) in [(Some(secs(45)), 45_000..=45_010), (None, 30_000..=30_200)] {
+        cases(ONE_AND_THREE, async || {
+            let job = client().await.scheduled("a").every(secs(3600));
+            let job = if let Some(wait) = wait { job.wait(wait) } else { job }.build().unwrap();
+            servers().for_each(|server| server.stop(FOREVER));
+            assert_fails(Unavailable, takes(bounds.clone(), job.begin()).await);
+        });
+    }
+}
+
+#[test]
+fn a_run_takes_six_round_trips_a_finished_tick_one_and_an_overlap_two() {
+    case(Single, async || {
+        let job = client().await.scheduled("a").build().unwrap();
+        let tick = |n: u64| job.at(std::time::UNIX_EPOCH + secs(1_700_000_000 + n));
+        let run = async |n: u64| tick(n).run(async |_, _| quorlock::Result::<()>::Ok(())).await.unwrap().into_result();
+        // The server loads the scripts.
+        run(1).await.unwrap();
+        takes(12..=12, run(2)).await.unwrap();
+        assert_eq!(takes(2..=2, run(2)).await.unwrap_err().reason, SkipReason::Done);
+        let _running = tick(3).begin().await.unwrap();
+        run(4).await.unwrap_err();
+        assert_eq!(takes(4..=4, run(5)).await.unwrap_err().reason, SkipReason::Overlap);
+    });
+}
+
+#[test]
+fn an_outage_ends_a_job_within_three_timeouts_after_its_wait() {
+    for fault in [Server::stop, Server::freeze] {
+        cases([Single, Quorum(3)], async || {
+            let job =
+                client_with(|it| it.wait(secs(5))).await.run_once("a", secs(9), RunOnceOptions::default()).unwrap();
+            servers().for_each(|server| fault(server, FOREVER));
+            assert_fails(Unavailable, takes(5_000..=8_000, job.begin()).await);
+        });
+    }
+}
+
+/// The call first sees the holder after a second, and then allows it one TTL, the claim window and another second.
+#[test]
+fn a_tick_is_skipped_when_something_else_has_held_its_lock_for_three_seconds_beyond_the_ttl() {
+    cases(ONE_AND_THREE, async || {
+        let (_holder, rival) = (holder().await, client().await);
+        let job = rival.scheduled("a").every(secs(3600)).build().unwrap();
+        let skip = takes(33_000..=33_200, job.begin()).await.unwrap().into_result().unwrap_err();
+        assert_eq!(skip.reason, SkipReason::Overlap);
     });
 }

@@ -1,5 +1,6 @@
 //! The lifetimes in `docs/redis-keys.md` and `docs/fencing.md`.
 
+use crate::support::*;
 use quorlock::{Begun, ElectionOptions, Rate, RunOnceOptions};
 use quorlock_sim::case::*;
 
@@ -130,4 +131,19 @@ fn a_fenced_writes_token_lasts_as_long_as_its_value_and_at_least_a_day() {
             assert_lifetime(&token, lifetime);
         });
     }
+}
+
+#[test]
+fn keep_fence_sets_the_lifetime_of_a_fence_until_a_handoff_or_a_break() {
+    case(Single, async || {
+        let (holder, rival) = (client_with(|it| it.keep_fence(secs(60))).await, client().await);
+        let _leases = (holder.lock("b").acquire().await.unwrap(), holder.lock("c").acquire().await.unwrap());
+        let lease = holder.lock("a").acquire().await.unwrap();
+        assert_within(89_990..=90_000, server(0).ttl("lock:{a}:fence"));
+        let _next = hand_off(&lease, queue_up(&rival).await).await;
+        rival.break_lock("b").await.unwrap();
+        for key in ["lock:{a}:fence", "lock:{b}:fence"] {
+            assert_within(12 * HOUR * 1000..=(DAY + 30) * 1000, server(0).ttl(key));
+        }
+    });
 }

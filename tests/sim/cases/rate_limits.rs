@@ -1,5 +1,6 @@
 //! When a rate limit's tokens are due, and when a wait for them ends.
 
+use crate::support::*;
 use quorlock::ErrorKind::{Busy, Closed, Unavailable};
 use quorlock::{Rate, RateLimit, Wait};
 use quorlock_sim::case::*;
@@ -122,5 +123,67 @@ fn a_starving_waiter_holds_up_a_fast_limit_only_briefly() {
         assert!(takes(30_000..=140_000, both.acquire(1, Wait::Forever)).await.unwrap().allowed);
         advance(secs(2)).await;
         assert!(fast.borrow().windows(2).all(|it| it[1] - it[0] <= 500));
+    });
+}
+
+#[test]
+fn a_burst_of_one_spaces_a_crowd_evenly() {
+    case(Single, async || {
+        let (rate, mut calls) = (Rate { limit: 10, per: secs(1), burst: Some(1), ..Rate::default() }, Vec::new());
+        for client in [client().await, client().await, client().await] {
+            for _ in 0..30 {
+                let limit = client.rate_limit("a", rate).unwrap();
+                calls.push(client.spawn(async move { limit.acquire(1, Wait::Forever).await.map(|_| now()) }));
+            }
+        }
+        let mut times: Vec<Millis> = Vec::new();
+        for call in calls {
+            times.push(call.await.unwrap());
+        }
+        times.sort_unstable();
+        assert_every(96..=104, &times);
+        assert!(scripts_after(server(0), 0).len() <= 3 * 90);
+    });
+}
+
+#[test]
+fn nobody_waits_longer_than_a_period_after_the_servers_clock_is_set_back() {
+    for strict in [false, true] {
+        case(Single, async || {
+            let limit = client().await.rate_limit("a", Rate { limit: 5, per: secs(10), ..Rate::default() }).unwrap();
+            let limit = if strict { limit.strict().unwrap() } else { limit };
+            assert!(limit.take(5).await.unwrap().allowed);
+            server(0).step_clock_back(secs(3600));
+            assert!(takes(9_990..=10_170, limit.acquire(5, Wait::Forever)).await.unwrap().allowed);
+        });
+    }
+}
+
+#[test]
+fn nobody_waits_longer_than_the_new_period_after_a_limit_has_changed() {
+    case(Single, async || {
+        let rate = |per| Rate { limit: 5, per: secs(per), ..Rate::default() };
+        assert!(client().await.rate_limit("a", rate(3_600)).unwrap().take(5).await.unwrap().allowed);
+        let limit = client().await.rate_limit("a", rate(10)).unwrap();
+        assert!(takes(9_950..=10_010, limit.acquire(5, Wait::Forever)).await.unwrap().allowed);
+    });
+}
+
+#[test]
+fn only_four_waiters_reserve_tokens_that_are_over_200_ms_away() {
+    case(Single, async || {
+        let (client, rate) = (client().await, Rate { limit: 100, per: secs(1), burst: Some(1), ..Rate::default() });
+        let slow = Rate { limit: 1, ..rate };
+        for (name, rate, reservations) in [("slow", slow, 4..=4), ("fast", rate, 5..=21)] {
+            let limit = client.rate_limit(name, rate).unwrap();
+            assert!(limit.take(1).await.unwrap().allowed);
+            for _ in 0..100 {
+                let limit = limit.clone();
+                client.spawn(async move { limit.acquire(1, Wait::Forever).await });
+            }
+            advance(ms(300)).await;
+            let ahead = server(0).ttl(&format!("lock:{{{name}}}:rate")).as_millis() as u64 * rate.limit / 1_000;
+            assert!(reservations.contains(&ahead), "{ahead} tokens are reserved");
+        }
     });
 }

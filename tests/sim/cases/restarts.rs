@@ -1,5 +1,6 @@
 //! The grace period and the restart guard. The guard lasts for `max_ttl`, 1% for drift and 1.3 s for the rounding of uptimes: 61.9 s.
 
+use crate::support::*;
 use quorlock::{ErrorKind::Unavailable, LostReason};
 use quorlock_sim::case::*;
 
@@ -126,4 +127,33 @@ fn servers_that_start_five_seconds_apart_wait_for_the_guard() {
             let _granted = takes(bounds.clone(), client.spawn(client.lock("a").acquire())).await.unwrap();
         });
     }
+}
+
+#[test]
+fn a_rolling_restart_that_waits_for_the_guard_delays_no_acquire() {
+    case(Quorum(3), async || {
+        let (holder, rival) = (client().await, client().await);
+        let lease = holder.lock("a").acquire().await.unwrap();
+        for server in servers() {
+            server.restart_empty();
+            for _ in 0..62 {
+                release(&takes(2..=4, rival.lock("b").acquire()).await.unwrap()).await;
+                advance(secs(1)).await;
+            }
+        }
+        assert!(rival.lock("a").try_acquire().await.unwrap().is_none());
+        release(&lease).await;
+    });
+}
+
+#[test]
+fn the_run_ids_of_a_quorum_are_read_every_15_and_a_half_seconds() {
+    case(Quorum(3), async || {
+        let _client = client().await;
+        advance(secs(1)).await;
+        let start = now();
+        advance(secs(100)).await;
+        let reads = server(0).commands().into_iter().filter(|(at, name)| *at > start && name == "GET");
+        assert_every(15_470..=15_480, &reads.map(|(at, _)| at).collect::<Vec<_>>());
+    });
 }

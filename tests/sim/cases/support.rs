@@ -74,3 +74,9 @@ pub async fn assert_no_more_requests() {
     // Only scripts have names in lower case.
     assert!(later.iter().all(|(_, name)| *name == name.to_uppercase()), "{later:?}");
 }
+
+/// Returns the names of the scripts that the server has run after `start`. Only scripts have names in lower case.
+pub fn scripts_after(server: Server, start: Millis) -> Vec<String> {
+    let commands = server.commands().into_iter().filter(|(at, name)| *at > start && *name != name.to_uppercase());
+    commands.map(|(_, name)| name).collect()
+}

@@ -1,6 +1,8 @@
 //! The timeouts of single requests and connections.
 
+use crate::support::*;
 use quorlock::ErrorKind::Unavailable;
+use quorlock::LostReason;
 use quorlock_sim::case::*;
 
 fn freeze_all() {
@@ -159,5 +161,29 @@ fn a_large_value_gets_200_ms_more_per_megabyte() {
         freeze_all();
         let value = vec![0; 2_000_000];
         assert_fails(Unavailable, takes(500..=510, client.atomic().fenced_set("key", &value, 1, None)).await);
+    });
+}
+
+#[test]
+fn a_replica_adds_one_round_trip_and_has_80_percent_of_server_timeout() {
+    case(DnsName, async || {
+        let client = client_with(|it| it.confirm_replicas(1).server_timeout(ms(200))).await;
+        release(&client.lock("a").acquire().await.unwrap()).await;
+        let start = Stopwatch::start();
+        let lease = takes(4..=6, client.lock("a").acquire()).await.unwrap();
+        server(0).stall_copies(FOREVER);
+        assert_fails(Unavailable, takes(160..=175, client.lock("b").try_acquire()).await);
+        assert_eq!(start.ends_at(29_698..=29_698, lease.lost()).await, LostReason::Expired);
+    });
+}
+
+#[test]
+fn a_pause_of_the_client_extends_the_default_timeout() {
+    cases(ONE_AND_THREE, async || {
+        let (client, _lease) = holder().await;
+        let attempt = client.spawn(client.lock("b").try_acquire());
+        advance(ms(1)).await;
+        client.pause(secs(3));
+        assert!(takes(3_000..=3_010, attempt).await.unwrap().is_some());
     });
 }

@@ -36,3 +36,19 @@ fn a_transaction_goes_ahead_after_its_queue_has_stalled_for_a_second() {
         takes(1_000..=1_010, lasting(secs(0))).await.unwrap();
     });
 }
+
+#[test]
+fn a_transaction_gives_up_after_100_attempts() {
+    case(Single, async || {
+        let (atomic, attempts) = (client().await.atomic(), &std::cell::Cell::new(0));
+        let conflict = |tx: Transaction| async move {
+            attempts.set(attempts.get() + 1);
+            tx.get("key").await.unwrap();
+            server(0).run("SET key theirs");
+            tx.queue(&[b"SET".as_slice(), b"key", b"ours"])
+        };
+        let transaction = atomic.transaction(["key"], TransactionOptions::default(), conflict);
+        assert_fails(ErrorKind::Conflict, takes(400..=10_000, transaction).await);
+        assert_eq!(attempts.get(), 100);
+    });
+}

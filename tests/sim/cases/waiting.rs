@@ -1,5 +1,6 @@
 //! How long an acquire waits, and how soon a waiter gets the lock.
 
+use crate::support::*;
 use quorlock::ErrorKind::{Busy, Unavailable};
 use quorlock::{Lease, LockOptions, Result};
 use quorlock_sim::case::*;
@@ -206,5 +207,18 @@ fn a_multi_lock_waits_for_a_stalled_server_only_until_its_wait_expires() {
         assert_fails(Unavailable, takes(200..=210, lock.acquire()).await);
         advance(secs(5)).await;
         assert!(servers().all(|server| !server.has("lock:{a}") && !server.has("lock:{b}")));
+    });
+}
+
+#[test]
+fn every_wait_of_a_crowd_ends_on_time() {
+    case(Single, async || {
+        let ((_holder, lease), client) = (holder().await, client().await);
+        let wait = || client.spawn(takes(5_000..=5_000, client.lock("a").wait(secs(5)).acquire()));
+        for waiter in (0..100).map(|_| wait()).collect::<Vec<_>>() {
+            assert_fails(Busy, waiter.await);
+        }
+        advance(ms(10)).await;
+        finish(lease).await;
     });
 }
