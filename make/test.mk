@@ -34,7 +34,7 @@ check: setup-redis ## run a quick check of the core: lint, unit tests and the sc
 	$(PYTHON) tools/layers.py
 	@$(call together, \
 	  cargo clippy --quiet --profile ci --target-dir $(TARGET)/check -p quorlock --all-targets $(RING) --features tls-ring -- -D warnings, \
-	  $(MAKE) test-unit test-sim-cases)
+	  $(PLAIN_MAKE) test-unit test-sim-cases)
 
 .PHONY: test
 test: ## run the tests required for every change, and print the counts
@@ -77,7 +77,7 @@ test-build: ## compile the libraries and install the tools that the tests need
 	$(SETUP) redis sqlite tls databases cxx libuv
 	@$(call together, \
 	  cargo build --profile ci -p quorlock-python -p quorlock-node -p quorlock-c -p quorlock-tests, \
-	  $(MAKE) $(patsubst %,%/.made,$(TOOLS) $(TARGET)/programs $(TARGET)/lint-tools bindings-node/node_modules $(TARGET)/test-python))
+	  $(PLAIN_MAKE) $(patsubst %,%/.made,$(TOOLS) $(TARGET)/programs $(TARGET)/lint-tools bindings-node/node_modules $(TARGET)/test-python))
 
 # This leaves a core free for much of the time, so the parts without deadlines start beside it.
 test-install: wheel npm clib testbed $(TARGET)/test-python/.$(PROFILE) ## build the test programs, and install the packages for the tests
@@ -85,3 +85,5 @@ test-install: wheel npm clib testbed $(TARGET)/test-python/.$(PROFILE) ## build 
 
 # Runs two commands concurrently, waits for both, and fails if either does. Without `env`, the first one would ignore Ctrl-C.
 together = env --default-signal $(1) & failed=0; { $(2); } || failed=1; wait $$! && exit $$failed
+# `make -n` runs every line that names MAKE directly, so a line that also has another command uses this.
+PLAIN_MAKE = $(MAKE)

@@ -93,6 +93,23 @@ def test_every_part_is_a_target_and_has_a_lane():
     assert scheduled(["java", "timing"]) == {"java", "timing"}
 
 
+@pytest.fixture
+def cargo(tmp_path, monkeypatch):
+    """Replaces cargo with a script that records its call, and reports $MATCHES tests."""
+    script = tmp_path / "cargo"
+    script.write_text('#!/bin/sh\ntouch "$0.ran"; echo "running $MATCHES tests"\n')
+    script.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    return script
+
+
+@pytest.mark.parametrize("target", ["check", "test", "test-build", "test-parts"])
+def test_a_dry_run_does_not_run_cargo(cargo, target):
+    run = make("--dry-run", "MAKE=make", target, "PARTS=unit")
+    assert run.returncode == 0 and "cargo " in run.stdout
+    assert not cargo.with_suffix(".ran").exists()
+
+
 def test_help_starts_with_the_everyday_targets():
     first = re.findall(r"^  make (\S+)", make("help").stdout.partition("\n\n")[0], re.M)
     assert len(first) == 15 and first[:3] == ["check", "test", "test-all"]
