@@ -17,7 +17,7 @@ test-rust: test-unit test-rust-fast test-rust-timing test-rust-slow test-model #
 # Optimizing would take minutes, for tests that run in seconds. workspace-hack selects the dependencies that target/ci already has.
 test-unit: setup-redis ## run the unit tests of the core, or those whose names contain CASE
 	cargo test --quiet --profile ci $(UNOPTIMIZED_CORE) -p quorlock -p workspace-hack --lib $(RING) \
-	  --features tls-ring,memory,postgresql,etcd,mysql,zookeeper $(CASE)
+	  --features tls-ring,memory,postgresql,etcd,mysql,zookeeper $(CASE) $(REQUIRE_MATCH)
 
 test-rust-fast: setup-redis setup-tls setup-databases $(TARGET)/programs/.made ## the part of test-rust that is in `make test`
 	$(RUST_TESTS) -- $(THREADS) $(addprefix --skip ,$(RUST_SLOW) $(RUST_TIMING))

@@ -32,7 +32,7 @@ UNOPTIMIZED_CORE := --config profile.ci.package.quorlock.opt-level=0
 # Each simulated process keeps a file descriptor until all cases have ended.
 .PHONY: test-sim-cases
 test-sim-cases: setup-build ## run the scripted cases on the simulated clock, or those whose names contain CASE
-	ulimit -Sn "$$(ulimit -Hn)"; $(call ON_CI_DEPENDENCIES,test) $(UNOPTIMIZED_CORE) --test cases $(CASE)
+	ulimit -Sn "$$(ulimit -Hn)"; $(call ON_CI_DEPENDENCIES,test) $(UNOPTIMIZED_CORE) --test cases $(CASE) $(REQUIRE_MATCH)
 
 .PHONY: test-sim-fast
 test-sim-fast: setup-build ## run a few seeds of the simulation (FAST_SEEDS=8) on a build that is quick to compile

@@ -87,3 +87,6 @@ test-install: wheel npm clib testbed $(TARGET)/test-python/.$(PROFILE) ## build 
 together = env --default-signal $(1) & failed=0; { $(2); } || failed=1; wait $$! && exit $$failed
 # `make -n` runs every line that names MAKE directly, so a line that also has another command uses this.
 PLAIN_MAKE = $(MAKE)
+
+# Follows `cargo test`, which succeeds if its filter matches nothing.
+REQUIRE_MATCH = $(if $(CASE),| awk '{ print; fflush() } /^running [1-9]/ { ran = 1 } END { if (!ran) print "no test ran for this CASE"; exit !ran }')

@@ -110,6 +110,16 @@ def test_a_dry_run_does_not_run_cargo(cargo, target):
     assert not cargo.with_suffix(".ran").exists()
 
 
+@pytest.mark.usefixtures("cargo")
+@pytest.mark.parametrize("target", ["test-unit", "test-sim-cases"])
+@pytest.mark.parametrize("matches", [0, 10])
+def test_a_case_filter_must_match_a_test(monkeypatch, target, matches):
+    monkeypatch.setenv("MATCHES", str(matches))
+    run = make("SETUP=true", target, "CASE=name")
+    assert f"running {matches} tests" in run.stdout
+    assert (run.returncode == 0) == (matches > 0)
+
+
 def test_help_starts_with_the_everyday_targets():
     first = re.findall(r"^  make (\S+)", make("help").stdout.partition("\n\n")[0], re.M)
     assert len(first) == 15 and first[:3] == ["check", "test", "test-all"]
