@@ -50,10 +50,13 @@ def main():
         passed, failed = count(log.read_text(errors="replace"))
         print(f"{log.stem:<12} {passed:>5} passed {failed:>3} failed")
         total, bad = total + passed, bad + failed
-        if passed == 0:
+        interrupted = not log.with_suffix(".end").exists()
+        if interrupted:
+            print(f"{log.stem} was interrupted")
+        elif passed == 0:
             print(f"{log.stem} has counted no test")
         # A part can fail without a failed test, for example in a build.
-        if not failed and (passed == 0 or not log.with_suffix(".end").read_text().endswith("ended with 0\n")):
+        if not failed and (interrupted or passed == 0 or not log.with_suffix(".end").read_text().endswith("ended with 0\n")):
             bad += 1
     print(f"{total} passed, {bad} failed")
     sys.exit(bad > 0)

@@ -49,6 +49,13 @@ def test_a_run_passes_if_all_parts_do(tree):
     assert start(tree, "passing").wait() == 0
 
 
+def test_an_interrupted_part_of_an_earlier_run_is_reported(tree, capfd):
+    (tree / "target/test-logs/earlier.log").write_text("ok one\n")
+    assert start(tree, "passing").wait() == 1
+    output = capfd.readouterr().out
+    assert "earlier was interrupted\n" in output and output.endswith("2 passed, 1 failed\n")
+
+
 def steps(tree, *lanes):
     assert start(tree, *lanes).wait() == 0
     return " ".join((tree / "steps").read_text().split())
