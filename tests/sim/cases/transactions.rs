@@ -52,3 +52,21 @@ fn a_transaction_gives_up_after_100_attempts() {
         assert_eq!(attempts.get(), 100);
     });
 }
+
+/// The body's error may come from reads that never held together, and a closed client cannot ask.
+#[test]
+fn an_error_after_several_reads_becomes_closed_if_the_client_closes() {
+    for (keys, kind) in [(&["a"][..], ErrorKind::Invalid), (&["a", "b"], ErrorKind::Closed)] {
+        case(Single, async || {
+            let client = &client().await;
+            let body = |tx: Transaction| async move {
+                for key in keys {
+                    tx.get(key).await.unwrap();
+                }
+                client.close(secs(0)).await.unwrap();
+                tx.queue(&[]).map_err(|_| quorlock::Error::new(ErrorKind::Invalid, "the accounts do not add up"))
+            };
+            assert_fails(kind, client.atomic().transaction(["a"], TransactionOptions::default(), body).await);
+        });
+    }
+}

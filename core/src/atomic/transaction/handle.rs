@@ -7,8 +7,8 @@ use crate::backend::value::Value;
 use crate::error::{Error, Result};
 use crate::limits::{MAX_WATCHED_KEYS, collect_strings};
 use crate::options::check_duration;
-use crate::runtime;
 use crate::runtime::body::check_output;
+use crate::runtime::{self, ProcessLocal};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -180,10 +180,13 @@ impl Transaction {
 
     /// Returns whether a failed body must run again because it may have read an inconsistent state. For bindings.
     ///
-    /// If so, [`Transaction::commit`] returns false. The queued commands are discarded.
+    /// If so, [`Transaction::commit`] returns false, or fails if the client is closed. The queued commands are discarded.
     #[doc(hidden)]
     pub async fn must_retry(&self) -> bool {
-        let Ok(state) = self.usable_state() else { return false };
+        if !self.state.context.is_current() {
+            return false;
+        }
+        let state = self.state.clone();
         runtime::run(Box::pin(async move { Ok(state.must_retry().await) })).await.unwrap_or(false)
     }
 

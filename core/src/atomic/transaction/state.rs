@@ -168,9 +168,10 @@ impl State {
         self.progress.locked().queued.clear();
         // A single read is consistent by itself.
         let several_reads = self.progress.locked().reads > 1;
-        // If the server does not answer, the keys may have changed.
+        // If the server does not answer or cannot be asked, the keys may have changed.
+        let unanswered = |error: Error| matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Closed);
         let conflicted =
-            several_reads && self.commit().await.map_or_else(|e| e.kind() == ErrorKind::Unavailable, |valid| !valid);
+            several_reads && (self.context.is_closed() || self.commit().await.map_or_else(unanswered, |valid| !valid));
         self.progress.locked().conflicted = conflicted;
         conflicted
     }
