@@ -227,20 +227,26 @@ impl Attempt {
         expired(self.deadline).await;
         let keys = keys::for_lock(&self.name, &self.client.settings)?;
         let claim_window = self.client.settings.claim_window;
-        let (mut fence, mut first_seen) = (None, Instant::now());
+        // The last fence of each kind, and when it was first seen. Only a claim is progress: during the restart guard, servers keep
+        // reserving the lock for a waiter that cannot claim it.
+        let (mut granted, mut claimed) = ((None, Instant::now()), (None, Instant::now()));
         loop {
             let sent = Instant::now();
             let (lock, _) = inspect(&self.client, &keys).await?;
-            if lock.fence != fence {
-                (fence, first_seen) = (lock.fence, Instant::now());
+            let is_claimed = lock.remaining > claim_window;
+            if lock.fence != granted.0 {
+                granted = (lock.fence, Instant::now());
             }
-            let timeout = match lock.holder.as_ref().map(|holder| holder.label.as_deref()) {
-                None | Some(Some(TURNSTILE_LABEL)) => TURNSTILE_TIMEOUT,
+            if is_claimed && lock.fence != claimed.0 {
+                claimed = (lock.fence, Instant::now());
+            }
+            let is_conflict = match lock.holder.as_ref().map(|holder| holder.label.as_deref()) {
+                None | Some(Some(TURNSTILE_LABEL)) => false,
                 // A lock that was handed off has no label until its waiter claims it.
-                Some(None) if lock.remaining <= claim_window => claim_window,
-                Some(_) => return Ok(()),
+                Some(None) if !is_claimed => sent > granted.1 + claim_window,
+                Some(_) => true,
             };
-            if sent > first_seen + timeout {
+            if is_conflict || sent > claimed.1 + TURNSTILE_TIMEOUT.max(claim_window) {
                 return Ok(());
             }
             sleep(INSPECT_INTERVAL).await;

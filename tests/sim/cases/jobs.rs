@@ -156,6 +156,27 @@ fn a_shared_job_waits_ten_seconds_for_another_that_stalls_in_the_queue() {
 }
 
 #[test]
+fn a_shared_job_gives_up_while_only_a_minority_hands_the_lock_on() {
+    case(Quorum(3), async || {
+        let rival = client().await;
+        servers().zip(1..).for_each(|(server, owner)| drop(server.run(&format!("SET lock:{{a}} {owner} PX 60000"))));
+        let handoffs = async {
+            loop {
+                server(0).run("INCR lock:{a}:fence");
+                advance(secs(1)).await;
+            }
+        };
+        let options = LockOptions { wait: Some(ms(0).into()), ..Default::default() };
+        // The ten seconds follow the first attempt, which finds no majority either.
+        let job = takes(10_000..=12_000, acquire_job(&rival, "a", JobMode::Shared, options, |_| ()));
+        tokio::select! {
+            result = job => drop(assert_fails(Busy, result)),
+            () = handoffs => {}
+        }
+    });
+}
+
+#[test]
 fn the_next_worker_runs_a_job_after_max_hold() {
     cases(ONE_AND_THREE, async || {
         let (holder, rival) = (client().await, client().await);
