@@ -53,23 +53,26 @@ for _, key in ipairs(KEYS) do
 end
 return all";
 
-const KEYS: &str = "lock fence label queue x y z w";
+/// The second has the ID of an earlier version, so a handoff never passes over it.
+const CLIENTS: [&str; 3] =
+    ["00000000000080008000000000000000", "00000000000040008000000000000001", "00000000000080008000000000000002"];
+const KEYS: &str = "lock fence label queue handoff x y z w";
 /// Each step is a command, or a script with its number of keys. In a word, `|` separates choices and `_` is the empty
 /// string. [`Engines::word`] expands the words with `$`.
 const LOCKS: &[&str] = &[
-    "try 4 lock fence label queue $token $ms 3600000 _|me 0|1|1|2 0|$now 1000 p: 0|1 0|$fence",
-    "try 4 lock fence label queue $token $ms 86440000 _ 1 0 1000 p:",
-    "try 4 lock fence label queue $token $ms 86440000",
-    "release 4 lock fence label queue $token 1000 p: 0|0|500",
-    "claim 3 lock fence label $token $ms $fence _|me",
+    "try 5 lock fence label queue handoff $token $ms 3600000 _|me 0|1|1|2 0|$now 1000 p: 0|1 0|$fence",
+    "try 5 lock fence label queue handoff $token $ms 86440000 _ 1 0 1000 p:",
+    "try 5 lock fence label queue handoff $token $ms 86440000",
+    "release 5 lock fence label queue handoff $token 1000 p: 0|0|500",
+    "claim 4 lock fence handoff label $token $ms $fence _|me",
     "extend 3 lock fence label $token $ms $fence 0|1 _|me",
     "repair 3 lock fence label $token $ms $fence _|me",
-    "yield 4 lock fence label queue $token $fence $now 1000 p:",
+    "yield 5 lock fence label queue handoff $token $fence $now 1000 p:",
     "adopt 4 lock fence label queue $token $fence $token $ms _|me 1000 p:",
     "raise|check 2 lock fence $token $fence",
     "inspect|outdate 4 lock fence label queue $fence 1000 p:",
-    "break 5 lock fence label queue w $fence 1000 p: $token",
-    "DEL lock|fence|label|queue",
+    "break 6 lock fence label queue handoff w $fence 1000 p: $token",
+    "DEL lock|fence|label|queue|handoff",
     "pass 1|499|500|1000|6000",
 ];
 
@@ -81,7 +84,7 @@ const BESIDE_A_LOCK: &[&str] = &[
     "sync_job 3 x z y 0|$fence 0|$fence $ms 7+done|9007199254740991- $ms",
     "keep_result 3 lock z w $token $ms done",
     "rewrite|who 1 fence",
-    "RPUSH lock|fence|label|queue|x|y|z|w wrong",
+    "RPUSH lock|fence|label|queue|handoff|x|y|z|w wrong",
 ];
 
 const RATES: &[&str] = &[
@@ -150,8 +153,8 @@ impl Engines {
         [self.on_real(script, words), self.simulated(&[&["EVAL", script], words].concat())]
     }
 
-    /// Expands one word of a step. `modes` are the suffixes of the four owner tokens. The last token's client is not
-    /// subscribed.
+    /// Expands one word of a step. `modes` are the suffixes of the four owner tokens. Two of them are of one client,
+    /// and the last token's client is not subscribed.
     fn word(&mut self, word: &str, random: usize, modes: &[&str; 4]) -> String {
         let (choices, now) = (word.split('|').collect::<Vec<_>>(), self.engine.keyspace.now_us);
         let (word, random) = (choices[random % choices.len()], random / choices.len());
@@ -160,7 +163,7 @@ impl Engines {
             "$key" => self.word("x|y|z", random, modes),
             "$ms" => self.word("500|1000|40000", random, modes),
             "$value" => self.word("0|1|7|07|-1|a|_|9007199254740993", random, modes),
-            "$token" => format!("{:032}.{:040}{}", random % 4, 0, modes[random % 4]),
+            "$token" => format!("{}.{:040}{}", CLIENTS[[0, 1, 0, 2][random % 4]], random % 4, modes[random % 4]),
             "$now" => (now - random as i64 % 2 * 700_000).to_string(),
             "$fence" => {
                 let fence = self.simulated(&["GET", "fence"]).ok().and_then(|fence| fence.as_str()?.parse().ok());
@@ -171,7 +174,7 @@ impl Engines {
     }
 
     fn step(&mut self, folder: &str, words: &[&str]) -> Result<(), TestCaseError> {
-        let all: Vec<_> = ["8"].into_iter().chain(KEYS.split(' ')).collect();
+        let all: Vec<_> = ["9"].into_iter().chain(KEYS.split(' ')).collect();
         if let ["pass", time] = words {
             self.on_real(ADVANCE_TIME, &[&all[..], &[time]].concat()).unwrap();
             self.engine.keyspace.now_us += time.parse::<i64>().unwrap() * 1000;
@@ -193,8 +196,8 @@ fn compare(folder: &str, modes: [&str; 4], steps: Vec<&'static str>) {
     let connect = || Connection::open(server.address(), None, Some(ms(20_000))).unwrap();
     let (mut listener, mut pair) =
         (connect(), Engines { real: connect(), engine: Engine::default(), lua: Interpreter::default() });
-    for client in 0..3 {
-        let subscribe = ["SUBSCRIBE", &format!("p:wake:{client:032}")];
+    for client in &CLIENTS[..2] {
+        let subscribe = ["SUBSCRIBE", &format!("p:wake:{client}")];
         assert!(listener.call(&subscribe).unwrap().and(pair.simulated(&subscribe)).is_ok());
     }
     let pair = RefCell::new(pair);
@@ -206,7 +209,14 @@ fn compare(folder: &str, modes: [&str; 4], steps: Vec<&'static str>) {
         (space.keys, space.published, space.now_us) = (Default::default(), vec![], 1_800_000_000_000_123);
         for (step, randoms) in trace {
             let words = step.split(' ').zip(randoms.into_iter().cycle());
-            let words: Vec<_> = words.map(|(word, random)| pair.word(word, random.into(), &modes)).collect();
+            let mut words: Vec<_> = words.map(|(word, random)| pair.word(word, random.into(), &modes)).collect();
+            // The scripts of shared locks have no such key.
+            if let Some(index) = words.iter().position(|word| word == "handoff")
+                && let (Ok(keys), "shared/") = (words[1].parse::<u8>(), folder)
+            {
+                words.remove(index);
+                words[1] = (keys - 1).to_string();
+            }
             pair.step(folder, &words.iter().map(String::as_str).collect::<Vec<_>>())?;
         }
         let published = pair.engine.keyspace.published.iter().flat_map(|(channel, text)| [channel, text]);
