@@ -70,3 +70,18 @@ fn validity_counts_from_the_successful_attempt() {
         assert_within(9_998..=10_000, server(0).ttl("lock:{a}"));
     });
 }
+
+/// A cluster publishes on all nodes. The lock `b` is on the first one, and `a` on the other.
+#[test]
+fn a_handoff_that_two_cluster_nodes_announce_is_claimed_once() {
+    case(Cluster, async || {
+        let (holder, waiter) = (client().await, client().await);
+        let held = (holder.lock("a").acquire().await.unwrap(), holder.lock("b").acquire().await.unwrap());
+        let (next, _other) = (waiter.spawn(waiter.lock("a").acquire()), waiter.spawn(waiter.lock("b").acquire()));
+        advance(ms(100)).await;
+        waiter.delay(server(0), ms(20));
+        drop(held.0);
+        let _lease = takes(4..=8, next).await.unwrap();
+        assert!(server(2).watch("claim", ms(100)).await.is_empty(), "two claims");
+    });
+}

@@ -52,7 +52,7 @@ fn a_multi_lock_starts_again_if_a_larger_fence_was_issued_while_it_waited() {
 
 #[test]
 fn a_multi_lock_whose_first_lock_uses_up_the_wait_does_not_blame_the_server() {
-    for released_at in 994..1000 {
+    for released_at in 988..1000 {
         case(Single, async || {
             let (client, (_holder, held)) = (client().await, holder().await);
             let lock = client.lock_all(["a", "b"], LockOptions::default()).unwrap().wait(secs(1));

@@ -168,8 +168,10 @@ fn handoff_cost(trace: &Trace) -> Verdict {
         {
             let sent = &sent[record.tokens.values().next().expect("one")];
             let mut cheap = sent.len() <= 3 * plan.voters();
+            let others = sent.iter().filter(|script| **script != "try").count();
             if !cheap
                 && sent.len() <= 4 * plan.voters()
+                && others <= 2 * plan.voters()
                 && next_check.get(&record.process).is_none_or(|at| ended >= *at)
             {
                 // The check is due after a second, or when the holder's lock may expire.
