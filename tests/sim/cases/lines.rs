@@ -257,3 +257,16 @@ fn a_grant_without_a_majority_does_not_make_a_client_look_dead() {
         assert!(checks <= 100, "{checks} checks");
     });
 }
+
+/// In a crowd with equal waits, those that have joined leave first. The others have had no reply, though no request is late.
+#[test]
+fn a_wait_that_expires_before_its_join_is_busy_after_its_predecessor_has_left() {
+    case(Single, async || {
+        let (_holder, rival) = (holder().await, client().await);
+        let lock = rival.lock("a").wait(secs(1));
+        let _first = rival.spawn(async move { lock.acquire().await });
+        advance(ms(900)).await;
+        server(0).freeze(ms(300));
+        assert_fails(quorlock::ErrorKind::Busy, takes(200..=200, rival.lock("a").wait(ms(200)).acquire()).await);
+    });
+}

@@ -128,14 +128,14 @@ impl<'a> QueuedAcquire<'a> {
         }
     }
 
-    /// Returns why the wait expired without a lease. For a server that has not replied, the line's entries there stand in, or else
+    /// Returns why the wait expired without a lease. For a server that has not replied, the line's last reply stands in, or else
     /// the failure from `before` the wait. In a crowd, our own request may not even have been sent.
     pub(super) fn timeout_reason(&self, before: AttemptFailure) -> AttemptFailure {
         let (was_busy, need) = (matches!(before, AttemptFailure::Busy { .. }), votes::majority(self.entries.len()));
         let granted = |entry: &QueueEntry| matches!(entry.state, State::Granted(_) | State::Claimed(_));
         let is_busy = |&server: &usize| match &self.entries[server].last_result {
             Some(result) => result.is_ok(),
-            None => was_busy || self.line.place().follows(server),
+            None => was_busy || matches!(self.line.standing(server).last_result, Some(Ok(()))),
         };
         let failed = |entry: &QueueEntry| matches!(entry.last_result, Some(Err(_)));
         if self.count(|entry| granted(entry) || failed(entry)) == self.entries.len()
