@@ -22,6 +22,8 @@ const KEEP: Duration = ms(500);
 const CALLS: usize = 10_000;
 /// How long a queue lives after a waiter's last request.
 const QUEUE: Duration = TTL.saturating_add(ms(5000));
+/// How long a shared lock's key outlives a handoff, so that the next waiter can see that nobody claimed it.
+const UNCLAIMED: Duration = ms(7000);
 
 /// µs since boot.
 fn now() -> u64 {
@@ -77,6 +79,13 @@ fn sabotage(seed: u64) -> bool {
         server.cmd(&["PEXPIRE", queue, &QUEUE.as_millis().to_string()]);
         assert_eq!(is_queue_of_killed_clients(server, queue), *client == killed);
     }
+    let expired = "lock:{expired}:rw";
+    server.cmd(&["ZADD", expired, "1.5", &killed]);
+    assert!(!has_only_expired_holders(server, expired), "it has no TTL");
+    server.cmd(&["PEXPIRE", expired, &UNCLAIMED.as_millis().to_string()]);
+    assert!(has_only_expired_holders(server, expired));
+    server.cmd(&["ZADD", expired, "9e15", &closed]);
+    assert!(!has_only_expired_holders(server, expired), "it has a holder");
     run.start("cheat");
     run.start("all");
     std::thread::sleep(ms(1500));
@@ -249,6 +258,7 @@ impl Run {
             leftover_keys(server)
                 .into_iter()
                 .filter(move |key| !key.ends_with(":result") && !is_queue_of_killed_clients(server, key))
+                .filter(move |key| !has_only_expired_holders(server, key))
         };
         let left = self.servers.iter().flat_map(leftovers).collect();
         Record { events: self.events(), faults: self.faults, left }
@@ -266,4 +276,14 @@ fn is_queue_of_killed_clients(server: &Server, key: &str) -> bool {
     lives != -1
         && lives <= QUEUE.as_millis() as i64
         && clients.all(|client| server.exists(&format!("lock:client:{client}")))
+}
+
+/// Whether this is a shared lock that nobody holds, and that expires in time.
+fn has_only_expired_holders(server: &Server, key: &str) -> bool {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis().to_string();
+    let lives = server.pttl(key);
+    (key.ends_with(":rw") || key.ends_with(":semaphore"))
+        && lives != -1
+        && lives <= UNCLAIMED.as_millis() as i64
+        && server.cmd(&["ZCOUNT", key, &now, "+inf"]) == 0
 }
