@@ -36,7 +36,9 @@ where
         return Err(error);
     }
     let held = lease.first_lock().clone();
-    let (record, named) = (record(held.remaining()), |error: Error| error.with_name(&lease.first_lock().name));
+    // Boxing keeps copies of this large future off the caller's stack, which may be a coroutine's.
+    let record = Box::pin(record(held.remaining()));
+    let named = |error: Error| error.with_name(&lease.first_lock().name);
     let record = record.inspect(move |_| drop(storing));
     if !lease.exit_if_last() {
         // Work within this lease is still running, and releases the lock when it ends.
