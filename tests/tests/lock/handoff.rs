@@ -20,9 +20,8 @@ fn a_lease_abandoned_before_its_claim_keeps_its_full_ttl() {
 mod timing {
     use super::*;
 
-    /// This depends on how a real server reports its time.
     #[test]
-    fn on_one_server_the_lease_starts_before_its_claim_is_answered() {
+    fn a_lease_starts_with_its_full_ttl_although_its_claim_is_slow() {
         let servers = Server::several::<1>();
         let (proxies, through_proxies) = start_proxies(&servers);
         let (holder, waiter) = (client(urls(&servers)), client(through_proxies));
@@ -30,13 +29,10 @@ mod timing {
         let lock = waiter.lock("a").ttl(LONG);
         let waiting = std::thread::spawn(move || lock.acquire().map(|lease| (lease.remaining(), lease)).unwrap());
         eventually_waiting(&servers, "a", 1);
-        // This gives the client time to compare its clock with the server's.
-        std::thread::sleep(ms(300));
         proxies[0].delay(ms(150));
         assert!(held.release().unwrap());
         let (remaining, lease) = waiting.join().unwrap();
-        assert!(remaining < ms(1000), "the lease has only its claim window at first: {remaining:?}");
-        eventually("it is claimed", || lease.remaining() > ms(1000));
+        assert!(remaining > LONG / 2, "the lease has less than its TTL: {remaining:?}");
         assert!(lease.release().unwrap());
         assert_no_keys_remain(&servers);
     }
