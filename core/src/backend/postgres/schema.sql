@@ -67,7 +67,7 @@ COMMENT ON TABLE quorlock.places IS 'quorlock schema version 4';
 CREATE OR REPLACE FUNCTION quorlock.clock() RETURNS bigint LANGUAGE sql AS $$ SELECT (date_part('epoch', clock_timestamp()) * 1000000)::bigint $$;
 
 -- Serializes the operations on a key until the commit, deletes its expired holders and waiters, and returns the time.
--- If a waiter has not reacted to its notification, all waiters of its client are deleted. The client is told, in case it was only paused.
+-- If a waiter has not reacted to its notification, all waiters of its client are deleted. The client is notified, in case it was only paused.
 CREATE OR REPLACE FUNCTION quorlock.enter(k bytea, OUT now bigint) LANGUAGE plpgsql AS $$
 DECLARE
   expired quorlock.places;
