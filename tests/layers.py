@@ -17,7 +17,7 @@ CASES = [
     ("backend/etcd/mod.rs", "fn f(_: redis::Value) {}", "backend/etcd/mod.rs: uses the redis crate"),
     ("backend/connect.rs", "fn f(_: ::redis::Value) {}", "backend/connect.rs: uses the redis crate"),
     ("lease/holding/watchdog.rs", "use crate::backend::redis::script::Call;", "lease/holding/watchdog.rs: imports backend/redis/script.rs"),
-    ("backend/mysql/mod.rs", 'const SCRIPT: &str = "try.lua";', "backend/mysql/mod.rs: names a Lua script"),
+    ("backend/mysql/mod.rs", 'const SCRIPT: &str = "acquire.lua";', "backend/mysql/mod.rs: names a Lua script"),
 ]
 
 with tempfile.TemporaryDirectory() as folder:

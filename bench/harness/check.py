@@ -49,7 +49,7 @@ def contended(peer, metric, result):
     if "drain" in metric and not all(run["handovers"] == run["waiters"] for run in result["runs"] if "error" not in run):
         yield "not every waiter had its turn"
     if PEERS[peer].get("ours") and any(run.get("tries") == 0 for run in result["runs"]):
-        yield "MONITOR showed no call of try.lua: update harness/commands.py to its arguments"
+        yield "MONITOR showed no call of acquire.lua: update harness/commands.py to its arguments"
     sent = result.get("sent_per_handover")
     if metric.startswith("M2drain") and (sent is None or sent > COMMANDS):
         yield f"{sent} commands per handoff, more than {COMMANDS}"

@@ -71,7 +71,7 @@ class Waiting:
         if words[0].lower() != "evalsha":
             return
         keys, args = words[3:3 + int(words[2])], words[3 + int(words[2]):]
-        # try.lua is recognised by its arguments, because its hash differs between the versions that --before compares.
+        # acquire.lua is recognised by its arguments, because its hash differs between the versions that --before compares.
         # Its second is a TTL and its third a number. The other scripts with these keys have a fence, a ticket or a prefix there.
         if len(keys) in (4, 5) and keys[3].endswith(":queue") and re.fullmatch(r"\d{1,12} \d+", " ".join(args[1:3])):
             self.tries += 1

@@ -1,4 +1,4 @@
-//! An exclusive lock on one server, whose clients have several waiters each (`core/src/lease/acquiring/line`, and `hand_over.lua`).
+//! An exclusive lock on one server, whose clients have several waiters each (`core/src/lease/acquiring/line`, and `lib/handoff.lua`).
 //!
 //! The only notification is the grant, so all other progress depends on the lines' timers. There is no clock: a timer may fire at any time.
 
@@ -251,7 +251,7 @@ impl Step<'_> {
         line
     }
 
-    /// `try.lua`, and the line's reaction to its reply.
+    /// `acquire.lua`, and the line's reaction to its reply.
     fn acquire(&mut self, i: usize) {
         if self.state.holder == 0 && !self.model.is_legacy(i) {
             self.pass_over_unclaimed(i);

@@ -229,7 +229,7 @@ impl Step<'_> {
         }
     }
 
-    /// `try.lua`: returns the fence if the client is admitted.
+    /// `acquire.lua`: returns the fence if the client is admitted.
     pub fn attempt(&mut self, i: usize, if_busy: IfBusy) -> Option<u8> {
         let kind = self.model.kinds[i];
         let writes = kind.mode == Mode::Write;
@@ -304,7 +304,7 @@ impl Step<'_> {
         }
     }
 
-    /// `outdate.lua`
+    /// `next_fence.lua`
     pub fn outdate(&mut self) {
         for i in 0..self.model.kinds.len() {
             let client = self.client(i);
@@ -321,7 +321,7 @@ impl Step<'_> {
         self.state.max_fence = self.state.fence;
     }
 
-    /// `break.lua`
+    /// `force_release.lua`
     pub fn break_lock(&mut self) {
         if self.has(Rule::BreakAdmits) {
             self.admit_and_notify();

@@ -146,11 +146,11 @@ impl Walk<'_> {
         self.connection.call(&parts)
     }
 
-    /// Runs `try.lua`, and returns whether the client was admitted.
+    /// Runs `acquire.lua`, and returns whether the client was admitted.
     fn attempt(&mut self, i: usize, enqueue: &str) -> bool {
         let Waiter { token, ticket, .. } = &self.waiters[i];
         let (token, ticket) = (token.clone(), if enqueue == "1" { ticket.to_string() } else { "0".to_owned() });
-        let reply = self.run("try", 4, &[&token, TTL_MS, "0", "", enqueue, &ticket, TTL_MS, "p:", "0"]).list();
+        let reply = self.run("acquire", 4, &[&token, TTL_MS, "0", "", enqueue, &ticket, TTL_MS, "p:", "0"]).list();
         if reply[0].number() == 0 {
             let waiter = &mut self.waiters[i];
             match enqueue {
@@ -249,8 +249,8 @@ impl Walk<'_> {
                 self.connection.call(&["HSET", KEYS[2], "first", &value]);
             }
             Event::WriterMarkExpires(_) => drop(self.connection.call(&["HDEL", KEYS[2], "writer"])),
-            Event::Outdate => self.break_fence = self.run("outdate", 3, &["0"]).list()[0].number(),
-            Event::Break => drop(self.run("break", 4, &[&self.break_fence.to_string(), TTL_MS, "p:"])),
+            Event::Outdate => self.break_fence = self.run("next_fence", 3, &["0"]).list()[0].number(),
+            Event::Break => drop(self.run("force_release", 4, &[&self.break_fence.to_string(), TTL_MS, "p:"])),
             Event::Renew(i) => {
                 let (token, fence) = (self.waiters[i].token.clone(), self.waiters[i].claimed_fence.to_string());
                 let reply = self.run("extend", 3, &[&token, TTL_MS, &fence, "0", ""]).list();

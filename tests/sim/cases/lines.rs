@@ -106,7 +106,7 @@ fn the_queue_does_not_expire_during_a_long_series_of_handoffs() {
         let before = server(0).commands().len();
         drop(held);
         takes(20_400..=20_600, join_all(tasks)).await;
-        let checks = server(0).commands().into_iter().skip(before).filter(|(_, name)| name == "try").count();
+        let checks = server(0).commands().into_iter().skip(before).filter(|(_, name)| name == "acquire").count();
         assert!((15..=25).contains(&checks), "{checks} checks");
     });
 }
@@ -253,7 +253,7 @@ fn a_grant_without_a_majority_does_not_make_a_client_look_dead() {
         let _third = crowd(&clients[0], KINDS[0], 50..100, &served).await;
         holder.partition_from(server(2), FOREVER);
         server(2).delete("lock:{a}");
-        let checks = server(2).watch("try", secs(20)).await.len();
+        let checks = server(2).watch("acquire", secs(20)).await.len();
         assert!(checks <= 100, "{checks} checks");
     });
 }

@@ -64,7 +64,7 @@ fn a_failed_attempt_leaves_no_lock_on_a_minority() {
         server(4).freeze(ms(300));
         assert_fails(Busy, takes(2..=2, client.lock("a").wait(ms(0)).acquire()).await);
         takes(1..=2, until(|| !server(3).has("lock:{a}"))).await;
-        assert_eq!(server(4).watch("try", ms(305)).await.len(), 1);
+        assert_eq!(server(4).watch("acquire", ms(305)).await.len(), 1);
         assert_eq!(Vec::from_iter(servers().map(|server| server.has("lock:{a}"))), [true, true, true, false, false]);
     });
 }

@@ -170,7 +170,7 @@ fn a_waiter_behind_frozen_ones_checks_every_five_seconds() {
             waiter().await.0.pause(FOREVER);
         }
         let _last = waiter().await;
-        assert_every(5_300..=5_302, &server(0).watch("try", secs(35)).await);
+        assert_every(5_300..=5_302, &server(0).watch("acquire", secs(35)).await);
     });
 }
 
@@ -182,7 +182,7 @@ fn without_pub_sub_a_waiter_polls_at_least_twice_a_second() {
         let _lease = client.lock("a").acquire().await.unwrap();
         let _waiter = waiter().await;
         advance(secs(2)).await;
-        assert_every(250..=502, &server(0).watch("try", secs(20)).await);
+        assert_every(250..=502, &server(0).watch("acquire", secs(20)).await);
         assert_eq!(warnings().len(), 1);
     });
 }

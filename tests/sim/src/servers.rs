@@ -233,10 +233,13 @@ impl World {
             (self.connections[id].node, self.connections[id].process, script_arguments(command));
         let script = self.script_name(command).expect("ours");
         let locks: Vec<_> = match script {
-            "take_all" => keys.iter().step_by(4).zip(&args[2..]).collect(),
+            "acquire_all" => keys.iter().step_by(4).zip(&args[2..]).collect(),
             "adopt" => vec![(&keys[0], &args[2])],
-            "rate" | "rate_several" | "rewrite" | "inspect" | "who" | "read_record" | "store_record" => vec![],
-            "read_job" | "sync_job" | "keep_delay" | "transfer" | "count" | "compare_and_set" | "fenced_set" => vec![],
+            "take_tokens" | "take_tokens_combined" | "confirm_replicas" | "inspect" | "holders" => vec![],
+            "read_record" | "store_record" => vec![],
+            "read_job" | "sync_job" | "record_lock_delay" | "transfer" | "count" | "compare_and_set" | "fenced_set" => {
+                vec![]
+            }
             _ => vec![(&keys[0], &args[0])],
         };
         let before: Vec<_> = locks.iter().map(|(key, _)| self.lock(node, key)).collect();

@@ -60,36 +60,36 @@ const KEYS: &str = "lock fence label queue handoff x y z w";
 /// Each step is a command, or a script with its number of keys. In a word, `|` separates choices and `_` is the empty
 /// string. [`Engines::word`] expands the words with `$`.
 const LOCKS: &[&str] = &[
-    "try 5 lock fence label queue handoff $token $ms 3600000 _|me 0|1|1|2 0|$now 1000 p: 0|1 0|$fence",
-    "try 5 lock fence label queue handoff $token $ms 86440000 _ 1 0 1000 p:",
-    "try 5 lock fence label queue handoff $token $ms 86440000",
+    "acquire 5 lock fence label queue handoff $token $ms 3600000 _|me 0|1|1|2 0|$now 1000 p: 0|1 0|$fence",
+    "acquire 5 lock fence label queue handoff $token $ms 86440000 _ 1 0 1000 p:",
+    "acquire 5 lock fence label queue handoff $token $ms 86440000",
     "release 5 lock fence label queue handoff $token 1000 p: 0|0|500",
     "claim 4 lock fence handoff label $token $ms $fence _|me",
     "extend 3 lock fence label $token $ms $fence 0|1 _|me",
-    "repair 3 lock fence label $token $ms $fence _|me",
-    "yield 5 lock fence label queue handoff $token $fence $now 1000 p:",
+    "restore 3 lock fence label $token $ms $fence _|me",
+    "yield_grant 5 lock fence label queue handoff $token $fence $now 1000 p:",
     "adopt 4 lock fence label queue $token $fence $token $ms _|me 1000 p:",
-    "raise|check 2 lock fence $token $fence",
-    "inspect|outdate 4 lock fence label queue $fence 1000 p:",
-    "break 6 lock fence label queue handoff w $fence 1000 p: $token",
+    "raise_fence|check 2 lock fence $token $fence",
+    "inspect|next_fence 4 lock fence label queue $fence 1000 p:",
+    "force_release 6 lock fence label queue handoff w $fence 1000 p: $token",
     "DEL lock|fence|label|queue|handoff",
     "pass 1|499|500|1000|6000",
 ];
 
 const BESIDE_A_LOCK: &[&str] = &[
-    "take_all 8 lock fence label queue x y z w $ms _|me $token $token 3600000",
-    "attempt 2 lock z $token $fence 1|2 $ms $ms 0|0|1 0|1 0|0|1",
-    "keep_delay 2 lock w $token $ms $ms",
+    "acquire_all 8 lock fence label queue x y z w $ms _|me $token $token 3600000",
+    "count_attempt 2 lock z $token $fence 1|2 $ms $ms 0|0|1 0|1 0|0|1",
+    "record_lock_delay 2 lock w $token $ms $ms",
     "read_job 3 x z y",
     "sync_job 3 x z y 0|$fence 0|$fence $ms 7+done|9007199254740991- $ms",
-    "keep_result 3 lock z w $token $ms done",
-    "rewrite|who 1 fence",
+    "store_result 3 lock z w $token $ms done",
+    "confirm_replicas|read_string 1 fence",
     "RPUSH lock|fence|label|queue|handoff|x|y|z|w wrong",
 ];
 
 const RATES: &[&str] = &[
-    "rate 2 x z 1|2|-1 0|2|5 0|900000 3|7 1000000 3 1|1|2",
-    "rate_several 4 x z y w 1|2|-1 0|1|1 0|900000 3 1000000 3 1 1 7 1000000|2000000 0 1|1|2 0|1|2",
+    "take_tokens 2 x z 1|2|-1 0|2|5 0|900000 3|7 1000000 3 1|1|2",
+    "take_tokens_combined 4 x z y w 1|2|-1 0|1|1 0|900000 3 1000000 3 1 1 7 1000000|2000000 0 1|1|2 0|1|2",
     "pass 1|100|333|1000",
 ];
 
@@ -98,8 +98,8 @@ const VALUES: &[&str] = &[
     "count 1 $key INCRBY|DECRBY 1|5 0|7|_ 3 _|500",
     "transfer 2 x y 1|5 9007199254740992",
     "fenced_set 2 $key fence $value $fence 500|40000",
-    "shadow_fill 1 y $ms LLEN 0|1 RPUSH $value",
-    "shadow_swap 3 x y w list LLEN 0|1 _|500",
+    "fill_shadow 1 y $ms LLEN 0|1 RPUSH $value",
+    "swap_shadow 3 x y w list LLEN 0|1 _|500",
     "SET $key $value NX|XX|KEEPTTL|GET",
     "SET $key $value PX 0|$ms",
     "GET|DEL|UNLINK|TYPE|PTTL|PERSIST|INCR|DECR|STRLEN|HLEN|LLEN|SCARD|ZCARD|LPOP|RPOP $key",
@@ -216,6 +216,9 @@ fn compare(folder: &str, modes: [&str; 4], steps: Vec<&'static str>) {
             {
                 words.remove(index);
                 words[1] = (keys - 1).to_string();
+            }
+            if (folder, &*words[0]) == ("shared/", "inspect") {
+                words[0] = "holders".to_owned();
             }
             pair.step(folder, &words.iter().map(String::as_str).collect::<Vec<_>>())?;
         }

@@ -62,7 +62,7 @@ mod slow {
 
         #[test]
         fn a_writer_is_not_raised_to_a_smaller_fence() {
-            let (server, raise) = (Server::start(), script_source("shared/raise.lua"));
+            let (server, raise) = (Server::start(), script_source("shared/raise_fence.lua"));
             server.cmd(&["SET", "fence", "7"]);
             for (mode, reply) in [("w", 2), ("r", 1), ("3", 1)] {
                 let token = format!("{:073}{mode}", 0);
@@ -81,9 +81,9 @@ mod slow {
             server.cmd(&["ZADD", "shared/lock", "1e15", &token]);
             let calls: [(&str, &[&str]); 5] = [
                 ("claim", &[&token, "1000", "7", ""]),
-                ("raise", &[&token, "7"]),
-                ("break", &["7", "1000", "p:", &token]),
-                ("repair", &[&token, "1000", "7", ""]),
+                ("raise_fence", &[&token, "7"]),
+                ("force_release", &["7", "1000", "p:", &token]),
+                ("restore", &[&token, "1000", "7", ""]),
                 ("extend", &[&token, "1000", "7", "0", ""]),
             ];
             // The exclusive extend.lua compares the fence as a string, and replies that it does not match.

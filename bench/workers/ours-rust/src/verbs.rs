@@ -190,7 +190,7 @@ fn raw_blocking(c: &mut redis::Connection, s: &Scripts, verb: &str, i: usize) {
 
 /// Times `n` calls of each operation in each of the four variants, in alternating blocks. Returns the latencies in microseconds.
 pub fn run(rt: &tokio::runtime::Runtime, client: &Client, url: &str, n: usize) -> Value {
-    let semaphore = [script("shared/try.lua"), script("shared/release.lua")];
+    let semaphore = [script("shared/acquire.lua"), script("shared/release.lua")];
     let [take, release] = &semaphore;
     let scripts = Scripts([COMPARE, DECREMENT, TRANSFER, FENCED, TAKE, take, release].map(redis::Script::new));
     let atomic = client.atomic();

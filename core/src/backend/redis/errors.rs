@@ -291,7 +291,7 @@ mod tests {
 
     #[test]
     fn the_error_names_the_command_that_a_script_may_not_run() {
-        let Script { sha, text, .. } = &*script::TRY;
+        let Script { sha, text, .. } = &*script::ACQUIRE;
         let line = 1 + text.lines().position(|line| line.contains("redis.call('TIME')")).unwrap();
         for reply in [
             format!("ERR Unknown Redis command called from script script: {sha}, on @user_script:{line}."),

@@ -34,7 +34,7 @@ fn by_mode(keys: &Keys, exclusive: StaticScript, shared: StaticScript) -> Static
     if keys.mode == Mode::Exclusive { exclusive } else { shared }
 }
 
-/// Calls a script that issues a fence or uses the queue. With `exact_keys`, it runs inside `exact.lua`.
+/// Calls a script that issues a fence or uses the queue. With `exact_keys`, it runs inside `lib/exact_keys.lua`.
 fn fenced<'a>(script: StaticScript, lock: &'a Keys, keys: impl IntoIterator<Item = &'a str, IntoIter: Clone>) -> Call {
     match &lock.default_keys {
         None => Call::new(script, keys.into_iter()),
@@ -59,7 +59,7 @@ fn holder_keys<'a>(Grant { keys, label, .. }: Grant<'a>) -> impl Iterator<Item =
     first_keys(keys, if keys.mode == Mode::Exclusive && label.is_empty() { 2 } else { 3 })
 }
 
-/// What `handoff_defaults.lua` assumes for [`Redis::handoff`].
+/// What `lib/handoff_defaults.lua` assumes for [`Redis::handoff`].
 const HANDOFF_DEFAULTS: (u128, &str) = (1000, "lock:");
 
 impl Redis {
@@ -91,7 +91,7 @@ impl Backend for Redis {
             IfBusy::Poll => (2, 0),
         };
         let [ttl_ms, fence_ttl_ms] = [ttl, ttl + self.setup.settings.keep_fence].map(|ttl| ttl.as_millis() as u64);
-        let call = fenced(by_mode(keys, &lua::TRY, &lua::SHARED_TRY), keys, handoff_keys(keys));
+        let call = fenced(by_mode(keys, &lua::ACQUIRE, &lua::SHARED_ACQUIRE), keys, handoff_keys(keys));
         let call = call.with((token, ttl_ms, fence_ttl_ms));
         let mut call = if !self.has_defaults() || proposal_us != 0 {
             // Only on a quorum can the lock have gone to a later ticket than the one that arrives.
@@ -136,7 +136,7 @@ impl Backend for Redis {
     }
 
     fn raise_fence(&self, Grant { keys, token, fence, .. }: Grant<'_>, confirmed: bool) -> Response<Ownership> {
-        let call = fenced(by_mode(keys, &lua::RAISE, &lua::SHARED_RAISE), keys, first_keys(keys, 2));
+        let call = fenced(by_mode(keys, &lua::RAISE_FENCE, &lua::SHARED_RAISE_FENCE), keys, first_keys(keys, 2));
         self.send(call.with((token, fence, confirmed.then_some(1))), decode::raised)
     }
 
@@ -172,18 +172,22 @@ impl Backend for Redis {
     }
 
     fn next_fence(&self, keys: &Keys, proposal_us: u64) -> Response<NewFence> {
-        let call = fenced(by_mode(keys, &lua::OUTDATE, &lua::SHARED_OUTDATE), keys, first_keys(keys, 3));
+        let call = fenced(by_mode(keys, &lua::NEXT_FENCE, &lua::SHARED_NEXT_FENCE), keys, first_keys(keys, 3));
         self.send(call.with((proposal_us, self.quorum_time_us())), decode::new_fence)
     }
 
     fn force_release(&self, request: &ForceRelease<'_>) -> Response<bool> {
         let &ForceRelease { keys, fence, delay_key, placeholder } = request;
-        let call = fenced(by_mode(keys, &lua::BREAK, &lua::SHARED_BREAK), keys, handoff_keys(keys).chain(delay_key));
+        let call = fenced(
+            by_mode(keys, &lua::FORCE_RELEASE, &lua::SHARED_FORCE_RELEASE),
+            keys,
+            handoff_keys(keys).chain(delay_key),
+        );
         self.send(call.with((fence, self.handoff(), placeholder, self.quorum_time_us())), decode::succeeded)
     }
 
     fn record_lock_delay(&self, &LockDelay { grant, key, ttl, delay }: &LockDelay<'_>) -> Response<bool> {
-        let call = Call::new(&lua::KEEP_DELAY, [&grant.keys.lock, key]);
+        let call = Call::new(&lua::RECORD_LOCK_DELAY, [&grant.keys.lock, key]);
         self.send(call.with((grant.token, ttl.as_millis(), delay.as_millis())), decode::succeeded)
     }
 
@@ -192,7 +196,7 @@ impl Backend for Redis {
     }
 
     fn holders(&self, keys: &Keys) -> Response<Holders> {
-        self.send(Call::new(&lua::SHARED_INSPECT, keys.all()), decode::holders)
+        self.send(Call::new(&lua::SHARED_HOLDERS, keys.all()), decode::holders)
     }
 
     fn waiters(&self, keys: &Keys, limit: usize) -> Response<Waiters> {
@@ -204,19 +208,19 @@ impl Backend for Redis {
     }
 
     fn read_string(&self, key: &str) -> Response<Option<String>> {
-        self.send(Call::new(&lua::WHO, [key]), |reply| Ok(reply.text(0)))
+        self.send(Call::new(&lua::READ_STRING, [key]), |reply| Ok(reply.text(0)))
     }
 
     fn count_attempt(&self, request: &CountAttempt<'_>) -> Response<AttemptReply> {
         let &CountAttempt { grant, job, max_attempts, keep, ttl, refresh, known } = request;
-        let call = Call::new(&lua::ATTEMPT, [&grant.keys.lock, &job.attempts])
+        let call = Call::new(&lua::COUNT_ATTEMPT, [&grant.keys.lock, &job.attempts])
             .with((grant.token, grant.fence, max_attempts, keep.as_millis()))
             .with((ttl.as_millis(), refresh, self.in_quorum, known));
         self.send(call, decode::attempt)
     }
 
     fn store_result(&self, &StoreResult { grant, job, value, ttl }: &StoreResult<'_>) -> Response<bool> {
-        let call = Call::new(&lua::KEEP_RESULT, [&grant.keys.lock, &job.result, &job.attempts]);
+        let call = Call::new(&lua::STORE_RESULT, [&grant.keys.lock, &job.result, &job.attempts]);
         self.send(call.with((grant.token, ttl.as_millis(), value)), decode::succeeded)
     }
 
@@ -323,7 +327,7 @@ impl Backend for Redis {
 
 impl Reconciliation for Redis {
     fn yield_grant(&self, Grant { keys, token, fence, .. }: Grant<'_>, ticket: i64) -> Response<(AcquireReply, bool)> {
-        let call = fenced(by_mode(keys, &lua::YIELD, &lua::SHARED_YIELD), keys, handoff_keys(keys));
+        let call = fenced(by_mode(keys, &lua::YIELD_GRANT, &lua::SHARED_YIELD_GRANT), keys, handoff_keys(keys));
         self.send(call.with((token, fence, ticket, self.handoff(), self.quorum_time_us())), |reply| {
             let resent = reply.resent;
             Ok((decode::acquire(reply)?, resent))
@@ -334,7 +338,7 @@ impl Reconciliation for Redis {
         let Grant { keys, token, fence, label } = grant;
         // The label of a replaced holder is deleted too.
         let count = if restarted { 3 } else { holder_keys(grant).count() };
-        let call = Call::new(by_mode(keys, &lua::REPAIR, &lua::SHARED_REPAIR), first_keys(keys, count));
+        let call = Call::new(by_mode(keys, &lua::RESTORE, &lua::SHARED_RESTORE), first_keys(keys, count));
         self.send(call.with((token, ttl.as_millis(), fence, label, restarted)).in_background(), decode::succeeded)
     }
 
@@ -360,7 +364,7 @@ impl MultiLock for Redis {
     fn acquire_all(&self, request: &AcquireAll<'_>) -> Response<AcquireAllReply> {
         let &AcquireAll { locks, ttl, label, new_lease_ttl } = request;
         let tokens: Vec<_> = locks.iter().map(|(_, token)| *token).collect();
-        let call = Call::new(&lua::TAKE_ALL, locks.iter().flat_map(|(keys, _)| keys.all()));
+        let call = Call::new(&lua::ACQUIRE_ALL, locks.iter().flat_map(|(keys, _)| keys.all()));
         let mut call = call.with((ttl.as_millis(), label, tokens, self.setup.settings.keep_fence.as_millis()));
         call.new_lease_ttl = Some(new_lease_ttl);
         self.send(call, decode::acquire_all)
@@ -369,7 +373,7 @@ impl MultiLock for Redis {
 
 impl ExactKeys for Redis {
     fn rewrite(&self, keys: &Keys, old: &[u8], new: &[u8], ttl: Option<Duration>) -> Response<bool> {
-        let call = Call::new(&lua::PLAIN, [&keys.lock]).with((old, new, ttl.unwrap_or_default().as_millis()));
+        let call = Call::new(&lua::REWRITE, [&keys.lock]).with((old, new, ttl.unwrap_or_default().as_millis()));
         self.send(call, decode::succeeded)
     }
 }

@@ -17,19 +17,6 @@ pub(crate) enum Priority {
 }
 
 impl Priority {
-    pub(crate) fn of_script(file: &str) -> Priority {
-        match file.trim_start_matches("shared/").trim_end_matches(".lua") {
-            "claim" | "extend" | "check" | "repair" => Priority::Renewal,
-            "release" | "yield" | "raise" | "adopt" | "plain" => Priority::Holder,
-            "attempt" | "keep_result" | "keep_delay" | "store_record" => Priority::Holder,
-            "compare_and_set" | "count" | "transfer" | "fenced_set" | "fenced_update" => Priority::Write,
-            "shadow_fill" | "shadow_swap" => Priority::Write,
-            "try" => Priority::Acquire,
-            "requeue" => Priority::Bulk,
-            _ => Priority::Other,
-        }
-    }
-
     pub(crate) fn of_command(name: &str) -> Priority {
         if matches!(name, "SET" | "DELEX" | "DELIFEQ") { Priority::Write } else { Priority::Other }
     }

@@ -1,8 +1,8 @@
-//! Rate limits on Redis. `bucket.lua` implements the token bucket, and `window.lua` the sliding window.
+//! Rate limits on Redis. `lib/bucket.lua` implements the token bucket, and `lib/window.lua` the sliding window.
 
 use crate::backend::rate_limiter::{Level, Limit, Origin, RateLimiter, RateReply, notes_key};
 use crate::backend::redis::reply::Reply;
-use crate::backend::redis::script::{Call, RATE, RATE_SEVERAL};
+use crate::backend::redis::script::{Call, TAKE_TOKENS, TAKE_TOKENS_COMBINED};
 use crate::backend::redis::sender::Redis;
 use crate::backend::reply::Response;
 use std::{ops::RangeInclusive, time::Duration};
@@ -34,7 +34,11 @@ impl RateLimiter for Redis {
 fn call(limits: &[Limit<'_>], first_args: (i64, u64, i64), min_wait_us: Option<u64>) -> Call {
     let notes: Vec<_> = limits.iter().map(|limit| notes_key(limit.key)).collect();
     let keys: Vec<_> = limits.iter().zip(&notes).flat_map(|(limit, notes)| [limit.key, notes]).collect();
-    let script = if let ([Limit { burst: Some(_), .. }], None) = (limits, min_wait_us) { &RATE } else { &RATE_SEVERAL };
+    let script = if let ([Limit { burst: Some(_), .. }], None) = (limits, min_wait_us) {
+        &TAKE_TOKENS
+    } else {
+        &TAKE_TOKENS_COMBINED
+    };
     let call = limits.iter().fold(Call::at_most_once(script, &keys).with(first_args), |call, limit| {
         let rate = [limit.tokens, limit.per.as_micros() as u64, limit.burst.unwrap_or(0)];
         call.with((&rate[..], fingerprint(rate), limit.weight))

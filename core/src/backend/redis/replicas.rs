@@ -11,7 +11,7 @@ use super::errors::classify;
 use super::info::RunId;
 use super::link::Link;
 use super::reply::Reply;
-use super::script::{Call, REWRITE};
+use super::script::{CONFIRM_REPLICAS, Call};
 use crate::backend::reply::Response;
 use crate::error::backend::BackendError;
 use crate::net::adaptive_timeout::SINGLE_SERVER_TIMEOUT;
@@ -64,7 +64,7 @@ async fn confirm(
 ) -> Result<(), BackendError> {
     let wait_timeout = timeout.mul_f64(WAIT_FRACTION).max(Duration::from_millis(1));
     let mut commands = Pipeline::with_capacity(3);
-    commands.add_command(Call::new(&REWRITE, [key]).with_source());
+    commands.add_command(Call::new(&CONFIRM_REPLICAS, [key]).with_source());
     commands.cmd("WAIT").arg(required).arg(wait_timeout.as_millis() as u64);
     if run_id.is_some() {
         commands.cmd("INFO").arg("server");

@@ -23,15 +23,6 @@ pub(crate) enum Shape {
 }
 
 impl Shape {
-    pub(crate) fn of_script(file: &str) -> Shape {
-        match file.trim_start_matches("shared/").trim_end_matches(".lua") {
-            _ if file == "try.lua" => Shape::FenceOrValues,
-            "release" | "check" | "raise" => Shape::Code,
-            "try" | "take_all" | "claim" | "yield" | "extend" | "adopt" => Shape::CodeAndValues,
-            _ => Shape::ScriptResult,
-        }
-    }
-
     pub(crate) fn of_command(name: &str) -> Shape {
         match name {
             "DEL" | "UNLINK" | "EXISTS" => Shape::Code,
@@ -72,7 +63,7 @@ mod tests {
 
     #[test]
     fn the_replies_to_an_acquire_and_a_release_cannot_be_confused() {
-        let [acquire, release] = ["try.lua", "release.lua"].map(Shape::of_script);
+        let [acquire, release] = [Shape::FenceOrValues, Shape::Code];
         let fence = Value::Int(1_798_523_275_097_012);
         for reply in [Value::Array(vec![Value::Int(1), fence.clone()]), Value::Array(vec![Value::Int(0)]), fence] {
             assert!(acquire.fits(&reply) && !release.fits(&reply), "{reply:?}");

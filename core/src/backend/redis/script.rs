@@ -1,4 +1,4 @@
-//! The Lua scripts in `scripts/`, and [`Call`]: one request to run a script or a command.
+//! The Lua scripts in `scripts/`, each named after the operation that runs it, and [`Call`]: one request to run a script or a command.
 
 use crate::backend::binary_key;
 use crate::backend::redis::{priority::Priority, reply_shape::Shape};
@@ -23,18 +23,13 @@ pub(crate) struct Script {
 impl Script {
     /// Replaces each line `-- include FILE` with that file.
     fn expand(source: &str) -> Script {
+        macro_rules! files {
+            ($($file:literal)*) => { [$((concat!("-- include lib/", $file, "\n"), include_str!(concat!("scripts/lib/", $file)))),*] };
+        }
         // A file may include only files that come later in this list.
-        let text = source
-            .replace("-- include shared/holders.lua\n", include_str!("scripts/shared/holders.lua"))
-            .replace("-- include bucket.lua\n", include_str!("scripts/bucket.lua"))
-            .replace("-- include window.lua\n", include_str!("scripts/window.lua"))
-            .replace("-- include fence.lua\n", include_str!("scripts/fence.lua"))
-            .replace("-- include hand_over.lua\n", include_str!("scripts/hand_over.lua"))
-            .replace("-- include handoff_defaults.lua\n", include_str!("scripts/handoff_defaults.lua"))
-            .replace("-- include queue.lua\n", include_str!("scripts/queue.lua"))
-            .replace("-- include admit.lua\n", include_str!("scripts/admit.lua"))
-            .replace("-- include integer.lua\n", include_str!("scripts/integer.lua"))
-            .replace("-- include mistyped.lua\n", include_str!("scripts/mistyped.lua"));
+        let files = files!("shared_lock.lua" "bucket.lua" "window.lua" "fence.lua" "handoff.lua" "handoff_defaults.lua" "queue.lua"
+            "fence_gate.lua" "integer.lua" "mistyped.lua");
+        let text = files.iter().fold(source.to_owned(), |text, (line, file)| text.replace(line, file));
         Script::of(text)
     }
 
@@ -51,10 +46,10 @@ impl Script {
         }
     }
 
-    /// Returns this lock script wrapped in `exact.lua`, which takes three more keys.
+    /// Returns this lock script wrapped in `lib/exact_keys.lua`, which takes three more keys.
     fn with_exact_keys(&'static self) -> &'static Script {
         self.exact.get_or_init(|| {
-            let wrapper = include_str!("scripts/exact.lua").replace("WRAPPED_FILE", self.file);
+            let wrapper = include_str!("scripts/lib/exact_keys.lua").replace("WRAPPED_FILE", self.file);
             let wrapped = Script::of(wrapper.replace("-- WRAPPED_TEXT\n", &self.text));
             Box::new(Script {
                 file: self.file,
@@ -72,12 +67,12 @@ impl Script {
     }
 }
 
+/// Each line has a script's [`Priority`], the [`Shape`] of its reply, and whether it [grants](Script::grants).
 macro_rules! scripts {
-    ($($name:ident = $file:literal $(, grants: $grants:literal)?;)*) => {
+    ($($name:ident = $file:literal, $priority:ident, $shape:ident $(, grants: $grants:literal)?;)*) => {
         $(pub(crate) static $name: LazyLock<Script> = LazyLock::new(|| {
             let script = Script::expand(include_str!(concat!("scripts/", $file)));
-            let (shape, priority) = (Shape::of_script($file), Priority::of_script($file));
-            Script { file: $file, shape, priority, $(grants: $grants,)? ..script }
+            Script { file: $file, shape: Shape::$shape, priority: Priority::$priority, $(grants: $grants,)? ..script }
         });)*
 
         static ALL: &[&LazyLock<Script>] = &[$(&$name),*];
@@ -85,52 +80,52 @@ macro_rules! scripts {
 }
 
 scripts! {
-    TRY = "try.lua", grants: true;
-    CLAIM = "claim.lua", grants: true;
-    YIELD = "yield.lua";
-    RAISE = "raise.lua", grants: true;
-    EXTEND = "extend.lua", grants: true;
-    REPAIR = "repair.lua", grants: true;
-    CHECK = "check.lua";
-    RELEASE = "release.lua";
-    INSPECT = "inspect.lua";
-    ADOPT = "adopt.lua", grants: true;
-    WHO = "who.lua";
-    WAITERS = "waiters.lua";
-    PLAIN = "plain.lua";
-    BREAK = "break.lua", grants: true;
-    OUTDATE = "outdate.lua";
-    COMPARE_AND_SET = "compare_and_set.lua";
-    COUNT = "count.lua";
-    TRANSFER = "transfer.lua";
-    SHADOW_FILL = "shadow_fill.lua";
-    SHADOW_SWAP = "shadow_swap.lua";
-    FENCED_SET = "fenced_set.lua";
-    FENCED_UPDATE = "fenced_update.lua";
-    RATE = "rate.lua";
-    RATE_SEVERAL = "rate_several.lua";
-    TAKE_ALL = "take_all.lua", grants: true;
-    ATTEMPT = "attempt.lua";
-    KEEP_RESULT = "keep_result.lua", grants: true;
-    READ_JOB = "read_job.lua";
-    SYNC_JOB = "sync_job.lua";
-    READ_RECORD = "read_record.lua";
-    STORE_RECORD = "store_record.lua", grants: true;
-    KEEP_DELAY = "keep_delay.lua";
-    SHARED_TRY = "shared/try.lua", grants: true;
-    SHARED_CLAIM = "shared/claim.lua", grants: true;
-    SHARED_YIELD = "shared/yield.lua";
-    SHARED_RAISE = "shared/raise.lua", grants: true;
-    SHARED_EXTEND = "shared/extend.lua", grants: true;
-    SHARED_REPAIR = "shared/repair.lua", grants: true;
-    SHARED_CHECK = "shared/check.lua";
-    SHARED_RELEASE = "shared/release.lua";
-    SHARED_ADOPT = "shared/adopt.lua", grants: true;
-    SHARED_INSPECT = "shared/inspect.lua";
-    SHARED_OUTDATE = "shared/outdate.lua";
-    SHARED_BREAK = "shared/break.lua", grants: true;
-    REWRITE = "rewrite.lua";
-    REQUEUE = "requeue.lua";
+    ACQUIRE = "acquire.lua", Acquire, FenceOrValues, grants: true;
+    CLAIM = "claim.lua", Renewal, CodeAndValues, grants: true;
+    EXTEND = "extend.lua", Renewal, CodeAndValues, grants: true;
+    CHECK = "check.lua", Renewal, Code;
+    RAISE_FENCE = "raise_fence.lua", Holder, Code, grants: true;
+    RELEASE = "release.lua", Holder, Code;
+    ADOPT = "adopt.lua", Holder, CodeAndValues, grants: true;
+    NEXT_FENCE = "next_fence.lua", Other, ScriptResult;
+    FORCE_RELEASE = "force_release.lua", Other, ScriptResult, grants: true;
+    YIELD_GRANT = "yield_grant.lua", Holder, CodeAndValues;
+    RESTORE = "restore.lua", Renewal, ScriptResult, grants: true;
+    REQUEUE = "requeue.lua", Bulk, ScriptResult;
+    ACQUIRE_ALL = "acquire_all.lua", Other, CodeAndValues, grants: true;
+    REWRITE = "rewrite.lua", Holder, ScriptResult;
+    CONFIRM_REPLICAS = "confirm_replicas.lua", Other, ScriptResult;
+    INSPECT = "inspect.lua", Other, ScriptResult;
+    WAITERS = "waiters.lua", Other, ScriptResult;
+    READ_STRING = "read_string.lua", Other, ScriptResult;
+    RECORD_LOCK_DELAY = "record_lock_delay.lua", Holder, ScriptResult;
+    COUNT_ATTEMPT = "count_attempt.lua", Holder, ScriptResult;
+    STORE_RESULT = "store_result.lua", Holder, ScriptResult, grants: true;
+    READ_JOB = "read_job.lua", Other, ScriptResult;
+    SYNC_JOB = "sync_job.lua", Other, ScriptResult;
+    READ_RECORD = "read_record.lua", Other, ScriptResult;
+    STORE_RECORD = "store_record.lua", Holder, ScriptResult, grants: true;
+    COMPARE_AND_SET = "compare_and_set.lua", Write, ScriptResult;
+    COUNT = "count.lua", Write, ScriptResult;
+    TRANSFER = "transfer.lua", Write, ScriptResult;
+    FILL_SHADOW = "fill_shadow.lua", Write, ScriptResult;
+    SWAP_SHADOW = "swap_shadow.lua", Write, ScriptResult;
+    FENCED_SET = "fenced_set.lua", Write, ScriptResult;
+    FENCED_UPDATE = "fenced_update.lua", Write, ScriptResult;
+    TAKE_TOKENS = "take_tokens.lua", Other, ScriptResult;
+    TAKE_TOKENS_COMBINED = "take_tokens_combined.lua", Other, ScriptResult;
+    SHARED_ACQUIRE = "shared/acquire.lua", Acquire, CodeAndValues, grants: true;
+    SHARED_CLAIM = "shared/claim.lua", Renewal, CodeAndValues, grants: true;
+    SHARED_EXTEND = "shared/extend.lua", Renewal, CodeAndValues, grants: true;
+    SHARED_CHECK = "shared/check.lua", Renewal, Code;
+    SHARED_RAISE_FENCE = "shared/raise_fence.lua", Holder, Code, grants: true;
+    SHARED_RELEASE = "shared/release.lua", Holder, Code;
+    SHARED_ADOPT = "shared/adopt.lua", Holder, CodeAndValues, grants: true;
+    SHARED_NEXT_FENCE = "shared/next_fence.lua", Other, ScriptResult;
+    SHARED_FORCE_RELEASE = "shared/force_release.lua", Other, ScriptResult, grants: true;
+    SHARED_YIELD_GRANT = "shared/yield_grant.lua", Holder, CodeAndValues;
+    SHARED_RESTORE = "shared/restore.lua", Renewal, ScriptResult, grants: true;
+    SHARED_HOLDERS = "shared/holders.lua", Other, ScriptResult;
 }
 
 fn find_by_sha(sha: &[u8]) -> Option<&'static Script> {
@@ -193,7 +188,7 @@ impl Call {
         Call { at_most_once: false, ..Call::build(Operation::Script(script), keys) }
     }
 
-    /// Like [`Call::new`], for a lock with `exact_keys`. `keys` must end with the three that `exact.lua` takes.
+    /// Like [`Call::new`], for a lock with `exact_keys`. `keys` must end with the three that `lib/exact_keys.lua` takes.
     pub(crate) fn with_exact_keys(script: &'static Script, keys: impl IntoIterator<Item: AsRef<str>> + Clone) -> Call {
         Call::new(script.with_exact_keys(), keys)
     }

@@ -129,7 +129,7 @@ impl Server {
         duration(left)
     }
 
-    /// Returns the time and the name of each command that the server has answered. A script has the name of its file, such as `try`,
+    /// Returns the time and the name of each command that the server has answered. A script has the name of its file, such as `acquire`,
     /// `extend` or `release`.
     pub fn commands(self) -> Vec<(Millis, String)> {
         self.node(|node| node.commands.iter().map(|(at, name)| (millis(*at), name.clone())).collect())

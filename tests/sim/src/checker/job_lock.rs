@@ -34,7 +34,7 @@ fn exclusion(trace: &Trace) -> Verdict {
     for (index, (at, event)) in trace.events().enumerate() {
         match *event {
             Event::LockLost { token } => drop(removed.insert(token)),
-            Event::ScriptRun(ref run) if ["outdate", "break"].contains(&run.script) => {
+            Event::ScriptRun(ref run) if ["next_fence", "force_release"].contains(&run.script) => {
                 let holders = run.before.holders.iter().map(|(token, _)| *token);
                 removed.extend(holders.filter(|token| run.after.until(*token).is_none()));
             }
@@ -68,13 +68,13 @@ fn starts_with_its_locks(trace: &Trace) -> Verdict {
     let (mut broken_tokens, mut broken_fences, mut last_acquire) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
     for (at, event) in trace.events().filter(|_| trace.plan.voters() == 1) {
         match *event {
-            Event::ScriptRun(ref run) if run.script == "outdate" => {
+            Event::ScriptRun(ref run) if run.script == "next_fence" => {
                 for (token, _) in &run.before.holders {
                     broken_tokens.insert(*token, at);
                     broken_fences.insert(run.before.fence, at);
                 }
             }
-            Event::ScriptRun(ref run) if ["try", "claim"].contains(&run.script) => {
+            Event::ScriptRun(ref run) if ["acquire", "claim"].contains(&run.script) => {
                 last_acquire.insert(run.process, at);
                 // A waiter whose handoff was broken keeps its token, and may be granted the lock again.
                 if run.after.until(run.token).is_some() {

@@ -18,7 +18,7 @@ fn mutual_exclusion(trace: &Trace) -> Verdict {
     for (at, event) in trace.events() {
         match *event {
             Event::LockLost { token } => drop(removed.insert(token)),
-            Event::ScriptRun(ref run) if ["outdate", "break"].contains(&run.script) => {
+            Event::ScriptRun(ref run) if ["next_fence", "force_release"].contains(&run.script) => {
                 let gone = run.before.holders.iter().filter(|(token, _)| run.after.until(*token).is_none());
                 removed.extend(gone.map(|(token, _)| *token));
             }
@@ -69,7 +69,9 @@ fn majority_confirmation(trace: &Trace) -> Verdict {
                 }
             }
             // A lease may be broken on its way to the replica, which then confirms the break.
-            Event::ScriptRun(ref run) if plan.confirm_replicas && ["outdate", "break"].contains(&run.script) => {
+            Event::ScriptRun(ref run)
+                if plan.confirm_replicas && ["next_fence", "force_release"].contains(&run.script) =>
+            {
                 for (token, until) in &run.before.holders {
                     votes.entry(*token).or_default().push((0, *until, run.before.fence, Us::MAX));
                 }
@@ -83,9 +85,9 @@ fn majority_confirmation(trace: &Trace) -> Verdict {
                     votes.entry(*token).or_default().push((run.node, until, run.after.fence, age));
                     // `lock_all` extends its locks before it returns.
                     let held = deadlines.contains_key(token) || (differs && run.script == "extend");
-                    // The reply to a `try` has the fence, also if the server had handed the lock off before.
-                    let is_own_try = run.script == "try" && run.token == *token;
-                    if held && (differs || is_own_try || run.before.until(*token).is_none()) {
+                    // The reply to an `acquire` has the fence, also if the server had handed the lock off before.
+                    let is_own_acquire = run.script == "acquire" && run.token == *token;
+                    if held && (differs || is_own_acquire || run.before.until(*token).is_none()) {
                         reported.insert((*token, run.node, run.after.fence));
                     }
                 }

@@ -18,7 +18,7 @@ fn grace_period(trace: &Trace) -> Verdict {
             Event::ScriptRun(run) if !trace.excused(Guarantee::Renewal, at, at) && trace.is_undisturbed(at, at) => {
                 knew.insert(run.process);
             }
-            Event::ScriptRun(run) if run.script == "try" && knew.contains(&run.process) => {
+            Event::ScriptRun(run) if run.script == "acquire" && knew.contains(&run.process) => {
                 let first = || (trace.shortest_ttl(run.process, at) / 2).min(2 * SECOND) * 9 / 10;
                 let waited =
                     started.get(&run.node).is_none_or(|started| at - started > 2 * SECOND || at - started > first());
@@ -42,8 +42,8 @@ fn restores(trace: &Trace) -> Verdict {
     for (at, run) in
         trace.scripts().filter(|(_, run)| trace.plan.voters() == 1 && !matches!(run.reply, Reply::Error(_)))
     {
-        broken |= run.script == "outdate";
-        let Some(record) = (run.script == "repair").then(|| trace.owner(run.token)).flatten() else { continue };
+        broken |= run.script == "next_fence";
+        let Some(record) = (run.script == "restore").then(|| trace.owner(run.token)).flatten() else { continue };
         let mode = |token| trace.owner(token).map_or(Mode::Exclusive, |record| record.mode);
         let unknown = trace.unknown_permits(record);
         let room =

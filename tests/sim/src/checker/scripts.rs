@@ -36,9 +36,9 @@ fn ownership(trace: &Trace) -> Verdict {
             // The lease of a job that turns out not to be due belongs to no call.
             let later =
                 || trace.owner(*token).map_or(before.fence < after.fence, |record| before.fence <= record.fence);
-            let stale = || *script == "repair" && later();
+            let stale = || *script == "restore" && later();
             ensure!(
-                untouched || stale() || ["outdate", "break", "adopt"].contains(script),
+                untouched || stale() || ["next_fence", "force_release", "adopt"].contains(script),
                 at,
                 "ownership: {script} touches token {other}"
             );
@@ -109,7 +109,7 @@ fn retries_after_subscribing(trace: &Trace) -> Verdict {
 fn token_reuse(trace: &Trace) -> Verdict {
     let mut released = BTreeSet::new();
     for (at, ScriptRun { script, token, connection, .. }) in trace.scripts() {
-        let takes = ["try", "take_all", "repair", "adopt"].contains(script);
+        let takes = ["acquire", "acquire_all", "restore", "adopt"].contains(script);
         ensure!(
             !takes || !released.contains(&(connection, token)),
             at,

@@ -168,7 +168,7 @@ fn handoff_cost(trace: &Trace) -> Verdict {
         {
             let sent = &sent[record.tokens.values().next().expect("one")];
             let mut cheap = sent.len() <= 3 * plan.voters();
-            let others = sent.iter().filter(|script| **script != "try").count();
+            let others = sent.iter().filter(|script| **script != "acquire").count();
             if !cheap
                 && sent.len() <= 4 * plan.voters()
                 && others <= 2 * plan.voters()

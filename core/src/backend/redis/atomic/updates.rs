@@ -87,7 +87,7 @@ impl AtomicUpdates for Redis {
 
     fn fill_shadow(&self, shadow: &Shadow, size: u64, parts: Vec<Vec<u8>>) -> Update<Option<u64>> {
         let (_, size_command, add_command) = type_and_commands(shadow.kind);
-        let call = Call::at_most_once(&lua::SHADOW_FILL, &[&shadow.shadow_key]);
+        let call = Call::at_most_once(&lua::FILL_SHADOW, &[&shadow.shadow_key]);
         let call = call.with((SHADOW_TTL.as_millis(), size_command, size, add_command, parts));
         self.update(call, &[&shadow.key, &shadow.shadow_key], |reply| {
             Ok(reply.integer(1).filter(|_| reply.code() == 1).map(i64::unsigned_abs))
@@ -96,7 +96,7 @@ impl AtomicUpdates for Redis {
 
     fn swap_shadow(&self, Shadow { key, shadow_key, kind }: &Shadow, size: u64, ttl: Option<Duration>) -> Update<bool> {
         let (type_name, size_command, _) = type_and_commands(*kind);
-        let call = Call::at_most_once(&lua::SHADOW_SWAP, &[key, shadow_key, &format!("{shadow_key}:nothing")]);
+        let call = Call::at_most_once(&lua::SWAP_SHADOW, &[key, shadow_key, &format!("{shadow_key}:nothing")]);
         let call = call.with((type_name, size_command, size, or_empty(millis(ttl))));
         self.update(call, &[key, shadow_key], |reply| Ok(reply.code() == 1))
     }

@@ -2,7 +2,7 @@
 -- Replies {1}, {2, stored fence} (the token matches but the fence does not, so this is no vote), {0} (free) or {-1} (held by another).
 local lock_key, fence_key, label_key = unpack(KEYS)
 local old_token, fence, new_token, ttl_ms, label = unpack(ARGV)
--- include fence.lua
+-- include lib/fence.lua
 local owner = redis.pcall('GET', lock_key)
 if type(owner) == 'table' then return type_error(owner, 'NOTALOCK', lock_key) end
 if not owner then return {0} end

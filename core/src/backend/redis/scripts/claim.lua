@@ -3,7 +3,7 @@
 -- `fence` is too high), {0} (free) or {-1} (held by another).
 local lock_key, fence_key, handoff_key, label_key = unpack(KEYS)
 local token, ttl_ms, fence, label = unpack(ARGV)
--- include fence.lua
+-- include lib/fence.lua
 local owner = redis.call('GET', lock_key)
 if not owner then return {0} end
 if owner ~= token then return {-1} end

@@ -2,7 +2,7 @@
 -- Replies 1 if the value was the expected one, or 0.
 local key = unpack(KEYS)
 local expected, new_value, ttl_ms = unpack(ARGV)
--- include mistyped.lua
+-- include lib/mistyped.lua
 local value = redis.pcall('GET', key)
 if type(value) == 'table' then return type_error(value, 'NOTASTRING', key) end
 if value ~= expected then return 0 end

@@ -3,7 +3,7 @@
 -- expiry). Replies {1, the new value} or {0}.
 local key = unpack(KEYS)
 local command, amount, bound, initial, ttl_ms = unpack(ARGV)
--- include integer.lua
+-- include lib/integer.lua
 local value, is_missing = get_integer(key, initial)
 if type(value) == 'table' then return value end
 local decrements = command == 'DECRBY'

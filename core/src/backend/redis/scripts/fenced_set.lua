@@ -1,7 +1,7 @@
 -- Sets the value unless a larger fence has been seen. Without ttl_ms the key keeps its TTL. Replies {1}, or {0, the larger fence}.
 local key, fence_key = unpack(KEYS)
 local value, fence, min_fence_ttl_ms, ttl_ms = unpack(ARGV)
--- include admit.lua
+-- include lib/fence_gate.lua
 local key_type = redis.pcall('TYPE', key)
 if key_type.err then return key_type end
 if key_type.ok ~= 'none' and key_type.ok ~= 'string' then

@@ -3,7 +3,7 @@
 local fence_key = table.remove(KEYS, 1)
 local fence, min_fence_ttl_ms = table.remove(ARGV, 1), table.remove(ARGV, 1)
 local value_key = unpack(KEYS, 1, 1)
--- include admit.lua
+-- include lib/fence_gate.lua
 local ttl_with_value = fence_ttl_for(value_key, min_fence_ttl_ms)
 -- Without a value, the fence keeps its own TTL. A new fence is permanent if the script has other keys, because it may protect them.
 local ttl_without_value = ttl_with_value or fence_ttl_for(fence_key, min_fence_ttl_ms) or (#KEYS == 1 and min_fence_ttl_ms or '')

@@ -1,7 +1,7 @@
 -- Read-only. Replies {PTTL, client ID, token fingerprint, fence, label, number of waiters}, with nil for what is missing. The PTTL is -1
 -- without a TTL and -2 for a free lock. The token never leaves the server: the reply has only the client ID in it, and a hash to compare.
 local lock_key, fence_key, label_key, queue_key = unpack(KEYS)
--- include mistyped.lua
+-- include lib/mistyped.lua
 local owner = redis.pcall('GET', lock_key)
 if type(owner) == 'table' then return type_error(owner, 'NOTALOCK', lock_key) end
 local fence = redis.pcall('GET', fence_key)

@@ -4,10 +4,10 @@
 local lock_key, fence_key, label_key, queue_key, handoff_key = unpack(KEYS)
 local token, window_ms, prefix, delay_ms, quorum_us = unpack(ARGV)
 delay_ms = delay_ms or '0'
--- include handoff_defaults.lua
+-- include lib/handoff_defaults.lua
 local is_owner = redis.pcall('GET', lock_key) == token
 local second_is_dead
--- The fast paths come before the functions that are included, as in try.lua.
+-- The fast paths come before the functions that are included, as in acquire.lua.
 if is_owner and delay_ms == '0' then
   redis.call('DEL', lock_key, label_key, handoff_key)
   local waiters = redis.pcall('ZRANGE', queue_key, '0', '1')
@@ -49,8 +49,8 @@ if is_owner and delay_ms == '0' then
   end
 end
 
--- include fence.lua
--- include hand_over.lua
+-- include lib/fence.lua
+-- include lib/handoff.lua
 if second_is_dead then
   notify_first(prefix, window_ms)
   return 1

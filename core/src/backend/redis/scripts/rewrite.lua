@@ -1,5 +1,8 @@
--- Sets a key's TTL to its current value. This changes nothing, but is a write that WAIT can wait for.
--- Replies 1, or 0 if the key is missing or has no TTL.
-local key = unpack(KEYS)
-local pttl = redis.call('PTTL', key)
-return pttl > 0 and redis.call('PEXPIRE', key, pttl) or 0
+-- Replaces the token of a lock that no lease relies on, and sets exactly this TTL (0 means no expiry).
+-- Replies 1, or 0 if neither token holds the lock.
+local lock_key = unpack(KEYS)
+local old_token, new_token, ttl_ms = unpack(ARGV)
+local owner = redis.call('GET', lock_key)
+if owner ~= old_token and owner ~= new_token then return 0 end
+if ttl_ms == '0' then redis.call('SET', lock_key, new_token) else redis.call('SET', lock_key, new_token, 'PX', ttl_ms) end
+return 1

@@ -2,7 +2,7 @@
 -- overflow 64 bits. Replies {1, source balance, target balance}, or {0} if the source has less than the amount.
 local source_key, target_key = unpack(KEYS)
 local amount, max_target_balance = unpack(ARGV)
--- include integer.lua
+-- include lib/integer.lua
 local source_balance = get_integer(source_key)
 if type(source_balance) == 'table' then return source_balance end
 local target_balance = get_integer(target_key)

@@ -78,7 +78,7 @@ impl Drop for Waiting<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::backend::redis::script::{COUNT, EXTEND, INSPECT, RELEASE, Script, TRY};
+    use crate::backend::redis::script::{ACQUIRE, COUNT, EXTEND, INSPECT, RELEASE, Script};
     use futures_util::FutureExt;
 
     /// Whether the `later` call is sent while the `earlier` one, with the token `a`, waits behind a burst.
@@ -95,13 +95,13 @@ mod tests {
 
     #[test]
     fn a_release_overtakes_all_but_writes_and_its_own_acquire() {
-        assert!(overtakes(&INSPECT, &RELEASE, "a") && overtakes(&TRY, &RELEASE, "b"));
-        assert!(!overtakes(&TRY, &RELEASE, "a") && !overtakes(&COUNT, &RELEASE, "b"));
+        assert!(overtakes(&INSPECT, &RELEASE, "a") && overtakes(&ACQUIRE, &RELEASE, "b"));
+        assert!(!overtakes(&ACQUIRE, &RELEASE, "a") && !overtakes(&COUNT, &RELEASE, "b"));
     }
 
     #[test]
     fn a_renewal_overtakes_every_ordinary_call() {
-        assert!([&*INSPECT, &*TRY, &*COUNT].into_iter().all(|earlier| overtakes(earlier, &EXTEND, "a")));
-        assert!(!overtakes(&INSPECT, &TRY, "b"));
+        assert!([&*INSPECT, &*ACQUIRE, &*COUNT].into_iter().all(|earlier| overtakes(earlier, &EXTEND, "a")));
+        assert!(!overtakes(&INSPECT, &ACQUIRE, "b"));
     }
 }

@@ -1,7 +1,7 @@
 -- Like ../claim.lua, for a shared lock. Only a writer's fence must be the largest. queue_key is not passed.
 local lock_key, fence_key, metadata_key, queue_key = unpack(KEYS)
 local token, ttl_ms, fence, label = unpack(ARGV)
--- include shared/holders.lua
+-- include lib/shared_lock.lua
 remove_expired()
 if not validate_grant(token) then return {0} end
 local new_fence = tonumber(fence)

@@ -2,7 +2,7 @@
 -- queue_key is not passed, and metadata_key only with a label.
 local lock_key, fence_key, metadata_key, queue_key = unpack(KEYS)
 local token, ttl_ms, fence, restore_fence, label = unpack(ARGV)
--- include shared/holders.lua
+-- include lib/shared_lock.lua
 -- Without metadata_key, expired holders are left to the next script that can also delete their labels.
 if metadata_key then remove_expired() end
 if not is_holder(token) then return {has_room(token) and 0 or -1} end

@@ -3,8 +3,8 @@
 local lock_key, fence_key, metadata_key, queue_key = unpack(KEYS)
 local token, window_ms, prefix, delay_ms, quorum_us = unpack(ARGV)
 delay_ms = tonumber(delay_ms) or 0
--- include handoff_defaults.lua
--- include shared/holders.lua
+-- include lib/handoff_defaults.lua
+-- include lib/shared_lock.lua
 if remove_expired() then return 0 end
 local is_delayed = delay_ms > 0 and is_holder(token)
 local was_holder = remove_holder(token)

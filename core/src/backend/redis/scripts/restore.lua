@@ -2,7 +2,7 @@
 -- is replaced. Replies 1, or 0 if the server has a larger fence or another holder. The reply is never counted as a vote.
 local lock_key, fence_key, label_key = unpack(KEYS)
 local token, ttl_ms, fence, label, restarted = unpack(ARGV)
--- include fence.lua
+-- include lib/fence.lua
 local stored_fence = tonumber(redis.call('GET', fence_key) or '0')
 if not stored_fence then return redis.error_reply('NOTAFENCE string ' .. fence_key) end
 if stored_fence > tonumber(fence) then return 0 end

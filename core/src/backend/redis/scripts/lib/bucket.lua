@@ -10,7 +10,7 @@
 --              It is not included in the state key's time, because earlier versions would read it there as reservations.
 --   floor      The time of the last reservation under another limit. No request is served before it.
 --   cancelled  How many reservations were cancelled in the middle of the queue. Each leaves a gap (from, to).
--- include fence.lua
+-- include lib/fence.lua
 local MAX_GAPS = 500
 
 -- The time of the last reservation. It is negative if nobody waits.

@@ -1,7 +1,7 @@
--- Like ../yield.lua, for a shared lock.
+-- Like ../yield_grant.lua, for a shared lock.
 local lock_key, fence_key, metadata_key, queue_key = unpack(KEYS)
 local token, fence, ticket, window_ms, prefix, quorum_us = unpack(ARGV)
--- include shared/holders.lua
+-- include lib/shared_lock.lua
 remove_expired()
 if not is_holder(token) or (mode_of(token) == 'w' and redis.call('GET', fence_key) ~= fence) then
   return {0, next_expiry_ms(), -1, 0}

@@ -1,10 +1,10 @@
--- Like ../repair.lua, for a shared lock. Holders are restored in any order, so the metadata records the fence after the last restore.
+-- Like ../restore.lua, for a shared lock. Holders are restored in any order, so the metadata records the fence after the last restore.
 -- While the stored fence equals that one, nothing has been granted since. queue_key is not passed.
 local lock_key, fence_key, metadata_key, queue_key = unpack(KEYS)
 local token, ttl_ms, fence_string, label, restarted = unpack(ARGV)
 local fence = tonumber(fence_string)
 ttl_ms, restarted = tonumber(ttl_ms), restarted == '1'
--- include shared/holders.lua
+-- include lib/shared_lock.lua
 local function recorded_fence(field) return tonumber(redis.pcall('HGET', metadata_key, field)) or 0 end
 remove_expired()
 local stored_fence, mode = tonumber(redis.call('GET', fence_key) or '0'), mode_of(token)

@@ -1,8 +1,8 @@
--- A strict rate limit, implemented as a sliding-window log of when used tokens expire and become available again. Needs fence.lua.
+-- A strict rate limit, implemented as a sliding-window log of when used tokens expire and become available again. Needs lib/fence.lua.
 -- Expiry times are rounded up to a 64th of the period, so the log consists of few groups. Times are in microseconds. Stored times are
 -- absolute, and all others are relative to now.
 --
--- The state key holds `written limit_id last (expiry count)...`, where `last` is the time of the last reservation. As in bucket.lua,
+-- The state key holds `written limit_id last (expiry count)...`, where `last` is the time of the last reservation. As in lib/bucket.lua,
 -- neither its format nor its ID may change.
 --
 -- The metadata key holds `written period span span_until cancelled`. It is valid only while `written` matches the state key.
@@ -112,7 +112,7 @@ local function first_opening(window, n)
   return at
 end
 
--- The time until n more tokens are available. Gaps are refilled by the same rule as in bucket.lua.
+-- The time until n more tokens are available. Gaps are refilled by the same rule as in lib/bucket.lua.
 local function window_wait(window, n)
   if window.cancelled >= 2 then return first_opening(window, n) end
   local free, wait = window.limit - window.used, window.last

@@ -1,7 +1,7 @@
--- Like ../raise.lua, for a shared lock. Only the first two keys are passed.
+-- Like ../raise_fence.lua, for a shared lock. Only the first two keys are passed.
 local lock_key, fence_key, metadata_key, queue_key = unpack(KEYS)
 local token, fence = unpack(ARGV)
--- include shared/holders.lua
+-- include lib/shared_lock.lua
 if not is_holder(token) then return 0 end
 local new_fence, now = tonumber(fence), now_us()
 if is_too_high(new_fence, now) then return -1 end

@@ -61,8 +61,8 @@ local owner, should_import = redis.pcall('GET', lock_key)
 if script == 'adopt.lua' then
   should_import = owner == token and select(2, get_fence(twin_fence_key)) == adopted_fence
 else
-  should_import = not owner or script == 'outdate.lua'
-    or (twin_is_free and owner == token and script ~= 'raise.lua' and script ~= 'claim.lua')
+  should_import = not owner or script == 'next_fence.lua'
+    or (twin_is_free and owner == token and script ~= 'raise_fence.lua' and script ~= 'claim.lua')
 end
 if should_import then copy_fence(twin_fence_key, fence_key) end
 local reply = wrapped({lock_key, fence_key, label_key, queue_key, handoff_key, delay_key})

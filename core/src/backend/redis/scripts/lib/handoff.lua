@@ -1,8 +1,8 @@
--- The handoff of an exclusive lock. Needs fence.lua, and the locals lock_key, fence_key, queue_key and handoff_key.
+-- The handoff of an exclusive lock. Needs lib/fence.lua, and the locals lock_key, fence_key, queue_key and handoff_key.
 --
 -- handoff_key has `CLIENT FENCE` from a handoff until its claim. Earlier versions neither write nor delete it. So it is
 -- written only for a client whose ID is a UUID of version 8, and counts only if no later fence was issued.
--- include queue.lua
+-- include lib/queue.lua
 
 -- Passes over the client whose handoff has expired without a claim, if there is one. The lock must be free.
 local function pass_over_unclaimed()

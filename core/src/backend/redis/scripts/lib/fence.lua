@@ -1,5 +1,5 @@
 -- The server's clock, and fencing tokens. A fence is a time in microseconds, so it keeps growing even if its key is lost.
--- include mistyped.lua
+-- include lib/mistyped.lua
 
 -- The TTL of a fence key is refreshed when it would outlive the lock by less than this (12 h).
 local FENCE_MARGIN_MS = 43200000

@@ -1,7 +1,7 @@
--- Like ../break.lua, for a shared lock. Holders that were admitted since the first step stay, unless their fence is lower.
+-- Like ../force_release.lua, for a shared lock. Holders that were admitted since the first step stay, unless their fence is lower.
 local lock_key, fence_key, metadata_key, queue_key = unpack(KEYS)
 local fence, window_ms, prefix, _, quorum_us = unpack(ARGV)
--- include shared/holders.lua
+-- include lib/shared_lock.lua
 local stored_fence, new_fence = tonumber(redis.call('GET', fence_key) or '0'), tonumber(fence)
 if not stored_fence then return redis.error_reply('NOTAFENCE string ' .. fence_key) end
 if stored_fence == 0 then return 1 end

@@ -1,5 +1,5 @@
 -- Helpers for fenced writes. The largest fencing token seen so far is stored in a key beside the value.
--- include mistyped.lua
+-- include lib/mistyped.lua
 
 -- Stores `fence` for ttl_ms ('' means no expiry), unless the key has a larger fence. Returns nothing on success. Otherwise returns the
 -- script's reply: {0, the larger fence}, or an error.

@@ -1,11 +1,11 @@
--- The second step of a forced release, after outdate.lua. Removes the holder, raises the stored fence to `fence`, and hands the lock off
+-- The second step of a forced release, after next_fence.lua. Removes the holder, raises the stored fence to `fence`, and hands the lock off
 -- to the first waiter, which gets a larger fence. A lock granted with a fence above `fence` is newer than the forced release, and stays.
--- If the holder has recorded a lock delay (keep_delay.lua), the placeholder token holds the lock for that long instead.
+-- If the holder has recorded a lock delay (record_lock_delay.lua), the placeholder token holds the lock for that long instead.
 -- Replies 1, or -1 if the fence is too high.
 local lock_key, fence_key, label_key, queue_key, handoff_key, delay_key = unpack(KEYS)
 local fence, window_ms, prefix, placeholder, quorum_us = unpack(ARGV)
--- include fence.lua
--- include hand_over.lua
+-- include lib/fence.lua
+-- include lib/handoff.lua
 local stored_fence, new_fence = tonumber(redis.call('GET', fence_key) or '0'), tonumber(fence)
 if not stored_fence then return redis.error_reply('NOTAFENCE string ' .. fence_key) end
 if stored_fence > new_fence then return 1 end

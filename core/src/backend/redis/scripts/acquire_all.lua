@@ -6,7 +6,7 @@ local ttl_ms, label = unpack(ARGV, 1, 2)
 local fence_retention_ms = ARGV[3 + lock_count]
 -- Only a single server runs this script.
 local quorum_us = nil
--- include fence.lua
+-- include lib/fence.lua
 for i = 1, lock_count do
   local lock_key, queue_key, token = KEYS[4 * i - 3], KEYS[4 * i], ARGV[2 + i]
   local owner = redis.pcall('GET', lock_key)

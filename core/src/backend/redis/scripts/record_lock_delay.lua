@@ -1,4 +1,4 @@
--- Records a lock delay for break.lua: how long the lock stays unavailable if it is force-released while this token holds it.
+-- Records a lock delay for force_release.lua: how long the lock stays unavailable if it is force-released while this token holds it.
 -- Replies 1, or 0 if the token does not hold the lock.
 local lock_key, delay_key = unpack(KEYS)
 local token, ttl_ms, delay_ms = unpack(ARGV)

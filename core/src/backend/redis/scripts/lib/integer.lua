@@ -1,5 +1,5 @@
 -- 64-bit integers as decimal strings. Lua's numbers are doubles, which cannot represent all of them.
--- include mistyped.lua
+-- include lib/mistyped.lua
 
 -- Returns the integer at `key`, or an error table. If the key is missing and `default` is given, returns `default` and true.
 local function get_integer(key, default)

@@ -51,9 +51,9 @@ if joins_at_end and not (may_have_queue and redis.pcall('ZSCORE', queue_key, tok
 end
 
 label, proposal_us = label or '', proposal_us or '0'
--- include handoff_defaults.lua
--- include fence.lua
--- include hand_over.lua
+-- include lib/handoff_defaults.lua
+-- include lib/fence.lua
+-- include lib/handoff.lua
 local function store_label()
   if label ~= '' then redis.pcall('SET', label_key, label, 'PX', ttl_ms) else redis.call('DEL', label_key) end
 end

@@ -1,5 +1,5 @@
--- Like rate.lua, but takes tokens from all of several limits or from none. Each limit is charged n times its `cost`. A burst of 0 means
--- a strict limit (window.lua). To refund tokens of a strict limit, pass the negated time for which they were taken as max_wait_us.
+-- Like take_tokens.lua, but for all of several limits or none. Each limit is charged n times its `cost`. A burst of 0 means
+-- a strict limit (lib/window.lua). To refund tokens of a strict limit, pass the negated time for which they were taken as max_wait_us.
 -- In the reply, the sixth number is the index of the limit with the fewest tokens left, the position is 0 if there are several limits,
 -- and an eighth number is the time for which the tokens are taken. If there are several limits, three numbers follow for each:
 -- its available tokens, the us until it has its share of the request, and the us until it is full.
@@ -8,8 +8,8 @@ local limit_count = #KEYS / 2
 local n, max_n, max_wait_us = unpack(ARGV, 1, 3)
 n, max_wait_us = tonumber(n), tonumber(max_wait_us)
 local min_wait_us = tonumber(ARGV[4 + 5 * limit_count] or '0')
--- include bucket.lua
--- include window.lua
+-- include lib/bucket.lua
+-- include lib/window.lua
 local BUCKET = {
   wait = bucket_wait, available = bucket_available, take = bucket_take, refund = bucket_refund, store = bucket_store,
   full_in = function(bucket) return bucket.used end,

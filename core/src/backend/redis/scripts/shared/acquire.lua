@@ -1,10 +1,10 @@
--- Like ../try.lua, for a shared lock: admits the token if there is room and no live waiter is ahead. With if_busy = 2 the client cannot
+-- Like ../acquire.lua, for a shared lock: admits the token if there is room and no live waiter is ahead. With if_busy = 2 the client cannot
 -- receive notifications, so it polls instead of queueing.
 local lock_key, fence_key, metadata_key, queue_key = unpack(KEYS)
 local token, ttl_ms, _, label, if_busy, ticket, window_ms, prefix, inquire, proposal_us, quorum_us = unpack(ARGV)
 ttl_ms, label, proposal_us = tonumber(ttl_ms), label or '', proposal_us or '0'
--- include handoff_defaults.lua
--- include shared/holders.lua
+-- include lib/handoff_defaults.lua
+-- include lib/shared_lock.lua
 local err = remove_expired()
 if err then return err end
 local blocker = admit_waiters(prefix, window_ms, token)

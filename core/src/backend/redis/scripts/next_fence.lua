@@ -1,8 +1,8 @@
--- The first step of a forced release, before break.lua. Issues a new fence, which makes the holder's fence stale.
+-- The first step of a forced release, before force_release.lua. Issues a new fence, which makes the holder's fence stale.
 -- Replies {fence, the largest fence that this server would accept from other servers}.
 local lock_key, fence_key, label_key = unpack(KEYS)
 local proposal_us, quorum_us = unpack(ARGV)
--- include fence.lua
+-- include lib/fence.lua
 local owner = redis.pcall('GET', lock_key)
 if type(owner) == 'table' then return type_error(owner, 'NOTALOCK', lock_key) end
 -- Delete first: a server that is out of memory lets a script write only after that.

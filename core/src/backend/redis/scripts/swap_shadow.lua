@@ -1,4 +1,4 @@
--- Replaces the key with its shadow key (see shadow_fill.lua). With an empty ttl_ms the key keeps its TTL. With a size of 0 there is no
+-- Replaces the key with its shadow key (see fill_shadow.lua). With an empty ttl_ms the key keeps its TTL. With a size of 0 there is no
 -- shadow key, and the key is deleted. probe_key never exists. Replies 1, or 0 if the shadow key does not have the expected size.
 local key, shadow_key, probe_key = unpack(KEYS)
 local expected_type, size_command, expected_size, ttl_ms = unpack(ARGV)

@@ -3,7 +3,7 @@
 -- Replies 1, 2 (the stored fence is larger, so this is no vote), 0 (the token does not hold the lock) or -1 (`fence` is too high).
 local lock_key, fence_key = unpack(KEYS)
 local token, fence, confirmed = unpack(ARGV)
--- include fence.lua
+-- include lib/fence.lua
 if redis.call('GET', lock_key) ~= token then return 0 end
 local new_fence, now = tonumber(fence), now_us()
 if not confirmed and is_too_high(new_fence, now) then return -1 end

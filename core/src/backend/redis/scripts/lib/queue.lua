@@ -1,4 +1,4 @@
--- A lock's wait queue: a sorted set of owner tokens, scored by ticket. Needs fence.lua, and the locals lock_key and queue_key.
+-- A lock's wait queue: a sorted set of owner tokens, scored by ticket. Needs lib/fence.lua, and the locals lock_key and queue_key.
 
 -- A token starts with its client's ID.
 local function client_of(token) return string.sub(token, 1, 32) end
@@ -20,8 +20,8 @@ local function notify_check_in(prefix, delay_ms, token)
   return redis.pcall('PUBLISH', channel_of(prefix, token), 'look ' .. token .. ' ' .. format_int(delay_ms) .. ' ' .. lock_key)
 end
 
--- Whether the waiter is alive and waits for this lock. A waiter for the same name with exact_keys (see exact.lua) is woken instead, so
--- that it moves to that lock's own queue.
+-- Whether the waiter is alive and waits for this lock. A waiter for the same name with exact_keys (see lib/exact_keys.lua) is woken
+-- instead, so that it moves to that lock's own queue.
 local function is_waiting(prefix, token)
   if string.sub(token, 34, 41) == 'e8ac7e8a' and queue_key == lock_key .. ':queue' then
     notify_check_in(prefix, 0, token)
@@ -88,7 +88,7 @@ local function pass_over(client)
 end
 
 -- Adds a waiter at its ticket, or at the end if the ticket is '0'. A waiter that is already queued keeps its position. Returns the ticket
--- and whether the waiter was queued already, or an error. try.lua has an inlined copy of this function and the next for the common case.
+-- and whether the waiter was queued already, or an error. acquire.lua inlines this function and the next for the common case.
 local function enqueue(token, ticket)
   local existing = redis.pcall('ZSCORE', queue_key, token)
   if type(existing) == 'table' then return type_error(existing, 'NOTAQUEUE', queue_key) end

@@ -1,4 +1,4 @@
--- Appends items to a shadow key, the temporary copy that shadow_swap.lua later renames. The items follow the named arguments.
+-- Appends items to a shadow key, the temporary copy that swap_shadow.lua later renames. The items follow the named arguments.
 -- Replies {1, the new size}, or {0} if the size was not the expected one: the key has expired, was evicted, or was changed by someone else.
 local shadow_key = unpack(KEYS)
 local ttl_ms, size_command, expected_size, append_command = unpack(ARGV, 1, 4)

@@ -1,10 +1,10 @@
 -- Passes on a grant that has no majority, if a waiter with an earlier ticket is queued, and queues the token again. The fence must match,
 -- so that a delayed copy of this request cannot yield a later grant.
--- Replies {1, fence} if the token keeps the lock, or {0, PTTL, rank, ticket} like try.lua.
+-- Replies {1, fence} if the token keeps the lock, or {0, PTTL, rank, ticket} like acquire.lua.
 local lock_key, fence_key, label_key, queue_key, handoff_key = unpack(KEYS)
 local token, fence, ticket, window_ms, prefix, quorum_us = unpack(ARGV)
--- include fence.lua
--- include hand_over.lua
+-- include lib/fence.lua
+-- include lib/handoff.lua
 if redis.call('GET', lock_key) ~= token or redis.call('GET', fence_key) ~= fence then
   return {0, redis.call('PTTL', lock_key), -1, 0}
 end
